@@ -2,6 +2,7 @@
 
 mod archive;
 mod cli;
+mod documents;
 mod feeds;
 mod healing;
 mod limits;

@@ -40,7 +40,7 @@ impl Feeds {
             " MATCH r* MATCH t* MATCH m*",
             " MATCH ?0 MATCH q*",
             " EVENTS g$xe",
-            " MATCH *1* EVENTS lshzt$",
+            " MATCH *1* EVENTS lshztd$",
         ];
         let is_tight = limits.steps || limits.bytes || limits.memory;
         let sizes: &[(u64, u64)] = match is_tight {

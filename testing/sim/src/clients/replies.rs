@@ -19,7 +19,9 @@ pub(crate) enum ErrorKind {
 
 /// Reads an error as the documentation of the server tells its users to.
 pub(crate) fn error_kind(text: &[u8]) -> ErrorKind {
-    const EXECUTED: [&[u8]; 5] = [
+    const EXECUTED: [&[u8]; 7] = [
+        b"ERR could not perform this operation on a key that doesn't exist",
+        b"ERR new objects must be created at the root",
         b"NOGROUP ",
         b"BUSYGROUP ",
         b"WRONGTYPE ",

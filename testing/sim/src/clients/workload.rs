@@ -105,6 +105,7 @@ impl DatabaseKey {
             b'Z' | b'G' | b'y' => format!("ZRANGE {key} 0 -1 WITHSCORES"),
             b'X' => format!("XRANGE {key} - +"),
             b'g' => format!("XPENDING {key} workers"),
+            b'J' => format!("JSON.GET {key}"),
             b'P' => format!("PFCOUNT {key}"),
             b'b' => format!("BITCOUNT {key}"),
             _ => format!("GET {key}"),
@@ -217,7 +218,7 @@ impl Workload {
             weights[Family::Script as usize].div_ceil(2);
         if dice.percent(60) {
             weights[Family::Typed as usize] = dice.between(4, 12);
-            self.types = (0..3).map(|_| dice.pick(b"LHSSUZXBPG")).collect();
+            self.types = (0..3).map(|_| dice.pick(b"LHSSUZXBPGJ")).collect();
         }
         if dice.percent(30) {
             weights[Family::ListAppend as usize] = dice.between(1, 4);

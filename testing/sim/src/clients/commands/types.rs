@@ -1,4 +1,4 @@
-//! Commands on lists, hashes, sets, sorted sets, streams, bitmaps, HyperLogLogs and positions.
+//! Commands on lists, hashes, sets, sorted sets, streams, bitmaps, HyperLogLogs, positions and JSON.
 //!
 //! Key 0 of each type has long elements, so it becomes a tree of several leaves. The others stay small.
 
@@ -43,6 +43,7 @@ impl Author<'_> {
             b'X' => self.stream(&target, reads),
             b'B' => self.bitmap(&target, reads),
             b'P' => self.sketch(&target, reads),
+            b'J' => self.document(&target, reads),
             _ => self.position(&target, reads),
         })
     }
@@ -174,6 +175,25 @@ impl Author<'_> {
         match reads {
             true => format!("ZSCORE {key} {member}"),
             false => format!("GEOADD {key} {east}.3 {north}.7 {member}"),
+        }
+    }
+
+    /// The document has a number `n`, an array `a` and an object `o`.
+    fn document(&mut self, target: &Target, reads: bool) -> String {
+        let (key, name, number) = (&target.key, self.member(target), self.dice.between(1, 9));
+        let empty = format!(r#"{{"n":{number},"a":[],"o":{{}}}}"#);
+        let quoted = |author: &mut Self, item| format!(r#""{item}{}""#, author.token_text());
+        match (reads, self.dice.below(40)) {
+            (true, 0..10) => format!("JSON.ARRLEN {key} .a"),
+            (true, 10..20) => format!("JSON.OBJLEN {key} .o"),
+            (true, _) => format!("JSON.GET {key} $.o.k{name}"),
+            (false, 0) => format!("JSON.SET {key} $ {empty}"),
+            (false, 1..7) => format!("JSON.SET {key} $ {empty} NX"),
+            (false, 7..11) => format!("JSON.NUMINCRBY {key} $.n {number}"),
+            (false, 11..15) => format!("JSON.DEL {key} $.o.k{name}"),
+            (false, 15..21) => format!("JSON.ARRPOP {key} $.a 0"),
+            (false, 21..26) => format!("JSON.ARRAPPEND {key} $.a {}", self.members(target, quoted)),
+            (false, _) => format!("JSON.SET {key} $.o.k{name} {}", quoted(self, String::new())),
         }
     }
 

@@ -6,6 +6,7 @@
 pub(crate) mod blocking;
 mod collections;
 mod encoded;
+mod json;
 pub(crate) mod parse;
 pub(crate) mod size;
 mod stream;

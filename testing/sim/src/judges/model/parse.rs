@@ -4,6 +4,7 @@ use std::collections::HashMap;
 
 use crate::history::{Operation, Outcome, Reply};
 use crate::judges::model::blocking::Blocking;
+use crate::judges::model::json::NO_DOCUMENT;
 use crate::judges::model::typed::Typed;
 use crate::judges::model::{
     Condition, Expect, Expiry, Kind, NOT_AN_INTEGER, OVERFLOW, Step, WRONG_TYPE, integer,
@@ -175,6 +176,8 @@ fn known_error(reply: &Reply) -> Option<Option<String>> {
         ("not an integer", NOT_AN_INTEGER),
         ("overflow", OVERFLOW),
         (WRONG_TYPE, WRONG_TYPE),
+        ("a key that doesn't exist", NO_DOCUMENT),
+        ("must be created at the root", NO_DOCUMENT),
     ];
     let kind = kinds.into_iter().find(|(part, _)| text.contains(part));
     Some(kind.map(|(_, error)| error.to_owned()))

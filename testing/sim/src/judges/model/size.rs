@@ -5,6 +5,7 @@ use std::iter::Sum;
 use std::ops::Add;
 
 use crate::judges::model::Contents;
+use crate::judges::model::json::Document;
 use crate::judges::model::typed::Collection;
 
 /// More than the head of any collection.
@@ -77,6 +78,7 @@ impl Contents {
             Some(Collection::Set(set)) => Size::of_elements(set),
             Some(Collection::SortedSet(scores)) => Size::of_elements(scores.keys()),
             Some(Collection::Stream(stream)) => stream.size(),
+            Some(Collection::Json(document)) => document.iter().map(Document::size).sum(),
             Some(Collection::UnknownSet | Collection::Sketch(_)) => {
                 Size::at_most(0, OPAQUE_BYTES_MAX)
             }

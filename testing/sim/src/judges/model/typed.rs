@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::history::Reply;
+use crate::judges::model::json::{self, Document};
 use crate::judges::model::stream::Stream;
 use crate::judges::model::{Contents, WRONG_TYPE, collections, encoded};
 
@@ -18,11 +19,12 @@ enum Type {
     Stream,
     Bitmap,
     Sketch,
+    Json,
 }
 
 /// Each type with its writes and its reads.
 #[rustfmt::skip]
-const COMMANDS: [(Type, &[&str], &[&str]); 7] = [
+const COMMANDS: [(Type, &[&str], &[&str]); 8] = [
     (Type::List, &["LPUSH", "RPUSH", "LPOP", "RPOP", "LTRIM", "LREM", "LINSERT"], &["LRANGE", "LLEN", "LINDEX"]),
     (Type::Hash, &["HSET", "HSETNX", "HDEL"], &["HGET", "HLEN", "HGETALL", "HSCAN"]),
     (Type::Set, &["SADD", "SREM", "SPOP"], &["SISMEMBER", "SCARD", "SMEMBERS", "SRANDMEMBER", "SSCAN"]),
@@ -30,6 +32,7 @@ const COMMANDS: [(Type, &[&str], &[&str]); 7] = [
     (Type::Stream, &["XADD", "XDEL", "XGROUP", "XREADGROUP", "XACK"], &["XLEN", "XRANGE", "XPENDING"]),
     (Type::Bitmap, &["SETBIT"], &["GETBIT", "BITCOUNT"]),
     (Type::Sketch, &["PFADD"], &["PFCOUNT"]),
+    (Type::Json, &["JSON.SET", "JSON.DEL", "JSON.ARRAPPEND", "JSON.ARRPOP", "JSON.NUMINCRBY"], &["JSON.GET", "JSON.ARRLEN", "JSON.OBJLEN"]),
 ];
 
 /// A value with elements.
@@ -45,6 +48,8 @@ pub(crate) enum Collection {
     Stream(Stream),
     /// A HyperLogLog, as the exact set that it estimates.
     Sketch(BTreeSet<Vec<u8>>),
+    /// `None` stands for a missing key, while a command runs.
+    Json(Option<Document>),
 }
 
 impl Collection {
@@ -57,6 +62,7 @@ impl Collection {
             Collection::UnknownSet => 0,
             Collection::SortedSet(scores) => scores.len(),
             Collection::Stream(stream) => stream.len(),
+            Collection::Json(document) => document.as_ref().map_or(0, Document::len),
         }
     }
 
@@ -75,6 +81,7 @@ impl Collection {
         match self {
             Collection::UnknownSet => true,
             Collection::Stream(stream) => *stream != Stream::default(),
+            Collection::Json(document) => document.is_some(),
             other => other.len() > 0,
         }
     }
@@ -124,6 +131,9 @@ impl Typed {
         let (width, items) = match (self.name, flatten(reply)) {
             ("SMEMBERS", Reply::List(items)) => (1, items),
             ("HGETALL", Reply::List(items)) => (2, items),
+            ("JSON.NUMINCRBY", Reply::Text(text)) => {
+                return json::numbers(&text).unwrap_or(Reply::Text(text));
+            }
             (_, flat) => return flat,
         };
         let mut groups: Vec<&[Reply]> = items.chunks(width).collect();
@@ -145,6 +155,7 @@ impl Typed {
             Type::SortedSet => Collection::SortedSet(BTreeMap::new()),
             Type::Stream => Collection::Stream(Stream::default()),
             Type::Sketch => Collection::Sketch(BTreeSet::new()),
+            Type::Json => Collection::Json(None),
         };
         let collection = contents.collection.get_or_insert(empty);
         let reply = match (self.of, &mut *collection) {
@@ -168,6 +179,7 @@ impl Typed {
             }
             (Type::Stream, Collection::Stream(stream)) => stream.execute(name, args),
             (Type::Sketch, Collection::Sketch(set)) => encoded::sketch(set, name, args, told),
+            (Type::Json, Collection::Json(document)) => json::execute(document, name, args),
             _ => wrong_type(),
         };
         if !collection.exists() {

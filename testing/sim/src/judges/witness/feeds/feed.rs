@@ -160,6 +160,7 @@ impl Feed {
             KeyEvent::Hash(_) => b'h',
             KeyEvent::SortedSet(_) => b'z',
             KeyEvent::Stream(_) => b't',
+            KeyEvent::Module(_) => b'd',
             KeyEvent::Expired => b'x',
             KeyEvent::Evicted => b'e',
             _ => b'g',

@@ -153,7 +153,7 @@ fn shows(fields: &[&[u8]], image: &Image, bytes_max: u64) -> bool {
 fn elements(payload: &[u8], kind: &str) -> Option<Vec<Vec<Vec<u8>>>> {
     let payload = rdb::payload::open(payload)?;
     let (&number, mut input) = payload.contents.split_first()?;
-    let mut found = Vec::new();
+    let (mut found, mut document) = (Vec::new(), Vec::new());
     let mut each = |element: Element<'_>| -> Result<(), Malformed> {
         found.push(match element {
             Element::Item(text) | Element::Member(text) => vec![text.to_vec()],
@@ -162,6 +162,13 @@ fn elements(payload: &[u8], kind: &str) -> Option<Vec<Vec<Vec<u8>>>> {
             Element::Entry { id, fields } => {
                 let fields = fields.iter().map(|field| field.to_vec());
                 [id.to_string().into()].into_iter().chain(fields).collect()
+            }
+            Element::Json { text, is_last } => {
+                document.extend_from_slice(text);
+                if !is_last {
+                    return Ok(());
+                }
+                vec![std::mem::take(&mut document)]
             }
             _ => return Ok(()),
         });

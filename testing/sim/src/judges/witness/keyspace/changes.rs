@@ -189,6 +189,10 @@ impl Item {
                 Value::Elements("zset", pairs.collect())
             }
             Some(Collection::Stream(stream)) => Value::Elements("stream", stream.entries()),
+            Some(Collection::Json(document)) => {
+                let texts = document.iter().map(|it| vec![it.text().into_bytes()]);
+                Value::Elements("ReJSON-RL", texts.collect())
+            }
         };
         Image {
             value,
