@@ -1,7 +1,7 @@
-//! A real Redis to compare with or import from.
+//! A real Redis or Valkey to compare with or import from.
 
 use std::{
-    fs,
+    env, fs,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
 };
@@ -18,30 +18,35 @@ pub struct Redis {
 }
 
 impl Redis {
-    /// Starts any version, with DEBUG enabled. Prints a reason and returns `None` if Redis is not
-    /// installed.
+    /// Starts the `redis-server` of the PATH in any version, with DEBUG enabled. CI has Debian's
+    /// 7.0, the oldest server that Quorate imports from, follows and feeds. Prints a reason and
+    /// returns `None` if Redis is not installed.
     pub fn start(settings: &[&str]) -> Option<Redis> {
-        installed_version()?;
-        Some(Redis::spawn(
-            &[&["--enable-debug-command", "yes"], settings].concat(),
-        ))
-    }
-
-    /// Starts Redis 7.0, the reference for exact replies. Prints a reason and returns `None` if
-    /// that version is not installed.
-    pub fn reference(settings: &[&str]) -> Option<Redis> {
-        let version = installed_version()?;
-        if !version.contains("v=7.0.") {
-            crate::skip(&format!("redis-server is not 7.0: {version}"));
+        let program = Path::new("redis-server");
+        if version(program).is_none() {
+            crate::skip("redis-server is not installed");
             return None;
         }
-        Some(Redis::spawn(settings))
+        let settings = [&["--enable-debug-command", "yes"], settings].concat();
+        Some(Redis::spawn(program, &settings))
     }
 
-    fn spawn(settings: &[&str]) -> Redis {
+    /// Starts Redis 8.8, the reference for exact replies. Prints a reason and returns `None` if
+    /// `testing/harness/install-references` has not installed it.
+    pub fn reference(settings: &[&str]) -> Option<Redis> {
+        Some(Redis::spawn(&reference("redis", "8.8")?, settings))
+    }
+
+    /// Starts Valkey 9.1, the reference for the commands and options that Redis lacks. Prints a
+    /// reason and returns `None` if `testing/harness/install-references` has not installed it.
+    pub fn valkey(settings: &[&str]) -> Option<Redis> {
+        Some(Redis::spawn(&reference("valkey", "9.1")?, settings))
+    }
+
+    fn spawn(program: &Path, settings: &[&str]) -> Redis {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let port = free_ports(1)[0];
-        let child = Command::new("redis-server")
+        let child = Command::new(program)
             .args(["--port", &port.to_string(), "--bind", "127.0.0.1"])
             .args(["--save", "", "--appendonly", "no", "--daemonize", "no"])
             .args(settings)
@@ -97,10 +102,29 @@ impl Drop for Redis {
     }
 }
 
-fn installed_version() -> Option<String> {
-    let Ok(output) = Command::new("redis-server").arg("--version").output() else {
-        crate::skip("redis-server is not installed");
+/// Finds a reference server below `$QUORATE_TEST_REFERENCES`, or else below `target/references`.
+fn reference(name: &str, release: &str) -> Option<PathBuf> {
+    let references = env::var_os("QUORATE_TEST_REFERENCES").map_or_else(
+        || {
+            // The test's program is target/PROFILE/deps/NAME.
+            let test = env::current_exe().expect("the test's program");
+            let target = test.ancestors().nth(3).expect("the target directory");
+            target.join("references")
+        },
+        PathBuf::from,
+    );
+    let program = references.join(format!("{name}/bin/{name}-server"));
+    if !version(&program).is_some_and(|text| text.contains(&format!("v={release}."))) {
+        crate::skip(&format!(
+            "{} is missing or not version {release}: run testing/harness/install-references",
+            program.display()
+        ));
         return None;
-    };
+    }
+    Some(program)
+}
+
+fn version(program: &Path) -> Option<String> {
+    let output = Command::new(program).arg("--version").output().ok()?;
     Some(String::from_utf8_lossy(&output.stdout).into_owned())
 }

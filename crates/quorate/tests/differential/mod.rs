@@ -9,6 +9,7 @@
 
 mod compare;
 mod differences;
+mod families;
 mod generator;
 mod pair;
 mod redis_replicas;

@@ -15,11 +15,19 @@ pub struct Servers {
 }
 
 impl Servers {
-    /// Prints a reason and returns `None` if Redis 7.0 is not installed.
+    /// Prints a reason and returns `None` if Redis 8.8 is not installed.
     pub fn start() -> Option<Servers> {
-        let redis = Redis::reference(&[])?;
+        Redis::reference(&[]).map(Servers::beside)
+    }
+
+    /// Puts Valkey 9.1 in Redis's place. Prints a reason and returns `None` if it is not installed.
+    pub fn with_valkey() -> Option<Servers> {
+        Redis::valkey(&[]).map(Servers::beside)
+    }
+
+    fn beside(redis: Redis) -> Servers {
         let quorate = Cluster::start(&Plan::of(1));
-        Some(Servers { redis, quorate })
+        Servers { redis, quorate }
     }
 
     /// A connection to each.

@@ -23,7 +23,7 @@ impl Generator {
         self.random.pick(&["LEFT", "RIGHT", "left", "Right"]).into()
     }
 
-    pub(super) fn list(&mut self) -> Command {
+    pub fn list(&mut self) -> Command {
         let key = self.list_key();
         match self.random.below(24) {
             0..6 => {
