@@ -38,8 +38,12 @@ impl<'a> Argument<'a> {
         }
     }
 
-    /// The argument of a single word.
+    /// The argument of a single word, or of alternatives without spaces such as `MIN|MAX`.
     fn of_word(word: &'a str) -> Argument<'a> {
+        if word.contains('|') {
+            let alternatives = word.split('|').map(|it| vec![Argument::of_word(it)]);
+            return one_of(alternatives.collect());
+        }
         if word.bytes().any(|byte| byte.is_ascii_lowercase()) {
             return Argument::new(word, ArgumentKind::Value(value_type(word)));
         }
@@ -212,6 +216,7 @@ mod tests {
             ),
             ("key [NX | XX]", "key:key {NX=|XX=}?"),
             ("[EX seconds | KEEPTTL]", "{EX=seconds:integer|KEEPTTL=}?"),
+            ("[AGGREGATE MIN|MAX]", "AGGREGATE={MIN=|MAX=}?"),
             ("<ON | OFF>", "{ON=|OFF=}"),
             (
                 "[TO host port [FORCE]]",
