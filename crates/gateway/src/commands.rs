@@ -4,7 +4,7 @@
 //! Each file declares its commands in `ROWS`. A row holds the description, schedule and handler.
 //! [`COMMANDS`] joins them with the data commands at compile time.
 //!
-//! Replies and error texts match Redis 7.0 wherever they have the same meaning. INFO omits fields
+//! Replies and error texts match Redis 8.8 wherever they have the same meaning. INFO omits fields
 //! that have no true value here, and CONFIG SET reports parameters that have no effect.
 
 mod acl;

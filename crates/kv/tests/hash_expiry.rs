@@ -155,17 +155,11 @@ fn a_new_value_ends_the_time_and_a_number_that_is_counted_keeps_it() {
         ),
         ("HSETEX h GT FIELDS 1 a 1", "unknown argument: GT"),
         ("HSETEX h FIELDS x a 1", "invalid number of fields"),
-        (
-            "HSETEX h FIELDS 2 a 1",
-            "wrong number of arguments for 'hsetex' command",
-        ),
-        (
-            "HSETEX h FIELDS 2 a 1 b",
-            "wrong number of arguments for 'hsetex' command",
-        ),
+        ("HSETEX h FIELDS 2 a 1", "wrong number of arguments"),
+        ("HSETEX h FIELDS 2 a 1 b", "wrong number of arguments"),
         (
             "HGETEX h EX 1 FIELDS",
-            "Number of fields must be a positive integer",
+            "wrong number of arguments for 'hgetex' command",
         ),
     ];
     for (line, error) in refused {

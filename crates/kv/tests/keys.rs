@@ -160,7 +160,7 @@ fn keys_and_scan_filter_by_pattern_and_type() {
         ("SCAN 0 TYPE nosuch", "*2|$1|0|*0|"),
         ("SCAN x", "-ERR invalid cursor|"),
         ("SCAN 99999999999999999999", "-ERR invalid cursor|"),
-        ("SCAN -1", "*2|$1|0|*0|"),
+        ("SCAN -1", "-ERR invalid cursor|"),
         ("SCAN 9007199254740991 COUNT 5", "*2|$1|0|*0|"),
         ("SCAN 9007199254740992", "*2|$1|0|*0|"),
         ("SCAN 0 COUNT 0", SYNTAX),
@@ -172,7 +172,7 @@ fn keys_and_scan_filter_by_pattern_and_type() {
     let mut found = replica.scan_all(1);
     found.sort();
     assert_eq!(found, ["hallo", "hello", "hxllo", "other"]);
-    assert_eq!(replica.scan_page("\"\"", 100).1.len(), 4);
+    assert_eq!(replica.scan_page("+0", 100).1.len(), 4);
     let keys = replica.run("KEYS h[ae]llo");
     assert!(
         keys.starts_with("*2|") && keys.contains("hello") && keys.contains("hallo"),

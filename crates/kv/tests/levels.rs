@@ -59,3 +59,21 @@ fn a_request_tells_its_level() {
     assert_eq!(level("set k v get ifne x"), 2);
     assert_eq!(level("msetex 1 k v"), 2);
 }
+
+/// `quorate/tests/formats.rs` replays a log of release 0.2.0 with all such corrections.
+#[test]
+fn a_script_sees_the_shortest_doubles_from_level_5() {
+    let lines = [
+        "ZADD z 1.1 a",
+        "ZSCORE z a",
+        "EVAL return(redis.call('ZSCORE','z','a')) 0",
+        "EVAL return(redis.call('ECHO',19.99)) 0",
+    ];
+    let old = [
+        "$3|1.1|",
+        "$18|1.1000000000000001|",
+        "$18|19.989999999999998|",
+    ];
+    assert_eq!(apply(4, &lines).0[1..], old);
+    assert_eq!(apply(5, &lines).0[1..], ["$3|1.1|", "$3|1.1|", "$5|19.99|"]);
+}

@@ -7,6 +7,8 @@
 //! Release 0.2.0 (9a34a21) wrote `fixtures/data-4`, at feature level 4. Its snapshot holds the
 //! first part of an MSET, and its log ends within another. The log also has entries that later
 //! levels treat differently: a SORT that outgrows `maxmemory`, and scripts around their last step.
+//! The same release wrote `fixtures/data-4-replies`. Its log has the commands whose results differ
+//! between Redis 7.0 and 8.8, and scripts that store their replies.
 //!
 //! `fixtures/data-1` is in the format of release 0.1.0. It holds an identity, a snapshot, and a log
 //! that continues after it. Never rewrite it. When a disk format changes, add a new directory.
@@ -170,6 +172,9 @@ fn check_level(level: &str, data: &Path, replies: &str, dataset_bytes: &str) {
         .find_map(|line| line.strip_prefix("used_memory_dataset:"));
     assert_eq!(count, Some(dataset_bytes));
 
+    let announced = |node: &harness::Node| text(&node.connect().call(&["INFO", "server"]));
+    assert!(announced(node).contains("redis_version:7.2.4"));
+
     let digest = connection.call(&["DEBUG", "DIGEST"]);
     connection.call(&["CONFIG", "SET", "feature-level-max", "0"]);
     poll("the level rises", || {
@@ -180,6 +185,7 @@ fn check_level(level: &str, data: &Path, replies: &str, dataset_bytes: &str) {
     node.start();
     poll("the node serves reads", || node.is_ready().then_some(()));
     assert_eq!(node.ask(&["DEBUG", "DIGEST"]), digest);
+    assert!(announced(node).contains("redis_version:8.8.0"));
 }
 
 #[test]
@@ -228,4 +234,18 @@ fn a_data_directory_of_level_4_replays_by_its_own_rules() {
     let data = directory.path().join("data");
     copy(&fixture().with_file_name("data-4"), &data);
     check_level("4", &data, include_str!("fixtures/data-4.txt"), "25741755");
+}
+
+#[test]
+fn scripts_in_a_log_of_level_4_see_the_replies_of_their_release() {
+    let _alone = alone();
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let data = directory.path().join("data");
+    copy(&fixture().with_file_name("data-4-replies"), &data);
+    check_level(
+        "4",
+        &data,
+        include_str!("fixtures/data-4-replies.txt"),
+        "6712",
+    );
 }

@@ -49,7 +49,7 @@ fn replies_of_a_pipeline_are_in_order_and_reads_see_the_writes_before_them() {
             ],
         );
         let shown: Vec<String> = replies.iter().map(show).collect();
-        let unknown = "-ERR unknown command 'NOSUCH', with args beginning with: ";
+        let unknown = "-ERR unknown command 'NOSUCH'";
         assert_eq!(
             shown,
             ["nil", "OK", "1", "PONG", "2", unknown, "2", "1", "0"]

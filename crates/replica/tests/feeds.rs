@@ -2,7 +2,7 @@
 
 use crate::common::{Client, World, show};
 
-const NO_KEY: &str = "-NOPERM this user has no permissions to access one of the keys";
+const NO_KEY: &str = "-NOPERM No permissions to access a key";
 
 /// Sends requests with `; ` between them. Returns all that the client has received once the cluster is idle.
 fn run(world: &mut World, client: Client, requests: &str) -> String {
@@ -176,7 +176,7 @@ fn a_user_creates_only_feeds_of_keys_that_it_may_read() {
         ("DELETE f", NO_KEY),
         (
             "CREATE ann:f MATCH shared:* VALUES 1",
-            "-NOPERM this user has no permissions to run the 'dump'",
+            "-NOPERM User ann has no permissions to run the 'dump'",
         ),
         (
             "CREATE ann:f MATCH shared:[ab]* MATCH *:public MATCH bob:public",

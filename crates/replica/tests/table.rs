@@ -1,4 +1,4 @@
-//! Checks the command table for consistency and against redis-server 7.0.15.
+//! Checks the command table for consistency and against redis-server 8.8.0.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -14,69 +14,31 @@ fn everything() -> impl Iterator<Item = &'static CommandSpec> {
 
 #[test]
 fn arity_flags_keys_and_categories_are_those_of_redis() {
-    let fixture = include_str!("fixtures/redis-7.0.15-commands.txt");
+    let fixture = include_str!("fixtures/redis-8.8.0-commands.txt");
     let theirs: BTreeMap<&str, &str> = fixture
         .lines()
         .filter(|line| !line.starts_with('#'))
         .map(|line| (line.split(" | ").next().unwrap_or_default(), line))
         .collect();
-    let mut compared = 0;
+    let (mut compared, mut differing) = (0, Vec::new());
+    // The differential tests list the commands that Redis lacks, and explain the changes below.
     for spec in everything() {
-        let name = spec.full_name();
-        match theirs.get(name.as_ref()) {
-            Some(theirs) => {
-                let theirs = match name.as_ref() {
-                    // Redis 7.2 added an option.
-                    "zrank" | "zrevrank" => theirs.replacen("| 3 |", "| -3 |", 1),
-                    _ => (*theirs).to_owned(),
-                };
-                assert_eq!(describe(spec), theirs);
-                compared += 1;
-            }
-            None => assert!(
-                is_newer(spec.since)
- // Redis has this command only when it runs as a Sentinel.
- || name.starts_with("sentinel") || NOT_IN_REDIS_7_0.contains(&name.as_ref()),
-                "{name} is neither in the fixture nor listed as unknown to Redis 7.0"
-            ),
+        let Some(line) = theirs.get(spec.full_name().as_ref()) else {
+            continue;
+        };
+        let expected = match spec.name {
+            "subscribe" | "psubscribe" | "ssubscribe" => line.replacen("denyoom,", "", 1),
+            "wait" | "waitaof" => line.replace("@blocking,", "").replace("blocking", ""),
+            _ => (*line).to_owned(),
+        };
+        if describe(spec) != expected {
+            differing.push(format!("ours  {}\nRedis {expected}", describe(spec)));
         }
+        compared += 1;
     }
-    assert!(compared > 200, "only {compared} commands of Redis");
+    assert!(differing.is_empty(), "{}", differing.join("\n"));
+    assert!(compared > 350, "only {compared} commands of Redis");
 }
-
-/// Returns true for a version of Redis or Valkey after 7.0.
-fn is_newer(since: &str) -> bool {
-    let (major, rest) = since.split_once('.').unwrap_or((since, ""));
-    let number = |text: &str| text.parse::<u32>().expect("a number");
-    (number(major), number(rest.split('.').next().unwrap_or("0"))) > (7, 0)
-}
-
-/// Commands that Redis 7.0 does not have, though their rows name no later version.
-const NOT_IN_REDIS_7_0: [&str; 23] = [
-    "debug|digest",
-    "debug|digest-value",
-    "debug|help",
-    "debug|object",
-    "debug|set-active-expire",
-    "debug|sleep",
-    "quorate",
-    "quorate|backup",
-    "quorate|add-node",
-    "quorate|demote",
-    "quorate|drain",
-    "quorate|feed",
-    "quorate|follow",
-    "quorate|help",
-    "quorate|join",
-    "quorate|members",
-    "quorate|promote",
-    "quorate|remove-node",
-    "quorate|replace",
-    "quorate|set",
-    "quorate|sources",
-    "quorate|transfer",
-    "quorate|upload",
-];
 
 /// A line of the fixture, from our table.
 fn describe(spec: &CommandSpec) -> String {

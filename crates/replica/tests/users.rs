@@ -4,7 +4,7 @@ use crate::common::{Client, World, show};
 use replica::{UserNews, UsersFile};
 
 const NOAUTH: &str = "-NOAUTH";
-const NO_KEY: &str = "-NOPERM this user has no permissions to access one of the keys";
+const NO_KEY: &str = "-NOPERM No permissions to access a key";
 
 fn ask(world: &mut World, client: Client, line: &str) -> String {
     world.show(client, &Vec::from_iter(line.split(' ')))
@@ -160,7 +160,7 @@ fn scripts_and_functions_have_their_callers_rights_on_every_replica() {
     let library =
         "#!lua name=l\nredis.register_function('f', function() return redis.call('set','b',1) end)";
     assert_eq!(world.show(admin, &["FUNCTION", "LOAD", library]), "l");
-    let refused = "-ERR The user executing the script can't access";
+    let refused = "-ERR ACL failure in script: No permissions to access a key";
     expect(
         &mut world,
         ann,

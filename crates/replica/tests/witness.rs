@@ -88,10 +88,7 @@ fn calls_one_by_one_are_witnessed_at_rising_indices() {
                     ("nil", Some((1, AFTER_ENTRY))),
                     ("OK", Some((2, 0))),
                     ("-ERR value is not an integer or out of range", Some((3, 0))),
-                    (
-                        "-ERR unknown command 'NOSUCH', with args beginning with: ",
-                        None
-                    ),
+                    ("-ERR unknown command 'NOSUCH'", None),
                     ("2", Some((3, AFTER_ENTRY))),
                 ]
             );

@@ -1,8 +1,42 @@
-//! The text of doubles, against what Redis 7.0 (C's `%.17g`) prints.
+//! The text of doubles, against what Redis prints. `tests/redis_server.rs` compares many more.
 
 use proptest::prelude::*;
 
-use super::format_double;
+use super::{DoubleText, format_double};
+
+fn format_long(value: f64) -> String {
+    String::from_utf8_lossy(DoubleText::long(value).as_bytes()).into_owned()
+}
+
+/// The expected texts come from `redis-server` 8.8.0.
+#[test]
+fn prints_what_redis_8_prints() {
+    let table = [
+        "0",
+        "-0",
+        "1.1",
+        "19.99",
+        "-0.25",
+        "0.000001",
+        "1e-7",
+        "0.0012345678",
+        "1.2345678e-4",
+        "1234.1234567",
+        "1.23451234567e+4",
+        "4611686018427387904",
+        "4611686018427389000",
+        "1e+21",
+        "99999999999999990000000",
+        "1.7976931348623157e+308",
+        "2.2250738585072014e-308",
+        "5e-324",
+        "-inf",
+        "nan",
+    ];
+    for text in table {
+        assert_eq!(format_double(text.parse().unwrap()), text);
+    }
+}
 
 /// The expected texts come from `redis-server` 7.0.15.
 #[test]
@@ -10,7 +44,7 @@ use super::format_double;
     clippy::approx_constant,
     reason = "3.141 is what Redis answers to DEBUG PROTOCOL DOUBLE"
 )]
-fn prints_what_redis_prints() {
+fn the_long_form_is_what_redis_7_0_prints() {
     let table = [
         (0.0, "0"),
         (-0.0, "-0"),
@@ -62,27 +96,27 @@ fn prints_what_redis_prints() {
         (f64::NAN, "nan"),
     ];
     for (value, text) in table {
-        assert_eq!(format_double(value), text, "{value:e}");
+        assert_eq!(format_long(value), text, "{value:e}");
     }
 }
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(4096))]
 
-    /// Seventeen digits identify every double.
     #[test]
     fn reads_back_as_the_same_double(bits in any::<u64>()) {
         let value = f64::from_bits(bits);
         prop_assume!(value.is_finite());
-        let text = format_double(value);
-        let back: f64 = text.parse().unwrap();
-        prop_assert_eq!(back.to_bits(), bits, "{}", text);
+        for text in [format_double(value), format_long(value)] {
+            let back: f64 = text.parse().unwrap();
+            prop_assert_eq!(back.to_bits(), bits, "{}", text);
+        }
     }
 
     /// No layout has excess digits or trailing zeros after the point.
     #[test]
     fn has_seventeen_digits_at_most(value in -1e20f64..1e20) {
-        let text = format_double(value);
+        let text = format_long(value);
         let mantissa = text.split('e').next().unwrap_or_default();
         let digits = mantissa.trim_start_matches(['-', '0', '.']).bytes().filter(u8::is_ascii_digit).count();
         prop_assert!(digits <= 17, "{}", text);

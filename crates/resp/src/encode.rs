@@ -40,6 +40,7 @@ pub struct Encoder<'a> {
     /// See [`Encoder::limited`].
     bytes_max: Option<usize>,
     is_cut: bool,
+    has_long_doubles: bool,
 }
 
 impl<'a> Encoder<'a> {
@@ -50,6 +51,7 @@ impl<'a> Encoder<'a> {
             protocol,
             bytes_max: None,
             is_cut: false,
+            has_long_doubles: false,
         }
     }
 
@@ -71,7 +73,19 @@ impl<'a> Encoder<'a> {
             protocol,
             bytes_max: None,
             is_cut: false,
+            has_long_doubles: false,
         }
+    }
+
+    /// Prints doubles with 17 digits from now on, as Redis 7.0 does. A script in an old log entry
+    /// must see the text that it saw when it first ran.
+    pub fn use_long_doubles(&mut self) {
+        self.has_long_doubles = true;
+    }
+
+    /// Returns true after [`use_long_doubles`](Self::use_long_doubles).
+    pub fn has_long_doubles(&self) -> bool {
+        self.has_long_doubles
     }
 
     /// Writes `+text`. Line breaks become spaces, because they would end the reply.
@@ -214,7 +228,19 @@ impl<'a> Encoder<'a> {
     /// A floating point number, in the text of [`format_double`](crate::format_double).
     pub fn double(&mut self, value: f64) {
         if self.out.is_some() {
-            self.number(b',', DoubleText::new(value).as_bytes());
+            self.number(b',', self.double_text(value).as_bytes());
+        }
+    }
+
+    /// Writes a floating point number as a bulk string, in both protocols.
+    pub fn bulk_double(&mut self, value: f64) {
+        self.bulk(self.double_text(value).as_bytes());
+    }
+
+    fn double_text(&self, value: f64) -> DoubleText {
+        match self.has_long_doubles {
+            true => DoubleText::long(value),
+            false => DoubleText::new(value),
         }
     }
 

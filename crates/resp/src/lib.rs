@@ -5,7 +5,7 @@
 //! - [`RequestParser`] splits untrusted client input into arguments. It is incremental, reuses its
 //!   buffers, and never allocates by an announced length.
 //! - [`Encoder`] writes replies into an output buffer. Commands choose the type, and the encoder
-//!   produces the bytes that Redis 7.0 sends in the connection's protocol.
+//!   produces the bytes that Redis sends in the connection's protocol.
 //! - [`ReplyParser`], [`ReplyBuffer`], [`Value`] and [`encode_request`] serve clients, benchmarks
 //!   and tests.
 //! - [`split_args`] and [`render`](Value::render) provide the quoting and output of `redis-cli`.
@@ -42,6 +42,7 @@
 mod double;
 mod encode;
 mod error;
+mod grisu;
 mod inline;
 mod limits;
 mod number;

@@ -1,4 +1,4 @@
-//! The same bytes to a real Redis 7.0, where one is installed: protocol errors, words of inline requests and the
+//! The same bytes to a real Redis 8.8, where one is installed: protocol errors, words of inline requests and the
 //! text of doubles must be equal byte for byte. Without `redis-server` in the path these tests say so and pass.
 
 #![cfg(unix)]
@@ -18,7 +18,7 @@ const SOCKET: &str = "redis.sock";
 struct Redis(harness::Redis);
 
 impl Redis {
-    /// Returns `None` if Redis 7.0 is not installed.
+    /// Returns `None` if Redis 8.8 is not installed.
     fn start(options: &[&str]) -> Option<Redis> {
         harness::Redis::reference(&[&["--unixsocket", SOCKET], options].concat()).map(Redis)
     }
@@ -133,8 +133,9 @@ const ERRORS: &[&[u8]] = &[
 ];
 
 /// Headers and lines that never end. Redis gives up after 64 KiB; we do so after twenty digits of a header.
+/// Redis 8.8.0 never gives up on the length of an argument, so that case is missing.
 fn endless() -> Vec<Vec<u8>> {
-    [b"*".as_slice(), b"*1\r\n$", b""]
+    [b"*".as_slice(), b""]
         .map(|head| [head, &b"1".repeat(66_000)[..]].concat())
         .to_vec()
 }
@@ -219,7 +220,14 @@ fn doubles_are_printed_as_by_redis() {
         f64::INFINITY,
         f64::NEG_INFINITY,
     ]);
-    for shift in 0..600 {
+    // Below a power of two, the gap between doubles halves.
+    scores.extend(
+        (1..2047)
+            .step_by(3)
+            .map(|exponent| f64::from_bits(exponent << 52)),
+    );
+    // The shortest digits are hard to find for about one double in a thousand.
+    for shift in 0..4000 {
         state ^= state << 13;
         state ^= state >> 7;
         state ^= state << 17;

@@ -66,11 +66,7 @@ const TABLE: &[(Write, &[u8], &[u8])] = &[
     (|e| e.push(2), b"*2\r\n", b">2\r\n"),
     (|e| e.double(3.141), b"$5\r\n3.141\r\n", b",3.141\r\n"),
     (|e| e.double(3.0), b"$1\r\n3\r\n", b",3\r\n"),
-    (
-        |e| e.double(0.1),
-        b"$19\r\n0.10000000000000001\r\n",
-        b",0.10000000000000001\r\n",
-    ),
+    (|e| e.double(0.1), b"$3\r\n0.1\r\n", b",0.1\r\n"),
     (|e| e.double(1e100), b"$6\r\n1e+100\r\n", b",1e+100\r\n"),
     (|e| e.double(f64::INFINITY), b"$3\r\ninf\r\n", b",inf\r\n"),
     (

@@ -1,7 +1,7 @@
 //! Lua 5.1 for scripts that every replica runs.
 //!
 //! # What this is
-//! An [`Engine`] compiles programs and runs them as Redis 7.0 does: the same language, library, conversions and
+//! An [`Engine`] compiles programs and runs them as Redis does: the same language, library, conversions and
 //! error texts. Commands of a script go to its [`Host`].
 //!
 //! # Why it is not the C implementation, or another crate
@@ -176,6 +176,9 @@ impl Engine {
         if self.vm.array_mark.is_none() {
             self.vm.reset();
             self.vm.array_mark = Some(unlimited(library::newer::install(&mut self.vm)));
+            if self.source == SCRIPT {
+                unlimited(library::newer::raise_version(&mut self.vm));
+            }
             self.vm.heap.set_mark();
         }
     }

@@ -33,6 +33,7 @@ pub(super) static ROWS: &[CommandSpec] = &[command(454, "acl", -2)
             )
             .session(&in_place(cat)),
         admin_row(472, "deluser", -3, "6.0.0")
+            .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
             .docs("Deletes users.", "O(1)", "username [username ...]")
             .session(&in_place(deluser)),
         admin_row(473, "dryrun", -4, "7.0.0")
@@ -81,6 +82,7 @@ pub(super) static ROWS: &[CommandSpec] = &[command(454, "acl", -2)
             )
             .session(&in_place(log)),
         admin_row(477, "save", 2, "6.0.0")
+            .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
             .docs(
                 "Writes the users into a file.",
                 "O(N), N being the number of users",
@@ -88,11 +90,13 @@ pub(super) static ROWS: &[CommandSpec] = &[command(454, "acl", -2)
             )
             .session(&NO_EFFECT),
         // Dispatch turns this command into a write: see `kv::users::CHANGE`.
-        admin_row(459, "setuser", -3, "6.0.0").docs(
-            "Creates or changes a user.",
-            "O(N), N being the number of rules given",
-            "username [rule [rule ...]]",
-        ),
+        admin_row(459, "setuser", -3, "6.0.0")
+            .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
+            .docs(
+                "Creates or changes a user.",
+                "O(N), N being the number of rules given",
+                "username [rule [rule ...]]",
+            ),
         admin_row(460, "users", 2, "6.0.0")
             .docs(
                 "Lists the names of the users.",
@@ -257,7 +261,7 @@ fn log(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>
     let entries = node.gateway.stats.acl_log.entries();
     out.array(entries.len().min(count));
     for entry in entries.take(count) {
-        out.map(7);
+        out.map(10);
         integer_field(out, "count", entry.count as i64);
         text_field(out, "reason", entry.reason);
         text_field(out, "context", entry.context);
@@ -266,5 +270,8 @@ fn log(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>
         key(out, "age-seconds");
         out.double(node.gateway.now.wall_ms.saturating_sub(entry.wall_ms) as f64 / 1_000.0);
         text_field(out, "client-info", &entry.client);
+        integer_field(out, "entry-id", entry.id as i64);
+        integer_field(out, "timestamp-created", entry.created_ms as i64);
+        integer_field(out, "timestamp-last-updated", entry.wall_ms as i64);
     }
 }

@@ -41,6 +41,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
                 .docs("Sets whether to track the keys of the next command.", "O(1)", "<YES | NO>")
                 .session(&in_place(tracking::caching)),
             client_row(308, "capa", -3, "8.0.0")
+                .flags(&[ALLOW_BUSY])
                 .docs(
                     "Tells the server what the client can do beyond the protocol (Valkey \
                      8.0).",
@@ -111,6 +112,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
                 )
                 .session(&in_place(setinfo)),
             client_row(320, "setname", 3, "2.6.9")
+                .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
                 .docs("Names this connection.", "O(1)", "connection-name")
                 .session(&in_place(setname)),
             client_row(325, "tracking", -3, "6.0.0")

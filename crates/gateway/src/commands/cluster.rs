@@ -24,7 +24,7 @@ const fn setup_row(id: u16, name: &'static str, arity: i32, since: &'static str)
 const fn cluster_row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
     subcommand(id, "cluster", name, arity)
         .in_group(Group::Cluster, since)
-        .flags(&[STALE])
+        .flags(&[LOADING, STALE])
 }
 
 pub(super) static ROWS: &[CommandSpec] = &[
@@ -145,8 +145,9 @@ pub(super) static ROWS: &[CommandSpec] = &[
                 "every node replicates the whole log of its cluster; there is nothing \
                      to assign",
             ),
-        cluster_row(722, "reset", -2, "3.0.0")
-            .flags(&[ADMIN, NOSCRIPT])
+        subcommand(722, "cluster", "reset", -2)
+            .in_group(Group::Cluster, "3.0.0")
+            .flags(&[ADMIN, NOSCRIPT, STALE])
             .docs("Makes a node forget its cluster.", "O(1)", "[HARD | SOFT]")
             .refused(
                 "a node belongs to its cluster for good; start another with an empty \

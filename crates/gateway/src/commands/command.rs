@@ -1,7 +1,7 @@
 //! The COMMAND command, which describes the command table.
 //!
 //! Cluster clients, prompts and proxies use it for routing, hints and finding keys. Replies have
-//! the structure of Redis 7.0, with our own descriptions.
+//! the structure of Redis, with our own descriptions.
 
 mod docs;
 mod help;
@@ -46,14 +46,14 @@ pub(super) static ROWS: &[CommandSpec] = &[command(400, "command", -1)
                 "[command-name [command-name ...]]",
             )
             .session(&in_place(describe)),
-        command_row(403, "getkeys", -4, "2.8.13")
+        command_row(403, "getkeys", -3, "2.8.13")
             .docs(
                 "Lists the keys in a command line.",
                 "O(N), N being the number of arguments",
                 "command [arg ...]",
             )
             .session(&in_place(describe)),
-        command_row(404, "getkeysandflags", -4, "7.0.0")
+        command_row(404, "getkeysandflags", -3, "7.0.0")
             .docs(
                 "Lists the keys in a command line and how each is used.",
                 "O(N), N being the number of arguments",

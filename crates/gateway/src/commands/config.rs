@@ -29,11 +29,13 @@ pub(super) static ROWS: &[CommandSpec] = &[command(409, "config", -2)
             .session(&in_place(get)),
         help_row(411, "config", Group::Server, "5.0.0"),
         subcommand(412, "config", "resetstat", 2)
+            .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
             .in_group(Group::Server, "2.0.0")
             .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
             .docs("Sets the counters of INFO back to zero.", "O(1)", "")
             .session(&in_place(resetstat)),
         subcommand(413, "config", "rewrite", 2)
+            .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
             .in_group(Group::Server, "2.8.0")
             .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
             .docs(

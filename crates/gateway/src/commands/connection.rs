@@ -8,7 +8,7 @@ use super::client::BAD_NAME;
 use super::cluster::is_standalone;
 use super::password::{WRONGPASS, authenticate};
 use super::prelude::*;
-use super::server::{REDIS_VERSION, is_leader};
+use super::server::{is_leader, redis_version};
 use super::{excludes_users, sentinel};
 
 /// Begins the row of a command of this file.
@@ -229,7 +229,7 @@ fn parse_hello<'a>(args: &[&'a [u8]]) -> Result<Hello<'a>, Vec<u8>> {
 fn greet(node: &Node, id: u64, is_sentinel: bool, out: &mut Encoder<'_>) {
     out.map(if is_sentinel { 6 } else { 7 });
     text_field(out, "server", b"redis");
-    text_field(out, "version", REDIS_VERSION);
+    text_field(out, "version", redis_version(node));
     key(out, "proto");
     out.integer(match out.protocol() {
         Protocol::Resp2 => 2,

@@ -17,7 +17,7 @@ use super::persistence;
 use super::prelude::*;
 use super::replication;
 use super::sentinel::reports;
-use super::server::{REDIS_VERSION, connected_followers, is_leader, peers, replica_offset};
+use super::server::{connected_followers, is_leader, peers, redis_version, replica_offset};
 
 pub(super) static ROWS: &[CommandSpec] = &[command(408, "info", -1)
     .in_group(Group::Server, "1.0.0")
@@ -155,7 +155,7 @@ pub(super) fn server(node: &Node, fields: &mut Fields) {
     let info = &gateway.config.info;
     let uptime_seconds = gateway.now.since_us(gateway.started.mono_us) / 1_000_000;
     let hz = 1_000 / gateway.config.tick_ms.max(1);
-    fields.add("redis_version", REDIS_VERSION);
+    fields.add("redis_version", redis_version(node));
     fields.add("server_name", "quorate");
     fields.add("quorate_version", &info.version);
     fields.add("quorate_commit", &info.commit);

@@ -48,7 +48,7 @@ pub(super) static ROWS: &[CommandSpec] = &[command(433, "latency", -2)
             )
             .session(&in_place(latest)),
         latency_row(440, "reset", -2, "2.8.13")
-            .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
+            .tips(&["request_policy:all_nodes", "response_policy:agg_sum"])
             .docs("Removes latency samples.", "O(1)", "[event [event ...]]")
             .session(&in_place(reset)),
     ])];

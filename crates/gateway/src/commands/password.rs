@@ -83,6 +83,8 @@ fn log_entry(
     let cut = |text: &[u8]| Bytes::copy_from_slice(&text[..text.len().min(LOGGED_BYTES_MAX)]);
     let entry = AclLogEntry {
         count: 1,
+        id: 0,
+        created_ms: gateway.now.wall_ms,
         reason: denial.reason.name(),
         context: context.name(),
         object: cut(&denial.object),

@@ -96,9 +96,14 @@ pub(super) static ROWS: &[CommandSpec] = &[
         .session(&in_place(lolwut)),
 ];
 
-/// The Redis version whose behaviour clients may expect. They switch features by it: Sidekiq needs
-/// 7.0, CLIENT SETINFO came with 7.2. Valkey reports the same.
-pub(super) const REDIS_VERSION: &str = "7.2.4";
+/// Returns the Redis version whose commands the cluster has. Clients choose their commands by it, so
+/// it rises only with the feature level that brings those of Redis 8.8.
+pub(super) fn redis_version(node: &Node) -> &'static str {
+    match node.group.machine().feature_level() {
+        ..5 => "7.2.4",
+        _ => "8.8.0",
+    }
+}
 
 /// Returns true on the leader. It owns all hash slots, so Redis clients see it as the master.
 pub(super) fn is_leader(node: &Node) -> bool {

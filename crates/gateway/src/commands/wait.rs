@@ -8,7 +8,6 @@ use super::prelude::*;
 pub(super) static ROWS: &[CommandSpec] = &[
     command(227, "wait", 3)
         .in_group(Group::Generic, "3.0.0")
-        .flags(&[NOSCRIPT])
         .categories(&[category::CONNECTION])
         .tips(&["request_policy:all_shards", "response_policy:agg_min"])
         .docs(
@@ -20,7 +19,6 @@ pub(super) static ROWS: &[CommandSpec] = &[
         .session(&after_copies(wait)),
     command(228, "waitaof", 4)
         .in_group(Group::Generic, "7.2.0")
-        .flags(&[NOSCRIPT])
         .categories(&[category::CONNECTION])
         .tips(&["request_policy:all_shards", "response_policy:agg_min"])
         .docs(

@@ -14,6 +14,7 @@ pub const ACL_REASONS: [&str; 4] = ["auth", "command", "key", "channel"];
 /// The latest refusals, the latest in front.
 #[derive(Debug, Default)]
 pub(crate) struct AclLog {
+    next_id: u64,
     entries: VecDeque<AclLogEntry>,
     /// All refusals of this process, by [`ACL_REASONS`].
     pub(crate) totals: [u64; 4],
@@ -23,6 +24,10 @@ pub(crate) struct AclLog {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct AclLogEntry {
     pub(crate) count: u64,
+    /// Counts the entries of this node from 0. [`AclLog::record`] sets it.
+    pub(crate) id: u64,
+    /// When it was first tried, in milliseconds since the Unix epoch.
+    pub(crate) created_ms: u64,
     pub(crate) reason: &'static str,
     pub(crate) context: &'static str,
     /// The command, key or channel, truncated.
@@ -48,8 +53,17 @@ impl AclLog {
                 && attempt.wall_ms.abs_diff(entry.wall_ms) <= GROUPING_MS
         });
         let before = same.and_then(|place| self.entries.remove(place));
-        let count = before.map_or(0, |entry| entry.count) + attempt.count;
-        self.entries.push_front(AclLogEntry { count, ..attempt });
+        let (id, created_ms, count) = match before {
+            Some(entry) => (entry.id, entry.created_ms, entry.count + attempt.count),
+            None => (self.next_id, attempt.created_ms, attempt.count),
+        };
+        self.next_id = self.next_id.max(id + 1);
+        self.entries.push_front(AclLogEntry {
+            count,
+            id,
+            created_ms,
+            ..attempt
+        });
         self.entries.truncate(entries_max);
     }
 
@@ -75,6 +89,8 @@ mod tests {
     fn attempt(username: &'static str, wall_ms: u64) -> AclLogEntry {
         AclLogEntry {
             count: 1,
+            id: 0,
+            created_ms: wall_ms,
             reason: "auth",
             context: "toplevel",
             object: Bytes::from_static(b"AUTH"),

@@ -19,7 +19,7 @@ use resp::Encoder;
 
 use crate::data::{Entry, Position};
 use crate::runtime::ReadContext;
-use crate::syntax::{errors, glob, or_reply, parse_cursor, parse_integer};
+use crate::syntax::{errors, glob, or_reply, parse_integer};
 use crate::system::NEWER_OPTIONS_LEVEL;
 use crate::work::{Rows, steps};
 
@@ -40,7 +40,7 @@ pub(crate) fn keys(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<
 
 /// `SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]`
 pub(crate) fn scan(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let cursor = or_reply!(out, parse_cursor(args[1]).ok_or("ERR invalid cursor"));
+    let cursor = or_reply!(out, context.parse_cursor(args[1]));
     let mut filter = Filter {
         pattern: None,
         type_name: None,
@@ -208,7 +208,11 @@ mod tests {
             ("1 ", None),
             ("0x10", None),
         ] {
-            assert_eq!(parse_cursor(text.as_bytes()), cursor, "{text:?}");
+            assert_eq!(
+                crate::syntax::parse_cursor(text.as_bytes()),
+                cursor,
+                "{text:?}"
+            );
         }
     }
 }

@@ -3,7 +3,7 @@
 
 use resp::Encoder;
 
-use crate::data::{Digest, Entry, Position, entry_bytes};
+use crate::data::{Digest, Entry, Position, Value, entry_bytes};
 use crate::runtime::{DatabaseChange, ReadContext, WriteContext};
 use crate::syntax::{errors, is_flush_mode, or_reply, parse_integer};
 use crate::system::DATABASE_COUNT;
@@ -89,8 +89,10 @@ fn send_message(
 
 /// `OBJECT ENCODING key`
 pub(crate) fn object_encoding(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    match context.peek(args[2]) {
-        Some(entry) => out.bulk(entry.value.encoding().as_bytes()),
+    match context.peek(args[2]).map(|entry| &entry.value) {
+        // Redis 7.0 has only this encoding of lists.
+        Some(Value::List(_)) if !context.state().answers_as_redis_8() => out.bulk(b"quicklist"),
+        Some(value) => out.bulk(value.encoding().as_bytes()),
         None => out.null(),
     }
 }

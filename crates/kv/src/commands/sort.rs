@@ -10,7 +10,7 @@ use resp::Encoder;
 
 use crate::data::values::list::End;
 use crate::data::{Expiry, KeyEvent, List, StringValue, Value};
-use crate::runtime::{ReadContext, WriteContext};
+use crate::runtime::{ReadContext, State, WriteContext};
 use crate::syntax::{errors, or_reply, parse_double, parse_integer};
 use crate::work::{Row, Rows, Task, steps};
 
@@ -20,6 +20,8 @@ struct Lookup<'f, 's> {
     value_of: &'f dyn Fn(&[u8]) -> Option<&'s Value>,
     /// The time used to check the expiry of hash fields.
     time_ms: u64,
+    /// Reads the number by which an element is sorted.
+    parse_weight: fn(&[u8]) -> Option<f64>,
 }
 
 /// `SORT key [BY pattern] [LIMIT offset count] [GET pattern [GET pattern ...]] [ASC | DESC] [ALPHA]
@@ -29,6 +31,7 @@ pub(crate) fn sort(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enc
     let lookup = Lookup {
         value_of: &|key| context.get(key),
         time_ms: context.expired_by_ms(),
+        parse_weight: weight_parser(context.state()),
     };
     let source = context.get(args[1]);
     let (mut task, (mut rows, mut list)) = context.task::<(Rows, List)>();
@@ -59,6 +62,7 @@ pub(crate) fn sort_read_only(context: &ReadContext<'_>, args: &[&[u8]], out: &mu
     let lookup = Lookup {
         value_of: &|key| context.get(key),
         time_ms: context.now_ms(),
+        parse_weight: weight_parser(context.state()),
     };
     let source = context.get(args[1]);
     let (mut task, mut rows) = context.task::<Rows>();
@@ -188,14 +192,14 @@ impl<'a> Sort<'a> {
         let weight = match by.map(|by| by.find_key(element, lookup)) {
             None if keeps_order => rows.len() as f64,
             None if self.keeps_order || self.is_alpha => 0.0,
-            None => parse_weight(element)?,
+            None => (lookup.parse_weight)(element)?,
             Some(None) => 0.0,
             Some(Some(found)) if self.is_alpha => {
                 // This weight sorts every text after the missing ones.
                 found.with_bytes(|text| rows.push(&[element, text], 1.0, tag));
                 return Some(());
             }
-            Some(Some(found)) => found.with_bytes(parse_weight)?,
+            Some(Some(found)) => found.with_bytes(lookup.parse_weight)?,
         };
         rows.push(&[element], weight, tag);
         Some(())
@@ -250,8 +254,16 @@ impl<'a> Sort<'a> {
     }
 }
 
+/// Redis 8 reads a weight like a score of ZADD.
+fn weight_parser(state: &State) -> fn(&[u8]) -> Option<f64> {
+    match state.answers_as_redis_8() {
+        true => parse_double,
+        false => parse_lenient_weight,
+    }
+}
+
 /// Parses like C's `strtod`: leading space is allowed, and an empty text is 0.
-fn parse_weight(text: &[u8]) -> Option<f64> {
+fn parse_lenient_weight(text: &[u8]) -> Option<f64> {
     let text = text.split(|byte| *byte == 0).next().unwrap_or_default();
     match text {
         [] => Some(0.0),

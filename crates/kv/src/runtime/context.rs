@@ -15,7 +15,7 @@ use super::feeds::DatabaseChange;
 use super::state::State;
 use super::waits::{Pop, ReadWait, Request, WaitEvent, WaitingClient};
 use crate::data::{DataType, Database, Entry, Expiry, Garbage, KeyEvent, NewValue, Updated, Value};
-use crate::syntax::errors;
+use crate::syntax::{errors, parse_cursor, parse_integer};
 use crate::system::{NOTIFY_KEYSPACE_EVENTS, Notifications, Parcel, WaitId};
 use crate::work::{Task, Work, meter, steps};
 
@@ -261,6 +261,17 @@ impl<'a> ReadContext<'a> {
     /// Returns the whole state, for commands that span databases.
     pub(crate) fn state(&self) -> &'a State {
         self.state
+    }
+
+    /// Reads the cursor of SCAN and its relatives. Unlike 7.0, Redis 8 skips leading space, and
+    /// refuses a negative number or an empty text.
+    pub(crate) fn parse_cursor(&self, text: &[u8]) -> Result<u64, &'static str> {
+        let text = match self.state().answers_as_redis_8() {
+            true if parse_integer(text).is_some_and(|it| it < 0) => None,
+            true => Some(text.trim_ascii_start()).filter(|digits| !digits.is_empty()),
+            false => Some(text),
+        };
+        text.and_then(parse_cursor).ok_or("ERR invalid cursor")
     }
 }
 

@@ -346,6 +346,12 @@ impl State {
         self.feature_level
     }
 
+    /// Returns true if commands answer as in Redis 8.8, where that differs from 7.0. A script can
+    /// store any reply, so even the correction of a read or of an error needs a feature level.
+    pub(crate) fn answers_as_redis_8(&self) -> bool {
+        self.feature_level >= crate::system::NEWER_OPTIONS_LEVEL
+    }
+
     pub(crate) fn time_ms(&self) -> u64 {
         self.time_ms
     }

@@ -1,4 +1,4 @@
-//! The error replies that several commands share, in the words of Redis 7.0.
+//! The error replies that several commands share, in the words of Redis.
 //!
 //! Clients and their tests match these texts, so they are part of the interface.
 

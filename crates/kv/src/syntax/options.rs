@@ -36,13 +36,15 @@ pub(crate) fn parse_pick_count(
     count: &[u8],
     options: &[&[u8]],
     option: &[u8],
+    is_redis_8: bool,
 ) -> Result<(i64, bool), &'static str> {
     let count = parse_integer(count).ok_or(errors::NOT_AN_INTEGER)?;
+    let is_too_many = count < -i64::MAX / 2 || (is_redis_8 && count > i64::MAX / 2);
     match options {
         _ if count == i64::MIN => Err(errors::NOT_A_COUNT),
         [] => Ok((count, false)),
         // With the option, the reply has two elements for each pick.
-        [word] if word.eq_ignore_ascii_case(option) => match count < -i64::MAX / 2 {
+        [word] if word.eq_ignore_ascii_case(option) => match is_too_many {
             true => Err("ERR value is out of range"),
             false => Ok((count, true)),
         },

@@ -75,6 +75,7 @@ impl<'a> Scan<'a> {
     pub(crate) fn parse(
         args: &[&'a [u8]],
         no_values: Option<&str>,
+        is_redis_8: bool,
     ) -> Result<Scan<'a>, &'static str> {
         let mut scan = Scan {
             pattern: None,
@@ -86,6 +87,9 @@ impl<'a> Scan<'a> {
             if no_values.is_some_and(|word| option.eq_ignore_ascii_case(word.as_bytes())) {
                 scan.no_values = true;
                 continue;
+            }
+            if is_redis_8 && option.eq_ignore_ascii_case(b"novalues") {
+                return Err("ERR NOVALUES option can only be used in HSCAN");
             }
             let value = options.next().ok_or(errors::SYNTAX)?;
             if option.eq_ignore_ascii_case(b"match") {

@@ -43,6 +43,15 @@ pub(crate) fn install(vm: &mut Vm) -> Result<ArrayMark, Stop> {
     Ok(ArrayMark { metatable, field })
 }
 
+/// Replaces the version of Redis that a script sees.
+pub(crate) fn raise_version(vm: &mut Vm) -> Result<(), Stop> {
+    let redis = library_table(vm, "redis")?;
+    let version = vm.heap.string(b"8.8.0")?;
+    vm.heap.set_field(redis, "REDIS_VERSION", version)?;
+    let number = Value::Number(f64::from(0x0008_0800));
+    vm.heap.set_field(redis, "REDIS_VERSION_NUM", number)
+}
+
 /// Lets a library say `server` for `redis` while it loads. No program can list those globals.
 pub(crate) fn install_for_loading(vm: &mut Vm, globals: TableId) -> Result<(), Stop> {
     let redis = vm.heap.get_field(globals, "redis")?;

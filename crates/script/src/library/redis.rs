@@ -1,4 +1,4 @@
-//! The table `redis`, as in Redis 7.0.
+//! The table `redis`, as in Redis 8.8. Under the coarse rules it is that of Redis 7.0.
 
 mod replies;
 
@@ -24,7 +24,8 @@ const COMMAND_STEPS_MAX: u64 = 1 << 48;
 /// The bytes that `sha1hex` reads in one piece.
 const DIGESTED_BYTES: usize = 16 << 10;
 
-/// The version of Redis that scripts see.
+/// The version of Redis that scripts in old log entries see. Libraries always see it, because each
+/// must register the same functions whenever it is loaded again.
 pub(super) const VERSION: &str = "7.0.15";
 pub(super) const VERSION_NUMBER: f64 = 0x0007_000f as f64;
 
@@ -129,14 +130,19 @@ fn texts(vm: &Vm, arguments: Arguments) -> SmallVec<[&[u8]; 8]> {
 /// Formats a number as a command argument: as an integer if possible, or else with enough digits to
 /// round-trip.
 fn number_argument(vm: &mut Vm, number: f64) -> Result<Value, Raise> {
-    let integer = number as i64;
-    if integer as f64 == number && number.abs() < 2_f64.powi(63) {
+    let (integer, is_coarse) = (number as i64, vm.heap.meter.is_coarse());
+    let integer_bits = if is_coarse { 63 } else { 62 };
+    if integer as f64 == number && number.abs() < (1_u64 << integer_bits) as f64 {
         vm.spend(cost::ITEM)?;
         return Ok(vm
             .heap
             .string(itoa::Buffer::new().format(integer).as_bytes())?);
     }
-    vm.number_text(number, 17).map(Value::String)
+    if is_coarse {
+        return vm.number_text(number, 17).map(Value::String);
+    }
+    vm.spend(cost::formatting(number, 17))?;
+    Ok(vm.heap.string(resp::format_double(number).as_bytes())?)
 }
 
 /// Builds an error in the form that `redis.pcall` returns.
@@ -229,7 +235,10 @@ pub(super) fn log(vm: &mut Vm, host: &mut dyn Host, arguments: Arguments) -> Out
     };
     let level = level as i32;
     if !(0..=3).contains(&level) {
-        return fail(vm, "Invalid debug level.");
+        return match vm.heap.meter.is_coarse() {
+            true => fail(vm, "Invalid debug level."),
+            false => fail(vm, "Invalid log level."),
+        };
     }
     vm.charge(cost::LOG);
     let mut message = vm.new_text();

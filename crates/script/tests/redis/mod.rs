@@ -1,6 +1,6 @@
-//! The same scripts in Redis 7.0 and here give the same replies, byte for byte.
+//! The same scripts in Redis 8.8 and here give the same replies, byte for byte.
 //!
-//! Commands that a script calls here are executed by the same Redis. Without `redis-server` on the machine the
+//! Commands that a script calls here are executed by the same Redis. Without that server on the machine the
 //! test says so and passes.
 
 mod generator;
@@ -94,6 +94,7 @@ fn scripts_reply_as_in_redis() {
         return;
     };
     let mut engine = Engine::new();
+    engine.add_newer_names();
     let (mut count, mut differences) = (0, Vec::new());
     for (name, scripts) in SCRIPTS {
         for source in scripts.split("---\n") {
@@ -127,6 +128,13 @@ fn scripts_reply_as_in_redis() {
         differences.len(),
         differences.join("\n\n")
     );
+}
+
+/// Redis 8.8.0 sends the line feed, which breaks the protocol.
+#[test]
+fn an_error_of_several_lines_is_replied_as_one() {
+    let reply = eval(&mut Engine::new(), &mut NoCommands, r#"error("a\nb")"#);
+    assert!(reply.starts_with(b"-ERR user_script:1: a b script: "));
 }
 
 /// The number of generated programs. `SCRIPT_PROGRAMS` overrides it.

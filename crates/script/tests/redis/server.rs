@@ -8,7 +8,7 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    /// Returns `None` if Redis 7.0 is not installed.
+    /// Returns `None` if Redis 8.8 is not installed.
     pub(crate) fn start() -> Option<Server> {
         let redis = Redis::reference(&[])?;
         Some(Server {

@@ -8,7 +8,7 @@ use crate::client::ClientPort;
 use crate::commands::cluster::{endpoint, node_name, slot_owner};
 use crate::commands::info::Fields;
 use crate::commands::prelude::*;
-use crate::commands::server::{REDIS_VERSION, peers};
+use crate::commands::server::{peers, redis_version};
 
 use super::{current_master, majority, master_name, serves_clients};
 
@@ -128,7 +128,7 @@ pub(in crate::commands) fn role(node: &Node, out: &mut Encoder<'_>) {
 /// The section `server` of INFO for a Sentinel client, which may have given no password.
 pub(in crate::commands) fn server_section(node: &Node, fields: &mut Fields) {
     let gateway = &node.gateway;
-    fields.add("redis_version", REDIS_VERSION);
+    fields.add("redis_version", redis_version(node));
     fields.add("server_name", "quorate");
     fields.add("redis_mode", "sentinel");
     fields.add("run_id", node_name(node, gateway.config.node));

@@ -137,7 +137,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .reads(scan::keys),
     row(210, "scan", -2, "2.8.0")
         .flags(&[READONLY])
-        .tips(&["nondeterministic_output", "request_policy:special"])
+        .tips(&["nondeterministic_output", "request_policy:special", "response_policy:special"])
         .docs(
             "Iterates over the keys, a few at a call; the cursor is valid on every \
              node.",
@@ -147,7 +147,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .reads(scan::scan),
     row(211, "randomkey", 1, "1.0.0")
         .flags(&[READONLY])
-        .tips(&["request_policy:all_shards", "nondeterministic_output"])
+        .tips(&["request_policy:all_shards", "response_policy:special", "nondeterministic_output"])
         .docs("Returns a key picked at random.", "O(1)", "")
         .reads(keys::randomkey),
     row(212, "expire", -3, "1.0.0")

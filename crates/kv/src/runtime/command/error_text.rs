@@ -1,4 +1,4 @@
-//! The errors that come before a command is executed, in the words of Redis 7.0.
+//! The errors that come before a command is executed, in the words of Redis.
 //!
 //! Clients match these texts: several fall back to an older dialect when they see `unknown command`.
 
@@ -15,7 +15,10 @@ pub fn unknown_command(args: &[&[u8]]) -> Vec<u8> {
     let name = args.first().copied().unwrap_or_default();
     let mut text = b"ERR unknown command '".to_vec();
     text.extend_from_slice(shown(name, NAME_BYTES_MAX));
-    text.extend_from_slice(b"', with args beginning with: ");
+    text.push(b'\'');
+    if args.len() > 1 {
+        text.extend_from_slice(b", with args beginning with: ");
+    }
     let arguments_start = text.len();
     for argument in args.iter().skip(1) {
         let used = text.len() - arguments_start;
@@ -90,10 +93,7 @@ mod tests {
             unknown_command(&[b"X", b"a", b"b"]),
             b"ERR unknown command 'X', with args beginning with: 'a' 'b' "
         );
-        assert_eq!(
-            unknown_command(&[b"x\0y"]),
-            b"ERR unknown command 'x', with args beginning with: "
-        );
+        assert_eq!(unknown_command(&[b"x\0y"]), b"ERR unknown command 'x'");
         let long = vec![b'a'; 500];
         let text = unknown_command(&[&long, &long, b"b"]);
         let expected = format!(

@@ -3,7 +3,7 @@
 //! The session layer validates requests against the table, and the log stores its command numbers.
 //! COMMAND, the ACL categories, the prompt's hints and the manual's list of commands are generated
 //! from it. Clients rely on arity, flags, key positions and categories, so a test compares these
-//! with redis-server 7.0.15.
+//! with redis-server 8.8.0.
 
 use std::fmt;
 

@@ -162,6 +162,9 @@ impl<T: Target> Commands<'_, T> {
         };
         let bytes_max = self.reply_bytes_max;
         let out = &mut Encoder::limited(reply, protocol, bytes_max);
+        if !self.target.state().answers_as_redis_8() {
+            out.use_long_doubles();
+        }
         let spec = match permitted::find(self.target.state(), args, T::IS_REPLICATED) {
             Ok(spec) => spec,
             Err(error) => {

@@ -150,7 +150,10 @@ impl State {
         args: &[&[u8]],
     ) -> Result<(), String> {
         self.check_acting(spec, args).map_err(|denial| {
-            let error = denial.error(Context::Script);
+            let error = match self.answers_as_redis_8() {
+                true => denial.error(Context::Script),
+                false => denial.old_script_error(),
+            };
             let mut denials = self.acting.script_denials.borrow_mut();
             if denials.len() < SCRIPT_DENIALS_MAX {
                 denials.push(denial);

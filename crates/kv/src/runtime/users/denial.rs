@@ -7,6 +7,8 @@ pub struct Denial {
     pub reason: Reason,
     /// The command, key, channel or option that was refused.
     pub object: Vec<u8>,
+    /// The name of the user whose rules refused it. Empty if the login failed.
+    user: Box<[u8]>,
 }
 
 /// The kinds of rights, in the order in which they are checked.
@@ -41,45 +43,57 @@ impl Denial {
         Denial {
             reason,
             object: object.into(),
+            user: Box::default(),
         }
+    }
+
+    pub(super) fn of_user(self, name: &[u8]) -> Denial {
+        let user = name.into();
+        Denial { user, ..self }
     }
 
     /// The text of the error reply.
     pub fn error(&self, context: Context) -> String {
-        let object = String::from_utf8_lossy(&self.object);
-        let command = format!("run the '{object}' command");
-        let channels = "access one of the channels used as arguments";
-        let [request, transaction, script] = match self.reason {
+        let (request, transaction) = match self.reason {
             Reason::Login => return "NOAUTH Authentication required.".into(),
             Reason::SortOption => {
+                let option = String::from_utf8_lossy(&self.object);
                 return format!(
-                    "ERR {object} option of SORT denied due to insufficient ACL permissions."
+                    "ERR {option} option of SORT denied due to insufficient ACL permissions."
                 );
             }
-            Reason::Command => [
-                command.as_str(),
+            Reason::Command => (
+                String::from_utf8_lossy(&self.explanation()).into_owned(),
                 "execute the command or subcommand",
-                "run this command or subcommand",
-            ],
-            Reason::Key => [
-                "access one of the keys used as arguments",
+            ),
+            Reason::Key => (
+                "No permissions to access a key".into(),
                 "touch the specified keys",
-                "access at least one of the keys mentioned in the command arguments",
-            ],
-            Reason::Channel => [
-                channels,
-                channels,
-                "publish to the channel mentioned in the command",
-            ],
+            ),
+            Reason::Channel => (
+                "No permissions to access a channel".into(),
+                "access one of the channels used as arguments",
+            ),
         };
         match context {
-            Context::Request => format!("NOPERM this user has no permissions to {request}"),
+            Context::Request => format!("NOPERM {request}"),
             Context::Transaction => format!(
                 "NOPERM ACLs rules changed between the moment the transaction was accumulated and the EXEC \
                  call. This command is no longer allowed for the following reason: no permission to {transaction}"
             ),
-            Context::Script => format!("ERR The user executing the script can't {script}"),
+            Context::Script => format!("ERR ACL failure in script: {request}"),
         }
+    }
+
+    /// The error that a script gets from Redis 7.0, and in an old log entry.
+    pub(super) fn old_script_error(&self) -> String {
+        let action = match self.reason {
+            Reason::Login | Reason::SortOption => return self.error(Context::Script),
+            Reason::Command => "run this command or subcommand",
+            Reason::Key => "access at least one of the keys mentioned in the command arguments",
+            Reason::Channel => "publish to the channel mentioned in the command",
+        };
+        format!("ERR The user executing the script can't {action}")
     }
 
     /// The reply to ACL DRYRUN.
@@ -88,12 +102,15 @@ impl Denial {
             Reason::Command => "run",
             _ => "access",
         };
-        let before = format!("This user has no permissions to {verb} the '");
+        let lack = format!(" has no permissions to {verb} the '");
+        let kind = self.reason.name().as_bytes();
         [
-            before.as_bytes(),
+            b"User ",
+            &*self.user,
+            lack.as_bytes(),
             &self.object,
             b"' ",
-            self.reason.name().as_bytes(),
+            kind,
         ]
         .concat()
     }

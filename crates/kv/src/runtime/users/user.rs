@@ -211,8 +211,8 @@ impl User {
             }
         }
         Err(match furthest {
-            (Reason::Command, _) => Denial::new(Reason::Command, spec.full_name().as_bytes()),
-            (reason, place) => Denial::new(reason, args[place]),
+            (Reason::Command, _) => self.denial(Reason::Command, spec.full_name().as_bytes()),
+            (reason, place) => self.denial(reason, args[place]),
         })
     }
 
@@ -255,9 +255,9 @@ impl User {
                 .filter(|it| it.reads_pattern(pattern))
                 .peekable();
             if readers.peek().is_none() {
-                return Err(Denial::new(Reason::Key, pattern));
+                return Err(self.denial(Reason::Key, pattern));
             } else if dump.is_some_and(|dump| !readers.any(|it| it.allows_command(dump))) {
-                return Err(Denial::new(Reason::Command, b"dump"));
+                return Err(self.denial(Reason::Command, b"dump"));
             }
         }
         Ok(())
@@ -315,6 +315,10 @@ impl User {
         let passwords = self.passwords.iter().map(|digest| format!("#{digest}"));
         let words: Vec<String> = self.flags().map(String::from).chain(passwords).collect();
         words.join(" ").into()
+    }
+
+    fn denial(&self, reason: Reason, object: &[u8]) -> Denial {
+        Denial::new(reason, object).of_user(&self.name)
     }
 
     fn flags(&self) -> impl Iterator<Item = &'static str> {

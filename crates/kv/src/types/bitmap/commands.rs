@@ -70,9 +70,12 @@ pub(crate) fn getbit(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encode
 
 /// `BITCOUNT key [start end [BYTE | BIT]]`
 ///
-/// As in Redis, the arguments are not looked at if there is no such key, and the unit is not if both ends
-/// count from the end and the range ends before it begins.
+/// Redis 7.0 does not look at the arguments if there is no such key, nor at the unit if both ends
+/// count from the end and the range ends before it begins. Redis 8 checks them first.
 pub(crate) fn bitcount(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
+    if context.state().answers_as_redis_8() {
+        or_reply!(out, check_counted(&args[2..]));
+    }
     let string = existing!(context.lookup::<StringValue>(args[1], out), out.integer(0));
     let range = match args[2..] {
         [] => Range::WHOLE,
@@ -109,6 +112,21 @@ pub(crate) fn bitcount(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Enco
     }
 }
 
+/// Checks the range of BITCOUNT.
+fn check_counted(args: &[&[u8]]) -> Result<(), &'static str> {
+    match args {
+        [] => Ok(()),
+        [start, end] | [start, end, _]
+            if parse_integer(start).and(parse_integer(end)).is_none() =>
+        {
+            Err(errors::NOT_AN_INTEGER)
+        }
+        [_, _] => Ok(()),
+        [_, _, unit] if Unit::parse(unit).is_some() => Ok(()),
+        _ => Err(errors::SYNTAX),
+    }
+}
+
 /// Converts a range of a string's bits to a range within its slice at `offset`.
 fn clip(first: u64, last: u64, offset: usize, slice: &[u8]) -> (u64, u64) {
     let base = offset as u64 * 8;
@@ -134,11 +152,15 @@ pub(crate) fn bitpos(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encode
         Some(_) => return out.error("ERR The bit argument must be 1 or 0."),
         None => return out.error(errors::NOT_AN_INTEGER),
     };
+    let range = parse_search(&args[3..]);
+    if context.state().answers_as_redis_8() {
+        or_reply!(out, range);
+    }
     let string = existing!(
         context.lookup::<StringValue>(args[1], out),
         out.integer(if value { -1 } else { 0 })
     );
-    let range = or_reply!(out, parse_search(&args[3..]));
+    let range = or_reply!(out, range);
     let Some((first, last)) = range.bits_of(string) else {
         return out.integer(-1);
     };

@@ -87,10 +87,14 @@ pub(super) fn reply_distance(distance: f64, out: &mut Encoder<'_>) {
     out.bulk(format!("{distance:.4}").as_bytes());
 }
 
-/// Writes a longitude and a latitude with up to 17 decimals.
+/// Writes a longitude and a latitude as doubles. A script in an old log entry gets up to 17 decimals.
 pub(super) fn reply_position(position: &Position, out: &mut Encoder<'_>) {
     out.array(2);
     for coordinate in [position.longitude, position.latitude] {
+        if !out.has_long_doubles() {
+            out.double(coordinate);
+            continue;
+        }
         let text = format!("{coordinate:.17}");
         let text = text.trim_end_matches('0').trim_end_matches('.');
         match out.protocol() {

@@ -7,7 +7,7 @@ use resp::Encoder;
 use crate::data::values::hash::LiveHash;
 use crate::data::{HashValue, KeyEvent};
 use crate::runtime::{ReadContext, Replied, WriteContext};
-use crate::syntax::{errors, existing, or_reply, or_return, parse_cursor, parse_integer};
+use crate::syntax::{errors, existing, or_reply, or_return, parse_integer};
 use crate::types::collection::{Scan, reply_page};
 use crate::work::steps;
 
@@ -79,7 +79,12 @@ pub(crate) fn hdel(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enc
 
 /// `HGETDEL key FIELDS numfields field [field ...]`, of Redis 8.
 pub(crate) fn hgetdel(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let fields = or_reply!(out, named_fields(&args[2..]));
+    let fields = named_fields(&args[2..]);
+    if fields.is_err() && context.state().answers_as_redis_8() {
+        // A wrong type is reported first.
+        or_return!(context.lookup::<HashValue>(args[1], out));
+    }
+    let fields = or_reply!(out, fields);
     let now_ms = context.expired_by_ms();
     update_fields(context, args[1], fields, HDEL, out, |hash, field, out| {
         reply(hash.at(now_ms).get(field), out);
@@ -243,10 +248,11 @@ fn reply_all(context: &ReadContext<'_>, key: &[u8], shown: Shown, out: &mut Enco
 
 /// `HSCAN key cursor [MATCH pattern] [COUNT count] [NOVALUES]`
 pub(crate) fn hscan(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let cursor = or_reply!(out, parse_cursor(args[2]).ok_or("ERR invalid cursor"));
+    let cursor = or_reply!(out, context.parse_cursor(args[2]));
     // Redis does not look at the options if there is no such key.
     let hash = existing!(look_up(context, args[1], out), reply_page(out, 0, 0));
-    let scan = or_reply!(out, Scan::parse(&args[3..], Some("novalues")));
+    let is_redis_8 = context.state().answers_as_redis_8();
+    let scan = or_reply!(out, Scan::parse(&args[3..], Some("novalues"), is_redis_8));
     let Ok(cursor) = u32::try_from(cursor) else {
         return reply_page(out, 0, 0);
     };

@@ -2,6 +2,7 @@
 
 use resp::Encoder;
 
+use super::any_order;
 use super::commands::{HDEL, NOT_A_FIELD_COUNT, look_up, named_fields, update_fields};
 use crate::data::values::hash::TIME_MAX;
 use crate::data::{HashValue, KeyEvent};
@@ -132,15 +133,11 @@ fn expire(
         return;
     }
     let time = or_reply!(out, parse_time(command, args[2], unit, base_ms));
-    let condition = Condition::parse(args[3]);
-    let first = if condition.is_some() { 4 } else { 3 };
-    let fields = match named_fields(&args[first..]) {
-        Ok(fields) => fields,
-        Err(NOT_A_FIELD_COUNT) => {
-            return out.error("ERR Parameter `numFields` should be greater than 0");
-        }
-        Err(error) => return out.error(error),
+    let options = match context.state().answers_as_redis_8() {
+        true => any_order::parse_expire(&args[3..]),
+        false => parse_in_order(&args[3..]).map_err(Vec::from),
     };
+    let (condition, fields) = or_reply!(out, options);
     let now_ms = context.expired_by_ms();
     let (event, success) = match time > now_ms {
         true => (HEXPIRE, CHANGED),
@@ -159,6 +156,17 @@ fn expire(
         out.integer(result);
         result == success
     });
+}
+
+/// Reads `[NX | XX | GT | LT] FIELDS numfields field [field ...]`.
+fn parse_in_order<'a>(
+    args: &'a [&'a [u8]],
+) -> Result<(Option<Condition>, &'a [&'a [u8]]), &'static str> {
+    let condition = Condition::parse(args[0]);
+    match named_fields(&args[usize::from(condition.is_some())..]) {
+        Err(NOT_A_FIELD_COUNT) => Err(any_order::COUNT_BELOW_ONE),
+        fields => Ok((condition, fields?)),
+    }
 }
 
 /// Sets the expiry of an existing field, or removes the field if the time has passed.
@@ -196,7 +204,7 @@ fn reply_times(
 
 /// A condition for the change of an expiry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Condition {
+pub(super) enum Condition {
     WithoutExpiry,
     WithExpiry,
     Later,
@@ -204,7 +212,7 @@ enum Condition {
 }
 
 impl Condition {
-    fn parse(text: &[u8]) -> Option<Condition> {
+    pub(super) fn parse(text: &[u8]) -> Option<Condition> {
         const NAMES: [(&[u8], Condition); 4] = [
             (b"NX", Condition::WithoutExpiry),
             (b"XX", Condition::WithExpiry),

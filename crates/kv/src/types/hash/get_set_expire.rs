@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use resp::Encoder;
 
+use super::any_order;
 use super::commands::{HDEL, HSET, named_fields, reply, update_fields};
 use super::expire::{HEXPIRE, HPERSIST, Unit, expire_field, parse_time};
 use crate::data::HashValue;
@@ -14,7 +15,7 @@ use crate::work::steps;
 
 /// The change that a command makes to its fields' expiries.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Expiry {
+pub(super) enum Expiry {
     /// HGETEX leaves them, HSETEX ends them.
     Default,
     /// `PERSIST` of HGETEX.
@@ -25,7 +26,7 @@ enum Expiry {
 }
 
 /// The unit of EX, PX, EXAT and PXAT, and the point in time that they are counted from.
-fn unit_of(option: &[u8], now_ms: u64) -> Option<(Unit, u64)> {
+pub(super) fn unit_of(option: &[u8], now_ms: u64) -> Option<(Unit, u64)> {
     match option.to_ascii_lowercase().as_slice() {
         b"ex" => Some((Unit::Seconds, now_ms)),
         b"px" => Some((Unit::Milliseconds, now_ms)),
@@ -42,15 +43,11 @@ pub(crate) fn hgetex(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
         return;
     }
     let now_ms = context.expired_by_ms();
-    let (expiry, first) = match unit_of(args[2], context.now_ms()) {
-        Some((unit, base_ms)) => match parse_time("hgetex", args[3], unit, base_ms) {
-            Ok(time) => (Expiry::At(time), 4),
-            Err(error) => return out.error(error),
-        },
-        None if args[2].eq_ignore_ascii_case(b"persist") => (Expiry::End, 3),
-        None => (Expiry::Default, 2),
+    let options = match context.state().answers_as_redis_8() {
+        true => any_order::parse_get(&args[2..], context.now_ms()),
+        false => parse_get_in_order(&args[2..], context.now_ms()).map_err(Vec::from),
     };
-    let fields = or_reply!(out, named_fields(&args[first..]));
+    let (expiry, fields) = or_reply!(out, options);
     let event = match expiry {
         Expiry::At(time) if time > now_ms => HEXPIRE,
         Expiry::At(_) => HDEL,
@@ -70,6 +67,19 @@ pub(crate) fn hgetex(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
     });
 }
 
+/// Reads at most one option of HGETEX, and then its fields.
+fn parse_get_in_order<'a>(
+    args: &'a [&'a [u8]],
+    now_ms: u64,
+) -> Result<(Expiry, &'a [&'a [u8]]), String> {
+    let (expiry, first) = match unit_of(args[0], now_ms) {
+        Some((unit, base_ms)) => (Expiry::At(parse_time("hgetex", args[1], unit, base_ms)?), 2),
+        None if args[0].eq_ignore_ascii_case(b"persist") => (Expiry::End, 1),
+        None => (Expiry::Default, 0),
+    };
+    Ok((expiry, named_fields(&args[first..])?))
+}
+
 /// The arguments of HSETEX.
 #[derive(Debug)]
 struct Setting<'a> {
@@ -85,18 +95,17 @@ struct Setting<'a> {
 impl<'a> Setting<'a> {
     fn parse(args: &'a [&'a [u8]], now_ms: u64, level: u32) -> Result<Setting<'a>, Vec<u8>> {
         let (mut key_must_exist, mut must_exist, mut expiry) = (None, None, Expiry::Default);
+        let (mut pairs, is_any_order) = (None, level >= NEWER_OPTIONS_LEVEL);
         let mut rest = args;
         while let [option, behind @ ..] = rest {
             let is = |name: &str| option.eq_ignore_ascii_case(name.as_bytes());
             let unit = unit_of(option, now_ms);
             rest = behind;
             if is("fields") {
-                let pairs = parse_pairs(behind)?;
-                return Ok(Setting {
-                    key_must_exist,
-                    must_exist,
-                    expiry,
-                    pairs,
+                pairs = Some(match (pairs, is_any_order) {
+                    (Some(_), _) => return Err(any_order::FIELDS_TWICE.into()),
+                    (None, true) => any_order::take_fields("hsetex", &mut rest, 2)?,
+                    (None, false) => parse_pairs(std::mem::take(&mut rest))?,
                 });
             } else if (is("nx") || is("xx")) && level >= NEWER_OPTIONS_LEVEL {
                 if key_must_exist.replace(is("xx")) == Some(is("nx")) {
@@ -125,7 +134,16 @@ impl<'a> Setting<'a> {
                 return Err([b"ERR unknown argument: ", *option].concat());
             }
         }
-        Err("ERR Mandatory argument FIELDS is missing or not at the right position".into())
+        let pairs = pairs.ok_or(match is_any_order {
+            true => any_order::NO_FIELDS,
+            false => "ERR Mandatory argument FIELDS is missing or not at the right position",
+        })?;
+        Ok(Setting {
+            key_must_exist,
+            must_exist,
+            expiry,
+            pairs,
+        })
     }
 }
 

@@ -1,5 +1,6 @@
 //! The commands on hashes.
 
+mod any_order;
 mod commands;
 mod counters;
 mod expire;

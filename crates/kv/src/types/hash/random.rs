@@ -20,7 +20,9 @@ pub(crate) fn hrandfield(context: &ReadContext<'_>, args: &[&[u8]], out: &mut En
         });
         return out.bulk_or_null(field.map(|(field, _)| field));
     };
-    let (count, with_values) = or_reply!(out, parse_pick_count(count, options, b"withvalues"));
+    let is_redis_8 = context.state().answers_as_redis_8();
+    let parsed = parse_pick_count(count, options, b"withvalues", is_redis_8);
+    let (count, with_values) = or_reply!(out, parsed);
     let hash = or_return!(look_up(context, args[1], out));
     let Some(hash) = hash.filter(|_| count != 0) else {
         return out.array(0);

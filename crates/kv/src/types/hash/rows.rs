@@ -2,7 +2,7 @@
 
 use super::{commands, counters, expire, get_set_expire, random};
 use crate::runtime::row::flag::{DENYOOM, FAST, READONLY, WRITE};
-use crate::runtime::row::{access, category, command, keys};
+use crate::runtime::row::{access, category, command, keys, noted};
 use crate::runtime::{Bound, CommandSpec, Group, Propagation};
 
 /// A command on the hash at the first argument.
@@ -252,7 +252,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .writes(expire::hpersist),
     row(1026, "hgetex", -5, "8.0.0")
         .flags(&[WRITE, FAST])
-        .keys(&[keys(1, 0, 1, access::MODIFY)])
+        .keys(&[noted(keys(1, 0, 1, access::MODIFY), "RW and UPDATE because it changes the TTL")])
         .docs(
             "Replies fields of a hash, and may change when they expire.",
             "O(log N) for each field",

@@ -1,7 +1,7 @@
 //! The rows of the command table for lists.
 
 use super::{blocking, commands, moves, search};
-use crate::runtime::row::flag::{BLOCKING, DENYOOM, FAST, MOVABLEKEYS, NOSCRIPT, READONLY, WRITE};
+use crate::runtime::row::flag::{BLOCKING, DENYOOM, FAST, MOVABLEKEYS, READONLY, WRITE};
 use crate::runtime::row::{access, category, command, counted_keys, keys};
 use crate::runtime::{Bound, CommandSpec, Group, Propagation};
 
@@ -182,7 +182,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .propagates(Propagation::Request)
         .writes(moves::lmpop),
     row(917, "blpop", -3, "2.0.0")
-        .flags(&[WRITE, NOSCRIPT, BLOCKING])
+        .flags(&[WRITE, BLOCKING])
         .keys(&[keys(1, -2, 1, access::TAKE)])
         .docs(
             "Removes and replies the first element of the first of several lists that exists, or waits for one.",
@@ -193,7 +193,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .propagates(Propagation::Stated)
         .writes(blocking::blpop),
     row(918, "brpop", -3, "2.0.0")
-        .flags(&[WRITE, NOSCRIPT, BLOCKING])
+        .flags(&[WRITE, BLOCKING])
         .keys(&[keys(1, -2, 1, access::TAKE)])
         .docs(
             "Removes and replies the last element of the first of several lists that exists, or waits for one.",
@@ -204,7 +204,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .propagates(Propagation::Stated)
         .writes(blocking::brpop),
     row(919, "blmove", 6, "6.2.0")
-        .flags(&[WRITE, DENYOOM, NOSCRIPT, BLOCKING])
+        .flags(&[WRITE, DENYOOM, BLOCKING])
         .keys(&[keys(1, 0, 1, access::TAKE), keys(2, 0, 1, access::EXTEND)])
         .docs(
             "Moves an element from an end of a list to an end of another, and replies it. Waits for one if need be.",
@@ -215,7 +215,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .propagates(Propagation::Stated)
         .writes(blocking::blmove),
     row(920, "brpoplpush", 4, "2.2.0")
-        .flags(&[WRITE, DENYOOM, NOSCRIPT, BLOCKING])
+        .flags(&[WRITE, DENYOOM, BLOCKING])
         .keys(&[keys(1, 0, 1, access::TAKE), keys(2, 0, 1, access::EXTEND)])
         .deprecated("6.2.0", "BLMOVE with the RIGHT and LEFT arguments")
         .docs(

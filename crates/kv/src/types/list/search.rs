@@ -40,6 +40,9 @@ pub(super) fn linsert(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut 
 /// `LREM key count element`: the first ones that are equal, the last ones if `count` is negative, all if it is 0.
 pub(super) fn lrem(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let count = or_reply!(out, parse_integer(args[2]).ok_or(errors::NOT_AN_INTEGER));
+    if count == i64::MIN && context.state().answers_as_redis_8() {
+        return out.error(errors::NOT_A_COUNT);
+    }
     let list = existing!(context.lookup::<List>(args[1], out), out.integer(0));
     let options = PositionOptions {
         rank: if count < 0 { -1 } else { 1 },
@@ -93,7 +96,7 @@ impl PositionOptions {
         length_max: 0,
     };
 
-    fn parse(args: &[&[u8]]) -> Result<Self, &'static str> {
+    fn parse(args: &[&[u8]], is_redis_8: bool) -> Result<Self, &'static str> {
         let mut options = PositionOptions::FIRST;
         for option in args.chunks(2) {
             let [name, value] = option else {
@@ -108,6 +111,9 @@ impl PositionOptions {
                 options.rank = parse_integer(value).ok_or(errors::NOT_AN_INTEGER)?;
                 if options.rank == 0 {
                     return Err(RANK_IS_ZERO);
+                }
+                if options.rank == i64::MIN && is_redis_8 {
+                    return Err(errors::NOT_A_COUNT);
                 }
             } else if name.eq_ignore_ascii_case(b"count") {
                 options.count = Some(not_negative("ERR COUNT can't be negative")?);
@@ -155,7 +161,8 @@ impl PositionOptions {
 
 /// `LPOS key element [RANK rank] [COUNT num-matches] [MAXLEN len]`
 pub(super) fn lpos(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let options = or_reply!(out, PositionOptions::parse(&args[3..]));
+    let is_redis_8 = context.state().answers_as_redis_8();
+    let options = or_reply!(out, PositionOptions::parse(&args[3..], is_redis_8));
     let list = or_return!(context.lookup::<List>(args[1], out));
     let (mut task, mut matches) = context.task::<Matches>();
     if let Some(list) = list {

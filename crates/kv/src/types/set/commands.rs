@@ -4,7 +4,7 @@ use resp::Encoder;
 
 use crate::data::{KeyEvent, SetValue};
 use crate::runtime::{ReadContext, WriteContext};
-use crate::syntax::{existing, or_reply, parse_cursor};
+use crate::syntax::{existing, or_reply};
 use crate::types::collection::{Scan, reply_page};
 
 /// `SADD key member [member ...]`
@@ -69,13 +69,14 @@ pub(crate) fn smismember(context: &ReadContext<'_>, args: &[&[u8]], out: &mut En
 
 /// `SSCAN key cursor [MATCH pattern] [COUNT count]`
 pub(crate) fn sscan(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let cursor = or_reply!(out, parse_cursor(args[2]).ok_or("ERR invalid cursor"));
+    let cursor = or_reply!(out, context.parse_cursor(args[2]));
     // Redis does not look at the options if there is no such key.
     let set = existing!(
         context.lookup::<SetValue>(args[1], out),
         reply_page(out, 0, 0)
     );
-    let scan = or_reply!(out, Scan::parse(&args[3..], None));
+    let is_redis_8 = context.state().answers_as_redis_8();
+    let scan = or_reply!(out, Scan::parse(&args[3..], None, is_redis_8));
     let Some(tree) = set.tree() else {
         // A small set is one page.
         let shown: Vec<_> = set.iter().filter(|member| scan.matches(member)).collect();

@@ -116,7 +116,10 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .reads(algebra::sinter),
     row(1111, "sinterstore", -3, "1.0.0")
         .flags(&[WRITE, DENYOOM])
-        .keys(&[keys(1, 0, 1, access::ALTER), keys(2, -1, 1, access::READ)])
+        .keys(&[
+            keys(1, 0, 1, access::OVERWRITE),
+            keys(2, -1, 1, access::READ),
+        ])
         .docs(
             "Stores the members that all sets have.",
             "O(N) of the smallest set, for each set",

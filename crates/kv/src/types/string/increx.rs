@@ -7,7 +7,7 @@ use resp::{Encoder, Protocol};
 use super::set_options::{ExpiryOption, TimeUnit};
 use crate::data::{Expiry, KeyEvent, StringValue};
 use crate::runtime::{Replied, WriteContext};
-use crate::syntax::{Extended, errors, or_reply, parse_integer};
+use crate::syntax::{Extended, errors, parse_integer};
 
 /// The arguments of INCREX.
 #[derive(Debug)]
@@ -212,7 +212,14 @@ impl Bounded<Extended> {
 /// `INCREX key [BYFLOAT increment | BYINT increment] [LBOUND lowerbound] [UBOUND upperbound] [SATURATE] [EX seconds |
 /// PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST] [ENX]`
 pub(crate) fn increx(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let increment = or_reply!(out, Increment::parse(&args[2..]).ok_or(errors::SYNTAX));
+    let is_redis_8 = context.state().answers_as_redis_8();
+    let refuse = |error: &str, out: &mut Encoder<'_>| {
+        let earlier = is_redis_8.then(|| increment_error(&args[2..]));
+        out.error(earlier.flatten().unwrap_or(error));
+    };
+    let Some(increment) = Increment::parse(&args[2..]) else {
+        return refuse(errors::SYNTAX, out);
+    };
     match count(context, args[1], &increment, out) {
         Ok([value, added]) => {
             out.array(2);
@@ -224,8 +231,25 @@ pub(crate) fn increx(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
                 }
             }
         }
-        Err(Some(error)) => out.error(error),
+        Err(Some(error)) => refuse(&error, out),
         Err(None) => {}
+    }
+}
+
+/// Returns the error of an invalid increment. Redis reports it before any in the options after it.
+fn increment_error(args: &[&[u8]]) -> Option<&'static str> {
+    /// The words of all options together.
+    const WORDS_MAX: usize = 10;
+    let mut lengths = (0..=args.len().min(WORDS_MAX)).rev();
+    let valid = lengths.find_map(|length| Increment::parse(&args[..length]))?;
+    let unbounded = Increment {
+        lower: None,
+        upper: None,
+        ..valid
+    };
+    match unbounded.by.0 {
+        Kind::Integer => unbounded.integers().err(),
+        Kind::Float => unbounded.floats().err(),
     }
 }
 

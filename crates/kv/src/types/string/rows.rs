@@ -128,7 +128,6 @@ pub(crate) static ROWS: &[CommandSpec] = &[
     row(110, "msetnx", -3, "1.0.1")
         .flags(&[WRITE, DENYOOM])
         .keys(&[keys(1, -1, 2, access::CREATE)])
-        .tips(&["request_policy:multi_shard", "response_policy:agg_min"])
         .docs(
             "Sets several keys to strings, unless any of them exists.",
             "O(N), N being the number of keys",

@@ -1,7 +1,7 @@
 //! The rows of the command table for sorted sets.
 
 use super::{algebra, blocking, commands, pop, range, walk};
-use crate::runtime::row::flag::{BLOCKING, DENYOOM, FAST, MOVABLEKEYS, NOSCRIPT, READONLY, WRITE};
+use crate::runtime::row::flag::{BLOCKING, DENYOOM, FAST, MOVABLEKEYS, READONLY, WRITE};
 use crate::runtime::row::{access, category, command, counted_keys, keys};
 use crate::runtime::{Bound, CommandSpec, Group, Propagation};
 
@@ -245,7 +245,7 @@ row(1229, "zintercard", -3, "7.0.0").flags(&[READONLY, MOVABLEKEYS]).keys(&[coun
 row(1230, "zdiff", -3, "6.2.0").flags(&[READONLY, MOVABLEKEYS]).keys(&[counted_keys(1, 1, access::READ)]).docs("Replies the members that only the first sorted set has.","O(N) of the first sorted set, for each","numkeys key [key ...] [WITHSCORES]").reads(algebra::zdiff),
 row(1231, "zdiffstore", -4, "6.2.0").flags(&[WRITE, DENYOOM, MOVABLEKEYS]).keys(&[keys(1, 0, 1, access::OVERWRITE), counted_keys(2, 1, access::READ)]).docs("Stores the members that only the first sorted set has.","O(N) of the first sorted set, for each","destination numkeys key [key ...]").propagates(Propagation::Request).writes(algebra::zdiffstore),
     row(1240, "bzpopmin", -3, "5.0.0")
-        .flags(&[WRITE, NOSCRIPT, FAST, BLOCKING])
+        .flags(&[WRITE, FAST, BLOCKING])
         .keys(&[keys(1, -2, 1, access::TAKE)])
         .docs(
             "Takes the member with the least score out of the first sorted set that is there, or waits for one.",
@@ -256,7 +256,7 @@ row(1231, "zdiffstore", -4, "6.2.0").flags(&[WRITE, DENYOOM, MOVABLEKEYS]).keys(
         .propagates(Propagation::Stated)
         .writes(blocking::bzpopmin),
     row(1241, "bzpopmax", -3, "5.0.0")
-        .flags(&[WRITE, NOSCRIPT, FAST, BLOCKING])
+        .flags(&[WRITE, FAST, BLOCKING])
         .keys(&[keys(1, -2, 1, access::TAKE)])
         .docs(
             "Takes the member with the greatest score out of the first sorted set that is there, or waits for one.",

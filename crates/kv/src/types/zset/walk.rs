@@ -5,20 +5,21 @@ use resp::Encoder;
 use super::range::{begin_members, reply_member};
 use crate::data::{Random, ZSetValue};
 use crate::runtime::ReadContext;
-use crate::syntax::{existing, or_reply, or_return, parse_cursor, parse_pick_count};
+use crate::syntax::{existing, or_reply, or_return, parse_pick_count};
 use crate::system::NEWER_OPTIONS_LEVEL;
 use crate::types::collection::{Picks, Scan, reply_page};
 
 /// `ZSCAN key cursor [MATCH pattern] [COUNT count] [NOSCORES]`
 pub(crate) fn zscan(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let cursor = or_reply!(out, parse_cursor(args[2]).ok_or("ERR invalid cursor"));
+    let cursor = or_reply!(out, context.parse_cursor(args[2]));
     // Redis does not look at the options if there is no such key.
     let zset = existing!(
         context.lookup::<ZSetValue>(args[1], out),
         reply_page(out, 0, 0)
     );
     let no_scores = (context.state().feature_level() >= NEWER_OPTIONS_LEVEL).then_some("noscores");
-    let scan = or_reply!(out, Scan::parse(&args[3..], no_scores));
+    let is_redis_8 = context.state().answers_as_redis_8();
+    let scan = or_reply!(out, Scan::parse(&args[3..], no_scores, is_redis_8));
     let width = if scan.no_values { 1 } else { 2 };
     let reply = |member: &[u8], score: f64, out: &mut Encoder<'_>| {
         out.bulk(member);
@@ -26,7 +27,7 @@ pub(crate) fn zscan(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder
             return;
         }
         // ZSCAN replies with scores as text in both protocols.
-        out.bulk(resp::format_double(score).as_bytes());
+        out.bulk_double(score);
     };
     let Some(tree) = zset.by_member() else {
         // A small collection is one page.
@@ -53,7 +54,9 @@ pub(crate) fn zrandmember(context: &ReadContext<'_>, args: &[&[u8]], out: &mut E
         let member = zset.and_then(|zset| zset.at(random.below(zset.len())));
         return out.bulk_or_null(member.map(|(member, _)| member));
     };
-    let (count, with_scores) = or_reply!(out, parse_pick_count(count, options, b"withscores"));
+    let is_redis_8 = context.state().answers_as_redis_8();
+    let parsed = parse_pick_count(count, options, b"withscores", is_redis_8);
+    let (count, with_scores) = or_reply!(out, parsed);
     let zset = or_return!(context.lookup::<ZSetValue>(args[1], out));
     let Some(zset) = zset.filter(|_| count != 0) else {
         return out.array(0);

@@ -48,6 +48,12 @@ return redis.setresp(4)
 ---
 return redis.log(1)
 ---
+return redis.log(7, "x")
+---
+local t = {} for i, n in ipairs({19.99, 1 / 3, 1e-7, 2^62, -2^62, 2^62 + 2^10, 2^63, 1e23, -1 / 0}) do t[i] = redis.call("ECHO", n) end return t
+---
+return {double = 1.1}
+---
 return redis.log(redis.LOG_DEBUG, "x")
 ---
 redis.setresp(3) return {true, false}

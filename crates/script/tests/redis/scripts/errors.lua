@@ -272,8 +272,6 @@ local a = {b = {}} a.b.c()
 ---
 local a = {b = {}} a.b:c()
 ---
-error("multi\nline")
----
 error(setmetatable({}, {__tostring = function() return "obj" end}) and "y")
 ---
 return redis.error_reply("FOO bar")

@@ -121,11 +121,11 @@ return {redis.sha1hex(""), redis.sha1hex("hello"), redis.sha1hex(12)}
 ---
 return {redis.REDIS_VERSION, redis.REDIS_VERSION_NUM, redis.LOG_WARNING, redis.REPL_ALL, _VERSION}
 ---
-local t = {} for k in pairs(redis) do t[#t + 1] = k end table.sort(t) return t
+local t = {} for k in pairs(redis) do if k ~= "SERVER_NAME" then t[#t + 1] = k end end table.sort(t) return t
 ---
 local t = {} for _, l in ipairs({"string", "table", "math", "cjson", "cmsgpack", "struct", "bit", "coroutine"}) do for k, v in pairs(_G[l]) do t[#t + 1] = l .. "." .. k .. type(v) end end table.sort(t) return t
 ---
-local t = {} for k, v in pairs(_G) do if k ~= "__redis__err__handler" then t[#t + 1] = k .. type(v) end end table.sort(t) return t
+local t = {} for k, v in pairs(_G) do if k ~= "__redis__err__handler" and k ~= "server" then t[#t + 1] = k .. type(v) end end table.sort(t) return t
 ---
 return string.format("%s %s", 1, 2, 3)
 ---

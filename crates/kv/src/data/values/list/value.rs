@@ -1,6 +1,6 @@
 //! The list type.
 //!
-//! A small list is a strip, a large one a tree. Nothing shows which: Redis 7.0 calls both `quicklist`.
+//! A small list is a strip, a large one a tree. Nothing shows which, not even `OBJECT ENCODING`.
 //! Replicas may differ in that, so a list makes its own charges, and mutes those of its container.
 
 use std::hash::Hasher;
@@ -20,6 +20,9 @@ use crate::work::{Task, meter};
 /// The size above which a list of several elements becomes a tree. It bounds the bytes that a
 /// change copies.
 pub(super) const SMALL_BYTES_MAX: usize = 2_000;
+
+/// The size up to which Redis keeps a list in one listpack.
+const LISTPACK_BYTES_MAX: usize = 8 << 10;
 
 /// The number of elements that are always removed one by one, without a rebuild.
 const REMOVED_ALONE_MAX: usize = 64;
@@ -227,7 +230,14 @@ impl DataType for List {
     const NUMBER: u8 = 1;
 
     fn encoding(&self) -> &'static str {
-        "quicklist"
+        let bytes = match self {
+            List::Small(strip) => strip.packed_bytes(),
+            List::Large(tree) => tree.packed_bytes(),
+        };
+        match bytes {
+            ..=LISTPACK_BYTES_MAX => "listpack",
+            _ => "quicklist",
+        }
     }
 
     fn is_absent(&self) -> bool {
