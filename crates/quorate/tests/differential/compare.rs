@@ -11,6 +11,8 @@ pub enum Mode {
     Clock(i64),
     /// The same elements in any order.
     Unordered,
+    /// The same fields and values, with the fields in any order.
+    UnorderedPairs,
     /// Only the types must match.
     Kind,
     /// Like `Exact`, but the caller compares arrays element by element, each in its command's mode.
@@ -25,6 +27,12 @@ pub fn mode(command: &[Vec<u8>]) -> Mode {
     match (word(0).as_str(), word(1).as_str()) {
         ("ttl" | "expiretime", _) => Mode::Clock(3),
         ("pttl" | "pexpiretime", _) => Mode::Clock(3000),
+        ("httl" | "hexpiretime", _) => Mode::Clock(3),
+        ("hpttl" | "hpexpiretime", _) => Mode::Clock(3000),
+        ("smembers" | "sinter" | "sunion" | "sdiff" | "sscan", _) => Mode::Unordered,
+        // Redis orders the fields of a small hash by their expiries.
+        ("hkeys" | "hvals" | "hscan", _) => Mode::Unordered,
+        ("hgetall", _) => Mode::UnorderedPairs,
         // Redis counts a key that was stored already expired, until it next accesses the key.
         ("dbsize", _) => Mode::Clock(5),
         ("object", "idletime") => Mode::Clock(100),
@@ -51,7 +59,30 @@ pub fn are_equal(mode: Mode, left: &Reply, right: &Reply) -> bool {
         (Mode::Clock(tolerance), Value::Integer(left), Value::Integer(right)) => {
             left == right || (*left >= 0 && *right >= 0 && (left - right).abs() <= tolerance)
         }
-        (Mode::Unordered, Value::Array(left), Value::Array(right)) => sorted(left) == sorted(right),
+        (Mode::Clock(_), Value::Array(left), Value::Array(right)) => {
+            let alone =
+                |value: &Value| (value.clone(), sorted(std::slice::from_ref(value)).concat());
+            let mut pairs = left.iter().zip(right);
+            left.len() == right.len()
+                && pairs.all(|(left, right)| are_equal(mode, &alone(left), &alone(right)))
+        }
+        (Mode::Unordered, Value::Array(left), Value::Array(right))
+        | (Mode::Unordered, Value::Set(left), Value::Set(right)) => match (&left[..], &right[..]) {
+            // A cursor and a page.
+            ([cursor, Value::Array(left)], [other, Value::Array(right)]) => {
+                cursor == other && sorted(left) == sorted(right)
+            }
+            _ => sorted(left) == sorted(right),
+        },
+        (Mode::UnorderedPairs, Value::Array(left), Value::Array(right)) => {
+            let pairs = |values: &[Value]| {
+                Vec::from_iter(values.chunks(2).map(|pair| Value::Array(pair.to_vec())))
+            };
+            sorted(&pairs(left)) == sorted(&pairs(right))
+        }
+        (Mode::UnorderedPairs, Value::Map(left), Value::Map(right)) => {
+            left.len() == right.len() && left.iter().all(|pair| right.contains(pair))
+        }
         (Mode::Kind, Value::Error(left), Value::Error(right)) => left == right,
         (Mode::Kind, left, right) => std::mem::discriminant(left) == std::mem::discriminant(right),
         _ => left.1 == right.1,

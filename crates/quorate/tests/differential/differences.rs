@@ -5,8 +5,8 @@ use super::generator::Command;
 
 /// One intended difference.
 pub struct Difference {
-    /// A prefix of the command's words. A final `$` requires an exact match.
-    command: Vec<String>,
+    /// Prefixes of the commands' words. A final `$` requires an exact match.
+    commands: Vec<Vec<String>>,
     /// A prefix of Redis's encoded reply. Empty matches anything.
     redis: String,
     /// A prefix of our reply.
@@ -52,7 +52,8 @@ impl Difference {
         let example = text("example").unwrap_or_default();
         assert!(raw.is_some() || !example.is_empty(), "no example: {entry}");
         Difference {
-            command: text("command").map(words).unwrap_or_default(),
+            commands: text("command")
+                .map_or_else(Vec::new, |all| all.split(", ").map(words).collect()),
             redis: text("redis").unwrap_or_default().to_owned(),
             quorate: text("quorate").unwrap_or_default().to_owned(),
             example: example
@@ -85,23 +86,26 @@ impl Difference {
     }
 
     fn is_about(&self, command: &[Vec<u8>]) -> bool {
-        let (words, is_whole) = match self.command.as_slice() {
-            [] => return false,
-            [words @ .., end] if end == "$" => (words, true),
-            words => (words, false),
-        };
-        words.len() <= command.len()
-            && (!is_whole || words.len() == command.len())
-            && words
-                .iter()
-                .zip(command)
-                .all(|(word, argument)| match word.strip_suffix('*') {
-                    Some(prefix) => argument.starts_with(prefix.as_bytes()),
-                    None => word == "?" || argument.eq_ignore_ascii_case(word.as_bytes()),
-                })
+        self.commands.iter().any(|words| begins(command, words))
     }
 
     fn fits(&self, redis: &[u8], quorate: &[u8]) -> bool {
         redis.starts_with(self.redis.as_bytes()) && quorate.starts_with(self.quorate.as_bytes())
     }
+}
+
+fn begins(command: &[Vec<u8>], words: &[String]) -> bool {
+    let (words, is_whole) = match words {
+        [words @ .., end] if end == "$" => (words, true),
+        words => (words, false),
+    };
+    words.len() <= command.len()
+        && (!is_whole || words.len() == command.len())
+        && words
+            .iter()
+            .zip(command)
+            .all(|(word, argument)| match word.strip_suffix('*') {
+                Some(prefix) => argument.starts_with(prefix.as_bytes()),
+                None => word == "?" || argument.eq_ignore_ascii_case(word.as_bytes()),
+            })
 }

@@ -30,11 +30,56 @@ fn compare(start: fn() -> Option<Servers>, generate: fn(&mut Generator) -> Comma
 }
 
 #[test]
-fn lists_answer_as_in_redis() {
-    compare(Servers::start, Generator::list);
+fn hashes_answer_as_in_redis() {
+    compare(Servers::start, |generator| generator.of_family("hashes"));
 }
 
 #[test]
-fn lists_answer_as_in_valkey() {
-    compare(Servers::with_valkey, Generator::list);
+fn field_times_answer_as_in_redis() {
+    compare(Servers::start, |generator| {
+        generator.of_family("field_times")
+    });
+}
+
+#[test]
+fn sets_answer_as_in_redis() {
+    compare(Servers::start, |generator| generator.of_family("sets"));
+}
+
+#[test]
+fn sorted_sets_answer_as_in_redis() {
+    compare(Servers::start, |generator| {
+        generator.of_family("sorted_sets")
+    });
+}
+
+#[test]
+fn places_answer_as_in_redis() {
+    compare(Servers::start, |generator| generator.of_family("geo"));
+}
+
+#[test]
+fn hyperloglogs_answer_as_in_redis() {
+    compare(Servers::start, |generator| {
+        generator.of_family("hyperloglogs")
+    });
+}
+
+#[test]
+fn sorted_copies_answer_as_in_redis() {
+    compare(Servers::start, |generator| generator.of_family("sort"));
+}
+
+#[test]
+fn newer_strings_answer_as_in_redis() {
+    compare(Servers::start, |generator| {
+        generator.of_family("newer_strings")
+    });
+}
+
+#[test]
+fn conditional_writes_answer_as_in_valkey() {
+    compare(Servers::with_valkey, |generator| {
+        generator.of_family("valkey_strings")
+    });
 }

@@ -3,6 +3,7 @@
 //! There are few keys, so most commands interact. TTLs are far apart (see [`Generator::seconds`]),
 //! so replies do not depend on a server's speed or clock.
 
+mod grammar;
 mod lists;
 
 /// SplitMix64: small, and good enough to draw test data.
@@ -169,6 +170,9 @@ impl Generator {
             _ => self.server(),
         };
         self.spoil(&mut command);
+        if self.random.percent(1) {
+            command = self.unknown();
+        }
         command
     }
 
@@ -182,9 +186,9 @@ impl Generator {
                 command[index] = self.garbage();
             }
             3..8 => command[0] = self.mixed_case(&command[0].clone()),
-            8 => *command = self.unknown(),
             _ => {}
         }
+        avoid_differences(command);
     }
 
     fn mixed_case(&mut self, word: &[u8]) -> Vec<u8> {
@@ -699,11 +703,7 @@ impl Generator {
                 "abc"
             ],
             12 => command!["AUTH", self.value()],
-            13 => command![
-                "AUTH",
-                self.random.pick(&["default", "nobody"]),
-                self.value()
-            ],
+            13 => command!["AUTH", "default", self.value()],
             14 => command!["HELLO", self.random.pick(&["4", "1", "abc", "-1", "0"])],
             _ => command!["PUBLISH", "nobody-listens", self.value()],
         }
@@ -751,6 +751,16 @@ impl Generator {
             12 => command!["CONFIG", self.random.pick(&["bogus", "GET", "SET"])],
             _ => command!["DBSIZE"],
         }
+    }
+}
+
+/// Changes the commands after which the servers would diverge: see `differences.toml`.
+fn avoid_differences(command: &mut Command) {
+    match (&command[0].to_ascii_lowercase()[..], &mut command[1..]) {
+        (b"auth", [user, _]) => *user = b"default".to_vec(),
+        (b"lset", [_, index, _]) if index.len() > 9 => *index = b"100000".to_vec(),
+        (b"hsetex", _) => command.retain(|word| word != b"NX" && word != b"XX"),
+        _ => {}
     }
 }
 

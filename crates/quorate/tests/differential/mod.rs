@@ -1,12 +1,14 @@
-//! Sends the same commands to Redis 7.0 and Quorate, and compares the replies byte for byte.
+//! Sends the same commands to Redis 8.8 and Quorate, and compares the replies byte for byte.
+//! Valkey 9.1 is the reference for the commands that only it has.
 //!
-//! The tests are skipped with a message unless `redis-server` is in the PATH. They use a fixed
-//! seed. Set `QUORATE_DIFFERENTIAL_SEED` and `QUORATE_DIFFERENTIAL_COMMANDS` to search further.
+//! The tests are skipped with a message until `testing/harness/install-references` has run.
+//! Their seed is fixed. `QUORATE_DIFFERENTIAL_SEED` and `QUORATE_DIFFERENTIAL_COMMANDS` search further.
 //! `differences.toml` lists the intended differences with reasons, and an outdated entry fails the
 //! test.
 
 #![allow(unreachable_pub, reason = "nothing of a test is public")]
 
+mod absent;
 mod compare;
 mod differences;
 mod families;
@@ -95,9 +97,10 @@ impl Report {
         {
             std::fs::write(path, history.join("\n")).expect("the trace can be written");
         }
+        let is_about_another = command[0].eq_ignore_ascii_case(b"command");
         let words = command
             .iter()
-            .take(2)
+            .take(2 + usize::from(is_about_another))
             .map(|word| String::from_utf8_lossy(word).to_lowercase());
         let name: Vec<String> = words.collect();
         if self.lines.len() < REPORTED_MAX && self.names.insert(name.join(" ")) {
@@ -330,55 +333,24 @@ const DANGEROUS: &[&str] = &[
     "flushall",
     "flushdb",
     "hello",
-    // It changes data with no argument but a key, and Redis 7.0 does not have it.
-    "increx",
 ];
 
-#[test]
-fn every_command_of_the_table_answers_alike_to_any_number_of_arguments() {
-    const ARGUMENTS: [&[u8]; 4] = [b"key", b"abc", b"1000000", b"-1"];
-    let _alone = alone();
-    let Some(servers) = Servers::start() else {
+/// Compares the rows of our table with Redis, or with Valkey if only that has the command.
+/// `compare` gets the rows without subcommands.
+fn compare_rows(mut compare: impl FnMut(&Servers, &CommandSpec, &mut Report)) {
+    let (Some(redis), Some(valkey)) = (Servers::start(), Servers::with_valkey()) else {
         return;
     };
-    let mut random = Random::new(seed());
+    let (of_redis, of_valkey) = (redis.command_names(), valkey.command_names());
     let mut report = Report::new();
-    for name in ["RESP2", "RESP3"] {
-        let mut connection = Tracked::open(&servers, name);
-        let mut try_all = |words: &[&str], report: &mut Report| {
-            for count in 0..7 {
-                let mut command: Command = words.iter().map(|word| Vec::from(*word)).collect();
-                for index in 0..count {
-                    let argument = if index == 0 {
-                        "key".as_bytes()
-                    } else {
-                        random.pick(&ARGUMENTS)
-                    };
-                    command.push(argument.to_vec());
-                }
-                // Use a new connection, because some commands change its state.
-                connection = Tracked::open(&servers, name);
-                connection.batch(&[command, command!["PING"]], report);
-            }
-        };
-        for spec in replica::COMMANDS.all() {
-            if DANGEROUS.contains(&spec.name) {
-                continue;
-            }
-            if spec.subcommands.is_empty() {
-                try_all(&[spec.name], &mut report);
-            }
-            for subcommand in spec.subcommands {
-                let is_safe = !matches!(
-                    (spec.name, subcommand.name),
-                    ("client", "pause" | "reply" | "kill" | "list" | "info")
-                        | ("acl", "setuser" | "deluser" | "load" | "save")
-                        | ("config", "rewrite" | "set")
-                        | ("module", "load" | "loadex")
-                );
-                if is_safe {
-                    try_all(&[spec.name, subcommand.name], &mut report);
-                }
+    for spec in replica::COMMANDS.all() {
+        let rows = std::iter::once(spec).chain(spec.subcommands);
+        for row in rows.filter(|row| row.subcommands.is_empty()) {
+            // `absent.rs` lists the commands that neither has.
+            if of_redis.contains(&*row.full_name()) {
+                compare(&redis, row, &mut report);
+            } else if of_valkey.contains(&*row.full_name()) {
+                compare(&valkey, row, &mut report);
             }
         }
     }
@@ -386,31 +358,48 @@ fn every_command_of_the_table_answers_alike_to_any_number_of_arguments() {
 }
 
 #[test]
-fn the_table_describes_commands_as_redis_does() {
+fn every_command_of_the_table_answers_alike_to_any_number_of_arguments() {
+    const ARGUMENTS: [&[u8]; 4] = [b"key", b"abc", b"1000000", b"-1"];
     let _alone = alone();
-    let Some(servers) = Servers::start() else {
-        return;
-    };
-    let mut report = Report::new();
-    for name in ["RESP2", "RESP3"] {
-        let mut connection = Tracked::open(&servers, name);
-        let mut specs: Vec<&CommandSpec> = Vec::new();
-        for spec in replica::COMMANDS.all() {
-            specs.push(spec);
-            specs.extend(spec.subcommands);
+    let mut random = Random::new(seed());
+    compare_rows(|servers, spec, report| {
+        let full_name = spec.full_name();
+        let words: Command = full_name.split('|').map(Vec::from).collect();
+        let is_dangerous = matches!(
+            (spec.container, spec.name),
+            ("client", "pause" | "reply" | "kill" | "list" | "info")
+                | ("acl", "setuser" | "deluser" | "load" | "save")
+                | ("config", "rewrite" | "set")
+                | ("module", "load" | "loadex")
+        );
+        if is_dangerous || DANGEROUS.iter().any(|name| name.as_bytes() == words[0]) {
+            return;
         }
-        for spec in specs {
-            let full_name = match spec.container {
-                "" => spec.name.to_owned(),
-                container => format!("{container}|{}", spec.name),
-            };
-            // The reply of a container holds those of its subcommands, which are compared one by one.
-            if spec.subcommands.is_empty() {
-                connection.batch(&[command!["COMMAND", "INFO", full_name]], &mut report);
+        for name in ["RESP2", "RESP3"] {
+            let mut command = words.clone();
+            for count in 0..7 {
+                command.truncate(words.len());
+                command.extend((0..count).map(|index| match index {
+                    0 => b"key".to_vec(),
+                    _ => random.pick(&ARGUMENTS).to_vec(),
+                }));
+                // Use a new connection, because some commands change its state.
+                let mut connection = Tracked::open(servers, name);
+                connection.batch(&[command.clone(), command!["PING"]], report);
             }
         }
-    }
-    report.finish();
+    });
+}
+
+#[test]
+fn the_table_describes_commands_as_redis_does() {
+    let _alone = alone();
+    compare_rows(|servers, spec, report| {
+        let request = [command!["COMMAND", "INFO", spec.full_name().as_bytes()]];
+        for name in ["RESP2", "RESP3"] {
+            Tracked::open(servers, name).batch(&request, report);
+        }
+    });
 }
 
 #[test]
@@ -565,7 +554,9 @@ const RAW: &[&[u8]] = &[
     b"HELLO 5\r\n",
     b"HELLO abc\r\n",
     b"HELLO 3 SETNAME a\\ b\r\n",
-    b"AUTH a\r\nAUTH a b\r\nAUTH a b c\r\n",
+    b"AUTH a\r\n",
+    b"AUTH a b\r\n",
+    b"AUTH a b c\r\n",
     b"QUIT\r\nPING\r\n",
     b"QUIT now\r\n",
     b"POST / HTTP/1.1\r\n\r\n",
@@ -640,7 +631,7 @@ fn raw_bytes_get_equal_answers_and_ends() {
     report.finish();
 }
 
-/// Removes the server name, version, connection id and mode from HELLO replies.
+/// Removes the server name, version, connection id, mode and modules from HELLO replies.
 fn without_version(bytes: &[u8]) -> Vec<u8> {
     let mut rest = bytes;
     let mut kept = Vec::new();
@@ -649,7 +640,12 @@ fn without_version(bytes: &[u8]) -> Vec<u8> {
         kept.extend_from_slice(&rest[..start]);
         rest = &rest[start..];
         let end = find(rest, b"$4\r\nrole\r\n").expect("more fields in the reply to HELLO");
-        rest = &rest[end..];
+        const MODULES: &[u8] = b"$7\r\nmodules\r\n";
+        let modules = find(rest, MODULES).expect("modules in the reply to HELLO") + MODULES.len();
+        kept.extend_from_slice(&rest[end..modules]);
+        let list = resp::ReplyParser::new().parse(&rest[modules..]);
+        let (_, length) = list.ok().flatten().expect("a list of modules");
+        rest = &rest[modules + length..];
     }
     kept.extend_from_slice(rest);
     kept
@@ -779,6 +775,7 @@ fn every_listed_difference_is_still_one() {
     for difference in differences.iter() {
         if let Some(raw) = &difference.raw {
             let (redis, quorate) = servers.raw(raw, &mut random);
+            let (redis, quorate) = (without_version(&redis), without_version(&quorate));
             difference.check(redis != quorate, &redis, &quorate);
             continue;
         }

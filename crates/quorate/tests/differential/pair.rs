@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, io::Write, net::Shutdown};
 
-use harness::{Cluster, Connection, PATIENCE, Plan, Redis, encode};
+use harness::{Cluster, Connection, PATIENCE, Plan, Redis, encode, text};
 use resp::Value;
 
 use super::compare::{Reply, show, show_command};
@@ -44,6 +44,13 @@ impl Servers {
                 connection: quorate,
             },
         }
+    }
+
+    /// The names of the reference's commands and subcommands, in lower case.
+    pub fn command_names(&self) -> BTreeSet<String> {
+        let list = self.redis.connect().call(&["COMMAND", "LIST"]);
+        let names = list.as_slice().expect("names").iter();
+        names.map(|name| text(name).to_lowercase()).collect()
     }
 
     /// Sends bytes in two pieces and closes the sending side. Returns each server's whole output.

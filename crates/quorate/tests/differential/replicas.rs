@@ -21,12 +21,12 @@ struct Replicated {
 }
 
 impl Replicated {
-    /// `None` where there is no Redis 7.0.
+    /// `None` where there is no Redis.
     fn start() -> Option<Replicated> {
         let quick = ["--repl-diskless-sync-delay", "0"];
-        let master = Redis::reference(&quick)?;
+        let master = Redis::start(&quick)?;
         let of_master = format!("127.0.0.1 {}", master.port);
-        let replica = || Redis::reference(&["--replicaof", &of_master, quick[0], quick[1]]);
+        let replica = || Redis::start(&["--replicaof", &of_master, quick[0], quick[1]]);
         let replicated = Replicated {
             replicas: [replica()?, replica()?],
             master,

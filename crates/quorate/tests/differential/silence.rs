@@ -19,7 +19,7 @@ const BEHIND: &[&str] = &[
     "SUNSUBSCRIBE",
     "SUNSUBSCRIBE a",
     "SUBSCRIBE a\nUNSUBSCRIBE a",
-    "SUBSCRIBE a\nPUBLISH a x",
+    "SUBSCRIBE a\nPUBLISH b x",
     "SUBSCRIBE a\nGET x",
     "SUBSCRIBE a\nRESET",
     "RESET",

@@ -22,16 +22,18 @@ fn words(line: &str) -> Command {
     line.split(' ').map(Vec::from).collect()
 }
 
-/// Blanks the command rules in a reply to ACL GETUSER: Redis 7.0 computes another list with the same effect.
-fn without_commands(value: &mut Value) {
+/// Removes from a reply to ACL GETUSER what `differences.toml` explains: the flag that Redis gives
+/// each new user, and the command rules.
+fn without_differences(value: &mut Value) {
     if let Value::Array(fields) = value {
+        fields.retain(|field| field.as_bytes() != Some(b"sanitize-payload"));
         if let Some(place) = fields
             .iter()
             .position(|field| field.as_bytes() == Some(b"commands"))
         {
             fields[place + 1] = Value::Null;
         }
-        fields.iter_mut().for_each(without_commands);
+        fields.iter_mut().for_each(without_differences);
     }
 }
 
@@ -58,8 +60,8 @@ fn users_have_the_rights_that_they_have_in_redis() {
         pair.send(&commands);
         for command in &commands {
             let (mut redis, mut quorate) = pair.receive(command);
-            without_commands(&mut redis.0);
-            without_commands(&mut quorate.0);
+            without_differences(&mut redis.0);
+            without_differences(&mut quorate.0);
             let (rule, request) = (show_command(&commands[0]), show_command(command));
             assert!(
                 redis.0 == quorate.0,
@@ -68,5 +70,28 @@ fn users_have_the_rights_that_they_have_in_redis() {
                 show(&quorate.1)
             );
         }
+    }
+}
+
+#[test]
+fn refusals_have_the_words_of_redis() {
+    let _alone = alone();
+    let Some(servers) = Servers::start() else {
+        return;
+    };
+    let mut pair = servers.connect();
+    let requests = [
+        "ACL SETUSER ann on nopass ~a &a +@all -set",
+        "AUTH ann any",
+        "SET a 1",
+        "GET b",
+        "PUBLISH b m",
+        "EVAL return(redis.pcall('SET','a',1)) 0",
+        "EVAL return(redis.pcall('GET','b')) 0",
+        "EVAL return(redis.pcall('PUBLISH','b',1)) 0",
+    ];
+    for request in requests {
+        let (redis, quorate) = pair.exchange(&words(request));
+        assert_eq!(show(&redis.1), show(&quorate.1), "{request}");
     }
 }
