@@ -151,9 +151,9 @@ fn random_changes_match_serde_json() {
                 &mut replica,
                 &Vec::from_iter(words.iter().map(String::as_str)),
             );
-            // The reply of JSON.NUMINCRBY may be a negative number.
+            // A reply may be a negative number.
             assert!(
-                !reply.starts_with('-') || words[0] == "JSON.NUMINCRBY",
+                !reply.starts_with('-') || reply.parse::<f64>().is_ok(),
                 "{words:?}: {reply}"
             );
             let found = parsed(&call(&mut replica, &["JSON.GET", "k", &path]));
