@@ -8,7 +8,6 @@ use kv::export::Target;
 use kv::{CommandId, Setting};
 
 use crate::session::output_limits::{ClassLimits, OutputLimits};
-use crate::stats::slowlog::LogLimits;
 
 /// This node's current settings. CONFIG SET edits a copy, and installs it only if all arguments are
 /// valid.
@@ -111,5 +110,28 @@ impl ClusterSetting {
             value: setting.parse(text.as_bytes())?,
             text: text.to_owned(),
         })
+    }
+}
+
+/// The settings of one log of commands.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct LogLimits {
+    /// The microseconds or bytes from which a command is logged; negative: none is.
+    pub(crate) threshold: i64,
+    pub(crate) entries_max: usize,
+}
+
+impl LogLimits {
+    pub(crate) const fn new(threshold: i64) -> LogLimits {
+        LogLimits {
+            threshold,
+            entries_max: 128,
+        }
+    }
+
+    #[inline]
+    pub(crate) fn is_reached_by(self, amount: u64) -> bool {
+        // A negative threshold becomes larger than any amount.
+        amount >= self.threshold.cast_unsigned()
     }
 }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use kv::{CommandFlags, CommandTable};
 
 use crate::session::Session;
-use crate::settings::Settings;
+use crate::settings::{LogLimits, Settings};
 
 /// The most arguments kept of a command; Redis's SLOWLOG_ENTRY_MAX_ARGC.
 pub(crate) const ARGUMENTS_MAX: usize = 32;
@@ -26,29 +26,6 @@ pub(crate) enum LogKind {
     Slow,
     LargeRequest,
     LargeReply,
-}
-
-/// The settings of one log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct LogLimits {
-    /// The microseconds or bytes from which a command is logged; negative: none is.
-    pub(crate) threshold: i64,
-    pub(crate) entries_max: usize,
-}
-
-impl LogLimits {
-    pub(crate) const fn new(threshold: i64) -> LogLimits {
-        LogLimits {
-            threshold,
-            entries_max: 128,
-        }
-    }
-
-    #[inline]
-    fn is_reached_by(self, amount: u64) -> bool {
-        // A negative threshold becomes larger than any amount.
-        amount >= self.threshold.cast_unsigned()
-    }
 }
 
 /// A command that has been answered.
