@@ -89,6 +89,7 @@ pub use system::{
     VictimChange, Victims, WaitId, is_panic_caught,
 };
 pub use system::{COUNTED_NAME_BYTES_MAX, SUBSCRIBERS_LEVEL, SubscriberCount, Topic};
+pub use system::{STREAM_IDMP_DURATION, STREAM_IDMP_MAXSIZE};
 
 /// Writes the data as an RDB file. See [`export::Export`].
 pub mod export {

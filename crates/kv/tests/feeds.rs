@@ -291,6 +291,7 @@ fn only_readers_change_the_stream() {
     run_all(&mut replica, "RPUSH list 1; GEOADD geo 1 1 m");
     let writes = "DEL list f; UNLINK f; SET f v; MSET a 1 f 2; EXPIRE f 1; RENAME f g; RENAME list f; \
         MOVE f 1; COPY list f DB 1; SORT list STORE f; XADD f * a b; XSETID f 9999999-0; \
+        XCFGSET f IDMP-MAXSIZE 1; XIDMPRECORD f p a 1; \
         GEORADIUS geo 1 1 1 km STORE f; ZUNIONSTORE f 1 geo; BITOP NOT f a; BLMOVE list f LEFT LEFT 0";
     for line in writes.split("; ") {
         assert_starts(&replica.run(line), RESERVED);
@@ -299,6 +300,11 @@ fn only_readers_change_the_stream() {
         &eval(&mut replica, "return redis.pcall('del', 'f')"),
         RESERVED,
     );
+    replica.expect(&[
+        ("XDELEX f IDS 1 0-0", "*1|:-1|"),
+        ("XACKDEL f g IDS 1 0-0", "*1|:-1|"),
+    ]);
+    assert_starts(&replica.run("XNACK f g FAIL IDS 1 0-0"), "-NOGROUP");
     replica.database = 1;
     for line in ["SET f v", "XGROUP CREATE f g 0 MKSTREAM"] {
         assert_starts(&replica.run(line), RESERVED);

@@ -1,4 +1,4 @@
-//! Replies recorded from redis-server 7.0.15, compared byte for byte in both protocols.
+//! Replies recorded from redis-server 7.0.15 or 8.8.0, compared byte for byte in both protocols.
 //!
 //! A file in `tests/golden` is a script for an empty data set. A line that begins with `>` is a
 //! command, in the quoting of `redis-cli`; `=` is followed by its reply in both protocols, `2` and

@@ -30,6 +30,7 @@ mod snapshot;
 mod sort;
 mod sorted_sets;
 mod stream_groups;
+mod stream_producers;
 mod streams;
 mod strings;
 mod support;

@@ -630,22 +630,29 @@ fn a_consumer_gets_the_next_entry_and_it_is_pending_for_it() {
 
 #[test]
 fn a_consumer_hears_that_its_stream_or_group_is_gone() {
+    let missing =
+        "a -NOGROUP No such key 's' or consumer group 'g' in XREADGROUP with GROUP option|";
+    let wrong_type = "a -WRONGTYPE Operation against a key holding the wrong kind of value|";
+    // The replies of feature level 4.
     let gone = "a -UNBLOCKED the stream key no longer exists|";
     let no_group = "a -NOGROUP the consumer group this client was blocked on no longer exists|";
     let ways = [
-        ("DEL s", gone),
-        ("FLUSHALL", gone),
-        ("RENAME s t", gone),
-        ("SET s x", gone),
-        ("SWAPDB 0 1", gone),
-        ("XGROUP DESTROY s g", no_group),
+        ("DEL s", [gone, missing]),
+        ("FLUSHALL", [gone, missing]),
+        ("RENAME s t", [gone, missing]),
+        ("SET s x", [gone, wrong_type]),
+        ("SWAPDB 0 1", [gone, missing]),
+        ("XGROUP DESTROY s g", [no_group, missing]),
     ];
-    for (way, reply) in ways {
-        let mut replica = Replica::new();
-        replica.run("XGROUP CREATE s g $ MKSTREAM");
-        replica.wait("a", READ_GROUP);
-        replica.run(way);
-        assert_eq!(replica.answers(), [reply], "{way}");
+    for (way, replies) in ways {
+        for (level, reply) in (4..).zip(replies) {
+            let mut replica = Replica::new();
+            replica.store.set_feature_level(level);
+            replica.run("XGROUP CREATE s g $ MKSTREAM");
+            replica.wait("a", READ_GROUP);
+            replica.run(way);
+            assert_eq!(replica.answers(), [reply], "{way}");
+        }
     }
     let mut replica = Replica::new();
     replica.run("XGROUP CREATE s g $ MKSTREAM");
@@ -653,5 +660,56 @@ fn a_consumer_hears_that_its_stream_or_group_is_gone() {
     replica.wait("a", READ_GROUP);
     replica.time_ms += 10;
     replica.entry();
-    assert_eq!(replica.answers(), [gone]);
+    assert_eq!(replica.answers(), [missing]);
+}
+
+/// Returns the answer to a client that claims the entry 1-1.
+fn claimed(client: &str, idle_ms: u64, deliveries: u64) -> String {
+    format!("{client} *1|*2|$1|s|*1|*4|$3|1-1|*2|$1|f|$1|v|:{idle_ms}|:{deliveries}|")
+}
+
+#[test]
+fn waiting_consumers_claim_an_entry_in_turn_when_it_becomes_idle() {
+    for reloads in [false, true] {
+        let mut replica = Replica::new();
+        replica.run("XGROUP CREATE s g $ MKSTREAM");
+        for client in ["a", "b", "c"] {
+            replica.wait(
+                client,
+                &format!("XREADGROUP GROUP g {client} BLOCK 0 CLAIM 500 STREAMS s >"),
+            );
+        }
+        replica.time_ms += 200;
+        replica.run("XADD s 1-1 f v");
+        assert_eq!(replica.answers(), [claimed("a", 0, 0)]);
+        // Time passes only as the store asks for it.
+        let mut answers = Vec::new();
+        for _ in 0..10 {
+            if reloads {
+                replica.reload();
+            }
+            replica.time_ms = replica.store.next_wait_end().unwrap_or(replica.time_ms);
+            replica.entry();
+            answers.extend(replica.answers());
+        }
+        assert_eq!(answers, [claimed("b", 500, 1), claimed("c", 500, 2)]);
+        assert_eq!(replica.store.next_wait_end(), None);
+    }
+}
+
+#[test]
+fn a_released_entry_goes_at_once_to_a_consumer_that_claims() {
+    for (line, idle_ms) in [
+        ("XNACK s g FAIL IDS 1 1-1", 1_000_000),
+        ("XCLAIM s g c 0 1-1 IDLE 9000 JUSTID", 9_000),
+    ] {
+        let mut replica = Replica::new();
+        replica.run("XGROUP CREATE s g $ MKSTREAM");
+        replica.run("XADD s 1-1 f v");
+        replica.run("XREADGROUP GROUP g c STREAMS s >");
+        replica.wait("a", READ_GROUP);
+        replica.wait("b", "XREADGROUP GROUP g b BLOCK 0 CLAIM 5000 STREAMS s >");
+        replica.run(line);
+        assert_eq!(replica.answers(), [claimed("b", idle_ms, 1)], "{line}");
+    }
 }

@@ -130,6 +130,12 @@ fn choose_target(
              --target redis-7.2 keeps them"
         ));
     }
+    if let Some(streams) = survey.lost_producers() {
+        losses.push(format!(
+            "the ids and limits of XADD IDMP are left out of {streams}, because {name} cannot \
+             hold them"
+        ));
+    }
     Ok((target, losses))
 }
 

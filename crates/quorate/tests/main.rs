@@ -30,6 +30,7 @@ mod restore_point;
 mod sentinel;
 mod serve;
 mod snapshots;
+mod streams;
 mod tls;
 mod upgrade;
 mod waiting;

@@ -20,6 +20,8 @@ pub struct Decoder {
     pub(crate) texts: [Text; 2],
     pub(crate) completeness: Completeness,
     pub(crate) progress: Progress,
+    /// See [`Decoder::set_old_streams`].
+    pub(crate) has_old_streams: bool,
     /// Reading pauses once fewer bytes than this are left in the input.
     pause_below: u64,
 }
@@ -64,8 +66,15 @@ impl Decoder {
             texts: Default::default(),
             completeness: Completeness::Whole,
             progress: Progress::default(),
+            has_old_streams: false,
             pause_below: 0,
         }
+    }
+
+    /// Chooses to read streams as release 0.2.0 does: it skips the state of `XADD IDMP`, and gives
+    /// released entries to a consumer with an empty name.
+    pub fn set_old_streams(&mut self, has_old_streams: bool) {
+        self.has_old_streams = has_old_streams;
     }
 
     /// The type of values with this number; `None` if it is unknown. The number does not tell JSON

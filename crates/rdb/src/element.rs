@@ -64,6 +64,22 @@ pub enum Element<'a> {
         /// How often it was delivered.
         deliveries: u64,
     },
+    /// A pending entry of an earlier group that XNACK has released. The oldest release comes first.
+    Released {
+        group: &'a [u8],
+        id: StreamId,
+        deliveries: u64,
+    },
+    /// An id that `XADD IDMP` remembers. Those of one producer follow each other, after all groups.
+    Receipt {
+        producer: &'a [u8],
+        /// The id that the producer has chosen.
+        own_id: &'a [u8],
+        /// The id of the entry.
+        id: StreamId,
+    },
+    /// The last element of a stream that uses `XADD IDMP`.
+    Producers(ProducerState),
 }
 
 /// The id of an entry of a stream.
@@ -105,4 +121,26 @@ pub struct StreamState {
     pub max_deleted_id: StreamId,
     /// The number of entries ever added.
     pub entries_added: u64,
+}
+
+/// A stream's limits and counters for `XADD IDMP`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ProducerState {
+    pub duration_seconds: u64,
+    /// The most remembered ids of one producer.
+    pub count_max: u64,
+    /// The number of ids ever remembered.
+    pub added: u64,
+    /// The number of requests that were recognized as repeated.
+    pub duplicates: u64,
+}
+
+impl ProducerState {
+    /// The state of a new stream in Redis.
+    pub const DEFAULT: ProducerState = ProducerState {
+        duration_seconds: 100,
+        count_max: 100,
+        added: 0,
+        duplicates: 0,
+    };
 }

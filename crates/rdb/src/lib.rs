@@ -42,7 +42,7 @@ mod writer;
 
 pub use crc64::crc64;
 pub use decoder::{Completeness, Decoder};
-pub use element::{Element, StreamId, StreamState};
+pub use element::{Element, ProducerState, StreamId, StreamState};
 pub use encoding::{Dialect, Kind};
 pub use file_writer::{ConsumerHead, FileWriter, GroupHead, KeyHead, PendingEntry, Sink};
 pub use input::Input;

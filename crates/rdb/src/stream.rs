@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use crate::decoder::{Decoder, Each};
-use crate::element::{Element, StreamId, StreamState};
+use crate::element::{Element, ProducerState, StreamId, StreamState};
 use crate::encoding::Packing;
 use crate::input::Input;
 use crate::malformed::Malformed;
@@ -89,10 +89,11 @@ pub(crate) fn read<I: Input, E: From<I::Error>>(
         })?;
         read_pending(decoder, version, input, each)?;
     }
-    if version >= 4 {
-        skip_producers(input)?;
+    match version {
+        ..4 => Ok(()),
+        _ if decoder.has_old_streams => Ok(skip_producers(input)?),
+        _ => read_producers(decoder, input, each),
     }
-    Ok(())
 }
 
 /// Derives a group's read count from its last delivered id, if possible. Version 1 stores neither
@@ -111,8 +112,8 @@ fn entries_read_by(
     }
 }
 
-/// Reads a group's pending entries, then its consumers and their ids. Unowned entries go to an
-/// unnamed consumer, from which they can be claimed.
+/// Reads a group's pending entries, then its consumers and their ids. Entries that are neither
+/// owned nor released go to an unnamed consumer, from which they can be claimed.
 fn read_pending<I: Input, E: From<I::Error>>(
     decoder: &mut Decoder,
     version: u8,
@@ -153,7 +154,20 @@ fn read_pending<I: Input, E: From<I::Error>>(
             })?;
         }
     }
-    if version >= 5 {
+    if version >= 5 && !decoder.has_old_streams {
+        for _ in 0..input.count()? {
+            let id = StreamId::from_bytes(input.array()?);
+            let Some((_, deliveries)) = pending.remove(&id) else {
+                return Err(E::from(input.error(UNKNOWN_PENDING)));
+            };
+            let group = decoder.texts[0].bytes();
+            each(Element::Released {
+                group,
+                id,
+                deliveries,
+            })?;
+        }
+    } else if version >= 5 {
         // The ids of entries that a consumer gave back: those that are left.
         let count = input.count()?;
         input.skip(count.saturating_mul(16))?;
@@ -179,6 +193,38 @@ fn read_pending<I: Input, E: From<I::Error>>(
                 deliveries,
             })
         })
+}
+
+/// Reads the state of `XADD IDMP`. A stream that never used it yields no element.
+fn read_producers<I: Input, E: From<I::Error>>(
+    decoder: &mut Decoder,
+    input: &mut I,
+    each: Each<'_, E>,
+) -> Result<(), E> {
+    let (duration_seconds, count_max) = (input.number()?, input.number()?);
+    let producer_count = input.count()?;
+    for _ in 0..producer_count {
+        decoder.text(0, input)?;
+        for _ in 0..input.count()? {
+            decoder.text(1, input)?;
+            let [producer, own_id] = decoder.texts.each_ref().map(Text::bytes);
+            each(Element::Receipt {
+                producer,
+                own_id,
+                id: id(input)?,
+            })?;
+        }
+    }
+    let state = ProducerState {
+        duration_seconds,
+        count_max,
+        added: input.number()?,
+        duplicates: input.number()?,
+    };
+    match producer_count > 0 || state != ProducerState::DEFAULT {
+        true => each(Element::Producers(state)),
+        false => Ok(()),
+    }
 }
 
 /// Skips the state of idempotent XADD: its limits, the ids of each producer, and two counters.

@@ -1,8 +1,10 @@
-//! Writes streams, in the layout of Redis 7.0 or 7.2.
+//! Writes streams, in the layout of Redis 7.0, 7.2 or 8.8.
+//!
+//! The layout of 8.8 extends that of 7.2. A stream gets it when it has an element that needs it.
 
 use std::collections::BTreeMap;
 
-use crate::element::{Element, StreamId, StreamState};
+use crate::element::{Element, ProducerState, StreamId, StreamState};
 use crate::packed::{ListpackBuilder, Packed};
 use crate::writer::{push_count, push_length, push_text, set_count};
 
@@ -22,6 +24,20 @@ pub(crate) struct StreamWriter {
     /// The offset and current value of the group count.
     groups: Option<(usize, u32)>,
     group: Option<Group>,
+    /// The offset of each finished group's end, and its released entries.
+    group_ends: Vec<(usize, Vec<StreamId>)>,
+    /// `None` unless the stream needs the layout of Redis 8.8.
+    producers: Option<Producers>,
+}
+
+/// The encoded state of `XADD IDMP`.
+#[derive(Debug, Default)]
+struct Producers {
+    state: Option<ProducerState>,
+    count: u64,
+    bytes: Vec<u8>,
+    /// The last producer's name, and the offset and current value of its count of ids.
+    last: Option<(Vec<u8>, usize, u32)>,
 }
 
 /// Entries that are written together.
@@ -40,6 +56,7 @@ struct Group {
     consumer_count: u32,
     /// The offset and current value of the last consumer's entry count.
     own: Option<(usize, u32)>,
+    released: Vec<StreamId>,
 }
 
 impl StreamWriter {
@@ -52,6 +69,15 @@ impl StreamWriter {
 
     pub(crate) fn has_active_times(&self) -> bool {
         self.has_active_times
+    }
+
+    pub(crate) fn needs_redis_8(&self) -> bool {
+        self.producers.is_some()
+    }
+
+    /// Returns the bytes of the producers, which [`StreamWriter::finish`] writes.
+    pub(crate) fn producer_bytes(&self) -> usize {
+        self.producers.as_ref().map_or(0, |it| it.bytes.len())
     }
 
     pub(crate) fn push(&mut self, element: Element<'_>, out: &mut Vec<u8>) {
@@ -104,6 +130,33 @@ impl StreamWriter {
                     group.consumers.extend(id.to_bytes());
                 }
             }
+            other if self.has_active_times => self.push_of_redis_8(other),
+            _ => {}
+        }
+    }
+
+    fn push_of_redis_8(&mut self, element: Element<'_>) {
+        match (element, &mut self.group) {
+            (Element::Released { id, deliveries, .. }, Some(group)) => {
+                group.pending.insert(id, (0, deliveries));
+                group.released.push(id);
+                self.producers.get_or_insert_default();
+            }
+            (
+                Element::Receipt {
+                    producer,
+                    own_id,
+                    id,
+                },
+                _,
+            ) => {
+                self.producers
+                    .get_or_insert_default()
+                    .push(producer, own_id, id);
+            }
+            (Element::Producers(state), _) => {
+                self.producers.get_or_insert_default().state = Some(state);
+            }
             _ => {}
         }
     }
@@ -116,6 +169,10 @@ impl StreamWriter {
         self.end_group(out);
         if let Some((at, count)) = self.groups {
             set_count(at, count, out);
+        }
+        if let Some(producers) = self.producers {
+            insert_released(&self.group_ends, out);
+            producers.finish(out);
         }
         self.node_count
     }
@@ -195,6 +252,46 @@ impl StreamWriter {
         }
         push_length(u64::from(group.consumer_count), out);
         out.extend(group.consumers);
+        self.group_ends.push((out.len(), group.released));
+    }
+}
+
+/// Inserts the list of released entries at the end of each group. The last group ends `out`.
+fn insert_released(group_ends: &[(usize, Vec<StreamId>)], out: &mut Vec<u8>) {
+    let Some(&(first, _)) = group_ends.first() else {
+        return;
+    };
+    let (rest, mut start) = (out.split_off(first), first);
+    for (end, released) in group_ends {
+        out.extend_from_slice(&rest[start - first..end - first]);
+        push_length(released.len() as u64, out);
+        out.extend(released.iter().flat_map(|id| id.to_bytes()));
+        start = *end;
+    }
+}
+
+impl Producers {
+    fn push(&mut self, producer: &[u8], own_id: &[u8], id: StreamId) {
+        self.last.take_if(|(name, ..)| name != producer);
+        let (_, at, count) = self.last.get_or_insert_with(|| {
+            self.count += 1;
+            push_text(producer, &mut self.bytes);
+            (producer.to_vec(), push_count(&mut self.bytes), 0)
+        });
+        *count += 1;
+        set_count(*at, *count, &mut self.bytes);
+        push_text(own_id, &mut self.bytes);
+        push_id(id, &mut self.bytes);
+    }
+
+    fn finish(self, out: &mut Vec<u8>) {
+        let state = self.state.unwrap_or(ProducerState::DEFAULT);
+        for number in [state.duration_seconds, state.count_max, self.count] {
+            push_length(number, out);
+        }
+        out.extend(self.bytes);
+        push_length(state.added, out);
+        push_length(state.duplicates, out);
     }
 }
 

@@ -13,6 +13,9 @@ pub(crate) const VERSION: u16 = 10;
 const VERSION_WITH_ACTIVE_TIMES: u16 = 11;
 /// The first version in which fields of a hash may expire.
 const VERSION_WITH_TIMES: u16 = 12;
+/// The first version in which a stream has released entries, and the type of such a stream.
+const VERSION_WITH_RELEASED: u16 = 14;
+const STREAM_WITH_RELEASED: u8 = 27;
 
 /// Builds a DUMP payload.
 #[derive(Debug)]
@@ -68,7 +71,8 @@ impl Writer {
         }
     }
 
-    /// Begins a stream whose consumers keep the time of their last delivery. Redis 7.2 reads it.
+    /// Begins a stream whose consumers keep the time of their last delivery. Redis 7.2 reads it,
+    /// unless it gets released entries or producers. Those need Redis 8.8.
     #[must_use]
     pub fn stream_with_active_times() -> Writer {
         let mut out = vec![21];
@@ -138,7 +142,7 @@ impl Writer {
     /// Returns the approximate size so far.
     #[must_use]
     pub fn byte_count(&self) -> usize {
-        self.out.len()
+        self.out.len() + self.stream.as_ref().map_or(0, StreamWriter::producer_bytes)
     }
 
     /// The payload.
@@ -159,6 +163,10 @@ impl Writer {
         };
         let version = match (self.first_time_ms, &self.stream) {
             (Some(_), _) => VERSION_WITH_TIMES,
+            (_, Some(stream)) if stream.needs_redis_8() => {
+                self.out[0] = STREAM_WITH_RELEASED;
+                VERSION_WITH_RELEASED
+            }
             (_, Some(stream)) if stream.has_active_times() => VERSION_WITH_ACTIVE_TIMES,
             _ => VERSION,
         };

@@ -175,7 +175,7 @@ fn cases() -> Vec<Case> {
         redis(15, &[&stream(1)], STREAM_1),
         redis(19, &[&stream(2)], STREAM_2),
         redis(21, &[&stream(3)], STREAM_3),
-        redis(26, &[&stream(4)], STREAM_3),
+        redis(26, &[&stream(4)], STREAM_4),
         redis(27, &[&stream(5)], STREAM_5),
         valkey(
             22,
@@ -197,8 +197,11 @@ const STREAM_2: &str = "5-1 [f v], last 6-1 deleted 6-1 added 2, group 5-1 Some(
     group/consumer 9 None, group/consumer 5-1 9 3";
 const STREAM_3: &str = "5-1 [f v], last 6-1 deleted 6-1 added 2, group 5-1 Some(1), \
     group/consumer 9 Some(9), group/consumer 5-1 9 3";
+const STREAM_4: &str = "5-1 [f v], last 6-1 deleted 6-1 added 2, group 5-1 Some(1), \
+    group/consumer 9 Some(9), group/consumer 5-1 9 3, p/i 4-5, 10 s 20 ids 6 added 7 duplicates";
 const STREAM_5: &str = "5-1 [f v], last 6-1 deleted 6-1 added 2, group 5-1 Some(1), \
-    group/consumer 9 Some(9), group/consumer 5-1 9 3, group/ 0 None, group/ 4-1 9 3";
+    group/consumer 9 Some(9), group/consumer 5-1 9 3, group released 4-1 3, p/i 4-5, \
+    10 s 20 ids 6 added 7 duplicates";
 
 fn shown(element: Element<'_>) -> String {
     let text = |bytes: &[u8]| bytes.escape_ascii().to_string();
@@ -245,6 +248,20 @@ fn shown(element: Element<'_>) -> String {
             format!("{owner} {id} {delivered_ms} {deliveries}")
         }
         Element::Json { text: part, .. } => format!("json {}", text(part)),
+        Element::Released {
+            group,
+            id,
+            deliveries,
+        } => format!("{} released {id} {deliveries}", text(group)),
+        Element::Receipt {
+            producer,
+            own_id,
+            id,
+        } => format!("{}/{} {id}", text(producer), text(own_id)),
+        Element::Producers(state) => format!(
+            "{} s {} ids {} added {} duplicates",
+            state.duration_seconds, state.count_max, state.added, state.duplicates
+        ),
         Element::Module(name) => format!("module {name}"),
     }
 }
@@ -370,11 +387,11 @@ fn what_is_written_is_read() {
         }
         let mut writer = match kind {
             Kind::Hash => Writer::hash_with_times(50),
+            Kind::Stream if case.number > 19 => Writer::stream_with_active_times(),
             _ => Writer::new(kind),
         };
         // A small time is before the earliest one, and so becomes that.
         let expected = case.expected.replace("@9,", "@50,");
-        let expected = expected.replace("group/consumer 9 Some(9)", "group/consumer 9 None");
         let mut decoder = Decoder::new(case.dialect);
         let read_first = decoder.value::<_, Malformed>(
             case.number,

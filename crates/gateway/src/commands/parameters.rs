@@ -327,6 +327,8 @@ pub(super) static PARAMETERS: &[Parameter] = &[
     hint("lazyfree-lazy-user-del", "yes", YES_OR_NO),
     hint("lazyfree-lazy-user-flush", "yes", YES_OR_NO),
     shared(&kv::LFU_DECAY_TIME),
+    shared(&kv::STREAM_IDMP_DURATION),
+    shared(&kv::STREAM_IDMP_MAXSIZE),
     shared(&kv::LFU_LOG_FACTOR),
     hint("list-compress-depth", "0", Unit::Count(0, i32::MAX as i64)),
     hint(

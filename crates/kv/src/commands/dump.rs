@@ -6,8 +6,11 @@ use rdb::payload::{self, Payload};
 use rdb::{Completeness, Decoder, Element, Malformed, Writer, crc64};
 use resp::Encoder;
 
+use crate::data::values::stream::REDIS_8_LEVEL;
 use crate::data::{Expiry, KeyEvent, Value};
-use crate::runtime::{ChangeWriter, Propagation, ReadContext, StatedUse, WriteContext};
+use crate::runtime::{
+    ChangeWriter, FEATURE_LEVEL, Propagation, ReadContext, StatedUse, WriteContext,
+};
 use crate::syntax::{errors, or_reply, parse_integer};
 use crate::types::stream::changes::entries_from;
 use crate::types::string::STRING_BYTES_MAX;
@@ -104,8 +107,8 @@ pub(crate) fn upload(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
     meter::charge(payload.len() / 16);
     let payload = or_reply!(out, payload::open(payload).ok_or(WRONG_FOOTER));
     // Elements may repeat, because a scan of a changing set returns some twice.
-    let mut piece = None;
-    if !add_elements(payload, &mut piece) {
+    let (mut piece, level) = (None, context.feature_level());
+    if !add_elements(payload, &mut piece, level) {
         return out.error(BAD_FORMAT);
     }
     let before = context.get(key);
@@ -127,7 +130,7 @@ pub(crate) fn upload(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
     let mut value = context.take(event, key).map(|entry| entry.value);
     match &mut value {
         // The payload was validated above.
-        Some(_) => drop(add_elements(payload, &mut value)),
+        Some(_) => drop(add_elements(payload, &mut value, level)),
         None => value = piece,
     }
     if let Some(value) = value {
@@ -159,7 +162,7 @@ pub(super) fn extend(
     context.state_mut().begin_changes(Propagation::Stated);
     let mut value = context.take(KeyEvent::Hidden, key).map(|entry| entry.value);
     let count = value.as_ref().map_or(0, Value::element_count);
-    let is_added = add_elements(payload, &mut value);
+    let is_added = add_elements(payload, &mut value, context.feature_level());
     match value.filter(|_| is_added) {
         Some(value) => context.set(KeyEvent::Generic("restore"), key, value, Expiry::Clear),
         // The error undoes the step.
@@ -174,7 +177,7 @@ pub(super) fn extend(
 fn propagate_piece(changes: &mut ChangeWriter<'_>, key: &[u8], payload: Payload<'_>, count: usize) {
     let mut piece = None;
     if count > 0 {
-        add_elements(payload, &mut piece);
+        add_elements(payload, &mut piece, FEATURE_LEVEL);
     }
     let Some(piece) = &piece else {
         return changes.value(key);
@@ -211,6 +214,7 @@ fn restore_value(
         false
     });
     let mut is_done = Ok(false);
+    reader.level = context.feature_level();
     task.repeat_until(0..usize::MAX, steps::VISIT, |part| {
         let payload = payload::open_with_sum(bytes, sum).ok_or(WRONG_FOOTER);
         is_done = payload.and_then(|payload| {
@@ -238,13 +242,19 @@ enum Duplicates {
 }
 
 /// Merges a whole payload into a value. Returns false if it is damaged or has another type.
-fn add_elements(payload: Payload<'_>, value: &mut Option<Value>) -> bool {
-    Reader::default().read(payload, u64::MAX, value, Duplicates::Merged) == Ok(true)
+fn add_elements(payload: Payload<'_>, value: &mut Option<Value>, level: u32) -> bool {
+    let mut reader = Reader {
+        level,
+        ..Reader::default()
+    };
+    reader.read(payload, u64::MAX, value, Duplicates::Merged) == Ok(true)
 }
 
 /// A position within a payload.
 #[derive(Default)]
 struct Reader {
+    /// The cluster's feature level.
+    level: u32,
     decoder: Option<Decoder>,
     offset: usize,
     /// The sum of [`byte_count`] over the elements so far.
@@ -265,6 +275,7 @@ impl Reader {
         let decoder = self
             .decoder
             .get_or_insert_with(|| Decoder::new(payload.dialect));
+        decoder.set_old_streams(self.level < REDIS_8_LEVEL);
         let type_name = decoder.kind(number).ok_or(BAD_FORMAT)?.name();
         if value.is_none() {
             *value = Value::empty(type_name);
@@ -310,6 +321,9 @@ fn byte_count(element: Element<'_>) -> u64 {
         | Element::Scored(text, _) => text.len(),
         Element::Field { name, value, .. } => name.len() + value.len(),
         Element::Entry { fields, .. } => fields.iter().map(|text| text.len()).sum(),
+        Element::Receipt {
+            producer, own_id, ..
+        } => producer.len() + own_id.len(),
         _ => 0,
     };
     (bytes + OVERHEAD) as u64

@@ -34,6 +34,7 @@
 //! | 1600–1699 | geospatial indexes |
 //! | 1700–1749 | `SENTINEL` |
 //! | 1800–1849 | JSON |
+//! | 1850–1869 | streams of Redis 8 |
 //! | 1870–1899 | digests of strings, and `COMMANDLOG` |
 
 mod dump;
@@ -77,6 +78,7 @@ static FAMILIES: &[(u16, u16, &[CommandSpec])] = &[
     (1500, 1599, hyperloglog::ROWS),
     (1600, 1699, geo::ROWS),
     (1800, 1849, json::ROWS),
+    (1850, 1869, stream::REDIS_8_ROWS),
     (1870, 1899, string::DIGEST_ROWS),
 ];
 

@@ -554,15 +554,23 @@ impl<'a> WriteContext<'a> {
         self.request_wait(Request {
             keys,
             until_ms,
+            retry_ms: None,
             hears_of_loss: false,
         })
     }
 
-    /// Like [`WriteContext::wait`], but also wakes the command when one of the keys is deleted.
-    pub(crate) fn wait_for_group(&mut self, keys: Range<usize>, until_ms: u64) -> bool {
+    /// Like [`WriteContext::wait`], but also wakes the command when one of the keys is deleted, and
+    /// at `retry_ms`.
+    pub(crate) fn wait_for_group(
+        &mut self,
+        keys: Range<usize>,
+        until_ms: u64,
+        retry_ms: Option<u64>,
+    ) -> bool {
         self.request_wait(Request {
             keys,
             until_ms,
+            retry_ms,
             hears_of_loss: true,
         })
     }
@@ -573,6 +581,11 @@ impl<'a> WriteContext<'a> {
             self.state.waits.request = Some(request);
         }
         may_wait
+    }
+
+    /// Lets the clients that wait for a key try again, after a change that raises no event.
+    pub(crate) fn wake(&mut self, key: &[u8]) {
+        self.state.waits.note_change(self.database, key);
     }
 
     /// Returns true if the command is being executed again for a waiting client.

@@ -24,6 +24,8 @@ pub(crate) struct Following {
     step: Option<OpenStep>,
     /// The token and the error of each source's last failed step. Snapshots do not keep them.
     failures: BTreeMap<usize, (u64, String)>,
+    /// True if all writes come from a file of Redis. No store of a cluster has this.
+    is_replaying: bool,
 }
 
 /// A step whose transaction has not ended.
@@ -81,6 +83,15 @@ impl State {
             let failures = &mut self.following.failures;
             failures.insert(step.source, (step.token, failure));
         }
+    }
+
+    pub(crate) fn begin_replay(&mut self) {
+        self.following.is_replaying = true;
+    }
+
+    /// Returns true if a Redis has run the current write already, and has rewritten it for replicas.
+    pub(crate) fn repeats_redis(&self) -> bool {
+        self.following.step.is_some() || self.following.is_replaying
     }
 
     pub(crate) fn open_step_mut(&mut self) -> Option<&mut OpenStep> {

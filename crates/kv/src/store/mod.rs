@@ -142,6 +142,14 @@ impl Store {
         )
     }
 
+    /// Accepts writes in the forms that Redis puts into its append-only file. Only for a store that
+    /// is not replicated.
+    #[must_use]
+    pub fn replaying_redis(mut self) -> Self {
+        self.state.begin_replay();
+        self
+    }
+
     /// Does a fraction of a millisecond of deferred work: frees large values, flushed databases and
     /// replaced entries. Returns true if work remains.
     ///

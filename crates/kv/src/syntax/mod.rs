@@ -21,4 +21,6 @@ pub(crate) use self::number::{index_range, parse_cursor};
 pub(crate) use self::number::{integer_text_len, parse_integer, parse_size};
 pub(crate) use self::options::{is_flush_mode, parse_mpop, parse_pick_count};
 pub(crate) use self::timeout::parse_timeout;
-pub(crate) use self::xread::{Member, StreamRequest, group_of, parse_count, waits_for_entries};
+pub(crate) use self::xread::{
+    Member, StreamRequest, member_of, parse_count, read_level, unbalanced, waits_for_entries,
+};

@@ -12,6 +12,12 @@ const NO_GROUP_HERE: &str =
 const NO_NOACK_HERE: &str =
     "ERR The NOACK option is only supported by XREADGROUP. You called XREAD instead.";
 
+const NO_CLAIM_HERE: &str =
+    "ERR The CLAIM option is only supported by XREADGROUP. You called XREAD instead.";
+
+const IDLE_NO_INTEGER: &str = "ERR min-idle-time is not an integer or out of range";
+const IDLE_NEGATIVE: &str = "ERR min-idle-time must be a positive integer";
+
 /// The arguments of XREAD or XREADGROUP.
 #[derive(Debug)]
 pub(crate) struct StreamRequest<'a> {
@@ -31,6 +37,8 @@ pub(crate) struct Member<'a> {
     pub(crate) consumer: &'a [u8],
     /// True if delivered entries stay pending until they are acknowledged.
     pub(crate) acknowledges: bool,
+    /// CLAIM: the consumer first takes over the pending entries that are idle for this long.
+    pub(crate) idle_ms_min: Option<u64>,
 }
 
 impl<'a> StreamRequest<'a> {
@@ -56,7 +64,7 @@ impl<'a> StreamRequest<'a> {
             keys: &[],
             ids: &[],
         };
-        let (mut names, mut acknowledges) = (None, true);
+        let (mut names, mut acknowledges, mut idle_ms_min) = (None, true, None);
         let mut at = 1;
         while let Some(option) = args.get(at) {
             at += 1;
@@ -69,6 +77,13 @@ impl<'a> StreamRequest<'a> {
                 let count = parse_count(rest[0])?;
                 request.count = if count == 0 { usize::MAX } else { count };
                 at += 1;
+            } else if is_named(b"claim") {
+                if !is_of_group {
+                    return Err(NO_CLAIM_HERE);
+                }
+                let idle_ms = parse_integer(rest[0]).ok_or(IDLE_NO_INTEGER)?;
+                idle_ms_min = Some(u64::try_from(idle_ms).map_err(|_| IDLE_NEGATIVE)?);
+                at += 1;
             } else if is_named(b"streams") {
                 if rest.len() % 2 == 1 {
                     return Err(UNBALANCED);
@@ -78,6 +93,7 @@ impl<'a> StreamRequest<'a> {
                     group,
                     consumer,
                     acknowledges,
+                    idle_ms_min,
                 });
                 return Ok((request, member));
             } else if is_named(b"group") && rest.len() >= 2 {
@@ -110,9 +126,34 @@ pub(crate) fn waits_for_entries(args: &[&[u8]]) -> bool {
     StreamRequest::parse_any(args, is_of_group).is_ok_and(|(request, _)| request.block_ms.is_some())
 }
 
-/// Returns the consumer group of an XREADGROUP.
-pub(crate) fn group_of<'a>(args: &'a [&'a [u8]]) -> Option<&'a [u8]> {
-    Some(StreamRequest::parse_of_group(args).ok()?.1.group)
+/// Returns the consumer of an XREADGROUP.
+pub(crate) fn member_of<'a>(args: &'a [&'a [u8]]) -> Option<Member<'a>> {
+    Some(StreamRequest::parse_of_group(args).ok()?.1)
+}
+
+/// Returns the feature level that a request needs. CLAIM and the id `+` came with level 5.
+pub(crate) fn read_level(args: &[&[u8]]) -> u32 {
+    let is_of_group = args[0].eq_ignore_ascii_case(b"xreadgroup");
+    let is_new = match StreamRequest::parse_any(args, is_of_group) {
+        Ok((request, member)) => {
+            member.is_some_and(|it| it.idle_ms_min.is_some()) || request.ids.contains(&&b"+"[..])
+        }
+        Err(error) => [NO_CLAIM_HERE, IDLE_NO_INTEGER, IDLE_NEGATIVE].contains(&error),
+    };
+    if is_new { 5 } else { 1 }
+}
+
+/// Gives the error for a missing id its words of feature level 5. Other errors stay as they are.
+pub(crate) fn unbalanced(error: &'static str, is_of_group: bool, level: u32) -> &'static str {
+    match (error, is_of_group, level) {
+        (UNBALANCED, true, 5..) => {
+            "ERR Unbalanced 'xreadgroup' list of streams: for each stream key an ID or '>' must be specified."
+        }
+        (UNBALANCED, false, 5..) => {
+            "ERR Unbalanced 'xread' list of streams: for each stream key an ID, '+', or '$' must be specified."
+        }
+        _ => error,
+    }
 }
 
 /// Reads a COUNT: a negative one is 0.

@@ -36,7 +36,7 @@ pub(crate) use self::settings::{BUDGET_LEVEL, NEWER_OPTIONS_LEVEL, SettingValues
 pub use self::settings::{
     COMMAND_BYTES_MAX, COMMAND_STEPS_MAX, CONFIGURED_PREFIX, CONFIRM_BLOCKING_POPS, LFU_DECAY_TIME,
     LFU_LOG_FACTOR, MAXMEMORY, MAXMEMORY_POLICY, NOTIFY_KEYSPACE_EVENTS, REDIS_MODE,
-    SCRIPT_STEPS_MAX, SETTINGS, Setting,
+    SCRIPT_STEPS_MAX, SETTINGS, STREAM_IDMP_DURATION, STREAM_IDMP_MAXSIZE, Setting,
 };
 pub use self::sources::{Link, Phase, Progress, Slots, Source, StreamPosition};
 pub(crate) use self::subscribers::Subscribers;

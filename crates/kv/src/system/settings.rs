@@ -7,6 +7,7 @@ use super::notifications::Notifications;
 use super::policy::{POLICY_NAMES, Policy, USE_POLICY_LEVEL};
 use super::table::System;
 use super::tables;
+use crate::data::values::stream::{Limits, REDIS_8_LEVEL};
 use crate::syntax::{parse_integer, parse_size};
 
 /// Marks a name in QUORATE SET whose value comes from a node's configuration.
@@ -38,6 +39,10 @@ pub(crate) const NEWER_OPTIONS_LEVEL: u32 = 5;
 enum Syntax {
     Count {
         least: i64,
+    },
+    /// A number from 1 to `most`.
+    Positive {
+        most: i64,
     },
     /// A number of bytes, such as `4gb`.
     Size {
@@ -152,6 +157,28 @@ pub const CONFIRM_BLOCKING_POPS: Setting = Setting {
     },
 };
 
+/// The seconds for which a stream remembers an id of `XADD IDMP`, unless XCFGSET says otherwise.
+pub const STREAM_IDMP_DURATION: Setting = Setting {
+    name: "stream-idmp-duration",
+    default: 100,
+    feature_level: REDIS_8_LEVEL,
+    index: 10,
+    syntax: Syntax::Positive {
+        most: *Limits::DURATION_SECONDS.end() as i64,
+    },
+};
+
+/// The ids of `XADD IDMP` that a stream remembers of one producer, unless XCFGSET says otherwise.
+pub const STREAM_IDMP_MAXSIZE: Setting = Setting {
+    name: "stream-idmp-maxsize",
+    default: 100,
+    feature_level: REDIS_8_LEVEL,
+    index: 11,
+    syntax: Syntax::Positive {
+        most: *Limits::COUNT_MAX.end() as i64,
+    },
+};
+
 /// All settings.
 pub const SETTINGS: &[Setting] = &[
     SCRIPT_STEPS_MAX,
@@ -164,6 +191,8 @@ pub const SETTINGS: &[Setting] = &[
     COMMAND_BYTES_MAX,
     LFU_LOG_FACTOR,
     LFU_DECAY_TIME,
+    STREAM_IDMP_DURATION,
+    STREAM_IDMP_MAXSIZE,
 ];
 
 impl Setting {
@@ -180,14 +209,8 @@ impl Setting {
     /// Returns the reason if the text is not a valid value.
     pub fn parse(&self, text: &[u8]) -> Result<u64, String> {
         match self.syntax {
-            Syntax::Count { least } => match parse_integer(text) {
-                None => Err("argument couldn't be parsed into an integer".into()),
-                Some(count) if count >= least => Ok(count.cast_unsigned()),
-                Some(_) => Err(format!(
-                    "argument must be between {least} and {} inclusive",
-                    i64::MAX
-                )),
-            },
+            Syntax::Count { least } => parse_between(text, least, i64::MAX),
+            Syntax::Positive { most } => parse_between(text, 1, most),
             Syntax::Size { least } => match parse_size(text)? {
                 size if size >= least => Ok(size.cast_unsigned()),
                 _ => Err(format!("argument must be at least {least} bytes")),
@@ -221,10 +244,22 @@ impl Setting {
     /// Writes a value as CONFIG GET shows it.
     pub(crate) fn text(&self, value: u64) -> String {
         match self.syntax {
-            Syntax::Count { .. } | Syntax::Size { .. } => value.to_string(),
+            Syntax::Count { .. } | Syntax::Positive { .. } | Syntax::Size { .. } => {
+                value.to_string()
+            }
             Syntax::Choice { words, .. } => words.get(value as usize).copied().unwrap_or("").into(),
             Syntax::EventClasses => Notifications { bits: value }.to_string(),
         }
+    }
+}
+
+fn parse_between(text: &[u8], least: i64, most: i64) -> Result<u64, String> {
+    match parse_integer(text) {
+        None => Err("argument couldn't be parsed into an integer".into()),
+        Some(count) if (least..=most).contains(&count) => Ok(count.cast_unsigned()),
+        Some(_) => Err(format!(
+            "argument must be between {least} and {most} inclusive"
+        )),
     }
 }
 

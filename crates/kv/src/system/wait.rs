@@ -1,7 +1,7 @@
 //! The encoding of a wait, in the system database and in notes.
 //!
-//! `u64 gateway | u64 until_ms | u8 hears_of_loss | u8 database | u16 command | u32 first key, u32 count | u32 count of arguments, (u32 length, bytes)* |
-//! parcel`, little-endian. The parcel is missing while the client waits.
+//! `u64 gateway | u64 until_ms | u8 flags | u64 retry_ms | u8 database | u16 command | u32 first key, u32 count | u32 count of arguments, (u32 length, bytes)* |
+//! parcel`, little-endian. The parcel is missing while the client waits, and `retry_ms` unless its flag is set.
 
 use std::ops::Range;
 
@@ -12,6 +12,10 @@ use super::parcel::Parcel;
 
 /// The initial capacity for encoding. It holds a command with a small element.
 const USUAL_BYTES: usize = 256;
+
+/// The flags of a record. The second needs feature level 5.
+const HEARS_OF_LOSS: u8 = 1;
+const HAS_RETRY: u8 = 2;
 
 /// The log position at which a wait began. Lower ids are served first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -24,6 +28,8 @@ pub(crate) struct Record<'a> {
     pub(crate) gateway: u64,
     /// The log time at which the wait ends; 0 for never.
     pub(crate) until_ms: u64,
+    /// The log time at which the command runs again although no key has changed.
+    pub(crate) retry_ms: Option<u64>,
     /// True if the command also runs again when one of its keys is deleted or changes its type.
     pub(crate) hears_of_loss: bool,
     pub(crate) database: u8,
@@ -44,7 +50,10 @@ impl<'a> Record<'a> {
         let mut out = Vec::with_capacity(USUAL_BYTES);
         out.extend_from_slice(&self.gateway.to_le_bytes());
         out.extend_from_slice(&self.until_ms.to_le_bytes());
-        out.push(u8::from(self.hears_of_loss));
+        out.push(
+            (u8::from(self.hears_of_loss) * HEARS_OF_LOSS) | self.retry_ms.map_or(0, |_| HAS_RETRY),
+        );
+        out.extend(self.retry_ms.iter().flat_map(|time| time.to_le_bytes()));
         out.push(self.database);
         out.extend_from_slice(&self.command_id.to_le_bytes());
         for number in [self.keys.start, self.keys.len(), self.args.len()] {
@@ -64,7 +73,11 @@ impl<'a> Record<'a> {
         let mut fields = Fields(bytes);
         let gateway = fields.u64()?;
         let until_ms = fields.u64()?;
-        let hears_of_loss = fields.u8()? != 0;
+        let flags = fields.u8()?;
+        let retry_ms = match flags & HAS_RETRY {
+            0 => None,
+            _ => Some(fields.u64()?),
+        };
         let database = fields.u8()?;
         let command_id = fields.u16()?;
         let first = fields.u32()? as usize;
@@ -81,7 +94,8 @@ impl<'a> Record<'a> {
         is_whole.then_some(Record {
             gateway,
             until_ms,
-            hears_of_loss,
+            retry_ms,
+            hears_of_loss: flags & HEARS_OF_LOSS != 0,
             database,
             command_id,
             args,

@@ -187,7 +187,7 @@ impl Generator<'_> {
     fn word(&mut self, name: &str) -> Vec<u8> {
         match name {
             _ if !name.contains(char::is_lowercase) => name.into(),
-            "numkeys" | "numfields" | "num-vertices" => {
+            "numkeys" | "numfields" | "numids" | "num-vertices" => {
                 self.counted = Some(self.words.len());
                 b"0".into()
             }
@@ -259,6 +259,9 @@ fn argument(spec: &CommandSpec, name: &str) -> &'static str {
         (_, "xreadgroup", "id") => "> > 0",
         (_, "xread", "id") => "0 # $",
         (_, "xadd", "id") => "N0 N0-*",
+        (_, _, "pid" | "iid") => "a b LARGE",
+        (_, _, "idmp-duration" | "idmp-maxsize") => "1 100",
+        (_, _, "stream-id") => "1 #",
         (Group::Generic | Group::String, _, "key") => "KEY KEY KEY KEY k# LARGE",
         (Group::Json, _, "path") => "$ . $.* $..* $.m# $[#:] $[?(@>#)] $[?(@=~'a+[12]')]",
         (Group::Json, _, "value") => "# [#,{\"a\":0.#}] {\"m#\":null,\"new\":{}} QUOTED",

@@ -159,7 +159,7 @@ impl Generator {
     fn sequence(&mut self, spec: &CommandSpec, parts: &[Part], command: &mut Command) {
         for part in parts {
             match part {
-                Part::Word("numkeys" | "numfields" | "num-vertices") => {
+                Part::Word("numkeys" | "numfields" | "numids" | "num-vertices") => {
                     self.counted = Some(command.len());
                     command.push(Vec::new());
                 }
@@ -309,6 +309,9 @@ fn argument(spec: &CommandSpec, name: &str) -> &'static str {
         (_, _, "lowerbound") => "-#",
         (_, _, "upperbound") => "#0",
         (_, _, "id" | "last-id" | "lastid" | "max-deleted-id") => "0-#",
+        (_, _, "stream-id") => "0-#",
+        (_, _, "pid" | "iid") => "a b#",
+        (_, _, "idmp-duration" | "idmp-maxsize") => "1 2 100",
         (_, _, "group") => "g g g g other",
         (_, _, "consumer") => "c0 c#",
         (_, _, "seconds") => "0 1000 2000",

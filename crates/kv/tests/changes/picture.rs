@@ -97,7 +97,11 @@ fn stream(info: &Value, details: Details) -> String {
     let field = |pair: &[Value]| {
         let (name, parts) = (text(&pair[0]), items(&pair[1]).iter());
         let value = match name.as_str() {
-            "groups" | "consumers" => parts.map(|it| stream(it, details)).collect(),
+            "groups" | "consumers" => {
+                // A replica gives the entries that XNACK has released to a consumer without a name.
+                let named = parts.filter(|it| !text(&items(it)[1]).is_empty());
+                named.map(|it| stream(it, details)).collect()
+            }
             "pending" => parts.map(|it| delivery(it, details)).collect(),
             _ => text(&pair[1]),
         };

@@ -154,6 +154,8 @@ fn runs(first_seed: u64) -> impl Iterator<Item = Run> {
 fn every_write_reaches_the_replica() {
     for mut run in runs(1) {
         let mut missing = Vec::from_iter(writes());
+        // Redis 7.0 cannot hold the ids of XADD IDMP, which are all that these change.
+        missing.retain(|spec| !matches!(spec.name, "xcfgset" | "xidmprecord"));
         for _ in 0..20 * ENTRY_COUNT {
             run.entries(1);
             missing.retain(|spec| !run.propagated.contains(&*spec.full_name()));

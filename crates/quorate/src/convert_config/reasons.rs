@@ -14,8 +14,8 @@ const CONVERTED: &str = "acl-pubsub-default aclfile acllog-max-len bind busy-rep
     client-output-buffer-limit include latency-monitor-threshold lfu-decay-time lfu-log-factor \
     log-format loglevel lua-time-limit maxclients maxmemory maxmemory-policy \
     notify-keyspace-events port protected-mode rename-command requirepass \
-    slowlog-log-slower-than slowlog-max-len timeout tracking-table-max-keys unixsocket \
-    unixsocketperm user";
+    slowlog-log-slower-than slowlog-max-len stream-idmp-duration stream-idmp-maxsize timeout \
+    tracking-table-max-keys unixsocket unixsocketperm user";
 
 /// Patterns of directives, and their reason. The first match counts.
 const REASONS: &[(&str, Reason<'_>)] = &[
@@ -131,7 +131,7 @@ const REASONS: &[(&str, Reason<'_>)] = &[
     ),
     ("rdma-*", Differs("Quorate has no RDMA.")),
     (
-        "loadmodule search-* search.* ts-* bf-* cf-* bf.* json.* vset-* stream-idmp-*",
+        "loadmodule search-* search.* ts-* bf-* cf-* bf.* json.* vset-*",
         Differs(
             "Quorate has no modules. JSON is built in; the commands of other modules are missing.",
         ),

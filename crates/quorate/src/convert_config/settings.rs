@@ -15,11 +15,13 @@ use super::{
 const IS_DEFAULT: &str = "This is Quorate's default too.";
 
 /// Directives whose value needs no translation: the name, the setting, and the default of both.
-const EQUAL: [(&str, &str, &str); 6] = [
+const EQUAL: [(&str, &str, &str); 8] = [
     ("maxclients", "max-clients", "10000"),
     ("maxmemory-policy", "maxmemory-policy", "noeviction"),
     ("lfu-log-factor", "lfu-log-factor", "10"),
     ("lfu-decay-time", "lfu-decay-time", "1"),
+    ("stream-idmp-duration", "stream-idmp-duration", "100"),
+    ("stream-idmp-maxsize", "stream-idmp-maxsize", "100"),
     ("notify-keyspace-events", "notify-keyspace-events", ""),
     ("unixsocketperm", "unixsocketperm", "0"),
 ];

@@ -83,3 +83,8 @@ fn conditional_writes_answer_as_in_valkey() {
         generator.of_family("valkey_strings")
     });
 }
+
+#[test]
+fn streams_answer_as_in_redis() {
+    compare(Servers::start, Generator::stream);
+}

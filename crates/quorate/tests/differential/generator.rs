@@ -5,6 +5,7 @@
 
 mod grammar;
 mod lists;
+mod streams;
 
 /// SplitMix64: small, and good enough to draw test data.
 #[derive(Debug, Clone)]

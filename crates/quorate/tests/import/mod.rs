@@ -33,6 +33,11 @@ fn import_file(path: &Path, more: &[&str], cluster: &Cluster) -> Output {
 }
 
 #[track_caller]
+pub(crate) fn import_whole_file(path: &Path, cluster: &Cluster) {
+    assert_imported(&import_file(path, &[], cluster), &[]);
+}
+
+#[track_caller]
 fn assert_imported(output: &Output, lines: &[&str]) {
     let shown = format!("{}{}", output.stdout, output.stderr);
     assert_eq!(output.code, 0, "{shown}");

@@ -38,6 +38,8 @@ cluster_value!(MemoryLimit, "maxmemory", size_in_bytes);
 cluster_value!(EvictionPolicy, "maxmemory-policy", <String as Value>::parse);
 cluster_value!(LogFactor, "lfu-log-factor", count);
 cluster_value!(DecayTime, "lfu-decay-time", count);
+cluster_value!(IdmpDuration, "stream-idmp-duration", count);
+cluster_value!(IdmpSize, "stream-idmp-maxsize", count);
 cluster_value!(
     EventClasses,
     "notify-keyspace-events",
@@ -71,6 +73,8 @@ impl Config {
             self.maxmemory_policy.as_ref().map(|it| &it.1),
             self.lfu_log_factor.as_ref().map(|it| &it.1),
             self.lfu_decay_time.as_ref().map(|it| &it.1),
+            self.stream_idmp_duration.as_ref().map(|it| &it.1),
+            self.stream_idmp_maxsize.as_ref().map(|it| &it.1),
             self.notify_keyspace_events.as_ref().map(|it| &it.1),
             self.redis_mode.as_ref().map(|it| &it.1),
             self.confirm_blocking_pops.as_ref().map(|it| &it.1),

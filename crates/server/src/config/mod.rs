@@ -42,7 +42,8 @@ use self::table::settings;
 pub use self::{
     archive::Keep,
     cluster::{
-        Confirmation, DecayTime, EventClasses, EvictionPolicy, LogFactor, MemoryLimit, RedisMode,
+        Confirmation, DecayTime, EventClasses, EvictionPolicy, IdmpDuration, IdmpSize, LogFactor,
+        MemoryLimit, RedisMode,
     },
     error::{ConfigError, Problem},
     home::expand_home,
@@ -176,6 +177,12 @@ settings! {
 
     /// Minutes after which an LFU counter falls by one; 0 for never (1 unless set).
     "lfu-decay-time" lfu_decay_time: Option<DecayTime>, "MINUTES", "";
+
+    /// Seconds for which a stream remembers an id of XADD IDMP (100 unless set).
+    "stream-idmp-duration" stream_idmp_duration: Option<IdmpDuration>, "SECONDS", "";
+
+    /// Ids of XADD IDMP that a stream remembers of each producer (100 unless set).
+    "stream-idmp-maxsize" stream_idmp_maxsize: Option<IdmpSize>, "COUNT", "";
 
     /// Keyspace events that the cluster publishes, in Redis's letters, such as Ex.
     "notify-keyspace-events" notify_keyspace_events: Option<EventClasses>, "CLASSES", "";

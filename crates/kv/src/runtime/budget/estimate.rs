@@ -92,6 +92,8 @@ impl Estimate {
             Bound::Exempt => Estimate::default(),
             Bound::Arguments if compares_digest(spec, args) => of_values(),
             Bound::Arguments => Estimate::of_arguments(args),
+            Bound::ArgumentsIf(is_bounded) if is_bounded(args) => Estimate::of_arguments(args),
+            Bound::ArgumentsIf(_) => Estimate::UNKNOWN,
             Bound::Count if args.len() <= 2 => Estimate::of_arguments(args),
             Bound::Count | Bound::Values => of_values(),
             Bound::Length(length_of) => {

@@ -75,15 +75,20 @@ impl<'a> ChangeWriter<'a> {
                     self.expiry(key);
                 }
             }
-            value => self.command(&[
-                b"RESTORE",
-                key,
-                time,
-                &value.payload(),
-                b"REPLACE",
-                b"ABSTTL",
-            ]),
+            Value::Stream(stream) => self.restore(key, time, &stream.for_redis_7().into()),
+            value => self.restore(key, time, value),
         }
+    }
+
+    fn restore(&mut self, key: &[u8], time: &[u8], value: &Value) {
+        self.command(&[
+            b"RESTORE",
+            key,
+            time,
+            &value.payload(),
+            b"REPLACE",
+            b"ABSTTL",
+        ]);
     }
 
     /// Sends a key's expiry.

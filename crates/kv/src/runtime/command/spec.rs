@@ -278,6 +278,8 @@ pub enum Bound {
     Count,
     /// [`Bound::Arguments`], but it may pad a string to the length that the function returns.
     Length(fn(&[&[u8]]) -> u64),
+    /// [`Bound::Arguments`] if the function returns true, and else [`Bound::Unknown`].
+    ArgumentsIf(fn(&[&[u8]]) -> bool),
     /// It runs a script, which meters its own commands.
     Script,
     /// The write changes settings or users. It has no budget, so that an operator can always raise

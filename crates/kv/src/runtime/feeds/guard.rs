@@ -13,12 +13,15 @@ use crate::syntax::KeyFlags;
 pub const FEED_REFUSAL: &str = "belongs to a change feed";
 
 /// The commands of readers. They add no entry, and leave the last id alone.
-const READERS: [&str; 7] = [
+const READERS: [&str; 10] = [
     "xack",
+    "xackdel",
     "xautoclaim",
     "xclaim",
     "xdel",
+    "xdelex",
     "xgroup",
+    "xnack",
     "xreadgroup",
     "xtrim",
 ];

@@ -27,6 +27,9 @@ pub(super) fn enlarges_group(
             let is_forced = options.iter().any(|it| it.eq_ignore_ascii_case(b"force"));
             is_new(key, group, consumer).is_some_and(|is_new| is_new || is_forced)
         }
+        ("xnack", [_, _, _, options @ ..]) => {
+            options.iter().any(|it| it.eq_ignore_ascii_case(b"force"))
+        }
         ("xreadgroup", _) => StreamRequest::parse_of_group(args).is_ok_and(|(request, member)| {
             request.keys.iter().zip(request.ids).any(|(key, id)| {
                 let asks_new = *id == b">" || StreamId::parse(id, 0) == Ok(StreamId::MAX);

@@ -14,7 +14,13 @@ type Options = &'static [(&'static str, usize)];
 const SORT: Options = &[("by", 1), ("get", 1), ("store", 1), ("limit", 2)];
 const GEORADIUS: Options = &[("count", 1), ("store", 1), ("storedist", 1)];
 const MIGRATE: Options = &[("auth", 1), ("auth2", 2), ("keys", 1)];
-const XREADGROUP: Options = &[("group", 2), ("count", 1), ("block", 1), ("streams", 1)];
+const XREADGROUP: Options = &[
+    ("group", 2),
+    ("count", 1),
+    ("block", 1),
+    ("claim", 1),
+    ("streams", 1),
+];
 
 /// The places of a request's keys, and how each is used. A malformed request has none: its handler refuses it.
 pub(in crate::runtime) fn keys(spec: &CommandSpec, args: &[&[u8]]) -> Vec<(usize, KeyFlags)> {

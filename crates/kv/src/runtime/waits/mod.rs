@@ -71,6 +71,8 @@ pub(crate) struct Request {
     pub(crate) keys: Range<usize>,
     /// The log time at which the wait ends; 0 for never.
     pub(crate) until_ms: u64,
+    /// The log time at which the command runs again although no key has changed.
+    pub(crate) retry_ms: Option<u64>,
     /// True if the command also runs again when one of its keys is deleted or changes its type.
     pub(crate) hears_of_loss: bool,
 }
@@ -115,6 +117,8 @@ pub(crate) struct Lane {
     pub(crate) family: Option<Group>,
     /// The consumer group of a stream, or empty.
     pub(crate) group: Key,
+    /// The CLAIM of XREADGROUP.
+    pub(crate) idle_ms_min: Option<u64>,
     pub(crate) hears_of_loss: bool,
 }
 
@@ -208,6 +212,24 @@ impl Waits {
                 queues.remove(key);
             }
         }
+    }
+
+    /// Has a wait tried although no key has changed. The older waits of its lanes come first.
+    pub(crate) fn retry(&mut self, id: WaitId, record: &Record<'_>, lane: &Lane) {
+        let cursor = |wait, key: &[u8]| Cursor {
+            wait,
+            database: record.database,
+            key: Key::new(key),
+            lane: lane.clone(),
+        };
+        let queues = self.queues.get(usize::from(record.database));
+        for &key in record.keys() {
+            let queue = queues.and_then(|queues| queues.get(key));
+            let oldest = queue.and_then(|it| it.lanes[it.find(lane).ok()?].1.first());
+            self.cursors.extend(oldest.map(|wait| cursor(*wait, key)));
+        }
+        let own = record.keys().first().map(|key| cursor(id, key));
+        self.cursors.extend(own);
     }
 
     /// Returns the oldest wait that a changed key may serve.

@@ -42,6 +42,7 @@ impl Pop<'_> {
         let head = Record {
             gateway: self.gateway,
             until_ms: 0,
+            retry_ms: None,
             hears_of_loss: false,
             database: self.database,
             command_id: WAIT_NOTE.0,

@@ -26,6 +26,7 @@ pub struct Survey {
     field_expiries: Option<Affected>,
     active_times: Option<Affected>,
     json_documents: Option<Affected>,
+    producers: Option<Affected>,
 }
 
 /// The sizes of a database.
@@ -56,6 +57,7 @@ impl Survey {
             field_expiries: None,
             active_times: None,
             json_documents: None,
+            producers: None,
         }
     }
 
@@ -109,6 +111,11 @@ impl Survey {
     /// Returns the JSON documents, which a server without a JSON module cannot load.
     pub fn json_documents(&self) -> Option<&Affected> {
         self.json_documents.as_ref()
+    }
+
+    /// Returns the streams that have state of `XADD IDMP`. No target holds it.
+    pub fn lost_producers(&self) -> Option<&Affected> {
+        self.producers.as_ref()
     }
 
     /// Returns the databases of the file, each with its number of keys. A key whose only elements are
@@ -173,6 +180,13 @@ impl Survey {
         let counts = &mut self.counts[usize::from(database)];
         counts.keys += 1;
         counts.expiries += u64::from(entry.expire_at().is_some());
+        let first = || Affected {
+            key_count: 0,
+            example: (database, entry.key.to_vec()),
+        };
+        if matches!(&entry.value, Value::Stream(stream) if stream.producers().is_some()) {
+            self.producers.get_or_insert_with(first).key_count += 1;
+        }
         let affected = match &entry.value {
             Value::Hash(_) if entry.value.next_expiry(self.time_ms).is_some() => {
                 &mut self.field_expiries
@@ -180,10 +194,6 @@ impl Survey {
             Value::Stream(stream) if has_active_times(stream) => &mut self.active_times,
             Value::Json(_) => &mut self.json_documents,
             _ => return,
-        };
-        let first = || Affected {
-            key_count: 0,
-            example: (database, entry.key.to_vec()),
         };
         affected.get_or_insert_with(first).key_count += 1;
     }

@@ -21,7 +21,7 @@ pub(super) fn write(file: &mut FileWriter<'_>, key: KeyHead<'_>, value: &Value, 
             let fields = fields.map(|(name, value)| (name, value, hash.expiry(name)));
             file.hash(key, hash.len(), value.next_expiry(time_ms), fields);
         }
-        Value::Stream(stream) => write_stream(file, key, stream),
+        Value::Stream(stream) => write_stream(file, key, &stream.for_redis_7()),
         Value::Json(json) => file.json(key, &json.text()),
     }
 }

@@ -9,6 +9,7 @@
 //! 2. A command changes a key that has a queue. After that command, transaction or script, the waits of the
 //!    changed keys are tried, the oldest first: [`Store::write`] executes the command of each again,
 //!    with a budget of its own. A wait that finds nothing ends the attempts in its [`Lane`].
+//!    XREADGROUP with CLAIM also waits for entries to become idle, so it names a time for its next attempt.
 //! 3. The elements that the command takes form a *parcel*. It stays in the state until the client's node
 //!    claims it ([`WaitNote::Take`]). If the client or the node is gone before that, the elements go back.
 //!    XREADGROUP leaves its entries pending, and is answered at once.
@@ -29,7 +30,7 @@ use super::Store;
 use crate::commands::by_id;
 use crate::data::{Key, StringValue, Variant as _};
 use crate::runtime::{CommandId, Group, Lane};
-use crate::syntax::group_of;
+use crate::syntax::member_of;
 use crate::system::{Record, System, Table, WaitId, tables};
 
 pub use self::note::{UnblockReply, WaitNote};
@@ -39,6 +40,8 @@ pub use self::note::{UnblockReply, WaitNote};
 pub(super) struct WaitIndex {
     /// The log times at which waits end.
     deadlines: BTreeSet<(u64, WaitId)>,
+    /// The log times at which waits are tried again.
+    retries: BTreeSet<(u64, WaitId)>,
     /// The waits and parcels of each node's clients.
     gateways: BTreeMap<u64, BTreeSet<WaitId>>,
     /// The dropped waits of each node.
@@ -82,6 +85,9 @@ impl Store {
             if record.until_ms > 0 {
                 self.waits.deadlines.insert((record.until_ms, wait));
             }
+            self.waits
+                .retries
+                .extend(record.retry_ms.map(|time| (time, wait)));
             self.state.waits.enqueue(wait, record, &lane_of(record));
         }
     }
@@ -102,6 +108,9 @@ impl Store {
     /// Removes a wait from its queues and cancels its timeout.
     fn dequeue(&mut self, wait: WaitId, record: &Record<'_>) {
         self.waits.deadlines.remove(&(record.until_ms, wait));
+        if let Some(time) = record.retry_ms {
+            self.waits.retries.remove(&(time, wait));
+        }
         self.state.waits.dequeue(wait, record, &lane_of(record));
     }
 
@@ -134,10 +143,13 @@ fn unlist(lists: &mut BTreeMap<u64, BTreeSet<WaitId>>, gateway: u64, wait: WaitI
 
 fn lane_of(record: &Record<'_>) -> Lane {
     let family = by_id(CommandId(record.command_id)).map(|spec| spec.group);
-    let group = (family == Some(Group::Stream)).then(|| group_of(&record.args));
+    let member = (family == Some(Group::Stream))
+        .then(|| member_of(&record.args))
+        .flatten();
     Lane {
         family,
-        group: Key::new(group.flatten().unwrap_or_default()),
+        group: Key::new(member.as_ref().map(|it| it.group).unwrap_or_default()),
+        idle_ms_min: member.and_then(|it| it.idle_ms_min),
         hears_of_loss: record.hears_of_loss,
     }
 }

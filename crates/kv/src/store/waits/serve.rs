@@ -2,6 +2,7 @@
 
 use resp::{Encoder, Protocol};
 
+use super::lane_of;
 use super::note::{UnblockReply, WaitNote};
 use crate::commands::by_id;
 use crate::data::Key;
@@ -17,6 +18,9 @@ use crate::types::{list, zset};
 
 /// The maximum number of waits that time out in one entry. Later entries end the rest.
 const ENDED_PER_ENTRY_MAX: usize = 1_000;
+
+/// The maximum number of waits whose time for another attempt one entry serves.
+const RETRIED_PER_ENTRY_MAX: usize = 16;
 
 /// The reply to a client that CLIENT UNBLOCK … ERROR frees.
 const UNBLOCKED: &str = "UNBLOCKED client unblocked via CLIENT UNBLOCK";
@@ -66,8 +70,25 @@ impl Store {
         for wait in self.waits_of_follower(ENDED_PER_ENTRY_MAX) {
             self.end_wait(wait, effects, |out| out.error(FOLLOWS));
         }
+        if !self.waits.retries.is_empty() {
+            self.retry_due_waits();
+        }
         // Keys may have expired.
         self.serve_waits(effects);
+    }
+
+    /// Queues the waits whose time for another attempt has come. The attempt sets their next time.
+    fn retry_due_waits(&mut self) {
+        let due = self
+            .waits
+            .retries
+            .range(..=(self.time_ms(), WaitId(u64::MAX)));
+        for (_, wait) in Vec::from_iter(due.take(RETRIED_PER_ENTRY_MAX).copied()) {
+            let bytes = self.record_bytes(wait).unwrap_or_default();
+            if let Some(record) = Record::decode(&bytes) {
+                self.state.waits.retry(wait, &record, &lane_of(&record));
+            }
+        }
     }
 
     /// Returns the earliest deadline. When it is due, an entry must advance the log time.
@@ -75,8 +96,12 @@ impl Store {
         if !self.waits_of_follower(1).is_empty() {
             return Some(0);
         }
-        let first = self.waits.deadlines.first();
-        first.map(|(until_ms, _)| *until_ms)
+        let firsts = [self.waits.deadlines.first(), self.waits.retries.first()];
+        firsts
+            .into_iter()
+            .flatten()
+            .map(|(time_ms, _)| *time_ms)
+            .min()
     }
 
     /// Returns waits that must end because the cluster follows another server.
@@ -160,6 +185,7 @@ impl Store {
         let record = Record {
             gateway: self.state.waits.gateway,
             until_ms: request.until_ms,
+            retry_ms: request.retry_ms,
             hears_of_loss: request.hears_of_loss,
             database,
             command_id: spec.id.0,
@@ -279,9 +305,14 @@ impl Store {
             return Tried::Paused;
         }
         self.state.commit(effects, false);
-        if self.state.waits.request.take().is_some() {
+        if let Some(request) = self.state.waits.request.take() {
             // XREADGROUP may have updated its consumer. That change must not wake other waits.
             self.state.waits.forget_changes(attempt.changed_count);
+            if request.retry_ms != record.retry_ms {
+                self.dequeue(wait, &record);
+                record.retry_ms = request.retry_ms;
+                self.put_record(wait, &record);
+            }
             return Tried::FoundNothing;
         }
         record.parcel = self.state.waits.parcel.take();

@@ -3,7 +3,7 @@
 //! Ids, trims and deliveries depend on the time and on the implementation, so all are explicit.
 
 use crate::data::Stream;
-use crate::data::values::stream::{Delivery, StreamId};
+use crate::data::values::stream::{Counters, Delivery, StreamId};
 use crate::runtime::ChangeWriter;
 
 /// Sends a new entry, and the trim that came with it.
@@ -48,9 +48,12 @@ pub(crate) fn entries_from(changes: &mut ChangeWriter<'_>, key: &[u8], first: us
 
 /// Sends the numbers that XSETID sets.
 pub(super) fn counters(changes: &mut ChangeWriter<'_>, key: &[u8]) {
-    let Some(counters) = changes.lookup::<Stream>(key).map(Stream::counters) else {
-        return;
-    };
+    if let Some(counters) = changes.lookup::<Stream>(key).map(Stream::counters) {
+        set_counters(changes, key, counters);
+    }
+}
+
+fn set_counters(changes: &mut ChangeWriter<'_>, key: &[u8], counters: Counters) {
     if counters.last_id < counters.last_deleted || i64::try_from(counters.entries_added).is_err() {
         // Redis would refuse these numbers in XSETID.
         return changes.value(key);
@@ -73,9 +76,26 @@ pub(super) fn new_consumer(changes: &mut ChangeWriter<'_>, key: &[u8], group: &[
 /// Sends the place up to which a group has read.
 pub(super) fn group_position(changes: &mut ChangeWriter<'_>, key: &[u8], name: &[u8]) {
     let stream = changes.lookup::<Stream>(key);
-    let Some(group) = stream.and_then(|stream| stream.groups().get(name)) else {
+    let Some((group, counters)) =
+        stream.and_then(|it| Some((it.groups().get(name)?, it.counters())))
+    else {
         return;
     };
+    // A wrong ENTRIESREAD can make a group count more entries than were added. Redis 8 would lower
+    // that count, so the stream's own is raised for a moment.
+    let excess = group
+        .entries_read
+        .filter(|count| *count > counters.entries_added && i64::try_from(*count).is_ok());
+    if let Some(entries_added) = excess {
+        set_counters(
+            changes,
+            key,
+            Counters {
+                entries_added,
+                ..counters
+            },
+        );
+    }
     let entries_read = group.entries_read.and_then(|it| i64::try_from(it).ok());
     changes.command(&[
         b"XGROUP",
@@ -86,9 +106,13 @@ pub(super) fn group_position(changes: &mut ChangeWriter<'_>, key: &[u8], name: &
         b"ENTRIESREAD",
         entries_read.unwrap_or(-1).to_string().as_bytes(),
     ]);
+    if excess.is_some() {
+        set_counters(changes, key, counters);
+    }
 }
 
 /// Sends the deliveries of some entries to a group, and acknowledges those that are not pending.
+/// A released entry goes to a consumer with an empty name, as delivered at time 0.
 pub(super) fn deliveries(
     changes: &mut ChangeWriter<'_>,
     key: &[u8],
@@ -122,7 +146,7 @@ pub(super) fn deliveries(
 
 /// Returns the options with which XCLAIM makes exactly this delivery.
 fn claim_options(delivery: Delivery) -> [String; 6] {
-    let [time, count] = [delivery.time_ms, delivery.count].map(|it| it.min(i64::MAX as u64));
+    let [time, count] = [delivery.delivered_ms(), delivery.count].map(|it| it.min(i64::MAX as u64));
     let (time, count) = (time.to_string(), count.to_string());
     ["TIME", &time, "RETRYCOUNT", &count, "FORCE", "JUSTID"].map(String::from)
 }

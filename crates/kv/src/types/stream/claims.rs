@@ -4,7 +4,9 @@ use resp::Encoder;
 
 use super::changes;
 use super::xgroup::CONSUMER_CREATED;
-use crate::data::values::stream::{Consumer, Delivery, Group, StreamId, reply_entry};
+use crate::data::values::stream::{
+    Consumer, Delivery, Group, REDIS_8_LEVEL, StreamId, reply_entry,
+};
 use crate::data::{KeyEvent, Stream};
 use crate::runtime::{Replied, WriteContext};
 use crate::syntax::{errors, or_reply, or_return, parse_integer};
@@ -46,8 +48,35 @@ pub(super) fn touch(stream: &mut Stream, group: u64, name: &[u8], now_ms: u64) -
     (consumer.number, before.is_none())
 }
 
+/// Does [`touch`] to the stream of a key, and reports a new consumer. Returns its number.
+pub(super) fn touch_consumer(
+    context: &mut WriteContext<'_>,
+    key: &[u8],
+    (group, number): (&[u8], u64),
+    name: &[u8],
+) -> u64 {
+    let now_ms = context.now_ms();
+    let touched = context.try_update(key, |stream: &mut Stream| {
+        (touch(stream, number, name, now_ms), Some(KeyEvent::Hidden))
+    });
+    let (consumer, is_new) = touched.unwrap_or_default();
+    if is_new {
+        context.notify(CONSUMER_CREATED, key);
+        context.propagate(|it| changes::new_consumer(it, key, group, name));
+    }
+    consumer
+}
+
+/// Counts one more delivery. The count of `XNACK FATAL` stays as it is.
+pub(super) fn next_count(count: u64, feature_level: u32) -> u64 {
+    match feature_level >= REDIS_8_LEVEL && count == i64::MAX as u64 {
+        true => count,
+        false => count.saturating_add(1),
+    }
+}
+
 /// Looks up a stream's group. Replies with an error if either is missing.
-fn find(
+pub(super) fn find(
     context: &WriteContext<'_>,
     args: &[&[u8]],
     out: &mut Encoder<'_>,
@@ -74,6 +103,7 @@ struct Claim {
     /// JUSTID: replies ids alone, and does not count a delivery.
     ids_only: bool,
     last_id: StreamId,
+    feature_level: u32,
 }
 
 /// The outcome of claiming an entry.
@@ -87,10 +117,11 @@ enum Outcome {
 }
 
 impl Claim {
-    fn new(idle_ms_min: i64, now_ms: u64) -> Self {
+    fn new(idle_ms_min: i64, context: &WriteContext<'_>) -> Self {
         Claim {
             idle_ms_min: u64::try_from(idle_ms_min).unwrap_or(0),
-            time_ms: now_ms,
+            time_ms: context.now_ms(),
+            feature_level: context.feature_level(),
             count: None,
             is_forced: false,
             ids_only: false,
@@ -156,6 +187,7 @@ impl Claim {
             };
         }
         let count = match before {
+            Some(before) if before.is_released() => before.count,
             Some(before) if now_ms.saturating_sub(before.time_ms) < self.idle_ms_min => {
                 return Outcome::Left;
             }
@@ -169,7 +201,8 @@ impl Claim {
             time_ms: self.time_ms,
             count: match self.count {
                 Some(count) => count,
-                None => count.saturating_add(u64::from(!self.ids_only)),
+                None if self.ids_only => count,
+                None => next_count(count, self.feature_level),
             },
         };
         stream.groups_mut().set_delivery(group, id, delivery);
@@ -256,7 +289,7 @@ pub(super) fn xclaim(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
     let now_ms = context.now_ms();
     let (mut task, (mut ids, mut claimed)) = context.task::<(Vec<StreamId>, Vec<StreamId>)>();
     task.once(|| ids.extend(args[5..].iter().map_while(|id| StreamId::parse(id, 0).ok())));
-    let mut claim = Claim::new(idle_ms_min, now_ms);
+    let mut claim = Claim::new(idle_ms_min, context);
     or_reply!(out, claim.parse_options(&args[5 + ids.len()..], now_ms));
     // The consumer is created even if there are no ids.
     task.repeat(0..ids.len().max(1), 3 * steps::CHANGE, |part| {
@@ -277,6 +310,10 @@ pub(super) fn xclaim(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
     let Some((ids, claimed)) = task.finish(context.work(), (ids, claimed)) else {
         return;
     };
+    if claim.time_ms < now_ms && !claimed.is_empty() && claim.feature_level >= REDIS_8_LEVEL {
+        // The entries are idle sooner than a waiting XREADGROUP CLAIM expects.
+        context.wake(args[1]);
+    }
     context.propagate(|it| {
         let stream = it.lookup::<Stream>(args[1]);
         let is_gone = |id: &StreamId| stream.is_some_and(|stream| stream.get(*id).is_none());
@@ -291,7 +328,7 @@ pub(super) fn xclaim(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
 /// `XAUTOCLAIM key group consumer min-idle-time start [COUNT count] [JUSTID]`
 pub(super) fn xautoclaim(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let now_ms = context.now_ms();
-    let (claim, first, count) = or_reply!(out, parse_autoclaim(args, now_ms));
+    let (claim, first, count) = or_reply!(out, parse_autoclaim(args, context));
     let Group { number: group, .. } = or_return!(find(context, args, out));
     let (mut task, mut walked) = context.task::<Walked>();
     let examined_max = usize::try_from(count * LOOKED_AT_PER_CLAIM).unwrap_or(usize::MAX);
@@ -328,10 +365,13 @@ pub(super) fn xautoclaim(context: &mut WriteContext<'_>, args: &[&[u8]], out: &m
 }
 
 /// The arguments of XAUTOCLAIM: how to claim, the first id, and the greatest number of entries.
-fn parse_autoclaim(args: &[&[u8]], now_ms: u64) -> Result<(Claim, StreamId, u64), &'static str> {
+fn parse_autoclaim(
+    args: &[&[u8]],
+    context: &WriteContext<'_>,
+) -> Result<(Claim, StreamId, u64), &'static str> {
     let idle_ms_min =
         parse_integer(args[4]).ok_or("ERR Invalid min-idle-time argument for XAUTOCLAIM")?;
-    let mut claim = Claim::new(idle_ms_min, now_ms);
+    let mut claim = Claim::new(idle_ms_min, context);
     let first = StreamId::parse_start(args[5])?;
     let (mut count, mut options) = (100, args[6..].iter());
     while let Some(option) = options.next() {

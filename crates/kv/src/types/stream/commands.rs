@@ -5,11 +5,13 @@ use std::ops::Range;
 use resp::Encoder;
 
 use super::changes;
+use super::idempotence::{count_duplicate, default_limits};
+use super::references::Trimming;
 use super::trim::{NewId, Options};
-use crate::data::values::stream::{Counters, StreamId};
+use crate::data::values::stream::{Counters, REDIS_8_LEVEL, Receipt, StreamId};
 use crate::data::{KeyEvent, Stream};
 use crate::runtime::{Replied, WriteContext};
-use crate::syntax::{errors, existing, or_reply, parse_integer};
+use crate::syntax::{errors, existing, or_reply, or_return, parse_integer};
 use crate::work::steps;
 
 /// The most bytes of an entry's fields and values.
@@ -18,9 +20,12 @@ const ENTRY_BYTES_MAX: usize = 1 << 30;
 const TOO_SMALL: &str =
     "ERR The ID specified in XADD is equal or smaller than the target stream top item";
 
-/// `XADD key [NOMKSTREAM] [<MAXLEN | MINID> [= | ~] threshold [LIMIT count]] <* | id> field value [field value ...]`
+/// `XADD key [NOMKSTREAM] [KEEPREF | DELREF | ACKED] [IDMPAUTO pid | IDMP pid iid] [<MAXLEN | MINID> [= | ~] threshold [LIMIT count]] <* | id> field value [field value ...]`
 pub(super) fn xadd(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let options = or_reply!(out, Options::parse(&args[2..], true));
+    let options = or_reply!(
+        out,
+        Options::parse(&args[2..], true, repeats_redis(context))
+    );
     let fields = &args[2 + options.length..];
     if fields.is_empty() || fields.len() % 2 == 1 {
         return out.error(errors::wrong_number_of_arguments("xadd"));
@@ -28,29 +33,91 @@ pub(super) fn xadd(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enc
     if options.id == NewId::Given(StreamId::MIN) {
         return out.error("ERR The ID specified in XADD must be greater than 0-0");
     }
-    let last_id = match context.lookup::<Stream>(args[1], out) {
-        Ok(Some(stream)) => stream.counters().last_id,
-        Ok(None) if options.needs_stream => return out.null(),
-        Ok(None) => StreamId::MIN,
-        Err(Replied) => return,
+    let Some(trim) = options.visiting_trim() else {
+        return or_reply!(out, add(context, args[1], &options, fields, out).map(drop));
     };
-    let id = or_reply!(out, new_id(options.id, last_id, context.now_ms()));
-    if fields.iter().map(|text| text.len()).sum::<usize>() > ENTRY_BYTES_MAX {
-        return out.error("ERR Elements are too large to be stored");
+    let (mut task, (mut added, mut trimming)) = context.task::<(Option<Added>, Trimming)>();
+    task.once(|| added = Some(add(context, args[1], &options, fields, out)));
+    if added == Some(Ok(true)) {
+        trimming.run(context, &mut task, args[1], trim);
     }
-    let garbage = context.update(args[1], out, |stream: &mut Stream| {
+    if let Some((Some(Err(error)), _)) = task.finish(context.work(), (added, trimming)) {
+        out.error(error);
+    }
+}
+
+/// True if XADD has added its entry, or the error that it has yet to reply.
+type Added = Result<bool, &'static str>;
+
+/// Adds an entry and replies its id. It also trims, unless the trim must visit each entry.
+fn add(
+    context: &mut WriteContext<'_>,
+    key: &[u8],
+    options: &Options<'_>,
+    fields: &[&[u8]],
+    out: &mut Encoder<'_>,
+) -> Added {
+    let now_ms = context.now_ms();
+    let stream = match context.lookup::<Stream>(key, out) {
+        Ok(None) if options.needs_stream => {
+            out.null();
+            return Ok(false);
+        }
+        Ok(stream) => stream,
+        Err(Replied) => return Ok(false),
+    };
+    let names = options.origin.map(|origin| origin.names(fields));
+    if let (Some((producer, own_id)), NewId::Automatic) = (&names, options.id) {
+        let found = stream.and_then(|it| it.producers()?.find(producer, own_id, now_ms));
+        // Redis passes on a new entry with its id, and a repeated request with `*`.
+        if found.is_some() || repeats_redis(context) {
+            if stream.is_some() {
+                count_duplicate(context, key);
+            }
+            found.unwrap_or_default().reply(out);
+            return Ok(false);
+        }
+    }
+    let last_id = stream.map_or(StreamId::MIN, |stream| stream.counters().last_id);
+    let id = new_id(options.id, last_id, now_ms)?;
+    if fields.iter().map(|text| text.len()).sum::<usize>() > ENTRY_BYTES_MAX {
+        return Err("ERR Elements are too large to be stored");
+    }
+    let trim = options
+        .trim
+        .as_ref()
+        .filter(|_| options.visiting_trim().is_none());
+    let limits = default_limits(context.state());
+    let garbage = context.update(key, out, |stream: &mut Stream| {
         stream.push(id, fields);
-        let trimmed = options.trim.map_or(0, |trim| trim.count(stream));
+        if names.is_some() || stream.producers().is_some() {
+            let producers = stream.producers_mut(limits);
+            producers.remove_expired(now_ms);
+            if let Some((producer, own_id)) = &names {
+                producers.add(Receipt {
+                    producer,
+                    own_id,
+                    id,
+                });
+            }
+        }
+        let trimmed = trim.map_or(0, |trim| trim.count(stream));
         let garbage = (trimmed > 0).then(|| stream.remove_first(trimmed));
         (garbage, Some(KeyEvent::Stream("xadd")))
     });
     let is_trimmed = matches!(garbage, Ok(Some(_)));
-    context.propagate(|it| changes::entry(it, args[1], (id, fields), is_trimmed));
+    context.propagate(|it| changes::entry(it, key, (id, fields), is_trimmed));
     if let Ok(Some(garbage)) = garbage {
         context.discard(garbage);
-        context.notify(KeyEvent::Stream("xtrim"), args[1]);
+        context.notify(KeyEvent::Stream("xtrim"), key);
     }
     id.reply(out);
+    Ok(true)
+}
+
+/// Returns true if a Redis has accepted the command already, so that its forms for replicas hold.
+fn repeats_redis(context: &WriteContext<'_>) -> bool {
+    context.state().repeats_redis() && context.feature_level() >= REDIS_8_LEVEL
 }
 
 /// The id of a new entry: greater than the last one, whatever the time is.
@@ -87,9 +154,21 @@ pub(super) fn xdel(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enc
     }
 }
 
-/// `XTRIM key <MAXLEN | MINID> [= | ~] threshold [LIMIT count]`
+/// `XTRIM key <MAXLEN | MINID> [= | ~] threshold [LIMIT count] [KEEPREF | DELREF | ACKED]`
 pub(super) fn xtrim(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let options = or_reply!(out, Options::parse(&args[2..], false));
+    let options = or_reply!(
+        out,
+        Options::parse(&args[2..], false, repeats_redis(context))
+    );
+    if let Some(trim) = options.visiting_trim() {
+        or_return!(context.lookup::<Stream>(args[1], out));
+        let (mut task, mut trimming) = context.task::<Trimming>();
+        trimming.run(context, &mut task, args[1], trim);
+        if let Some(trimming) = task.finish(context.work(), trimming) {
+            out.integer(trimming.count as i64);
+        }
+        return;
+    }
     let count = match (context.lookup::<Stream>(args[1], out), options.trim) {
         (Ok(Some(stream)), Some(trim)) => trim.count(stream),
         (Ok(_), _) => 0,
@@ -114,6 +193,12 @@ pub(super) fn xsetid(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
         context.lookup::<Stream>(args[1], out),
         out.error(errors::NO_SUCH_KEY)
     );
+    // A followed Redis 7.0 accepts such an id.
+    let is_checked = context.feature_level() >= REDIS_8_LEVEL && !repeats_redis(context);
+    if is_checked && asked.last_id < stream.counters().last_deleted {
+        return out
+            .error("ERR The ID specified in XSETID is smaller than current max_deleted_entry_id");
+    }
     if stream.last_entry_id().is_some_and(|id| id > asked.last_id) {
         return out
             .error("ERR The ID specified in XSETID is smaller than the target stream top item");

@@ -4,13 +4,16 @@ use std::ops::Range;
 
 use resp::Encoder;
 
+use super::idempotence::default_limits;
 use super::ranges::reply_in_parts;
 use super::trim::BLOCK_ENTRIES_MAX;
 use super::xgroup::{no_group, syntax_error};
 use crate::data::Stream;
-use crate::data::values::stream::{Consumer, Group, Groups, Progress, StreamId, reply_entry};
+use crate::data::values::stream::{
+    Consumer, Group, Groups, Progress, REDIS_8_LEVEL, StreamId, reply_entry,
+};
 use crate::runtime::{ReadContext, Replied};
-use crate::syntax::{errors, or_return, parse_integer};
+use crate::syntax::{errors, or_reply, or_return, parse_integer};
 use crate::work::{Task, steps};
 
 /// The number of entries and of pending ones that FULL shows.
@@ -31,18 +34,75 @@ fn find<'c>(
 /// `XINFO STREAM key [FULL [COUNT count]]`
 pub(super) fn stream(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let stream = or_return!(find(context, args, out));
-    match parse_full(args) {
-        Ok(None) => {
-            reply_head(stream, 10, out);
-            reply_summary(stream, out);
-        }
-        Ok(Some(count)) => {
-            let (mut task, ()) = context.task();
-            reply_full(&mut task, stream, count, out);
-            task.finish(context.work(), ());
-        }
-        Err(error) => out.error(error),
+    let (full, level) = (
+        or_reply!(out, parse_full(args)),
+        context.state().feature_level(),
+    );
+    let is_new = level >= REDIS_8_LEVEL;
+    let (mut task, mut counted) = context.task::<Counted>();
+    task.once(|| {
+        reply_head(
+            stream,
+            9 + usize::from(full.is_none()) + 6 * usize::from(is_new),
+            out,
+        )
+    });
+    if is_new {
+        reply_producers(context, &mut task, stream, &mut counted, out);
     }
+    match full {
+        None => task.once(|| reply_summary(stream, out)),
+        Some(count) => reply_full(&mut task, stream, count, level, out),
+    }
+    task.finish(context.work(), counted);
+}
+
+/// The progress of counting a stream's producers.
+#[derive(Default)]
+struct Counted {
+    /// The place of the next producer's receipts.
+    place: usize,
+    count: usize,
+}
+
+/// Writes the six pairs about `XADD IDMP`.
+fn reply_producers(
+    context: &ReadContext<'_>,
+    task: &mut Task,
+    stream: &Stream,
+    counted: &mut Counted,
+    out: &mut Encoder<'_>,
+) {
+    let (producers, now_ms) = (stream.producers(), context.now_ms());
+    if let Some(producers) = producers {
+        task.repeat_until(0..usize::MAX, 3 * steps::LOOKUP, |part| {
+            for _ in part {
+                let Some((is_live, next)) = producers.producer_at(counted.place, now_ms) else {
+                    return true;
+                };
+                counted.place = next;
+                counted.count += usize::from(is_live);
+            }
+            false
+        });
+    }
+    task.once(|| {
+        let limits = producers.map_or(default_limits(context.state()), |it| it.limits);
+        for (name, number) in [
+            ("idmp-duration", limits.duration_seconds),
+            ("idmp-maxsize", limits.count_max),
+            ("pids-tracked", counted.count as u64),
+            (
+                "iids-tracked",
+                producers.map_or(0, |it| it.live_count(now_ms) as u64),
+            ),
+            ("iids-added", producers.map_or(0, |it| it.added)),
+            ("iids-duplicates", producers.map_or(0, |it| it.duplicates)),
+        ] {
+            out.bulk(name.as_bytes());
+            out.integer(number as i64);
+        }
+    });
 }
 
 /// The number of entries that FULL shows; `None` without FULL.
@@ -100,12 +160,9 @@ fn reply_summary(stream: &Stream, out: &mut Encoder<'_>) {
     }
 }
 
-fn reply_full(task: &mut Task, stream: &Stream, count: usize, out: &mut Encoder<'_>) {
-    let (groups, progress) = (stream.groups(), Progress::of(stream));
-    task.once(|| {
-        reply_head(stream, 9, out);
-        out.bulk(b"entries");
-    });
+fn reply_full(task: &mut Task, stream: &Stream, count: usize, level: u32, out: &mut Encoder<'_>) {
+    let (groups, progress) = (stream.groups(), Progress::of(stream, level));
+    task.once(|| out.bulk(b"entries"));
     reply_in_parts(task, stream, 0..stream.len(), count, false, out);
     task.once(|| {
         out.bulk(b"groups");
@@ -115,12 +172,16 @@ fn reply_full(task: &mut Task, stream: &Stream, count: usize, out: &mut Encoder<
         let places = groups.pending_places(group.number, StreamId::MIN, StreamId::MAX);
         let shown = places.start..places.start + places.len().min(count);
         task.once(|| {
-            out.map(7);
+            out.map(7 + usize::from(level >= REDIS_8_LEVEL));
             out.bulk(b"name");
             out.bulk(name);
             reply_progress(&group, &progress, out);
             out.bulk(b"pel-count");
             out.integer(places.len() as i64);
+            if level >= REDIS_8_LEVEL {
+                out.bulk(b"nacked-count");
+                out.integer(groups.released_count(group.number) as i64);
+            }
             out.bulk(b"pending");
             out.array(shown.len());
         });
@@ -130,7 +191,7 @@ fn reply_full(task: &mut Task, stream: &Stream, count: usize, out: &mut Encoder<
                 out.array(4);
                 id.reply(out);
                 out.bulk(name.unwrap_or_default());
-                out.integer(delivery.time_ms as i64);
+                out.integer(delivery.delivered_ms() as i64);
                 out.integer(delivery.count as i64);
             }
         });
@@ -201,7 +262,10 @@ fn reply_progress(group: &Group, progress: &Progress, out: &mut Encoder<'_>) {
 /// `XINFO GROUPS key`
 pub(super) fn groups(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let stream = or_return!(find(context, args, out));
-    let (groups, progress) = (stream.groups(), Progress::of(stream));
+    let (groups, progress) = (
+        stream.groups(),
+        Progress::of(stream, context.state().feature_level()),
+    );
     let (mut task, ()) = context.task();
     task.once(|| out.array(groups.len()));
     let of_part = |part: Range<usize>| groups.iter_from(part.start).take(part.len());

@@ -133,7 +133,9 @@ fn reply_pending(
     out: &mut Encoder<'_>,
 ) {
     let idle_ms = |delivery: &Delivery| context.now_ms().saturating_sub(delivery.time_ms);
-    let is_asked = |(_, delivery): &(StreamId, Delivery)| idle_ms(delivery) >= asked.idle_ms_min;
+    let is_asked = |(_, delivery): &(StreamId, Delivery)| {
+        delivery.is_released() || idle_ms(delivery) >= asked.idle_ms_min
+    };
     let places = match asked.consumer.map(|name| groups.consumer(group, name)) {
         None => groups.pending_places(group, asked.first, asked.last),
         Some(None) => return out.array(0),
@@ -168,7 +170,10 @@ fn reply_pending(
             out.array(4);
             id.reply(out);
             out.bulk(name.unwrap_or_default());
-            out.integer(idle_ms(&delivery) as i64);
+            out.integer(match delivery.is_released() {
+                true => -1,
+                false => idle_ms(&delivery) as i64,
+            });
             out.integer(delivery.count as i64);
         }
     });

@@ -6,14 +6,16 @@ use super::ranges::reply_in_parts;
 use crate::data::values::stream::StreamId;
 use crate::data::{Stream, Variant};
 use crate::runtime::{ReadContext, ReadWait, Replied};
-use crate::syntax::{StreamRequest, or_reply};
+use crate::syntax::{StreamRequest, or_reply, unbalanced};
 
 /// `XREAD [COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]`
 ///
 /// This handles the case in which the client does not wait.
 pub(super) fn xread(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     context.set_wait(None);
-    let request = or_reply!(out, StreamRequest::parse(args));
+    let level = context.state().feature_level();
+    let request = StreamRequest::parse(args).map_err(|error| unbalanced(error, false, level));
+    let request = or_reply!(out, request);
     if let Ok(after) = positions(context, &request, out)
         && !read(context, &request, &after, out)
     {
@@ -26,13 +28,23 @@ pub(super) fn xread(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder
 /// its type is no error here.
 pub(crate) fn read_again(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) -> bool {
     StreamRequest::parse(args).is_ok_and(|request| {
-        let after: Vec<StreamId> = request
-            .ids
+        let after = request
+            .keys
             .iter()
-            .flat_map(|id| StreamId::parse(id, 0))
-            .collect();
+            .zip(request.ids)
+            .flat_map(|(key, id)| match *id {
+                b"+" => Ok(before_last(context.get(key).and_then(Stream::of))),
+                id => StreamId::parse(id, 0),
+            });
+        let after = Vec::from_iter(after);
         read(context, &request, &after, out)
     })
+}
+
+/// Returns the id after which a client reads only the last entry.
+fn before_last(stream: Option<&Stream>) -> StreamId {
+    let last = stream.and_then(Stream::last_entry_id);
+    last.and_then(StreamId::previous).unwrap_or_default()
 }
 
 /// Builds the wait for a request that found no new entries.
@@ -44,9 +56,14 @@ fn wait_of(
 ) -> Option<ReadWait> {
     let timeout_ms = request.block_ms?;
     let ids_at = args.len() - after.len();
-    let ids = after
+    let ids = request
+        .ids
         .iter()
-        .map(|id| format!("{}-{}", id.time_ms(), id.sequence()).into_bytes());
+        .zip(after)
+        .map(|(asked, id)| match *asked {
+            b"+" => asked.to_vec(),
+            _ => id.to_string().into_bytes(),
+        });
     let args = args[..ids_at].iter().map(|arg| arg.to_vec());
     Some(ReadWait {
         database: context.database_number(),
@@ -68,6 +85,7 @@ pub(crate) fn positions(
         let stream = context.lookup::<Stream>(key, out)?;
         let id = match *id {
             b"$" => Ok(stream.map_or(StreamId::MIN, |stream| stream.counters().last_id)),
+            b"+" => Ok(before_last(stream)),
             b">" => Err(
                 "ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.",
             ),

@@ -5,15 +5,18 @@ use std::ops::Range;
 use resp::Encoder;
 
 use super::changes;
-use super::claims::{no_group, reply_by_id, touch};
+use super::claims::{next_count, no_group, reply_by_id, touch};
+use super::idle::Idle;
 use super::ranges::reply_in_parts;
 use super::read::{begin_stream, begin_streams};
 use super::xgroup::CONSUMER_CREATED;
-use crate::data::values::stream::{Delivery, Group, Progress, StreamId};
+use crate::data::values::stream::{
+    Delivery, Group, Progress, REDIS_8_LEVEL, StreamId, reply_entry_with,
+};
 use crate::data::{KeyEvent, Stream, Variant as _};
 use crate::runtime::{ChangeWriter, Replied, WriteContext};
-use crate::syntax::{Member, StreamRequest, or_reply};
-use crate::work::steps;
+use crate::syntax::{Member, StreamRequest, or_reply, unbalanced};
+use crate::work::{Task, steps};
 
 /// The entries that a consumer asks for.
 #[derive(Clone, Copy)]
@@ -64,23 +67,74 @@ impl Found {
     }
 }
 
-/// `XREADGROUP GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key ...] id [id ...]`
+/// The entries that a consumer gets of one stream.
+#[derive(Default)]
+struct Share {
+    /// The entries of CLAIM, which come first.
+    idle: Idle,
+    found: Option<Found>,
+}
+
+impl Share {
+    /// Returns true if the reply names the stream.
+    fn is_shown(&self) -> bool {
+        self.found.is_some() || self.idle.len() > 0
+    }
+
+    fn reply(
+        &self,
+        task: &mut Task,
+        stream: &Stream,
+        member: &Member<'_>,
+        now_ms: u64,
+        out: &mut Encoder<'_>,
+    ) {
+        let places = match &self.found {
+            Some(Found::Pending(ids)) => return reply_by_id(task, stream, ids, out),
+            Some(Found::New(places)) => places.clone(),
+            None => 0..0,
+        };
+        if member.idle_ms_min.is_none() {
+            return reply_in_parts(task, stream, places, usize::MAX, false, out);
+        }
+        task.once(|| out.array(self.idle.len() + places.len()));
+        self.idle.reply(task, stream, now_ms, out);
+        // A new entry has no idle time and no earlier delivery.
+        task.walk(
+            places,
+            false,
+            |part| stream.range(part),
+            |(id, fields)| reply_entry_with(id, fields, &[0, 0], out),
+        );
+    }
+}
+
+/// `XREADGROUP GROUP group consumer [COUNT count] [BLOCK milliseconds] [CLAIM min-idle-time] [NOACK] STREAMS key [key ...] id [id ...]`
 pub(super) fn xreadgroup(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let (request, member) = or_reply!(out, StreamRequest::parse_of_group(args));
+    let (level, now_ms) = (context.feature_level(), context.now_ms());
+    let parsed = StreamRequest::parse_of_group(args).map_err(|it| unbalanced(it, true, level));
+    let (request, member) = or_reply!(out, parsed);
     if context.is_serving()
+        && level < REDIS_8_LEVEL
         && let Some(error) = loss(context, &request, &member)
     {
         return out.error(error);
     }
-    if let Ok(false) = read(context, &request, &member, out) {
+    if let Ok(Some(shares)) = read(context, &request, &member, out)
+        && !shares.iter().any(Share::is_shown)
+    {
         let ids_at = args.len() - request.ids.len();
         let keys = ids_at - request.keys.len()..ids_at;
+        let retry_ms = member.idle_ms_min.and_then(|idle_ms| {
+            let times = shares.iter().map(|it| it.idle.retry_ms(idle_ms, now_ms));
+            times.min()
+        });
         let waits = request.block_ms.is_some_and(|block_ms| {
             let until_ms = match block_ms {
                 0 => 0,
-                block_ms => context.now_ms().saturating_add(block_ms),
+                block_ms => now_ms.saturating_add(block_ms),
             };
-            context.wait_for_group(keys, until_ms)
+            context.wait_for_group(keys, until_ms, retry_ms)
         });
         if !waits {
             out.null_array();
@@ -88,7 +142,7 @@ pub(super) fn xreadgroup(context: &mut WriteContext<'_>, args: &[&[u8]], out: &m
     }
 }
 
-/// The reason why a consumer that waits will get nothing any more.
+/// The reason why a consumer that waits will get nothing any more, in the words of Redis 7.0.
 fn loss(
     context: &WriteContext<'_>,
     request: &StreamRequest<'_>,
@@ -104,44 +158,48 @@ fn loss(
     })
 }
 
-/// Delivers entries and replies, or pauses. Returns false, without a reply, if there are none.
+/// Delivers entries, and replies if there are any. Returns `None` if the command pauses.
 fn read(
     context: &mut WriteContext<'_>,
     request: &StreamRequest<'_>,
     member: &Member<'_>,
     out: &mut Encoder<'_>,
-) -> Result<bool, Replied> {
+) -> Result<Option<Vec<Share>>, Replied> {
     let asked = check(context, request, member, out)?;
-    let (mut task, mut found) = context.task::<Vec<Option<Found>>>();
-    found.resize_with(asked.len(), || None);
-    for ((key, asked), found) in request.keys.iter().zip(asked).zip(&mut found) {
+    let (mut task, mut shares) = context.task::<Vec<Share>>();
+    shares.resize_with(asked.len(), Share::default);
+    for ((key, asked), Share { idle, found }) in request.keys.iter().zip(asked).zip(&mut shares) {
+        if let (Asked::New, Some(idle_ms_min)) = (asked, member.idle_ms_min) {
+            idle.claim(
+                context,
+                &mut task,
+                (key, member),
+                (idle_ms_min, request.count),
+            );
+        }
         let count = match asked {
             Asked::New if member.acknowledges => context.state().deliveries_max(),
             _ => usize::MAX,
         };
-        task.repeat_until(0..request.count.min(count), steps::CHANGE, |part| {
+        let count = count.min(request.count - idle.len());
+        task.repeat_until(0..count, steps::CHANGE, |part| {
             deliver(context, key, part.len(), member, asked, found);
             found.as_ref().map_or(0, Found::len) < part.end
         });
     }
-    let stream_count = found.iter().flatten().count();
+    let stream_count = shares.iter().filter(|it| it.is_shown()).count();
     if stream_count > 0 {
         task.once(|| begin_streams(stream_count, out));
     }
-    for (key, found) in request.keys.iter().zip(&found) {
-        if let Some(found) = found
+    for (key, share) in request.keys.iter().zip(&shares) {
+        if share.is_shown()
             && let Some(stream) = context.get(key).and_then(Stream::of)
         {
             task.once(|| begin_stream(key, out));
-            match found {
-                Found::New(places) => {
-                    reply_in_parts(&mut task, stream, places.clone(), usize::MAX, false, out)
-                }
-                Found::Pending(ids) => reply_by_id(&mut task, stream, ids, out),
-            }
+            share.reply(&mut task, stream, member, context.now_ms(), out);
         }
     }
-    Ok(task.finish(context.work(), found).is_none() || stream_count > 0)
+    Ok(task.finish(context.work(), shares))
 }
 
 /// Checks that all groups exist, and parses the ids.
@@ -161,7 +219,8 @@ fn check(
                 error.extend_from_slice(b" in XREADGROUP with GROUP option");
                 Err(error)
             }
-            b"$" => Err(b"ERR The $ ID is meaningless in the context of XREADGROUP: you want to read the history of this consumer by specifying a proper ID, or use the > ID to get new messages. The $ ID would just return an empty result set.".to_vec()),
+            b"$" => Err(meaningless('$')),
+            b"+" => Err(meaningless('+')),
             b">" => Ok(StreamId::MAX),
             id => StreamId::parse(id, 0).map_err(Vec::from),
         };
@@ -177,6 +236,15 @@ fn check(
     Ok(asked)
 }
 
+fn meaningless(id: char) -> Vec<u8> {
+    format!(
+        "ERR The {id} ID is meaningless in the context of XREADGROUP: you want to read the history \
+         of this consumer by specifying a proper ID, or use the > ID to get new messages. The {id} \
+         ID would just return an empty result set."
+    )
+    .into_bytes()
+}
+
 /// Delivers up to `count` more entries of one stream, and adds them to `found`.
 fn deliver(
     context: &mut WriteContext<'_>,
@@ -187,6 +255,7 @@ fn deliver(
     found: &mut Option<Found>,
 ) {
     let (now_ms, count_before) = (context.now_ms(), found.as_ref().map_or(0, Found::len));
+    let level = context.feature_level();
     let is_new = context.try_update(key, |stream: &mut Stream| {
         let Some(group) = stream.groups().get(member.group) else {
             return (false, None);
@@ -194,7 +263,9 @@ fn deliver(
         let (consumer, is_new) = touch(stream, group.number, member.consumer, now_ms);
         match asked {
             Asked::New => {
-                if let Some(more) = deliver_new(stream, group, consumer, count, member, now_ms) {
+                if let Some(more) =
+                    deliver_new(stream, group, consumer, count, member, now_ms, level)
+                {
                     let start = more.start - count_before;
                     *found = Some(Found::New(start..more.end));
                 }
@@ -209,6 +280,7 @@ fn deliver(
                         last,
                         count,
                         now_ms,
+                        level,
                     ));
                 }
             }
@@ -232,13 +304,14 @@ fn deliver_new(
     count: usize,
     member: &Member<'_>,
     now_ms: u64,
+    feature_level: u32,
 ) -> Option<Range<usize>> {
     let places = stream.places(group.last_id.next()?, StreamId::MAX);
     if places.is_empty() {
         return None;
     }
     let places = places.start..places.start + places.len().min(count);
-    let progress = Progress::of(stream);
+    let progress = Progress::of(stream, feature_level);
     let ids: Vec<StreamId> = stream.range(places.clone()).map(|(id, _)| id).collect();
     let groups = stream.groups_mut();
     for id in ids {
@@ -267,6 +340,7 @@ fn deliver_again(
     behind: StreamId,
     count: usize,
     now_ms: u64,
+    feature_level: u32,
 ) -> Vec<StreamId> {
     let groups = stream.groups();
     let Some(first) = behind.next() else {
@@ -280,7 +354,7 @@ fn deliver_again(
         {
             let delivery = Delivery {
                 time_ms: now_ms,
-                count: before.count.saturating_add(1),
+                count: next_count(before.count, feature_level),
                 ..before
             };
             stream.groups_mut().set_delivery(group, *id, delivery);

@@ -1,10 +1,14 @@
 //! The rows of the command table for streams.
 
-use super::{claims, commands, info, pending, ranges, read, read_group, xgroup};
+use super::{
+    claims, commands, delete, idempotence, info, pending, ranges, read, read_group, release, trim,
+    xgroup,
+};
+use crate::data::values::stream::REDIS_8_LEVEL;
 use crate::runtime::row::flag::{BLOCKING, DENYOOM, FAST, MOVABLEKEYS, READONLY, WRITE};
 use crate::runtime::row::{access, category, command, help_row, keys, noted, subcommand};
 use crate::runtime::{Bound, CommandSpec, Group, Propagation};
-use crate::syntax::{BeginSearch, FindKeys, KeySpec};
+use crate::syntax::{BeginSearch, FindKeys, KeyFlags, KeySpec, read_level};
 
 /// Begins the row of a command on streams.
 const fn row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
@@ -43,9 +47,10 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .docs(
             "Adds an entry to a stream, creating it if need be.",
             "O(log N), and O(1) for each block of entries that is trimmed",
-            "key [NOMKSTREAM] [<MAXLEN | MINID> [= | ~] threshold [LIMIT count]] <* | id> field value [field value ...]",
+            "key [NOMKSTREAM] [KEEPREF | DELREF | ACKED] [IDMPAUTO pid | IDMP pid iid] [<MAXLEN | MINID> [= | ~] threshold [LIMIT count]] <* | id> field value [field value ...]",
         )
-        .bound(Bound::Arguments)
+        .newer_arguments(trim::level)
+        .bound(Bound::ArgumentsIf(trim::is_bounded))
         .propagates(Propagation::Stated)
         .writes(commands::xadd),
     row(1301, "xlen", 2, "5.0.0")
@@ -84,10 +89,11 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .keys(&[keys(1, 0, 1, access::CUT)])
         .docs(
             "Removes the oldest entries of a stream.",
-            "O(log N)",
-            "key <MAXLEN | MINID> [= | ~] threshold [LIMIT count]",
+            "O(log N), and with DELREF or ACKED O(G log N) for each entry visited, G being the number of groups",
+            "key <MAXLEN | MINID> [= | ~] threshold [LIMIT count] [KEEPREF | DELREF | ACKED]",
         )
-        .bound(Bound::Arguments)
+        .newer_arguments(trim::level)
+        .bound(Bound::ArgumentsIf(trim::is_bounded))
         .propagates(Propagation::Stated)
         .writes(commands::xtrim),
     row(1306, "xsetid", -3, "5.0.0")
@@ -108,6 +114,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(K log N + M), K being the number of streams and M that of entries replied",
             "[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]",
         )
+        .newer_arguments(read_level)
         .reads(read::xread),
     command(1308, "xgroup", -2)
         .level(2)
@@ -122,7 +129,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                     "O(log N)",
                     "key group <id | $> [MKSTREAM] [ENTRIESREAD entries-read]",
                 )
-                .propagates(Propagation::Request)
+                .propagates(Propagation::Stated)
                 .writes(xgroup::create),
             xgroup_row(1310, "createconsumer", 5, "6.2.0")
                 .flags(&[WRITE, DENYOOM])
@@ -159,7 +166,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                     "O(log N)",
                     "key group <id | $> [ENTRIESREAD entries-read]",
                 )
-                .propagates(Propagation::Request)
+                .propagates(Propagation::Stated)
                 .writes(xgroup::setid),
         ]),
     row(1315, "xreadgroup", -7, "5.0.0")
@@ -167,9 +174,10 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .keys(&[streams(4)])
         .docs(
             "Delivers entries that no other consumer of the group has got, or replies those that are pending.",
-            "O(M log N), M being the number of entries replied",
-            "GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key ...] id [id ...]",
+            "O(M log N), M being the number of entries replied, or with CLAIM that of pending ones",
+            "GROUP group consumer [COUNT count] [BLOCK milliseconds] [CLAIM min-idle-time] [NOACK] STREAMS key [key ...] id [id ...]",
         )
+        .newer_arguments(read_level)
         .bound(Bound::Values)
         .propagates(Propagation::Stated)
         .writes(read_group::xreadgroup),
@@ -250,6 +258,68 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                 )
                 .reads(info::stream),
         ]),
+];
+
+/// The rows of the commands that came with Redis 8.
+pub(crate) static REDIS_8_ROWS: &[CommandSpec] = &[
+    row(1850, "xdelex", -5, "8.2.0")
+        .level(REDIS_8_LEVEL)
+        .flags(&[WRITE, FAST])
+        .keys(&[keys(1, 0, 1, access::CUT)])
+        .docs(
+            "Removes entries from a stream, with regard to its consumer groups.",
+            "O(M log N), M being the number of ids, with DELREF or ACKED times that of groups",
+            "key [KEEPREF | DELREF | ACKED] IDS numids id [id ...]",
+        )
+        .bound(Bound::ArgumentsIf(delete::is_bounded))
+        .propagates(Propagation::Stated)
+        .writes(delete::xdelex),
+    row(1851, "xackdel", -6, "8.2.0")
+        .level(REDIS_8_LEVEL)
+        .flags(&[WRITE, FAST])
+        .keys(&[keys(1, 0, 1, access::ALTER.union(KeyFlags::DELETE))])
+        .docs(
+            "Acknowledges entries, and removes them from the stream.",
+            "O(M log N), M being the number of ids, with DELREF or ACKED times that of groups",
+            "key group [KEEPREF | DELREF | ACKED] IDS numids id [id ...]",
+        )
+        .bound(Bound::ArgumentsIf(delete::is_bounded))
+        .propagates(Propagation::Stated)
+        .writes(delete::xackdel),
+    row(1852, "xnack", -7, "8.8.0")
+        .level(REDIS_8_LEVEL)
+        .flags(&[WRITE, FAST])
+        .keys(&[keys(1, 0, 1, access::ALTER)])
+        .docs(
+            "Gives pending entries back to their group, so that any consumer can claim them at once.",
+            "O(M log N), M being the number of ids",
+            "key group <SILENT | FAIL | FATAL> IDS numids id [id ...] [RETRYCOUNT count] [FORCE]",
+        )
+        .propagates(Propagation::Stated)
+        .writes(release::xnack),
+    row(1853, "xcfgset", -2, "8.6.0")
+        .level(REDIS_8_LEVEL)
+        .flags(&[WRITE, FAST])
+        .keys(&[keys(1, 0, 1, access::ALTER)])
+        .docs(
+            "Sets how long a stream remembers the ids of XADD IDMP, and how many of each producer.",
+            "O(1)",
+            "key [IDMP-DURATION idmp-duration] [IDMP-MAXSIZE idmp-maxsize]",
+        )
+        .bound(Bound::Arguments)
+        .propagates(Propagation::Stated)
+        .writes(idempotence::xcfgset),
+    row(1854, "xidmprecord", 5, "8.6.2")
+        .level(REDIS_8_LEVEL)
+        .flags(&[WRITE, DENYOOM, FAST])
+        .keys(&[keys(1, 0, 1, access::ALTER)])
+        .docs(
+            "Remembers an id of XADD IDMP for an existing entry. For tools that copy streams.",
+            "O(log N)",
+            "key pid iid stream-id",
+        )
+        .propagates(Propagation::Stated)
+        .writes(idempotence::xidmprecord),
 ];
 
 /// The keys after STREAMS, which are followed by one id each.

@@ -5,8 +5,10 @@
 //! which follow from the entries alone: a hundred, or fewer if they are large. Streams have the same length as those of
 //! Redis then, as long as no entry was removed from their middle.
 
+use super::idempotence::Origin;
+use super::references::References;
 use crate::data::Stream;
-use crate::data::values::stream::StreamId;
+use crate::data::values::stream::{REDIS_8_LEVEL, StreamId};
 use crate::syntax::{errors, parse_integer};
 
 /// Redis's default for the entries of a node, and for their bytes.
@@ -16,10 +18,17 @@ const BLOCK_BYTES_MAX: usize = 4_096;
 /// The number of entries that `~` removes at most, without LIMIT.
 const LIMIT_DEFAULT: usize = 100 * BLOCK_ENTRIES_MAX;
 
+/// The most bytes of the names of IDMP that the estimate of an XADD covers. They are stored thrice.
+const ORIGIN_BYTES_MAX: usize = 256;
+
 /// The options of XADD or XTRIM.
 #[derive(Debug, Default)]
-pub(super) struct Options {
+pub(super) struct Options<'a> {
     pub(super) trim: Option<Trim>,
+    references: Option<References>,
+    pub(super) origin: Option<Origin<'a>>,
+    /// True if an option needs [`REDIS_8_LEVEL`].
+    is_new: bool,
     /// XADD creates no stream.
     pub(super) needs_stream: bool,
     /// The id of XADD, if there is one.
@@ -56,10 +65,56 @@ enum Kept {
     From(StreamId),
 }
 
-impl Options {
-    /// Parses the arguments after the key, up to the id if `is_add`.
-    pub(super) fn parse(args: &[&[u8]], is_add: bool) -> Result<Options, &'static str> {
+/// Returns the feature level that an XADD or XTRIM needs.
+pub(super) fn level(args: &[&[u8]]) -> u32 {
+    if Options::peek(args).is_new {
+        REDIS_8_LEVEL
+    } else {
+        1
+    }
+}
+
+/// Returns true if the arguments bound the work of an XADD or XTRIM.
+pub(super) fn is_bounded(args: &[&[u8]]) -> bool {
+    let options = Options::peek(args);
+    let bytes = |it: Origin<'_>| it.producer.len() + it.own_id.map_or(0, <[u8]>::len);
+    options.visiting_trim().is_none() && options.origin.map_or(0, bytes) <= ORIGIN_BYTES_MAX
+}
+
+impl<'a> Options<'a> {
+    /// Parses the arguments after the key, up to the id if `is_add`. `repeats_redis` admits the
+    /// forms that Redis sends to its replicas.
+    pub(super) fn parse(
+        args: &[&'a [u8]],
+        is_add: bool,
+        repeats_redis: bool,
+    ) -> Result<Self, &'static str> {
         let mut options = Options::default();
+        let limit = options.read(args, is_add)?;
+        if !repeats_redis && options.origin.is_some() && options.id != NewId::Automatic {
+            return Err("ERR syntax error, IDMP/IDMPAUTO can be used only with auto-generated IDs");
+        }
+        // Redis makes an approximate trim exact for its replicas, and leaves its LIMIT in.
+        options.check_limit(limit.filter(|_| !repeats_redis), is_add)?;
+        Ok(options)
+    }
+
+    /// Returns the options of a whole request, up to its first error.
+    fn peek(args: &[&'a [u8]]) -> Self {
+        let mut options = Options::default();
+        let is_add = args[0].eq_ignore_ascii_case(b"xadd");
+        let _ = options.read(args.get(2..).unwrap_or_default(), is_add);
+        options
+    }
+
+    /// Returns the trim if it has DELREF or ACKED, and so must visit each entry.
+    pub(super) fn visiting_trim(&self) -> Option<(&Trim, References)> {
+        let references = self.references.filter(|it| *it != References::Kept);
+        self.trim.as_ref().zip(references)
+    }
+
+    /// Reads the options, and returns the LIMIT.
+    fn read(&mut self, args: &[&'a [u8]], is_add: bool) -> Result<Option<usize>, &'static str> {
         let (mut limit, mut at) = (None, 0);
         while let Some(&option) = args.get(at) {
             at += 1;
@@ -69,13 +124,13 @@ impl Options {
             }
             let is_named = |name: &[u8]| !rest.is_empty() && option.eq_ignore_ascii_case(name);
             if is_named(b"maxlen") || is_named(b"minid") {
-                if options.trim.is_some() {
+                if self.trim.is_some() {
                     return Err(
                         "ERR syntax error, MAXLEN and MINID options at the same time are not compatible",
                     );
                 }
                 let (trim, length) = Trim::parse(rest, is_named(b"maxlen"))?;
-                options.trim = Some(trim);
+                self.trim = Some(trim);
                 at += length;
             } else if is_named(b"limit") {
                 let number = parse_integer(rest[0]).ok_or(errors::NOT_AN_INTEGER)?;
@@ -83,17 +138,26 @@ impl Options {
                 limit = Some(number.map_err(|_| "ERR The LIMIT argument must be >= 0.")?);
                 at += 1;
             } else if is_add && option.eq_ignore_ascii_case(b"nomkstream") {
-                options.needs_stream = true;
+                self.needs_stream = true;
+            } else if let (None, Some(named)) = (self.references, References::named(option)) {
+                (self.references, self.is_new) = (Some(named), true);
+            } else if is_add && (is_named(b"idmpauto") || is_named(b"idmp") && rest.len() > 1) {
+                self.is_new = true;
+                if self.origin.is_some() {
+                    return Err("ERR syntax error, IDMP/IDMPAUTO specified multiple times");
+                }
+                let own_id = is_named(b"idmp").then(|| rest[1]);
+                self.origin = Some(Origin::new(rest[0], own_id)?);
+                at += 1 + usize::from(own_id.is_some());
             } else if is_add {
-                options.id = NewId::parse(option)?;
+                self.id = NewId::parse(option)?;
                 break;
             } else {
                 return Err(errors::SYNTAX);
             }
         }
-        options.length = at;
-        options.check_limit(limit, is_add)?;
-        Ok(options)
+        self.length = at;
+        Ok(limit)
     }
 
     fn check_limit(&mut self, limit: Option<usize>, is_add: bool) -> Result<(), &'static str> {
@@ -153,6 +217,15 @@ impl Trim {
         Ok((trim, 1 + usize::from(has_sign)))
     }
 
+    /// Returns true if a trim that has removed `count` entries goes on to the entry with this id.
+    pub(super) fn reaches(&self, stream: &Stream, id: StreamId, count: usize) -> bool {
+        let is_excess = match self.kept {
+            Kept::Last(length) => stream.len() > length,
+            Kept::From(first) => id < first,
+        };
+        is_excess && !(self.is_approximate && count >= self.limit)
+    }
+
     /// The number of entries to remove from the beginning of a stream.
     pub(super) fn count(&self, stream: &Stream) -> usize {
         let excess = match self.kept {
@@ -204,7 +277,7 @@ mod tests {
 
     fn count(options: &str, stream: &Stream) -> usize {
         let args: Vec<&[u8]> = options.split(' ').map(str::as_bytes).collect();
-        let options = Options::parse(&args, false).expect("valid options");
+        let options = Options::parse(&args, false, false).expect("valid options");
         options.trim.map_or(0, |trim| trim.count(stream))
     }
 

@@ -2,7 +2,8 @@
 
 use resp::Encoder;
 
-use crate::data::values::stream::{Consumer, Group, StreamId};
+use super::changes;
+use crate::data::values::stream::{Consumer, Group, REDIS_8_LEVEL, StreamId};
 use crate::data::{KeyEvent, Stream};
 use crate::runtime::{Replied, WriteContext};
 use crate::syntax::{errors, or_reply, or_return, parse_integer};
@@ -62,6 +63,24 @@ impl Options {
         }
         Ok(options)
     }
+
+    /// Returns ENTRIESREAD. From feature level 5 on, it is at most the number of added entries.
+    fn entries_read(&self, stream: &Stream, feature_level: u32) -> Option<u64> {
+        self.entries_read.map(|count| match feature_level {
+            ..REDIS_8_LEVEL => count,
+            _ => count.min(stream.counters().entries_added),
+        })
+    }
+
+    /// Sends the request to replicas, and corrects a count that Redis 7.0 would not limit.
+    fn propagate(&self, context: &mut WriteContext<'_>, args: &[&[u8]], stored: Option<u64>) {
+        context.propagate(|it| {
+            it.command(args);
+            if stored != self.entries_read {
+                changes::group_position(it, args[2], args[3]);
+            }
+        });
+    }
 }
 
 /// `XGROUP CREATE key group <id | $> [MKSTREAM] [ENTRIESREAD entries-read]`
@@ -84,17 +103,20 @@ pub(super) fn create(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
     if stream.is_some_and(|stream| stream.groups().get(name).is_some()) {
         return out.error("BUSYGROUP Consumer Group name already exists");
     }
+    let level = context.feature_level();
     let created = context.update(key, out, |stream: &mut Stream| {
+        let entries_read = options.entries_read(stream, level);
         let groups = stream.groups_mut();
         let group = Group {
             number: groups.new_number(),
             last_id,
-            entries_read: options.entries_read,
+            entries_read,
         };
         groups.set(name, group);
-        ((), Some(KeyEvent::Stream("xgroup-create")))
+        (entries_read, Some(KeyEvent::Stream("xgroup-create")))
     });
-    if created.is_ok() {
+    if let Ok(entries_read) = created {
+        options.propagate(context, args, entries_read);
         out.ok();
     }
 }
@@ -129,16 +151,18 @@ pub(super) fn setid(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut En
         id => StreamId::parse_or_end(id, 0),
     };
     let last_id = or_reply!(out, last_id);
+    let entries_read = options.entries_read(stream, context.feature_level());
     let updated = context.update(args[2], out, |stream: &mut Stream| {
         let group = Group {
             last_id,
-            entries_read: options.entries_read,
+            entries_read,
             ..group
         };
         stream.groups_mut().set(args[3], group);
         ((), Some(KeyEvent::Stream("xgroup-setid")))
     });
     if updated.is_ok() {
+        options.propagate(context, args, entries_read);
         out.ok();
     }
 }

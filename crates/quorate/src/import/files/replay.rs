@@ -132,7 +132,9 @@ impl Replay {
     pub(super) fn new(selection: Selection) -> Self {
         let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         let mut replay = Replay {
-            store: Store::new().with_commands(&replica::COMMANDS),
+            store: Store::new()
+                .with_commands(&replica::COMMANDS)
+                .replaying_redis(),
             database: 0,
             shift_ms: (now.as_millis() as u64).saturating_sub(CLOCK_MS),
             selection,

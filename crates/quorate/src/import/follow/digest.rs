@@ -53,6 +53,10 @@ pub(super) fn digest(payload: &[u8], horizon_ms: u64) -> Option<u64> {
                 document.extend_from_slice(text);
                 if is_last { json_digest(&document) } else { 0 }
             }
+            Element::Released { id, .. } if entries.binary_search(&id).is_err() => 0,
+            Element::Released { group, id, .. } => hash((group, &b""[..], id)),
+            // Each server expires the ids of XADD IDMP by its own clock.
+            Element::Receipt { .. } | Element::Producers(_) => 0,
             Element::Consumer { .. } | Element::Module(_) => 0,
         });
         Ok(())

@@ -1,15 +1,22 @@
 //! Streams as DUMP writes them and RESTORE reads them.
 
-use rdb::{Element, Kind, StreamState, Writer};
+use rdb::{Element, Kind, ProducerState, StreamState, Writer};
 
 use super::groups::{Consumer, Delivery, Group, Groups};
 use super::id::StreamId;
+use super::producers::{Limits, Producers, Receipt};
 use super::value::{Counters, Stream};
-use crate::work::{Task, steps};
+use crate::work::{Task, meter, steps};
 
-/// Writes a stream.
+/// Writes a stream, in the layout of Redis 7.0 if that holds all of it.
 pub(super) fn dump(stream: &Stream, task: &mut Task, writer: &mut Writer) {
-    task.once(|| *writer = Writer::new(Kind::Stream));
+    task.once(|| {
+        // The loop over the groups pays for this look at them.
+        *writer = match meter::free(|| stream.needs_redis_8()) {
+            true => Writer::stream_with_active_times(),
+            false => Writer::new(Kind::Stream),
+        };
+    });
     task.repeat(0..stream.len(), steps::LOOKUP, |part| {
         for (id, fields) in stream.range(part) {
             let fields: Vec<&[u8]> = fields
@@ -23,6 +30,29 @@ pub(super) fn dump(stream: &Stream, task: &mut Task, writer: &mut Writer) {
         }
     });
     dump_groups(stream, task, writer);
+    if let Some(producers) = stream.producers() {
+        dump_producers(producers, task, writer);
+    }
+}
+
+fn dump_producers(producers: &Producers, task: &mut Task, writer: &mut Writer) {
+    task.repeat(0..producers.len(), steps::LOOKUP, |part| {
+        for receipt in producers.iter_from(part.start).take(part.len()) {
+            writer.push(Element::Receipt {
+                producer: receipt.producer,
+                own_id: receipt.own_id,
+                id: to_rdb(receipt.id),
+            });
+        }
+    });
+    task.once(|| {
+        writer.push(Element::Producers(ProducerState {
+            duration_seconds: producers.limits.duration_seconds,
+            count_max: producers.limits.count_max,
+            added: producers.added,
+            duplicates: producers.duplicates,
+        }));
+    });
 }
 
 /// Writes the counters and the groups, which follow the entries.
@@ -45,6 +75,18 @@ fn dump_groups(stream: &Stream, task: &mut Task, writer: &mut Writer) {
             });
         });
         dump_consumers(groups, name, group.number, task, writer);
+        task.once(|| {
+            if meter::free(|| groups.released_count(group.number)) == 0 {
+                return;
+            }
+            for (id, delivery) in groups.released(group.number) {
+                writer.push(Element::Released {
+                    group: name,
+                    id: to_rdb(id),
+                    deliveries: delivery.count,
+                });
+            }
+        });
     }
 }
 
@@ -124,15 +166,41 @@ pub(super) fn restore(stream: &mut Stream, element: Element<'_>) -> bool {
             }
             is_new
         }
-        Element::Consumer { group, .. } | Element::Pending { group, .. } => {
+        Element::Consumer { group, .. }
+        | Element::Pending { group, .. }
+        | Element::Released { group, .. } => {
             let group = stream.groups().get(group).map(|group| group.number);
             group.is_some_and(|group| restore_into(stream.groups_mut(), group, element))
+        }
+        Element::Receipt {
+            producer,
+            own_id,
+            id,
+        } => {
+            let id = from_rdb(id);
+            stream.producers_mut(Limits::default()).insert(Receipt {
+                producer,
+                own_id,
+                id,
+            })
+        }
+        Element::Producers(state) => {
+            let limits = Limits {
+                duration_seconds: state.duration_seconds,
+                count_max: state.count_max,
+            };
+            if limits.are_valid() {
+                let producers = stream.producers_mut(limits);
+                producers.limits = limits;
+                (producers.added, producers.duplicates) = (state.added, state.duplicates);
+            }
+            limits.are_valid()
         }
         _ => false,
     }
 }
 
-/// Adds a consumer, or an entry that is pending for one.
+/// Adds a consumer, or a pending entry.
 fn restore_into(groups: &mut Groups, group: u64, element: Element<'_>) -> bool {
     match element {
         Element::Consumer {
@@ -168,6 +236,12 @@ fn restore_into(groups: &mut Groups, group: u64, element: Element<'_>) -> bool {
                 groups.set_delivery(group, id, delivery);
             }
             consumer.is_some()
+        }
+        Element::Released { id, deliveries, .. }
+            if groups.delivery(group, from_rdb(id)).is_none() =>
+        {
+            groups.release(group, from_rdb(id), deliveries);
+            true
         }
         _ => false,
     }

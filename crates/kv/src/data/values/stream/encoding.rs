@@ -1,10 +1,13 @@
-//! The snapshot encoding of streams: counters, field names, entries, groups, consumers and pending
-//! entries. Each element starts with a tag byte.
+//! The snapshot encoding of streams: counters, field names, entries, groups, consumers, pending
+//! entries and receipts. Each element starts with a tag byte.
+
+use std::sync::Arc;
 
 use super::fields::NameLists;
 use super::groups::{Consumer, Delivery, Group, GroupsBuilder};
 use super::id::StreamId;
 use super::layouts::Entries;
+use super::producers::{Limits, Producers, Receipt};
 use super::value::{Counters, Stream};
 use crate::data::Pool;
 use crate::data::tree::Builder;
@@ -19,6 +22,8 @@ mod tag {
     pub(super) const GROUP: u8 = 3;
     pub(super) const CONSUMER: u8 = 4;
     pub(super) const PENDING: u8 = 5;
+    pub(super) const PRODUCERS: u8 = 6;
+    pub(super) const RECEIPT: u8 = 7;
 }
 
 /// A part of a stream that is not cut.
@@ -31,6 +36,9 @@ enum Element<'a> {
     /// A consumer, with the number of its group.
     Consumer(u64, &'a [u8], Consumer),
     Pending(u64, StreamId, Delivery),
+    /// The limits and counters of the producers.
+    Producers([u64; 4]),
+    Receipt(Receipt<'a>),
 }
 
 /// Appends elements from the place `mark` on.
@@ -59,12 +67,18 @@ pub(super) fn encode(
     let consumers = consumers.map(|(group, name, it)| Element::Consumer(group, name, it));
     let pending = groups.pending(places(groups.pending_count()));
     let pending = pending.map(|(group, id, it)| Element::Pending(group, id, it));
+    let producers = stream.producers();
+    let has_head = !places(usize::from(producers.is_some())).is_empty();
+    let head = producers.filter(|_| has_head).map(Producers::words);
+    let receipts = producers.map(|it| it.iter_from(places(it.len()).start));
     let elements = counters.into_iter().chain(names.map(Element::Names));
     let elements = elements
         .chain(entries)
         .chain(named)
         .chain(consumers)
-        .chain(pending);
+        .chain(pending)
+        .chain(head.map(Element::Producers))
+        .chain(receipts.into_iter().flatten().map(Element::Receipt));
     piece::put_elements(elements, mark, bytes_max, out, put)
 }
 
@@ -109,6 +123,18 @@ fn put(element: Element<'_>, out: &mut Vec<u8>) {
             piece::put_number(delivery.time_ms, out);
             piece::put_number(delivery.count, out);
         }
+        Element::Producers(words) => {
+            out.push(tag::PRODUCERS);
+            for word in words {
+                piece::put_number(word, out);
+            }
+        }
+        Element::Receipt(receipt) => {
+            out.push(tag::RECEIPT);
+            piece::put_bytes(receipt.producer, out);
+            piece::put_bytes(receipt.own_id, out);
+            put_id(receipt.id, out);
+        }
     }
 }
 
@@ -131,6 +157,18 @@ fn take_id(piece: &mut &[u8]) -> Result<StreamId, MalformedPiece> {
     Ok(StreamId::new(time_ms, piece::take_number(piece)?))
 }
 
+fn take_producers(piece: &mut &[u8]) -> Result<Producers, MalformedPiece> {
+    let mut producers = Producers::default();
+    producers.limits = Limits {
+        duration_seconds: piece::take_number(piece)?,
+        count_max: piece::take_number(piece)?,
+    };
+    producers.added = piece::take_number(piece)?;
+    producers.duplicates = piece::take_number(piece)?;
+    let is_valid = producers.limits.are_valid();
+    is_valid.then_some(producers).ok_or(MalformedPiece)
+}
+
 /// Rebuilds a stream from snapshot pieces.
 #[derive(Debug, Default)]
 pub(crate) struct StreamDecoder {
@@ -140,6 +178,7 @@ pub(crate) struct StreamDecoder {
     /// The id of the last entry so far.
     last_id: StreamId,
     groups: Box<GroupsBuilder>,
+    producers: Option<Arc<Producers>>,
 }
 
 impl StreamDecoder {
@@ -192,9 +231,24 @@ impl StreamDecoder {
                 };
                 self.groups.delivery(group, id, delivery)?;
             }
+            tag::PRODUCERS if self.producers.is_none() => {
+                self.producers = Some(Arc::new(take_producers(piece)?));
+            }
+            tag::RECEIPT => self.take_receipt(piece)?,
             _ => return Err(MalformedPiece),
         }
         Ok(())
+    }
+
+    fn take_receipt(&mut self, piece: &mut &[u8]) -> Result<(), MalformedPiece> {
+        let receipt = Receipt {
+            producer: piece::take_bytes(piece)?,
+            own_id: piece::take_bytes(piece)?,
+            id: take_id(piece)?,
+        };
+        let producers = self.producers.as_mut().ok_or(MalformedPiece)?;
+        let is_new = Arc::make_mut(producers).insert(receipt);
+        is_new.then_some(()).ok_or(MalformedPiece)
     }
 }
 
@@ -229,6 +283,7 @@ impl Decoder for StreamDecoder {
             self.names,
             counters,
             groups,
+            self.producers,
         ))
     }
 }

@@ -145,17 +145,30 @@ impl PartialEq for Fields<'_> {
 
 /// Replies an entry: its id, and its fields with their values.
 pub(crate) fn reply_entry(id: StreamId, fields: Fields<'_>, out: &mut Encoder<'_>) {
+    reply_entry_with(id, fields, &[], out);
+}
+
+/// Replies an entry, with further numbers after its fields.
+pub(crate) fn reply_entry_with(
+    id: StreamId,
+    fields: Fields<'_>,
+    numbers: &[u64],
+    out: &mut Encoder<'_>,
+) {
     let count = fields.iter().count();
     meter::charge(2 + count);
     if out.is_discarding() {
         return;
     }
-    out.array(2);
+    out.array(2 + numbers.len());
     id.reply(out);
     out.array(count * 2);
     for (name, value) in fields.iter() {
         out.bulk(name);
         out.bulk(value);
+    }
+    for number in numbers {
+        out.integer(*number as i64);
     }
 }
 

@@ -54,12 +54,16 @@ pub(crate) struct Consumer {
 /// An entry that was delivered and is not acknowledged.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Delivery {
-    /// The number of the consumer.
+    /// The number of the consumer, or [`RELEASED`].
     pub(crate) consumer: u64,
+    /// The time of the last delivery. A released entry has a number here that grows with each release.
     pub(crate) time_ms: u64,
     /// The number of its deliveries.
     pub(crate) count: u64,
 }
+
+/// The consumer of the entries that XNACK has released. Real numbers begin at 1.
+const RELEASED: u64 = 0;
 
 /// Stands for `None`.
 const NOTHING: u64 = u64::MAX;
@@ -96,6 +100,16 @@ impl Consumer {
 }
 
 impl Delivery {
+    /// Returns true if the entry has no consumer, so that any may claim it at once.
+    pub(crate) fn is_released(self) -> bool {
+        self.consumer == RELEASED
+    }
+
+    /// Returns the time of the last delivery, or 0 for a released entry.
+    pub(crate) fn delivered_ms(self) -> u64 {
+        if self.is_released() { 0 } else { self.time_ms }
+    }
+
     fn words(self) -> [u64; 3] {
         [self.consumer, self.time_ms, self.count]
     }
@@ -155,6 +169,37 @@ impl Groups {
         }
         self.pending
             .insert((pending_key(group, id), delivery.words()));
+    }
+
+    /// Makes an entry pending without a consumer, after those that were released before.
+    pub(crate) fn release(&mut self, group: u64, id: StreamId, count: u64) {
+        let delivery = Delivery {
+            consumer: RELEASED,
+            time_ms: self.new_number(),
+            count,
+        };
+        self.set_delivery(group, id, delivery);
+    }
+
+    /// Gives all released entries to a consumer with an empty name, as delivered at time 0.
+    pub(super) fn assign_released(&mut self) {
+        let numbers = Vec::from_iter(self.iter_from(0).map(|(_, group)| group.number));
+        for group in numbers {
+            for (id, Delivery { count, .. }) in self.released(group) {
+                let consumer = self.consumer(group, b"").unwrap_or_else(|| Consumer {
+                    number: self.new_number(),
+                    seen_ms: 0,
+                    active_ms: None,
+                });
+                self.set_consumer(group, b"", consumer);
+                let delivery = Delivery {
+                    consumer: consumer.number,
+                    time_ms: 0,
+                    count,
+                };
+                self.set_delivery(group, id, delivery);
+            }
+        }
     }
 
     /// Removes an entry from those that are pending. Returns true if it existed.
@@ -317,6 +362,30 @@ impl Groups {
         owned.map(|([_, _, time_ms, sequence], _)| StreamId::new(time_ms, sequence))
     }
 
+    pub(crate) fn released_count(&self, group: u64) -> usize {
+        self.owned_places(group, RELEASED, StreamId::MIN).len()
+    }
+
+    /// Returns a group's released entries, in the order of their release.
+    pub(super) fn released(&self, group: u64) -> Vec<(StreamId, Delivery)> {
+        let ids = self.owned(self.owned_places(group, RELEASED, StreamId::MIN));
+        let mut released =
+            Vec::from_iter(ids.filter_map(|id| Some((id, self.delivery(group, id)?))));
+        released.sort_unstable_by_key(|(_, delivery)| delivery.time_ms);
+        released
+    }
+
+    pub(super) fn has_released(&self) -> bool {
+        let mut groups = self.iter_from(0);
+        groups.any(|(_, group)| self.released_count(group.number) > 0)
+    }
+
+    /// Returns true if a group has not read or not acknowledged an entry.
+    pub(crate) fn await_entry(&self, id: StreamId) -> bool {
+        let mut groups = self.iter_from(0);
+        groups.any(|(_, group)| group.last_id < id || self.delivery(group.number, id).is_some())
+    }
+
     /// The bytes of all records.
     pub(super) fn packed_bytes(&self) -> usize {
         self.groups.packed_bytes()
@@ -352,7 +421,7 @@ impl Groups {
             }
             for (_, id, delivery) in self.pending(pending) {
                 let name = self.name_of(group.number, delivery.consumer);
-                let Delivery { time_ms, count, .. } = delivery;
+                let (time_ms, count) = (delivery.delivered_ms(), delivery.count);
                 let words = [id.time_ms(), id.sequence(), time_ms, count];
                 write_name(name.unwrap_or_default(), &words);
             }
@@ -430,7 +499,10 @@ impl GroupsBuilder {
         id: StreamId,
         delivery: Delivery,
     ) -> Result<(), MalformedPiece> {
-        check(self.groups.name_of(group, delivery.consumer).is_some())?;
+        check(match delivery.is_released() {
+            true => self.group_numbers.contains(&group),
+            false => self.groups.name_of(group, delivery.consumer).is_some(),
+        })?;
         let pushed = self
             .pending
             .push((pending_key(group, id), delivery.words()));

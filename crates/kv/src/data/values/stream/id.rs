@@ -37,7 +37,7 @@ impl StreamId {
     }
 
     /// The greatest id that is less.
-    pub(super) fn previous(self) -> Option<Self> {
+    pub(crate) fn previous(self) -> Option<Self> {
         self.0.checked_sub(1).map(StreamId)
     }
 

@@ -10,6 +10,7 @@ use super::fields::{Fields, NameLists};
 use super::groups::Groups;
 use super::id::StreamId;
 use super::layouts::Entries;
+use super::producers::{Limits, Producers};
 use crate::data::count::COLLECTION_BYTES;
 use crate::data::tree::{Tree, TreeIter};
 use crate::data::values::DataType;
@@ -28,6 +29,8 @@ struct Parts {
     counters: Counters,
     /// `None` if there was never one.
     groups: Option<Arc<Groups>>,
+    /// `None` until the first XADD IDMP or XCFGSET.
+    producers: Option<Arc<Producers>>,
 }
 
 /// The parts of a new stream.
@@ -53,6 +56,7 @@ impl Stream {
         names: NameLists,
         counters: Counters,
         groups: Groups,
+        producers: Option<Arc<Producers>>,
     ) -> Self {
         let has_groups = groups.last_number > 0;
         Stream(Some(Arc::new(Parts {
@@ -60,6 +64,7 @@ impl Stream {
             names,
             counters,
             groups: has_groups.then(|| Arc::new(groups)),
+            producers,
         })))
     }
 
@@ -89,6 +94,20 @@ impl Stream {
         self.parts_mut().entries.remove_range(0..count)
     }
 
+    /// Removes an entry as a trim does, which leaves the counters alone.
+    pub(crate) fn trim_entry(&mut self, id: StreamId) {
+        self.parts_mut().entries.remove(id.0);
+    }
+
+    /// Returns the producers. A stream without them gets these limits.
+    pub(crate) fn producers_mut(&mut self, limits: Limits) -> &mut Producers {
+        Arc::make_mut(self.parts_mut().producers.get_or_insert_with(|| {
+            let mut producers = Producers::default();
+            producers.limits = limits;
+            Arc::new(producers)
+        }))
+    }
+
     pub(crate) fn set_counters(&mut self, counters: Counters) {
         self.parts_mut().counters = counters;
     }
@@ -99,6 +118,28 @@ impl Stream {
 
     pub(crate) fn groups(&self) -> &Groups {
         self.parts().groups.as_deref().unwrap_or(&NO_GROUPS)
+    }
+
+    pub(crate) fn producers(&self) -> Option<&Producers> {
+        self.parts().producers.as_deref()
+    }
+
+    /// Returns true if only Redis 8.8 can hold all of the stream.
+    pub(crate) fn needs_redis_8(&self) -> bool {
+        self.producers().is_some() || self.groups().has_released()
+    }
+
+    /// Returns the stream as Redis 7.0 can hold it. It has no producers, and a consumer with an
+    /// empty name owns the released entries.
+    pub(crate) fn for_redis_7(&self) -> Stream {
+        let mut stream = self.clone();
+        if self.producers().is_some() {
+            stream.parts_mut().producers = None;
+        }
+        if self.groups().has_released() {
+            stream.groups_mut().assign_released();
+        }
+        stream
     }
 
     pub(crate) fn counters(&self) -> Counters {
@@ -208,6 +249,7 @@ impl DataType for Stream {
             + self.parts().entries.packed_bytes()
             + names
             + self.groups().packed_bytes()
+            + self.producers().map_or(0, Producers::data_bytes)
     }
 
     fn heap_bytes(&self) -> usize {
@@ -217,12 +259,14 @@ impl DataType for Stream {
             + self.parts().entries.heap_bytes()
             + self.names().heap_bytes()
             + groups
+            + self.producers().map_or(0, Producers::heap_bytes)
     }
 
     fn rolling_hash(&self) -> u64 {
         let words = self.counters().words().map(u64::to_le_bytes);
         let entries = rolling::of_bytes(self.parts().entries.hash(), words.as_flattened());
-        entries ^ self.names().hash() ^ self.groups().hash()
+        let producers = self.producers().map_or(0, Producers::hash);
+        entries ^ self.names().hash() ^ self.groups().hash() ^ producers
     }
 
     fn digest(&self, hasher: &mut impl Hasher) {
@@ -239,6 +283,9 @@ impl DataType for Stream {
             hasher.write_u64(u64::MAX);
         }
         self.groups().digest(hasher);
+        if let Some(producers) = self.producers() {
+            producers.digest(hasher);
+        }
     }
 
     fn share(&mut self, pool: &mut Pool) {
@@ -247,6 +294,9 @@ impl DataType for Stream {
             parts.names.share(pool);
             if let Some(groups) = &mut parts.groups {
                 Arc::make_mut(groups).share(pool);
+            }
+            if let Some(producers) = &mut parts.producers {
+                Arc::make_mut(producers).share(pool);
             }
         }
     }
@@ -260,6 +310,9 @@ impl DataType for Stream {
         let mut garbage = parts.entries.into_garbage();
         if let Some(groups) = parts.groups.and_then(Arc::into_inner) {
             garbage.append(groups.into_garbage());
+        }
+        if let Some(mut producers) = parts.producers.and_then(Arc::into_inner) {
+            garbage.append(producers.clear());
         }
         garbage
     }
@@ -294,6 +347,7 @@ impl PartialEq for Stream {
             && self.len() == other.len()
             && self.range(0..self.len()).eq(other.range(0..other.len()))
             && self.groups() == other.groups()
+            && self.producers() == other.producers()
     }
 }
 

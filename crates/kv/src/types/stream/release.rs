@@ -1,0 +1,126 @@
+//! XNACK: a consumer gives pending entries back, so that any other can claim them at once.
+
+use resp::Encoder;
+
+use super::changes;
+use super::claims::find;
+use crate::data::values::stream::StreamId;
+use crate::data::{KeyEvent, Stream};
+use crate::runtime::WriteContext;
+use crate::syntax::{errors, or_reply, or_return, parse_integer};
+use crate::work::steps;
+
+/// The new count of an entry's deliveries.
+#[derive(Clone, Copy)]
+enum Count {
+    /// SILENT: the last delivery does not count.
+    Lowered,
+    /// FAIL
+    Kept,
+    /// FATAL or RETRYCOUNT
+    Set(u64),
+}
+
+struct Request<'a> {
+    count: Count,
+    /// FORCE: also releases entries that are not pending.
+    is_forced: bool,
+    ids: &'a [&'a [u8]],
+}
+
+impl<'a> Request<'a> {
+    fn parse(mode: &[u8], mut options: &'a [&'a [u8]]) -> Result<Self, Vec<u8>> {
+        let count = match () {
+            () if mode.eq_ignore_ascii_case(b"silent") => Count::Lowered,
+            () if mode.eq_ignore_ascii_case(b"fail") => Count::Kept,
+            () if mode.eq_ignore_ascii_case(b"fatal") => Count::Set(i64::MAX as u64),
+            () => return Err("ERR mode must be SILENT, FAIL, or FATAL".into()),
+        };
+        let mut request = Request {
+            count,
+            is_forced: false,
+            ids: &[],
+        };
+        while let [option, rest @ ..] = options {
+            options = match rest {
+                _ if option.eq_ignore_ascii_case(b"force") => {
+                    request.is_forced = true;
+                    rest
+                }
+                [count, rest @ ..] if option.eq_ignore_ascii_case(b"retrycount") => {
+                    let count = u64::try_from(parse_integer(count).ok_or(errors::NOT_AN_INTEGER)?);
+                    let count = count.map_err(|_| "ERR Invalid RETRYCOUNT value, must be >= 0")?;
+                    request.count = Count::Set(count);
+                    rest
+                }
+                [count, rest @ ..] if option.eq_ignore_ascii_case(b"ids") => {
+                    let count = parse_integer(count).filter(|count| *count > 0);
+                    let count = count.ok_or("ERR numids must be a positive integer")?;
+                    let (ids, rest) = rest
+                        .split_at_checked(count as usize)
+                        .ok_or("ERR number of IDs doesn't match numids")?;
+                    request.ids = ids;
+                    rest
+                }
+                _ => return Err([b"ERR Unrecognized XNACK option '", *option, b"'"].concat()),
+            };
+        }
+        match request.ids {
+            [] => Err("ERR syntax error, expected IDS keyword".into()),
+            _ => Ok(request),
+        }
+    }
+
+    /// Releases an entry. Returns false if there is nothing to release.
+    fn apply(&self, stream: &mut Stream, group: u64, id: StreamId) -> bool {
+        let before = match stream.groups().delivery(group, id) {
+            Some(delivery) => delivery.count,
+            None if self.is_forced && stream.get(id).is_some() => 0,
+            None => return false,
+        };
+        let count = match self.count {
+            Count::Lowered => before.saturating_sub(1),
+            Count::Kept => before,
+            Count::Set(count) => count,
+        };
+        stream.groups_mut().release(group, id, count);
+        true
+    }
+}
+
+/// `XNACK key group <SILENT | FAIL | FATAL> IDS numids id [id ...] [RETRYCOUNT count] [FORCE]`
+pub(super) fn xnack(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
+    let (key, group) = (args[1], or_return!(find(context, args, out)).number);
+    let request = or_reply!(out, Request::parse(args[3], &args[4..]));
+    let (mut task, (mut ids, mut released)) = context.task::<(Vec<StreamId>, Vec<StreamId>)>();
+    let parse = |id: &&[u8]| StreamId::parse(id, 0).map(|id| ids.push(id));
+    or_reply!(out, task.try_each(request.ids, steps::VISIT, parse));
+    task.repeat(0..request.ids.len(), 3 * steps::CHANGE, |part| {
+        context.try_update(key, |stream: &mut Stream| {
+            released.extend(
+                ids[part]
+                    .iter()
+                    .filter(|id| request.apply(stream, group, **id)),
+            );
+            ((), (!released.is_empty()).then_some(KeyEvent::Hidden))
+        });
+    });
+    let Some((_, released)) = task.finish(context.work(), (ids, released)) else {
+        return;
+    };
+    out.integer(released.len() as i64);
+    if !released.is_empty() {
+        context.wake(key);
+        context.propagate(|it| {
+            let stream = it.lookup::<Stream>(key);
+            match released
+                .iter()
+                .all(|id| stream.is_some_and(|it| it.get(*id).is_some()))
+            {
+                true => changes::deliveries(it, key, args[2], released),
+                // No command of Redis 7.0 changes the delivery of a deleted entry.
+                false => it.value(key),
+            }
+        });
+    }
+}
