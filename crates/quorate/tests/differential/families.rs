@@ -88,3 +88,13 @@ fn conditional_writes_answer_as_in_valkey() {
 fn streams_answer_as_in_redis() {
     compare(Servers::start, Generator::stream);
 }
+
+#[test]
+fn additions_answer_as_in_redis() {
+    compare(Servers::start, Generator::redis_addition);
+}
+
+#[test]
+fn additions_answer_as_in_valkey() {
+    compare(Servers::with_valkey, Generator::valkey_addition);
+}

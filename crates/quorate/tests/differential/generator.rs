@@ -3,6 +3,7 @@
 //! There are few keys, so most commands interact. TTLs are far apart (see [`Generator::seconds`]),
 //! so replies do not depend on a server's speed or clock.
 
+mod additions;
 mod grammar;
 mod lists;
 mod streams;
