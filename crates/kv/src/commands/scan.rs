@@ -191,7 +191,7 @@ impl Filter<'_> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use crate::syntax::parse_cursor;
 
     #[test]
     fn cursors_are_read_as_strtoul_reads_them() {
@@ -208,11 +208,7 @@ mod tests {
             ("1 ", None),
             ("0x10", None),
         ] {
-            assert_eq!(
-                crate::syntax::parse_cursor(text.as_bytes()),
-                cursor,
-                "{text:?}"
-            );
+            assert_eq!(parse_cursor(text.as_bytes()), cursor, "{text:?}");
         }
     }
 }
