@@ -34,7 +34,8 @@ fn a_new_leader_continues_the_stream_without_a_full_copy() {
     assert_eq!(run(&mut source, "WAIT 1 25000"), Value::Integer(1));
     assert_eq!(text(&run(&mut quorate, "GET last")), "1");
     assert_eq!(info(&mut source, "sync_full"), "1");
-    assert!(info(&mut source, "slave0").contains("port=0"));
+    // Each election replaces the link.
+    await_field(&mut source, "slave0", "port=0");
     assert_equal(
         &contents(&mut source, &[0, 3]),
         &contents(&mut quorate, &[0, 3]),
