@@ -83,8 +83,8 @@ impl Writer {
                 }
             }
             self.rounds.fetch_add(1, Ordering::Relaxed);
-            // This bounds the load.
-            thread::sleep(std::time::Duration::from_millis(5));
+            // This bounds the load. A debug build needs milliseconds for each round, on each node.
+            thread::sleep(std::time::Duration::from_millis(20));
         }
     }
 
