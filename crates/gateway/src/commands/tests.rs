@@ -86,10 +86,15 @@ fn hello_greets_in_the_protocol_it_switches_to() {
     let mut node = TestNode::alone();
     let client = node.connect();
     let fields = |proto| {
+        let head = if proto == 2 { "*8" } else { "%4" };
+        let module = format!(
+            "{head}\\r\\n$4\\r\\nname\\r\\n$6\\r\\nReJSON\\r\\n$3\\r\\nver\\r\\n:80800\\r\\n\
+             $4\\r\\npath\\r\\n$0\\r\\n\\r\\n$4\\r\\nargs\\r\\n*0\\r\\n"
+        );
         format!(
             "$6\\r\\nserver\\r\\n$5\\r\\nredis\\r\\n$7\\r\\nversion\\r\\n$5\\r\\n7.2.4\\r\\n\
              $5\\r\\nproto\\r\\n:{proto}\\r\\n$2\\r\\nid\\r\\n:1\\r\\n$4\\r\\nmode\\r\\n\
-             $7\\r\\ncluster\\r\\n$4\\r\\nrole\\r\\n$6\\r\\nmaster\\r\\n$7\\r\\nmodules\\r\\n*0\\r\\n"
+             $7\\r\\ncluster\\r\\n$4\\r\\nrole\\r\\n$6\\r\\nmaster\\r\\n$7\\r\\nmodules\\r\\n*1\\r\\n{module}"
         )
     };
     assert_eq!(
