@@ -44,7 +44,10 @@ fn fill(gateway: &Node, numbers: Range<usize>) {
         scope.spawn(move || sender.write_all(&Vec::from_iter(writes)).expect("sent"));
         for _ in numbers {
             let reply = connection.receive().expect("a reply");
-            assert!(reply.as_integer().is_some() || text(&reply) == kv::OUT_OF_ROOM);
+            assert!(
+                reply.as_integer().is_some() || text(&reply) == kv::OUT_OF_ROOM,
+                "{reply:?}"
+            );
         }
     });
 }
