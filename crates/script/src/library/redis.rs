@@ -290,7 +290,10 @@ pub(super) fn replicate_commands(vm: &mut Vm, _: &mut dyn Host, _: Arguments) ->
 
 pub(super) fn set_repl(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Outcome {
     if arguments.count != 1 {
-        return fail(vm, "redis.set_repl() requires two arguments.");
+        return match vm.heap.meter.is_coarse() {
+            true => fail(vm, "redis.set_repl() requires two arguments."),
+            false => fail(vm, "redis.set_repl() requires one argument."),
+        };
     }
     let flags = vm.to_number(vm.argument(arguments, 1)).unwrap_or(0.0);
     match flags as i32 {
