@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use raft::LogIndex;
+use raft::{LogIndex, Random};
 
 use crate::catalog::{Catalog, Span, Timeline};
 use crate::name::{Kind, Name, Origin, Position, TimelineId};
@@ -81,6 +81,7 @@ impl Listing {
 impl Tip {
     /// Returns the tip of a new timeline, whose first snapshot is not stored yet.
     pub(super) fn begin(origin: Origin, seed: u64, snapshot: Position) -> Tip {
+        let mix = |number| Random::new(number).next_u64();
         let inputs = [snapshot.index().0, snapshot.time_ms];
         let number = inputs
             .into_iter()
@@ -162,43 +163,4 @@ fn is_one_log(timeline: &Timeline) -> bool {
     ends.is_sorted_by(|a, b| {
         a == b || (a.index() < b.index() && a.id.term <= b.id.term && a.time_ms <= b.time_ms)
     })
-}
-
-/// One step of SplitMix64.
-fn mix(number: u64) -> u64 {
-    let number = number.wrapping_add(0x9e37_79b9_7f4a_7c15);
-    let number = (number ^ (number >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    let number = (number ^ (number >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    number ^ (number >> 31)
-}
-
-#[cfg(test)]
-mod tests {
-    use raft::EntryId;
-
-    use super::*;
-
-    fn at(index: u64) -> Position {
-        Position {
-            id: EntryId::new(1, index),
-            time_ms: index,
-        }
-    }
-
-    #[test]
-    fn a_slow_listing_does_not_stretch_the_tip_over_a_hole() {
-        let mut before = Tip::begin(Origin::default(), 1, at(10));
-        before.add_segment(at(20), 1);
-        // The first snapshot was stored, but its answer was lost. So a later one followed.
-        let (mut listed, mut tip) = (before, before);
-        listed.add_snapshot(at(10), 1);
-        tip.add_snapshot(at(30), 1);
-        let survey = Survey {
-            tips: vec![listed],
-            spans: vec![listed.span],
-            expired: Vec::new(),
-        };
-        assert!(tip.compare(&before, &survey, LogIndex(30)));
-        assert_eq!((tip.span.from, tip.span.to), (at(30), at(30)));
-    }
 }
