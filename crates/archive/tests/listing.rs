@@ -1,4 +1,4 @@
-//! What a listing can restore, and what may be deleted from it.
+//! Plans of restores, and retention, for a given listing.
 
 use archive::{Catalog, Kind, Name, Object, Origin, Plan, PlanError, Point, Position, TimelineId};
 use proptest::prelude::*;

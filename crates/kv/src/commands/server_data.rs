@@ -135,7 +135,7 @@ pub(crate) fn object_refcount(context: &ReadContext<'_>, args: &[&[u8]], out: &m
 
 /// `MEMORY USAGE key [SAMPLES count]`: the size of the entry plus its allocations.
 ///
-/// Those differ between replicas. So a script that all of them run gets the size that `maxmemory` counts.
+/// Allocations differ between replicas. So a script that all replicas run gets the size that `maxmemory` counts.
 pub(crate) fn memory_usage(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     for option in args[3..].chunks(2) {
         match option {

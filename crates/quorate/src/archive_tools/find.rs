@@ -179,7 +179,7 @@ fn damage(unreadable: Unreadable) -> Result<String, Failure> {
 }
 
 /// Returns the segments that may hold entries in the filter's range, and one segment before them.
-/// That one tells whether the first batches in the range repeat earlier ones.
+/// The earlier segment shows whether the first batches in the range repeat earlier ones.
 fn needed_segments(timeline: &Timeline, filter: &Filter) -> Vec<Object> {
     let (mut lead_in, mut needed) = (None, Vec::new());
     let snapshot = timeline.snapshots().first().map(|it| it.name.last);

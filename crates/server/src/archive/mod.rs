@@ -4,7 +4,7 @@
 //! request gets a thread of its own, so none waits for another. The uploader keeps only a few open.
 //!
 //! Nobody ever waits for these threads: a store can hang without limit, and the node must still stop.
-//! That is safe, because an object appears whole or not at all.
+//! An abandoned upload does no harm, because an object appears whole or not at all.
 
 mod jobs;
 
