@@ -35,7 +35,8 @@ from nodes import Failure, Process, request, wait_until
 
 PATIENCE_SECONDS = 600
 SAMPLE_SECONDS = 0.05
-SNAPSHOT_VALUE_BYTES = 1_000
+# The load generator repeats its values. A restore would share equal ones from 512 bytes on, and need far less memory.
+SNAPSHOT_VALUE_BYTES = 500
 
 
 @dataclass
@@ -293,7 +294,7 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--pipelines", type=int, nargs="+", default=[1, 16], metavar="N", help="set: the pipelines (default: 1 16)")
     parser.add_argument("--kills", type=int, default=9, help="lag: the runs in which the leader is killed (default: 9)")
     parser.add_argument("--lag-seconds", type=float, default=9, help="lag: the length of a run (default: 9)")
-    parser.add_argument("--gigabytes", type=float, default=1, help="restore: the size of the snapshot's values (default: 1)")
+    parser.add_argument("--gigabytes", type=float, default=1.25, help="restore: the size of the values, before compression (default: 1.25)")
     parser.add_argument("--rate", type=int, default=1_000, help="restore: the SETs for each second of log (default: 1000)")
     parser.add_argument("--log-minutes", type=float, default=60, help="restore: the length of the log (default: 60)")
     if parser.parse_args().smoke:
