@@ -1,6 +1,7 @@
 """The machine: its programs, its disk, its description."""
 
 import contextlib
+import ctypes
 import json
 import os
 import pathlib
@@ -14,6 +15,7 @@ import sys
 import tempfile
 import time
 
+from nodes import LIBC
 from nodes import Failure as Trouble
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
@@ -88,6 +90,15 @@ def services_stay_down():
         yield
     finally:
         policy.unlink()
+
+
+def reference(name: str) -> pathlib.Path:
+    """Returns the server of Redis or Valkey that the differential tests use, and installs it if it is missing."""
+    target = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
+    program = pathlib.Path(os.environ.get("QUORATE_TEST_REFERENCES", target / "references")) / name / "bin" / f"{name}-server"
+    if not program.exists() and subprocess.run([ROOT / "testing/harness/install-references"]).returncode != 0:
+        raise Trouble(f"testing/harness/install-references could not install {program}")
+    return program
 
 
 def build(with_etcd):
@@ -211,9 +222,12 @@ def free_ports(count, given=set()):
 
 
 def cpu_seconds(pid):
-    """User and system time of a process and of its children that have ended."""
+    """Returns the user and system time of a process, to the nanosecond, plus that of its reaped children, to the tick."""
+    clock = ctypes.c_int()
+    if LIBC.clock_getcpuclockid(pid, ctypes.byref(clock)) != 0:
+        raise Trouble(f"process {pid} has ended")
     fields = pathlib.Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()
-    return sum(int(field) for field in fields[11:15]) / os.sysconf("SC_CLK_TCK")
+    return time.clock_gettime(clock.value) + (int(fields[13]) + int(fields[14])) / os.sysconf("SC_CLK_TCK")
 
 
 def processor_shares(before, after):

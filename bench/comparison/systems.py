@@ -33,12 +33,12 @@ class System:
     # Further environment variables of the nodes.
     environment = {}
 
-    def __init__(self, folder):
+    def __init__(self, folder, nodes=NODES):
         self.folder = pathlib.Path(folder)
         self.folder.mkdir()
         self.processes = []
-        self.ports = machine.free_ports(NODES)
-        self.peer_ports = machine.free_ports(NODES)
+        self.ports = machine.free_ports(nodes)
+        self.peer_ports = machine.free_ports(nodes)
         self.leader = self.follower = None
 
     def __enter__(self):
@@ -143,7 +143,7 @@ class Quorate(System):
         if len(leaders) != 1 or "0" in leaders or len({node["raft_applied_index"] for node in nodes.values()}) != 1:
             return None
         leader = next((port for port, node in nodes.items() if node["raft_role"] == "leader"), None)
-        return leader and (leader, next(port for port in self.ports if port != leader))
+        return leader and (leader, next((port for port in self.ports if port != leader), leader))
 
     increment = b"INCR counter\r\n"
 
@@ -178,7 +178,7 @@ class Redis(System):
             # Each write is synced on each node, and sent to the replicas, which are not waited for. No other snapshots than
             # the rewriting of the append-only file. The delay only makes replicas begin at once.
             self.spawn(
-                self.programs[0], "--port", port, "--bind", "127.0.0.1", "--dir", data, "--daemonize", "no",
+                machine.reference(self.name), "--port", port, "--bind", "127.0.0.1", "--dir", data, "--daemonize", "no",
                 "--appendonly", "yes", "--appendfsync", "always", "--save", "", "--repl-diskless-sync-delay", "0",
                 *([] if port == master else ["--replicaof", f"127.0.0.1 {master}"]),
             )  # fmt: skip
@@ -195,7 +195,7 @@ class Redis(System):
                 return None
         if any(info(port, "persistence")["aof_rewrite_in_progress"] != "0" for port in self.ports):
             return None
-        return master, replicas[0]
+        return master, (replicas or [master])[0]
 
 
 class Valkey(Redis):
@@ -253,6 +253,12 @@ class Etcd(System):
     def transfer(self, place):
         target = self.ask(self.ports[place], "maintenance/status")["header"]["member_id"]
         self.ask(self.ports[self.place(self.leader)], "maintenance/transfer-leadership", targetID=target)
+
+
+class OtherBuild(Quorate):
+    """The build of Quorate that `--against` names."""
+
+    name, label = "against", "other build"
 
 
 SYSTEMS = {system.name: system for system in (Quorate, Redis, Valkey, Etcd)}

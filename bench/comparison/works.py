@@ -10,7 +10,7 @@ import subprocess
 import tempfile
 
 from .machine import Trouble
-from .systems import request
+from .systems import NODES, request
 
 KEYS = 100_000
 VALUE_BYTES = 128
@@ -103,11 +103,11 @@ def generate(generator, *flags):
 
 
 @contextlib.contextmanager
-def started(system_class, folder, environment=None):
+def started(system_class, folder, environment=None, nodes=NODES):
     """Runs a system in a temporary directory."""
     own = pathlib.Path(tempfile.mkdtemp(prefix=f"{system_class.name}-", dir=folder))
     try:
-        system = system_class(own / "nodes")
+        system = system_class(own / "nodes", nodes)
         system.environment = system.environment | (environment or {})
         with system:
             yield system
