@@ -26,6 +26,7 @@ PACKAGES = {
     "etcd": "etcd-server",
     "protoc": "protobuf-compiler",
     "perf": "linux-perf",
+    "valgrind": "valgrind",
 }
 # What is no disk.
 MEMORY_FILE_SYSTEMS = {"tmpfs", "ramfs", "devtmpfs"}

@@ -1,7 +1,11 @@
 //! Microbenchmarks for each part of a command's path. Only the log's benchmark does I/O.
 //!
-//! `cargo bench -p micro` runs all of them, and `--bench consensus` selects one. The results are in
-//! docs/reference/benchmarks.md.
+//! `cargo bench -p micro` runs all of them, and `--bench consensus` selects one.
+
+mod group;
+mod load;
+
+pub use load::{Command, Load};
 
 /// The key of this number: 16 bytes.
 pub fn key(mut number: usize) -> [u8; 16] {
