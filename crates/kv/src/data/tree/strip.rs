@@ -468,7 +468,7 @@ impl<'a, L: Layout> Iterator for StripIter<'a, L> {
 }
 
 /// The sum of some records.
-fn sum_of<L: Layout>(records: &[u8]) -> Sum {
+pub(super) fn sum_of<L: Layout>(records: &[u8]) -> Sum {
     let sums = record::each(records).map(Sum::of_record);
     sums.fold(Sum::default(), Sum::join::<L::Order>)
 }
