@@ -25,6 +25,7 @@ mod purity;
 mod resident;
 mod scan;
 mod scripts;
+mod sets;
 mod sharing;
 mod snapshot;
 mod sort;

@@ -38,6 +38,11 @@ impl<L: Layout> Inner<L> {
         self.marks[0]
     }
 
+    /// The mark of a child's first element, if there is such a child.
+    pub(super) fn mark_at(&self, index: usize) -> Option<L::Mark> {
+        self.marks[..self.children.len()].get(index).copied()
+    }
+
     /// The index of the child in which the element with a key is, or belongs: the last one whose first key is not
     /// greater.
     pub(super) fn child_of(&self, key: L::Key<'_>) -> usize {

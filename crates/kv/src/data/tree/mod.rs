@@ -73,6 +73,7 @@
 //! [`Tree::hash`] is an incrementally updated hash of all elements. It does not depend on the
 //! tree's history, so it survives a snapshot.
 
+mod ascending;
 mod builder;
 mod garbage;
 mod inner;
@@ -296,9 +297,8 @@ impl<L: Layout> Tree<L> {
     }
 
     fn splice(&mut self, path: &Path, removed_count: usize, element: Option<L::Element<'_>>) {
-        meter::charge(CHANGE_STEPS);
         let added = element.map_or(0, record::length::<L>);
-        meter::charge_stored(added);
+        charge_splice(added);
         let bytes = self.packed_bytes() + added;
         // Leaves differ between replicas.
         meter::free(|| self.splice_leaf(path, removed_count, element));
@@ -483,6 +483,13 @@ impl<L: Layout<Order = ByKey>> Tree<L> {
             }
         }
     }
+}
+
+/// Charges for a change that stores a record of this length.
+#[inline]
+fn charge_splice(length: usize) {
+    meter::charge(CHANGE_STEPS);
+    meter::charge_stored(length);
 }
 
 impl<L: Layout> Clone for Tree<L> {

@@ -204,7 +204,7 @@ impl<L: Layout> Child<L> {
     }
 
     /// Recomputes the subtree's summary from its root node.
-    fn recount(&mut self) {
+    pub(super) fn recount(&mut self) {
         match &self.node {
             Node::Leaf(strip) => {
                 self.sum = strip.sum();

@@ -211,7 +211,7 @@ impl<L: Layout> Strip<L> {
     /// Loads a leaf into the processor's cache. A walk finds each record from the previous one, so
     /// it would wait for one cache line after another. These loads overlap.
     #[inline]
-    fn prefetch(&self) {
+    pub(super) fn prefetch(&self) {
         const CACHE_LINE_BYTES: usize = 64;
         let bytes = &self.bytes[..self.bytes.len().min(LEAF_BYTES_MAX)];
         let (mut offset, mut seen) = (0, 0);

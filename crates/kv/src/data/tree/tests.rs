@@ -343,3 +343,50 @@ proptest! {
         }
     }
 }
+
+/// Batches of members. Most are sorted, because only those take the fast way.
+fn batches() -> impl Strategy<Value = Vec<(Vec<u16>, bool)>> {
+    let batch = (
+        prop::collection::vec(0..900u16, 0..300),
+        prop::bool::weighted(0.8),
+    );
+    prop::collection::vec(batch, 1..6)
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 24, ..ProptestConfig::default() })]
+
+    #[test]
+    fn many_keys_have_the_results_and_charges_of_single_ones(batches in batches(), hashes in 1..3_000u32) {
+        let member = |number: &u16| {
+            let repeats = if number.is_multiple_of(50) { usize::from(*number) / 10 + 1 } else { 1 };
+            (u32::from(number.wrapping_mul(25_173)) % hashes, name(*number).repeat(repeats))
+        };
+        let start = meter::Meter::new(1 << 40, 1 << 40);
+        let (mut tree, mut model) = (Tree::<Members>::new(), Tree::<Members>::new());
+        for (numbers, is_sorted) in batches {
+            let mut members: Vec<_> = numbers.iter().map(member).collect();
+            if is_sorted {
+                members.sort();
+            }
+            let keys = || members.iter().map(|(hash, member)| (*hash, &member[..]));
+            let (before, snapshot) = (model.clone(), tree.clone());
+            let (mut found, mut expected) = (Vec::new(), Vec::new());
+            let charged = meter::run(start, || {
+                let mut finder = tree.finder();
+                found.extend(keys().map(|key| finder.contains(key)));
+                tree.insert_absent(keys(), |key| *key);
+            });
+            let expected_charge = meter::run(start, || {
+                expected.extend(keys().map(|key| model.get(key).is_some()));
+                for key in keys() {
+                    model.upsert(key, |found| found.is_none().then_some(key));
+                }
+            });
+            prop_assert_eq!((found, charged), (expected, expected_charge));
+            tree.check();
+            prop_assert!(tree.iter().eq(&model));
+            prop_assert!(snapshot.iter().eq(&before));
+        }
+    }
+}

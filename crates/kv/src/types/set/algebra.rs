@@ -1,6 +1,11 @@
 //! Commands on several sets.
+//!
+//! All large sets have their members in one order. So these commands walk through them side by
+//! side, and write the result from its start to its end.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use resp::Encoder;
 
@@ -39,17 +44,25 @@ fn find_sets<'a>(
     Ok(sets)
 }
 
-/// Visits the members that all sets have, in the order of the smallest set, until `visit` returns true.
-fn visit_common(task: &mut Task, sets: &Sets<'_>, mut visit: impl FnMut(&[u8]) -> bool) {
+/// Calls `visit` with parts of the members that all sets have, until it returns true. They come in
+/// the order of the smallest set.
+fn visit_common(
+    task: &mut Task,
+    sets: &Sets<'_>,
+    mut visit: impl FnMut(&mut dyn Iterator<Item = Cow<'_, [u8]>>) -> bool,
+) {
     let smallest = sets.iter().min_by_key(|set| set.map_or(0, SetValue::len));
     let Some(Some(smallest)) = smallest else {
         return;
     };
+    let mut testers: Vec<_> = sets.iter().flatten().map(|set| set.tester()).collect();
     task.repeat_until(0..smallest.len(), member_steps(sets), |part| {
-        let mut members = smallest.iter_from(part.start).take(part.len());
-        members
-            .any(|member| sets.iter().flatten().all(|set| set.contains(&member)) && visit(&member))
+        visit(&mut members(smallest, part).filter(|it| testers.iter_mut().all(|has| has(it))))
     });
+}
+
+fn members(set: &SetValue, part: Range<usize>) -> impl Iterator<Item = Cow<'_, [u8]>> {
+    set.iter_from(part.start).take(part.len())
 }
 
 /// The cost of looking a member up in all sets and adding it to the result.
@@ -58,8 +71,8 @@ fn member_steps(sets: &Sets<'_>) -> u64 {
 }
 
 fn intersection(task: &mut Task, sets: &Sets<'_>, combined: &mut Combined) {
-    visit_common(task, sets, |member| {
-        combined.result.insert(member);
+    visit_common(task, sets, |common| {
+        combined.result.extend(common);
         false
     });
 }
@@ -71,9 +84,7 @@ fn union(task: &mut Task, sets: &Sets<'_>, combined: &mut Combined) {
 fn insert_all(task: &mut Task, sets: &[Option<&SetValue>], result: &mut SetValue) {
     for set in sets.iter().flatten() {
         task.repeat(0..set.len(), steps::CHANGE, |part| {
-            for member in set.iter_from(part.start).take(part.len()) {
-                result.insert(&member);
-            }
+            result.extend(members(set, part));
         });
     }
 }
@@ -88,12 +99,10 @@ fn difference(task: &mut Task, sets: &Sets<'_>, combined: &mut Combined) {
         insert_all(task, &others, &mut combined.subtracted);
         others = vec![Some(&combined.subtracted)];
     }
+    let mut testers: Vec<_> = others.iter().flatten().map(|set| set.tester()).collect();
     task.repeat(0..first.len(), member_steps(&others), |part| {
-        for member in first.iter_from(part.start).take(part.len()) {
-            if !others.iter().flatten().any(|set| set.contains(&member)) {
-                combined.result.insert(&member);
-            }
-        }
+        let kept = members(first, part).filter(|it| !testers.iter_mut().any(|has| has(it)));
+        combined.result.extend(kept);
     });
 }
 
@@ -109,7 +118,7 @@ pub(crate) fn is_union_cheaper(first_length: usize, lengths: impl Iterator<Item 
 fn reply(task: &mut Task, set: &SetValue, out: &mut Encoder<'_>) {
     task.once(|| out.set(set.len()));
     task.repeat(0..set.len(), steps::REPLY, |part| {
-        for member in set.iter_from(part.start).take(part.len()) {
+        for member in members(set, part) {
             out.bulk(&member);
         }
     });
@@ -219,8 +228,8 @@ pub(crate) fn sintercard(context: &ReadContext<'_>, args: &[&[u8]], out: &mut En
     }
     let sets = or_return!(find_sets(keys, |key| context.lookup(key, out)));
     let (mut task, mut found) = context.task::<usize>();
-    visit_common(&mut task, &sets, |_| {
-        found += 1;
+    visit_common(&mut task, &sets, |common| {
+        found += common.take(limit - found).count();
         found == limit
     });
     if let Some(found) = task.finish(context.work(), found) {

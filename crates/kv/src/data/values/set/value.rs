@@ -65,12 +65,19 @@ impl SetValue {
         }
     }
 
+    /// Returns [`SetValue::contains`] as a function for many members. It is fastest if they come in
+    /// the order of a large set.
+    pub(crate) fn tester(&self) -> impl FnMut(&[u8]) -> bool {
+        let mut finder = self.tree().map(Tree::finder);
+        move |member| match &mut finder {
+            Some(finder) => finder.contains((member_hash(member), member)),
+            None => self.contains(member),
+        }
+    }
+
     /// Adds a member. Returns true if it is new.
     pub(crate) fn insert(&mut self, member: &[u8]) -> bool {
-        if let Repr::Shared(shared) = &mut self.0
-            && matches!(**shared, Shared::Large(_))
-            && let Shared::Large(tree) = Arc::make_mut(shared)
-        {
+        if let Some(tree) = self.tree_mut() {
             let key = (member_hash(member), member);
             return tree.upsert(key, |found| found.is_none().then_some(key));
         }
@@ -102,6 +109,30 @@ impl SetValue {
             },
         }
         true
+    }
+
+    /// Adds members. This is fastest if they come in the order of a large set.
+    pub(crate) fn extend<'a>(&mut self, mut members: impl Iterator<Item = Cow<'a, [u8]>>) {
+        loop {
+            if let Some(tree) = self.tree_mut() {
+                let hashed = members.map(|member| (member_hash(&member), member));
+                return tree.insert_absent(hashed, |(hash, member)| (*hash, member));
+            }
+            let Some(member) = members.next() else {
+                return;
+            };
+            self.insert(&member);
+        }
+    }
+
+    fn tree_mut(&mut self) -> Option<&mut Tree<Members>> {
+        if let Repr::Shared(shared) = &mut self.0
+            && matches!(**shared, Shared::Large(_))
+            && let Shared::Large(tree) = Arc::make_mut(shared)
+        {
+            return Some(tree);
+        }
+        None
     }
 
     /// Changes how the set is kept, if one more member asks for it.
