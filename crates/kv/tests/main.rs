@@ -10,6 +10,7 @@ mod expiry;
 mod feeds;
 mod formats;
 mod functions;
+mod geo;
 mod golden;
 mod hash_expiry;
 mod hyperloglogs;

@@ -11,8 +11,10 @@ const EDGES_PER_STEP: usize = 4;
 /// A circle, a rectangle or a polygon around a position. Lengths are in metres.
 #[derive(Clone, Debug)]
 pub(super) struct Area {
-    pub(super) center: Position,
-    pub(super) shape: Shape,
+    center: Position,
+    shape: Shape,
+    /// Degrees of longitude and of latitude from the centre, beyond which every position is outside.
+    reach: (f64, f64),
 }
 
 #[derive(Clone, Debug)]
@@ -23,8 +25,26 @@ pub(super) enum Shape {
 }
 
 impl Area {
+    pub(super) fn new(center: Position, shape: Shape) -> Area {
+        let reach = match shape {
+            Shape::Circle { radius } => reach_of_circle(center.latitude, radius),
+            _ => (f64::INFINITY, f64::INFINITY),
+        };
+        Area {
+            center,
+            shape,
+            reach,
+        }
+    }
+
     /// The distance of a position from the centre; `None` if it is outside.
     pub(super) fn distance(&self, position: &Position) -> Option<f64> {
+        // Most members of the cells are outside, and this test needs no trigonometry.
+        let across = (position.longitude - self.center.longitude).abs();
+        let along = (position.latitude - self.center.latitude).abs();
+        if across.min(360.0 - across) > self.reach.0 || along > self.reach.1 {
+            return None;
+        }
         let distance = || self.center.distance(position);
         match self.shape {
             Shape::Circle { radius } => Some(distance()).filter(|distance| *distance <= radius),
@@ -154,5 +174,16 @@ impl Area {
             (longitude - across, longitude + across),
             (latitude - up, latitude + up),
         )
+    }
+}
+
+/// Returns upper bounds for the degrees of longitude and of latitude that a circle spans from its
+/// centre. Their margin is far above the rounding errors of a distance, so they change no result.
+fn reach_of_circle(latitude: f64, radius: f64) -> (f64, f64) {
+    let along = degrees(radius / EARTH_RADIUS) * 1.001 + 1e-9;
+    match latitude.abs() + along {
+        outer @ ..89.0 => (along / libm::cos(radians(outer)), along),
+        // A circle around a pole has all longitudes.
+        _ => (f64::INFINITY, f64::INFINITY),
     }
 }

@@ -108,7 +108,7 @@ impl<'a> Request<'a> {
         }
         request.check(form, args[0], &parts)?;
         if let (Some(Some(center)), Some(shape)) = (parts.center, parts.shape) {
-            request.area = Some(Area { center, shape });
+            request.area = Some(Area::new(center, shape));
         }
         Ok(request)
     }
