@@ -27,6 +27,10 @@
 //! on every entry. This crate uses no clock, ambient randomness or hash-map order. The hash that
 //! orders keys uses a secret from the cluster's first entry, so it is equal on all replicas.
 //!
+//! Some loops over bytes are compiled for several processors, with `#[multiversion]`. They use only
+//! integers, so all versions agree. They define no closures, because the compiler may fail to inline
+//! those into an iterator's methods, which makes the loop ten times slower.
+//!
 //! # Limits
 //! Every command, transaction and script has a budget of steps and bytes. The data structures charge
 //! it. A write that exceeds it is undone, and a command that outlasts its turn pauses.

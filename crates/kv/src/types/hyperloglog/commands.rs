@@ -166,7 +166,7 @@ pub(crate) fn pfmerge(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut 
     }
 }
 
-/// Gives a sketch the values of `registers` where its own are lower.
+/// Gives a sketch the values of `registers`, none of which is lower than its own.
 fn raise_all(
     sketch: &mut Vec<u8>,
     registers: &Registers,
@@ -176,9 +176,13 @@ fn raise_all(
         sketch::make_dense(sketch)?;
     }
     meter::charge(2 * PASS_STEPS);
-    let registers = registers.iter().enumerate();
-    for (index, value) in registers.filter(|(_, value)| **value > 0) {
-        sketch::raise(sketch, index, *value)?;
+    if sketch::encoding(sketch)? == sketch::Encoding::Dense {
+        sketch::set_dense(sketch, registers);
+    } else {
+        let registers = registers.iter().enumerate();
+        for (index, value) in registers.filter(|(_, value)| **value > 0) {
+            sketch::raise(sketch, index, *value)?;
+        }
     }
     sketch::drop_estimate(sketch);
     Ok(())

@@ -3,6 +3,8 @@
 //! It is that of Otmar Ertl, "New cardinality estimation algorithms for HyperLogLog sketches" (2017), as Redis
 //! computes it: sums, products and square roots, which are the same on every platform.
 
+use multiversion::multiversion;
+
 use super::sketch::{PASS_STEPS, REGISTER_BITS, REGISTER_COUNT, Registers};
 use crate::work::meter;
 
@@ -15,10 +17,7 @@ const VALUE_MAX: usize = (u64::BITS - REGISTER_BITS) as usize + 1;
 /// Estimates the number of different elements.
 pub(super) fn estimate(registers: &Registers) -> i64 {
     meter::charge(PASS_STEPS);
-    let mut counts = [0_u32; 64];
-    for value in registers {
-        counts[usize::from(value % 64)] += 1;
-    }
+    let counts = histogram(registers);
     let all = REGISTER_COUNT as f64;
     let mut sum = all * tau((all - f64::from(counts[VALUE_MAX])) / all);
     for count in counts[1..VALUE_MAX].iter().rev() {
@@ -30,6 +29,33 @@ pub(super) fn estimate(registers: &Registers) -> i64 {
         estimate if estimate.is_infinite() => i64::MIN,
         estimate => estimate.round() as i64,
     }
+}
+
+/// Counts the registers of each value.
+///
+/// Only about twenty values occur. A pass of vector instructions for each is faster than one pass
+/// that increments counters in memory.
+#[multiversion(targets("x86_64+avx2"))]
+fn histogram(registers: &Registers) -> [u32; 64] {
+    /// A column has so few registers that a byte can count them.
+    const COLUMN_COUNT: usize = REGISTER_COUNT / 128;
+    let (mut least, mut greatest) = (u8::MAX, 0);
+    for value in registers {
+        (least, greatest) = (least.min(*value), greatest.max(*value));
+    }
+    let mut counts = [0; 64];
+    for value in least..=greatest {
+        let mut columns = [0_u8; COLUMN_COUNT];
+        for row in registers.as_chunks::<COLUMN_COUNT>().0 {
+            for (count, register) in columns.iter_mut().zip(row) {
+                *count = count.wrapping_add(u8::from(*register == value));
+            }
+        }
+        for count in columns {
+            counts[usize::from(value)] += u32::from(count);
+        }
+    }
+    counts
 }
 
 /// The correction for registers that are 0.
@@ -62,6 +88,23 @@ fn tau(mut x: f64) -> f64 {
         sum -= (1.0 - x) * (1.0 - x) * factor;
         if sum == before {
             return sum / 3.0;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_histogram_counts_every_register() {
+        for (least, width) in [(0, 1), (63, 1), (0, 64), (5, 2), (30, 19)] {
+            let registers = std::array::from_fn(|at| least + (at * at / 7 % width) as u8);
+            let mut expected = [0; 64];
+            for value in registers {
+                expected[usize::from(value)] += 1;
+            }
+            assert_eq!(histogram(&registers), expected);
         }
     }
 }

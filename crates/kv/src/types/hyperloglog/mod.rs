@@ -5,7 +5,7 @@
 //!
 //! # PFCOUNT only reads
 //! The string has room for the last estimate, where Redis's PFCOUNT writes it. Here a write is an entry of the
-//! log, which takes a round trip between nodes, and an estimate takes some ten microseconds. So PFCOUNT replies an
+//! log, which takes a round trip between nodes, and an estimate takes a few microseconds. So PFCOUNT replies an
 //! estimate that it finds and computes one otherwise, but never stores it. Only GET and GETRANGE show the
 //! difference: the bit that says "the estimate is out of date" stays set.
 //!

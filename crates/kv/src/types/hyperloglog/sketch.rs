@@ -11,6 +11,8 @@
 //! Dense registers follow each other without gaps, the lowest bits of a byte first. Module
 //! [`sparse`] has the other encoding. A sketch comes from a client: any bytes may follow the header.
 
+use multiversion::multiversion;
+
 use super::element::register_of;
 use super::sparse::{self, Raised};
 use crate::work::meter;
@@ -112,29 +114,42 @@ pub(super) fn merge(sketch: &[u8], registers: &mut Registers) -> Result<(), &'st
     meter::charge(PASS_STEPS);
     let kept = &sketch[HEADER_BYTES..];
     match encoding(sketch)? {
-        Encoding::Dense => {
-            // Three bytes hold four registers.
-            let groups = kept.as_chunks::<3>().0.iter();
-            for (bytes, registers) in groups.zip(registers.as_chunks_mut::<4>().0) {
-                let mut bits = u32::from_le_bytes([bytes[0], bytes[1], bytes[2], 0]);
-                for register in registers {
-                    *register = (bits as u8 % (1 << VALUE_BITS)).max(*register);
-                    bits >>= VALUE_BITS;
-                }
-            }
-        }
+        Encoding::Dense => merge_dense(kept, registers),
         Encoding::Sparse => {
             let mut rest = &mut registers[..];
             for run in sparse::all_runs(kept)? {
                 let (covered, behind) = rest.split_at_mut(run.length);
-                for register in covered {
-                    *register = run.value.max(*register);
+                if run.value > 0 {
+                    for register in covered {
+                        *register = run.value.max(*register);
+                    }
                 }
                 rest = behind;
             }
         }
     }
     Ok(())
+}
+
+/// Raises `registers` to dense ones, of which three bytes hold four.
+#[multiversion(targets("x86_64+avx2"))]
+fn merge_dense(dense: &[u8], registers: &mut Registers) {
+    let groups = dense.as_chunks::<3>().0.iter();
+    for (&[a, b, c], registers) in groups.zip(registers.as_chunks_mut::<4>().0) {
+        let values = [a, a >> 6 | b << 2, b >> 4 | c << 4, c >> 2];
+        for (register, value) in registers.iter_mut().zip(values) {
+            *register = (value % (1 << VALUE_BITS)).max(*register);
+        }
+    }
+}
+
+/// Overwrites all registers of a dense sketch.
+#[multiversion(targets("x86_64+avx2"))]
+pub(super) fn set_dense(sketch: &mut [u8], registers: &Registers) {
+    let groups = sketch[HEADER_BYTES..].as_chunks_mut::<3>().0.iter_mut();
+    for (bytes, &[a, b, c, d]) in groups.zip(registers.as_chunks::<4>().0) {
+        *bytes = [a | b << 6, b >> 2 | c << 4, c >> 4 | d << 2];
+    }
 }
 
 /// Changes a sparse sketch into a dense one.
@@ -146,9 +161,7 @@ pub(super) fn make_dense(sketch: &mut Vec<u8>) -> Result<(), &'static str> {
     sketch[ENCODING_AT] = 0;
     sketch.truncate(HEADER_BYTES);
     sketch.resize(DENSE_BYTES, 0);
-    for (index, value) in registers.into_iter().enumerate() {
-        set_dense_value(&mut sketch[HEADER_BYTES..], index, value);
-    }
+    set_dense(sketch, &registers);
     Ok(())
 }
 
@@ -175,4 +188,31 @@ fn set_dense_value(registers: &mut [u8], index: usize, value: u8) {
 fn dense_place(index: usize) -> (usize, usize) {
     let bit = index * VALUE_BITS;
     (bit / 8, bit % 8)
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(4))]
+
+        #[test]
+        fn all_registers_are_read_and_written_as_single_ones(
+            dense in prop::collection::vec(any::<u8>(), DENSE_BYTES - HEADER_BYTES),
+            others in prop::collection::vec(0..64_u8, REGISTER_COUNT),
+        ) {
+            let mut registers = Registers::try_from(&others[..]).expect("all registers");
+            merge_dense(&dense, &mut registers);
+            let mut sketch = vec![0xFF; DENSE_BYTES];
+            set_dense(&mut sketch, &registers);
+            for (index, other) in others.into_iter().enumerate() {
+                let expected = dense_value(&dense, index).max(other);
+                prop_assert_eq!(registers[index], expected);
+                prop_assert_eq!(dense_value(&sketch[HEADER_BYTES..], index), expected);
+            }
+        }
+    }
 }
