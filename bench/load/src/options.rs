@@ -72,6 +72,9 @@ pub(crate) struct Flags {
     /// Open loop: commands per second in all.
     #[arg(long, value_name = "N")]
     rate: Option<f64>,
+    /// Send `WAITAOF 1 1 0` after each pipeline. Its writes count when that is answered.
+    #[arg(long, conflicts_with_all = ["rate", "read_share"])]
+    wait_aof: bool,
     /// Seconds of load before anything is measured.
     #[arg(long, value_name = "SECONDS", default_value_t = 1.0)]
     warm_up: f64,
@@ -131,6 +134,8 @@ pub(crate) struct Plan {
     pub(crate) read_share: f64,
     /// Commands per second in an open loop; `None` is a closed loop.
     pub(crate) rate: Option<f64>,
+    /// Each pipeline ends with `WAITAOF`. Invariant: the loop is closed.
+    pub(crate) waits_for_aof: bool,
     /// The time before the measured window.
     pub(crate) warm_up: Duration,
     /// The measured window.
@@ -173,6 +178,9 @@ impl Flags {
         if self.command.is_some() && self.protocol == Protocol::Etcd {
             return Err("--command is for --protocol resp".to_owned());
         }
+        if self.wait_aof && self.protocol == Protocol::Etcd {
+            return Err("--wait-aof is for --protocol resp".to_owned());
+        }
         in_range("--read-share", self.read_share, 0.0, 1.0)?;
         in_range("--zipf-exponent", self.zipf_exponent, 0.01, 100.0)?;
         in_range("--warm-up", self.warm_up, 0.0, SECONDS_MAX)?;
@@ -198,6 +206,7 @@ impl Flags {
             },
             read_share: self.read_share,
             rate: self.rate,
+            waits_for_aof: self.wait_aof,
             warm_up: Duration::from_secs_f64(self.warm_up),
             duration: Duration::from_secs_f64(self.duration),
             patience: Duration::from_secs_f64(self.patience),
@@ -261,7 +270,8 @@ mod tests {
 
     #[test]
     fn what_makes_no_sense_is_refused_by_the_name_of_its_flag() {
-        let wrong: [&[&str]; 13] = [
+        let wrong: [&[&str]; 14] = [
+            &["--wait-aof", "--protocol=etcd"],
             &["--command", " "],
             &["--members", "0"],
             &["--connections", "0"],
@@ -284,5 +294,6 @@ mod tests {
         let error = plan(&["--connections=30000", "--pipeline=1000"]).unwrap_err();
         assert!(error.contains("--connections times --pipeline"), "{error}");
         assert!(plan(&["--fill", "--rate", "5"]).is_err());
+        assert!(plan(&["--wait-aof", "--rate", "5"]).is_err());
     }
 }

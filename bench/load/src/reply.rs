@@ -1,4 +1,4 @@
-//! Scans simple replies and flat arrays in place.
+//! Scans simple replies and arrays in place.
 //!
 //! `resp::ReplyParser` allocates a value for each reply, which is too slow for a million replies a
 //! second. This scanner only classifies them, and refuses other forms.
@@ -36,20 +36,22 @@ pub(crate) fn scan(input: &[u8]) -> Result<Option<(Outcome<'_>, usize)>, Invalid
     }
 }
 
-/// Scans a flat array. An empty or null array counts as a miss.
+/// Scans an array, which may contain arrays. An empty or null array counts as a miss.
 fn scan_array(input: &[u8]) -> Result<Option<(Outcome<'_>, usize)>, InvalidReply> {
-    let Some(line) = line(input)? else {
+    let Some((count, mut end)) = array_header(input)? else {
         return Ok(None);
     };
-    let mut end = line.len() + 3;
-    let count = match line {
-        b"-1" => 0,
-        _ => length(line).ok_or_else(|| InvalidReply::at(input))?,
-    };
-    for _ in 0..count {
-        let Some((_, bytes)) = scan_simple(&input[end..])? else {
+    let mut elements_left = count;
+    while elements_left > 0 {
+        let rest = &input[end..];
+        let element = match rest.first() {
+            Some(b'*') => array_header(rest)?,
+            _ => scan_simple(rest)?.map(|(_, bytes)| (0, bytes)),
+        };
+        let Some((nested, bytes)) = element else {
             return Ok(None);
         };
+        elements_left = (elements_left - 1).saturating_add(nested);
         end += bytes;
     }
     let outcome = if count == 0 {
@@ -58,6 +60,18 @@ fn scan_array(input: &[u8]) -> Result<Option<(Outcome<'_>, usize)>, InvalidReply
         Outcome::Done
     };
     Ok(Some((outcome, end)))
+}
+
+/// Returns the number of elements, and the bytes of the header.
+fn array_header(input: &[u8]) -> Result<Option<(usize, usize)>, InvalidReply> {
+    let Some(line) = line(input)? else {
+        return Ok(None);
+    };
+    let count = match line {
+        b"-1" => 0,
+        _ => length(line).ok_or_else(|| InvalidReply::at(input))?,
+    };
+    Ok(Some((count, line.len() + 3)))
 }
 
 fn scan_simple(input: &[u8]) -> Result<Option<(Outcome<'_>, usize)>, InvalidReply> {
@@ -131,7 +145,8 @@ mod tests {
 
     #[test]
     fn replies_are_understood_at_any_split() {
-        let replies: [(&[u8], Outcome<'_>); 12] = [
+        let replies: [(&[u8], Outcome<'_>); 13] = [
+            (b"*3\r\n*2\r\n*0\r\n+a\r\n*-1\r\n:1\r\n", Outcome::Done),
             (b":12\r\n", Outcome::Done),
             (b"*2\r\n$1\r\na\r\n:5\r\n", Outcome::Done),
             (b"*0\r\n", Outcome::Miss),
@@ -165,7 +180,7 @@ mod tests {
             b"$99999999999999999999\r\n",
             b"$2\r\nabcd",
             b"+OK\rx",
-            b"*1\r\n*1\r\n+OK\r\n",
+            b"*1\r\n*x\r\n+OK\r\n",
             b"_x\r\n",
         ];
         for bytes in wrong {

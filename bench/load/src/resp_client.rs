@@ -206,6 +206,9 @@ impl<'a> Driver<'a> {
                 break;
             }
         }
+        if self.plan.waits_for_aof {
+            self.connections[number].append_wait_aof();
+        }
         self.flush(number);
     }
 

@@ -223,6 +223,55 @@ fn fill_writes_every_key() {
     assert_eq!(json(&output)["replies"], 101);
 }
 
+/// Writes nine keys in pipelines of three, each followed by `WAITAOF`.
+fn fill_with_wait_aof(answer: Answer, patience: &str) -> Value {
+    let target = server(answer).target;
+    let flags = ["--fill", "--keys=9", "--connections=1", "--pipeline=3"];
+    let more = ["--wait-aof", "--json", patience, "--target", &target];
+    json(&load(&[&flags[..], &more].concat()))
+}
+
+#[test]
+fn one_wait_aof_follows_each_pipeline_and_is_not_counted() {
+    let answer: Answer = |name, number, stream| {
+        let reply: &[u8] = match (name, number % 4) {
+            (b"SET", 0..3) => b"+OK\r\n",
+            (b"WAITAOF", 3) => b"*2\r\n:1\r\n:1\r\n",
+            _ => b"-ERR out of order\r\n",
+        };
+        stream.write_all(reply).is_ok()
+    };
+    let report = fill_with_wait_aof(answer, "--patience=60");
+    assert_eq!(report["errors"], 0);
+    assert_eq!(report["replies"], 9);
+    assert_eq!(report["completed"], 9);
+}
+
+#[test]
+fn writes_do_not_count_before_wait_aof_is_answered() {
+    let answer: Answer =
+        |name, _, stream| name == b"WAITAOF" || stream.write_all(b"+OK\r\n").is_ok();
+    let report = fill_with_wait_aof(answer, "--patience=0.2");
+    assert_eq!(report["completed"], 0);
+    assert_eq!(report["unanswered"], 3);
+}
+
+#[test]
+fn an_error_of_a_write_or_of_wait_aof_fails_its_pipeline() {
+    // The first pipeline's second write fails, and so does the second pipeline's WAITAOF.
+    let answer: Answer = |_, number, stream| {
+        let reply: &[u8] = match number {
+            1 | 7 => b"-ERR no\r\n",
+            _ => b"+OK\r\n",
+        };
+        stream.write_all(reply).is_ok()
+    };
+    let report = fill_with_wait_aof(answer, "--patience=60");
+    assert_eq!(report["errors"], 6);
+    assert_eq!(report["completed"], 3);
+    assert_eq!(report["first_error"], "ERR no");
+}
+
 #[test]
 fn what_is_wrong_is_said_in_one_line() {
     let nobody = TcpListener::bind("127.0.0.1:0").unwrap();

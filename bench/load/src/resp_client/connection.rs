@@ -18,6 +18,8 @@ use crate::{
 
 /// How long the first connections may take; later ones have the rest of the run.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Waits without a timeout until the server and one replica have synced the connection's writes.
+const WAIT_AOF: &[u8] = b"*4\r\n$7\r\nWAITAOF\r\n$1\r\n1\r\n$1\r\n1\r\n$1\r\n0\r\n";
 
 /// A connection, broken or not.
 #[derive(Debug)]
@@ -31,6 +33,8 @@ pub(super) struct Connection {
     partial: Vec<u8>,
     /// Unanswered commands, in order.
     pub(super) in_flight: VecDeque<Started>,
+    /// Set while a `WAITAOF` follows the commands in flight.
+    wait: Option<AofWait>,
     /// True if the connection is in the driver's `ready` queue.
     pub(super) is_queued: bool,
     /// How many links it has lost.
@@ -39,6 +43,14 @@ pub(super) struct Connection {
     pub(super) sent_bytes: u64,
     /// Bytes received, by all links.
     pub(super) received_bytes: u64,
+}
+
+/// The replies that have arrived for a pipeline that ends with `WAITAOF`.
+#[derive(Debug, Default)]
+struct AofWait {
+    replies: usize,
+    /// The first error among them. It fails the whole pipeline.
+    error: Option<String>,
 }
 
 #[derive(Debug)]
@@ -74,6 +86,7 @@ impl Connection {
             written: 0,
             partial: Vec::new(),
             in_flight: VecDeque::with_capacity(plan.pipeline),
+            wait: None,
             is_queued: true,
             attempts: 0,
             sent_bytes: 0,
@@ -121,6 +134,14 @@ impl Connection {
             self.link = Link::Open(stream);
         }
         self.flush()
+    }
+
+    /// Ends the pipeline with `WAITAOF`. Its commands stay in flight until that is answered.
+    pub(super) fn append_wait_aof(&mut self) {
+        if !self.in_flight.is_empty() {
+            self.output.extend_from_slice(WAIT_AOF);
+            self.wait = Some(AofWait::default());
+        }
     }
 
     /// Writes what there is, as far as the socket takes it.
@@ -190,10 +211,7 @@ impl Connection {
         while let Some((outcome, bytes)) =
             scan(&input[position..]).map_err(|error| error.to_string())?
         {
-            let Some(started) = self.in_flight.pop_front() else {
-                return Err("a reply came that nobody asked for".to_owned());
-            };
-            recorder.ended(started, now, outcome);
+            self.take_reply(outcome, now, recorder)?;
             position += bytes;
         }
         if partial.is_empty() {
@@ -202,6 +220,33 @@ impl Connection {
             partial.drain(..position);
         }
         self.partial = partial;
+        Ok(())
+    }
+
+    fn take_reply(
+        &mut self,
+        outcome: Outcome<'_>,
+        now: u64,
+        recorder: &mut Recorder,
+    ) -> Result<(), String> {
+        let Some(wait) = &mut self.wait else {
+            let Some(started) = self.in_flight.pop_front() else {
+                return Err("a reply came that nobody asked for".to_owned());
+            };
+            recorder.ended(started, now, outcome);
+            return Ok(());
+        };
+        wait.replies += 1;
+        if let Outcome::Failed(text) = outcome {
+            wait.error.get_or_insert_with(|| text.to_owned());
+        }
+        if wait.replies > self.in_flight.len() {
+            let outcome = wait.error.as_deref().map_or(Outcome::Done, Outcome::Failed);
+            for started in self.in_flight.drain(..) {
+                recorder.ended(started, now, outcome);
+            }
+            self.wait = None;
+        }
         Ok(())
     }
 
@@ -225,6 +270,7 @@ impl Connection {
         self.output.clear();
         self.written = 0;
         self.partial.clear();
+        self.wait = None;
         self.attempts += 1;
     }
 }
