@@ -1,12 +1,12 @@
 """The cost of the archive for SET, its lag, and the time of a restore.
 
-The tables go into docs/reference/benchmarks.md. Each part takes about three minutes.
+Each part takes about three minutes.
 
   bench/run archive            all parts
   bench/run archive set        SET with and without the archive, in paired rounds
   bench/run archive lag        the age of the oldest write that the archive lacks, also when the leader is killed
   bench/run archive restore    a restore of 1 GB and an hour of log; needs 4 GB of memory and 8 GB of disk
-  bench/run archive --smoke    seconds, with little data; writes no docs
+  bench/run archive --smoke    seconds, with little data
 
 The store is `rclone serve s3` on this machine, or with --store directory a directory.
 QUORATE and QUORATE_LOAD name programs that are built already. Run nothing else on the machine meanwhile.
@@ -69,9 +69,6 @@ class Cluster(Quorate):
         super().__init__(folder)
         self.store = store
         self.environment = store.environment | {"QUORATE_ARCHIVE": store.address} if store else {}
-
-    def cpu_seconds(self) -> float:
-        return float(sum(machine.cpu_seconds(process.pid) for process in self.processes))
 
     def wait_until_archived(self) -> int:
         """Returns the index of the last entry."""
@@ -286,7 +283,6 @@ def arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("part", nargs="?", choices=PARTS)
     parser.add_argument("--smoke", action="store_true")
-    parser.add_argument("--print", action="store_true", help="write no docs")
     parser.add_argument("--dir", help="a directory on a disk, for the data")
     parser.add_argument("--store", choices=["s3", "directory"], default="s3")
     parser.add_argument("--rounds", type=int, default=8, help="set: the pairs of rounds for each pipeline, at least 2 (default: 8)")
@@ -313,14 +309,9 @@ def main() -> None:
         command = f"bench/run archive {name}"
         folder = Path(machine.work_folder(options.dir))
         try:
-            lines = [f"## {title}", "", *report.origin(machine.describe(folder, ["quorate"], Quorate.program), command)]
+            print(f"\n## {title}\n", *report.origin(machine.describe(folder, ["quorate"], Quorate.program), command), sep="\n")
             with opened_store(options.store, folder) as store:
                 for line in measure(folder, store, options):
                     print(line, flush=True)
-                    lines.append(line)
-            # A smoke run checks that the document has the marks.
-            document = Path(shutil.copy(report.DOCUMENT, folder)) if options.smoke or options.print else report.DOCUMENT
-            marks = f"<!-- {command}: from here to the next mark, it writes this part anew -->", f"<!-- /{command} -->"
-            report.write_part(document, "\n".join([*lines, ""]), *marks)
         finally:
             shutil.rmtree(folder, ignore_errors=True)

@@ -1,9 +1,7 @@
 """The delay that an MSET, DEL or EXEC of 100,000 keys causes for another client, beside Redis.
 
-The table goes into docs/reference/benchmarks.md.
-
   bench/run bulk            about two minutes
-  bench/run bulk --smoke    seconds, with 5,000 keys; writes no docs
+  bench/run bulk --smoke    seconds, with 5,000 keys
 
 QUORATE and QUORATE_LOAD name programs that are built already. Run nothing else on the machine meanwhile.
 """
@@ -19,8 +17,6 @@ from comparison import machine, report, works
 from comparison.machine import Trouble
 from comparison.systems import Quorate, Redis
 
-BEGIN = "<!-- bench/run bulk: from here to the next mark, it writes this part anew -->"
-END = "<!-- /bench/run bulk -->"
 PATIENCE_SECONDS = 60
 IDLE_SECONDS = 0.3
 # The other client goes on for this long after the reply, because followers may finish later.
@@ -106,16 +102,12 @@ def main():
     parser.add_argument("--smoke", action="store_true")
     parser.add_argument("--dir", help="a directory on a disk, for the data")
     options = parser.parse_args()
-    machine.install(Redis.programs)
     Quorate.program, _ = machine.build(False)
     folder = machine.work_folder(options.dir)
     count, rounds = (5_000, 1) if options.smoke else (100_000, 21)
     try:
-        part = ["## Writes of many keys", "", *report.origin(machine.describe(folder, ["quorate", "redis"], Quorate.program), "bench/run bulk")]
+        print(*report.origin(machine.describe(folder, ["quorate", "redis"], Quorate.program), "bench/run bulk"), sep="\n")
         for line in lines(folder, count, rounds):
             print(line, flush=True)
-            part.append(line)
     finally:
         shutil.rmtree(folder, ignore_errors=True)
-    if not options.smoke:
-        report.write_part(report.DOCUMENT, "\n".join([*part, ""]), BEGIN, END)

@@ -1,197 +1,198 @@
-"""Measures Quorate beside Redis, Valkey and etcd on this machine.
+"""Measures Quorate beside Redis, Valkey and etcd on this machine, in paired rounds.
 
-Each system runs as three nodes that sync every write. The results replace the marked part of docs/reference/benchmarks.md and the
-plots in docs/reference/bench/. Missing Debian packages are installed: redis-server, redis-tools, etcd-server, protobuf-compiler.
-Valkey takes part if valkey-server is on the PATH; conda-forge has a package of that name.
+A complete run compares three nodes of each, then the processor time of one node, then failover. It writes docs/reference/benchmarks.md,
+its plots and the README's table. A run of named workloads or systems only prints the comparison of three nodes.
 
-  bench/run                    three rounds of 3 s: about 25 minutes once all is built
-  bench/run --quick            three rounds of 1 s: about 10 minutes
-  bench/run --types            only the commands of the types; writes no docs
-  bench/run set-50 get-50      only these workloads; writes no docs
-  bench/run --list             lists the workloads
-  bench/run --build            only installs and builds
-  bench/run --render           writes the docs from docs/reference/bench/results.json
+  bench/run                    the complete run: about 15 minutes once all is built
+  bench/run --resume           continues a complete run that failed or was interrupted; give it the same flags
+  bench/run set-50 get-50      only these workloads
+  bench/run set-50-p16 --systems quorate --against PROGRAM
+                               compares two builds of Quorate
+  bench/run --render           writes the docs again from the stored results
   bench/run --smoke            tests this script in seconds, with the installed systems; writes no docs
 
-The other benchmarks are subcommands, each with its own --help: bulk, compression, failover, large, memory, operations,
-profile, snapshots and start.
+The other benchmarks are subcommands, each with its own --help: archive, bulk, compression, cpu, eviction, failover, instructions, large,
+memory, operations, profile, snapshots and start.
 
-QUORATE and QUORATE_LOAD name programs that are built already. Run nothing else on the machine meanwhile.
+Redis and Valkey come from testing/harness/install-references. etcd and protoc are installed from Debian if they are missing. QUORATE
+and QUORATE_LOAD name programs that are built already; for etcd, the load generator needs its feature `etcd`. Run nothing else on the
+machine meanwhile.
 """
 
 import argparse
-import contextlib
-import itertools
 import json
 import os
-import pathlib
 import shutil
+import sys
+import traceback
 import xml.dom.minidom
+from pathlib import Path
 
-from comparison import disks, machine, plots, report, works
-from comparison.machine import ROOT, Trouble, say
-from comparison.report import DOCUMENT, PLOTS_FOLDER
-from comparison.systems import SYSTEMS
+from comparison import clusters, cpu, failover, machine, pages, works
+from comparison.commands import WORKLOADS
+from comparison.machine import ROOT, say
+from comparison.pages import Form, Results
+from comparison.systems import SYSTEMS, OtherBuild, Quorate
+from nodes import Failure
 
-RESULTS = PLOTS_FOLDER / "results.json"
-# The rounds, and the seconds of a measurement, of its warm-up and of redis-benchmark.
-FORMS = {"full": (3, 3.0, 0.5, 2.0), "quick": (3, 1.0, 0.2, 0.7), "smoke": (1, 1.0, 0.1, 0.1)}
-SMOKE_WORKS = ["set-50-p16", "get-follower", "set-1-slow", "evalsha-50-p16"]
+USUAL_SYSTEMS = ["quorate", "redis", "valkey", "waitaof", "etcd"]
+# The last row shows the price of replication where a sync costs nothing.
+PAGE_WORKS = ["set-1", "set-50", "set-50-p16", "get-50", "get-50-p16", "set-1-tmpfs"]
+SMOKE_WORKS, SMOKE_COMMANDS, SMOKE_KEYS = ["set-50", "get-follower"], ["xrange", "limiter", "json-get"], 1_000
+TRIALS_PER_ROUND = 3
+# A complete run saves its results here after each workload.
+PROGRESS = machine.TARGET / "bench-progress.json"
 
 
-def arguments():
-    names = [work.name for work in works.ALL]
+def arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("works", nargs="*", metavar="WORK", help="all, if none is named")
-    parser.add_argument("--quick", action="store_true")
-    parser.add_argument("--smoke", action="store_true")
-    parser.add_argument("--types", action="store_true")
-    parser.add_argument("--list", action="store_true")
-    parser.add_argument("--build", action="store_true")
-    parser.add_argument("--render", action="store_true")
-    parser.add_argument("--rounds", type=int, help="how often each system does each work")
-    parser.add_argument("--seconds", type=float, help="how long a turn is measured")
-    usual_systems = ",".join(name for name in SYSTEMS if name != "valkey" or shutil.which("valkey-server"))
-    parser.add_argument("--systems", default=usual_systems, help=f"some of {','.join(SYSTEMS)}")
-    parser.add_argument("--dir", help="where data is kept meanwhile: on a disk")
+    parser.add_argument("works", nargs="*", metavar="WORKLOAD", help=f"some of {' '.join(works.BY_NAME)}")
+    for flag in ("--resume", "--render", "--smoke"):
+        parser.add_argument(flag, action="store_true")
+    parser.add_argument("--build", action="store_true", help="only install and build")
+    parser.add_argument("--rounds", type=int, default=pages.ROUNDS_MIN, help="turns of each system at each workload (default: 9)")
+    parser.add_argument("--seconds", type=float, default=1.0, help="the measured time of a turn; one node gets a fifth (default: 1)")
+    parser.add_argument("--systems", default=",".join(USUAL_SYSTEMS), help="some of %(default)s; Quorate always runs")
+    parser.add_argument("--against", type=Path, metavar="PROGRAM", help="another build of Quorate, as one more peer")
+    parser.add_argument("--dir", help="a directory on a disk, for the data")
+    if parser.parse_args().smoke:
+        parser.set_defaults(rounds=1, seconds=0.2)
     options = parser.parse_args()
-    for name in options.works:
-        if name not in names:
-            parser.error(f"no work is named {name}; there are {', '.join(names)}")
-    options.is_complete = options.systems == usual_systems and not options.works and not options.types
-    options.systems = [name for name in options.systems.split(",") if name != "etcd" or not options.types]
-    if "valkey" in options.systems and not shutil.which("valkey-server"):
-        parser.error("valkey-server is not on the PATH: install it, or leave valkey out")
-    for name in options.systems:
-        if name not in SYSTEMS:
-            parser.error(f"no system is named {name}; there are {', '.join(SYSTEMS)}")
-    options.form = "smoke" if options.smoke else "quick" if options.quick else "full"
-    rounds, seconds, options.warm_up, options.check_seconds = FORMS[options.form]
-    options.rounds = rounds if options.rounds is None else options.rounds
-    options.seconds = seconds if options.seconds is None else options.seconds
-    if options.rounds < 1 or options.seconds <= 0:
-        parser.error("--rounds and --seconds must be more than 0")
+    named = {"quorate", *options.systems.split(",")}
+    if unknown := set(options.works) - set(works.BY_NAME) or named - set(USUAL_SYSTEMS):
+        parser.error(f"unknown name: {', '.join(sorted(unknown))}")
+    if options.rounds < 1 or options.seconds < 0.1:
+        parser.error("--rounds must be at least 1, and --seconds at least 0.1")
+    options.systems = [name for name in USUAL_SYSTEMS if name in named] + ["against"] * bool(options.against)
+    options.is_complete = options.systems == USUAL_SYSTEMS and not options.works
+    if (options.resume or options.smoke) and not options.is_complete:
+        parser.error("--resume and --smoke take no workloads, --systems or --against")
     return options
 
 
-def prepare(options):
-    """Installs and builds what is needed; a smoke test leaves out what is not there."""
-    if options.smoke:
-        options.systems = [name for name in options.systems if all(shutil.which(it) for it in SYSTEMS[name].programs)]
-        if "etcd" in options.systems and shutil.which("protoc") is None and "QUORATE_LOAD" not in os.environ:
-            options.systems.remove("etcd")
-    programs = [program for name in options.systems for program in SYSTEMS[name].programs]
-    if "etcd" in options.systems and "QUORATE_LOAD" not in os.environ:
-        programs.append("protoc")
-    machine.install(programs)
-    quorate, generator = machine.build("etcd" in options.systems)
-    SYSTEMS["quorate"].program = quorate
-    return quorate, generator
+def prepare(options: argparse.Namespace) -> Path:
+    """Installs and builds the programs, and returns the load generator. A smoke test leaves etcd out instead of installing it."""
+    for_etcd = ["etcd"] if "QUORATE_LOAD" in os.environ else ["etcd", "protoc"]
+    if options.smoke and not all(map(shutil.which, for_etcd)):
+        options.systems.remove("etcd")
+    if "etcd" in options.systems:
+        machine.install(for_etcd)
+    Quorate.program, generator = machine.build("etcd" in options.systems)
+    OtherBuild.program = options.against
+    return Path(generator)
 
 
-def run(options, quorate, generator, folder):
-    """Runs all turns and returns the results."""
-    usual = works.TYPES if options.types else works.ALL
-    names = options.works or (SMOKE_WORKS if options.smoke else [work.name for work in usual])
-    chosen = [work for work in works.ALL if work.name in names]
-    flags = ["--types"] * options.types + [f"--{options.form}"] * (options.form != "full")
-    command = " ".join(["bench/run", *flags, *options.works])
-    results = {
-        "machine": machine.describe(folder, options.systems, quorate),
-        "systems": options.systems,
-        "form": {"command": command, "rounds": options.rounds, "seconds": options.seconds, "warm_up": options.warm_up},
-        "turns": {work.name: {name: [] for name in options.systems} for work in chosen},
-    }
-    say(f"data in {folder}, {results['machine']['file_system']}; fdatasync takes {results['machine']['sync_us']} µs")
-    for _, group in itertools.groupby(chosen, key=lambda work: work.setup):
-        for work, system, figures in run_group(options, list(group), generator, folder):
-            results["turns"][work.name][system.name].append(figures)
-            say(
-                f"{work.title:38}{system.label:9}{figures['throughput']:10,.0f}/s"
-                f"  p50 {figures['p50'] / 1000:8.3f} ms  p99 {figures['p99'] / 1000:8.2f} ms"
-            )
+def first_results(options: argparse.Namespace, folder: str) -> Results:
+    """Returns empty results, or with --resume those of the unfinished run."""
+    command = " ".join(["bench/run", *(word for word in sys.argv[1:] if word != "--resume")])
+    trials = 1 if options.smoke else options.rounds * TRIALS_PER_ROUND
+    form = Form(command=command, rounds=options.rounds, seconds=options.seconds, cpu_seconds=options.seconds / 5, trials=trials)
+    described = machine.describe(folder, options.systems, Quorate.program)
+    if not options.resume:
+        return Results(machine=described, form=form, clusters={}, cpu={}, failover={})
+    results = load(PROGRESS)
+    if results["form"] != form or results["machine"]["versions"] != described["versions"]:
+        raise Failure(f"the unfinished run was `{results['form']['command']}` with {results['machine']['versions']}")
     return results
 
 
-def run_group(options, group, generator, folder):
-    """Runs workloads that share a setup. Yields the workload, the system and the figures of each turn."""
-    first = group[0]
-    names = [name for name in options.systems if name != "etcd" or first in works.WORKS]
-    with contextlib.ExitStack() as stack:
-        folder, environment = stack.enter_context(disks.prepared(first.disk, folder))
-        systems = [stack.enter_context(works.started(SYSTEMS[name], folder, environment)) for name in names]
-        for number in range(1, options.rounds + 1):
-            for system in systems if number == 1 or first.consumes else []:
-                if first.command:
-                    works.fill_types(system, first, generator)
-                else:
-                    works.fill(system, generator)
-            check_seconds = options.check_seconds if number == 1 and first in works.WORKS else 0
-            for work, system in itertools.product(group, systems):
-                # Each workload has its own seeds, so that it does not add the members that another has added.
-                seed = number * len(works.ALL) + works.ALL.index(work)
-                yield work, system, works.measure(system, work, generator, options.seconds, options.warm_up, seed, check_seconds)
-                system.wait_until_settled()
-                system.wait_until_quiet()
+def load(path: Path) -> Results:
+    if not path.exists():
+        raise Failure(f"{path} does not exist: run bench/run first")
+    results: Results = json.loads(path.read_text())
+    return results
 
 
-def write_docs(results, document, plots_folder):
-    """Writes the plots and the generated part of the document."""
-    figures = report.of_strings(report.summaries(results))
-    plots_folder.mkdir(exist_ok=True)
-    for name, _, draw in plots.PLOTS:
-        (plots_folder / name).write_text(draw(figures, results["systems"]))
-    report.write_part(document, report.markdown(results, [(name, title) for name, title, _ in plots.PLOTS]))
+class Run:
+    """The three stages of a run. Each measures only what the results still lack."""
+
+    def __init__(self, options: argparse.Namespace, generator: Path, folder: str) -> None:
+        self.options = options
+        self.plan = clusters.Plan(
+            options.systems, generator, folder, options.rounds, options.seconds, SMOKE_KEYS if options.smoke else works.KEYS
+        )
+        self.results = first_results(options, folder)
+
+    def save(self) -> None:
+        if self.options.is_complete and not self.options.smoke:
+            pages.save(PROGRESS, self.results)
+
+    def compare_clusters(self) -> None:
+        names = self.options.works or (SMOKE_WORKS if self.options.smoke else PAGE_WORKS)
+        done = self.results["clusters"]
+        for work, turns in clusters.measure(self.plan, [work for work in works.ALL if work.name in names and work.name not in done]):
+            done[work.name] = turns
+            self.save()
+        print(*clusters.lines(done), clusters.faults(done), sep="\n", flush=True)
+
+    def compare_processor_time(self) -> None:
+        kinds = [SYSTEMS[name] for name in ("quorate", "redis", "valkey")]
+        done, seconds = self.results["cpu"], self.results["form"]["cpu_seconds"]
+        # A container's /dev/shm may be too small for the smoke test.
+        place = self.plan.folder if self.options.smoke else None
+        for workload in WORKLOADS:
+            if workload.name not in done and (workload.name in SMOKE_COMMANDS or not self.options.smoke):
+                done[workload.name] = cpu.measure(workload, kinds, self.plan.generator, self.plan.rounds, seconds, place)
+                self.save()
+        print(*cpu.lines(done), "", sep="\n", flush=True)
+
+    def compare_failover(self) -> None:
+        if not self.results["failover"]:
+            # `bench/run failover --smoke` covers etcd, whose elections take seconds.
+            names = ["quorate"] if self.options.smoke else ["quorate", "etcd"]
+            self.results["failover"] = failover.measure(names, self.plan.folder, self.results["form"]["trials"])
+            self.save()
+        print(*failover.lines(self.results["failover"]), "", sep="\n", flush=True)
+
+    def complete(self) -> None:
+        """Runs every stage, also after one has failed."""
+        failed = 0
+        for stage in (self.compare_clusters, self.compare_processor_time, self.compare_failover):
+            try:
+                stage()
+            except Exception:
+                traceback.print_exc()
+                failed += 1
+        if failed:
+            hint = "" if self.options.smoke else "; --resume measures only the missing rows"
+            raise Failure(f"{failed} of 3 stages failed, see above{hint}")
 
 
-def check_smoke(results, folder):
-    """Writes a copy of the docs and checks it."""
-    document = pathlib.Path(folder) / "benchmarks.md"
-    document.write_text(DOCUMENT.read_text())
-    write_docs(results, document, pathlib.Path(folder) / "bench")
-    for name, _, _ in plots.PLOTS:
-        xml.dom.minidom.parse(str(pathlib.Path(folder) / "bench" / name))
-    written, source = document.read_text(), DOCUMENT.read_text()
-    by_hand = [text.split(report.BEGIN)[0] + text.split(report.END)[1] for text in (written, source)]
-    if by_hand[0] != by_hand[1]:
-        raise Trouble("the part of docs/reference/benchmarks.md that people write would be changed")
-    for work, systems in results["turns"].items():
-        for name, turns in systems.items():
-            if any(turn["errors"] or turn["unanswered"] or turn["misses"] or not turn["commands"] for turn in turns):
-                raise Trouble(f"{name} at {work}: commands failed: {turns[0]['first_error']}")
-            if f"| {SYSTEMS[name].label} |" not in written:
-                raise Trouble(f"{name} at {work} is not in the table")
+def check_smoke(results: Results, copy: Path) -> None:
+    """Writes the docs into a copy, and checks the results."""
+    for page in (pages.PAGE, pages.README):
+        (copy / page).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(ROOT / page, copy / page)
+    pages.save(copy / pages.RESULTS, results)
+    pages.write(copy, load(copy / pages.RESULTS))
+    for plot in copy.rglob("*.svg"):
+        xml.dom.minidom.parse(str(plot))
+    if any(turn["faults"] for turns in results["clusters"].values() for own in turns.values() for turn in own):
+        raise Failure(clusters.faults(results["clusters"]))
 
 
-def main():
+def main() -> None:
     options = arguments()
-    if options.list:
-        print("\n".join(f"{work.name:16}{work.title}" for work in works.ALL))
-        return
     if options.render:
-        if not RESULTS.exists():
-            raise Trouble(f"{RESULTS} is not there; bench/run writes it")
-        write_docs(json.loads(RESULTS.read_text()), DOCUMENT, PLOTS_FOLDER)
+        pages.write(ROOT, load(ROOT / pages.RESULTS))
         return
-    quorate, generator = prepare(options)
+    generator = prepare(options)
     if options.build:
         return
     folder = machine.work_folder(options.dir)
     try:
-        results = run(options, quorate, generator, folder)
-        figures = report.summaries(results)
-        for table in (report.cost_table, report.latency_table, report.rate_table):
-            print(*table(figures, options.systems), "", sep="\n")
-        print(*report.faults(figures), sep="\n")
+        run = Run(options, generator, folder)
+        if not options.is_complete:
+            run.compare_clusters()
+            return
+        run.save()
+        run.complete()
         if options.smoke:
-            check_smoke(results, folder)
-            say("all of it works: " + ", ".join(SYSTEMS[name].label for name in options.systems))
-        elif options.is_complete:
-            PLOTS_FOLDER.mkdir(exist_ok=True)
-            machine.save(RESULTS, results)
-            write_docs(results, DOCUMENT, PLOTS_FOLDER)
-            say(f"written: {DOCUMENT.relative_to(ROOT)}, {PLOTS_FOLDER.relative_to(ROOT)}/")
-        else:
-            say("the docs are unchanged: only a run of all workloads and systems writes them")
+            check_smoke(run.results, Path(folder) / "docs")
+            return
     finally:
         shutil.rmtree(folder, ignore_errors=True)
+    pages.save(ROOT / pages.RESULTS, run.results)
+    pages.write(ROOT, run.results)
+    PROGRESS.unlink()
+    say(f"written: {pages.PAGE}, its plots and results, and {pages.README}")

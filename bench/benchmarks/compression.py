@@ -1,9 +1,7 @@
 """The gain and the cost of compression, on the records of tests/real and on random bytes.
 
-The tables go into docs/reference/benchmarks.md.
-
   bench/run compression            about one minute
-  bench/run compression --smoke    seconds, with few records; writes no docs
+  bench/run compression --smoke    seconds, with few records
 
 QUORATE and QUORATE_LOAD name programs that are built already. Run nothing else on the machine meanwhile.
 """
@@ -21,8 +19,6 @@ from comparison import machine, report, works
 from comparison.machine import Trouble, say
 from comparison.systems import NODES, OPENER, Quorate, wait_until
 
-BEGIN = "<!-- bench/run compression: from here to the next mark, it writes this part anew -->"
-END = "<!-- /bench/run compression -->"
 CONNECTIONS, PIPELINE = 4, 32
 PATIENCE_SECONDS = 60
 OK = b"+OK\r\n"
@@ -139,11 +135,8 @@ def main():
     Quorate.program, generator = machine.build(False)
     folder = machine.work_folder(options.dir)
     try:
-        part = ["## Compression", "", *report.origin(machine.describe(folder, ["quorate"], Quorate.program), "bench/run compression")]
+        print(*report.origin(machine.describe(folder, ["quorate"], Quorate.program), "bench/run compression"), sep="\n")
         for line in lines(folder, generator, options.smoke):
             print(line, flush=True)
-            part.append(line)
     finally:
         shutil.rmtree(folder, ignore_errors=True)
-    if not options.smoke:
-        report.write_part(report.DOCUMENT, "\n".join([*part, ""]), BEGIN, END)

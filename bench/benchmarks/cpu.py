@@ -8,14 +8,13 @@ QUORATE and QUORATE_LOAD name programs that are built already.
 """
 
 import argparse
-import statistics
 from pathlib import Path
 
-from comparison import cpu, machine, report
+from comparison import cpu, machine
 from comparison.commands import WORKLOADS
-from comparison.machine import Trouble, say
-from comparison.ratios import figure
+from comparison.machine import say
 from comparison.systems import SYSTEMS, OtherBuild, Quorate
+from nodes import Failure
 
 
 def arguments() -> argparse.Namespace:
@@ -23,7 +22,7 @@ def arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("workloads", nargs="*", metavar="WORKLOAD", help=f"some of {' '.join(names)} (default: all)")
     parser.add_argument("--rounds", type=int, default=9, help="turns of each system (default: 9)")
-    parser.add_argument("--seconds", type=float, default=0.25, help="the length of a turn (default: 0.25)")
+    parser.add_argument("--seconds", type=float, default=0.2, help="the length of a turn (default: 0.2)")
     parser.add_argument("--systems", default="quorate,redis,valkey", help="some of quorate,redis,valkey; Quorate always runs")
     parser.add_argument("--against", type=Path, metavar="PROGRAM", help="another build of Quorate, as one more peer")
     options = parser.parse_args()
@@ -44,12 +43,10 @@ def main() -> None:
     failed = []
     for workload in (workload for workload in WORKLOADS if workload.name in options.workloads or not options.workloads):
         try:
-            row = times[workload.name] = cpu.measure(workload, [Quorate, *peers], generator, options.rounds, options.seconds)
-            say(f"{workload.name:14}" + "".join(f"{name:>9} {figure(statistics.median(turns)):>6} µs" for name, turns in row.items()))
-        except Trouble as trouble:
+            times[workload.name] = cpu.measure(workload, [Quorate, *peers], generator, options.rounds, options.seconds)
+        except Failure as trouble:
             say(f"{workload.name:14}{trouble}")
             failed.append(workload.name)
-    head = ["command", "µs", *(f"× {peer.label}" for peer in peers)]
-    print(*report.table(head, cpu.rows(times, [peer.name for peer in peers])), sep="\n")
+    print(*cpu.lines(times), sep="\n")
     if failed:
-        raise Trouble(f"failed: {' '.join(failed)}")
+        raise Failure(f"failed: {' '.join(failed)}")

@@ -34,7 +34,7 @@ KEY_BYTES = 92
 class OneRedis(Redis):
     def start(self) -> None:
         del self.ports[1:]
-        self.spawn(self.programs[0], "--port", self.ports[0], "--bind", "127.0.0.1", "--dir", self.folder, "--save", "")
+        self.spawn(machine.reference("redis"), "--port", self.ports[0], "--bind", "127.0.0.1", "--dir", self.folder, "--save", "")
 
     def roles(self) -> list[int] | None:
         return self.ports * 2 if info(self.ports[0])["role"] == "master" else None
@@ -137,7 +137,6 @@ def main() -> None:
     options = parser.parse_args()
     if options.smoke:
         options.keys, options.resident, options.reads = 10_000, 1_000, 10_000
-    machine.install(["redis-server"])
     Quorate.program = machine.build_quorate()
     folder = machine.work_folder(options.dir)
     try:

@@ -1,9 +1,7 @@
 """Large collections, waiting clients and long scripts, beside Redis where it has a counterpart.
 
-The tables go into docs/reference/benchmarks.md.
-
   bench/run large            about six minutes once all is built; needs 6 GiB of memory
-  bench/run large --smoke    seconds, with a hundredth of the sizes; writes no docs
+  bench/run large --smoke    seconds, with a hundredth of the sizes
 
 QUORATE and QUORATE_LOAD name programs that are built already. Run nothing else on the machine meanwhile.
 """
@@ -21,8 +19,6 @@ from comparison import machine, report, works
 from comparison.machine import Trouble, say
 from comparison.systems import Quorate, Redis, info
 
-BEGIN = "<!-- bench/run large: from here to the next mark, it writes this part anew -->"
-END = "<!-- /bench/run large -->"
 ELEMENTS_A_COMMAND = 1_000
 PATIENCE_SECONDS = 120
 # Each command runs against a small and a large collection. Members and list elements have 20 bytes.
@@ -270,24 +266,20 @@ def main():
     parser.add_argument("--smoke", action="store_true")
     parser.add_argument("--dir", help="a directory on a disk, for the data")
     options = parser.parse_args()
-    machine.install(Redis.programs)
     Quorate.program, generator = machine.build(False)
     _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
     bench, folder = Bench(generator, options.smoke), machine.work_folder(options.dir)
     try:
         origin = report.origin(machine.describe(folder, ["quorate", "redis"], Quorate.program), "bench/run large")
-        tables = []
+        method = report.paragraph(
+            f"Three nodes each. A load is 50 connections to the leader for {bench.seconds:g} s; percentiles and job rates are medians of "
+            "three loads. Elements have 20 bytes. Sizes of values are what `MEMORY USAGE` counts; the memory of waiting clients is the "
+            "growth of the resident sets. The row for PING shows the machine's own stalls. Redis has no confirmation of pops, so its "
+            "pairs of rows measure the same thing twice."
+        )
+        print(*origin, *method, sep="\n")
         for table in bench.tables(folder):
             print(*table, "", sep="\n", flush=True)
-            tables += [*table, ""]
     finally:
         shutil.rmtree(folder, ignore_errors=True)
-    if not options.smoke:
-        method = report.paragraph(
-            f"Three nodes each, as above. A load is 50 connections to the leader for {bench.seconds:g} s; percentiles and job rates are medians of "
-            "three loads. Elements have 20 bytes. Sizes of values are what `MEMORY USAGE` counts; the memory of waiting clients is the "
-            "growth of the resident sets. A client that waited in `BRPOP` or `BLMOVE` costs a second log entry."
-        )
-        part = ["## Large collections and waiting clients", "", *origin, *method, *tables]
-        report.write_part(report.DOCUMENT, "\n".join(part), BEGIN, END)

@@ -1,10 +1,8 @@
 """A node's memory before and after its keys were overwritten at random during snapshots.
 
-The table goes into docs/reference/benchmarks.md.
-
   bench/run memory             ten million keys: about five minutes once all is built; needs 6 GiB of memory
-  bench/run memory --keys N    another number of keys; writes no docs
-  bench/run memory --smoke     seconds; writes no docs
+  bench/run memory --keys N    another number of keys
+  bench/run memory --smoke     seconds
 
 QUORATE and QUORATE_LOAD name programs that are built already.
 """
@@ -16,8 +14,6 @@ import time
 from comparison import growth, machine, report, works
 from comparison.systems import Quorate, info, request
 
-BEGIN = "<!-- bench/run memory: from here to the next mark, it writes this part anew -->"
-END = "<!-- /bench/run memory -->"
 KEYS = 10_000_000
 # An idle node merges its copies slowly, and the memory becomes free only near the end.
 REST_SECONDS = 75
@@ -39,9 +35,6 @@ def measure(node, generator, keys, seconds):
     def key_bytes():
         return machine.resident_bytes(pid) / keys
 
-    def is_saving():
-        return info(port, "persistence")["rdb_bgsave_in_progress"] != "0"
-
     def overwrite(seed):
         return works.generate(
             generator, "--target", node.leader, "--keys", keys, "--value-bytes", works.VALUE_BYTES, *growth.FILL,
@@ -53,13 +46,13 @@ def measure(node, generator, keys, seconds):
         rested = 0
         while rested < REST_SECONDS * keys / KEYS:
             time.sleep(seconds)
-            rested = 0 if is_saving() else rested + seconds
+            rested = 0 if node.is_saving(port) else rested + seconds
         return key_bytes()
 
     works.write_all(node, generator, keys, growth.FILL)
     before, peak, written = at_rest(), 0, 0
     while written < keys:
-        if not is_saving():
+        if not node.is_saving(port):
             request(port, "BGSAVE")
         written += overwrite(written + 1)
         peak = max(peak, key_bytes())
@@ -81,10 +74,9 @@ def main():
             table = measure(node, generator, keys, seconds)
     finally:
         shutil.rmtree(folder, ignore_errors=True)
-    print(*table, sep="\n")
-    if keys == KEYS:
-        method = report.paragraph(
-            f"One node holds keys with values of {works.VALUE_BYTES} bytes. It gets as many SETs of random keys as it has keys, while it "
-            f"writes one snapshot after another. The figures are its resident set. Before and after, it rests for {REST_SECONDS} s."
-        )
-        report.write_part(report.DOCUMENT, "\n".join(["## Memory after snapshots", "", *origin, *method, *table, ""]), BEGIN, END)
+    method = report.paragraph(
+        f"One node holds keys with values of {works.VALUE_BYTES} bytes. It gets as many SETs of random keys as it has keys, while it "
+        "writes one snapshot after another. The figures are its resident set. Before and after, it rests for "
+        f"{REST_SECONDS * keys / KEYS:.3g} s."
+    )
+    print(*origin, *method, *table, sep="\n")

@@ -1,14 +1,12 @@
 """What clients notice of everything that happens to a cluster: three nodes of Quorate that sync every write.
 
-The same steady load runs undisturbed and while something happens, in turn. Then the number of keys, and the log, grow.
-Tables and plots go into docs/reference/benchmarks.md (between its two marks for this; the rest is left alone) and docs/reference/bench/.
+The same steady load runs undisturbed and while something happens, in turn. Then the number of keys grows.
 
   bench/run operations                 two rounds, up to 10 million keys (10 GiB of memory): about 9 minutes
   bench/run operations --quick         shorter rounds, up to 1 million keys: 4 minutes
-  bench/run operations idle transfers  these items only; printed, not written into the docs
+  bench/run operations idle transfers  only these items
   bench/run operations --list          the names of the items
-  bench/run operations --render        the docs again, from docs/reference/bench/operations.json
-  bench/run operations --smoke         seconds: shows that all of this works; writes no docs
+  bench/run operations --smoke         seconds: shows that all of this works
 
 QUORATE and QUORATE_LOAD name programs that are built already. Figures are worth something only on a machine that does
 nothing else meanwhile.
@@ -16,23 +14,16 @@ nothing else meanwhile.
 
 import argparse
 import contextlib
-import json
 import os
-import pathlib
 import shutil
 import statistics
 import tempfile
-import xml.dom.minidom
 
-from comparison import disturbances, growth, machine, plots, report, works
+from comparison import disturbances, growth, machine, report, works
 from comparison.disturbances import DISTURBANCES, Cluster, Extent
-from comparison.machine import ROOT, Trouble, say
-from comparison.report import DOCUMENT, PLOTS_FOLDER, milliseconds, number, paragraph
+from comparison.machine import Trouble, say
+from comparison.report import milliseconds, number, paragraph
 
-RESULTS = PLOTS_FOLDER / "operations.json"
-LATENCY_PLOT, COST_PLOT = "operations-latency.svg", "operations-cost.svg"
-BEGIN = "<!-- bench/run operations: from here to the next mark, it writes this part anew -->"
-END = "<!-- /bench/run operations -->"
 GROWTH = "keys"
 FORMS = {
     "full": Extent(2, 2.5, 0.5, 300_000, 10_000, (100_000, 1_000_000, 10_000_000)),
@@ -48,14 +39,13 @@ PLACES = {
 PERCENTILES = {"p50": "p50 ms", "p99": "p99 ms", "p99.9": "p99.9 ms", "max": "longest ms"}
 SHARES = ("busy", "stolen")
 LABELS = {"undisturbed": "without", "disturbed": "with"}
-COLOURS = {"undisturbed": "#0072b2", "disturbed": "#d55e00"}
 
 
 def arguments():
     names = [*(disturbance.name for disturbance in DISTURBANCES), GROWTH]
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("items", nargs="*", metavar="ITEM", help="all, if none is named")
-    for flag in ("--quick", "--smoke", "--list", "--render"):
+    for flag in ("--quick", "--smoke", "--list"):
         parser.add_argument(flag, action="store_true")
     parser.add_argument("--dir", help="where data is kept meanwhile: on a disk")
     options = parser.parse_args()
@@ -105,9 +95,6 @@ def summary(turns):
     """The median of the rounds, and the longest latency of all."""
     figures = {name: statistics.median(turn[name] for turn in turns) for name in (*PERCENTILES, *SHARES)}
     figures["max"] = max(turn["max"] for turn in turns)
-    figures["curve"] = [
-        [percent, statistics.median(turn["curve"][at][1] for turn in turns)] for at, (percent, _) in enumerate(turns[0]["curve"])
-    ]
     return figures
 
 
@@ -139,7 +126,7 @@ def faults(results, place):
     lines = []
     for disturbance, _, kinds in disturbed(results, place):
         for kind, label in LABELS.items():
-            for name, words in report.FAULTS[:2]:
+            for name, words in [("errors", "commands failed"), ("unanswered", "commands had no reply")]:
                 count = sum(turn[name] for turn in kinds[kind])
                 if count:
                     first = next((f", the first: `{turn['first_error']}`" for turn in kinds[kind] if turn["first_error"]), "")
@@ -156,98 +143,47 @@ def growth_table(grown):
     for size, key_bytes in grown["key_bytes"].items():
         cells = [number(int(size))]
         for work in growth.WORKS:
-            figures = report.summary(grown["turns"][work.name][size])
-            rate = figures["throughput"]
-            cells += [number(rate), f"{rate / first.setdefault(work.name, rate):.0%}"]
-            cells += [report.per_command(figures["cpu_seconds"] * 1e6, figures["commands"])]
+            turns = grown["turns"][work.name][size]
+            rate, cpu_us = (statistics.median(turn[name] for turn in turns) for name in ("throughput", "cpu_us"))
+            cells += [number(rate), f"{rate / first.setdefault(work.name, rate):.0%}", f"{cpu_us:.1f}"]
         lines.append("| " + " | ".join([*cells, f"{key_bytes:.0f} B"]) + " |")
     return lines
 
 
-def tables(results):
-    """For the screen."""
-    return disturbance_tables(results) + (growth_table(results["growth"]) if results["growth"] else [])
-
-
-def markdown(results):
-    """This program's part of the document, after a run of everything."""
+def lines(results):
+    """Returns the method and the table of each part that has run."""
     form = results["form"]
-    out = ["## While something happens", "", *report.origin(results["machine"], form["command"])]
-    out += paragraph(
-        f"Three nodes hold {number(form['keys'])} keys with values of {works.VALUE_BYTES} bytes. {disturbances.CONNECTIONS} clients of the "
-        f"leader and of one follower send {number(disturbances.RATE)} commands a second, {disturbances.READ_SHARE:.0%} of them GET, the others SET, "
-        f"at fixed intervals. Each of the {form['rounds']} rounds runs for {form['seconds']:g} s undisturbed, and then equally long with the "
-        "disturbance. A cell shows both figures, as without → with. Percentiles are medians of the rounds. Busy and stolen are shares of all "
-        "cores' time; stolen time went to other guests of the host."
-    )
-    out += disturbance_tables(results)
-    out += [f"![Latency by percentile, undisturbed and while something happens](bench/{LATENCY_PLOT})", ""]
-    out += ["### With more keys, and a longer log", ""]
-    out += paragraph(
-        "Clusters of each size take turns at SET and GET, with 50 connections and a pipeline of 16. Percentages refer to the first row. "
-        "CPU time is the sum of the three nodes. The plot shows it while the largest cluster is filled, and while the smallest is "
-        "overwritten. It includes snapshots and log compaction."
-    )
-    out += [*growth_table(results["growth"]), "", f"![CPU per SET as keys and log grow](bench/{COST_PLOT})", ""]
-    return "\n".join(out).rstrip() + "\n"
-
-
-def latency_plot(results):
-    panels = [(disturbance.title, figures) for disturbance, figures, _ in disturbed(results, "disk")]
-    return plots.latency_panels(panels, LABELS, LABELS, COLOURS)
-
-
-def cost_plot(results):
-    grown = results["growth"]
-    sizes = [int(size) for size in grown["key_bytes"]]
-    names = {"new": f"{max(sizes):,} new keys", "same": f"{min(sizes):,} keys, again and again"}
-    lines = {names[name]: growth.costs(samples) for name, samples in grown["samples"].items()}
-    return plots.lines("CPU of the three nodes, µs per SET", "million SETs so far", lines)
-
-
-def write_docs(results, document, plots_folder):
-    """Writes the plots and this program's part of the document."""
-    plots_folder.mkdir(exist_ok=True)
-    (plots_folder / LATENCY_PLOT).write_text(latency_plot(results))
-    (plots_folder / COST_PLOT).write_text(cost_plot(results))
-    report.write_part(document, markdown(results), BEGIN, END)
-
-
-def check_smoke(results, folder):
-    """Writes the docs aside, and looks whether they are what they should be."""
-    document = pathlib.Path(folder) / "benchmarks.md"
-    document.write_text(DOCUMENT.read_text())
-    write_docs(results, document, pathlib.Path(folder) / "bench")
-    for name in (LATENCY_PLOT, COST_PLOT):
-        xml.dom.minidom.parse(str(pathlib.Path(folder) / "bench" / name))
-    if faults(results, "disk"):
-        raise Trouble(" ".join(faults(results, "disk")))
+    out = report.origin(results["machine"], form["command"])
+    if results["disturbances"]:
+        out += paragraph(
+            f"Three nodes hold {number(form['keys'])} keys with values of {works.VALUE_BYTES} bytes. {disturbances.CONNECTIONS} clients of "
+            f"the leader and of one follower send {number(disturbances.RATE)} commands a second, {disturbances.READ_SHARE:.0%} of them GET, "
+            f"the others SET, at fixed intervals. Each of the {form['rounds']} rounds runs for {form['seconds']:g} s undisturbed, and then "
+            "equally long with the disturbance. A cell shows both figures, as without → with. Percentiles are medians of the rounds. Busy "
+            "and stolen are shares of all cores' time; stolen time went to other guests of the host."
+        )
+        out += disturbance_tables(results)
+    if results["growth"]:
+        out += paragraph(
+            "Clusters of each size take turns at SET and GET, with 50 connections and a pipeline of 16. Percentages refer to the first "
+            "row. CPU time is the sum of the three nodes."
+        )
+        out += growth_table(results["growth"])
+    return out
 
 
 def main():
     options = arguments()
     if options.list:
-        print("\n".join(f"{item.name:12}{item.title}" for item in DISTURBANCES) + f"\n{GROWTH:12}more keys, and a longer log")
-        return
-    if options.render:
-        if not RESULTS.exists():
-            raise Trouble(f"{RESULTS} is not there; bench/run operations writes it")
-        write_docs(json.loads(RESULTS.read_text()), DOCUMENT, PLOTS_FOLDER)
+        print("\n".join(f"{item.name:12}{item.title}" for item in DISTURBANCES) + f"\n{GROWTH:12}more keys")
         return
     Cluster.program, generator = machine.build(with_etcd=False)
     disturbances.allow_connections(FORMS[options.form].idle_connections)
     folder = machine.work_folder(options.dir)
     try:
         results = run(options, Cluster.program, generator, folder)
-        if options.smoke and not options.items:
-            check_smoke(results, folder)
-            say("all of it works")
-        elif options.items or options.smoke:
-            print("\n".join(tables(results)))
-        else:
-            PLOTS_FOLDER.mkdir(exist_ok=True)
-            machine.save(RESULTS, results)
-            write_docs(results, DOCUMENT, PLOTS_FOLDER)
-            say(f"written: {DOCUMENT.relative_to(ROOT)}, {PLOTS_FOLDER.relative_to(ROOT)}/")
+        print(*lines(results), sep="\n")
+        if options.smoke and faults(results, "disk"):
+            raise Trouble(" ".join(faults(results, "disk")))
     finally:
         shutil.rmtree(folder, ignore_errors=True)

@@ -1,10 +1,10 @@
 """Where the time of a command goes: flame graphs of the leader and of a follower, system calls and context switches.
 
-Quorate, three nodes, under each load of bench/run. The table goes into docs/reference/benchmarks.md (between its two marks), the flame graphs
-into docs/reference/flame/. Needs root, for perf, which is installed from Debian if it is missing, and `cargo install inferno`.
+Three nodes run loads of SET and GET. The flame graphs go into target/flame/. Needs root for perf, which is installed from Debian if it
+is missing, and `cargo install inferno`.
 
   bench/run profile                all loads: about five minutes once all is built
-  bench/run profile set-50         these only; printed, not written into the docs
+  bench/run profile set-50         only these loads
 """
 
 import pathlib
@@ -16,11 +16,10 @@ import tempfile
 import time
 
 from comparison import machine, report, works
-from comparison.machine import ROOT, Trouble, say
+from comparison.machine import Trouble, say
 from comparison.systems import Quorate, info
 
-GRAPHS = ROOT / "docs/reference/flame"
-MARKS = "<!-- bench/run profile: from here to the next mark, it writes this part anew -->", "<!-- /bench/run profile -->"
+GRAPHS = machine.TARGET / "flame"
 NAMES = [work.name for work in works.WORKS]
 SECONDS = 3
 CALLS = ["sendto", "recvfrom", "epoll_wait", "write", "futex", "pwritev", "fdatasync"]
@@ -71,8 +70,8 @@ def run(command, given=None):
     return done.stdout
 
 
-def profile(work, generator, folder, graphs):
-    """Rows of figures of the leader and of a follower; their flame graphs go into `graphs`."""
+def profile(work, generator, folder):
+    """Rows of figures of the leader and of a follower. Also draws their flame graphs."""
     with Quorate(folder / work.name) as system:
         works.fill(system, generator)
         target = system.follower if work.at_follower else system.leader
@@ -90,33 +89,21 @@ def profile(work, generator, folder, graphs):
             time.sleep(1)
             rows = count(processes, system.ports[system.place(target)])
             for process, role in zip(processes, ["leader", "follower"]):
-                draw(process, f"{role}: {work.title}", graphs / f"{role}-{work.name}.svg", folder)
+                draw(process, f"{role}: {work.title}", GRAPHS / f"{role}-{work.name}.svg", folder)
         finally:
             load.kill()
             load.wait()
         return rows
 
 
-def markdown(described, figures):
-    out = ["## Where the time goes", ""]
-    out += report.origin(described, "bench/run profile")
-    out += report.paragraph(
-        f"The figures are per command, over {SECONDS} s of each load, with values of {works.VALUE_BYTES} bytes. They include all threads of the "
-        "node. Counting slows the nodes down. Each link leads to a flame graph of two seconds."
-    )
-    out += table(figures, linked=True)
-    return "\n".join(out) + "\n"
-
-
-def table(figures, linked=False):
+def table(figures):
     heads = ["load", "node", "CPU µs", *CALLS, "all calls", "switches"]
     lines = ["| " + " | ".join(heads) + " |", "|---|---|" + "---:|" * (len(heads) - 2)]
     for work, rows in figures:
         for role, row in zip(["leader", "follower"], rows):
-            node = f"[{role}](flame/{role}-{work.name}.svg)" if linked else role
             title = work.title if role == "leader" else ""
             cells = [f"{value:.1f}" if at == 0 else f"{value:.3f}" for at, value in enumerate(row)]
-            lines.append("| " + " | ".join([title, node, *cells]) + " |")
+            lines.append("| " + " | ".join([title, role, *cells]) + " |")
     return lines
 
 
@@ -131,12 +118,14 @@ def main():
     with tempfile.TemporaryDirectory(prefix="quorate-profile-") as folder:
         folder = pathlib.Path(folder)
         described = machine.describe(folder, ["quorate"], Quorate.program)
-        graphs = folder if names else GRAPHS
+        GRAPHS.mkdir(parents=True, exist_ok=True)
         figures = []
         for work in works.WORKS:
             if work.name in (names or NAMES):
                 say(work.title)
-                figures.append((work, profile(work, generator, folder, graphs)))
-    print("\n".join(table(figures)))
-    if not names:
-        report.write_part(report.DOCUMENT, markdown(described, figures), *MARKS)
+                figures.append((work, profile(work, generator, folder)))
+    method = report.paragraph(
+        f"The figures are per command, over {SECONDS} s of each load, with values of {works.VALUE_BYTES} bytes. They include all threads "
+        f"of the node. Counting slows the nodes down. The flame graphs are in {GRAPHS}."
+    )
+    print(*report.origin(described, "bench/run profile"), *method, *table(figures), sep="\n")

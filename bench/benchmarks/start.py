@@ -1,9 +1,7 @@
 """The start of one node with much data, beside the time of only reading its files.
 
-The table goes into docs/reference/benchmarks.md.
-
   bench/run start            10 GB; a few minutes, and twice as much memory as data
-  bench/run start --smoke    seconds, with 20 MB; writes no docs
+  bench/run start --smoke    seconds, with 20 MB
 
 QUORATE and QUORATE_LOAD name programs that are built already. Run nothing else on the machine meanwhile.
 """
@@ -18,8 +16,6 @@ from comparison import machine, report, works
 from comparison.machine import Trouble, say
 from comparison.systems import Quorate, info, request, wait_until
 
-BEGIN = "<!-- bench/run start: from here to the next mark, it writes this part anew -->"
-END = "<!-- /bench/run start -->"
 VALUE_BYTES = 2_000
 PATIENCE_SECONDS = 600
 # The log that remains after a snapshot: its tail, and partial or prepared segments.
@@ -140,8 +136,6 @@ def main():
         origin = report.origin(machine.describe(folder, ["quorate"], Quorate.program), "bench/run start")
         with works.started(Node, folder) as node:
             lines = measure(node, generator, keys, keys * options.log_percent // 100)
-            print(*lines, sep="\n", flush=True)
+            print(*origin, *lines, sep="\n", flush=True)
     finally:
         shutil.rmtree(folder, ignore_errors=True)
-    if not options.smoke:
-        report.write_part(report.DOCUMENT, "\n".join(["## Start time", "", *origin, *lines, ""]), BEGIN, END)

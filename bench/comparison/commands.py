@@ -86,7 +86,7 @@ SMALL_HASHES = (Fill("HSET {key}" + repeated("field:# {value}", 10), 10_000, 32)
 LARGE_SET = (Fill("SADD a {key}", 50_000),)
 OVERLAPPING_SET = (Fill("SADD b {key}", 25_000), Fill("SADD b other:{key}", 25_000))
 RANKING = (Fill("ZADD ranking {member} {key}", 100_000),)
-STREAM = (Fill("XADD stream * field {value}", 200_000),)
+STREAM = (Fill("XADD stream * field {value}", 30_000),)
 NEW_GROUP = (Fill("XGROUP DESTROY stream group"), Fill("XGROUP CREATE stream group 0"))
 BITMAPS = (Fill("SET a {value}", 1, 1_000_000), Fill("SET b b{value}", 1, 999_999))
 COUNTERS = (Fill("PFADD a {key}", 30_000), Fill("PFADD b other:{key}", 30_000))
@@ -103,11 +103,13 @@ WORKLOADS = [
     Workload("mset", "MSET of 10", "MSET" + repeated("#:{key} {value}", 10), keys=10_000, pipeline=4),
     Workload("mget", "MGET of 100", "MGET" + repeated("#:{key}", 100), (Fill("MSET" + repeated("#:{key} {value}", 100), 3000),),
              keys=3000, pipeline=1, is_counted=True),
-    Workload("set-100k", "SET of 100 kB", "SET key:{member} {value}", LARGE_STRINGS, keys=1500, members=500, value_bytes=100_000,
+    Workload("set-100k", "SET of 100 kB, 500 keys", "SET key:{member} {value}", LARGE_STRINGS, keys=1500, members=500,
+             value_bytes=100_000, connections=8, pipeline=1, is_counted=True),
+    Workload("set-100k-hot", "SET of 100 kB, 10 keys", "SET key:{member} {value}", keys=1500, members=10, value_bytes=100_000,
              connections=8, pipeline=1, is_counted=True),
     Workload("get-100k", "GET of 100 kB", "GET {key}", LARGE_STRINGS, keys=500, connections=8, pipeline=1),
     Workload("lpush", "LPUSH", "LPUSH {key} {value}", reset=EMPTY, keys=1000),
-    Workload("rpop", "RPOP", "RPOP list", reset=(Fill("RPUSH list" + " {value}" * 100, 2000),), keys=200_000, is_counted=True),
+    Workload("rpop", "RPOP", "RPOP list", reset=(Fill("RPUSH list" + " {value}" * 100, 800),), keys=80_000, is_counted=True),
     Workload("lrange", "LRANGE of 100", "LRANGE {key} 0 99", (Fill("RPUSH {key}" + " {value}" * 100, 1000),), keys=1000, pipeline=4),
     Workload("hset", "HSET, 100 fields", "HSET {key} field:{member} {value}", HASHES, keys=1000, value_bytes=32),
     Workload("hgetall", "HGETALL of 10", "HGETALL {key}", SMALL_HASHES, keys=10_000),
@@ -121,11 +123,11 @@ WORKLOADS = [
     Workload("xadd", "XADD with MAXLEN", "XADD {key} MAXLEN ~ 1000 * field {value}", keys=100),
     Workload("xrange", "XRANGE of 10", "XRANGE {key} - + COUNT 10", (Fill("XADD {key} * field {value}", 1000),) * 20, keys=1000),
     Workload("xreadgroup", "XREADGROUP of 10", "XREADGROUP GROUP group reader COUNT 10 STREAMS stream >", STREAM, NEW_GROUP,
-             keys=20_000, is_counted=True),
+             keys=3000, is_counted=True),
     Workload("geoadd", "GEOADD", "GEOADD places 13.{member} 52.{member} {key}", places(), keys=20_000, members=MANY),
     Workload("geosearch", "GEOSEARCH of 1 km", "GEOSEARCH places FROMMEMBER {key} BYRADIUS 1 km ASC COUNT 10", places(),
              keys=20_000, connections=8),
-    Workload("setbit", "SETBIT", "SETBIT {key} 1000 1", (Fill("SET {key} {value}", 100_000),)),
+    Workload("setbit", "SETBIT", "SETBIT {key} 1000 1", reset=(Fill("SETBIT {key} 1000 0", 50_000),), keys=50_000, is_counted=True),
     Workload("bitcount", "BITCOUNT of 1 MB", "BITCOUNT a", BITMAPS, connections=4, pipeline=4),
     Workload("bitop", "BITOP of 2 × 1 MB", "BITOP AND c a b", BITMAPS, connections=4, pipeline=4),
     Workload("pfadd", "PFADD", "PFADD {key} {member}", keys=10, members=MANY),

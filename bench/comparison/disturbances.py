@@ -266,7 +266,7 @@ def run(disturbance, cluster):
             cluster.wait_until_settled()
             if kind == "disturbed":
                 cluster.wait_until_quiet()
-            figures = {**report["latency_us"], "curve": report["latency_curve_us"], **shares}
+            figures = {**report["latency_us"], **shares}
             figures |= {name: report[name] for name in ("errors", "first_error", "unanswered")}
             results[kind].append(figures)
             say(

@@ -1,34 +1,60 @@
-"""One change of leader, and what a client of another node sees of it."""
+"""Changes of the leader, and the pause that a client of another node sees."""
 
 import asyncio
+import contextlib
 import itertools
 import random
 import signal
+import statistics
 import time
+from collections.abc import Awaitable, Callable
+from typing import Any, TypedDict
 
-from .machine import Trouble
+from nodes import Failure
 
-# A write that has had no reply for so long does not hold up the next one, which is sent beside it.
+from . import works
+from .machine import say
+from .ratios import figure, rotated
+from .report import table
+from .systems import SYSTEMS, Etcd, Quorate
+
+Cluster = Quorate | Etcd
+
+# After this time without a reply, the client sends the next write on another connection.
 PATIENCE_SECONDS = 0.01
-# What is written before the event, and after it.
+# The number of writes before the event, and after it.
 WRITES_AROUND = 20
 # The event comes at any moment of a write.
 MOMENT_SECONDS_MAX = 0.002
+TRIAL_SECONDS_MAX = 60
 
 
-async def end_leader(system, signal_number):
+class Trial(TypedDict):
+    """The client's view of one change of the leader."""
+
+    pause_ms: float
+    acknowledged: int
+    # Writes that got an error or no reply.
+    failed: int
+
+
+# The trials by event and system.
+Trials = dict[str, dict[str, list[Trial]]]
+
+
+async def end_leader(system: Cluster, signal_number: int) -> None:
     """Sends a signal to the leader; returns when its process has ended."""
     process = system.processes[system.place(system.leader)]
     process.send_signal(signal_number)
     await asyncio.to_thread(process.wait)
 
 
-async def transfer(system):
+async def transfer(system: Cluster) -> None:
     """Hands leadership over to the node that has no client."""
     await asyncio.to_thread(system.transfer, system.third)
 
 
-EVENTS = {
+EVENTS: dict[str, tuple[str, Callable[[Cluster], Awaitable[None]]]] = {
     "kill": ("`kill -9` of the leader", lambda system: end_leader(system, signal.SIGKILL)),
     "stop": ("SIGTERM to the leader", lambda system: end_leader(system, signal.SIGTERM)),
     "transfer": ("planned transfer", transfer),
@@ -38,28 +64,27 @@ EVENTS = {
 class Client:
     """Increments a counter through a node that does not lead, one write after the other."""
 
-    def __init__(self, system):
+    def __init__(self, system: Cluster) -> None:
         self.system = system
         self.address = system.follower.split(":")
-        self.connections = []
-        self.idle = []
-        self.writes = []
-        # When each acknowledged write was sent, and when its reply came; why others failed.
-        self.acknowledged = []
-        self.errors = []
+        self.connections: list[tuple[asyncio.StreamReader, asyncio.StreamWriter]] = []
+        self.idle: list[tuple[asyncio.StreamReader, asyncio.StreamWriter]] = []
+        self.writes: list[asyncio.Task[None]] = []
+        # The time of each acknowledgement.
+        self.acknowledged: list[float] = []
+        self.errors = 0
 
-    async def write_while(self, is_wanted):
+    async def write_while(self, is_wanted: Callable[[], bool]) -> None:
         while is_wanted():
             write = asyncio.create_task(self.write())
             self.writes.append(write)
             await asyncio.wait([write], timeout=PATIENCE_SECONDS)
 
-    async def write_some(self):
+    async def write_some(self) -> None:
         enough = len(self.acknowledged) + WRITES_AROUND
         await self.write_while(lambda: len(self.acknowledged) < enough)
 
-    async def write(self):
-        sent = time.monotonic()
+    async def write(self) -> None:
         try:
             if not self.idle:
                 self.connections.append(await asyncio.open_connection(*self.address))
@@ -67,15 +92,15 @@ class Client:
             reader, writer = self.idle.pop()
             writer.write(self.system.increment)
             await self.system.acknowledgement(reader)
-        except (OSError, EOFError) as error:
-            self.errors.append(str(error))
+        except (OSError, EOFError):
+            self.errors += 1
             await asyncio.sleep(PATIENCE_SECONDS)
             return
-        self.acknowledged.append((sent, time.monotonic()))
+        self.acknowledged.append(time.monotonic())
         self.idle.append((reader, writer))
 
-    def close(self):
-        """Gives up what has no reply, and returns how many writes that are."""
+    def close(self) -> int:
+        """Cancels the writes that have no reply, and returns their number."""
         unanswered = [write for write in self.writes if not write.done()]
         for write in unanswered:
             write.cancel()
@@ -84,18 +109,19 @@ class Client:
         return len(unanswered)
 
 
-async def observe(system, event):
-    """Lets an event happen while a client writes, has all nodes well again, and returns what the client saw."""
+async def observe(system: Cluster, event: str) -> Trial:
+    """Causes an event while a client writes, and then restores the cluster."""
     client = Client(system)
     await client.write_some()
 
-    async def happen():
+    async def happen() -> float:
         await asyncio.sleep(random.uniform(0, MOMENT_SECONDS_MAX))
         began = time.monotonic()
         try:
             await EVENTS[event][1](system)
-        except (OSError, Trouble) as error:
-            client.errors.append(str(error))
+        except (OSError, Failure) as error:
+            say(f"{system.label}: {error}")
+            client.errors += 1
         return began
 
     happening = asyncio.create_task(happen())
@@ -107,12 +133,45 @@ async def observe(system, event):
         system.start_again(place)
     await asyncio.to_thread(system.wait_until_settled)
     unanswered = client.close()
-    after = [(sent, replied) for sent, replied in client.acknowledged if replied > began]
-    pauses = [later - earlier for earlier, later in itertools.pairwise([began, *(replied for _, replied in after)])]
-    return {
-        "pause_ms": max(pauses) * 1000,
-        "slowest_ms": max(replied - sent for sent, replied in after) * 1000,
-        "acknowledged": len(client.acknowledged),
-        "unanswered": unanswered,
-        "errors": client.errors,
-    }
+    moments = [began, *(replied for replied in client.acknowledged if replied > began)]
+    pause = max(later - earlier for earlier, later in itertools.pairwise(moments))
+    return {"pause_ms": round(pause * 1000, 2), "acknowledged": len(client.acknowledged), "failed": unanswered + client.errors}
+
+
+def measure(names: list[str], folder: str, count: int) -> Trials:
+    """Runs `count` trials of each event on each system. Raises if a system has lost an acknowledged write."""
+    trials: Trials = {event: {name: [] for name in names} for event in EVENTS}
+    with contextlib.ExitStack() as stack:
+        systems: list[Any] = [stack.enter_context(works.started(SYSTEMS[name], folder)) for name in names]
+        # New nodes write zeros where their logs will be, which keeps the disk busy.
+        for system in systems:
+            system.wait_until_quiet()
+        for (event, (title, _)), number in itertools.product(EVENTS.items(), range(count)):
+            for system in rotated(systems, number):
+                # A cluster that never recovers must not hang the run.
+                trials[event][system.name].append(asyncio.run(asyncio.wait_for(observe(system, event), TRIAL_SECONDS_MAX)))
+            pauses = "".join(f"  {name} {figure(own[-1]['pause_ms']):>5} ms" for name, own in trials[event].items())
+            say(f"{title}, {number + 1} of {count}:{pauses}")
+        for system in systems:
+            check_counter(system, [trial for by_system in trials.values() for trial in by_system[system.name]])
+    return trials
+
+
+def check_counter(system: Cluster, trials: list[Trial]) -> None:
+    """Compares the counter with the acknowledgements. A write that failed may or may not have been counted."""
+    acknowledged, failed = sum(trial["acknowledged"] for trial in trials), sum(trial["failed"] for trial in trials)
+    counted = system.counted()
+    if not acknowledged <= counted <= acknowledged + failed:
+        raise Failure(f"{system.label} acknowledged {acknowledged} increments, {failed} are uncertain, and it counted {counted}")
+
+
+def lines(trials: Trials) -> list[str]:
+    """Returns the table."""
+    rows = []
+    for event, by_system in trials.items():
+        for place, (name, own) in enumerate(by_system.items()):
+            pauses = sorted(trial["pause_ms"] for trial in own)
+            figures = statistics.median(pauses), pauses[(len(pauses) * 9 - 1) // 10], pauses[-1]
+            failed = f"{sum(trial['failed'] > 0 for trial in own)} of {len(own)}"
+            rows.append(["" if place else EVENTS[event][0], SYSTEMS[name].label, *map(figure, figures), failed])
+    return table(["event", "system", "median pause, ms", "90 %", "longest", "trials with a failed write"], rows, 2)

@@ -2,7 +2,6 @@
 
 import contextlib
 import ctypes
-import json
 import os
 import pathlib
 import platform
@@ -21,13 +20,12 @@ from nodes import Failure as Trouble
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 # Debian's package of each program that is needed.
 PACKAGES = {
-    "redis-server": "redis-server",
-    "redis-benchmark": "redis-tools",
     "etcd": "etcd-server",
     "protoc": "protobuf-compiler",
     "perf": "linux-perf",
     "valgrind": "valgrind",
 }
+TARGET = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
 # What is no disk.
 MEMORY_FILE_SYSTEMS = {"tmpfs", "ramfs", "devtmpfs"}
 # Below the ports that kernels hand to outgoing connections, so that none of those takes a node's.
@@ -50,7 +48,7 @@ def run_program(name, main):
     except Trouble as trouble:
         sys.exit(f"{name}: {trouble}")
     except KeyboardInterrupt:
-        sys.exit(f"{name}: interrupted; nothing is left behind")
+        sys.exit(f"{name}: interrupted; no server is left running")
 
 
 def install(programs):
@@ -95,8 +93,7 @@ def services_stay_down():
 
 def reference(name: str) -> pathlib.Path:
     """Returns the server of Redis or Valkey that the differential tests use, and installs it if it is missing."""
-    target = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
-    program = pathlib.Path(os.environ.get("QUORATE_TEST_REFERENCES", target / "references")) / name / "bin" / f"{name}-server"
+    program = pathlib.Path(os.environ.get("QUORATE_TEST_REFERENCES", TARGET / "references")) / name / "bin" / f"{name}-server"
     if not program.exists() and subprocess.run([ROOT / "testing/harness/install-references"]).returncode != 0:
         raise Trouble(f"testing/harness/install-references could not install {program}")
     return program
@@ -126,7 +123,7 @@ def build_program(variable, package, name, *flags):
         raise Trouble(f"cargo not found: install Rust, or name the program by {variable}") from None
     if code != 0:
         raise Trouble(f"cargo could not build {package}, see above")
-    return pathlib.Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")) / "release" / name
+    return TARGET / "release" / name
 
 
 def file_system(path):
@@ -178,27 +175,23 @@ def describe(folder, systems, quorate):
             processor = line.split(":", 1)[1].strip()
             break
     memory = int(pathlib.Path("/proc/meminfo").read_text().split()[1])
-    kind, device = file_system(folder)
+    kind, _ = file_system(folder)
     versions = {"Quorate": output(str(quorate), "--version").removeprefix("quorate ")}
     for name in ("redis", "valkey"):
         if name in systems:
-            fields = dict(word.split("=") for word in output(f"{name}-server", "--version").split() if "=" in word)
-            versions[name.capitalize()] = f"{fields.get('v')} (build {fields.get('build')})"
+            fields = dict(word.split("=") for word in output(str(reference(name)), "--version").split() if "=" in word)
+            versions[name.capitalize()] = fields["v"]
     if "etcd" in systems:
         versions["etcd"] = (output("etcd", "--version").splitlines() or ["unknown"])[0].removeprefix("etcd Version: ")
-    changes = output("git", "status", "--porcelain", "--untracked-files=no", "--", "crates", "bench/load", "Cargo.toml", "Cargo.lock")
     return {
         "processor": processor,
         "cores": os.cpu_count(),
         "memory_gib": round(memory / 1024 / 1024),
         "kernel": platform.release(),
-        "rust": output("rustc", "--version").split(" (")[0].removeprefix("rustc "),
         "file_system": kind,
-        "device": device,
         "sync_us": round(sync_microseconds(folder)),
         "load_average": round(os.getloadavg()[0], 2),
         "versions": versions,
-        "commit": output("git", "rev-parse", "--short=12", "HEAD") + (" with changes" if changes else ""),
         "date": time.strftime("%Y-%m-%d", time.gmtime()),
     }
 
@@ -261,31 +254,3 @@ def dirtied_bytes(pid):
     except OSError:
         pass
     return None
-
-
-def device_written_bytes(folder):
-    """What the block device of a directory has written, the file system's journal included; None where there is no such device."""
-    candidates = [os.stat(folder).st_dev]
-    try:
-        candidates.append(os.stat(file_system(folder)[1]).st_rdev)
-    except OSError:
-        pass
-    for device in candidates:
-        try:
-            fields = pathlib.Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat").read_text().split()
-            return int(fields[6]) * 512
-        except OSError:
-            pass
-    return None
-
-
-def loopback_bytes():
-    """Everything that has gone over the loopback interface: clients and peers, TCP and IP headers included."""
-    for line in pathlib.Path("/proc/net/dev").read_text().splitlines():
-        if line.strip().startswith("lo:"):
-            return int(line.split(":", 1)[1].split()[0])
-    return None
-
-
-def save(path, value):
-    path.write_text(json.dumps(value) + "\n")

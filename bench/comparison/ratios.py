@@ -14,6 +14,11 @@ def rotated(items: Sequence[Item], round_number: int) -> list[Item]:
     return [*items[first:], *items[:first]]
 
 
+def quartiles(values: list[float]) -> list[float]:
+    """Returns the lower quartile, the median and the upper quartile."""
+    return statistics.quantiles(values, method="inclusive") if len(values) > 1 else values * 3
+
+
 @dataclasses.dataclass(frozen=True)
 class Ratio:
     """The median and the quartiles of the ratios of paired turns."""
@@ -24,8 +29,7 @@ class Ratio:
 
     @classmethod
     def of(cls, ours: Sequence[float], theirs: Sequence[float]) -> "Ratio":
-        ratios = [mine / other for mine, other in zip(ours, theirs, strict=True)]
-        return cls(*(statistics.quantiles(ratios, method="inclusive") if len(ratios) > 1 else ratios * 3))
+        return cls(*quartiles([mine / other for mine, other in zip(ours, theirs, strict=True)]))
 
     @property
     def is_equal(self) -> bool:
@@ -38,4 +42,4 @@ class Ratio:
 
 def figure(value: float) -> str:
     """Formats a number with about three significant digits."""
-    return f"{value:.2f}" if value < 10 else f"{value:.1f}" if value < 100 else f"{value:,.0f}"
+    return f"{value:.2f}" if value < 9.995 else f"{value:.1f}" if value < 99.95 else f"{value:,.0f}"

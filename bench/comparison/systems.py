@@ -3,7 +3,6 @@
 import base64
 import contextlib
 import json
-import os
 import pathlib
 import re
 import time
@@ -15,6 +14,8 @@ from .machine import Trouble
 
 NODES = 3
 START_SECONDS = 40
+# The default of `auto-aof-rewrite-min-size`.
+AOF_REWRITE_BYTES_MIN = 64 << 20
 # Nodes are quiet once they have written nothing for this many checks.
 QUIET_LOOKS, QUIET_LOOK_SECONDS, QUIET_SECONDS_MAX = 3, 0.06, 8
 
@@ -27,8 +28,11 @@ def info(port, *section):
 class System:
     """Three nodes. Subclasses say how they are started, and who leads."""
 
-    name = label = protocol = None
-    programs = ()
+    name = label = protocol = ""
+    # The programs that must be on the PATH.
+    programs: tuple[str, ...] = ()
+    # Further flags of the load generator for a workload of writes.
+    write_flags: tuple[str, ...] = ()
     elects_leaders = True
     # Further environment variables of the nodes.
     environment = {}
@@ -39,7 +43,7 @@ class System:
         self.processes = []
         self.ports = machine.free_ports(nodes)
         self.peer_ports = machine.free_ports(nodes)
-        self.leader = self.follower = None
+        self.leader = self.follower = ""
 
     def __enter__(self):
         try:
@@ -107,17 +111,16 @@ class System:
     def last_words(self):
         return " | ".join(process.last_words() for process in self.processes)
 
-    def counters(self):
-        """CPU seconds of all nodes, and bytes over the loopback interface and to the disk, so far."""
-        cpu_seconds = sum(machine.cpu_seconds(process.pid) for process in self.processes)
-        network_bytes = machine.loopback_bytes()
-        # What lies in memory to be written later belongs to who wrote it.
-        os.sync()
-        return {
-            "cpu_seconds": cpu_seconds,
-            "written_bytes": machine.device_written_bytes(self.folder),
-            "network_bytes": network_bytes,
-        }
+    def wait_until_saved(self):
+        """Waits until no node writes a snapshot or rewrites its append-only file."""
+        wait_until(f"{self.label} to finish its snapshot", lambda: not any(map(self.is_saving, self.ports)), pause_seconds=0.01)
+
+    def is_saving(self, port):
+        return False
+
+    def cpu_seconds(self):
+        """Returns the processor time of all nodes."""
+        return sum(machine.cpu_seconds(process.pid) for process in self.processes)
 
     def start(self):
         """Starts the nodes."""
@@ -131,7 +134,7 @@ class System:
 
 class Quorate(System):
     name, label, protocol = "quorate", "Quorate", "resp"
-    program = None
+    program: pathlib.Path | None = None
 
     def start(self):
         for node, port in enumerate(self.ports, 1):
@@ -144,6 +147,9 @@ class Quorate(System):
             return None
         leader = next((port for port, node in nodes.items() if node["raft_role"] == "leader"), None)
         return leader and (leader, next((port for port in self.ports if port != leader), leader))
+
+    def is_saving(self, port):
+        return info(port, "persistence")["rdb_bgsave_in_progress"] != "0"
 
     increment = b"INCR counter\r\n"
 
@@ -167,7 +173,7 @@ class Quorate(System):
 
 class Redis(System):
     name, label, protocol = "redis", "Redis", "resp"
-    programs = ("redis-server", "redis-benchmark")
+    reference = "redis"
     elects_leaders = False
 
     def start(self):
@@ -178,7 +184,7 @@ class Redis(System):
             # Each write is synced on each node, and sent to the replicas, which are not waited for. No other snapshots than
             # the rewriting of the append-only file. The delay only makes replicas begin at once.
             self.spawn(
-                machine.reference(self.name), "--port", port, "--bind", "127.0.0.1", "--dir", data, "--daemonize", "no",
+                machine.reference(self.reference), "--port", port, "--bind", "127.0.0.1", "--dir", data, "--daemonize", "no",
                 "--appendonly", "yes", "--appendfsync", "always", "--save", "", "--repl-diskless-sync-delay", "0",
                 *([] if port == master else ["--replicaof", f"127.0.0.1 {master}"]),
             )  # fmt: skip
@@ -193,14 +199,27 @@ class Redis(System):
             replica = info(port, "replication")
             if replica["master_link_status"] != "up" or replica["slave_repl_offset"] != state["master_repl_offset"]:
                 return None
-        if any(info(port, "persistence")["aof_rewrite_in_progress"] != "0" for port in self.ports):
+        if any(map(self.is_saving, self.ports)):
             return None
         return master, (replicas or [master])[0]
+
+    def is_saving(self, port):
+        state = info(port, "persistence")
+        # A rewrite that is due starts only at the server's next tick.
+        size = int(state["aof_current_size"])
+        return state["aof_rewrite_in_progress"] != "0" or (size > AOF_REWRITE_BYTES_MIN and size >= 2 * int(state["aof_base_size"]))
 
 
 class Valkey(Redis):
     name, label = "valkey", "Valkey"
-    programs = ("valkey-server",)
+    reference = "valkey"
+
+
+class RedisWithWaitAof(Redis):
+    """Redis with clients that wait until the master and one replica have synced their writes."""
+
+    name, label = "waitaof", "Redis with WAITAOF"
+    write_flags = ("--wait-aof",)
 
 
 class Etcd(System):
@@ -261,4 +280,4 @@ class OtherBuild(Quorate):
     name, label = "against", "other build"
 
 
-SYSTEMS = {system.name: system for system in (Quorate, Redis, Valkey, Etcd)}
+SYSTEMS: dict[str, type[System]] = {system.name: system for system in (Quorate, Redis, Valkey, RedisWithWaitAof, Etcd, OtherBuild)}

@@ -1,0 +1,105 @@
+"""Compares clusters of three nodes in paired rounds, and tabulates the turns."""
+
+import contextlib
+import dataclasses
+import itertools
+import statistics
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Literal
+
+from . import disks, works
+from .machine import say
+from .ratios import Ratio, figure, rotated
+from .report import milliseconds, number, table
+from .systems import SYSTEMS
+from .works import Turn, Work
+
+# The turns of one workload, by system and round.
+Turns = dict[str, list[Turn]]
+Metric = Literal["throughput", "cpu_us", "p50_us", "p99_us"]
+# The warm-up's length, as a share of the measured time.
+WARM_UP_SHARE = 0.2
+# These systems start slowly, which must not count. If all clients send WAITAOF at once, they wait for the replicas' timer. etcd takes
+# a third of a second for the first pipelines.
+SLOW_STARTERS, LONG_WARM_UP_SECONDS = ("waitaof", "etcd"), 1.1
+
+
+@dataclasses.dataclass(frozen=True)
+class Plan:
+    systems: list[str]
+    generator: Path
+    folder: str
+    rounds: int
+    seconds: float
+    keys: int
+
+
+def takes_part(system: str, work: Work) -> bool:
+    if system == "waitaof":
+        # Its reads are those of Redis. A lone connection would measure only the replicas' timer: see docs/reference/benchmarks.md#limits.
+        return not work.read_share and work.connections > 1
+    # The slow disk cannot delay etcd, which does not use the C library. The row for tmpfs needs only the fast peers.
+    return system != "etcd" or work.disk == "fast"
+
+
+def measure(plan: Plan, chosen: list[Work]) -> Iterator[tuple[Work, Turns]]:
+    """Yields the turns of each workload. Workloads on the same kind of disk share their servers."""
+    for disk, group in itertools.groupby(chosen, key=lambda work: work.disk):
+        on_disk = list(group)
+        with contextlib.ExitStack() as stack:
+            folder, environment = stack.enter_context(disks.prepared(disk, plan.folder))
+            names = [name for name in plan.systems if any(takes_part(name, work) for work in on_disk)]
+            systems = {name: stack.enter_context(works.started(SYSTEMS[name], folder, environment)) for name in names}
+            for system in systems.values():
+                works.fill(system, plan.generator, plan.keys)
+            for work in on_disk:
+                turns: Turns = {name: [] for name in names if takes_part(name, work)}
+                for count in range(plan.rounds):
+                    for name in rotated(list(turns), count):
+                        warm_up = LONG_WARM_UP_SECONDS if name in SLOW_STARTERS else plan.seconds * WARM_UP_SHARE
+                        turns[name].append(works.measure(systems[name], work, plan.generator, plan.seconds, warm_up, count + 2, plan.keys))
+                    say(f"{work.name:14}" + "".join(f"{name:>9} {number(own[-1]['throughput']):>9}/s" for name, own in turns.items()))
+                yield work, turns
+
+
+def values(turns: list[Turn], metric: Metric) -> list[float]:
+    return [turn[metric] for turn in turns]
+
+
+def median(turns: list[Turn], metric: Metric) -> float:
+    return statistics.median(values(turns, metric))
+
+
+def ratio(turns: Turns, peer: str, metric: Metric) -> Ratio:
+    """Returns our figure divided by the peer's."""
+    return Ratio.of(values(turns["quorate"], metric), values(turns[peer], metric))
+
+
+def lines(results: dict[str, Turns]) -> list[str]:
+    """Returns the table, with a row for each workload and system."""
+    rows = []
+    for work, turns in results.items():
+        for name, own in turns.items():
+            is_ours = name == "quorate"
+            # With WAITAOF, the last writes of each turn wait for the replicas' timer, which would distort the tail.
+            tail = "" if name == "waitaof" else milliseconds(median(own, "p99_us"))
+            rows.append([
+                works.BY_NAME[work].title if is_ours else "", SYSTEMS[name].label,
+                number(median(own, "throughput")), "" if is_ours else str(ratio(turns, name, "throughput")),
+                figure(median(own, "cpu_us")), "" if is_ours else str(ratio(turns, name, "cpu_us")),
+                milliseconds(median(own, "p50_us")), tail,
+            ])  # fmt: skip
+    head = ["workload", "system", "commands a second", "Quorate ÷ this", "processor µs", "Quorate ÷ this", "p50 ms", "p99 ms"]
+    return table(head, rows, 2)
+
+
+def faults(results: dict[str, Turns]) -> str:
+    """Returns a sentence that names the turns with faults, or nothing."""
+    found = [
+        f"{count} of {SYSTEMS[name].label} at `{work}`"
+        for work, turns in results.items()
+        for name, own in turns.items()
+        if (count := sum(turn["faults"] > 0 or turn["leader_changed"] for turn in own))
+    ]
+    return f"Some turns had a failed command or a change of the leader: {', '.join(found)}." if found else ""
