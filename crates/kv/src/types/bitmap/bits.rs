@@ -1,9 +1,14 @@
 //! Bits of a byte string: to count, to find, to read and to write.
 
+use multiversion::multiversion;
+
 use crate::data::StringValue;
 
 /// Bytes that one integer of 64 bits touches at most.
 const WINDOW_BYTES: usize = 9;
+
+/// Bytes that a search compares at once.
+const BLOCK_BYTES: usize = 32;
 
 /// Counts the bits that are set from `first` to `last`, both in the string and included.
 pub(super) fn count(bytes: &[u8], first: u64, last: u64) -> u64 {
@@ -14,13 +19,17 @@ pub(super) fn count(bytes: &[u8], first: u64, last: u64) -> u64 {
     count_all(&bytes[start..=end]) - u64::from(outside)
 }
 
+#[multiversion(targets("x86_64+avx512vpopcntdq", "x86_64+avx2+popcnt", "x86_64+popcnt"))]
 fn count_all(bytes: &[u8]) -> u64 {
     let (words, rest) = bytes.as_chunks::<8>();
-    let words = words
-        .iter()
-        .map(|word| u64::from_ne_bytes(*word).count_ones());
-    let rest = rest.iter().map(|byte| byte.count_ones());
-    words.chain(rest).map(u64::from).sum()
+    let mut count = 0;
+    for word in words {
+        count += u64::from(u64::from_ne_bytes(*word).count_ones());
+    }
+    for byte in rest {
+        count += u64::from(byte.count_ones());
+    }
+    count
 }
 
 /// Finds the first bit of this value from `first` to `last`, both in the string and included.
@@ -38,8 +47,10 @@ pub(super) fn find(bytes: &[u8], value: bool, first: u64, last: u64) -> Option<u
         return Some(found(start, wanted(start)));
     }
     let inner = bytes.get(start + 1..end).unwrap_or_default();
-    let at = match inner.iter().position(|byte| *byte != turn) {
-        Some(skipped) => start + 1 + skipped,
+    let blocks = inner.as_chunks::<BLOCK_BYTES>().0.iter();
+    let passed = blocks.take_while(|it| **it == [turn; BLOCK_BYTES]).count() * BLOCK_BYTES;
+    let at = match inner[passed..].iter().position(|byte| *byte != turn) {
+        Some(skipped) => start + 1 + passed + skipped,
         None => end,
     };
     Some(wanted(at))

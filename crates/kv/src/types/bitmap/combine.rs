@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use multiversion::multiversion;
 use resp::Encoder;
 
 use super::commands::batches;
@@ -114,24 +115,29 @@ impl Operation {
 
     /// Computes a range of the result.
     fn combine(self, sources: &[&StringValue], range: Range<usize>) -> Vec<u8> {
-        let neutral = if self == Operation::And { 0xFF } else { 0 };
-        let mut result = vec![neutral; range.len()];
         let (first, others) = sources.split_at(1);
         let start = range.start;
+        let (loaded, rest) = match self {
+            Operation::Diff | Operation::Diff1 | Operation::AndOr => (others[0], &others[1..]),
+            _ => (first[0], others),
+        };
+        let mut result = Vec::with_capacity(range.len());
+        for_each_slice(loaded, range.clone(), |_, it| result.extend_from_slice(it));
+        result.resize(range.len(), 0);
         match self {
-            Operation::And => fold(&mut result, sources, start, |all, next| all & next),
-            Operation::Or => fold(&mut result, sources, start, |any, next| any | next),
-            Operation::Xor => fold(&mut result, sources, start, |odd, next| odd ^ next),
-            Operation::Not => fold(&mut result, sources, start, |_, only| !only),
+            Operation::And => fold(&mut result, rest, start, |all, next| all & next),
+            Operation::Or => fold(&mut result, rest, start, |any, next| any | next),
+            Operation::Xor => fold(&mut result, rest, start, |odd, next| odd ^ next),
+            Operation::Not => result.iter_mut().for_each(|byte| *byte = !*byte),
             Operation::Diff | Operation::Diff1 | Operation::AndOr => {
-                fold(&mut result, others, start, |any, next| any | next);
+                fold(&mut result, rest, start, |any, next| any | next);
                 match self {
                     Operation::Diff => fold(&mut result, first, start, |any, own| own & !any),
                     Operation::Diff1 => fold(&mut result, first, start, |any, own| any & !own),
                     _ => fold(&mut result, first, start, |any, own| any & own),
                 }
             }
-            Operation::One => keep_single_bits(&mut result, sources, range),
+            Operation::One => keep_single_bits(&mut result, rest, range),
         }
         result
     }
@@ -141,9 +147,7 @@ impl Operation {
 fn fold(result: &mut [u8], sources: &[&StringValue], start: usize, join: impl Fn(u8, u8) -> u8) {
     for source in sources {
         let count = for_each_slice(source, start..start + result.len(), |at, slice| {
-            for (byte, other) in result[at..].iter_mut().zip(slice) {
-                *byte = join(*byte, *other);
-            }
+            join_bytes(&mut result[at..], slice, &join);
         });
         for byte in &mut result[count..] {
             *byte = join(*byte, 0);
@@ -151,9 +155,16 @@ fn fold(result: &mut [u8], sources: &[&StringValue], start: usize, join: impl Fn
     }
 }
 
-/// Sets the bits of `result`, which must be zeros, that exactly one source has in `range`.
+#[multiversion(targets("x86_64+avx2"))]
+fn join_bytes(result: &mut [u8], others: &[u8], join: impl Fn(u8, u8) -> u8) {
+    for (byte, other) in result.iter_mut().zip(others) {
+        *byte = join(*byte, *other);
+    }
+}
+
+/// Leaves in `result` the bits that exactly one has, of itself and the sources in `range`.
 fn keep_single_bits(result: &mut [u8], sources: &[&StringValue], range: Range<usize>) {
-    let mut seen = vec![0; result.len()];
+    let mut seen = result.to_vec();
     for source in sources {
         for_each_slice(source, range.clone(), |at, slice| {
             for ((single, seen), next) in result[at..].iter_mut().zip(&mut seen[at..]).zip(slice) {
