@@ -129,6 +129,7 @@ pub(crate) fn unshare(bytes: &mut Arc<[u8]>) {
 }
 
 /// Hashes all bytes of a part.
+#[inline]
 pub(crate) fn hash_of(bytes: &[u8]) -> u64 {
     rolling::of_bytes(rolling::SEEDS[2], bytes)
 }
