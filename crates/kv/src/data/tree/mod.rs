@@ -97,11 +97,10 @@ pub use builder::{Builder, OutOfOrder};
 pub use garbage::Garbage;
 pub(crate) use garbage::Nodes;
 use inner::Inner;
-pub use iter::TreeIter;
+pub use iter::{StripIter, StripRange, TreeIter};
 pub use layout::{Fields, Ids, Items, Layout, MemberScores, Members, Pairs, Scores, Write};
 use node::{Child, End, Node, Path};
-use strip::Spot;
-pub use strip::{Strip, StripIter};
+pub use strip::{Spot, Strip};
 pub use sum::{ByKey, ByPlace, Order};
 
 /// The steps of changing a leaf and the sums above it.
@@ -219,12 +218,12 @@ impl<L: Layout> Tree<L> {
         Tree { root }
     }
 
-    /// Returns the records of the leaf that holds `index`, and the element's position in them.
-    fn leaf_at(&self, index: usize) -> (&[u8], Spot) {
+    /// Returns the leaf that holds `index`, and the element's index in it.
+    fn leaf_at(&self, index: usize) -> (&Strip<L>, usize) {
         let (mut node, mut index) = (&self.root.node, index);
         loop {
             match node {
-                Node::Leaf(strip) => return (strip.records(), strip.spot(index)),
+                Node::Leaf(strip) => return (strip, index),
                 Node::Inner(inner) => {
                     let mut children = inner.children().iter();
                     let child = children.find(|child| {
@@ -416,6 +415,33 @@ impl<L: Layout<Order = ByKey>> Tree<L> {
         found
     }
 
+    /// Does [`Tree::get`] and then [`Tree::remove`] in a single search, with the charges of both.
+    /// Returns the result of `visit` for the removed element.
+    pub fn take<R>(
+        &mut self,
+        key: L::Key<'_>,
+        visit: impl FnOnce(L::Element<'_>) -> R,
+    ) -> Option<R> {
+        let (path, found) = self.path_of(key);
+        let result = found.then(|| visit(self.read_at(&path)))?;
+        meter::charge_search(self.len());
+        self.splice(&path, 1, None);
+        Some(result)
+    }
+
+    /// Does [`Tree::get`] and then [`Tree::insert`] in a single search, with the charges of both.
+    /// `visit` sees the element that is about to be replaced.
+    pub fn exchange(
+        &mut self,
+        element: L::Element<'_>,
+        visit: impl FnOnce(Option<L::Element<'_>>),
+    ) {
+        let (path, found) = self.path_of(L::key(element));
+        visit(found.then(|| self.read_at(&path)));
+        meter::charge_search(self.len());
+        self.splice(&path, found.into(), Some(element));
+    }
+
     /// The element with a key.
     pub fn get(&self, key: L::Key<'_>) -> Option<L::Element<'_>> {
         meter::charge_search(self.len());
@@ -451,6 +477,13 @@ impl<L: Layout<Order = ByKey>> Tree<L> {
                 }
             }
         }
+    }
+
+    /// Returns the element that a path leads to, and charges for reading it.
+    fn read_at(&self, path: &Path) -> L::Element<'_> {
+        let element = self.element_at(path);
+        meter::charge_read(record::length::<L>(element));
+        element
     }
 
     /// Returns the path to a key or its insertion point, and true if the key exists.

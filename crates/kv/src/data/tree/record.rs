@@ -49,7 +49,11 @@ pub(super) fn split_first(records: &[u8]) -> Option<(&[u8], &[u8])> {
     if first < MEDIUM {
         return Some(rest.split_at(first.into()));
     }
-    Some(split_long(first, rest))
+    if first < LONG {
+        let length = usize::from(first & !MEDIUM) << 8 | usize::from(rest[0]);
+        return Some(rest[1..].split_at(length));
+    }
+    Some(split_long(rest))
 }
 
 /// Iterates over records.
@@ -62,12 +66,14 @@ pub(super) fn each(mut records: &[u8]) -> impl Iterator<Item = &[u8]> + Clone {
     })
 }
 
+/// Collects the first `count` records, which can only be read forwards, for a reverse iteration.
+pub(super) fn collect_into<'a>(records: &'a [u8], count: usize, list: &mut Vec<&'a [u8]>) {
+    list.reserve(count);
+    list.extend(each(records).take(count));
+}
+
 #[cold]
-fn split_long(first: u8, rest: &[u8]) -> (&[u8], &[u8]) {
-    if first < LONG {
-        let length = usize::from(first & !MEDIUM) << 8 | usize::from(rest[0]);
-        return rest[1..].split_at(length);
-    }
+fn split_long(rest: &[u8]) -> (&[u8], &[u8]) {
     let (length, rest) = rest.split_first_chunk().expect("a length has five bytes");
     rest.split_at(u32::from_le_bytes(*length) as usize)
 }

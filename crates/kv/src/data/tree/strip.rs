@@ -1,21 +1,24 @@
 //! The strip: consecutive elements in one allocation.
 
-use std::cmp::Ordering;
 use std::fmt;
 use std::marker::PhantomData;
 use std::ops::Range;
 use std::sync::Arc;
 
+use super::iter::{StripIter, StripRange};
 use super::layout::Layout;
 use super::leaf::LEAF_BYTES_MAX;
 use super::record;
-use super::sum::{Change, Sum};
+use super::sum::{ByKey, Change, Sum};
 use crate::data::Pool;
 use crate::data::pool::{self, SHARED_BYTES_MIN};
 use crate::work::meter;
 
 /// The strip's own data before the records: their bytes (`u32`), their number (`u32`), their hash (`u64`).
 const HEAD_BYTES: usize = 16;
+
+/// The fewest neighbouring records of one length that are worth a binary search.
+const BISECTED_MIN: usize = 8;
 
 /// The size of an `Arc`'s reference counts.
 const COUNTS_BYTES: usize = 16;
@@ -31,9 +34,9 @@ const COUNTS_BYTES: usize = 16;
 /// let mut hash: Strip<Pairs> = Strip::new();
 /// hash.push((b"name", b"Ada"));
 /// hash.push((b"born", b"1815"));
-/// let born = hash.iter().position(|(field, _)| field == b"born");
-/// assert_eq!(born, Some(1));
-/// hash.replace_at(1, (b"born", b"1816"));
+/// let (spot, (_, born)) = hash.find(|(field, _)| field == b"born").expect("the field");
+/// assert_eq!(born, b"1815");
+/// hash.replace(spot, (b"born", b"1816"));
 /// assert_eq!(hash.at(1), Some((&b"born"[..], &b"1816"[..])));
 /// ```
 pub struct Strip<L: Layout> {
@@ -42,9 +45,9 @@ pub struct Strip<L: Layout> {
     layout: PhantomData<fn() -> L>,
 }
 
-/// A position at the start of an element or at the end of a strip.
+/// A position at the start of an element or at the end of a strip. It is valid until a change.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub(super) struct Spot {
+pub struct Spot {
     /// The number of elements before it.
     pub(super) index: usize,
     /// The number of bytes that they take.
@@ -59,8 +62,25 @@ impl<L: Layout> Strip<L> {
 
     /// Appends an element.
     pub fn push(&mut self, element: L::Element<'_>) {
+        self.insert(self.end(), element);
+    }
+
+    /// Inserts an element at a spot.
+    pub fn insert(&mut self, at: Spot, element: L::Element<'_>) {
         self.charge_change(record::length::<L>(element));
-        self.splice(self.end(), 0, Some(element));
+        self.splice(at, 0, Some(element));
+    }
+
+    /// Replaces the element at a spot.
+    pub fn replace(&mut self, at: Spot, element: L::Element<'_>) {
+        self.charge_change(record::length::<L>(element));
+        self.splice(at, 1, Some(element));
+    }
+
+    /// Removes the element at a spot.
+    pub fn remove(&mut self, at: Spot) {
+        self.charge_change(0);
+        self.splice(at, 1, None);
     }
 
     /// Inserts an element so that `index` elements are before it.
@@ -68,8 +88,7 @@ impl<L: Layout> Strip<L> {
     /// # Panics
     /// If there are fewer.
     pub fn insert_at(&mut self, index: usize, element: L::Element<'_>) {
-        self.charge_change(record::length::<L>(element));
-        self.splice(self.spot(index), 0, Some(element));
+        self.insert(self.spot(index), element);
     }
 
     /// Puts an element in the place of another.
@@ -77,8 +96,7 @@ impl<L: Layout> Strip<L> {
     /// # Panics
     /// If there is no element at `index`.
     pub fn replace_at(&mut self, index: usize, element: L::Element<'_>) {
-        self.charge_change(record::length::<L>(element));
-        self.splice(self.spot(index), 1, Some(element));
+        self.replace(self.spot(index), element);
     }
 
     /// Passes the element at `index` to `visit`, then removes it.
@@ -103,16 +121,42 @@ impl<L: Layout> Strip<L> {
 
     /// Returns the element at `index`.
     pub fn at(&self, index: usize) -> Option<L::Element<'_>> {
-        self.iter().nth(index)
+        self.range(index..index.saturating_add(1)).next()
+    }
+
+    /// Returns the first element that `is_wanted` accepts, with its spot.
+    #[inline]
+    pub fn find(
+        &self,
+        is_wanted: impl Fn(L::Element<'_>) -> bool,
+    ) -> Option<(Spot, L::Element<'_>)> {
+        self.charge_walk();
+        self.prefetch();
+        let records = self.records();
+        let (mut rest, mut index) = (records, 0);
+        loop {
+            let (record, behind) = record::split_first(rest)?;
+            let element = L::read(record);
+            if is_wanted(element) {
+                let offset = records.len() - rest.len();
+                return Some((Spot { index, offset }, element));
+            }
+            (rest, index) = (behind, index + 1);
+        }
+    }
+
+    /// Returns the elements in a range of indexes, clipped to the strip.
+    pub fn range(&self, range: Range<usize>) -> StripRange<'_, L> {
+        self.charge_walk();
+        let [start, end] = [range.start, range.end].map(|index| index.min(self.len()));
+        let count = end.saturating_sub(start);
+        StripRange::new(self.records_from(start, count), count)
     }
 
     /// All elements in their order.
     pub fn iter(&self) -> StripIter<'_, L> {
         self.charge_walk();
-        StripIter {
-            records: self.records(),
-            layout: PhantomData,
-        }
+        StripIter::new(self.records())
     }
 
     /// The number of elements.
@@ -164,7 +208,7 @@ impl<L: Layout> Strip<L> {
 
     /// Charges for a walk to any element. That is cheaper than a charge for each one.
     #[inline]
-    fn charge_walk(&self) {
+    pub(crate) fn charge_walk(&self) {
         meter::charge(1 + self.len() / 8);
     }
 
@@ -177,16 +221,8 @@ impl<L: Layout> Strip<L> {
 
     /// The element with a key, of a strip that is ordered by key.
     pub(super) fn get(&self, key: L::Key<'_>) -> Option<L::Element<'_>> {
-        self.prefetch();
-        let mut rest = self.records();
-        while let Some((record, behind)) = record::split_first(rest) {
-            match L::compare(record, key) {
-                Ordering::Less => rest = behind,
-                Ordering::Equal => return Some(L::read(record)),
-                Ordering::Greater => return None,
-            }
-        }
-        None
+        let (spot, found) = self.spot_of(key);
+        found.then(|| self.element_at(spot))?
     }
 
     /// Returns the position of a key or its insertion point, and true if the key exists. The strip
@@ -194,7 +230,8 @@ impl<L: Layout> Strip<L> {
     pub(super) fn spot_of(&self, key: L::Key<'_>) -> (Spot, bool) {
         self.prefetch();
         let records = self.records();
-        let (mut rest, mut index, mut found) = (records, 0, false);
+        let Spot { mut index, offset } = self.bisect(key);
+        let (mut rest, mut found) = (&records[offset..], false);
         while let Some((record, behind)) = record::split_first(rest) {
             let order = L::compare(record, key);
             if order.is_ge() {
@@ -206,6 +243,34 @@ impl<L: Layout> Strip<L> {
         }
         let offset = records.len() - rest.len();
         (Spot { index, offset }, found)
+    }
+
+    /// Skips records with lesser keys by binary search, as long as many neighbours have one length.
+    /// Ids, UUIDs and pending entries do. Other records can only be found by a walk.
+    #[inline]
+    fn bisect(&self, key: L::Key<'_>) -> Spot {
+        let mut spot = Spot::default();
+        loop {
+            let rest = &self.records()[spot.offset..];
+            let (count, _) = record::skip_equal_lengths(rest, self.len() - spot.index);
+            if count < BISECTED_MIN {
+                return spot;
+            }
+            let size = record::size(rest[0].into());
+            let is_less = |index: usize| L::compare(&rest[index * size..][1..size], key).is_lt();
+            let (mut less, mut open) = (0, count);
+            while open > 1 {
+                let middle = less + open / 2;
+                less = std::hint::select_unpredictable(is_less(middle), middle, less);
+                open -= open / 2;
+            }
+            less += usize::from(is_less(less));
+            spot.index += less;
+            spot.offset += less * size;
+            if less < count {
+                return spot;
+            }
+        }
     }
 
     /// Loads a leaf into the processor's cache. A walk finds each record from the previous one, so
@@ -247,6 +312,15 @@ impl<L: Layout> Strip<L> {
             0 => &[],
             used => &self.bytes[HEAD_BYTES..HEAD_BYTES + used],
         }
+    }
+
+    /// Returns the records from `index` on, for a caller that will read `count` of them.
+    pub(super) fn records_from(&self, index: usize, count: usize) -> &[u8] {
+        // The search for another index prefetches anyway.
+        if index == 0 && 2 * count >= self.len() {
+            self.prefetch();
+        }
+        &self.records()[self.spot(index).offset..]
     }
 
     /// Returns the position of `index`.
@@ -419,6 +493,22 @@ impl<L: Layout> Strip<L> {
     }
 }
 
+impl<L: Layout<Order = ByKey>> Strip<L> {
+    /// Returns the spot of the element with a key, or its insertion point as `Err`.
+    pub fn search(&self, key: L::Key<'_>) -> Result<Spot, Spot> {
+        self.charge_walk();
+        let (spot, found) = self.spot_of(key);
+        if found { Ok(spot) } else { Err(spot) }
+    }
+}
+
+impl Spot {
+    /// The number of elements before the spot.
+    pub fn index(self) -> usize {
+        self.index
+    }
+}
+
 impl<L: Layout> Clone for Strip<L> {
     fn clone(&self) -> Self {
         Strip::of_bytes(Arc::clone(&self.bytes))
@@ -448,22 +538,6 @@ impl<'a, L: Layout> IntoIterator for &'a Strip<L> {
 
     fn into_iter(self) -> StripIter<'a, L> {
         self.iter()
-    }
-}
-
-/// The elements of a [`Strip`].
-pub struct StripIter<'a, L> {
-    records: &'a [u8],
-    layout: PhantomData<fn() -> L>,
-}
-
-impl<'a, L: Layout> Iterator for StripIter<'a, L> {
-    type Item = L::Element<'a>;
-
-    fn next(&mut self) -> Option<L::Element<'a>> {
-        let (record, rest) = record::split_first(self.records)?;
-        self.records = rest;
-        Some(L::read(record))
     }
 }
 

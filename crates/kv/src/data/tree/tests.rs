@@ -237,18 +237,61 @@ proptest! {
         let model: Vec<Vec<u8>> = (0..length).map(|number| number.to_string().into_bytes()).collect();
         let tree = built(&model);
         let range = scaled(from.min(to), length + 1)..scaled(from.max(to), length + 1);
-        let mut elements = tree.range(range.clone());
+        let mut strip = Strip::<Items>::new();
+        model.iter().for_each(|element| strip.push(element));
+        let (mut elements, mut of_strip) = (tree.range(range.clone()), strip.range(range.clone()));
         let mut expected = model[range].iter().map(|bytes| &bytes[..]);
         for (forwards, skipped) in turns {
             let skipped = usize::from(skipped / 4);
-            if forwards {
-                prop_assert_eq!(elements.nth(skipped), expected.nth(skipped));
-            } else {
-                prop_assert_eq!(elements.next_back(), expected.next_back());
-            }
-            prop_assert_eq!(elements.len(), expected.len());
+            let next = match forwards {
+                true => [elements.nth(skipped), of_strip.nth(skipped), expected.nth(skipped)],
+                false => [elements.next_back(), of_strip.next_back(), expected.next_back()],
+            };
+            prop_assert_eq!(next, [next[2]; 3]);
+            prop_assert_eq!([elements.len(), of_strip.len()], [expected.len(); 2]);
         }
     }
+
+    #[test]
+    fn a_strip_finds_every_key_among_runs_of_equal_lengths(
+        runs in prop::collection::vec((1..30usize, prop_oneof![0..4usize, 120..130usize]), 0..6),
+    ) {
+        let lengths = runs.into_iter().flat_map(|(count, length)| vec![length; count]);
+        let model: Vec<_> = (1..).step_by(2).zip(lengths.map(|length| vec![7; length])).collect();
+        let mut strip = Strip::<Members>::new();
+        model.iter().for_each(|(hash, member)| strip.push((*hash, member)));
+        for (index, (hash, member)) in model.iter().enumerate() {
+            let spot = strip.spot(index);
+            prop_assert_eq!(strip.search((*hash, member)), Ok(spot));
+            prop_assert_eq!(strip.search((hash - 1, member)), Err(spot));
+            prop_assert_eq!(strip.find(|it| it.0 == *hash), Some((spot, (*hash, &member[..]))));
+        }
+        prop_assert_eq!(strip.search((u32::MAX, b"")), Err(strip.end()));
+    }
+}
+
+#[test]
+fn one_search_gives_the_results_and_the_charges_of_two() {
+    let charged = |change: &mut dyn FnMut()| meter::run(meter::Meter::UNLIMITED, change);
+    let (mut once, mut twice) = (Tree::<Ids>::new(), Tree::<Ids>::new());
+    for round in 0..600_usize {
+        let (id, value) = ((round * 7 % 101) as u128, vec![1; round % 300]);
+        let (mut found, mut expected) = (None, None);
+        let own = charged(&mut || match round % 3 {
+            0 => found = once.take(id, |it| it.1.len()),
+            _ => once.exchange((id, &value), |old| found = old.map(|it| it.1.len())),
+        });
+        let other = charged(&mut || {
+            expected = twice.get(id).map(|it| it.1.len());
+            if round % 3 > 0 {
+                twice.insert((id, &value));
+            } else if expected.is_some() {
+                twice.remove(id);
+            }
+        });
+        assert_eq!((found, own), (expected, other), "round {round}");
+    }
+    assert!(once.iter().eq(&twice));
 }
 
 fn free(mut garbage: Garbage) {

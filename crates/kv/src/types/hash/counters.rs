@@ -18,7 +18,8 @@ pub(crate) fn hincrby(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut 
         let Some(after) = before.checked_add(increment) else {
             return (Err("ERR increment or decrement would overflow"), None);
         };
-        hash.set_and_keep_time(args[2], after.to_string().as_bytes(), now_ms);
+        let mut text = itoa::Buffer::new();
+        hash.set_and_keep_time(args[2], text.format(after).as_bytes(), now_ms);
         (Ok(after), Some(KeyEvent::Hash("hincrby")))
     });
     context.propagate(|changes| changes.field_values(args[1], &args[2..3]));

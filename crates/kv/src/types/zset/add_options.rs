@@ -45,18 +45,15 @@ impl AddOptions {
 
     /// Sets the option of a name. Returns false if there is none.
     fn set(&mut self, name: &[u8]) -> bool {
-        // Most commands have a score here, which is not worth an allocation.
-        if !name.first().is_some_and(u8::is_ascii_alphabetic) {
-            return false;
-        }
-        let option = match name.to_ascii_lowercase().as_slice() {
-            b"nx" => &mut self.only_new,
-            b"xx" => &mut self.only_present,
-            b"gt" => &mut self.only_greater,
-            b"lt" => &mut self.only_less,
-            b"ch" => &mut self.counts_changed,
-            b"incr" => &mut self.increments,
-            _ => return false,
+        let is = |option: &[u8]| name.eq_ignore_ascii_case(option);
+        let option = match () {
+            () if is(b"nx") => &mut self.only_new,
+            () if is(b"xx") => &mut self.only_present,
+            () if is(b"gt") => &mut self.only_greater,
+            () if is(b"lt") => &mut self.only_less,
+            () if is(b"ch") => &mut self.counts_changed,
+            () if is(b"incr") => &mut self.increments,
+            () => return false,
         };
         *option = true;
         true

@@ -201,6 +201,7 @@ impl<'a> LiveHash<'a> {
     }
 
     /// Returns false for a field that has expired.
+    #[inline]
     pub(crate) fn shows(self, field: &[u8]) -> bool {
         self.expired_count == 0
             || self

@@ -9,9 +9,9 @@ use rdb::{Element, Kind, Writer};
 use super::encoding::{self, HashDecoder};
 use super::expiry::Expiring;
 use crate::data::count::COLLECTION_BYTES;
-use crate::data::tree::{Fields, Pairs, Strip, Tree};
+use crate::data::tree::{Fields, Pairs, Spot, Strip, StripRange, Tree, TreeIter};
 use crate::data::values::DataType;
-use crate::data::values::member::{is_same_member, member_hash};
+use crate::data::values::member::{charge_hash, is_same_member, member_hash};
 use crate::data::{Garbage, Pool};
 use crate::work::{Task, meter, steps};
 
@@ -78,12 +78,7 @@ impl HashValue {
 
     pub(super) fn get_untimed(&self, field: &[u8]) -> Option<&[u8]> {
         match self.kept() {
-            Kept::Small(strip) => {
-                let mut pairs = strip.iter();
-                pairs
-                    .find(|(name, _)| is_same_member(name, field))
-                    .map(|(_, value)| value)
-            }
+            Kept::Small(strip) => find(strip, field).map(|(_, value)| value),
             Kept::Large(tree) => {
                 let found = tree.get((member_hash(field), field));
                 found.map(|(_, value)| value)
@@ -97,14 +92,12 @@ impl HashValue {
             return expiring.fields.set_untimed(field, value);
         }
         if let Repr::Small(strip) = &mut self.0 {
-            let place = strip
-                .iter()
-                .position(|(name, _)| is_same_member(name, field));
+            let place = find(strip, field).map(|(place, _)| place);
             let is_small = field.len().max(value.len()) <= SMALL_BYTES_MAX
                 && (place.is_some() || strip.len() < SMALL_FIELDS_MAX);
             if is_small {
                 match place {
-                    Some(place) => strip.replace_at(place, (field, value)),
+                    Some(place) => strip.replace(place, (field, value)),
                     None => strip.push((field, value)),
                 }
                 return place.is_none();
@@ -121,28 +114,21 @@ impl HashValue {
             return expiring.fields.remove_untimed(field);
         }
         if let Repr::Small(strip) = &mut self.0 {
-            let place = strip
-                .iter()
-                .position(|(name, _)| is_same_member(name, field));
-            if let Some(place) = place {
-                strip.remove_range(place..place + 1);
-            }
-            return place.is_some();
+            let Some((place, _)) = find(strip, field) else {
+                return false;
+            };
+            strip.remove(place);
+            return true;
         }
-        // The tree is copied only if there is something to remove.
-        self.get_untimed(field).is_some()
-            && self
-                .tree_mut()
-                .is_some_and(|tree| tree.remove((member_hash(field), field)))
+        let tree = self.tree_mut().expect("a large hash without times");
+        let key = (member_hash(field), field);
+        tree.take(key, |_| charge_hash(field)).is_some()
     }
 
     /// The fields at a range of places, with their values.
     pub(super) fn range_untimed(&self, range: Range<usize>) -> HashIter<'_> {
         match self.kept() {
-            Kept::Small(strip) => {
-                let pairs = strip.iter().skip(range.start);
-                HashIter::Small(pairs.take(range.len()))
-            }
+            Kept::Small(strip) => HashIter::Small(strip.range(range)),
             Kept::Large(tree) => HashIter::Large(tree.range(range)),
         }
     }
@@ -180,6 +166,12 @@ impl HashValue {
         }
         *self = HashValue::of_tree(tree);
     }
+}
+
+/// Returns the place and the value of a field of a small hash.
+fn find<'a>(strip: &'a Strip<Pairs>, field: &[u8]) -> Option<(Spot, &'a [u8])> {
+    let found = strip.find(|(name, _)| is_same_member(name, field));
+    found.map(|(place, (_, value))| (place, value))
 }
 
 /// The structure that holds the fields of a hash.
@@ -374,13 +366,14 @@ impl DataType for HashValue {
 
 /// Fields with their values, in the order of the hash.
 pub(crate) enum HashIter<'a> {
-    Small(std::iter::Take<std::iter::Skip<crate::data::tree::StripIter<'a, Pairs>>>),
-    Large(crate::data::tree::TreeIter<'a, Fields>),
+    Small(StripRange<'a, Pairs>),
+    Large(TreeIter<'a, Fields>),
 }
 
 impl<'a> Iterator for HashIter<'a> {
     type Item = (&'a [u8], &'a [u8]);
 
+    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         match self {
             HashIter::Small(pairs) => pairs.next(),

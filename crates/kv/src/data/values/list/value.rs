@@ -6,13 +6,12 @@
 use std::hash::Hasher;
 use std::ops::Range;
 use std::sync::Arc;
-use std::vec;
 
 use rdb::{Element, Kind, Writer};
 
 use super::encoding::{self, ListDecoder};
 use crate::data::count::COLLECTION_BYTES;
-use crate::data::tree::{Builder, Items, Strip, Tree, TreeIter};
+use crate::data::tree::{Builder, Items, Strip, StripRange, Tree, TreeIter};
 use crate::data::values::DataType;
 use crate::data::{Garbage, KeyEvent, Pool};
 use crate::work::{Task, meter};
@@ -189,10 +188,7 @@ impl List {
     pub(crate) fn range(&self, range: Range<usize>) -> Elements<'_> {
         meter::charge_search(self.len());
         meter::free(|| match self {
-            List::Small(strip) => {
-                let elements = strip.iter().skip(range.start).take(range.len());
-                Elements::Small(elements.collect::<Vec<_>>().into_iter())
-            }
+            List::Small(strip) => Elements::Small(strip.range(range)),
             List::Large(tree) => Elements::Large(tree.range(range)),
         })
     }
@@ -351,13 +347,14 @@ impl Eq for List {}
 
 /// Elements of a list, from both ends.
 pub(crate) enum Elements<'a> {
-    Small(vec::IntoIter<&'a [u8]>),
+    Small(StripRange<'a, Items>),
     Large(TreeIter<'a, Items>),
 }
 
 impl<'a> Iterator for Elements<'a> {
     type Item = &'a [u8];
 
+    #[inline]
     fn next(&mut self) -> Option<&'a [u8]> {
         match self {
             Elements::Small(elements) => elements.next().inspect(charge_as_tree),
@@ -374,6 +371,7 @@ impl<'a> Iterator for Elements<'a> {
 }
 
 impl DoubleEndedIterator for Elements<'_> {
+    #[inline]
     fn next_back(&mut self) -> Option<Self::Item> {
         match self {
             Elements::Small(elements) => elements.next_back().inspect(charge_as_tree),
@@ -385,6 +383,7 @@ impl DoubleEndedIterator for Elements<'_> {
 impl ExactSizeIterator for Elements<'_> {}
 
 /// Charges for an element of a small list as [`TreeIter`] does.
+#[inline]
 fn charge_as_tree(element: &&[u8]) {
     meter::charge_read(element.len());
 }

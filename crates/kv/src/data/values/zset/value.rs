@@ -3,15 +3,16 @@
 use std::hash::Hasher;
 use std::ops::Range;
 use std::sync::Arc;
-use std::vec;
 
 use rdb::{Element, Kind, Writer};
 
 use super::encoding::{self, ZSetDecoder};
 use crate::data::count::COLLECTION_BYTES;
-use crate::data::tree::{Builder, MemberScores, OutOfOrder, Scores, Strip, Tree, TreeIter};
+use crate::data::tree::{
+    Builder, MemberScores, OutOfOrder, Scores, Spot, Strip, StripRange, Tree, TreeIter,
+};
 use crate::data::values::DataType;
-use crate::data::values::member::{is_same_member, member_hash};
+use crate::data::values::member::{charge_hash, is_same_member, member_hash};
 use crate::data::{Garbage, Pool};
 use crate::work::Task;
 
@@ -112,12 +113,7 @@ impl ZSetValue {
     /// The score of a member.
     pub(crate) fn score(&self, member: &[u8]) -> Option<f64> {
         match &self.0 {
-            Repr::Small(strip) => {
-                let mut elements = strip.iter();
-                elements
-                    .find(|it| is_same_member(it.1, member))
-                    .map(|it| it.0)
-            }
+            Repr::Small(strip) => find(strip, member).map(|(_, score)| score),
             Repr::Large(trees) => {
                 let found = trees.by_member.get((member_hash(member), member));
                 found.map(|(_, score)| score)
@@ -146,20 +142,16 @@ impl ZSetValue {
             Repr::Large(trees) => return Arc::make_mut(trees).upsert(member, decide),
             Repr::Small(strip) => strip,
         };
-        let found = strip
-            .iter()
-            .enumerate()
-            .find(|(_, it)| is_same_member(it.1, member));
-        let (place, before) = found.map(|(place, it)| (place, it.0)).unzip();
+        let (place, before) = find(strip, member).unzip();
         let Some(score) = decide(before) else {
             return before;
         };
         if let Some(place) = place {
-            strip.remove_range(place..place + 1);
+            strip.remove(place);
         }
         if strip.len() < SMALL_MEMBERS_MAX && member.len() <= SMALL_BYTES_MAX {
-            let place = place_in(strip, score, member).unwrap_or_else(|place| place);
-            strip.insert_at(place, (score, member));
+            let place = strip.search((score, member)).unwrap_or_else(|place| place);
+            strip.insert(place, (score, member));
         } else {
             self.grow();
             self.insert(member, score);
@@ -169,19 +161,23 @@ impl ZSetValue {
 
     /// Removes a member. Returns its score.
     pub(crate) fn remove(&mut self, member: &[u8]) -> Option<f64> {
-        let score = self.score(member)?;
         match &mut self.0 {
             Repr::Small(strip) => {
-                let place = place_in(strip, score, member).unwrap_or_else(|place| place);
-                strip.remove_range(place..place + 1);
+                let (place, score) = find(strip, member)?;
+                // The log fixes the charge of a second search, by score.
+                strip.charge_walk();
+                strip.remove(place);
+                Some(score)
             }
             Repr::Large(trees) => {
                 let trees = Arc::make_mut(trees);
+                let key = (member_hash(member), member);
+                let score = trees.by_member.take(key, |(_, score)| score)?;
+                charge_hash(member);
                 trees.by_score.remove((score, member));
-                trees.by_member.remove((member_hash(member), member));
+                Some(score)
             }
         }
-        Some(score)
     }
 
     /// Takes out the member at an end.
@@ -198,6 +194,12 @@ impl ZSetValue {
 
     /// The number of members before a member, and its score.
     pub(crate) fn rank(&self, member: &[u8]) -> Option<(usize, f64)> {
+        if let Repr::Small(strip) = &self.0 {
+            let (place, score) = find(strip, member)?;
+            // The log fixes the charge of a second search, by score.
+            strip.charge_walk();
+            return Some((place.index(), score));
+        }
         let score = self.score(member)?;
         Some((self.place(score, member).ok()?, score))
     }
@@ -205,7 +207,10 @@ impl ZSetValue {
     /// Returns the rank of a member with this score, or its insertion point as `Err`.
     pub(crate) fn place(&self, score: f64, member: &[u8]) -> Result<usize, usize> {
         match &self.0 {
-            Repr::Small(strip) => place_in(strip, score, member),
+            Repr::Small(strip) => {
+                let place = strip.search((score, member));
+                place.map(Spot::index).map_err(Spot::index)
+            }
             Repr::Large(trees) => trees.by_score.rank((score, member)),
         }
     }
@@ -222,10 +227,7 @@ impl ZSetValue {
     /// The members at a range of places, which is within the set, with their scores.
     pub(crate) fn range(&self, range: Range<usize>) -> ZSetIter<'_> {
         match &self.0 {
-            Repr::Small(strip) => {
-                let elements = strip.iter().skip(range.start).take(range.len());
-                ZSetIter::Small(elements.collect::<Vec<_>>().into_iter())
-            }
+            Repr::Small(strip) => ZSetIter::Small(strip.range(range)),
             Repr::Large(trees) => ZSetIter::Large(trees.by_score.range(range)),
         }
     }
@@ -267,14 +269,10 @@ impl ZSetValue {
     }
 }
 
-/// Returns the rank of a member with this score, or its insertion point as `Err`.
-fn place_in(strip: &Strip<Scores>, score: f64, member: &[u8]) -> Result<usize, usize> {
-    let is_before = |it: &(f64, &[u8])| it.0 < score || it.0 == score && it.1 < member;
-    match strip.iter().enumerate().find(|(_, it)| !is_before(it)) {
-        Some((place, found)) if found == (score, member) => Ok(place),
-        Some((place, _)) => Err(place),
-        None => Err(strip.len()),
-    }
+/// Returns the place and the score of a member of a small set.
+fn find(strip: &Strip<Scores>, member: &[u8]) -> Option<(Spot, f64)> {
+    let found = strip.find(|(_, other)| is_same_member(other, member));
+    found.map(|(place, (score, _))| (place, score))
 }
 
 impl Trees {
@@ -491,13 +489,14 @@ impl DataType for ZSetValue {
 
 /// Members with their scores, from both ends.
 pub(crate) enum ZSetIter<'a> {
-    Small(vec::IntoIter<(f64, &'a [u8])>),
+    Small(StripRange<'a, Scores>),
     Large(TreeIter<'a, Scores>),
 }
 
 impl<'a> Iterator for ZSetIter<'a> {
     type Item = (&'a [u8], f64);
 
+    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         let next = match self {
             ZSetIter::Small(elements) => elements.next(),
@@ -515,6 +514,7 @@ impl<'a> Iterator for ZSetIter<'a> {
 }
 
 impl DoubleEndedIterator for ZSetIter<'_> {
+    #[inline]
     fn next_back(&mut self) -> Option<Self::Item> {
         let next = match self {
             ZSetIter::Small(elements) => elements.next_back(),
