@@ -5,6 +5,7 @@
 use super::data_type::MalformedPiece;
 
 /// Appends a number.
+#[inline]
 pub(crate) fn put_number(mut number: u64, out: &mut Vec<u8>) {
     while number >= 0x80 {
         out.push(number as u8 | 0x80);
@@ -41,6 +42,7 @@ pub(crate) fn put_elements<T>(
 }
 
 /// Takes a number from the front of a piece.
+#[inline]
 pub(crate) fn take_number(piece: &mut &[u8]) -> Result<u64, MalformedPiece> {
     let mut number = 0;
     for shift in (0..u64::BITS).step_by(7) {
@@ -59,6 +61,7 @@ pub(crate) fn take_number(piece: &mut &[u8]) -> Result<u64, MalformedPiece> {
 }
 
 /// Takes length-prefixed bytes from the front of a piece.
+#[inline]
 pub(crate) fn take_bytes<'a>(piece: &mut &'a [u8]) -> Result<&'a [u8], MalformedPiece> {
     let length = usize::try_from(take_number(piece)?).map_err(|_| MalformedPiece)?;
     let (bytes, rest) = piece.split_at_checked(length).ok_or(MalformedPiece)?;

@@ -160,15 +160,16 @@ impl Groups {
     /// Makes an entry pending, or changes its consumer and its count of deliveries.
     pub(crate) fn set_delivery(&mut self, group: u64, id: StreamId, delivery: Delivery) {
         let consumer = delivery.consumer;
-        let before = self.delivery(group, id).map(|before| before.consumer);
-        if before != Some(consumer) {
-            if let Some(before) = before {
-                self.owned.remove(owned_key(group, before, id));
+        let element = (pending_key(group, id), delivery.words());
+        self.pending.exchange(element, |before| {
+            let before = before.map(|(_, words)| Delivery::of_words(words).consumer);
+            if before != Some(consumer) {
+                if let Some(before) = before {
+                    self.owned.remove(owned_key(group, before, id));
+                }
+                self.owned.insert((owned_key(group, consumer, id), []));
             }
-            self.owned.insert((owned_key(group, consumer, id), []));
-        }
-        self.pending
-            .insert((pending_key(group, id), delivery.words()));
+        });
     }
 
     /// Makes an entry pending without a consumer, after those that were released before.
@@ -204,10 +205,10 @@ impl Groups {
 
     /// Removes an entry from those that are pending. Returns true if it existed.
     pub(crate) fn acknowledge(&mut self, group: u64, id: StreamId) -> bool {
-        let Some(delivery) = self.delivery(group, id) else {
+        let key = pending_key(group, id);
+        let Some(delivery) = self.pending.take(key, |it| Delivery::of_words(it.1)) else {
             return false;
         };
-        self.pending.remove(pending_key(group, id));
         self.owned.remove(owned_key(group, delivery.consumer, id));
         true
     }

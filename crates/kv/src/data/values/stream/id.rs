@@ -86,6 +86,9 @@ impl StreamId {
     }
 
     pub(crate) fn reply(self, out: &mut Encoder<'_>) {
+        if out.is_discarding() {
+            return;
+        }
         let (mut time, mut sequence) = (itoa::Buffer::new(), itoa::Buffer::new());
         let parts = [
             time.format(self.time_ms()).as_bytes(),

@@ -3,7 +3,6 @@
 use std::cmp::Ordering;
 
 use crate::data::tree::{ByKey, Layout, Write};
-use crate::data::values::piece;
 
 /// Byte strings with ids of 128 bits, ordered by id: the entries.
 #[derive(Debug)]
@@ -120,29 +119,41 @@ impl<const COUNT: usize> Default for Words<COUNT> {
     }
 }
 
+#[inline]
 fn put_words<const COUNT: usize>(words: [u64; COUNT], record: &mut impl Write) {
     for mut word in words {
-        let (mut bytes, mut length) = ([0; 10], 0);
         while word >= 0x80 {
-            bytes[length] = word as u8 | 0x80;
+            record.put(&[word as u8 | 0x80]);
             word >>= 7;
-            length += 1;
         }
-        bytes[length] = word as u8;
-        record.put(&bytes[..=length]);
+        record.put(&[word as u8]);
     }
 }
 
+/// Takes a word that [`put_words`] wrote, so it needs no check for overflow.
+#[inline(always)]
 fn take_word(record: &mut &[u8]) -> u64 {
-    piece::take_number(record).expect("a record is what its layout wrote")
+    let (mut word, mut shift) = (0, 0);
+    loop {
+        let (&byte, rest) = record.split_first().expect("a whole word");
+        *record = rest;
+        word |= u64::from(byte & 0x7f) << shift;
+        if byte < 0x80 {
+            return word;
+        }
+        shift += 7;
+    }
 }
 
+#[inline]
 fn split_words<const COUNT: usize>(mut record: &[u8]) -> ([u64; COUNT], &[u8]) {
-    let words = std::array::from_fn(|_| take_word(&mut record));
+    let mut words = [0; COUNT];
+    words.fill_with(|| take_word(&mut record));
     (words, record)
 }
 
 /// Compares the words at the beginning of a record with others.
+#[inline]
 fn compare_words<const COUNT: usize>(mut record: &[u8], key: [u64; COUNT]) -> Ordering {
     let orders = key.iter().map(|word| take_word(&mut record).cmp(word));
     let mut different = orders.filter(|order| order.is_ne());

@@ -369,6 +369,7 @@ impl<'a> EntryIter<'a> {
 impl<'a> Iterator for EntryIter<'a> {
     type Item = (StreamId, Fields<'a>);
 
+    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         let next = self.entries.next()?;
         Some(self.entry(next))
