@@ -21,6 +21,9 @@ const CONTAINER_BYTES: usize = 96;
 /// The steps of copying and summing one chunk.
 const CHUNK_STEPS: usize = 16;
 
+/// The bytes counted for an array or object without children.
+pub(super) const EMPTY_BYTES: usize = VALUE_BYTES + CONTAINER_BYTES;
+
 pub(crate) type Array = Sequence<Json>;
 
 /// A JSON value. Cloning takes constant time. `==` also compares the layout: see [`Json::equals`].
@@ -134,8 +137,14 @@ impl Json {
     }
 
     /// Returns the bytes that count towards `maxmemory`, in constant time.
+    #[inline]
     pub(crate) fn bytes(&self) -> usize {
-        self.sum().bytes
+        match self {
+            Json::String(text) => VALUE_BYTES + text.heap_bytes(),
+            Json::Array(array) => EMPTY_BYTES + array.sum().bytes,
+            Json::Object(object) => EMPTY_BYTES + object.members().sum().bytes,
+            _ => VALUE_BYTES,
+        }
     }
 
     /// Returns the most arrays and objects that enclose each other, in constant time.
@@ -214,7 +223,7 @@ impl Element for Json {
             let mut sum = scalar(kind, children.hash);
             sum.depth = children.depth + 1;
             sum.value_count += children.value_count;
-            sum.bytes += CONTAINER_BYTES + children.bytes;
+            sum.bytes = self.bytes();
             sum
         };
         match self {
@@ -223,7 +232,7 @@ impl Element for Json {
             Json::Integer(number) => scalar(2, *number as u64),
             Json::Unsigned(number) => scalar(3, *number),
             Json::Float(number) => scalar(4, number.to_bits()),
-            Json::String(text) => Sum::of_one(VALUE_BYTES + text.heap_bytes(), text.hash()),
+            Json::String(text) => Sum::of_one(self.bytes(), text.hash()),
             Json::Array(array) => container(5, array.sum()),
             Json::Object(object) => container(6, object.members().sum()),
         }

@@ -46,7 +46,8 @@ impl Object {
         let position = self.find(name).map(|it| it.0);
         let Parts { members, index } = Arc::make_mut(&mut self.0);
         if let Some(position) = position {
-            return members.update(position, &mut |member| member.value = value.clone());
+            members.update(position, &mut |member| member.value = value.clone());
+            return;
         }
         let last = members.at(members.len().saturating_sub(1));
         let member = Member {
@@ -143,6 +144,7 @@ impl Member {
 }
 
 impl Element for Member {
+    #[inline]
     fn sum(&self) -> Sum {
         let mut sum = self.value.sum();
         sum.bytes += name_bytes(&self.name);
@@ -181,6 +183,7 @@ pub(crate) struct ObjectBuilder {
 
 impl ObjectBuilder {
     /// Appends a member. A repeated name replaces the earlier value in its place.
+    #[inline]
     pub(crate) fn push(&mut self, name: Text, value: Json) {
         let ordinal = self.members.len() as u64;
         self.push_member(Member {
@@ -191,6 +194,7 @@ impl ObjectBuilder {
     }
 
     /// Returns false if the name is repeated or the ordinal does not ascend.
+    #[inline]
     pub(super) fn push_member(&mut self, member: Member) -> bool {
         let (count, members) = (self.members.len(), &mut self.members);
         charge_lookup(count, &member.name);
@@ -213,9 +217,12 @@ impl ObjectBuilder {
     }
 
     pub(crate) fn finish(self) -> Object {
-        let entries = self.positions.into_values();
-        let entries = entries.map(|position| self.members[position].index_entry());
-        let index = Sequence::new(entries.collect());
+        let mut index = Sequence::default();
+        if !self.positions.is_empty() {
+            let entries = self.positions.into_values();
+            let entries = entries.map(|position| self.members[position].index_entry());
+            index = Sequence::new(entries.collect());
+        }
         let members = Sequence::new(self.members);
         Object(Arc::new(Parts { members, index }))
     }

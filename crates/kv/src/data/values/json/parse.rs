@@ -3,11 +3,12 @@
 //! `serde_json` does not fit here. It cannot pause, its rounding of floats depends on a Cargo
 //! feature, and an update could change results that the log has fixed.
 
-use super::node::{Array, Json};
-use super::object::{Object, ObjectBuilder, name_bytes};
-use super::print::needs_escape;
+use super::node::{Array, EMPTY_BYTES, Json};
+use super::object::{ObjectBuilder, name_bytes};
+use super::print::plain_length;
 use super::text::Text;
 use super::{DEPTH_MAX, DOCUMENT_BYTES_MAX, NOT_UTF8, Stop, TOO_LARGE};
+use crate::syntax::parse_integer;
 use crate::work::{Quantum, meter};
 
 /// The steps of one value, apart from its text.
@@ -67,29 +68,38 @@ impl Parser {
             *name = input.name()?;
             bytes = name_bytes(name);
         }
-        let value = input.value()?;
-        bytes += value.bytes();
-        meter::charge_bytes(bytes);
-        self.bytes += bytes;
-        if self.bytes > DOCUMENT_BYTES_MAX {
-            return Err(TOO_LARGE.into());
-        }
-        let (open, end, eof) = match value {
-            Json::Array(_) => (Open::Array(Vec::new()), b']', EOF_IN_LIST),
-            Json::Object(_) => {
+        let (open, end, eof) = match input.token(EOF_IN_VALUE)? {
+            b'[' => (Open::Array(Vec::new()), b']', EOF_IN_LIST),
+            b'{' => {
                 let open = Open::Object(ObjectBuilder::default(), Text::new(""));
                 (open, b'}', EOF_IN_OBJECT)
             }
-            scalar => return self.close(scalar, input),
+            first => {
+                let scalar = input.scalar(first)?;
+                self.count(bytes + scalar.bytes())?;
+                return self.close(scalar, input);
+            }
         };
+        self.count(bytes + EMPTY_BYTES)?;
         if self.open.len() == DEPTH_MAX {
             return Err(input.error("recursion limit exceeded"));
         } else if input.peek(eof)? == end {
             input.offset += 1;
-            return self.close(value, input);
+            return self.close(open.finish(), input);
         }
         self.open.push(open);
         Ok(None)
+    }
+
+    /// Charges for the memory of a value and its name.
+    #[inline]
+    fn count(&mut self, bytes: usize) -> Result<(), Stop> {
+        meter::charge_bytes(bytes);
+        self.bytes += bytes;
+        match self.bytes > DOCUMENT_BYTES_MAX {
+            true => Err(TOO_LARGE.into()),
+            false => Ok(()),
+        }
     }
 
     /// Adds a complete value to its parent, and closes the parents that end. Returns the root.
@@ -114,15 +124,21 @@ impl Parser {
                 byte if byte != end => return Err(input.error(expected)),
                 _ => {}
             }
-            value = match self.open.pop().expect("the parent") {
-                Open::Array(elements) => Json::Array(Array::new(elements)),
-                Open::Object(members, _) => Json::Object(members.finish()),
-            };
+            value = self.open.pop().expect("the parent").finish();
         }
         input.skip(is_space);
         match input.offset < input.text.len() {
             true => Err(input.error_ahead("trailing characters")),
             false => Ok(Some(value)),
+        }
+    }
+}
+
+impl Open {
+    fn finish(self) -> Json {
+        match self {
+            Open::Array(elements) => Json::Array(Array::new(elements)),
+            Open::Object(members, _) => Json::Object(members.finish()),
         }
     }
 }
@@ -134,6 +150,7 @@ struct Input<'a> {
 
 impl<'a> Input<'a> {
     /// Parses a name and its colon.
+    #[inline]
     fn name(&mut self) -> Result<Text, Stop> {
         if self.token(EOF_IN_OBJECT)? != b'"' {
             return Err(self.error("key must be a string"));
@@ -145,13 +162,12 @@ impl<'a> Input<'a> {
         }
     }
 
-    /// Parses a scalar. For an opening bracket, returns an empty array or object.
-    fn value(&mut self) -> Result<Json, Stop> {
-        let (rest, value): (&[u8], _) = match self.token(EOF_IN_VALUE)? {
+    /// Parses a scalar whose first byte has been taken.
+    #[inline]
+    fn scalar(&mut self, first: u8) -> Result<Json, Stop> {
+        let (rest, value): (&[u8], _) = match first {
             b'"' => return self.string().map(Json::String),
             b'-' | b'0'..=b'9' => return self.number(),
-            b'[' => (b"", Json::Array(Array::default())),
-            b'{' => (b"", Json::Object(Object::default())),
             b'n' => (b"ull", Json::Null),
             b't' => (b"rue", Json::Bool(true)),
             b'f' => (b"alse", Json::Bool(false)),
@@ -181,13 +197,13 @@ impl<'a> Input<'a> {
             self.accept(b"+-");
             self.digits()?;
         }
-        let text = str::from_utf8(&self.text[start..self.offset]).expect("ASCII");
-        if self.offset == integer_end && text != "-0" {
-            if let Ok(number) = text.parse() {
-                return Ok(Json::Integer(number));
-            } else if let Ok(number) = text.parse() {
-                return Ok(Json::Unsigned(number));
-            }
+        let (text, is_integer) = (&self.text[start..self.offset], self.offset == integer_end);
+        if is_integer && let Some(number) = parse_integer(text) {
+            return Ok(Json::Integer(number));
+        }
+        let text = str::from_utf8(text).expect("ASCII");
+        if is_integer && let Ok(number) = text.parse() {
+            return Ok(Json::Unsigned(number));
         }
         // Rounding a long number correctly takes much longer than reading it.
         meter::charge(if text.len() > 24 { 400 } else { 2 });
@@ -197,6 +213,7 @@ impl<'a> Input<'a> {
         }
     }
 
+    #[inline]
     fn digits(&mut self) -> Result<&'a [u8], Stop> {
         match self.skip(|byte| byte.is_ascii_digit()) {
             [] => {
@@ -208,13 +225,24 @@ impl<'a> Input<'a> {
     }
 
     /// Parses a string whose opening quote has been taken.
+    #[inline(always)]
     fn string(&mut self) -> Result<Text, Stop> {
-        let mut unescaped = String::new();
+        let plain = self.plain();
+        if self.text.get(self.offset) != Some(&b'"') {
+            return self.escaped_string(plain);
+        }
+        let text = Text::of_bytes(plain).ok_or(NOT_UTF8)?;
+        self.offset += 1;
+        Ok(text)
+    }
+
+    /// Parses the rest of a string whose first bytes, `start`, need no escape.
+    fn escaped_string(&mut self, start: &[u8]) -> Result<Text, Stop> {
+        let mut unescaped = String::from(str::from_utf8(start).map_err(|_| NOT_UTF8)?);
         loop {
-            let plain = self.skip(|byte| !needs_escape(byte));
+            let plain = self.plain();
             let plain = str::from_utf8(plain).map_err(|_| NOT_UTF8)?;
             match self.byte(EOF_IN_STRING)? {
-                b'"' if unescaped.is_empty() => return Ok(Text::new(plain)),
                 b'"' => return Ok(Text::new(&(unescaped + plain))),
                 b'\\' => {
                     unescaped.push_str(plain);
@@ -226,6 +254,15 @@ impl<'a> Input<'a> {
                 }
             }
         }
+    }
+
+    /// Takes the bytes that need no escape.
+    #[inline]
+    fn plain(&mut self) -> &'a [u8] {
+        let rest = &self.text[self.offset..];
+        let plain = &rest[..plain_length(rest)];
+        self.offset += plain.len();
+        plain
     }
 
     fn escape(&mut self) -> Result<char, Stop> {
@@ -263,15 +300,18 @@ impl<'a> Input<'a> {
     }
 
     /// Takes the next byte that is no white space.
+    #[inline(always)]
     fn token(&mut self, eof: &str) -> Result<u8, Stop> {
         self.skip(is_space);
         self.byte(eof)
     }
 
+    #[inline(always)]
     fn peek(&mut self, eof: &str) -> Result<u8, Stop> {
         self.token(eof).inspect(|_| self.offset -= 1)
     }
 
+    #[inline(always)]
     fn byte(&mut self, eof: &str) -> Result<u8, Stop> {
         let byte = *self.text.get(self.offset).ok_or_else(|| self.error(eof))?;
         self.offset += 1;
@@ -279,6 +319,7 @@ impl<'a> Input<'a> {
     }
 
     /// Takes the next byte if it is one of these.
+    #[inline(always)]
     fn accept(&mut self, bytes: &[u8]) -> bool {
         let next = self.text.get(self.offset);
         let is_accepted = next.is_some_and(|byte| bytes.contains(byte));

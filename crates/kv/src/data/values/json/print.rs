@@ -4,6 +4,7 @@ use super::Stop;
 use super::node::Json;
 use super::text::Text;
 use super::walk::{Event, Walk};
+use crate::data::rolling::padded_words;
 use crate::work::{Quantum, meter};
 
 /// The bytes that a step escapes and copies.
@@ -27,8 +28,9 @@ pub(crate) struct Printer {
 impl Printer {
     pub(crate) fn new(value: Json) -> Printer {
         Printer {
+            // Most texts take less than a third of their value's memory.
+            text: Vec::with_capacity((value.bytes() / 3).clamp(64, 4096)),
             walk: Walk::new(value),
-            text: Vec::with_capacity(128),
         }
     }
 
@@ -44,6 +46,7 @@ impl Printer {
     }
 }
 
+#[inline]
 pub(super) fn print(event: Event<'_>, depth: usize, format: Format<'_>, out: &mut Vec<u8>) {
     let start = out.len();
     let mut charged = 0;
@@ -67,7 +70,9 @@ pub(super) fn print(event: Event<'_>, depth: usize, format: Format<'_>, out: &mu
             if let Some(name) = child.name {
                 print_string(name, out);
                 out.push(b':');
-                out.extend_from_slice(format.space);
+                if !format.space.is_empty() {
+                    out.extend_from_slice(format.space);
+                }
             }
             print_value(child.value, out);
         }
@@ -105,27 +110,67 @@ fn print_string(text: &Text, out: &mut Vec<u8>) {
     const DIGITS: &[u8; 16] = b"0123456789abcdef";
     let mut rest = text.as_bytes();
     out.push(b'"');
-    while let Some(at) = rest.iter().position(|&byte| needs_escape(byte)) {
+    loop {
+        let at = plain_length(rest);
         out.extend_from_slice(&rest[..at]);
-        match rest[at] {
-            byte @ (b'"' | b'\\') => out.extend([b'\\', byte]),
+        let Some(&byte) = rest.get(at) else {
+            return out.push(b'"');
+        };
+        match byte {
+            b'"' | b'\\' => out.extend([b'\\', byte]),
             0x08 => out.extend(b"\\b"),
             0x0c => out.extend(b"\\f"),
             b'\n' => out.extend(b"\\n"),
             b'\r' => out.extend(b"\\r"),
             b'\t' => out.extend(b"\\t"),
-            byte => {
+            _ => {
                 out.extend(b"\\u00");
                 out.extend([byte >> 4, byte & 15].map(|it| DIGITS[usize::from(it)]));
             }
         }
         rest = &rest[at + 1..];
     }
-    out.extend_from_slice(rest);
-    out.push(b'"');
 }
 
+/// Returns the number of bytes before the first quote, backslash or control character.
 #[inline]
-pub(super) fn needs_escape(byte: u8) -> bool {
-    byte < b' ' || byte == b'"' || byte == b'\\'
+pub(super) fn plain_length(bytes: &[u8]) -> usize {
+    let (words, rest) = bytes.as_chunks();
+    for (index, word) in words.iter().enumerate() {
+        if let length @ ..8 = plain_length_of(u64::from_le_bytes(*word)) {
+            return 8 * index + length;
+        }
+    }
+    // The padding is a control character.
+    8 * words.len() + plain_length_of(padded_words(rest).0)
+}
+
+/// Does [`plain_length`] for eight bytes at once.
+#[inline]
+fn plain_length_of(word: u64) -> usize {
+    let each = |byte: u8| u64::from_le_bytes([byte; 8]);
+    // Sets the high bit of the first byte below `limit`. Its borrow can only mark later bytes.
+    let below = |word: u64, limit: u8| word.wrapping_sub(each(limit)) & !word & each(0x80);
+    let marks = below(word, b' ') | below(word ^ each(b'"'), 1) | below(word ^ each(b'\\'), 1);
+    marks.trailing_zeros() as usize / 8
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_byte_that_needs_an_escape_is_found_at_every_place() {
+        for plain in [b' ', b'#', b']', 0x7f, 0x80, 0xff] {
+            for byte in 0..=u8::MAX {
+                let is_special = byte < b' ' || byte == b'"' || byte == b'\\';
+                for place in 0..19 {
+                    let mut bytes = [plain; 19];
+                    bytes[place] = byte;
+                    let expected = if is_special { place } else { bytes.len() };
+                    assert_eq!(plain_length(&bytes), expected, "{bytes:?}");
+                }
+            }
+        }
+    }
 }

@@ -61,6 +61,20 @@ impl Sum {
             power: self.power.wrapping_mul(next.power),
         }
     }
+
+    /// Exchanges the element at `index`. Returns `None` if the depth depends on the other elements.
+    #[inline]
+    fn replace(self, index: usize, old: Sum, new: Sum) -> Option<Sum> {
+        let place = ByPlace::BASE.wrapping_pow(index as u32);
+        let difference = new.hash.wrapping_sub(old.hash);
+        (new.depth >= old.depth || old.depth < self.depth).then(|| Sum {
+            depth: self.depth.max(new.depth),
+            value_count: self.value_count - old.value_count + new.value_count,
+            bytes: self.bytes - old.bytes + new.bytes,
+            hash: self.hash.wrapping_add(place.wrapping_mul(difference)),
+            ..self
+        })
+    }
 }
 
 /// An element of a [`Sequence`].
@@ -121,15 +135,23 @@ impl<T: Element> Sequence<T> {
         }
     }
 
-    /// Calls `change` on the element at `index`, which must exist.
-    pub(super) fn update(&mut self, index: usize, change: &mut dyn FnMut(&mut T)) {
-        self.change(|items| match items {
-            Items::Leaf(elements) => change(&mut elements[index]),
+    /// Calls `change` on the element at `index`, which must exist. Returns the element's old and new sum.
+    pub(super) fn update(&mut self, index: usize, change: &mut dyn FnMut(&mut T)) -> (Sum, Sum) {
+        let chunk = self.chunk_mut();
+        let (old, new) = match &mut chunk.items {
+            Items::Leaf(elements) => {
+                let old = elements[index].sum();
+                change(&mut elements[index]);
+                (old, elements[index].sum())
+            }
             Items::Inner(children) => {
                 let (position, index) = locate(children, index);
-                children[position].update(index, change);
+                children[position].update(index, change)
             }
-        });
+        };
+        let replaced = chunk.sum.replace(index, old, new);
+        chunk.set_sum(replaced);
+        (old, new)
     }
 
     /// See [`DataType::share`](crate::data::DataType::share).
@@ -178,6 +200,7 @@ impl<T: Element> Sequence<T> {
         }
     }
 
+    #[inline]
     pub(super) fn sum(&self) -> Sum {
         self.0.as_ref().map_or(Sum::EMPTY, |chunk| chunk.sum)
     }
@@ -247,24 +270,24 @@ impl<T: Element> Sequence<T> {
         Sequence((sum.count > 0).then(|| Arc::new(Chunk { sum, items })))
     }
 
-    /// Changes the first chunk of a sequence that is not empty, and sums it again.
-    fn change<R>(&mut self, change: impl FnOnce(&mut Items<T>) -> R) -> R {
-        let chunk = Arc::make_mut(self.0.as_mut().expect("an element"));
-        let result = change(&mut chunk.items);
-        chunk.sum = chunk.items.sum();
-        result
+    /// Returns the first chunk of a sequence that is not empty. The caller must correct its sum.
+    fn chunk_mut(&mut self) -> &mut Chunk<T> {
+        Arc::make_mut(self.0.as_mut().expect("an element"))
     }
 
     /// Returns the second half of a chunk that has become too wide.
     fn insert_below(&mut self, index: usize, element: T) -> Option<Self> {
-        let second = self.change(|items| match items {
+        let appended = (index == self.len()).then(|| self.sum().join(element.sum()));
+        let chunk = self.chunk_mut();
+        let second = match &mut chunk.items {
             Items::Leaf(elements) => insert_or_split(elements, index, element).map(Items::Leaf),
             Items::Inner(children) => {
                 let (position, index) = locate(children, index);
-                let second = children[position].insert_below(index, element)?;
-                insert_or_split(children, position + 1, second).map(Items::Inner)
+                let second = children[position].insert_below(index, element);
+                second.and_then(|it| insert_or_split(children, position + 1, it).map(Items::Inner))
             }
-        });
+        };
+        chunk.set_sum(appended.filter(|_| second.is_none()));
         second.map(Sequence::of)
     }
 
@@ -274,7 +297,8 @@ impl<T: Element> Sequence<T> {
         } else if range.len() == self.len() {
             return *self = Sequence::default();
         }
-        self.change(|items| match items {
+        let chunk = self.chunk_mut();
+        match &mut chunk.items {
             Items::Leaf(elements) => {
                 elements.drain(range);
                 capacity::release(elements);
@@ -290,7 +314,8 @@ impl<T: Element> Sequence<T> {
                 children.retain(|child| !child.is_empty());
                 children.dedup_by(|next, child| child.absorb(next));
             }
-        });
+        }
+        chunk.set_sum(None);
     }
 
     /// Appends the items of a chunk of the same height, if one of the two is narrow and all fit.
@@ -335,6 +360,15 @@ impl<T: Element> Sequence<T> {
 impl<T> Default for Sequence<T> {
     fn default() -> Self {
         Sequence(None)
+    }
+}
+
+impl<T: Element> Chunk<T> {
+    /// Sets the sum after a change. Unless it is known, this reads all items.
+    #[inline]
+    fn set_sum(&mut self, known: Option<Sum>) {
+        self.sum = known.unwrap_or_else(|| self.items.sum());
+        debug_assert_eq!(self.sum, self.items.sum());
     }
 }
 

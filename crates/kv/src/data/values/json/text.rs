@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use crate::data::Pool;
 use crate::data::pool::{SHARED_BYTES_MIN, hash_of};
+use crate::data::rolling::padded_words;
 
 const SHORT_BYTES_MAX: usize = 14;
 
@@ -30,13 +31,27 @@ struct Long {
 
 impl Text {
     pub(crate) fn new(text: &str) -> Text {
-        let mut short = [0; SHORT_BYTES_MAX];
-        let Some(start) = short.get_mut(..text.len()) else {
-            let (hash, text) = (hash_of(text.as_bytes()), text.into());
-            return Text(Form::Long(Arc::new(Long { hash, text })));
-        };
-        start.copy_from_slice(text.as_bytes());
-        Text(Form::Short(text.len() as u8, short))
+        if text.len() <= SHORT_BYTES_MAX {
+            return Text::short(text.as_bytes());
+        }
+        let (hash, text) = (hash_of(text.as_bytes()), text.into());
+        Text(Form::Long(Arc::new(Long { hash, text })))
+    }
+
+    /// Returns `None` unless the bytes are UTF-8.
+    #[inline]
+    pub(super) fn of_bytes(bytes: &[u8]) -> Option<Text> {
+        if bytes.len() <= SHORT_BYTES_MAX && bytes.is_ascii() {
+            return Some(Text::short(bytes));
+        }
+        str::from_utf8(bytes).ok().map(Text::new)
+    }
+
+    #[inline]
+    fn short(bytes: &[u8]) -> Text {
+        let (low, high) = padded_words(bytes);
+        let [padded @ .., _, _] = (u128::from(high) << 64 | u128::from(low)).to_le_bytes();
+        Text(Form::Short(bytes.len() as u8, padded))
     }
 
     /// See [`DataType::share`](crate::data::DataType::share).
@@ -70,6 +85,7 @@ impl Text {
         self.as_bytes().len()
     }
 
+    #[inline]
     pub(super) fn hash(&self) -> u64 {
         match &self.0 {
             Form::Short(..) => hash_of(self.as_bytes()),
@@ -78,6 +94,7 @@ impl Text {
     }
 
     /// Returns the bytes counted for its allocations.
+    #[inline]
     pub(super) fn heap_bytes(&self) -> usize {
         match &self.0 {
             Form::Short(..) => 0,

@@ -92,7 +92,12 @@ impl<'a> Input<'a> {
             return Some(Segment::All);
         }
         let name = self.take_while(|it| {
-            it.is_ascii_alphanumeric() || "-_`~+#%$^/:".contains(it) || !it.is_ascii()
+            it.is_ascii_alphanumeric()
+                || matches!(
+                    it,
+                    '-' | '_' | '`' | '~' | '+' | '#' | '%' | '$' | '^' | '/' | ':'
+                )
+                || !it.is_ascii()
         });
         (!name.is_empty()).then(|| Segment::Names(smallvec![Text::new(name)]))
     }
@@ -219,8 +224,11 @@ impl<'a> Input<'a> {
     }
 
     /// Skips spaces, and then `token` if it follows.
+    #[inline(always)]
     fn accept(&mut self, token: &str) -> bool {
-        self.rest = self.rest.trim_start_matches(' ');
+        while let Some(rest) = self.rest.strip_prefix(' ') {
+            self.rest = rest;
+        }
         let rest = self.rest.strip_prefix(token);
         self.rest = rest.unwrap_or(self.rest);
         rest.is_some()
