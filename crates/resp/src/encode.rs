@@ -384,14 +384,20 @@ const FRAME_BYTES_MAX: usize = HEAD_BYTES_MAX + 2;
 
 #[inline]
 fn push_head(out: &mut Vec<u8>, kind: u8, number: i64) {
-    if (0..10).contains(&number) {
-        out.extend_from_slice(&[kind, b'0' + number as u8, b'\r', b'\n']);
-        return;
+    // Most numbers are short, and copying a constant length takes no call.
+    let digit = |unit: u16| b'0' + (number as u16 / unit % 10) as u8;
+    match number {
+        0..10 => out.extend_from_slice(&[kind, digit(1), b'\r', b'\n']),
+        10..100 => out.extend_from_slice(&[kind, digit(10), digit(1), b'\r', b'\n']),
+        100..1_000 => out.extend_from_slice(&[kind, digit(100), digit(10), digit(1), b'\r', b'\n']),
+        _ => push_long_head(out, kind, number),
     }
-    let mut buffer = itoa::Buffer::new();
-    let digits = buffer.format(number);
+}
+
+#[inline(never)]
+fn push_long_head(out: &mut Vec<u8>, kind: u8, number: i64) {
     out.push(kind);
-    out.extend_from_slice(digits.as_bytes());
+    out.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
     out.extend_from_slice(b"\r\n");
 }
 

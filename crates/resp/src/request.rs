@@ -346,6 +346,7 @@ impl RequestParser {
     }
 
     /// Reads `$<length>\r\n`, and leaves the position after it.
+    #[inline(always)]
     fn read_length(
         &mut self,
         input: &[u8],
