@@ -22,32 +22,35 @@ fn hash_tag(key: &[u8]) -> Option<&[u8]> {
 }
 
 /// CRC16-CCITT as XMODEM uses it: polynomial 0x1021, start 0, no reflection, no final xor.
+///
+/// It takes four bytes at a time ("slicing"), because a lookup for each byte would wait for the previous one.
 fn crc16_xmodem(bytes: &[u8]) -> u16 {
-    bytes.iter().fold(0, |crc, byte| {
-        let index = usize::from((crc >> 8) as u8 ^ byte);
-        (crc << 8) ^ CRC16_TABLE[index]
+    let look_up = |zeros: usize, byte: u8| CRC16_TABLES[zeros][usize::from(byte)];
+    let (words, rest) = bytes.as_chunks();
+    let crc = words.iter().fold(0_u16, |crc, &[a, b, c, d]| {
+        let [high, low] = crc.to_be_bytes();
+        look_up(3, a ^ high) ^ look_up(2, b ^ low) ^ (look_up(1, c) ^ look_up(0, d))
+    });
+    rest.iter().fold(crc, |crc, byte| {
+        (crc << 8) ^ look_up(0, (crc >> 8) as u8 ^ byte)
     })
 }
 
-/// The CRC of every single byte.
-const CRC16_TABLE: [u16; 256] = {
-    let mut table = [0u16; 256];
-    let mut index = 0;
-    while index < 256 {
-        let mut crc = (index as u16) << 8;
+/// The CRC of each byte, followed by no zero byte, or by up to three.
+static CRC16_TABLES: [[u16; 256]; 4] = {
+    let mut tables = [[0; 256]; 4];
+    let mut byte = 0;
+    while byte < 256 {
+        let mut crc = (byte as u16) << 8;
         let mut bit = 0;
-        while bit < 8 {
-            crc = if crc & 0x8000 != 0 {
-                (crc << 1) ^ 0x1021
-            } else {
-                crc << 1
-            };
+        while bit < 32 {
+            crc = (crc << 1) ^ if crc & 0x8000 != 0 { 0x1021 } else { 0 };
+            tables[bit / 8][byte] = crc;
             bit += 1;
         }
-        table[index] = crc;
-        index += 1;
+        byte += 1;
     }
-    table
+    tables
 };
 
 /// The sort key of the keyspace: the slot in the upper 14 bits and a keyed hash in the lower 50.
@@ -101,6 +104,17 @@ mod tests {
         assert_eq!(key_slot(b"foo"), 12_182);
         assert_eq!(key_slot(b"bar"), 5_061);
         assert_eq!(key_slot(b""), 0);
+    }
+
+    #[test]
+    fn the_tables_give_the_crc_of_single_bits() {
+        let shift = |crc: u16, _| (crc << 1) ^ if crc & 0x8000 != 0 { 0x1021 } else { 0 };
+        let bytes = Vec::from_iter((0..4_096_u32).map(|at| (at * 167 + at / 256) as u8));
+        for start in 0..bytes.len() - 16 {
+            let key = &bytes[start..start + start % 17];
+            let by_bits = |crc, byte: &u8| (0..8).fold(crc ^ u16::from(*byte) << 8, shift);
+            assert_eq!(crc16_xmodem(key), key.iter().fold(0, by_bits), "{key:?}");
+        }
     }
 
     #[test]
