@@ -14,6 +14,7 @@ pub struct Key(Repr);
 
 #[derive(Clone)]
 enum Repr {
+    /// Invariant: the bytes after `length` are zeros.
     Inline {
         length: u8,
         bytes: [u8; INLINE_BYTES_MAX],
@@ -53,6 +54,20 @@ impl Key {
             Repr::Heap(bytes) => bytes.len(),
         }
     }
+
+    /// Returns an inline key as numbers that have the order of its bytes. The second overlaps the first.
+    #[inline]
+    fn as_numbers(&self) -> Option<(u128, u64, u8)> {
+        let Repr::Inline { length, bytes } = &self.0 else {
+            return None;
+        };
+        let (head, tail) = (bytes.first_chunk()?, bytes.last_chunk()?);
+        Some((
+            u128::from_be_bytes(*head),
+            u64::from_be_bytes(*tail),
+            *length,
+        ))
+    }
 }
 
 impl Deref for Key {
@@ -84,8 +99,13 @@ impl PartialOrd for Key {
 }
 
 impl Ord for Key {
+    #[inline]
     fn cmp(&self, other: &Self) -> std::cmp::Ordering {
-        self.as_bytes().cmp(other.as_bytes())
+        // The index of expiries compares dozens of keys for each write, and `memcmp` is a call.
+        match (self.as_numbers(), other.as_numbers()) {
+            (Some(left), Some(right)) => left.cmp(&right),
+            _ => self.as_bytes().cmp(other.as_bytes()),
+        }
     }
 }
 
@@ -102,7 +122,12 @@ mod tests {
     #[test]
     fn keys_of_every_length_keep_their_bytes_and_order() {
         let mut keys: Vec<Vec<u8>> = (0..100).map(|length| vec![b'a'; length]).collect();
-        keys.push(vec![0; 22]);
+        for length in 1..=INLINE_BYTES_MAX {
+            for last in [0, b'b', 255] {
+                keys.push([vec![b'a'; length - 1], vec![last]].concat());
+            }
+            keys.push(vec![0; length]);
+        }
         keys.push(vec![255; 23]);
         for bytes in &keys {
             let key = Key::new(bytes);
