@@ -3,6 +3,9 @@
 //! COMMAND INFO and COMMAND GETKEYS expose them, and cluster clients route by them.
 //! [`legacy_range`] derives the older triple of first key, last key and step.
 
+use std::iter::StepBy;
+use std::ops::Range;
+
 use bitflags::bitflags;
 
 use super::number::parse_integer;
@@ -115,7 +118,9 @@ pub struct KeySpec {
 
 impl KeySpec {
     /// The indexes of the keys among `args`; `None` when the arguments end before the keys do.
-    pub(crate) fn places(&self, args: &[&[u8]]) -> Option<Vec<usize>> {
+    #[inline]
+    pub(crate) fn places(&self, args: &[&[u8]]) -> Option<StepBy<Range<usize>>> {
+        let none = || Some((0..0).step_by(1));
         let count = i64::try_from(args.len()).ok()?;
         let first = match self.begin {
             BeginSearch::Index(index) => i64::from(index),
@@ -135,10 +140,10 @@ impl KeySpec {
                 };
                 match found {
                     Some(at) => i64::try_from(at).ok()? + 1,
-                    None => return Some(Vec::new()),
+                    None => return none(),
                 }
             }
-            BeginSearch::Unknown => return Some(Vec::new()),
+            BeginSearch::Unknown => return none(),
         };
         let (first, last, key_step) = match self.find {
             FindKeys::Range { last_key, key_step } => {
@@ -163,7 +168,7 @@ impl KeySpec {
         }
         let step = usize::try_from(key_step).ok().filter(|&step| step > 0)?;
         let (first, last) = (usize::try_from(first).ok()?, usize::try_from(last).ok()?);
-        Some((first..=last).step_by(step).collect())
+        Some((first..last + 1).step_by(step))
     }
 }
 

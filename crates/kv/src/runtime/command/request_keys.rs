@@ -48,7 +48,7 @@ pub fn command_keys_and_flags(
             None if spec.flags.contains(CommandFlags::NO_MANDATORY_KEYS) => return Ok(Vec::new()),
             None => return Err(KeysError::BadArguments),
         };
-        keys.extend(places.into_iter().map(|place| (place, flags)));
+        keys.extend(places.map(|place| (place, flags)));
     }
     if spec.name == "sort" {
         let flags = KeyFlags::OW.union(KeyFlags::UPDATE);
