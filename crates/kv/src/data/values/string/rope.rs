@@ -71,12 +71,15 @@ impl Rope {
                 continue;
             }
             let chunk = &mut Arc::make_mut(shelf)[place];
-            match head.first_chunk() {
-                Some(whole) if chunk.is_none() => *chunk = Some(Arc::new(*whole)),
-                _ => {
-                    let chunk = chunk.get_or_insert_with(|| Arc::new(ZEROS));
-                    Arc::make_mut(chunk)[span].copy_from_slice(head);
-                }
+            if head.len() < CHUNK_BYTES {
+                let chunk = chunk.get_or_insert_with(|| new_chunk(&ZEROS));
+                Arc::make_mut(chunk)[span].copy_from_slice(head);
+            } else if *head == ZEROS {
+                *chunk = None;
+            } else if let Some(unshared) = chunk.as_mut().and_then(Arc::get_mut) {
+                unshared.copy_from_slice(head);
+            } else {
+                *chunk = Some(new_chunk(head));
             }
         }
     }
@@ -148,6 +151,12 @@ impl Rope {
     fn chunk_count(&self) -> usize {
         self.length.div_ceil(CHUNK_BYTES)
     }
+}
+
+/// Copies the bytes of a whole chunk. `Arc::new` would copy them twice, through the stack.
+fn new_chunk(bytes: &[u8]) -> Arc<[u8; CHUNK_BYTES]> {
+    let chunk = Arc::<[u8]>::from(bytes).try_into();
+    chunk.unwrap_or_else(|_| panic!("{} bytes are no chunk", bytes.len()))
 }
 
 /// Identifies the chunks of a shelf. Shared chunks are equal exactly if their addresses are.
