@@ -70,6 +70,8 @@ pub struct Runner<'a> {
     step: usize,
     /// The offset of the next step in the plan's buffer.
     byte: usize,
+    /// The first step whose keys are not prefetched.
+    prefetched: usize,
     /// The client whose steps are being run, if it is still connected.
     client: Option<ClientId>,
     /// The protocol that client speaks.
@@ -110,6 +112,7 @@ impl<'a> Runner<'a> {
             postponed: None,
             step: 0,
             byte: 0,
+            prefetched: 0,
             client: None,
             protocol: Protocol::Resp2,
             out: Vec::new(),

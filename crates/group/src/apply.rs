@@ -187,8 +187,12 @@ fn apply_records(
         batch.go_to(cursor.at);
         writes_left = cursor.writes_left;
     }
+    let mut prefetched = 0;
     loop {
         let at = batch.position();
+        if at >= prefetched {
+            prefetched = prefetch(&group.machine.store, batch.clone());
+        }
         if !sink.advance(group) {
             return Ok(Some(Cursor { at, writes_left }));
         }
@@ -240,6 +244,30 @@ fn apply_records(
             return Ok(Some(Cursor { at, writes_left }));
         }
     }
+}
+
+/// Prefetches the keys of the next writes. Returns the offset at which to do so again.
+#[inline(never)]
+fn prefetch(store: &Store, mut batch: BatchReader<'_>) -> usize {
+    let Some(mut prefetch) = store.prefetch() else {
+        return usize::MAX;
+    };
+    let mut next = batch.position();
+    while prefetch.wants_more() {
+        match batch.next_record() {
+            Ok(Some(Record::Command(Command { id, db, ref args }))) => {
+                prefetch.add(store.commands().by_id(id), db, args);
+            }
+            Ok(Some(Record::Transaction { .. })) => prefetch.add(None, 0, &[]),
+            Ok(None) | Err(_) => {
+                next = usize::MAX;
+                break;
+            }
+        }
+        next = batch.position();
+    }
+    prefetch.finish();
+    next
 }
 
 /// Returns true if no watched key has changed.

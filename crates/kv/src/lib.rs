@@ -81,8 +81,8 @@ pub use runtime::{
 };
 pub use runtime::{error_text, users};
 pub use store::{
-    BLOCK_BYTES_TARGET, Blocks, DecodedBlock, Frozen, LoadError, PARTS_KEPT_MS, SnapshotLoader,
-    Stats, Store, Suspended, UnblockReply, WaitNote,
+    BLOCK_BYTES_TARGET, Blocks, DecodedBlock, Frozen, LoadError, PARTS_KEPT_MS, Prefetch,
+    SnapshotLoader, Stats, Store, Suspended, UnblockReply, WaitNote,
 };
 pub use syntax::{BeginSearch, FindKeys, KeyFlags, KeySpec};
 pub use syntax::{glob, number};

@@ -2,7 +2,7 @@
 
 use group::Group;
 use group::entry::command::{Command, Reader};
-use kv::{Footprint, ReadEnv, ReadOutcome};
+use kv::{Footprint, ReadEnv, ReadOutcome, Store};
 use raft::LogIndex;
 use resp::Encoder;
 
@@ -109,6 +109,9 @@ impl<'a> Runner<'a> {
             group.store().give_up_read();
             return ReadOutcome::Done;
         }
+        if self.step >= self.prefetched {
+            self.prefetched = self.prefetch(group.store());
+        }
         let Some(spec) = COMMANDS
             .by_id(command.id)
             .filter(|_| self.may_run(group, &command))
@@ -166,6 +169,27 @@ impl<'a> Runner<'a> {
             group.store(),
         );
         outcome
+    }
+
+    /// Prefetches the keys of the next reads. Returns the step at which to do so again.
+    #[inline(never)]
+    fn prefetch(&self, store: &Store) -> usize {
+        let Some(mut prefetch) = store.prefetch() else {
+            return usize::MAX;
+        };
+        let (mut next, mut byte) = (self.step, self.byte);
+        while prefetch.wants_more()
+            && let Some(step) = self.plan.steps.get(next)
+        {
+            if matches!(step, Step::Read { .. })
+                && let Ok(read) = &Reader::new(&self.plan.buffer[byte..]).command()
+            {
+                prefetch.add(COMMANDS.by_id(read.id), read.db, &read.args);
+            }
+            (next, byte) = (next + 1, byte + step.length());
+        }
+        prefetch.finish();
+        next
     }
 
     /// Runs a session command. Returns true if it has made pushes.

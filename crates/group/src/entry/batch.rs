@@ -66,7 +66,7 @@ pub enum Record<'a> {
 }
 
 /// Reads a batch, checking every length.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct BatchReader<'a> {
     reader: Reader<'a>,
     caller: &'a [u8],

@@ -5,6 +5,7 @@
 //! - All parts are shared by reference count and copied on write. So a snapshot copies no value, and
 //!   holds up no change.
 
+mod cache;
 pub mod compression;
 mod count;
 mod database;

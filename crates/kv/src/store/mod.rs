@@ -9,6 +9,7 @@ mod export;
 mod following;
 mod limits;
 mod parts;
+mod prefetch;
 mod scripts;
 mod snapshot;
 mod subscribers;
@@ -32,6 +33,7 @@ use crate::runtime::{CommandTable, State, empty_databases};
 pub use self::execute::Suspended;
 pub use self::export::{Affected, Contents, Export, Survey};
 pub use self::parts::PARTS_KEPT_MS;
+pub use self::prefetch::Prefetch;
 pub use self::snapshot::{
     BLOCK_BYTES_TARGET, BlockKeys, Blocks, DecodedBlock, Frozen, KeyReader, LoadError,
     SnapshotLoader,

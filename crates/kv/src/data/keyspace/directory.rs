@@ -26,8 +26,8 @@ const SHELF_SEGMENTS_FILLED: usize = SHELF_SEGMENTS_MAX / 4 * 3;
 /// removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct At {
-    shelf: usize,
-    slot: usize,
+    pub(super) shelf: usize,
+    pub(super) slot: usize,
 }
 
 /// All segments, in order.
@@ -72,6 +72,11 @@ impl Directory {
 
     pub(super) fn get(&self, at: At) -> &Segment {
         &self.shelves[at.shelf].segments[at.slot]
+    }
+
+    /// Like [`Directory::get`], for a location that may be outdated.
+    pub(super) fn get_checked(&self, at: At) -> Option<&Segment> {
+        Some(self.shelves.get(at.shelf)?.segments.get(at.slot)?)
     }
 
     /// Returns the segment for modification, copying it first if a frozen view shares it.

@@ -16,9 +16,11 @@
 mod builder;
 mod directory;
 mod entry;
+mod hints;
 mod key;
 mod pages;
 mod position;
+mod prefetch;
 mod segment;
 
 use std::collections::VecDeque;
@@ -34,9 +36,11 @@ use crate::work::meter;
 pub(crate) use builder::{Builder, PushError};
 use directory::{At, Directory, Shelf};
 pub(crate) use entry::Entry;
+use hints::{Hints, Label};
 pub use key::Key;
 pub(crate) use position::{Placement, Position};
 pub use position::{SLOT_COUNT, key_slot};
+pub(crate) use prefetch::{GROUP_KEYS, Probe, prefetch};
 use segment::{SEGMENT_KEYS_MAX, Segment};
 
 /// A segment with fewer keys merges with a neighbour if both fit into one.
@@ -60,6 +64,7 @@ pub(crate) struct Keyspace {
     /// The entry last borrowed for writing. Its hash is added to `sum` before the next change.
     open: Option<Place>,
     placement: Placement,
+    hints: Hints,
 }
 
 /// The location of a key, or its insertion point. Valid until the next insertion or removal.
@@ -68,6 +73,16 @@ pub(crate) struct Place {
     position: Position,
     segment: At,
     rank: usize,
+}
+
+impl Place {
+    fn new(position: Position, segment: At, rank: usize) -> Place {
+        Place {
+            position,
+            segment,
+            rank,
+        }
+    }
 }
 
 impl Keyspace {
@@ -80,6 +95,7 @@ impl Keyspace {
             counter,
             open: None,
             placement,
+            hints: Hints::default(),
         }
     }
 
@@ -162,23 +178,9 @@ impl Keyspace {
     }
 
     /// Returns `Ok` with the key's place, or `Err` with its insertion point.
+    #[inline]
     pub(crate) fn find(&self, key: &[u8]) -> Result<Place, Place> {
-        let position = self.placement.position(key);
-        let segment = self.directory.find(position);
-        let range = self.directory.range(segment);
-        let found = self.directory.get(segment).find(position, key, range);
-        match found {
-            Ok(rank) => Ok(Place {
-                position,
-                segment,
-                rank,
-            }),
-            Err(rank) => Err(Place {
-                position,
-                segment,
-                rank,
-            }),
-        }
+        self.locate(key).map(|(place, _)| place)
     }
 
     pub(crate) fn position(&self, key: &[u8]) -> Position {
@@ -190,8 +192,9 @@ impl Keyspace {
         self.directory.get(place.segment).entry(place.rank)
     }
 
+    #[inline]
     pub(crate) fn lookup(&self, key: &[u8]) -> Option<&Entry> {
-        self.find(key).ok().map(|place| self.entry(place))
+        self.locate(key).ok().map(|(_, entry)| entry)
     }
 
     /// All entries, in the order of positions.
@@ -292,6 +295,26 @@ impl Keyspace {
     pub(crate) fn allocated_bytes(&self) -> usize {
         let segments = self.directory.segments().map(Segment::allocated_bytes);
         segments.sum::<usize>() + self.directory.allocated_bytes()
+    }
+
+    /// Finds a key by its hint, or else by its position.
+    fn locate(&self, key: &[u8]) -> Result<(Place, &Entry), Place> {
+        let label = Label::of(key);
+        if let Some((at, rank)) = self.hints.get(label)
+            && let Some(segment) = self.directory.get_checked(at)
+            && rank < segment.len()
+            && let entry = segment.entry(rank)
+            && *entry.key == *key
+        {
+            return Ok((Place::new(segment.position(rank), at, rank), entry));
+        }
+        let position = self.placement.position(key);
+        let at = self.directory.find(position);
+        let segment = self.directory.get(at);
+        let found = segment.find(position, key, self.directory.range(at));
+        let rank = found.map_err(|rank| Place::new(position, at, rank))?;
+        self.hints.set(label, at, rank);
+        Ok((Place::new(position, at, rank), segment.entry(rank)))
     }
 
     /// Adds the hash of the `open` entry to `sum`.

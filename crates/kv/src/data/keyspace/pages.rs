@@ -13,6 +13,7 @@ use std::iter;
 use std::sync::Arc;
 
 use super::entry::Entry;
+use crate::data::cache::{prefetch, prefetch_counts};
 use crate::data::{Garbage, Value};
 
 /// Entries per page. With its reference counts, a page is 48 bytes short of the 2 KiB size class.
@@ -130,8 +131,22 @@ impl Pages {
         self.garbage.extend(garbage);
     }
 
+    #[inline]
     pub(super) fn get(&self, index: usize) -> &Entry {
         self.pages[index / PAGE_ENTRIES].get(index % PAGE_ENTRIES)
+    }
+
+    /// Prefetches the reference to an entry's page.
+    #[inline]
+    pub(super) fn prefetch_page(&self, index: usize) {
+        prefetch(&self.pages[index / PAGE_ENTRIES]);
+    }
+
+    #[inline]
+    pub(super) fn prefetch_entry(&self, index: usize) {
+        let entries = &self.pages[index / PAGE_ENTRIES].entries;
+        prefetch_counts(entries);
+        prefetch(&entries[index % PAGE_ENTRIES]);
     }
 
     pub(super) fn len(&self) -> usize {

@@ -4,13 +4,14 @@
 //! places, which take ten bytes each. A change therefore touches at most two entries, which keeps
 //! copy-on-write cheap.
 //!
-//! Hashed positions are spread evenly, so a lookup estimates the rank by interpolation and gallops
-//! from there. It usually reads one or two cache lines of places, then the entry. If hash tags skew
-//! the positions, the search is still logarithmic.
+//! Hashed positions are spread evenly, so a lookup estimates the rank by interpolation and searches
+//! a window around it. If hash tags skew the positions, the window grows, and the search is still
+//! logarithmic.
 
 use super::entry::Entry;
 use super::pages::Pages;
 use super::position::{Placement, Position};
+use crate::data::cache::prefetch;
 use crate::data::{Garbage, Value};
 
 /// A segment is split when it would exceed this many keys.
@@ -20,8 +21,8 @@ pub(super) const SEGMENT_KEYS_MAX: usize = 1_024;
 /// if its keys share one position, because it cannot be split between them.
 pub(super) const SEGMENT_KEYS_LIMIT: usize = 1 << 16;
 
-/// The first galloping step: about one cache line of places.
-const GALLOP_STEP: usize = 8;
+/// The places that a search first examines on each side of its estimate: about one cache line.
+pub(super) const REACH_MIN: usize = 7;
 
 /// Maps a position to an entry. Packed so that one cache miss loads both fields.
 #[derive(Clone, Copy, Debug)]
@@ -64,8 +65,10 @@ impl Segment {
         key: &[u8],
         range: (Position, Position),
     ) -> Result<usize, usize> {
-        let mut rank = self.lower_bound_from(position, self.guess(position, range));
-        while rank < self.len() && self.position(rank) == position {
+        let guess = self.interpolate(position, range, None);
+        let guess = self.interpolate(position, range, Some(guess));
+        let mut rank = self.lower_bound_near(position, guess);
+        while self.has(rank, position) {
             match self.entry(rank).key.as_bytes().cmp(key) {
                 std::cmp::Ordering::Equal => return Ok(rank),
                 std::cmp::Ordering::Greater => return Err(rank),
@@ -84,6 +87,11 @@ impl Segment {
         Position(self.places[rank].position)
     }
 
+    /// Returns true if a key has this rank and this position.
+    pub(super) fn has(&self, rank: usize, position: Position) -> bool {
+        rank < self.len() && self.position(rank) == position
+    }
+
     fn slot(&self, rank: usize) -> usize {
         usize::from(self.places[rank].slot)
     }
@@ -94,6 +102,22 @@ impl Segment {
 
     pub(super) fn entry_mut(&mut self, rank: usize) -> &mut Entry {
         self.entries.get_mut(self.slot(rank))
+    }
+
+    /// Prefetches the places around a rank, with their neighbours.
+    #[inline]
+    pub(super) fn prefetch_places(&self, rank: usize, reach: usize) {
+        prefetch(&self.places[rank.saturating_sub(reach + 1)..self.len().min(rank + reach + 1)]);
+    }
+
+    #[inline]
+    pub(super) fn prefetch_page(&self, rank: usize) {
+        self.entries.prefetch_page(self.slot(rank));
+    }
+
+    #[inline]
+    pub(super) fn prefetch_entry(&self, rank: usize) {
+        self.entries.prefetch_entry(self.slot(rank));
     }
 
     /// The entries in the order of positions, from a rank on.
@@ -235,49 +259,42 @@ impl Segment {
         }
     }
 
-    /// The rank that a position would have if positions were spread evenly.
-    fn guess(&self, position: Position, (start, end): (Position, Position)) -> usize {
-        let spread = end.0 - start.0;
-        let offset = position.0.saturating_sub(start.0);
-        // Scale down so that the product below cannot overflow.
-        let shift = (u64::BITS - spread.leading_zeros()).saturating_sub(40);
-        let guess = (offset >> shift) * self.len() as u64 / ((spread >> shift) + 1);
-        guess as usize
+    /// Estimates the rank of a position: from the start of the segment's range, or from an earlier
+    /// estimate. The second estimate is usually right to within three places.
+    #[inline]
+    pub(super) fn interpolate(
+        &self,
+        position: Position,
+        (start, end): (Position, Position),
+        earlier: Option<usize>,
+    ) -> usize {
+        let Some(last) = self.len().checked_sub(1) else {
+            return 0;
+        };
+        // Halved positions have signed differences, which convert quickly.
+        let distance =
+            |from: Position, to: Position| ((to.0 / 2) as i64 - (from.0 / 2) as i64) as f64;
+        let density = last as i64 as f64 / (distance(start, end) + 1.0);
+        let (rank, from) = earlier.map_or((0, start), |rank| (rank, self.position(rank)));
+        let places = (distance(from, position) * density) as isize;
+        rank.saturating_add_signed(places).min(last)
     }
 
-    /// The number of keys before a position, found by galloping from a guess.
-    fn lower_bound_from(&self, position: Position, guess: usize) -> usize {
+    /// Returns the number of keys before a position, given an estimate of it.
+    #[inline]
+    pub(super) fn lower_bound_near(&self, position: Position, estimate: usize) -> usize {
         let places = &self.places[..];
-        let length = places.len();
-        let (mut low, mut high);
-        if guess < length && places[guess].position < position.0 {
-            low = guess + 1;
-            let mut step = GALLOP_STEP;
-            loop {
-                high = low + step;
-                if high >= length {
-                    high = length;
-                    break;
-                }
-                if places[high].position >= position.0 {
-                    break;
-                }
-                low = high + 1;
-                step *= 2;
+        let mut reach = REACH_MIN;
+        loop {
+            let low = estimate.saturating_sub(reach);
+            let high = places.len().min(estimate + reach);
+            if (low == 0 || places[low - 1].position < position.0)
+                && (high == places.len() || places[high].position >= position.0)
+            {
+                return low + before(&places[low..high], position);
             }
-        } else {
-            high = guess.min(length);
-            let mut step = GALLOP_STEP;
-            loop {
-                low = high.saturating_sub(step);
-                if low == 0 || places[low - 1].position < position.0 {
-                    break;
-                }
-                high = low - 1;
-                step *= 2;
-            }
+            reach *= 4;
         }
-        low + before(&places[low..high], position)
     }
 }
 

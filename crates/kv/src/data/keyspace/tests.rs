@@ -448,3 +448,56 @@ fn a_built_keyspace_is_as_one_that_was_filled() {
         built.check();
     }
 }
+
+#[test]
+fn a_search_finds_its_place_from_any_estimate() {
+    // Half of the keys share a slot, so interpolation is far off.
+    let mut keyspace = keyspace();
+    let key = |number: u64| format!("{}:{number}", ["{tag}", "key"][number as usize % 2]);
+    (0..300).for_each(|number| put(&mut keyspace, key(number).as_bytes(), 1));
+    let at = keyspace.directory.find(Position::FIRST);
+    let segment = keyspace.directory.get(at);
+    let positions = (0..400).map(|number| keyspace.position(key(number).as_bytes()));
+    for position in positions.chain([Position::FIRST, Position(u64::MAX)]) {
+        let range = keyspace.directory.range(at);
+        assert!(segment.interpolate(position, range, None) < segment.len());
+        for estimate in 0..segment.len() {
+            assert!(segment.interpolate(position, range, Some(estimate)) < segment.len());
+            let found = segment.lower_bound_near(position, estimate);
+            assert_eq!(found, segment.lower_bound(position), "from {estimate}");
+        }
+    }
+}
+
+#[test]
+fn a_wrong_hint_changes_no_result() {
+    let mut keyspace = keyspace();
+    let key = |number: u64| format!("key:{number}").into_bytes();
+    (0..3_000).for_each(|number| put(&mut keyspace, &key(number), number + 1));
+    for number in (0..6_000).step_by(97) {
+        let expected = (number < 3_000).then_some(number + 1);
+        for (shelf, slot, rank) in [(0, 0, 0), (0, 1, 5), (0, 1, 5_000), (0, 99, 0), (7, 0, 0)] {
+            let label = Label::of(&key(number));
+            keyspace.hints.set(label, At { shelf, slot }, rank);
+            assert_eq!(keyspace.lookup(&key(number)).map(|it| it.version), expected);
+        }
+    }
+}
+
+#[test]
+fn a_prefetch_leaves_the_place_of_each_existing_key_as_its_hint() {
+    let mut keyspace = keyspace();
+    let key = |number: u64| format!("key:{number}").into_bytes();
+    (0..3_000).for_each(|number| put(&mut keyspace, &key(number), 1));
+    for key in (0..6_000).step_by(97).map(key) {
+        keyspace.hints = Hints::default();
+        let Some(probe) = keyspace.probe(&key) else {
+            panic!("{key:?} has a hint already");
+        };
+        prefetch(&mut [probe]);
+        let hint = keyspace.hints.get(Label::of(&key));
+        assert_eq!(keyspace.probe(&key).is_none(), hint.is_some());
+        let place = keyspace.find(&key).ok();
+        assert_eq!(hint, place.map(|place| (place.segment, place.rank)));
+    }
+}

@@ -11,6 +11,7 @@ use super::leaf::LEAF_BYTES_MAX;
 use super::record;
 use super::sum::{ByKey, Change, Sum};
 use crate::data::Pool;
+use crate::data::cache::{prefetch, prefetch_shared};
 use crate::data::pool::{self, SHARED_BYTES_MIN};
 use crate::work::meter;
 
@@ -179,6 +180,12 @@ impl<L: Layout> Strip<L> {
         used.unwrap_or(0) as usize
     }
 
+    /// Prefetches the head and the first elements.
+    #[inline]
+    pub(crate) fn prefetch_head(&self) {
+        prefetch_shared(&self.bytes);
+    }
+
     /// The bytes allocated.
     pub fn heap_bytes(&self) -> usize {
         if self.bytes.is_empty() {
@@ -274,17 +281,10 @@ impl<L: Layout> Strip<L> {
     }
 
     /// Loads a leaf into the processor's cache. A walk finds each record from the previous one, so
-    /// it would wait for one cache line after another. These loads overlap.
+    /// it would wait for one cache line after another.
     #[inline]
     pub(super) fn prefetch(&self) {
-        const CACHE_LINE_BYTES: usize = 64;
-        let bytes = &self.bytes[..self.bytes.len().min(LEAF_BYTES_MAX)];
-        let (mut offset, mut seen) = (0, 0);
-        while offset < bytes.len() {
-            seen |= bytes[offset];
-            offset += CACHE_LINE_BYTES;
-        }
-        std::hint::black_box(seen);
+        prefetch(&self.bytes[..self.bytes.len().min(LEAF_BYTES_MAX)]);
     }
 
     /// Returns the element that starts at a spot.

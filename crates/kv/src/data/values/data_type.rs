@@ -42,6 +42,9 @@ pub(crate) trait DataType: Variant + Default {
     /// The bytes that the value holds outside of itself, for MEMORY USAGE.
     fn heap_bytes(&self) -> usize;
 
+    /// Prefetches the first allocation of the contents. It must not read them.
+    fn prefetch(&self) {}
+
     /// The reference count that OBJECT REFCOUNT replies.
     fn reference_count(&self) -> i64 {
         1

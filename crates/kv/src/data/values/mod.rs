@@ -68,6 +68,11 @@ impl Value {
         each_type!(self, it => it.data_bytes())
     }
 
+    #[inline]
+    pub(crate) fn prefetch(&self) {
+        each_type!(self, it => it.prefetch())
+    }
+
     pub(crate) fn steps(&self) -> usize {
         each_type!(self, it => it.steps())
     }

@@ -8,6 +8,7 @@ use rdb::{Element, Kind, Writer};
 
 use super::encoding::{self, HashDecoder};
 use super::expiry::Expiring;
+use crate::data::cache::prefetch_shared;
 use crate::data::count::COLLECTION_BYTES;
 use crate::data::tree::{Fields, Pairs, Spot, Strip, StripRange, Tree, TreeIter};
 use crate::data::values::DataType;
@@ -229,6 +230,14 @@ impl DataType for HashValue {
         };
         let times = self.expiring().map_or(0, |it| it.times.data_bytes());
         COLLECTION_BYTES + fields + times
+    }
+
+    #[inline]
+    fn prefetch(&self) {
+        match &self.0 {
+            Repr::Small(strip) => strip.prefetch_head(),
+            Repr::Large(shared) => prefetch_shared(shared),
+        }
     }
 
     fn heap_bytes(&self) -> usize {

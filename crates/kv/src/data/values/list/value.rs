@@ -10,6 +10,7 @@ use std::sync::Arc;
 use rdb::{Element, Kind, Writer};
 
 use super::encoding::{self, ListDecoder};
+use crate::data::cache::prefetch_shared;
 use crate::data::count::COLLECTION_BYTES;
 use crate::data::tree::{Builder, Items, Strip, StripRange, Tree, TreeIter};
 use crate::data::values::DataType;
@@ -257,6 +258,14 @@ impl DataType for List {
             List::Large(tree) => tree.packed_bytes(),
         };
         COLLECTION_BYTES + elements
+    }
+
+    #[inline]
+    fn prefetch(&self) {
+        match self {
+            List::Small(strip) => strip.prefetch_head(),
+            List::Large(shared) => prefetch_shared(shared),
+        }
     }
 
     fn heap_bytes(&self) -> usize {

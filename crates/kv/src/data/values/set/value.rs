@@ -7,6 +7,7 @@ use std::sync::Arc;
 use rdb::{Element, Kind, Writer};
 
 use super::encoding::{self, SetDecoder};
+use crate::data::cache::prefetch_shared;
 use crate::data::count::COLLECTION_BYTES;
 use crate::data::pool::SHARED_BYTES_MIN;
 use crate::data::tree::{Items, Members, Strip, Tree};
@@ -277,6 +278,14 @@ impl DataType for SetValue {
             },
         };
         COLLECTION_BYTES + members
+    }
+
+    #[inline]
+    fn prefetch(&self) {
+        match &self.0 {
+            Repr::Small(strip) => strip.prefetch_head(),
+            Repr::Shared(shared) => prefetch_shared(shared),
+        }
     }
 
     fn heap_bytes(&self) -> usize {

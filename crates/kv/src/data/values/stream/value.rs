@@ -11,6 +11,7 @@ use super::groups::Groups;
 use super::id::StreamId;
 use super::layouts::Entries;
 use super::producers::{Limits, Producers};
+use crate::data::cache::prefetch_shared;
 use crate::data::count::COLLECTION_BYTES;
 use crate::data::tree::{Tree, TreeIter};
 use crate::data::values::DataType;
@@ -250,6 +251,11 @@ impl DataType for Stream {
             + names
             + self.groups().packed_bytes()
             + self.producers().map_or(0, Producers::data_bytes)
+    }
+
+    #[inline]
+    fn prefetch(&self) {
+        self.0.iter().for_each(prefetch_shared);
     }
 
     fn heap_bytes(&self) -> usize {

@@ -17,6 +17,7 @@ use resp::Encoder;
 
 use super::encoding::{self, StringDecoder};
 use super::rope::{CHUNK_BYTES, Rope};
+use crate::data::cache::prefetch_shared;
 use crate::data::pool::SHARED_BYTES_MIN;
 use crate::data::values::{DataType, capacity};
 use crate::data::{Garbage, Pool, rolling};
@@ -301,17 +302,17 @@ impl StringValue {
     /// Overwrites the string in place if its allocation is unshared and has the same length.
     /// Otherwise returns false and changes nothing.
     pub(crate) fn overwrite(&mut self, bytes: &[u8]) -> bool {
-        let Repr::Shared(kept) = &mut self.0 else {
-            return false;
-        };
-        match Arc::get_mut(kept) {
-            // A `Shared` string is longer than any integer, so the new bytes cannot be one.
-            Some(kept) if kept.len() == bytes.len() => {
-                kept.copy_from_slice(bytes);
-                true
+        // Both kinds are longer than any integer, so the new bytes cannot be one.
+        let overwritten = match &mut self.0 {
+            Repr::Shared(kept) if kept.len() == bytes.len() => {
+                Arc::get_mut(kept).map(|kept| kept.copy_from_slice(bytes))
             }
-            _ => false,
-        }
+            Repr::Rope(rope) if rope.length() == bytes.len() => {
+                Arc::get_mut(rope).map(|rope| rope.write(0, bytes))
+            }
+            _ => None,
+        };
+        overwritten.is_some()
     }
 
     /// Moves a short string into the allocation of `outdated`, if it fits exactly and neither is shared.
@@ -383,6 +384,15 @@ impl DataType for StringValue {
 
     fn data_bytes(&self) -> usize {
         StringValue::length(self)
+    }
+
+    #[inline]
+    fn prefetch(&self) {
+        match &self.0 {
+            Repr::Shared(bytes) => prefetch_shared(bytes),
+            Repr::Growing(bytes) => prefetch_shared(bytes),
+            Repr::Integer(_) | Repr::Inline { .. } | Repr::Rope(_) => {}
+        }
     }
 
     fn heap_bytes(&self) -> usize {
@@ -557,6 +567,22 @@ mod tests {
         assert_eq!(string, StringValue::from_bytes(&[b'b'; 100]));
         // A short string may become an integer, which has another representation.
         assert!(!StringValue::from_bytes(b"a").overwrite(b"1"));
+    }
+
+    #[test]
+    fn overwriting_a_long_string_leaves_its_clones_alone() {
+        let length = FLAT_BYTES_MAX + 100;
+        let mut string = StringValue::from_bytes(&vec![1; length]);
+        let clone = string.clone();
+        assert!(!string.overwrite(&vec![2; length]));
+        // The two now have their own ropes, which share all chunks but the first.
+        string.write(0, b"x");
+        for byte in [2, 0, 3] {
+            assert!(string.overwrite(&vec![byte; length]));
+            assert!(string.is(&vec![byte; length]));
+            assert!(clone.is(&vec![1; length]));
+        }
+        assert!(!string.overwrite(&vec![4; length + 1]));
     }
 
     #[test]

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use rdb::{Element, Kind, Writer};
 
 use super::encoding::{self, ZSetDecoder};
+use crate::data::cache::prefetch_shared;
 use crate::data::count::COLLECTION_BYTES;
 use crate::data::tree::{
     Builder, MemberScores, OutOfOrder, Scores, Spot, Strip, StripRange, Tree, TreeIter,
@@ -402,6 +403,14 @@ impl DataType for ZSetValue {
             Repr::Large(trees) => trees.by_member.packed_bytes(),
         };
         COLLECTION_BYTES + self.packed_bytes() + by_member
+    }
+
+    #[inline]
+    fn prefetch(&self) {
+        match &self.0 {
+            Repr::Small(strip) => strip.prefetch_head(),
+            Repr::Large(shared) => prefetch_shared(shared),
+        }
     }
 
     fn heap_bytes(&self) -> usize {
