@@ -43,7 +43,7 @@ pub(super) fn put_length(length: usize, out: &mut impl Write) {
 }
 
 /// Splits off the first record, or returns `None` at the end.
-#[inline]
+#[inline(always)]
 pub(super) fn split_first(records: &[u8]) -> Option<(&[u8], &[u8])> {
     let (&first, rest) = records.split_first()?;
     if first < MEDIUM {
@@ -101,7 +101,7 @@ pub(super) fn put_with_length(bytes: &[u8], out: &mut impl Write) {
 }
 
 /// Splits off bytes written by [`put_with_length`].
-#[inline]
+#[inline(always)]
 pub(super) fn split_with_length(record: &[u8]) -> (&[u8], &[u8]) {
     split_first(record).expect("a record is what its layout wrote")
 }
