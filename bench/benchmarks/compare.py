@@ -5,6 +5,7 @@ its plots and the README's table. A run of named workloads or systems only print
 
   bench/run                    the complete run: about 15 minutes once all is built
   bench/run --resume           continues a complete run that failed or was interrupted; give it the same flags
+  bench/run --quick            three rounds of the comparison of three nodes
   bench/run set-50 get-50      only these workloads
   bench/run set-50-p16 --systems quorate --against PROGRAM
                                compares two builds of Quorate
@@ -47,7 +48,7 @@ PROGRESS = machine.TARGET / "bench-progress.json"
 def arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("works", nargs="*", metavar="WORKLOAD", help=f"some of {' '.join(works.BY_NAME)}")
-    for flag in ("--resume", "--render", "--smoke"):
+    for flag in ("--quick", "--resume", "--render", "--smoke"):
         parser.add_argument(flag, action="store_true")
     parser.add_argument("--build", action="store_true", help="only install and build")
     parser.add_argument("--rounds", type=int, default=pages.ROUNDS_MIN, help="turns of each system at each workload (default: 9)")
@@ -57,6 +58,8 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--dir", help="a directory on a disk, for the data")
     if parser.parse_args().smoke:
         parser.set_defaults(rounds=1, seconds=0.2)
+    if parser.parse_args().quick:
+        parser.set_defaults(rounds=3, works=PAGE_WORKS)
     options = parser.parse_args()
     named = {"quorate", *options.systems.split(",")}
     if unknown := set(options.works) - set(works.BY_NAME) or named - set(USUAL_SYSTEMS):
