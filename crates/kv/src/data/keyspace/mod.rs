@@ -5,7 +5,9 @@
 //! full segment splits at its median key, so uneven positions do no harm. A million keys with one
 //! hash tag need as many segments as a million keys without one.
 //!
-//! All iteration uses this order:
+//! A lookup first tries the key's [hint](hints). The lookups of a batch are [prefetched](mod@prefetch).
+//!
+//! All iteration uses the order of positions:
 //!
 //! - A SCAN cursor is a position. It needs no state on any node and survives splits and merges,
 //!   because a key's position never changes.
