@@ -5,6 +5,9 @@ use std::sync::Arc;
 /// A register, relative to the running function's base.
 pub(crate) type Register = u8;
 
+/// The number of registers that an instruction can name.
+pub(crate) const REGISTER_COUNT: usize = 1 << Register::BITS;
+
 /// An operand: a register, or a constant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Operand(u16);
@@ -22,6 +25,17 @@ impl Operand {
         (index < Self::CONSTANT).then_some(Operand(index | Self::CONSTANT))
     }
 
+    /// Returns the operand's value. `registers` has at most [`REGISTER_COUNT`] elements, so one
+    /// comparison both checks the bounds and recognizes a constant.
+    #[inline(always)]
+    pub(crate) fn select<'a, T>(self, registers: &'a [T], constants: &'a [T]) -> &'a T {
+        let at = usize::from(self.0);
+        match registers.get(at) {
+            Some(register) => register,
+            None => &constants[at.wrapping_sub(usize::from(Self::CONSTANT))],
+        }
+    }
+
     pub(crate) fn unpack(self) -> Result<Register, usize> {
         match self.0 & Self::CONSTANT {
             0 => Ok(self.0 as Register),
@@ -37,6 +51,7 @@ pub(crate) const OPEN: u16 = u16::MAX;
 ///
 /// Jump distances are relative to the next instruction.
 #[derive(Clone, Copy, Debug)]
+#[repr(u8)]
 pub(crate) enum Op {
     Move {
         to: Register,
@@ -92,12 +107,13 @@ pub(crate) enum Op {
         object: Register,
         name: Operand,
     },
-    Arithmetic {
-        to: Register,
-        operator: Arithmetic,
-        left: Operand,
-        right: Operand,
-    },
+    // Each operator is an instruction, which saves the machine a second jump.
+    Add(Calculation),
+    Subtract(Calculation),
+    Multiply(Calculation),
+    Divide(Calculation),
+    Modulo(Calculation),
+    Power(Calculation),
     Negate {
         to: Register,
         from: Register,
@@ -197,6 +213,14 @@ pub(crate) enum Op {
     },
 }
 
+/// The operands of an arithmetic instruction.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Calculation {
+    pub(crate) to: Register,
+    pub(crate) left: Operand,
+    pub(crate) right: Operand,
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Arithmetic {
     Add,
@@ -227,7 +251,7 @@ pub(crate) enum CaptureSource {
 /// The code of a function.
 #[derive(Debug)]
 pub(crate) struct Prototype {
-    pub(crate) code: Vec<Op>,
+    pub(crate) code: Arc<[Op]>,
     /// The source line of each instruction.
     pub(crate) lines: Vec<u32>,
     pub(crate) constants: Vec<Constant>,

@@ -180,7 +180,7 @@ impl Compiler<'_> {
         self.forget_locals(0);
         let state = self.functions.pop().unwrap_or_default();
         Ok(Arc::new(Prototype {
-            code: state.code,
+            code: state.code.into(),
             lines: state.lines,
             constants: state.constants,
             functions: state.functions,

@@ -64,7 +64,7 @@ impl Engine {
         if has_server {
             unlimited(library::newer::install_for_loading(&mut vm, loading));
         }
-        vm.heap.set_mark();
+        vm.set_mark();
         vm.reset();
         vm.heap.meter.rules = rules;
         vm.charge(cost::ENGINE);
@@ -75,8 +75,8 @@ impl Engine {
         vm.registered = Some(Registry::default());
         // The heap becomes permanent, so the program never collects garbage.
         vm.heap.meter.limit(memory_max, false);
-        let loaded = vm.load(&prototype);
-        let main = loaded.and_then(|loaded| vm.main_function(&loaded));
+        let code = vm.load(&prototype);
+        let main = code.and_then(|code| vm.main_function(code));
         vm.start(main.map(|main| (main, [])));
         let exit = vm.run(&mut library::NoHost, vm.steps().saturating_add(steps_max));
         let registered = vm.registered.take().unwrap_or_default();
@@ -91,7 +91,7 @@ impl Engine {
             Exit::Done => {
                 // Every call starts from this heap.
                 engine.base_bytes += code_bytes + engine.bytes();
-                engine.vm.heap.set_mark();
+                engine.vm.set_mark();
                 let functions = registered.all.into_iter().map(|registered| {
                     engine.callbacks.push(registered.callback);
                     registered.function

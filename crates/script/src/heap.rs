@@ -14,13 +14,12 @@ mod table;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::Arc;
 
 use crate::cost;
 use crate::meter::Meter;
 use crate::value::{FunctionId, StringId, TableId, ThreadId, Value};
-use crate::vm::{Loaded, Stop};
-use arena::Arena;
+use crate::vm::{CodeId, Raise, Stop};
+pub(crate) use arena::Arena;
 use collect::Collection;
 pub(crate) use strings::Source;
 use strings::{Found, INLINE_BYTES, Strings};
@@ -39,7 +38,7 @@ const STRING_SLOT_BYTES: usize = 56;
 /// A Lua function: code, and the variables of outer functions that it uses.
 #[derive(Clone, Debug)]
 pub(crate) struct Function {
-    pub(crate) loaded: Arc<Loaded>,
+    pub(crate) code: CodeId,
     pub(crate) captures: Box<[CaptureId]>,
 }
 
@@ -65,7 +64,7 @@ pub(crate) struct Heap {
     spare_strings: usize,
     tables: Arena<Table>,
     /// Tables that the collector has freed.
-    free_tables: Vec<TableId>,
+    free_tables: Vec<u32>,
     functions: Arena<Function>,
     captures: Arena<Capture>,
     /// [`Heap::reset`] restores everything before it.
@@ -183,6 +182,7 @@ impl Heap {
         Ok(self.strings.add(source, found))
     }
 
+    #[inline]
     fn string_bytes(&self, length: usize) -> usize {
         match length {
             _ if self.meter.is_coarse() => 32 + length,
@@ -206,10 +206,10 @@ impl Heap {
         self.meter.allocate(TABLE_BYTES + sizes.bytes())?;
         self.meter.charge(cost::OBJECT);
         let table = Table::new(&self.meter, sizes);
-        let Some(id) = free else {
-            return Ok(TableId(self.tables.push(table)));
+        let Some(id) = free.map(TableId::new) else {
+            return Ok(TableId::new(self.tables.push(table)));
         };
-        self.tables[id.0] = table;
+        self.tables[id.index()] = table;
         Ok(id)
     }
 
@@ -222,38 +222,39 @@ impl Heap {
         for text in texts {
             elements.push(self.string(text)?);
         }
-        Ok(TableId(self.tables.push(Table::of_elements(elements))))
+        Ok(TableId::new(self.tables.push(Table::of_elements(elements))))
     }
 
     #[inline]
     pub(crate) fn table(&self, id: TableId) -> &Table {
-        &self.tables[id.0]
+        &self.tables[id.index()]
     }
 
     pub(crate) fn table_mut(&mut self, id: TableId) -> Result<&mut Table, Stop> {
         self.save(id)?;
-        Ok(&mut self.tables[id.0])
+        Ok(&mut self.tables[id.index()])
     }
 
     /// Saves a table before the mark, for the reset.
     #[inline]
     fn save(&mut self, id: TableId) -> Result<(), Stop> {
-        match (id.0 as usize) < self.mark.tables {
+        match (id.index() as usize) < self.mark.tables {
             true => self.save_permanent(id),
             false => Ok(()),
         }
     }
 
+    #[cold]
     fn save_permanent(&mut self, id: TableId) -> Result<(), Stop> {
         self.meter.charge(cost::OBJECT);
-        if !self.changed_tables.contains_key(&id.0) {
-            let table = &self.tables[id.0];
+        if !self.changed_tables.contains_key(&id.index()) {
+            let table = &self.tables[id.index()];
             if !self.meter.is_coarse() {
                 self.meter.allocate(2 * TABLE_BYTES + table.heap_bytes())?;
             }
             self.meter
                 .charge(4 * cost::OBJECT + cost::copying(table.heap_bytes()));
-            self.changed_tables.insert(id.0, table.clone());
+            self.changed_tables.insert(id.index(), table.clone());
         }
         Ok(())
     }
@@ -270,10 +271,23 @@ impl Heap {
     #[inline]
     fn split(&mut self, id: TableId) -> (&mut Table, Context<'_>) {
         let (strings, meter) = (&self.strings, &self.meter);
-        (&mut self.tables[id.0], Context { strings, meter })
+        (&mut self.tables[id.index()], Context { strings, meter })
     }
 
-    #[inline]
+    /// Charges for reading or writing a key of a table, without its hash chain.
+    #[inline(always)]
+    pub(crate) fn charge_lookup(&self, table: TableId, key: Value) {
+        self.meter.charge(cost::LOOKUP);
+        self.meter.charge_region(move || {
+            let index = match key {
+                Value::Number(index) => index as u32,
+                _ => 0,
+            };
+            u64::from(table.index() / 8) << 32 | u64::from(index / 64)
+        });
+    }
+
+    #[inline(always)]
     pub(crate) fn get(&self, table: TableId, key: Value) -> Value {
         self.table(table).get(self.context(), key)
     }
@@ -319,15 +333,33 @@ impl Heap {
 
     /// Like [`Heap::set`], but leaves the resize of a large table to [`Heap::tidy`]. So this must be
     /// the last access to tables in an instruction or a [piece](crate::vm::Vm::in_pieces).
-    #[inline]
+    #[inline(always)]
     pub(crate) fn set_lazily(&mut self, id: TableId, key: Value, value: Value) -> Result<(), Stop> {
         self.save(id)?;
         let (table, context) = self.split(id);
         if table.set(context, key, value) {
             return Ok(());
         }
-        let sizes = table.sizes_for_key(context.meter, key);
+        self.grow(id, key, value)
+    }
+
+    /// Begins to resize a table that has no room for a key.
+    #[inline(never)]
+    fn grow(&mut self, id: TableId, key: Value, value: Value) -> Result<(), Stop> {
+        let sizes = self.table(id).sizes_for_key(&self.meter, key);
         self.begin_resize(id, sizes, Some((key, value)))
+    }
+
+    /// Like [`Heap::set_lazily`], for a table and a key that a script has chosen.
+    #[inline(always)]
+    pub(crate) fn assign(&mut self, table: TableId, key: Value, value: Value) -> Result<(), Raise> {
+        let refusal = match key {
+            _ if self.table(table).is_readonly => "Attempt to modify a readonly table",
+            Value::Nil => "table index is nil",
+            Value::Number(number) if number.is_nan() => "table index is NaN",
+            _ => return Ok(self.set_lazily(table, key, value)?),
+        };
+        Err(Raise::here(refusal))
     }
 
     pub(crate) fn set_index(
@@ -361,13 +393,14 @@ impl Heap {
         Ok(())
     }
 
+    #[inline(always)]
     fn begin_resize(
         &mut self,
         id: TableId,
         sizes: Sizes,
         extra: Option<(Value, Value)>,
     ) -> Result<(), Stop> {
-        let table = &mut self.tables[id.0];
+        let table = &mut self.tables[id.index()];
         self.meter.fit(table.resize_bytes(sizes))?;
         let (before, after) = (table.heap_bytes(), sizes.bytes());
         if after >= before {
@@ -384,6 +417,7 @@ impl Heap {
         Ok(())
     }
 
+    #[inline(always)]
     fn take_back(&mut self, id: TableId, mut displaced: Displaced) {
         let (table, context) = self.split(id);
         if !table.take_back(context, &mut displaced) {
@@ -397,12 +431,12 @@ impl Heap {
         self.meter.allocate(FUNCTION_BYTES + 4 * captures)?;
         self.meter
             .charge(2 * cost::OBJECT + captures as u64 * cost::ARGUMENT);
-        Ok(FunctionId(self.functions.push(function)))
+        Ok(FunctionId::new(self.functions.push(function)))
     }
 
     #[inline]
     pub(crate) fn function(&self, id: FunctionId) -> &Function {
-        &self.functions[id.0]
+        &self.functions[id.index()]
     }
 
     pub(crate) fn new_capture(&mut self, capture: Capture) -> Result<CaptureId, Stop> {

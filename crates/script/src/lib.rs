@@ -37,8 +37,6 @@ mod syntax;
 mod value;
 mod vm;
 
-use std::sync::Arc;
-
 use resp::Encoder;
 
 pub use flags::Flags;
@@ -48,7 +46,7 @@ pub use syntax::SyntaxError;
 pub use vm::Stop;
 
 use value::Value;
-use vm::{Exit, Loaded, Vm, unlimited};
+use vm::{CodeId, Exit, Vm, unlimited};
 
 /// The name of a script's source in errors.
 const SCRIPT: &str = "user_script";
@@ -122,7 +120,7 @@ pub struct Engine {
 
 /// A compiled script. It belongs to the engine that compiled it.
 #[derive(Clone, Debug)]
-pub struct Program(Arc<Loaded>);
+pub struct Program(CodeId);
 
 /// The result of one slice of a run.
 #[derive(Debug, PartialEq, Eq)]
@@ -154,9 +152,9 @@ impl Engine {
         let inner = unlimited(library::install(&mut vm));
         unlimited(library::install_prelude(&mut vm, &inner));
         for name in [vm.names.keys, vm.names.arguments] {
-            unlimited(vm.heap.set(vm.globals, name, Value::Boolean(false)));
+            unlimited(vm.heap.set(vm.globals, name, Value::False));
         }
-        vm.heap.set_mark();
+        vm.set_mark();
         Engine {
             vm,
             source: SCRIPT,
@@ -179,7 +177,7 @@ impl Engine {
             if self.source == SCRIPT {
                 unlimited(library::newer::raise_version(&mut self.vm));
             }
-            self.vm.heap.set_mark();
+            self.vm.set_mark();
         }
     }
 
@@ -190,9 +188,9 @@ impl Engine {
     pub fn compile(&mut self, source: &[u8]) -> Result<Program, SyntaxError> {
         let prototype = compile::compile(source, SCRIPT, self.vm.heap.meter.rules)?;
         self.vm.reset();
-        let loaded = unlimited(self.vm.load(&prototype));
-        self.vm.heap.set_mark();
-        Ok(Program(loaded))
+        let code = unlimited(self.vm.load(&prototype));
+        self.vm.set_mark();
+        Ok(Program(code))
     }
 
     /// Prepares a run. `seed` seeds the random numbers, and `memory_max` bounds the bytes that the
@@ -211,7 +209,7 @@ impl Engine {
             for (name, list) in names.into_iter().zip(lists) {
                 self.vm.heap.set_for_run(self.vm.globals, name, list);
             }
-            self.vm.main_function(&program.0)
+            self.vm.main_function(program.0)
         });
         self.vm.start(main.map(|main| (main, [])));
     }
@@ -311,6 +309,11 @@ impl Engine {
         [b"ERR ", text].concat()
     }
 }
+
+/// Tells the compiler that a branch is rare, so that it keeps the common path straight.
+#[cold]
+#[inline(always)]
+fn rarely() {}
 
 impl Default for Engine {
     fn default() -> Self {

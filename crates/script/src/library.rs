@@ -215,7 +215,7 @@ pub(crate) enum Prelude {
 pub(crate) fn install(vm: &mut Vm) -> Result<Vec<(&'static str, Value)>, Stop> {
     let mut inner = Vec::new();
     for (at, native) in NATIVES.iter().enumerate() {
-        let function = Value::Native(NativeId(at as u16));
+        let function = Value::Native(NativeId::new(at as u32));
         match native.table {
             PRELUDE => inner.push((native.name, function)),
             "" => vm.heap.set_field(vm.globals, native.name, function)?,
@@ -236,8 +236,8 @@ pub(crate) fn install_prelude(vm: &mut Vm, inner: &[(&'static str, Value)]) -> R
     vm.next_index = function("next_index");
     let source = include_bytes!("prelude.lua");
     let prototype = compile::compile(source, "", Rules::Metered).expect("the prelude compiles");
-    let loaded = vm.load(&prototype)?;
-    let main = vm.main_function(&loaded)?;
+    let code = vm.load(&prototype)?;
+    let main = vm.main_function(code)?;
     vm.start(Ok((main, [function("search"), function("resume_wrapped")])));
     let exit = vm.run(&mut NoHost, u64::MAX);
     assert!(matches!(exit, Exit::Done), "the prelude runs: {exit:?}");
@@ -371,11 +371,13 @@ fn protect(vm: &mut Vm, missing_global: Value) -> Result<(), Stop> {
 
 /// Access to the arguments of library functions, counted from 1.
 impl Vm {
+    #[inline]
     pub(crate) fn has(&self, arguments: Arguments, index: usize) -> bool {
         index <= arguments.count
     }
 
     /// Returns a required argument, which may be nil.
+    #[inline]
     pub(crate) fn any(&self, arguments: Arguments, index: usize) -> Result<Value, Raise> {
         match self.has(arguments, index) {
             true => Ok(self.argument(arguments, index)),
@@ -383,6 +385,7 @@ impl Vm {
         }
     }
 
+    #[cold]
     fn wrong_type(&self, arguments: Arguments, index: usize, expected: &str) -> Raise {
         let found = match self.has(arguments, index) {
             true => self.argument(arguments, index).type_name(),
@@ -391,28 +394,34 @@ impl Vm {
         Raise::Argument(index, format!("{expected} expected, got {found}"))
     }
 
+    #[inline(always)]
     pub(crate) fn number(&self, arguments: Arguments, index: usize) -> Result<f64, Raise> {
         match self.argument(arguments, index) {
             Value::Number(number) => Ok(number),
-            other => {
-                self.spend(0)?;
-                let number = self.to_number(other);
-                number.ok_or_else(|| self.wrong_type(arguments, index, "number"))
-            }
+            _ => self.converted_number(arguments, index),
         }
     }
 
+    fn converted_number(&self, arguments: Arguments, index: usize) -> Result<f64, Raise> {
+        self.spend(0)?;
+        let number = self.to_number(self.argument(arguments, index));
+        number.ok_or_else(|| self.wrong_type(arguments, index, "number"))
+    }
+
+    #[inline]
     pub(crate) fn integer(&self, arguments: Arguments, index: usize) -> Result<i64, Raise> {
         self.number(arguments, index).map(number::to_integer)
     }
 
     /// Returns an integer argument, truncated to 32 bits like a C `int`.
+    #[inline]
     pub(crate) fn int(&self, arguments: Arguments, index: usize) -> Result<i64, Raise> {
         self.integer(arguments, index)
             .map(|integer| i64::from(integer as i32))
     }
 
     /// Returns an `int`, or `default` if the argument is absent or nil.
+    #[inline]
     pub(crate) fn int_or(
         &self,
         arguments: Arguments,
@@ -426,6 +435,7 @@ impl Vm {
     }
 
     /// Returns an integer, or `default` if the argument is absent or nil.
+    #[inline]
     pub(crate) fn integer_or(
         &self,
         arguments: Arguments,
@@ -439,6 +449,7 @@ impl Vm {
     }
 
     /// Returns a string argument. A number is converted.
+    #[inline]
     pub(crate) fn text(&mut self, arguments: Arguments, index: usize) -> Result<StringId, Raise> {
         match self.argument(arguments, index) {
             Value::String(text) => Ok(text),
@@ -456,6 +467,7 @@ impl Vm {
         Ok(String::from_utf8_lossy(text).into_owned())
     }
 
+    #[inline]
     pub(crate) fn table(&self, arguments: Arguments, index: usize) -> Result<TableId, Raise> {
         match self.argument(arguments, index) {
             Value::Table(table) => Ok(table),
@@ -475,11 +487,13 @@ impl Vm {
     }
 
     /// Returns one value.
+    #[inline]
     pub(crate) fn give(&mut self, value: Value) -> Result<Next, Raise> {
         self.results.push(value);
         Ok(Next::Return)
     }
 
+    #[inline]
     pub(crate) fn give_number(&mut self, number: f64) -> Result<Next, Raise> {
         self.give(Value::Number(number))
     }

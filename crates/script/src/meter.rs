@@ -9,7 +9,7 @@
 use std::cell::Cell;
 
 use crate::vm::Stop;
-use crate::{Rules, cost};
+use crate::{Rules, cost, rarely};
 
 /// The first collection happens when a run has allocated this fraction of its limit.
 const FIRST_COLLECTION_DIVISOR: usize = 32;
@@ -126,6 +126,7 @@ impl Meter {
     #[inline]
     pub(crate) fn charge_region(&self, region: impl FnOnce() -> u64) {
         if self.allocated > CACHED_BYTES {
+            rarely();
             let hash = region().wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 40;
             let (line, tag) = (
                 &self.recent[(hash >> 16) as usize % RECENT_REGIONS],

@@ -5,6 +5,9 @@ use std::io::Write as _;
 /// The precision of a number converted to a string: `%.14g`.
 pub(crate) const DIGITS: usize = 14;
 
+/// 2^52. A double from here on has no fraction, so adding this to a smaller one rounds it.
+const ROUNDER: f64 = (1_u64 << 52) as f64;
+
 /// Appends a number as Lua prints it.
 pub(crate) fn write(out: &mut Vec<u8>, number: f64) {
     write_general(out, number, DIGITS, false);
@@ -41,6 +44,20 @@ pub(crate) fn write_general(out: &mut Vec<u8>, number: f64, precision: usize, ke
     if write_special(out, number) {
         return;
     }
+    // A decimal of up to 15 digits survives the way through a double. So if the shortest text has few
+    // enough digits, rounding gives the same. Exact rounding is slowest for just those numbers.
+    if !keeps_zeros && precision <= 15 && (1e-4..1e15).contains(&number.abs()) {
+        let mut buffer = ryu::Buffer::new();
+        let shortest = buffer.format_finite(number);
+        if shortest.len() <= precision + 1 + usize::from(number < 0.0) {
+            return out.extend_from_slice(shortest.as_bytes());
+        }
+    }
+    write_rounded(out, number, precision, keeps_zeros);
+}
+
+/// Like [`write_general`], for a finite number.
+fn write_rounded(out: &mut Vec<u8>, number: f64, precision: usize, keeps_zeros: bool) {
     let text = format!("{:.*e}", precision - 1, number.abs());
     let (digits, exponent) = text.split_once('e').unwrap_or((&text, "0"));
     let exponent: i32 = exponent.parse().unwrap_or(0);
@@ -188,7 +205,26 @@ fn parse_hexadecimal(text: &[u8]) -> Option<f64> {
     (digit_count > 0).then(|| libm::ldexp(number, scale.saturating_add(exponent)))
 }
 
+/// Rounds down. On x86, [`f64::floor`] is a call into the C library, which takes longer.
+#[inline]
+pub(crate) fn floor(number: f64) -> f64 {
+    if number.abs() < ROUNDER {
+        let nearest = (number.abs() + ROUNDER - ROUNDER).copysign(number);
+        return nearest - if nearest > number { 1.0 } else { 0.0 };
+    }
+    number
+}
+
+/// Converts an integer from 0 to 2^52 exactly, and faster than a cast. For any other number, it
+/// returns `None` or a larger result.
+#[inline]
+pub(crate) fn to_index(number: f64) -> Option<u64> {
+    let shifted = number + ROUNDER;
+    (shifted - ROUNDER == number).then(|| shifted.to_bits().wrapping_sub(ROUNDER.to_bits()))
+}
+
 /// Converts to an integer as C does on x86: a value out of range becomes `i64::MIN`.
+#[inline]
 pub(crate) fn to_integer(number: f64) -> i64 {
     match number >= -(2_f64.powi(63)) && number < 2_f64.powi(63) {
         true => number as i64,
@@ -228,6 +264,49 @@ mod tests {
         for (number, expected) in cases {
             assert_eq!(text(number), expected);
         }
+    }
+
+    #[test]
+    fn short_texts_are_the_rounded_ones() {
+        for digits in [
+            1,
+            5,
+            25,
+            195,
+            1_999,
+            1_234_567,
+            99_999_999_999_999,
+            999_999_999_999_999_i64,
+        ] {
+            for exponent in -22..18 {
+                let number: f64 = format!("{digits}e{exponent}").parse().expect("a number");
+                for number in [number, -number, number.next_up(), number.next_down()] {
+                    for precision in 1..=17 {
+                        let (mut ours, mut rounded) = (Vec::new(), Vec::new());
+                        write_general(&mut ours, number, precision, false);
+                        write_rounded(&mut rounded, number, precision, false);
+                        assert_eq!(ours, rounded, "{number} with {precision} digits");
+                    }
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn rounding_agrees_with_the_standard_library() {
+        let powers = (-1_074..=1_024).map(|exponent| libm::ldexp(1.0, exponent));
+        let near = powers.flat_map(|it| [it, it.next_down(), it.next_up(), it + 0.5, it - 1.0]);
+        for number in near.flat_map(|it| [it, -it]) {
+            assert_eq!(
+                floor(number).to_bits(),
+                number.floor().to_bits(),
+                "{number}"
+            );
+            let is_index = number.floor() == number && (0.0..=ROUNDER).contains(&number);
+            let index = to_index(number).filter(|index| *index <= 1 << 52);
+            assert_eq!(index, is_index.then_some(number as u64), "{number}");
+        }
+        assert!(floor(f64::NAN).is_nan() && to_index(f64::NAN).is_none());
     }
 
     #[test]

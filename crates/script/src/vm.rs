@@ -14,14 +14,15 @@
 mod call;
 pub(crate) mod coarse;
 mod execute;
+mod instructions;
 mod operators;
 mod pause;
 mod text;
 
 use std::sync::Arc;
 
-use crate::code::{Constant, Op, Prototype};
-use crate::heap::{Capture, CaptureId, Function, Heap, Source};
+use crate::code::{Constant, OPEN, Op, Prototype};
+use crate::heap::{Arena, Capture, CaptureId, Function, Heap, Source};
 use crate::library::{JsonSettings, Registry};
 use crate::value::{FunctionId, StringId, TableId, ThreadId, Value};
 use crate::{Host, cost};
@@ -72,8 +73,10 @@ pub(crate) struct Vm {
     coarse_step_count: u64,
     /// The limit that the run has reached before its first instruction.
     early_stop: Option<Stop>,
-    /// The constants of code that this run has loaded: roots for the collector.
-    loaded_constants: Vec<Value>,
+    /// All compiled functions. Frames name them by index, so a call counts no references.
+    codes: Arena<Code>,
+    /// The number of codes that outlive runs. The constants of the others are roots for the collector.
+    permanent_codes: usize,
     /// A buffer for replies of commands and for concatenations, kept between uses.
     buffer: Vec<u8>,
     pub(crate) names: Names,
@@ -88,16 +91,21 @@ pub(crate) struct Vm {
     pub(crate) array_mark: Option<crate::library::newer::ArrayMark>,
     /// The functions that a library has registered so far, while it is loaded.
     pub(crate) registered: Option<Registry>,
-    idle: Arc<Loaded>,
 }
 
 /// A prototype whose constants are in the heap.
 #[derive(Debug)]
-pub(crate) struct Loaded {
-    pub(crate) prototype: Arc<Prototype>,
-    pub(crate) constants: Vec<Value>,
-    pub(crate) functions: Vec<Arc<Loaded>>,
+struct Code {
+    prototype: Arc<Prototype>,
+    /// The prototype's code. Every call and return finds it here with one load less.
+    instructions: Arc<[Op]>,
+    constants: Box<[Value]>,
+    functions: Box<[CodeId]>,
 }
+
+/// An index into [`Vm::codes`].
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct CodeId(u32);
 
 /// A coroutine, or the program itself.
 #[derive(Debug, Default)]
@@ -124,9 +132,9 @@ pub(crate) enum ThreadState {
 }
 
 /// A Lua function that runs, or waits for another.
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 struct LuaFrame {
-    loaded: Arc<Loaded>,
+    code: CodeId,
     function: FunctionId,
     /// The stack index of the function itself.
     bottom: usize,
@@ -179,6 +187,12 @@ enum Then {
         first: usize,
         last: usize,
     },
+}
+
+impl Then {
+    fn all_results(to: usize) -> Then {
+        Then::Results { to, wanted: OPEN }
+    }
 }
 
 /// The machine's next step after a function of the library.
@@ -275,7 +289,8 @@ impl Raise {
         Raise::Message(text.into().into_bytes())
     }
 
-    fn here(text: impl Into<String>) -> Raise {
+    #[cold]
+    pub(crate) fn here(text: impl Into<String>) -> Raise {
         Raise::Here(text.into().into_bytes())
     }
 }
@@ -382,7 +397,7 @@ impl Vm {
         };
         let globals = unlimited(heap.new_table(0, 0));
         let prototype = Prototype {
-            code: vec![Op::Return { first: 0, count: 0 }],
+            code: [Op::Return { first: 0, count: 0 }].into(),
             lines: Vec::new(),
             constants: Vec::new(),
             functions: Vec::new(),
@@ -393,10 +408,13 @@ impl Vm {
             source: "".into(),
             names: Vec::new(),
         };
-        let idle = Arc::new(Loaded {
+        // The first code is that of `LuaFrame::IDLE`.
+        let mut codes = Arena::new();
+        codes.push(Code {
+            instructions: Arc::clone(&prototype.code),
             prototype: Arc::new(prototype),
-            constants: Vec::new(),
-            functions: Vec::new(),
+            constants: Box::default(),
+            functions: Box::default(),
         });
         Vm {
             heap,
@@ -408,7 +426,7 @@ impl Vm {
             next_pair: Value::Nil,
             results: Vec::new(),
             thread: Thread::default(),
-            current: ThreadId(0),
+            current: ThreadId::MAIN,
             threads: vec![None],
             paused: None,
             interrupted: None,
@@ -420,7 +438,8 @@ impl Vm {
             deadline: u64::MAX,
             coarse_step_count: 0,
             early_stop: None,
-            loaded_constants: Vec::new(),
+            permanent_codes: codes.len(),
+            codes,
             buffer: Vec::new(),
             names,
             error_line: 0,
@@ -429,53 +448,59 @@ impl Vm {
             json: JsonSettings::default(),
             array_mark: None,
             registered: None,
-            idle,
         }
     }
 
     /// Puts the constants of a prototype into the heap.
-    pub(crate) fn load(&mut self, prototype: &Arc<Prototype>) -> Result<Arc<Loaded>, Stop> {
+    pub(crate) fn load(&mut self, prototype: &Arc<Prototype>) -> Result<CodeId, Stop> {
         let mut constants = Vec::with_capacity(prototype.constants.len());
         for constant in &prototype.constants {
             constants.push(match constant {
                 Constant::Nil => Value::Nil,
-                Constant::Boolean(boolean) => Value::Boolean(*boolean),
+                Constant::Boolean(boolean) => Value::boolean(*boolean),
                 Constant::Number(number) => Value::Number(*number),
                 Constant::String(text) => self.heap.string(text)?,
             });
         }
-        self.loaded_constants.extend(&constants);
         let functions = prototype.functions.iter().map(|inner| self.load(inner));
-        Ok(Arc::new(Loaded {
-            constants,
+        let code = Code {
+            constants: constants.into(),
             functions: functions.collect::<Result<_, _>>()?,
+            instructions: Arc::clone(&prototype.code),
             prototype: Arc::clone(prototype),
-        }))
+        };
+        Ok(CodeId(self.codes.push(code)))
     }
 
     /// The main function of a program.
-    pub(crate) fn main_function(&mut self, loaded: &Arc<Loaded>) -> Result<Value, Stop> {
+    pub(crate) fn main_function(&mut self, code: CodeId) -> Result<Value, Stop> {
         let function = self.heap.new_function(Function {
-            loaded: Arc::clone(loaded),
+            code,
             captures: Box::default(),
         });
         function.map(Value::Function)
     }
 
-    /// Forgets the last run: the next one begins with the state at [`Heap::set_mark`].
+    /// Makes the current heap and code the starting state of every run.
+    pub(crate) fn set_mark(&mut self) {
+        self.heap.set_mark();
+        self.permanent_codes = self.codes.len();
+    }
+
+    /// Forgets the last run: the next one begins with the state at [`Vm::set_mark`].
     pub(crate) fn reset(&mut self) {
         self.heap.reset();
-        empty(&mut self.loaded_constants);
+        self.codes.truncate(self.permanent_codes);
         empty(&mut self.results);
         empty(&mut self.thread.stack);
         empty(&mut self.thread.frames);
         empty(&mut self.thread.open);
         self.thread.depth_max = 0;
         self.thread.state = ThreadState::New;
-        if self.current != ThreadId(0) {
+        if self.current != ThreadId::MAIN {
             self.thread = Thread::default();
         }
-        self.current = ThreadId(0);
+        self.current = ThreadId::MAIN;
         empty(&mut self.threads);
         self.threads.push(None);
         self.paused = None;
@@ -557,6 +582,7 @@ impl Vm {
     }
 
     /// Closes the captured variables in register `from` and above.
+    #[inline]
     fn close(&mut self, from: usize) {
         while let Some(&(register, capture)) = self.thread.open.last()
             && register >= from
@@ -586,26 +612,28 @@ impl Vm {
         Ok(capture)
     }
 
+    #[inline(always)]
     fn get_capture(&self, capture: CaptureId) -> Value {
         match self.heap.capture(capture) {
             Capture::Closed(value) => value,
             Capture::Open { thread, register } => {
                 let thread = match thread == self.current {
                     true => Some(&self.thread),
-                    false => self.threads[thread.0 as usize].as_ref(),
+                    false => self.threads[thread.index() as usize].as_ref(),
                 };
                 thread.map_or(Value::Nil, |thread| thread.stack[register as usize])
             }
         }
     }
 
+    #[inline]
     fn set_capture(&mut self, capture: CaptureId, value: Value) {
         match self.heap.capture(capture) {
             Capture::Closed(_) => self.heap.set_capture(capture, Capture::Closed(value)),
             Capture::Open { thread, register } => {
                 let thread = match thread == self.current {
                     true => Some(&mut self.thread),
-                    false => self.threads[thread.0 as usize].as_mut(),
+                    false => self.threads[thread.index() as usize].as_mut(),
                 };
                 if let Some(thread) = thread {
                     thread.stack[register as usize] = value;
@@ -626,16 +654,32 @@ fn empty<T>(elements: &mut Vec<T>) {
 }
 
 impl LuaFrame {
+    /// A placeholder for when no function runs.
+    const IDLE: LuaFrame = LuaFrame {
+        code: CodeId(0),
+        function: FunctionId::new(0),
+        bottom: 0,
+        base: 0,
+        varargs: 0,
+        next: 0,
+        then: Then::Results { to: 0, wanted: 0 },
+    };
+
+    #[inline]
+    fn prototype<'a>(&self, vm: &'a Vm) -> &'a Prototype {
+        &vm.codes[self.code.0].prototype
+    }
+
     /// Returns the line of the current instruction.
-    fn line(&self) -> u32 {
-        self.loaded.prototype.line(self.next.saturating_sub(1))
+    fn line(&self, vm: &Vm) -> u32 {
+        self.prototype(vm).line(self.next.saturating_sub(1))
     }
 
     /// Returns the source location that prefixes errors. Library functions have none.
-    fn place(&self) -> String {
-        match &*self.loaded.prototype.source {
+    fn place(&self, vm: &Vm) -> String {
+        match &*self.prototype(vm).source {
             "" => String::new(),
-            source => format!("{source}:{}: ", self.line()),
+            source => format!("{source}:{}: ", self.line(vm)),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Code for expressions.
 
 use super::{Compiler, NESTING_MAX, Variable};
-use crate::code::{Constant, NameKind, OPEN, Op, Operand, Register};
+use crate::code::{Arithmetic, Calculation, Constant, NameKind, OPEN, Op, Operand, Register};
 use crate::syntax::SyntaxError;
 use crate::syntax::tree::{Binary, ExpressionId, ExpressionKind, Item};
 
@@ -427,11 +427,14 @@ impl Compiler<'_> {
                 true => target,
                 false => self.reserve(1)?,
             };
-            self.emit(Op::Arithmetic {
-                to,
-                operator,
-                left,
-                right,
+            let calculation = Calculation { to, left, right };
+            self.emit(match operator {
+                Arithmetic::Add => Op::Add(calculation),
+                Arithmetic::Subtract => Op::Subtract(calculation),
+                Arithmetic::Multiply => Op::Multiply(calculation),
+                Arithmetic::Divide => Op::Divide(calculation),
+                Arithmetic::Modulo => Op::Modulo(calculation),
+                Arithmetic::Power => Op::Power(calculation),
             });
             (left, left_id) = (Operand::register(to), None);
         }

@@ -5,10 +5,12 @@
 
 use std::ops::{Index, IndexMut};
 
+use crate::rarely;
+
 const CHUNK_LENGTH: usize = 1_024;
 
 #[derive(Debug)]
-pub(super) struct Arena<T> {
+pub(crate) struct Arena<T> {
     /// The first chunk. Most runs need no other, so it is reached directly.
     first: Vec<T>,
     /// Invariant: all chunks but the last are full, and none of these is empty.
@@ -16,7 +18,7 @@ pub(super) struct Arena<T> {
 }
 
 impl<T> Arena<T> {
-    pub(super) fn new() -> Arena<T> {
+    pub(crate) fn new() -> Arena<T> {
         Arena {
             first: Vec::new(),
             others: Vec::new(),
@@ -24,8 +26,8 @@ impl<T> Arena<T> {
     }
 
     /// Appends an element and returns its index.
-    #[inline]
-    pub(super) fn push(&mut self, element: T) -> u32 {
+    #[inline(always)]
+    pub(crate) fn push(&mut self, element: T) -> u32 {
         let at = self.len();
         if at >= CHUNK_LENGTH && at.is_multiple_of(CHUNK_LENGTH) {
             self.others.push(Vec::with_capacity(CHUNK_LENGTH));
@@ -38,7 +40,7 @@ impl<T> Arena<T> {
     }
 
     #[inline]
-    pub(super) fn truncate(&mut self, length: usize) {
+    pub(crate) fn truncate(&mut self, length: usize) {
         if !self.others.is_empty() {
             self.others
                 .truncate(length.saturating_sub(1) / CHUNK_LENGTH);
@@ -51,7 +53,7 @@ impl<T> Arena<T> {
     }
 
     #[inline]
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.others.len() * CHUNK_LENGTH + self.others.last().unwrap_or(&self.first).len()
     }
 }
@@ -64,7 +66,10 @@ impl<T> Index<u32> for Arena<T> {
         let at = at as usize;
         match at < self.first.len() {
             true => &self.first[at],
-            false => &self.others[at / CHUNK_LENGTH - 1][at % CHUNK_LENGTH],
+            false => {
+                rarely();
+                &self.others[at / CHUNK_LENGTH - 1][at % CHUNK_LENGTH]
+            }
         }
     }
 }
@@ -75,7 +80,10 @@ impl<T> IndexMut<u32> for Arena<T> {
         let at = at as usize;
         match at < self.first.len() {
             true => &mut self.first[at],
-            false => &mut self.others[at / CHUNK_LENGTH - 1][at % CHUNK_LENGTH],
+            false => {
+                rarely();
+                &mut self.others[at / CHUNK_LENGTH - 1][at % CHUNK_LENGTH]
+            }
         }
     }
 }

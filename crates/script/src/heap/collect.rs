@@ -22,7 +22,7 @@ pub(super) struct Collection {
     /// True for each table that is reachable or already free.
     is_kept: Vec<bool>,
     /// Reachable tables whose contents are not visited yet.
-    unvisited: Vec<TableId>,
+    unvisited: Vec<u32>,
     phase: Phase,
 }
 
@@ -46,9 +46,9 @@ impl Heap {
         };
         self.meter.charge_each(self.free_tables.len(), cost::VALUE);
         for id in &self.free_tables {
-            collection.is_kept[id.0 as usize] = true;
+            collection.is_kept[*id as usize] = true;
         }
-        let permanent = (0..self.mark.tables as u32).map(|id| Value::Table(TableId(id)));
+        let permanent = (0..self.mark.tables as u32).map(|id| Value::Table(TableId::new(id)));
         for value in roots.chain(permanent) {
             self.reach(&mut collection, value);
         }
@@ -75,11 +75,11 @@ impl Heap {
                 self.meter.charge(cost::ITEM);
                 self.strings.mark(id);
             }
-            Value::Table(id) if !collection.is_kept[id.0 as usize] => {
+            Value::Table(id) if !collection.is_kept[id.index() as usize] => {
                 self.meter.charge(cost::ITEM);
                 self.meter.charge_access(1);
-                collection.is_kept[id.0 as usize] = true;
-                collection.unvisited.push(id);
+                collection.is_kept[id.index() as usize] = true;
+                collection.unvisited.push(id.index());
             }
             _ => {}
         }
@@ -136,7 +136,7 @@ impl Heap {
             self.meter.charge(cost::ITEM);
             let bytes = TABLE_BYTES + table.heap_bytes();
             self.meter.free(bytes, TABLE_SLOT_BYTES);
-            self.free_tables.push(TableId(id as u32));
+            self.free_tables.push(id as u32);
         }
         match end < self.tables.len() {
             true => Phase::SweepTables { from: end },
@@ -165,7 +165,7 @@ impl Heap {
 impl Collection {
     /// Returns the phase that visits the next table, or else the sweep.
     fn next_table(&mut self) -> Phase {
-        match self.unvisited.pop() {
+        match self.unvisited.pop().map(TableId::new) {
             Some(table) => Phase::MarkTable { table, from: 0 },
             None => Phase::SweepTables { from: 0 },
         }

@@ -84,7 +84,7 @@ impl Strings {
     pub(super) fn add(&mut self, source: Source<'_>, found: Found) -> StringId {
         let id = match found {
             Found::Used(id) => return id,
-            Found::Unused(id) => id.0,
+            Found::Unused(id) => id.index(),
             Found::Absent { digest } => {
                 let bytes = match source {
                     Source::Owned(mut bytes) => {
@@ -98,10 +98,10 @@ impl Strings {
         };
         self.entries[id].is_used = true;
         self.used.push(id);
-        StringId(id)
+        StringId::new(id)
     }
 
-    #[inline]
+    #[inline(always)]
     fn insert(&mut self, bytes: SmallVec<[u8; INLINE_BYTES]>, digest: u32) -> u32 {
         let bucket = self.bucket(digest);
         let entry = Entry {
@@ -154,7 +154,7 @@ impl Strings {
 
     /// Tells the next sweep that a string is reachable.
     pub(super) fn mark(&mut self, id: StringId) {
-        let entry = &mut self.entries[id.0];
+        let entry = &mut self.entries[id.index()];
         entry.is_marked = entry.is_used;
     }
 
@@ -179,19 +179,19 @@ impl Strings {
 
     #[inline]
     pub(crate) fn get(&self, id: StringId) -> &[u8] {
-        &self.entries[id.0].bytes
+        &self.entries[id.index()].bytes
     }
 
+    #[inline]
     pub(crate) fn length(&self, id: StringId) -> usize {
         self.get(id).len()
     }
 
     #[inline]
     pub(crate) fn hash(&self, id: StringId) -> u32 {
-        let entry = &self.entries[id.0];
+        let entry = &self.entries[id.index()];
         if !entry.is_hashed.get() {
-            entry.hash.set(hash(&entry.bytes));
-            entry.is_hashed.set(true);
+            entry.compute_hash();
         }
         entry.hash.get()
     }
@@ -213,8 +213,8 @@ impl Strings {
             let entry = &self.entries[at];
             if entry.digest == digest && entry.bytes[..] == *bytes {
                 return match entry.is_used {
-                    true => Found::Used(StringId(at)),
-                    false => Found::Unused(StringId(at)),
+                    true => Found::Used(StringId::new(at)),
+                    false => Found::Unused(StringId::new(at)),
                 };
             }
             at = entry.next;
@@ -252,6 +252,14 @@ impl Strings {
     }
 }
 
+impl Entry {
+    #[cold]
+    fn compute_hash(&self) {
+        self.hash.set(hash(&self.bytes));
+        self.is_hashed.set(true);
+    }
+}
+
 /// Hashes a string for interning. Chains depend on earlier runs, so their length cannot be charged.
 /// Lua's hash would make long chains of short binary strings.
 #[inline]
@@ -262,9 +270,12 @@ fn digest(bytes: &[u8]) -> u32 {
     };
     let (words, rest) = bytes.as_chunks();
     let words = words.iter().map(|word| u64::from_le_bytes(*word));
-    let rest = match bytes.last_chunk() {
-        Some(last) => u64::from_le_bytes(*last),
-        None => rest
+    let rest = match (bytes.last_chunk(), rest.first_chunk(), rest.last_chunk()) {
+        (Some(last), ..) => u64::from_le_bytes(*last),
+        (_, Some(first), Some(last)) => {
+            u64::from(u32::from_le_bytes(*first)) << 32 | u64::from(u32::from_le_bytes(*last))
+        }
+        _ => rest
             .iter()
             .fold(0, |word, byte| word << 8 | u64::from(*byte)),
     };

@@ -7,9 +7,9 @@
 //! address: the order is then the same on every replica.
 
 use super::strings::Strings;
-use crate::cost;
 use crate::meter::Meter;
 use crate::value::{TableId, Value};
+use crate::{cost, number};
 
 /// Marks the end of a chain.
 const NONE: u32 = u32::MAX;
@@ -46,7 +46,7 @@ pub(crate) struct Table {
     /// The hash part. Its length is zero or a power of two.
     nodes: Vec<Node>,
     /// All nodes from here on are taken.
-    last_free: usize,
+    last_free: u32,
     pub(crate) metatable: Option<TableId>,
     /// Set for the library's tables: a script that changes one gets an error.
     pub(crate) is_readonly: bool,
@@ -101,6 +101,7 @@ enum Slot {
 }
 
 impl Table {
+    #[inline(always)]
     pub(super) fn new(meter: &Meter, sizes: Sizes) -> Table {
         let mut table = Table::default();
         table.grow_array(meter, sizes.array);
@@ -116,7 +117,7 @@ impl Table {
     }
 
     /// Sets a key that is neither nil nor NaN. Returns false if the table must grow first.
-    #[inline]
+    #[inline(always)]
     pub(super) fn set(&mut self, context: Context<'_>, key: Value, value: Value) -> bool {
         match self.find(context, key) {
             Some(Slot::Array(at)) => self.array[at] = value,
@@ -127,6 +128,7 @@ impl Table {
     }
 
     /// Gives both parts new sizes. The table is incomplete until [`Table::take_back`] has finished.
+    #[inline(always)]
     pub(super) fn resize(
         &mut self,
         meter: &Meter,
@@ -151,6 +153,7 @@ impl Table {
     }
 
     /// Moves some displaced pairs back. Returns true when none are left.
+    #[inline(always)]
     pub(super) fn take_back(&mut self, context: Context<'_>, rest: &mut Displaced) -> bool {
         for _ in 0..PAIRS_PER_PIECE {
             let (key, value) = if let Some(value) = rest.elements.get(rest.elements_moved) {
@@ -207,7 +210,7 @@ impl Table {
         !self.nodes.is_empty()
     }
 
-    #[inline]
+    #[inline(always)]
     pub(super) fn get(&self, context: Context<'_>, key: Value) -> Value {
         match self.find(context, key) {
             Some(Slot::Array(at)) => self.array[at],
@@ -217,6 +220,7 @@ impl Table {
     }
 
     /// The element at `index`, counted from 1.
+    #[inline]
     pub(super) fn get_index(&self, context: Context<'_>, index: usize) -> Value {
         match self.array.get(index.wrapping_sub(1)) {
             Some(value) => *value,
@@ -234,7 +238,13 @@ impl Table {
         };
         let size = self.array.len();
         if size > 0 && self.array[size - 1].is_nil() {
-            return border_between(0, size, is_nil);
+            let mut work = 0;
+            let border = border_between(0, size, |index| {
+                work += cost::NODE;
+                self.array[index - 1].is_nil()
+            });
+            context.meter.charge(work);
+            return border;
         }
         if self.nodes.is_empty() {
             return size;
@@ -282,9 +292,8 @@ impl Table {
         let Value::Number(number) = key else {
             return None;
         };
-        let index = number as u32;
-        let at = (index as usize).wrapping_sub(1);
-        (f64::from(index) == number && at < self.array.len()).then_some(at)
+        let at = number::to_index(number)?.wrapping_sub(1);
+        (at < self.array.len() as u64).then_some(at as usize)
     }
 
     #[inline(always)]
@@ -338,6 +347,7 @@ impl Table {
         }
     }
 
+    #[inline]
     fn node_price(&self) -> u64 {
         match self.nodes.len() > CACHED_NODES {
             true => cost::NODE + cost::MISS,
@@ -346,21 +356,22 @@ impl Table {
     }
 
     /// Returns the node that a key hashes to.
+    #[inline(always)]
     fn main_position(&self, strings: &Strings, key: Value) -> usize {
         let mask = self.nodes.len() - 1;
-        let by_remainder = |hash: u32| hash as usize % (mask | 1);
+        let by_remainder = |hash: u32| (hash % (mask as u32 | 1)) as usize;
         match key {
-            Value::Number(0.0) | Value::Nil => 0,
+            Value::Number(0.0) | Value::Nil | Value::False => 0,
             Value::Number(number) => {
                 let bits = number.to_bits();
                 by_remainder((bits as u32).wrapping_add((bits >> 32) as u32))
             }
             Value::String(id) => strings.hash(id) as usize & mask,
-            Value::Boolean(boolean) => usize::from(boolean) & mask,
-            Value::Table(id) => by_remainder(id.0.wrapping_mul(64)),
-            Value::Function(id) => by_remainder(id.0.wrapping_mul(64).wrapping_add(16)),
-            Value::Native(id) => by_remainder(u32::from(id.0).wrapping_mul(64).wrapping_add(32)),
-            Value::Thread(id) => by_remainder(id.0.wrapping_mul(64).wrapping_add(48)),
+            Value::True => 1 & mask,
+            Value::Table(id) => by_remainder(id.index().wrapping_mul(64)),
+            Value::Function(id) => by_remainder(id.index().wrapping_mul(64).wrapping_add(16)),
+            Value::Native(id) => by_remainder(id.index().wrapping_mul(64).wrapping_add(32)),
+            Value::Thread(id) => by_remainder(id.index().wrapping_mul(64).wrapping_add(48)),
             Value::Null => 0,
         }
     }
@@ -406,8 +417,9 @@ impl Table {
     fn free_node(&mut self) -> Option<usize> {
         while self.last_free > 0 {
             self.last_free -= 1;
-            if self.nodes[self.last_free].key.is_nil() {
-                return Some(self.last_free);
+            let at = self.last_free as usize;
+            if self.nodes[at].key.is_nil() {
+                return Some(at);
             }
         }
         None
@@ -446,21 +458,25 @@ impl Table {
         Sizes::new(array, total - in_array)
     }
 
+    #[inline(always)]
     fn grow_array(&mut self, meter: &Meter, length: usize) {
         let missing = length - self.array.len();
         if missing == 0 {
             return;
         }
         meter.charge(cost::OBJECT + 2 * missing as u64 * cost::SLOT);
-        if length > self.array.capacity() {
+        if self.array.capacity() == 0 {
+            self.array = Vec::with_capacity(length);
+        } else if length > self.array.capacity() {
             // A long constructor grows its table by a few elements at a time.
             self.array.reserve_exact(missing.max(length / 16));
         }
         self.array.resize(length, Value::Nil);
     }
 
+    #[inline(always)]
     fn make_nodes(&mut self, meter: &Meter, count: usize) {
-        self.last_free = count;
+        self.last_free = count as u32;
         if count > 0 {
             meter.charge(cost::OBJECT + 3 * count as u64 * cost::SLOT);
             self.nodes = vec![FREE; count];
@@ -469,7 +485,8 @@ impl Table {
 }
 
 /// Finds a border between `low`, which has a value or is 0, and `high`, which has none.
-fn border_between(mut low: usize, mut high: usize, is_nil: impl Fn(usize) -> bool) -> usize {
+#[inline]
+fn border_between(mut low: usize, mut high: usize, mut is_nil: impl FnMut(usize) -> bool) -> usize {
     while high - low > 1 {
         let middle = low.midpoint(high);
         match is_nil(middle) {
@@ -485,8 +502,10 @@ fn array_index(key: Value) -> Option<usize> {
     let Value::Number(number) = key else {
         return None;
     };
-    let index = number as usize;
-    (index as f64 == number && (1..=1 << ARRAY_BITS_MAX).contains(&index)).then_some(index)
+    let index = number::to_index(number)?;
+    (1..=1 << ARRAY_BITS_MAX)
+        .contains(&index)
+        .then_some(index as usize)
 }
 
 fn ceil_log2(index: usize) -> usize {
@@ -533,7 +552,7 @@ mod tests {
                 .expect("no limit");
         };
         for index in 1..=1_000 {
-            set(&mut heap, f64::from(index), Value::Boolean(true));
+            set(&mut heap, f64::from(index), Value::True);
         }
         for index in 1_000..2_000 {
             set(&mut heap, f64::from(index) + 0.5, Value::Null);
@@ -545,7 +564,7 @@ mod tests {
             assert_eq!(heap.border(table), index - 1);
         }
         assert_eq!(walk(&heap, table), 1_000);
-        assert_eq!(heap.slot_after(table, Value::Boolean(true)), None);
+        assert_eq!(heap.slot_after(table, Value::True), None);
     }
 
     #[test]

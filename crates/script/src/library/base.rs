@@ -37,7 +37,7 @@ pub(super) fn collect_garbage(vm: &mut Vm, _: &mut dyn Host, arguments: Argument
     let option = vm.text(arguments, 1)?;
     match vm.heap.bytes(option) {
         b"count" => vm.give_number(KILOBYTES),
-        b"step" => vm.give(Value::Boolean(true)),
+        b"step" => vm.give(Value::True),
         b"collect" | b"stop" | b"restart" | b"setpause" | b"setstepmul" => vm.give_number(0.0),
         _ => {
             let option = vm.quoted(option)?;
@@ -156,8 +156,8 @@ pub(super) fn load_string(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -
     })?;
     match compiled {
         Ok(prototype) => {
-            let loaded = vm.load(&prototype)?;
-            let function = vm.main_function(&loaded)?;
+            let code = vm.load(&prototype)?;
+            let function = vm.main_function(code)?;
             vm.results.push(function);
         }
         Err(error) => {
@@ -202,13 +202,13 @@ pub(super) fn protected_call_with_handler(
 
 pub(super) fn raw_equal(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Outcome {
     let is_equal = vm.any(arguments, 1)? == vm.any(arguments, 2)?;
-    vm.give(Value::Boolean(is_equal))
+    vm.give(Value::boolean(is_equal))
 }
 
 pub(super) fn raw_get(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Outcome {
     let table = vm.table(arguments, 1)?;
     let key = vm.any(arguments, 2)?;
-    vm.charge_lookup(table, key);
+    vm.heap.charge_lookup(table, key);
     let value = vm.heap.get(table, key);
     vm.give(value)
 }
@@ -216,7 +216,7 @@ pub(super) fn raw_get(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Ou
 pub(super) fn raw_set(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Outcome {
     let table = vm.table(arguments, 1)?;
     let (key, value) = (vm.any(arguments, 2)?, vm.any(arguments, 3)?);
-    vm.charge_lookup(table, key);
+    vm.heap.charge_lookup(table, key);
     vm.raw_set(table, key, value)?;
     vm.give(Value::Table(table))
 }
@@ -309,13 +309,10 @@ fn text_of(value: Value) -> Vec<u8> {
     let kind = value.type_name();
     let place = match value {
         Value::Nil => return b"nil".into(),
-        Value::Boolean(boolean) => return boolean.to_string().into_bytes(),
+        Value::False => return b"false".into(),
+        Value::True => return b"true".into(),
         Value::Null => return b"userdata: (nil)".into(),
-        Value::Number(_) | Value::String(_) => 0,
-        Value::Table(id) => id.0,
-        Value::Function(id) => id.0,
-        Value::Native(id) => u32::from(id.0),
-        Value::Thread(id) => id.0,
+        object => object.index(),
     };
     // As wide as an address of a 64-bit program.
     format!(

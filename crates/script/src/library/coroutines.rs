@@ -48,7 +48,7 @@ pub(super) fn resume_wrapped(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments
 
 pub(super) fn running(vm: &mut Vm, _: &mut dyn Host, _: Arguments) -> Outcome {
     match vm.current_thread() {
-        ThreadId(0) => vm.give(Value::Nil),
+        thread if thread == ThreadId::MAIN => vm.give(Value::Nil),
         thread => vm.give(Value::Thread(thread)),
     }
 }

@@ -146,8 +146,9 @@ fn convert_number(
         }
         Some(b'd' | b'i') => {
             let value = vm.integer(arguments, index)?;
-            let digits = value.unsigned_abs().to_string();
-            specification.integer(out, value < 0, "", &digits, true);
+            let mut buffer = itoa::Buffer::new();
+            let digits = buffer.format(value.unsigned_abs());
+            specification.integer(out, value < 0, "", digits, true);
         }
         Some(letter @ (b'o' | b'u' | b'x' | b'X')) => {
             let number = vm.number(arguments, index)?;
@@ -228,8 +229,9 @@ impl Specification {
         };
         let precision = self.precision.unwrap_or(1);
         let digits = match (precision, digits) {
-            (0, "0") => String::new(),
-            _ => format!("{digits:0>precision$}"),
+            (0, "0") => "",
+            _ if digits.len() >= precision => digits,
+            _ => &format!("{digits:0>precision$}"),
         };
         let may_have_zeros = self.precision.is_none();
         self.pad(out, sign.as_bytes(), digits.as_bytes(), may_have_zeros);

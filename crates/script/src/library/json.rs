@@ -78,10 +78,10 @@ fn integer_setting(
 const INTEGERS: (i64, i64) = (0, i32::MAX as i64);
 
 pub(super) fn encode_sparse_array(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Outcome {
-    if let Value::Boolean(convert) = vm.argument(arguments, 1) {
-        vm.json.sparse_convert = convert;
+    if let convert @ (Value::False | Value::True) = vm.argument(arguments, 1) {
+        vm.json.sparse_convert = convert.is_truthy();
     }
-    vm.results.push(Value::Boolean(vm.json.sparse_convert));
+    vm.results.push(Value::boolean(vm.json.sparse_convert));
     integer_setting(vm, arguments, 2, INTEGERS, |it| &mut it.sparse_ratio)?;
     integer_setting(vm, arguments, 3, INTEGERS, |it| &mut it.sparse_safe)?;
     Ok(Next::Return)
@@ -110,7 +110,7 @@ pub(super) fn encode_number_precision(
 
 /// There is no buffer to keep.
 pub(super) fn encode_keep_buffer(vm: &mut Vm, _: &mut dyn Host, _: Arguments) -> Outcome {
-    vm.give(Value::Boolean(true))
+    vm.give(Value::True)
 }
 
 pub(super) fn encode_invalid_numbers(
@@ -120,8 +120,8 @@ pub(super) fn encode_invalid_numbers(
 ) -> Outcome {
     match vm.argument(arguments, 1) {
         Value::Nil => {}
-        Value::Boolean(true) => vm.json.encode_invalid = Invalid::Write,
-        Value::Boolean(false) => vm.json.encode_invalid = Invalid::Error,
+        Value::True => vm.json.encode_invalid = Invalid::Write,
+        Value::False => vm.json.encode_invalid = Invalid::Error,
         _ => {
             let option = vm.text(arguments, 1)?;
             vm.json.encode_invalid = match vm.heap.bytes(option) {
@@ -136,8 +136,8 @@ pub(super) fn encode_invalid_numbers(
         }
     }
     match vm.json.encode_invalid {
-        Invalid::Error => vm.give(Value::Boolean(false)),
-        Invalid::Write => vm.give(Value::Boolean(true)),
+        Invalid::Error => vm.give(Value::False),
+        Invalid::Write => vm.give(Value::True),
         Invalid::Null => vm.give_text(b"null"),
     }
 }
@@ -147,10 +147,10 @@ pub(super) fn decode_invalid_numbers(
     _: &mut dyn Host,
     arguments: Arguments,
 ) -> Outcome {
-    if let Value::Boolean(may) = vm.argument(arguments, 1) {
-        vm.json.decode_invalid = may;
+    if let may @ (Value::False | Value::True) = vm.argument(arguments, 1) {
+        vm.json.decode_invalid = may.is_truthy();
     }
-    vm.give(Value::Boolean(vm.json.decode_invalid))
+    vm.give(Value::boolean(vm.json.decode_invalid))
 }
 
 pub(super) fn decode_array_with_array_mt(
@@ -158,10 +158,10 @@ pub(super) fn decode_array_with_array_mt(
     _: &mut dyn Host,
     arguments: Arguments,
 ) -> Outcome {
-    if let Value::Boolean(marks) = vm.argument(arguments, 1) {
-        vm.json.marks_arrays = marks;
+    if let marks @ (Value::False | Value::True) = vm.argument(arguments, 1) {
+        vm.json.marks_arrays = marks.is_truthy();
     }
-    vm.give(Value::Boolean(vm.json.marks_arrays))
+    vm.give(Value::boolean(vm.json.marks_arrays))
 }
 
 /// Returns a copy of the `cjson` table that shares its settings.

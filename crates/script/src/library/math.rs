@@ -1,6 +1,6 @@
 //! The table `math`. Functions that processors and C libraries compute differently come from `libm`.
 
-use crate::number::to_integer;
+use crate::number::{self, to_integer};
 use crate::value::Value;
 use crate::vm::{Arguments, Next, Raise, Vm};
 use crate::{Host, cost};
@@ -30,7 +30,7 @@ functions! {
     cosh: libm::cosh, series;
     deg: |number| number / (std::f64::consts::PI / 180.0), simple;
     exp: libm::exp, series;
-    floor: f64::floor, simple;
+    floor: number::floor, simple;
     log: libm::log, series;
     log10: libm::log10, series;
     rad: |number| number * (std::f64::consts::PI / 180.0), simple;

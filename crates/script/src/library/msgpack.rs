@@ -83,7 +83,8 @@ fn next_value(vm: &Vm, rest: &mut Rest) -> Option<Value> {
 
 fn write_scalar(vm: &Vm, value: Value, out: &mut Text) -> Result<(), Raise> {
     match value {
-        Value::Boolean(boolean) => out.push(vm, &[0xc2 + u8::from(boolean)])?,
+        Value::False => out.push(vm, &[0xc2])?,
+        Value::True => out.push(vm, &[0xc3])?,
         Value::Number(number) => write_number(number, out.reserve(vm, HEAD_BYTES_MAX)?),
         Value::String(text) => {
             let text = vm.heap.bytes(text);
@@ -278,7 +279,7 @@ impl Reader {
             None => Value::Number((parent.stored + 1) as f64),
         };
         parent.stored += 1;
-        vm.raw_set_lazily(parent.table, key, value)?;
+        vm.heap.assign(parent.table, key, value)?;
         Ok(None)
     }
 
@@ -308,7 +309,7 @@ impl Reader {
             0x00..=0x7f => Value::Number(f64::from(tag)),
             0xe0..=0xff => Value::Number(f64::from(tag as i8)),
             0xc0 => Value::Nil,
-            0xc2 | 0xc3 => Value::Boolean(tag == 0xc3),
+            0xc2 | 0xc3 => Value::boolean(tag == 0xc3),
             0xca => Value::Number(f64::from(f32::from_bits(self.unsigned(vm, 4)? as u32))),
             0xcb => Value::Number(f64::from_bits(self.unsigned(vm, 8)?)),
             0xcc..=0xcf => Value::Number(self.unsigned(vm, 1 << (tag - 0xcc))? as f64),

@@ -36,7 +36,7 @@ pub(crate) fn install(vm: &mut Vm) -> Result<ArrayMark, Stop> {
     }
     let metatable = vm.heap.new_table(0, 0)?;
     let field = vm.heap.string(b"__is_cjson_array")?;
-    vm.heap.set(metatable, field, Value::Boolean(true))?;
+    vm.heap.set(metatable, field, Value::True)?;
     for table in [os, metatable] {
         vm.heap.table_mut(table)?.is_readonly = true;
     }
@@ -67,5 +67,5 @@ fn native(name: &str) -> Value {
     let place = NATIVES
         .iter()
         .position(|it| (it.table, it.name) == (PRELUDE, name));
-    Value::Native(NativeId(place.expect("a native function") as u16))
+    Value::Native(NativeId::new(place.expect("a native function") as u32))
 }

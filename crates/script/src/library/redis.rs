@@ -95,6 +95,7 @@ fn command(
 
 /// Converts the numbers among the arguments of a command to strings, in place. Returns an error
 /// reply if an argument has another type.
+#[inline(always)]
 fn convert_arguments(vm: &mut Vm, arguments: Arguments) -> Result<Option<Value>, Raise> {
     if arguments.count == 0 {
         let text = "Please specify at least one argument for this redis lib call";
@@ -117,6 +118,7 @@ fn convert_arguments(vm: &mut Vm, arguments: Arguments) -> Result<Option<Value>,
 }
 
 /// The bytes of the arguments, after [`convert_arguments`].
+#[inline(always)]
 fn texts(vm: &Vm, arguments: Arguments) -> SmallVec<[&[u8]; 8]> {
     let mut texts = SmallVec::new();
     for index in 1..=arguments.count {
@@ -278,14 +280,14 @@ pub(super) fn acl_check_cmd(vm: &mut Vm, host: &mut dyn Host, arguments: Argumen
     let may_call = host.may_call(&texts);
     drop(texts);
     match may_call {
-        Some(may) => vm.give(Value::Boolean(may)),
+        Some(may) => vm.give(Value::boolean(may)),
         None => fail(vm, "Invalid command passed to redis.acl_check_cmd()"),
     }
 }
 
 /// Scripts are always replicated whole, so there is nothing to switch.
 pub(super) fn replicate_commands(vm: &mut Vm, _: &mut dyn Host, _: Arguments) -> Outcome {
-    vm.give(Value::Boolean(true))
+    vm.give(Value::True)
 }
 
 pub(super) fn set_repl(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Outcome {
@@ -307,7 +309,7 @@ pub(super) fn set_repl(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> O
 
 /// There is no debugger to stop in.
 pub(super) fn breakpoint(vm: &mut Vm, _: &mut dyn Host, _: Arguments) -> Outcome {
-    vm.give(Value::Boolean(false))
+    vm.give(Value::False)
 }
 
 pub(super) fn debug(_: &mut Vm, _: &mut dyn Host, _: Arguments) -> Outcome {

@@ -86,7 +86,7 @@ pub(super) fn maxn(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Outco
 /// Sets an element as the C API does, so errors have no source location.
 fn set(vm: &mut Vm, table: TableId, index: i64, value: Value) -> Result<(), Raise> {
     vm.charge(2 * cost::LOOKUP);
-    vm.raw_set_lazily(table, Value::Number(index as f64), value)
+    vm.heap.assign(table, Value::Number(index as f64), value)
 }
 
 pub(super) fn insert(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Outcome {

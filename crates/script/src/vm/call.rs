@@ -1,18 +1,17 @@
 //! Calls, returns, errors and coroutines.
 
 use std::mem;
-use std::sync::Arc;
 
 use super::coarse::{BYTES_PER_STEP, VALUES_PER_STEP};
 use super::{
     Arguments, CALLS_MAX, Call, Flow, Frame, LuaFrame, Next, Raise, Stop, Then, Thread,
     ThreadState, Uncaught, Vm,
 };
-use crate::code::OPEN;
+use crate::code::{OPEN, Prototype};
 use crate::heap::Source;
 use crate::library::NATIVES;
 use crate::value::{FunctionId, NativeId, StringId, ThreadId, Value};
-use crate::{Host, cost};
+use crate::{Host, cost, rarely};
 
 /// The longest chain of library functions that call each other, as in PUC Lua.
 const DELEGATIONS_MAX: usize = 200;
@@ -24,9 +23,17 @@ const SLOT_BYTES: usize = 48;
 const FRAME_BYTES: usize = 160;
 const THREAD_BYTES: usize = 512;
 
+/// The result of one attempt to call a value.
+enum Called {
+    Flow(Flow),
+    /// A library function or a metamethod has passed the call on.
+    Passed(Call),
+}
+
 impl Vm {
     /// Calls the value at `at` from the running function. The `count` values after it are the
     /// arguments.
+    #[inline(always)]
     pub(super) fn call(
         &mut self,
         host: &mut dyn Host,
@@ -35,184 +42,234 @@ impl Vm {
         count: usize,
         then: Then,
     ) -> Result<Flow, Raise> {
-        self.call_from(host, frame, Call::new(at, count, then, true))
+        match self.attempt(host, frame, Call::new(at, count, then, true))? {
+            Called::Flow(flow) => Ok(flow),
+            Called::Passed(call) => self.call_from(host, frame, call),
+        }
+    }
+
+    /// Calls the value at `at`. A Lua function replaces the running one.
+    #[inline(never)]
+    pub(super) fn tail_call(
+        &mut self,
+        host: &mut dyn Host,
+        frame: &mut LuaFrame,
+        at: usize,
+        count: usize,
+    ) -> Result<Flow, Raise> {
+        let Value::Function(function) = self.thread.stack[at] else {
+            // The next instruction returns the results.
+            let call = Call::new(at, count, Then::all_results(at), true);
+            return self.call_from(host, frame, call);
+        };
+        self.close(frame.base);
+        self.thread.stack.copy_within(at..=at + count, frame.bottom);
+        *frame = self.enter(function, frame.bottom, count, frame.then)?;
+        Ok(Flow::Other)
     }
 
     pub(super) fn call_from(
         &mut self,
         host: &mut dyn Host,
         frame: &mut LuaFrame,
-        call: Call,
+        mut call: Call,
     ) -> Result<Flow, Raise> {
-        let Call {
-            mut at,
-            mut count,
-            mut then,
-            mut is_direct,
-            mut delegations,
-        } = call;
         loop {
-            let function = self.thread.stack[at];
-            let native = match function {
-                Value::Function(function) => {
-                    let entered = self.enter(function, at, count, then)?;
-                    let caller = mem::replace(frame, entered);
-                    if is_direct {
-                        self.push_frame(Frame::Lua(caller))?;
-                    }
-                    return Ok(Flow::Other);
-                }
-                Value::Native(native) => native,
-                other => {
-                    let handler = self.metamethod(other, self.events.call);
-                    if !matches!(handler, Value::Function(_) | Value::Native(_)) {
-                        return Err(self.call_error(frame, at, is_direct));
-                    }
-                    let end = at + count + 2;
-                    self.grow_stack(end)?;
-                    self.charge(cost::OPERATOR + count as u64 * cost::VALUE);
-                    self.thread.stack.copy_within(at..end - 1, at + 1);
-                    self.thread.stack[at] = handler;
-                    count += 1;
-                    continue;
-                }
-            };
-            let next = self.call_native(host, native, Arguments { at, count });
-            if matches!(next, Err(Raise::Interrupt)) {
-                self.interrupted = Some(Call {
-                    at,
-                    count,
-                    then,
-                    is_direct,
-                    delegations,
-                });
-                return Err(Raise::Interrupt);
-            }
-            self.coarse_steps(self.results.len() / VALUES_PER_STEP);
-            if next.is_err() {
-                // A failing function may have read its arguments without charging steps.
-                (1..=count).for_each(|index| self.coarse_text(self.thread.stack[at + index]));
-            }
-            let next = next.map_err(|raise| match is_direct {
-                true => named(raise, frame, at),
-                false => plain(raise),
-            })?;
-            match next {
-                Next::Return => {
-                    return match is_direct {
-                        true => self.deliver(host, frame, then),
-                        false => self.return_to(host, frame, then),
-                    };
-                }
-                Next::Call => {
-                    // `tostring` as its own metamethod would loop here without taking a step.
-                    delegations += 1;
-                    if delegations > DELEGATIONS_MAX {
-                        return Err(Raise::Plain(b"C stack overflow".into()));
-                    }
-                    self.coarse_steps(1);
-                    count = self.results.len() - 1;
-                    self.put_results(at)?;
-                    continue;
-                }
-                Next::Protect | Next::ProtectWith => {
-                    let handler = match next {
-                        // Nil stands for `pcall`, which has no handler.
-                        Next::ProtectWith => match self.thread.stack[at + 2] {
-                            Value::Nil => Value::Boolean(false),
-                            handler => handler,
-                        },
-                        _ => Value::Nil,
-                    };
-                    self.suspend(frame, &mut is_direct)?;
-                    let protected = Frame::Protected { at, handler, then };
-                    self.push_frame(protected)?;
-                    if self.thread.frames.len() > CALLS_MAX {
-                        return Err(Raise::Plain(b"stack overflow".into()));
-                    }
-                    count = match next {
-                        Next::ProtectWith => 0,
-                        _ => count - 1,
-                    };
-                    at += 1;
-                    then = Then::Results {
-                        to: at,
-                        wanted: OPEN,
-                    };
-                }
-                Next::Resume { thread, wraps } => {
-                    let state = self.thread_state(thread);
-                    if !matches!(state, ThreadState::New | ThreadState::Yielded) {
-                        let what = match state {
-                            ThreadState::Dead => "dead",
-                            _ => "non-suspended",
-                        };
-                        let message = format!("cannot resume {what} coroutine");
-                        if wraps {
-                            return Err(Raise::message(message));
-                        }
-                        let message = self.heap.string(message.as_bytes())?;
-                        self.results.clear();
-                        self.results.extend([Value::Boolean(false), message]);
-                        return match is_direct {
-                            true => self.deliver(host, frame, then),
-                            false => self.return_to(host, frame, then),
-                        };
-                    }
-                    self.suspend(frame, &mut is_direct)?;
-                    let resumer = self.current;
-                    self.switch(thread, ThreadState::Waiting);
-                    let resuming = Frame::Resuming {
-                        resumer,
-                        wraps,
-                        then,
-                    };
-                    if state == ThreadState::New {
-                        // The function is at the bottom of its stack.
-                        self.push_frame(resuming)?;
-                        count = self.results.len();
-                        self.put_results(1)?;
-                        at = 0;
-                        then = Then::Results {
-                            to: 0,
-                            wanted: OPEN,
-                        };
-                        continue;
-                    }
-                    let Some(Frame::Yielding { then }) = self.thread.frames.pop() else {
-                        unreachable!("a thread that has yielded waits for values");
-                    };
-                    self.thread.frames.insert(0, resuming);
-                    return self.return_to(host, frame, then);
-                }
-                Next::Yield => {
-                    let Some(Frame::Resuming { .. }) = self.thread.frames.first() else {
-                        let message = "attempt to yield across metamethod/C-call boundary";
-                        return Err(Raise::Plain(message.into()));
-                    };
-                    self.suspend(frame, &mut is_direct)?;
-                    self.push_frame(Frame::Yielding { then })?;
-                    let resuming = self.thread.frames.remove(0);
-                    return self.back_to_resumer(host, frame, resuming, ThreadState::Yielded);
-                }
+            match self.attempt(host, frame, call)? {
+                Called::Flow(flow) => return Ok(flow),
+                Called::Passed(next) => call = next,
             }
         }
     }
 
+    #[inline(always)]
+    fn attempt(
+        &mut self,
+        host: &mut dyn Host,
+        frame: &mut LuaFrame,
+        call: Call,
+    ) -> Result<Called, Raise> {
+        let Call {
+            at, count, then, ..
+        } = call;
+        let native = match self.thread.stack[at] {
+            Value::Function(function) => {
+                let entered = self.enter(function, at, count, then)?;
+                let caller = mem::replace(frame, entered);
+                if call.is_direct {
+                    self.push_frame(Frame::Lua(caller))?;
+                }
+                return Ok(Called::Flow(Flow::Other));
+            }
+            Value::Native(native) => native,
+            _ => return self.pass_to_metamethod(frame, call).map(Called::Passed),
+        };
+        match self.call_native(host, native, Arguments { at, count }) {
+            Ok(Next::Return) => self.finish_native(host, frame, call).map(Called::Flow),
+            Ok(next) => self.divert(host, frame, call, next),
+            Err(raise) => Err(self.native_error(frame, call, raise)),
+        }
+    }
+
+    /// Passes the call of a value that is no function to its `__call`.
+    #[cold]
+    fn pass_to_metamethod(&mut self, frame: &LuaFrame, mut call: Call) -> Result<Call, Raise> {
+        let Call { at, count, .. } = call;
+        let handler = self.metamethod(self.thread.stack[at], self.events.call);
+        if !matches!(handler, Value::Function(_) | Value::Native(_)) {
+            return Err(self.call_error(frame, at, call.is_direct));
+        }
+        let end = at + count + 2;
+        self.grow_stack(end)?;
+        self.charge(cost::OPERATOR + count as u64 * cost::VALUE);
+        self.thread.stack.copy_within(at..end - 1, at + 1);
+        self.thread.stack[at] = handler;
+        call.count += 1;
+        Ok(call)
+    }
+
+    /// Passes the results of a library function to its caller.
+    #[inline(always)]
+    fn finish_native(
+        &mut self,
+        host: &mut dyn Host,
+        frame: &mut LuaFrame,
+        call: Call,
+    ) -> Result<Flow, Raise> {
+        match call.is_direct {
+            true => self.deliver(host, frame, call.then),
+            false => self.return_to(host, frame, call.then),
+        }
+    }
+
+    /// Completes the error of a library function, or keeps its call if the run pauses within it.
+    #[cold]
+    fn native_error(&mut self, frame: &LuaFrame, call: Call, raise: Raise) -> Raise {
+        if let Raise::Interrupt = raise {
+            self.interrupted = Some(call);
+            return raise;
+        }
+        // A failing function may have read its arguments without charging steps.
+        (1..=call.count).for_each(|index| self.coarse_text(self.thread.stack[call.at + index]));
+        match call.is_direct {
+            true => named(raise, frame, frame.prototype(self), call.at),
+            false => plain(raise),
+        }
+    }
+
+    /// Does what a library function has asked for.
+    fn divert(
+        &mut self,
+        host: &mut dyn Host,
+        frame: &mut LuaFrame,
+        mut call: Call,
+        next: Next,
+    ) -> Result<Called, Raise> {
+        match next {
+            Next::Return => return self.finish_native(host, frame, call).map(Called::Flow),
+            Next::Call => {
+                // `tostring` as its own metamethod would loop here without taking a step.
+                call.delegations += 1;
+                if call.delegations > DELEGATIONS_MAX {
+                    return Err(Raise::Plain(b"C stack overflow".into()));
+                }
+                self.coarse_steps(1);
+                call.count = self.results.len() - 1;
+                self.put_results(call.at)?;
+            }
+            Next::Protect | Next::ProtectWith => {
+                let Call { at, then, .. } = call;
+                let (handler, count) = match next {
+                    // Nil stands for `pcall`, which has no handler.
+                    Next::ProtectWith => match self.thread.stack[at + 2] {
+                        Value::Nil => (Value::False, 0),
+                        handler => (handler, 0),
+                    },
+                    _ => (Value::Nil, call.count - 1),
+                };
+                self.suspend(frame, &mut call.is_direct)?;
+                self.push_frame(Frame::Protected { at, handler, then })?;
+                if self.thread.frames.len() > CALLS_MAX {
+                    return Err(Raise::Plain(b"stack overflow".into()));
+                }
+                (call.at, call.count, call.then) = (at + 1, count, Then::all_results(at + 1));
+            }
+            Next::Resume { thread, wraps } => return self.resume(host, frame, call, thread, wraps),
+            Next::Yield => {
+                let Some(Frame::Resuming { .. }) = self.thread.frames.first() else {
+                    let message = "attempt to yield across metamethod/C-call boundary";
+                    return Err(Raise::Plain(message.into()));
+                };
+                self.suspend(frame, &mut call.is_direct)?;
+                self.push_frame(Frame::Yielding { then: call.then })?;
+                let resuming = self.thread.frames.remove(0);
+                let flow = self.back_to_resumer(host, frame, resuming, ThreadState::Yielded);
+                return flow.map(Called::Flow);
+            }
+        }
+        Ok(Called::Passed(call))
+    }
+
+    /// Resumes a thread with `results`.
+    fn resume(
+        &mut self,
+        host: &mut dyn Host,
+        frame: &mut LuaFrame,
+        mut call: Call,
+        thread: ThreadId,
+        wraps: bool,
+    ) -> Result<Called, Raise> {
+        let state = self.thread_state(thread);
+        if !matches!(state, ThreadState::New | ThreadState::Yielded) {
+            let what = match state {
+                ThreadState::Dead => "dead",
+                _ => "non-suspended",
+            };
+            let message = format!("cannot resume {what} coroutine");
+            if wraps {
+                return Err(Raise::message(message));
+            }
+            let message = self.heap.string(message.as_bytes())?;
+            self.results.clear();
+            self.results.extend([Value::False, message]);
+            return self.finish_native(host, frame, call).map(Called::Flow);
+        }
+        self.suspend(frame, &mut call.is_direct)?;
+        let resumer = self.current;
+        self.switch(thread, ThreadState::Waiting);
+        let resuming = Frame::Resuming {
+            resumer,
+            wraps,
+            then: call.then,
+        };
+        if state == ThreadState::New {
+            // The function is at the bottom of its stack.
+            self.push_frame(resuming)?;
+            self.put_results(1)?;
+            (call.at, call.count, call.then) = (0, self.results.len(), Then::all_results(0));
+            return Ok(Called::Passed(call));
+        }
+        let Some(Frame::Yielding { then }) = self.thread.frames.pop() else {
+            unreachable!("a thread that has yielded waits for values");
+        };
+        self.thread.frames.insert(0, resuming);
+        self.return_to(host, frame, then).map(Called::Flow)
+    }
+
     /// Begins or continues a library function.
-    #[inline]
+    #[inline(always)]
     fn call_native(
         &mut self,
         host: &mut dyn Host,
         native: NativeId,
         arguments: Arguments,
     ) -> Result<Next, Raise> {
-        let next = match self.pieces.take() {
-            Some(pieces) => self.resume_pieces(pieces),
+        let next = match self.pieces {
+            Some(_) => self.resume_pieces(),
             None => {
                 self.results.clear();
                 self.deadline = self.call_deadline();
-                (NATIVES[usize::from(native.0)].function)(self, host, arguments)
+                (NATIVES[native.index() as usize].function)(self, host, arguments)
             }
         };
         if !matches!(next, Err(Raise::Interrupt)) {
@@ -224,6 +281,7 @@ impl Vm {
                 _ => arguments.count + self.results.len(),
             };
             self.charge(cost::NATIVE + values as u64 * cost::ARGUMENT);
+            self.coarse_steps(self.results.len() / VALUES_PER_STEP);
         }
         next
     }
@@ -238,20 +296,27 @@ impl Vm {
     /// Makes the stack at least `end` slots long.
     #[inline]
     pub(super) fn grow_stack(&mut self, end: usize) -> Result<(), Stop> {
-        let missing = end.saturating_sub(self.thread.stack.len());
-        if missing > 0 {
-            if !self.heap.meter.is_coarse() {
-                self.heap.meter.allocate(missing * SLOT_BYTES)?;
-            }
-            self.charge(cost::OBJECT + missing as u64 * cost::ARGUMENT);
-            self.thread.stack.resize(end, Value::Nil);
+        match end > self.thread.stack.len() {
+            true => self.lengthen_stack(end),
+            false => Ok(()),
         }
+    }
+
+    #[cold]
+    fn lengthen_stack(&mut self, end: usize) -> Result<(), Stop> {
+        let missing = end - self.thread.stack.len();
+        if !self.heap.meter.is_coarse() {
+            self.heap.meter.allocate(missing * SLOT_BYTES)?;
+        }
+        self.charge(cost::OBJECT + missing as u64 * cost::ARGUMENT);
+        self.thread.stack.resize(end, Value::Nil);
         Ok(())
     }
 
-    #[inline]
+    #[inline(always)]
     fn push_frame(&mut self, frame: Frame) -> Result<(), Stop> {
         if self.thread.frames.len() >= self.thread.depth_max && !self.heap.meter.is_coarse() {
+            rarely();
             self.heap.meter.allocate(FRAME_BYTES)?;
             self.charge(cost::OBJECT);
             self.thread.depth_max += 1;
@@ -264,24 +329,10 @@ impl Vm {
     fn suspend(&mut self, frame: &mut LuaFrame, is_direct: &mut bool) -> Result<(), Stop> {
         self.charge(cost::CALL);
         if mem::take(is_direct) {
-            let idle = self.idle_frame();
-            let caller = mem::replace(frame, idle);
+            let caller = mem::replace(frame, LuaFrame::IDLE);
             self.push_frame(Frame::Lua(caller))?;
         }
         Ok(())
-    }
-
-    /// Returns a placeholder frame for when no function runs.
-    fn idle_frame(&self) -> LuaFrame {
-        LuaFrame {
-            loaded: Arc::clone(&self.idle),
-            function: FunctionId(0),
-            bottom: 0,
-            base: 0,
-            varargs: 0,
-            next: 0,
-            then: Then::Results { to: 0, wanted: 0 },
-        }
     }
 
     /// Copies `results` to the stack from `at` on.
@@ -293,6 +344,7 @@ impl Vm {
     }
 
     /// Creates a function's frame. Its arguments follow it on the stack.
+    #[inline(always)]
     pub(super) fn enter(
         &mut self,
         function: FunctionId,
@@ -303,8 +355,8 @@ impl Vm {
         if self.thread.frames.len() >= CALLS_MAX {
             return Err(Raise::here("stack overflow"));
         }
-        let loaded = Arc::clone(&self.heap.function(function).loaded);
-        let prototype = &loaded.prototype;
+        let code = self.heap.function(function).code;
+        let prototype = &self.codes[code.0].prototype;
         let parameters = usize::from(prototype.parameters);
         let (base, varargs) = match prototype.is_vararg {
             // The registers begin after the varargs, which stay in place.
@@ -313,6 +365,7 @@ impl Vm {
         };
         let end = base + usize::from(prototype.registers) + 1;
         if self.thread.stack.len() < end && self.heap.meter.is_coarse() {
+            rarely();
             self.heap.meter.allocate((end - at) * 16 + 80)?;
         }
         self.grow_stack(end)?;
@@ -324,7 +377,7 @@ impl Vm {
             stack[base + count..base + parameters].fill(Value::Nil);
         }
         Ok(LuaFrame {
-            loaded,
+            code,
             function,
             bottom: at,
             base,
@@ -335,7 +388,8 @@ impl Vm {
     }
 
     /// Passes `results` to the running function.
-    pub(super) fn deliver(
+    #[inline(always)]
+    fn deliver(
         &mut self,
         host: &mut dyn Host,
         frame: &mut LuaFrame,
@@ -348,9 +402,9 @@ impl Vm {
                     self.top = to + self.results.len();
                 } else {
                     self.charge(u64::from(wanted) * cost::VALUE);
+                    let (stack, results) = (&mut self.thread.stack[..], &self.results[..]);
                     for at in 0..usize::from(wanted) {
-                        let value = self.results.get(at).copied().unwrap_or(Value::Nil);
-                        self.thread.stack[to + at] = value;
+                        stack[to + at] = results.get(at).copied().unwrap_or(Value::Nil);
                     }
                 }
                 Ok(Flow::Same)
@@ -369,8 +423,35 @@ impl Vm {
         }
     }
 
+    /// Returns the `count` stack values from `first` on to the caller of the running function.
+    #[inline(always)]
+    pub(super) fn return_values(
+        &mut self,
+        host: &mut dyn Host,
+        frame: &mut LuaFrame,
+        first: usize,
+        count: usize,
+    ) -> Result<Flow, Raise> {
+        self.coarse_steps(count / VALUES_PER_STEP);
+        self.heap.meter.charge_each(count, 2 * cost::VALUE);
+        self.close(frame.base);
+        // The values always pass through `results`: a coroutine that fails later pays for their number.
+        self.results.clear();
+        for value in &self.thread.stack[first..first + count] {
+            self.results.push(*value);
+        }
+        let then = frame.then;
+        let Some(Frame::Lua(caller)) = self.thread.frames.last() else {
+            return self.return_to(host, frame, then);
+        };
+        *frame = *caller;
+        self.thread.frames.pop();
+        self.deliver(host, frame, then)?;
+        Ok(Flow::Other)
+    }
+
     /// Passes `results` to the waiting caller.
-    pub(super) fn return_to(
+    fn return_to(
         &mut self,
         host: &mut dyn Host,
         frame: &mut LuaFrame,
@@ -381,11 +462,11 @@ impl Vm {
         let caller = loop {
             match self.thread.frames.pop() {
                 Some(Frame::Protected { then: outer, .. }) => {
-                    self.results.push(Value::Boolean(true));
+                    self.results.push(Value::True);
                     then = outer;
                 }
                 Some(Frame::Handling { then: outer }) => {
-                    self.results.push(Value::Boolean(false));
+                    self.results.push(Value::False);
                     then = outer;
                 }
                 caller => break caller,
@@ -426,14 +507,14 @@ impl Vm {
         };
         self.switch(resumer, state);
         if !wraps {
-            self.results.insert(0, Value::Boolean(true));
+            self.results.insert(0, Value::True);
         }
         self.return_to(host, frame, then)
     }
 
     /// Switches to another thread, and puts this one into `state`.
     fn switch(&mut self, to: ThreadId, state: ThreadState) {
-        let thread = self.threads[to.0 as usize].take().unwrap_or_default();
+        let thread = self.threads[to.index() as usize].take().unwrap_or_default();
         // Resuming and yielding shift all frames and values by one.
         let frames = thread.frames.len() + self.thread.frames.len();
         self.charge(cost::SWITCH + (2 * frames + self.results.len()) as u64 * cost::VALUE);
@@ -442,7 +523,7 @@ impl Vm {
             left = Thread::default();
         }
         left.state = state;
-        self.threads[self.current.0 as usize] = Some(left);
+        self.threads[self.current.index() as usize] = Some(left);
         self.thread.state = ThreadState::Running;
         self.current = to;
     }
@@ -460,17 +541,18 @@ impl Vm {
             stack: vec![function],
             ..Thread::default()
         }));
-        Ok(ThreadId(self.threads.len() as u32 - 1))
+        Ok(ThreadId::new(self.threads.len() as u32 - 1))
     }
 
     pub(crate) fn thread_state(&self, thread: ThreadId) -> ThreadState {
-        match &self.threads[thread.0 as usize] {
+        match &self.threads[thread.index() as usize] {
             Some(thread) => thread.state,
             None => ThreadState::Running,
         }
     }
 
     /// The argument at `index`, counted from 1: nil if there is none.
+    #[inline]
     pub(crate) fn argument(&self, arguments: Arguments, index: usize) -> Value {
         match index <= arguments.count {
             true => self.thread.stack[arguments.at + index],
@@ -504,7 +586,7 @@ impl Vm {
                     self.close(at);
                     self.results.clear();
                     if handler.is_nil() {
-                        self.results.push(Value::Boolean(false));
+                        self.results.push(Value::False);
                         self.push_caught(value)?;
                         match self.return_to(host, frame, then) {
                             Ok(flow) => return Ok(flow),
@@ -514,7 +596,7 @@ impl Vm {
                     }
                     if !matches!(handler, Value::Function(_) | Value::Native(_)) {
                         let message = self.heap.string(b"error in error handling")?;
-                        self.results.extend([Value::Boolean(false), message]);
+                        self.results.extend([Value::False, message]);
                         match self.return_to(host, frame, then) {
                             Ok(flow) => return Ok(flow),
                             Err(raise) => value = self.error_value(frame, raise)?,
@@ -524,11 +606,8 @@ impl Vm {
                     self.thread.frames.push(Frame::Handling { then });
                     self.results.extend([handler, value]);
                     self.put_results(at)?;
-                    let open = Then::Results {
-                        to: at,
-                        wanted: OPEN,
-                    };
-                    match self.call_from(host, frame, Call::new(at, 1, open, false)) {
+                    let call = Call::new(at, 1, Then::all_results(at), false);
+                    match self.call_from(host, frame, call) {
                         Ok(flow) => return Ok(flow),
                         Err(raise) => value = self.error_value(frame, raise)?,
                     }
@@ -536,7 +615,7 @@ impl Vm {
                 Some(Frame::Handling { then }) => {
                     // The error handler itself failed.
                     self.results.clear();
-                    self.results.extend([Value::Boolean(false), value]);
+                    self.results.extend([Value::False, value]);
                     match self.return_to(host, frame, then) {
                         Ok(flow) => return Ok(flow),
                         Err(raise) => value = self.error_value(frame, raise)?,
@@ -554,7 +633,7 @@ impl Vm {
                         continue;
                     }
                     self.results.clear();
-                    self.results.extend([Value::Boolean(false), value]);
+                    self.results.extend([Value::False, value]);
                     match self.return_to(host, frame, then) {
                         Ok(flow) => return Ok(flow),
                         Err(raise) => value = self.error_value(frame, raise)?,
@@ -583,12 +662,12 @@ impl Vm {
             });
         let frames = std::iter::once(frame).chain(callers);
         let mut frames = frames.inspect(|_| self.charge(cost::VALUE));
-        let in_source = frames.find(|frame| !frame.loaded.prototype.source.is_empty());
-        let place = in_source.map_or_else(String::new, LuaFrame::place);
-        self.error_line = in_source.map_or(0, LuaFrame::line);
+        let in_source = frames.find(|frame| !frame.prototype(self).source.is_empty());
+        let place = in_source.map_or_else(String::new, |frame| frame.place(self));
+        self.error_line = in_source.map_or(0, |frame| frame.line(self));
         let (place, text) = match raise {
             Raise::Message(text) => (place, text),
-            Raise::Here(text) => (frame.place(), text),
+            Raise::Here(text) => (frame.place(self), text),
             Raise::Plain(text) => (String::new(), text),
             Raise::Argument(..) => unreachable!("a wrong argument was given its function's name"),
             Raise::Value(Value::String(text), level @ 1..) => {
@@ -629,7 +708,7 @@ impl Vm {
         let frames = self.thread.frames.iter().rev();
         let mut frames = frames.inspect(|_| self.charge(cost::VALUE));
         let place = frames.find_map(|frame| match frame {
-            Frame::Lua(caller) => Some(caller.place()).filter(|place| !place.is_empty()),
+            Frame::Lua(caller) => Some(caller.place(self)).filter(|place| !place.is_empty()),
             _ => None,
         });
         self.prefixed(&place.unwrap_or_default(), text)
@@ -643,14 +722,14 @@ impl Vm {
             _ => None,
         });
         let mut frames = self.paused.iter().chain(callers);
-        let in_source = frames.find(|frame| !frame.loaded.prototype.source.is_empty());
-        in_source.map_or(0, LuaFrame::line)
+        let in_source = frames.find(|frame| !frame.prototype(self).source.is_empty());
+        in_source.map_or(0, |frame| frame.line(self))
     }
 
     /// Returns the source location of the caller `level` frames up.
     fn place_of_caller(&self, level: usize) -> String {
         match self.thread.frames.iter().rev().nth(level) {
-            Some(Frame::Lua(caller)) => caller.place(),
+            Some(Frame::Lua(caller)) => caller.place(self),
             _ => String::new(),
         }
     }
@@ -673,7 +752,7 @@ impl Vm {
     /// Returns true for a function of the prelude.
     pub(crate) fn is_of_library(&self, function: FunctionId) -> bool {
         let function = self.heap.function(function);
-        function.loaded.prototype.source.is_empty()
+        self.codes[function.code.0].prototype.source.is_empty()
     }
 
     fn call_error(&self, frame: &LuaFrame, at: usize, is_direct: bool) -> Raise {
@@ -686,14 +765,14 @@ impl Vm {
 }
 
 /// Adds the called function's name to an argument error.
-fn named(raise: Raise, frame: &LuaFrame, at: usize) -> Raise {
+fn named(raise: Raise, frame: &LuaFrame, prototype: &Prototype, at: usize) -> Raise {
     let (mut index, message) = match raise {
         Raise::Argument(index, message) => (index, message),
         Raise::Here(text) => return Raise::Plain(text),
         other => return other,
     };
     let register = at.wrapping_sub(frame.base) as u8;
-    let name = frame.loaded.prototype.name_of(frame.next - 1, register);
+    let name = prototype.name_of(frame.next - 1, register);
     let text = name.and_then(|name| name.name.as_deref());
     let text = String::from_utf8_lossy(text.unwrap_or(b"?"));
     if name.is_some_and(|name| name.kind == crate::code::NameKind::Method) {

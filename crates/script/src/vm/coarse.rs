@@ -18,11 +18,13 @@ pub(super) const ERROR_STEPS: usize = 10;
 const COLLECTED_BYTES_PER_STEP: usize = 64;
 
 impl Vm {
+    #[inline]
     pub(crate) fn coarse_steps(&mut self, steps: usize) {
         self.coarse_step_count += steps as u64;
     }
 
     /// Counts steps for reading a value, if it is a string.
+    #[inline]
     pub(crate) fn coarse_text(&mut self, value: Value) {
         if let Value::String(text) = value {
             self.coarse_steps(self.heap.strings.length(text) / BYTES_PER_STEP);
@@ -37,6 +39,7 @@ impl Vm {
     }
 
     /// Fails if the run has allocated too much, or would with `bytes` more.
+    #[inline]
     pub(crate) fn coarse_fit(&self, bytes: usize) -> Result<(), Raise> {
         let meter = &self.heap.meter;
         match meter.is_coarse() && meter.allocated().saturating_add(bytes) > meter.bytes_max() {

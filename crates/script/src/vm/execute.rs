@@ -1,144 +1,208 @@
 //! The loop that executes instructions.
+//!
+//! The loop keeps the running function's code and registers, its next instruction and the meter's
+//! work in local variables. An instruction that needs the rest of the machine writes the last two
+//! back, and the loop then loads all of them again.
 
-use std::sync::Arc;
-
-use super::coarse::VALUES_PER_STEP;
-use super::operators::Found;
+use super::operators::calculate;
 use super::{Flow, LuaFrame, Raise, Then, Vm};
-use crate::code::{CaptureSource, OPEN, Op, Operand};
-use crate::heap::Function;
-use crate::value::{TableId, Value};
+use crate::code::{Arithmetic, Op, REGISTER_COUNT};
+use crate::value::Value;
 use crate::{Host, cost};
 
 impl Vm {
     /// Executes `frame` and what it calls. Returns true if the program has ended, false if it must
     /// pause. `COARSE` is true under the [coarse](super::coarse) rules.
     #[allow(clippy::too_many_lines, reason = "one arm for each instruction")]
+    #[inline(never)]
     pub(super) fn execute<const COARSE: bool>(
         &mut self,
         host: &mut dyn Host,
         frame: &mut LuaFrame,
     ) -> Result<bool, Raise> {
         // A repeated call must reach exactly the checks that an uninterrupted one reaches.
-        let mut skips_checks = false;
-        if let Some(call) = self.interrupted.take() {
-            match self.call_from(host, frame, call)? {
-                Flow::Same => skips_checks = true,
-                Flow::Other => {}
+        let mut flow = match self.interrupted.take() {
+            Some(call) => self.call_from(host, frame, call)?,
+            None => Flow::Other,
+        };
+        // The instruction has taken its coarse step, and begins again after a collection.
+        let mut has_collected = false;
+        'load: loop {
+            match flow {
+                // Metamethods can recurse without a call instruction or a loop, so the run may
+                // pause here too.
+                Flow::Other if COARSE => {
+                    if self.coarse_step_count >= self.pause_at_steps {
+                        return Ok(false);
+                    }
+                    self.coarse_fit(0)?;
+                }
+                Flow::Same | Flow::Other => {}
                 Flow::Done => return Ok(true),
             }
-        }
-        'function: loop {
-            // Metamethods can recurse without a call instruction or a loop, so this is a place to pause too.
-            if COARSE && !skips_checks {
-                if self.coarse_step_count >= self.pause_at_steps {
-                    return Ok(false);
-                }
-                self.coarse_fit(0)?;
-            }
-            skips_checks = false;
-            let loaded = Arc::clone(&frame.loaded);
-            let code = &loaded.prototype.code[..];
-            let constants = &loaded.constants[..];
-            let base = frame.base;
+            let code = &self.codes[frame.code.0];
+            let (constants, code) = (&code.constants[..], &code.instructions[..]);
+            let mut registers = registers_from(&mut self.thread.stack, frame.base);
+            let (mut next, mut work) = (frame.next, self.heap.meter.work.get());
             macro_rules! register {
                 ($register:expr) => {
-                    self.thread.stack[base + usize::from($register)]
+                    registers[usize::from($register)]
                 };
             }
             macro_rules! operand {
                 ($operand:expr) => {
-                    match $operand.unpack() {
-                        Ok(register) => register!(register),
-                        Err(constant) => constants[constant],
-                    }
+                    *$operand.select(registers, constants)
+                };
+            }
+            // The index of a register in the stack.
+            macro_rules! slot {
+                ($register:expr) => {
+                    frame.base + usize::from($register)
+                };
+            }
+            // Evaluates an expression that charges the meter, or may fail.
+            macro_rules! metered {
+                ($expression:expr) => {{
+                    frame.next = next;
+                    self.heap.meter.work.set(work);
+                    let result = $expression;
+                    work = self.heap.meter.work.get();
+                    result
+                }};
+            }
+            // Ends the instruction with an expression that needs the machine, and yields a `Flow`.
+            macro_rules! follow {
+                ($flow:expr) => {{
+                    frame.next = next;
+                    self.heap.meter.work.set(work);
+                    flow = $flow;
+                    continue 'load;
+                }};
+            }
+            // Like `follow`, if the same function continues.
+            macro_rules! finish {
+                ($statement:expr) => {
+                    follow!({
+                        $statement;
+                        Flow::Same
+                    })
                 };
             }
             // The coarse rules count, pause and collect only at calls and loops.
             macro_rules! step {
                 ($work:expr) => {
                     if !COARSE {
-                        self.charge($work);
-                    } else if self.coarse_step_count >= self.pause_at_steps {
-                        frame.next -= 1;
-                        return Ok(false);
-                    } else {
+                        work += $work;
+                    } else if !std::mem::take(&mut has_collected) {
+                        if self.coarse_step_count >= self.pause_at_steps {
+                            frame.next = next - 1;
+                            self.heap.meter.work.set(work);
+                            return Ok(false);
+                        }
                         self.coarse_step_count += 1;
                         if self.heap.meter.is_collection_due() {
-                            self.coarse_collect()?;
+                            (next, has_collected) = (next - 1, true);
+                            finish!(self.coarse_collect()?);
                         }
                     }
                 };
             }
-            // Another function may run now.
-            macro_rules! follow {
-                ($flow:expr) => {
-                    match $flow? {
-                        Flow::Same => continue,
-                        Flow::Other => continue 'function,
-                        Flow::Done => return Ok(true),
+            macro_rules! jump {
+                ($distance:expr) => {
+                    next = next.wrapping_add_signed($distance as isize)
+                };
+            }
+            // Skips the next instruction, or else takes it at once if it is a jump forward.
+            macro_rules! jump_if {
+                ($condition:expr) => {
+                    if !$condition {
+                        next += 1;
+                    } else if let Op::Jump {
+                        distance: far @ 0..,
+                    } = code[next]
+                        && !COARSE
+                        && work < self.heap.meter.alarm
+                    {
+                        work += cost::INSTRUCTION;
+                        jump!(far + 1);
+                    }
+                };
+            }
+            macro_rules! arithmetic {
+                ($operator:expr, $operands:expr) => {
+                    match (operand!($operands.left), operand!($operands.right)) {
+                        (Value::Number(left), Value::Number(right)) => {
+                            let result = calculate($operator, left, right, &mut work);
+                            register!($operands.to) = Value::Number(result);
+                        }
+                        (left, right) => {
+                            let operands = *$operands;
+                            follow!(self.arithmetic(host, frame, $operator, operands, left, right)?)
+                        }
                     }
                 };
             }
             loop {
                 if !COARSE {
-                    if self.heap.meter.work.get() >= self.heap.meter.alarm && self.attend() {
-                        return Ok(false);
+                    if work >= self.heap.meter.alarm {
+                        finish!(if self.attend() {
+                            return Ok(false);
+                        });
                     }
-                    self.charge(cost::INSTRUCTION);
+                    work += cost::INSTRUCTION;
                 }
-                let op = code[frame.next];
-                frame.next += 1;
-                match op {
+                let op = &code[next];
+                next += 1;
+                match *op {
                     Op::Move { to, from } => register!(to) = register!(from),
                     Op::Constant { to, index } => register!(to) = constants[index as usize],
                     Op::Nil { to, count } => {
-                        let first = base + usize::from(to);
-                        self.charge(u64::from(count));
-                        self.thread.stack[first..first + usize::from(count)].fill(Value::Nil);
+                        work += u64::from(count);
+                        registers[to.into()..][..count.into()].fill(Value::Nil);
                     }
                     Op::Boolean { to, value, skips } => {
-                        register!(to) = Value::Boolean(value);
-                        frame.next += usize::from(skips);
+                        register!(to) = Value::boolean(value);
+                        next += usize::from(skips);
                     }
                     Op::GetCapture { to, index } => {
                         let captures = &self.heap.function(frame.function).captures;
-                        let capture = captures[usize::from(index)];
-                        register!(to) = self.get_capture(capture);
+                        let value = self.get_capture(captures[usize::from(index)]);
+                        registers = registers_from(&mut self.thread.stack, frame.base);
+                        register!(to) = value;
                     }
                     Op::SetCapture { from, index } => {
                         let captures = &self.heap.function(frame.function).captures;
-                        let capture = captures[usize::from(index)];
-                        self.set_capture(capture, register!(from));
+                        let (capture, value) = (captures[usize::from(index)], register!(from));
+                        finish!(self.set_capture(capture, value));
                     }
                     Op::GetGlobal { to, name } => {
                         let name = constants[name as usize];
-                        let value = self.heap.get(self.globals, name);
-                        if !value.is_nil() {
-                            register!(to) = value;
-                            continue;
+                        let value = metered!(self.heap.get(self.globals, name));
+                        if value.is_nil() {
+                            let (table, to) = (Value::Table(self.globals), slot!(to));
+                            follow!(self.get_by_metamethod(host, frame, table, name, None, to)?);
                         }
-                        let globals = Value::Table(self.globals);
-                        let to = base + usize::from(to);
-                        follow!(self.get_by_metamethod(host, frame, globals, name, None, to));
+                        register!(to) = value;
                     }
                     Op::SetGlobal { from, name } => {
                         let (key, value) = (constants[name as usize], register!(from));
                         let globals = Value::Table(self.globals);
-                        follow!(self.set_index(host, frame, globals, key, value, None));
+                        follow!(self.set_index(host, frame, globals, key, value, None)?);
                     }
                     Op::GetIndex { to, table, key } => {
                         let (object, key) = (register!(table), operand!(key));
                         if let Value::Table(id) = object {
-                            self.charge_lookup(id, key);
-                            let value = self.heap.get(id, key);
+                            let value = metered!({
+                                self.heap.charge_lookup(id, key);
+                                self.heap.get(id, key)
+                            });
                             if !value.is_nil() {
                                 register!(to) = value;
                                 continue;
                             }
                         }
-                        let (table, to) = (Some(usize::from(table)), base + usize::from(to));
-                        follow!(self.get_by_metamethod(host, frame, object, key, table, to));
+                        let (table, to) = (Some(usize::from(table)), slot!(to));
+                        follow!(self.get_by_metamethod(host, frame, object, key, table, to)?);
                     }
                     Op::SetIndex { table, key, value } => {
                         let (object, key, value) =
@@ -146,326 +210,179 @@ impl Vm {
                         if let Value::Table(id) = object
                             && self.heap.table(id).metatable.is_none()
                         {
-                            self.charge_lookup(id, key);
-                            self.raw_set_lazily(id, key, value)?;
+                            metered!({
+                                self.heap.charge_lookup(id, key);
+                                self.heap.assign(id, key, value)?;
+                            });
                             continue;
                         }
                         let table = Some(usize::from(table));
-                        follow!(self.set_index(host, frame, object, key, value, table));
+                        follow!(self.set_index(host, frame, object, key, value, table)?);
                     }
-                    Op::NewTable { to, array, hash } => {
+                    Op::NewTable { to, array, hash } => finish!({
                         let table = self.heap.new_table(array.into(), hash.into())?;
-                        register!(to) = Value::Table(table);
-                    }
+                        self.thread.stack[slot!(to)] = Value::Table(table);
+                    }),
                     Op::Method { to, object, name } => {
                         let (value, key) = (register!(object), operand!(name));
                         register!(to + 1) = value;
-                        let (object, to) = (Some(usize::from(object)), base + usize::from(to));
-                        follow!(self.get_by_metamethod(host, frame, value, key, object, to));
+                        let (object, to) = (Some(usize::from(object)), slot!(to));
+                        follow!(self.get_by_metamethod(host, frame, value, key, object, to)?);
                     }
-                    Op::Arithmetic {
-                        to,
-                        operator,
-                        left,
-                        right,
-                    } => {
-                        let (one, other) = (operand!(left), operand!(right));
-                        if let (Value::Number(one), Value::Number(other)) = (one, other) {
-                            register!(to) = Value::Number(self.calculate(operator, one, other));
-                            continue;
-                        }
-                        let to = base + usize::from(to);
-                        let (one, other) = ((one, register_of(left)), (other, register_of(right)));
-                        follow!(self.arithmetic(host, frame, operator, one, other, to));
-                    }
+                    Op::Add(ref it) => arithmetic!(Arithmetic::Add, it),
+                    Op::Subtract(ref it) => arithmetic!(Arithmetic::Subtract, it),
+                    Op::Multiply(ref it) => arithmetic!(Arithmetic::Multiply, it),
+                    Op::Divide(ref it) => arithmetic!(Arithmetic::Divide, it),
+                    Op::Modulo(ref it) => arithmetic!(Arithmetic::Modulo, it),
+                    Op::Power(ref it) => arithmetic!(Arithmetic::Power, it),
                     Op::Negate { to, from } => {
-                        let (value, to) = (register!(from), base + usize::from(to));
-                        follow!(self.negate(host, frame, value, usize::from(from), to));
+                        let (value, to) = (register!(from), slot!(to));
+                        follow!(self.negate(host, frame, value, usize::from(from), to)?);
                     }
                     Op::Not { to, from } => {
-                        register!(to) = Value::Boolean(!register!(from).is_truthy());
+                        register!(to) = Value::boolean(!register!(from).is_truthy());
                     }
                     Op::Length { to, from } => {
-                        register!(to) = self.length(frame, register!(from), usize::from(from))?;
+                        let value = register!(from);
+                        finish!({
+                            let length = self.length(frame, value, usize::from(from))?;
+                            self.thread.stack[slot!(to)] = length;
+                        });
                     }
                     Op::Concatenate { to, first, last } => {
-                        let [to, first, last] = [to, first, last].map(|it| base + usize::from(it));
-                        follow!(self.concatenate(host, frame, to, first, last));
+                        let (to, first, last) = (slot!(to), slot!(first), slot!(last));
+                        follow!(self.concatenate(host, frame, to, first, last)?);
                     }
                     Op::Jump { distance } => {
                         if distance < 0 {
                             step!(cost::ITERATION);
                         }
-                        jump(frame, distance);
+                        jump!(distance);
                     }
                     Op::Equal {
                         expected,
                         left,
                         right,
-                    } => {
-                        let (left, right) = (operand!(left), operand!(right));
-                        if !matches!((left, right), (Value::Table(_), Value::Table(_))) {
-                            frame.next += usize::from((left == right) != expected);
-                            continue;
+                    } => match (operand!(left), operand!(right)) {
+                        (left @ Value::Table(_), right @ Value::Table(_)) => {
+                            follow!(self.equal(host, frame, left, right, expected)?)
                         }
-                        follow!(self.equal(host, frame, left, right, expected));
-                    }
+                        (left, right) => jump_if!((left == right) == expected),
+                    },
                     Op::Less {
                         expected,
                         left,
                         right,
-                    } => {
-                        let (left, right) = (operand!(left), operand!(right));
-                        if let (Value::Number(left), Value::Number(right)) = (left, right) {
-                            frame.next += usize::from((left < right) != expected);
-                            continue;
+                    } => match (operand!(left), operand!(right)) {
+                        (Value::Number(left), Value::Number(right)) => {
+                            jump_if!((left < right) == expected)
                         }
-                        follow!(self.less(host, frame, left, right, expected, false));
-                    }
+                        (left, right) => {
+                            follow!(self.less(host, frame, left, right, expected, false)?)
+                        }
+                    },
                     Op::LessOrEqual {
                         expected,
                         left,
                         right,
-                    } => {
-                        let (left, right) = (operand!(left), operand!(right));
-                        if let (Value::Number(left), Value::Number(right)) = (left, right) {
-                            frame.next += usize::from((left <= right) != expected);
-                            continue;
+                    } => match (operand!(left), operand!(right)) {
+                        (Value::Number(left), Value::Number(right)) => {
+                            jump_if!((left <= right) == expected)
                         }
-                        follow!(self.less(host, frame, left, right, expected, true));
-                    }
+                        (left, right) => {
+                            follow!(self.less(host, frame, left, right, expected, true)?)
+                        }
+                    },
                     Op::Test { register, expected } => {
-                        let is_expected = register!(register).is_truthy() == expected;
-                        frame.next += usize::from(!is_expected);
+                        jump_if!(register!(register).is_truthy() == expected);
                     }
                     Op::Call {
                         function,
                         arguments,
-                        results,
+                        results: wanted,
                     } => {
                         step!(0);
-                        let at = base + usize::from(function);
+                        let at = slot!(function);
                         let count = self.count(arguments, at + 1);
-                        let then = Then::Results {
-                            to: at,
-                            wanted: results,
-                        };
-                        follow!(self.call(host, frame, at, count, then));
+                        let then = Then::Results { to: at, wanted };
+                        follow!(self.call(host, frame, at, count, then)?);
                     }
                     Op::TailCall {
                         function,
                         arguments,
                     } => {
                         step!(0);
-                        let at = base + usize::from(function);
+                        let at = slot!(function);
                         let count = self.count(arguments, at + 1);
-                        if let Value::Function(function) = self.thread.stack[at] {
-                            // The callee replaces this function.
-                            self.close(base);
-                            let bottom = frame.bottom;
-                            self.thread.stack.copy_within(at..=at + count, bottom);
-                            *frame = self.enter(function, bottom, count, frame.then)?;
-                            continue 'function;
-                        }
-                        let then = Then::Results {
-                            to: at,
-                            wanted: OPEN,
-                        };
-                        // The next instruction returns these values.
-                        follow!(self.call(host, frame, at, count, then));
+                        follow!(self.tail_call(host, frame, at, count)?);
                     }
                     Op::Return { first, count } => {
-                        let first = base + usize::from(first);
+                        let first = slot!(first);
                         let count = self.count(count, first);
-                        self.results.clear();
-                        let values = &self.thread.stack[first..first + count];
-                        self.results.extend_from_slice(values);
-                        self.coarse_steps(count / VALUES_PER_STEP);
-                        self.heap.meter.charge_each(count, 2 * cost::VALUE);
-                        self.close(base);
-                        follow!(self.return_to(host, frame, frame.then));
+                        follow!(self.return_values(host, frame, first, count)?);
                     }
-                    Op::ForPrepare { base: at, distance } => {
-                        self.charge(cost::OPERATOR);
-                        let at = base + usize::from(at);
-                        for (offset, what) in ["initial", "limit", "step"].into_iter().enumerate() {
-                            let value = self.thread.stack[at + offset];
-                            let Some(number) = self.to_number(value) else {
-                                let value = if offset == 0 { "initial value" } else { what };
-                                let message = format!("'for' {value} must be a number");
-                                return Err(Raise::here(message));
-                            };
-                            self.thread.stack[at + offset] = Value::Number(number);
-                        }
-                        if let [Value::Number(index), _, Value::Number(step)] =
-                            self.thread.stack[at..at + 3]
-                        {
-                            self.thread.stack[at] = Value::Number(index - step);
-                        }
-                        jump(frame, distance);
-                    }
-                    Op::ForLoop { base: at, distance } => {
+                    Op::ForPrepare { base, distance } => finish!({
+                        self.prepare_loop(slot!(base))?;
+                        frame.next = next.wrapping_add_signed(distance as isize);
+                    }),
+                    Op::ForLoop { base, distance } => {
                         step!(cost::ITERATION);
-                        let at = base + usize::from(at);
+                        let base = usize::from(base);
                         let [
                             Value::Number(index),
                             Value::Number(limit),
                             Value::Number(step),
-                        ] = self.thread.stack[at..at + 3]
+                            variable,
+                        ] = &mut registers[base..base + 4]
                         else {
                             unreachable!("a loop's state was made numbers when it began");
                         };
-                        let index = index + step;
-                        if if step > 0.0 {
-                            index <= limit
-                        } else {
-                            limit <= index
-                        } {
-                            self.thread.stack[at] = Value::Number(index);
-                            self.thread.stack[at + 3] = Value::Number(index);
-                            jump(frame, distance);
+                        let moved = *index + *step;
+                        let is_within = match *step > 0.0 {
+                            true => moved <= *limit,
+                            false => *limit <= moved,
+                        };
+                        if is_within {
+                            (*index, *variable) = (moved, Value::Number(moved));
+                            jump!(distance);
                         }
                     }
-                    Op::ForCall {
-                        base: at,
-                        variables,
-                    } => {
-                        let at = base + usize::from(at);
-                        self.thread.stack.copy_within(at..at + 3, at + 3);
-                        let then = Then::Results {
-                            to: at + 3,
-                            wanted: u16::from(variables),
-                        };
-                        follow!(self.call(host, frame, at + 3, 2, then));
+                    Op::ForCall { base, variables } => {
+                        let state = &mut registers[usize::from(base)..][..6];
+                        (state[3], state[4], state[5]) = (state[0], state[1], state[2]);
+                        let (at, wanted) = (slot!(base) + 3, u16::from(variables));
+                        follow!(self.call(host, frame, at, 2, Then::Results { to: at, wanted })?);
                     }
-                    Op::ForTest { base: at, distance } => {
+                    Op::ForTest { base, distance } => {
                         step!(0);
-                        let at = base + usize::from(at);
-                        let first = self.thread.stack[at + 3];
+                        let first = register!(base + 3);
                         if !first.is_nil() {
-                            self.thread.stack[at + 2] = first;
-                            jump(frame, distance);
+                            register!(base + 2) = first;
+                            jump!(distance);
                         }
                     }
                     Op::SetList {
                         table,
                         count,
                         first,
-                    } => {
-                        let at = base + usize::from(table);
-                        let count = self.count(count, at + 1);
-                        if let Value::Table(id) = self.thread.stack[at] {
-                            let first = first as usize;
-                            self.heap.reserve_array(id, first + count - 1)?;
-                            self.heap.meter.charge_each(count, cost::ARGUMENT);
-                            for offset in 0..count {
-                                let value = self.thread.stack[at + 1 + offset];
-                                self.heap.set_index(id, first + offset, value)?;
-                            }
-                        }
-                    }
-                    Op::Closure { to, index } => {
-                        let inner = Arc::clone(&loaded.functions[index as usize]);
-                        let sources = inner.prototype.captures.iter();
-                        let captures = sources.map(|source| match *source {
-                            CaptureSource::Register(register) => {
-                                self.capture_register(base + usize::from(register))
-                            }
-                            CaptureSource::Capture(index) => {
-                                let outer = self.heap.function(frame.function);
-                                Ok(outer.captures[usize::from(index)])
-                            }
-                        });
-                        let captures = captures.collect::<Result<_, _>>()?;
-                        let function = self.heap.new_function(Function {
-                            loaded: inner,
-                            captures,
-                        })?;
-                        register!(to) = Value::Function(function);
-                    }
-                    Op::Close { from } => self.close(base + usize::from(from)),
-                    Op::VarargsTable { to } => {
-                        let (count, first) = (frame.varargs, base - frame.varargs);
-                        let table = self.heap.new_table(count, 1)?;
-                        self.heap.meter.charge_each(count, cost::ARGUMENT);
-                        for index in 0..count {
-                            let value = self.thread.stack[first + index];
-                            self.heap.set_index(table, index + 1, value)?;
-                        }
-                        self.heap
-                            .set_field(table, "n", Value::Number(count as f64))?;
-                        register!(to) = Value::Table(table);
-                    }
-                    Op::Varargs { to, count } => {
-                        let (to, first) = (base + usize::from(to), base - frame.varargs);
-                        let wanted = match count {
-                            OPEN => {
-                                self.top = to + frame.varargs;
-                                frame.varargs
-                            }
-                            count => usize::from(count),
-                        };
-                        let end = to + wanted;
-                        self.grow_stack(end)?;
-                        let copied = wanted.min(frame.varargs);
-                        self.coarse_steps(copied / VALUES_PER_STEP);
-                        self.heap.meter.charge_each(wanted, cost::VALUE);
-                        self.thread.stack.copy_within(first..first + copied, to);
-                        self.thread.stack[to + copied..end].fill(Value::Nil);
-                    }
+                    } => finish!(self.set_list(slot!(table), count, first as usize)?),
+                    Op::Closure { to, index } => finish!({
+                        self.thread.stack[slot!(to)] = self.closure(frame, index as usize)?;
+                    }),
+                    Op::Close { from } => finish!(self.close(slot!(from))),
+                    Op::VarargsTable { to } => finish!({
+                        self.thread.stack[slot!(to)] = self.varargs_table(frame)?;
+                    }),
+                    Op::Varargs { to, count } => finish!(self.varargs(frame, slot!(to), count)?),
                 }
             }
         }
     }
-
-    /// Charges for reading or writing a key of a table, without its hash chain.
-    #[inline]
-    pub(crate) fn charge_lookup(&self, table: TableId, key: Value) {
-        self.charge(cost::LOOKUP);
-        self.heap.meter.charge_region(|| {
-            let index = match key {
-                Value::Number(index) => index as u32,
-                _ => 0,
-            };
-            u64::from(table.0 / 8) << 32 | u64::from(index / 64)
-        });
-    }
-
-    /// Resolves an instruction's count of values, which start at `first`.
-    fn count(&self, count: u16, first: usize) -> usize {
-        match count {
-            OPEN => self.top.saturating_sub(first),
-            count => usize::from(count),
-        }
-    }
-
-    /// Indexes through `__index`, for a missing key or a value that is not a table.
-    fn get_by_metamethod(
-        &mut self,
-        host: &mut dyn Host,
-        frame: &mut LuaFrame,
-        object: Value,
-        key: Value,
-        register: Option<usize>,
-        to: usize,
-    ) -> Result<Flow, Raise> {
-        match self.find(frame, object, key, register)? {
-            Found::Value(value) => {
-                self.thread.stack[to] = value;
-                Ok(Flow::Same)
-            }
-            Found::Metamethod(handler, object) => {
-                let then = Then::Results { to, wanted: 1 };
-                self.call_values(host, frame, &[handler, object, key], then)
-            }
-        }
-    }
 }
 
-fn jump(frame: &mut LuaFrame, distance: i32) {
-    frame.next = frame.next.wrapping_add_signed(distance as isize);
-}
-
-fn register_of(operand: Operand) -> Option<usize> {
-    operand.unpack().ok().map(usize::from)
+/// Returns the registers of the function whose first one is at `base`.
+#[inline(always)]
+fn registers_from(stack: &mut [Value], base: usize) -> &mut [Value] {
+    let end = stack.len().min(base + REGISTER_COUNT);
+    &mut stack[base..end]
 }

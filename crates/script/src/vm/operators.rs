@@ -1,10 +1,10 @@
 //! Operators and their metamethods.
 
 use super::coarse::BYTES_PER_STEP;
-use super::{Flow, LuaFrame, Raise, Then, Vm};
-use crate::code::{Arithmetic, Register};
+use super::{Call, Flow, LuaFrame, Raise, Then, Vm};
+use crate::code::{Arithmetic, Calculation, Register};
 use crate::value::{StringId, TableId, Value};
-use crate::{Host, cost, number};
+use crate::{Host, cost, number, rarely};
 
 /// The longest chain of metatables, as in PUC Lua.
 const CHAIN_MAX: usize = 100;
@@ -13,13 +13,14 @@ const CHAIN_MAX: usize = 100;
 const COMPARED_BYTES_PER_STEP: usize = 256;
 
 /// The result of an index operation.
-pub(super) enum Found {
+enum Found {
     Value(Value),
     /// A metamethod has to be called with the object and the key.
     Metamethod(Value, Value),
 }
 
 impl Vm {
+    #[inline]
     pub(crate) fn metatable(&self, value: Value) -> Option<TableId> {
         match value {
             Value::Table(table) => self.heap.table(table).metatable,
@@ -29,15 +30,17 @@ impl Vm {
     }
 
     /// The metamethod of a value for an event, or nil.
+    #[inline(always)]
     pub(crate) fn metamethod(&self, value: Value, event: StringId) -> Value {
-        let metatable = self.metatable(value);
-        metatable.map_or(Value::Nil, |table| {
-            self.charge_lookup(table, Value::Nil);
-            self.heap.get(table, Value::String(event))
-        })
+        let Some(table) = self.metatable(value) else {
+            return Value::Nil;
+        };
+        self.heap.charge_lookup(table, Value::Nil);
+        self.heap.get(table, Value::String(event))
     }
 
     /// An error that names the value in a register, if the code knows its name.
+    #[cold]
     pub(super) fn type_error(
         &self,
         frame: &LuaFrame,
@@ -46,7 +49,7 @@ impl Vm {
         value: Value,
     ) -> Raise {
         let kind = value.type_name();
-        let prototype = &frame.loaded.prototype;
+        let prototype = frame.prototype(self);
         let name = register.and_then(|register| {
             prototype.name_of(frame.next.saturating_sub(1), register as Register)
         });
@@ -60,7 +63,30 @@ impl Vm {
         })
     }
 
-    pub(super) fn find(
+    /// Indexes through `__index`, for a missing key or a value that is not a table.
+    pub(super) fn get_by_metamethod(
+        &mut self,
+        host: &mut dyn Host,
+        frame: &mut LuaFrame,
+        object: Value,
+        key: Value,
+        register: Option<usize>,
+        to: usize,
+    ) -> Result<Flow, Raise> {
+        match self.find(frame, object, key, register)? {
+            Found::Value(value) => {
+                self.thread.stack[to] = value;
+                Ok(Flow::Same)
+            }
+            Found::Metamethod(handler, object) => {
+                let then = Then::Results { to, wanted: 1 };
+                self.call_values(host, frame, &[handler, object, key], then)
+            }
+        }
+    }
+
+    #[inline(always)]
+    fn find(
         &self,
         frame: &LuaFrame,
         object: Value,
@@ -71,7 +97,7 @@ impl Vm {
         for step in 0..CHAIN_MAX {
             self.charge(cost::OPERATOR);
             if let Value::Table(table) = object {
-                self.charge_lookup(table, key);
+                self.heap.charge_lookup(table, key);
                 let value = self.heap.get(table, key);
                 if !value.is_nil() || self.heap.table(table).metatable.is_none() {
                     return Ok(Found::Value(value));
@@ -100,29 +126,8 @@ impl Vm {
         key: Value,
         value: Value,
     ) -> Result<(), Raise> {
-        self.raw_set_lazily(table, key, value)?;
+        self.heap.assign(table, key, value)?;
         self.heap.tidy_all();
-        Ok(())
-    }
-
-    /// Like [`Vm::raw_set`], with the rule of [`Heap::set_lazily`](crate::heap::Heap::set_lazily).
-    #[inline]
-    pub(crate) fn raw_set_lazily(
-        &mut self,
-        table: TableId,
-        key: Value,
-        value: Value,
-    ) -> Result<(), Raise> {
-        match key {
-            _ if self.heap.table(table).is_readonly => {
-                return Err(Raise::here("Attempt to modify a readonly table"));
-            }
-            Value::Nil => return Err(Raise::here("table index is nil")),
-            Value::Number(number) if number.is_nan() => {
-                return Err(Raise::here("table index is NaN"));
-            }
-            _ => self.heap.set_lazily(table, key, value)?,
-        }
         Ok(())
     }
 
@@ -139,11 +144,11 @@ impl Vm {
         for step in 0..CHAIN_MAX {
             self.charge(cost::OPERATOR);
             if let Value::Table(table) = object {
-                self.charge_lookup(table, key);
+                self.heap.charge_lookup(table, key);
                 let has_handler = self.heap.table(table).metatable.is_some()
                     && self.heap.get(table, key).is_nil();
                 if !has_handler || self.metamethod(object, self.events.new_index).is_nil() {
-                    self.raw_set_lazily(table, key, value)?;
+                    self.heap.assign(table, key, value)?;
                     return Ok(Flow::Same);
                 }
             }
@@ -172,14 +177,14 @@ impl Vm {
         values: &[Value],
         then: Then,
     ) -> Result<Flow, Raise> {
-        let registers = usize::from(frame.loaded.prototype.registers);
+        let registers = usize::from(frame.prototype(self).registers);
         let at = frame.base + registers + 1;
         let end = at + values.len();
         self.grow_stack(end)?;
         self.thread.stack[at..end].copy_from_slice(values);
         self.coarse_steps(1);
         self.charge(2 * cost::OPERATOR);
-        self.call(host, frame, at, values.len() - 1, then)
+        self.call_from(host, frame, Call::new(at, values.len() - 1, then, true))
     }
 
     /// Converts a number or a numeric string to a number.
@@ -198,44 +203,25 @@ impl Vm {
         }
     }
 
-    #[inline]
-    pub(super) fn calculate(&self, operator: Arithmetic, left: f64, right: f64) -> f64 {
-        let result = match operator {
-            Arithmetic::Add => return left + right,
-            Arithmetic::Subtract => return left - right,
-            Arithmetic::Multiply => left * right,
-            Arithmetic::Divide => left / right,
-            Arithmetic::Modulo => {
-                self.charge(cost::INSTRUCTION);
-                left - (left / right).floor() * right
-            }
-            Arithmetic::Power => {
-                self.charge(2 * cost::MATH);
-                libm::pow(left, right)
-            }
-        };
-        if result.is_subnormal() {
-            self.charge(cost::SUBNORMAL);
-        }
-        result
-    }
-
     /// Applies an arithmetic operator when an operand is not a number.
-    #[allow(clippy::too_many_arguments)]
+    #[cold]
     pub(super) fn arithmetic(
         &mut self,
         host: &mut dyn Host,
         frame: &mut LuaFrame,
         operator: Arithmetic,
-        (left, left_register): (Value, Option<usize>),
-        (right, right_register): (Value, Option<usize>),
-        to: usize,
+        operands: Calculation,
+        left: Value,
+        right: Value,
     ) -> Result<Flow, Raise> {
+        let to = frame.base + usize::from(operands.to);
         self.coarse_text(left);
         self.coarse_text(right);
         self.charge(cost::OPERATOR);
         if let (Some(one), Some(other)) = (self.to_number(left), self.to_number(right)) {
-            self.thread.stack[to] = Value::Number(self.calculate(operator, one, other));
+            let mut work = 0;
+            self.thread.stack[to] = Value::Number(calculate(operator, one, other, &mut work));
+            self.charge(work);
             return Ok(Flow::Same);
         }
         let event = self.events.arithmetic[operator as usize];
@@ -244,10 +230,11 @@ impl Vm {
             handler => handler,
         };
         if handler.is_nil() {
-            let (wrong, register) = match self.to_number(left) {
-                None => (left, left_register),
-                Some(_) => (right, right_register),
+            let (wrong, operand) = match self.to_number(left) {
+                None => (left, operands.left),
+                Some(_) => (right, operands.right),
             };
+            let register = operand.unpack().ok().map(usize::from);
             return Err(self.type_error(frame, "perform arithmetic on", register, wrong));
         }
         let then = Then::Results { to, wanted: 1 };
@@ -274,6 +261,7 @@ impl Vm {
         self.call_values(host, frame, &[handler, value, value], then)
     }
 
+    #[inline]
     pub(super) fn length(
         &self,
         frame: &LuaFrame,
@@ -283,7 +271,7 @@ impl Vm {
         match value {
             Value::String(text) => Ok(Value::Number(self.heap.strings.length(text) as f64)),
             Value::Table(table) => {
-                self.charge_lookup(table, Value::Nil);
+                self.heap.charge_lookup(table, Value::Nil);
                 Ok(Value::Number(self.heap.border(table) as f64))
             }
             _ => Err(self.type_error(frame, "get length of", Some(register), value)),
@@ -443,4 +431,28 @@ impl Vm {
         self.thread.stack[to] = self.thread.stack[first];
         Ok(Flow::Same)
     }
+}
+
+/// Applies an operator to numbers. Adds its price beyond that of an instruction to `work`.
+#[inline(always)]
+pub(super) fn calculate(operator: Arithmetic, left: f64, right: f64, work: &mut u64) -> f64 {
+    let result = match operator {
+        Arithmetic::Add => return left + right,
+        Arithmetic::Subtract => return left - right,
+        Arithmetic::Multiply => left * right,
+        Arithmetic::Divide => left / right,
+        Arithmetic::Modulo => {
+            *work += cost::INSTRUCTION;
+            left - number::floor(left / right) * right
+        }
+        Arithmetic::Power => {
+            *work += 2 * cost::MATH;
+            libm::pow(left, right)
+        }
+    };
+    if result.is_subnormal() {
+        rarely();
+        *work += cost::SUBNORMAL;
+    }
+    result
 }

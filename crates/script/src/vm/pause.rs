@@ -28,7 +28,9 @@ impl Vm {
     }
 
     /// Continues a library function that has paused.
-    pub(super) fn resume_pieces(&mut self, mut pieces: Pieces) -> Result<Next, Raise> {
+    #[cold]
+    pub(super) fn resume_pieces(&mut self) -> Result<Next, Raise> {
+        let mut pieces = self.pieces.take().expect("a function has paused");
         self.run_pieces(&mut pieces)?.ok_or_else(|| {
             self.pieces = Some(pieces);
             Raise::Interrupt
@@ -36,7 +38,7 @@ impl Vm {
     }
 
     /// Returns `None` if the run must pause.
-    #[inline]
+    #[inline(always)]
     fn run_pieces(&mut self, piece: &mut impl FnMut(&mut Vm) -> Piece) -> Piece {
         self.deadline = u64::MAX;
         while self.heap.meter.work.get() < self.pause_at_work {
@@ -112,7 +114,9 @@ impl Vm {
         self.heap.meter.charge_each(self.threads.len(), cost::ITEM);
         let threads = self.threads.iter().flatten().chain([&self.thread]);
         let stacks = threads.flat_map(|thread| &thread.stack);
-        let roots = stacks.chain(&self.loaded_constants).copied();
+        let loaded = (self.permanent_codes..self.codes.len()).map(|at| &self.codes[at as u32]);
+        let constants = loaded.flat_map(|code| &code.constants);
+        let roots = stacks.chain(constants).copied();
         self.heap.begin_collection(roots);
     }
 }

@@ -22,7 +22,7 @@ pub(crate) struct Text {
 }
 
 impl Text {
-    #[inline]
+    #[inline(always)]
     pub(crate) fn push(&mut self, vm: &Vm, bytes: &[u8]) -> Result<(), Raise> {
         self.reserve(vm, bytes.len())?.extend_from_slice(bytes);
         Ok(())
@@ -54,7 +54,7 @@ impl Text {
     }
 
     /// Pays for `count` more bytes. Returns the vector, to which the caller appends at most those.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn reserve(&mut self, vm: &Vm, count: usize) -> Result<&mut Vec<u8>, Raise> {
         if count > self.room - self.bytes.len() {
             self.grow(vm, count)?;
@@ -63,6 +63,7 @@ impl Text {
         Ok(&mut self.bytes)
     }
 
+    #[inline(never)]
     fn grow(&mut self, vm: &Vm, count: usize) -> Result<(), Stop> {
         let meter = &vm.heap.meter;
         let needed = count - (self.room - self.bytes.len());
@@ -82,6 +83,7 @@ impl Text {
 impl Deref for Text {
     type Target = [u8];
 
+    #[inline]
     fn deref(&self) -> &[u8] {
         &self.bytes
     }
@@ -89,6 +91,7 @@ impl Deref for Text {
 
 impl Vm {
     /// Returns an empty text.
+    #[inline]
     pub(crate) fn new_text(&mut self) -> Text {
         Text {
             bytes: self.take_buffer(),
@@ -122,6 +125,7 @@ impl Vm {
     }
 
     /// Takes the empty buffer. [`Vm::keep_buffer`] returns it.
+    #[inline]
     pub(crate) fn take_buffer(&mut self) -> Vec<u8> {
         std::mem::take(&mut self.buffer)
     }
@@ -132,6 +136,7 @@ impl Vm {
         Raise::Interrupt
     }
 
+    #[inline]
     pub(crate) fn keep_buffer(&mut self, mut buffer: Vec<u8>) {
         if buffer.capacity() <= KEPT_BYTES_MAX {
             buffer.clear();

@@ -30,9 +30,10 @@ pub(in crate::library) fn decode(
         expected: Expected::Value,
         open: Vec::new(),
         string: None,
+        result: Value::Nil,
     };
     vm.in_pieces(move |vm| match decoder.token(vm)? {
-        Some(token) => decoder.accept(vm, &token),
+        Some(token) => decoder.accept(vm, token),
         None => Ok(None),
     })
 }
@@ -46,6 +47,8 @@ struct Decoder {
     open: Vec<Open>,
     /// The string token that the last piece has not finished, with its offset.
     string: Option<(Text, usize)>,
+    /// The outermost value, once it is complete.
+    result: Value,
 }
 
 #[derive(Clone, Copy)]
@@ -57,8 +60,7 @@ enum Expected {
     Colon,
     /// A comma, or the end of the innermost table.
     Separator,
-    /// The end of the text, after this value.
-    End(Value),
+    End,
 }
 
 #[derive(Clone, Copy)]
@@ -68,9 +70,13 @@ struct Open {
     key: Value,
 }
 
+/// Its parts are plain scalars, so that it stays in the processor's registers.
+#[derive(Clone, Copy)]
 struct Token {
     kind: Kind,
-    /// The token's byte offset.
+    /// The value of a [`Kind::Value`].
+    value: Value,
+    /// The byte offset of the token, or of its fault.
     at: usize,
 }
 
@@ -82,33 +88,49 @@ enum Kind {
     ArrayEnd,
     Colon,
     Comma,
-    Value(Value),
-    Text(StringId),
+    Value,
     End,
-    /// Invalid input, with the reason and offset.
-    Error(&'static str, usize),
+    Invalid,
+    InvalidNumber,
+    InvalidEscape,
+    InvalidUnicode,
+    UnfinishedString,
 }
 
 impl Token {
-    fn unexpected(&self, expected: &str) -> Raise {
-        let found = match self.kind {
-            Kind::ObjectBegin => "T_OBJ_BEGIN",
-            Kind::ObjectEnd => "T_OBJ_END",
-            Kind::ArrayBegin => "T_ARR_BEGIN",
-            Kind::ArrayEnd => "T_ARR_END",
-            Kind::Colon => "T_COLON",
-            Kind::Comma => "T_COMMA",
-            Kind::Value(Value::Number(_)) => "T_NUMBER",
-            Kind::Value(Value::Boolean(_)) => "T_BOOLEAN",
-            Kind::Value(_) => "T_NULL",
-            Kind::Text(_) => "T_STRING",
-            Kind::End => "T_END",
-            Kind::Error(reason, _) => reason,
+    #[inline]
+    fn new(kind: Kind, at: usize) -> Token {
+        let value = Value::Nil;
+        Token { kind, value, at }
+    }
+
+    #[inline]
+    fn of(value: Value, at: usize) -> Token {
+        let kind = Kind::Value;
+        Token { kind, value, at }
+    }
+
+    #[cold]
+    fn unexpected(self, expected: &str) -> Raise {
+        let found = match (self.kind, self.value) {
+            (Kind::ObjectBegin, _) => "T_OBJ_BEGIN",
+            (Kind::ObjectEnd, _) => "T_OBJ_END",
+            (Kind::ArrayBegin, _) => "T_ARR_BEGIN",
+            (Kind::ArrayEnd, _) => "T_ARR_END",
+            (Kind::Colon, _) => "T_COLON",
+            (Kind::Comma, _) => "T_COMMA",
+            (Kind::Value, Value::Number(_)) => "T_NUMBER",
+            (Kind::Value, Value::False | Value::True) => "T_BOOLEAN",
+            (Kind::Value, Value::String(_)) => "T_STRING",
+            (Kind::Value, _) => "T_NULL",
+            (Kind::End, _) => "T_END",
+            (Kind::Invalid, _) => "invalid token",
+            (Kind::InvalidNumber, _) => "invalid number",
+            (Kind::InvalidEscape, _) => "invalid escape code",
+            (Kind::InvalidUnicode, _) => "invalid unicode escape code",
+            (Kind::UnfinishedString, _) => "unexpected end of string",
         };
-        let place = match self.kind {
-            Kind::Error(_, at) => at + 1,
-            _ => self.at + 1,
-        };
+        let place = self.at + 1;
         Raise::message(format!(
             "Expected {expected} but found {found} at character {place}"
         ))
@@ -116,7 +138,8 @@ impl Token {
 }
 
 impl Decoder {
-    fn accept(&mut self, vm: &mut Vm, token: &Token) -> Piece {
+    #[inline(always)]
+    fn accept(&mut self, vm: &mut Vm, token: Token) -> Piece {
         let is_array = matches!(
             self.open.last(),
             Some(Open {
@@ -132,15 +155,16 @@ impl Decoder {
                 self.close(vm)?
             }
             (Expected::Value | Expected::FirstElement, kind) => match kind {
-                Kind::Value(value) => self.store(vm, value)?,
-                Kind::Text(text) => self.store(vm, Value::String(text))?,
+                Kind::Value => self.store(vm, token.value)?,
                 Kind::ObjectBegin => self.begin(vm, Value::Nil, Expected::FirstKey)?,
                 Kind::ArrayBegin => self.begin(vm, Value::Number(1.0), Expected::FirstElement)?,
                 _ => return Err(token.unexpected("value")),
             },
-            (Expected::Key | Expected::FirstKey, Kind::Text(key)) => {
+            (Expected::Key | Expected::FirstKey, Kind::Value)
+                if matches!(token.value, Value::String(_)) =>
+            {
                 if let Some(object) = self.open.last_mut() {
-                    object.key = Value::String(key);
+                    object.key = token.value;
                 }
                 Expected::Colon
             }
@@ -155,8 +179,8 @@ impl Decoder {
                 return Err(token.unexpected("comma or array end"));
             }
             (Expected::Separator, _) => return Err(token.unexpected("comma or object end")),
-            (Expected::End(value), Kind::End) => return vm.give(value).map(Some),
-            (Expected::End(_), _) => return Err(token.unexpected("the end")),
+            (Expected::End, Kind::End) => return vm.give(self.result).map(Some),
+            (Expected::End, _) => return Err(token.unexpected("the end")),
         };
         Ok(None)
     }
@@ -184,7 +208,8 @@ impl Decoder {
 
     fn store(&mut self, vm: &mut Vm, value: Value) -> Result<Expected, Raise> {
         let Some(Open { table, key }) = self.open.last_mut() else {
-            return Ok(Expected::End(value));
+            self.result = value;
+            return Ok(Expected::End);
         };
         vm.charge(cost::ITEM);
         vm.heap.set_lazily(*table, *key, value)?;
@@ -195,9 +220,10 @@ impl Decoder {
     }
 
     /// Reads a token. Returns `None` within a long string.
+    #[inline(always)]
     fn token(&mut self, vm: &mut Vm) -> Result<Option<Token>, Raise> {
-        if let Some((text, at)) = self.string.take() {
-            return self.escaped_string(vm, text, at);
+        if self.string.is_some() {
+            return self.escaped_string(vm);
         }
         let text = vm.heap.bytes(self.text);
         let is_blank = |byte: &&u8| matches!(byte, b' ' | b'\t' | b'\n' | b'\r');
@@ -205,50 +231,47 @@ impl Decoder {
         vm.charge(cost::scanning(blanks));
         let at = self.at + blanks;
         let rest = &text[at..];
-        let (kind, length) = match rest.first() {
-            None => (Kind::End, 0),
-            Some(b'{') => (Kind::ObjectBegin, 1),
-            Some(b'}') => (Kind::ObjectEnd, 1),
-            Some(b'[') => (Kind::ArrayBegin, 1),
-            Some(b']') => (Kind::ArrayEnd, 1),
-            Some(b':') => (Kind::Colon, 1),
-            Some(b',') => (Kind::Comma, 1),
+        let (token, length) = match rest.first() {
+            None => (Token::new(Kind::End, at), 0),
+            Some(b'{') => (Token::new(Kind::ObjectBegin, at), 1),
+            Some(b'}') => (Token::new(Kind::ObjectEnd, at), 1),
+            Some(b'[') => (Token::new(Kind::ArrayBegin, at), 1),
+            Some(b']') => (Token::new(Kind::ArrayEnd, at), 1),
+            Some(b':') => (Token::new(Kind::Colon, at), 1),
+            Some(b',') => (Token::new(Kind::Comma, at), 1),
             Some(b'"') => match plain_length(vm, &rest[1..]) {
                 length if rest.get(1 + length) == Some(&b'"') => {
                     let part = Source::Part(self.text, at + 1..at + 1 + length);
-                    (Kind::Text(vm.heap.intern(part)?), length + 2)
+                    let text = Value::String(vm.heap.intern(part)?);
+                    (Token::of(text, at), length + 2)
                 }
                 _ => {
-                    self.at = at + 1;
-                    let text = vm.new_text();
-                    return self.escaped_string(vm, text, at);
+                    (self.at, self.string) = (at + 1, Some((vm.new_text(), at)));
+                    return self.escaped_string(vm);
                 }
             },
             Some(b'-' | b'0'..=b'9') => number(vm, rest, at),
             Some(_) => word(vm, rest, at),
         };
         self.at = at + length;
-        Ok(Some(Token { kind, at }))
+        Ok(Some(token))
     }
 
-    /// Continues the string token that begins at `at`.
-    fn escaped_string(
-        &mut self,
-        vm: &mut Vm,
-        mut out: Text,
-        at: usize,
-    ) -> Result<Option<Token>, Raise> {
-        let token = |kind| Ok(Some(Token { kind, at }));
+    /// Continues the unfinished string token.
+    #[inline(always)]
+    fn escaped_string(&mut self, vm: &mut Vm) -> Result<Option<Token>, Raise> {
+        let (mut out, at) = self.string.take().expect("a string has begun");
+        let fault = |kind, at| Ok(Some(Token::new(kind, at)));
         for _ in 0..ESCAPES_PER_PIECE {
             let rest = &vm.heap.bytes(self.text)[self.at..];
             let (plain, rest) = rest.split_at(plain_length(vm, rest));
             out.push(vm, plain)?;
             self.at += plain.len();
             let (character, length) = match *rest {
-                [] => return token(Kind::Error("unexpected end of string", self.at)),
+                [] => return fault(Kind::UnfinishedString, self.at),
                 [b'"', ..] => {
                     self.at += 1;
-                    return token(Kind::Text(vm.finish(out)?));
+                    return Ok(Some(Token::of(Value::String(vm.finish(out)?), at)));
                 }
                 [_, b'b', ..] => ('\x08', 2),
                 [_, b't', ..] => ('\t', 2),
@@ -258,9 +281,9 @@ impl Decoder {
                 [_, byte @ (b'"' | b'\\' | b'/'), ..] => (char::from(byte), 2),
                 [_, b'u', ..] => match unicode(rest) {
                     Some(found) => found,
-                    None => return token(Kind::Error("invalid unicode escape code", self.at)),
+                    None => return fault(Kind::InvalidUnicode, self.at),
                 },
-                _ => return token(Kind::Error("invalid escape code", self.at)),
+                _ => return fault(Kind::InvalidEscape, self.at),
             };
             vm.charge(length as u64 * cost::SLOT);
             out.push(vm, character.encode_utf8(&mut [0; 4]).as_bytes())?;
@@ -272,41 +295,48 @@ impl Decoder {
 }
 
 /// Returns the number of bytes before the first quote or backslash.
+#[inline]
 fn plain_length(vm: &Vm, text: &[u8]) -> usize {
-    let length = memchr::memchr2(b'"', b'\\', text).unwrap_or(text.len());
+    // Most strings end before a search with vectors has started.
+    let (head, tail) = text.split_at(text.len().min(16));
+    let near = head.iter().position(|byte| matches!(byte, b'"' | b'\\'));
+    let far = || head.len() + memchr::memchr2(b'"', b'\\', tail).unwrap_or(tail.len());
+    let length = near.unwrap_or_else(far);
     vm.charge(cost::ITEM + cost::copying(length));
     length
 }
 
 /// Reads a token that begins with a letter. Returns it with its length.
-fn word(vm: &Vm, rest: &[u8], at: usize) -> (Kind, usize) {
+#[inline(always)]
+fn word(vm: &Vm, rest: &[u8], at: usize) -> (Token, usize) {
     let words: [(&[u8], Value); 3] = [
-        (b"true", Value::Boolean(true)),
-        (b"false", Value::Boolean(false)),
+        (b"true", Value::True),
+        (b"false", Value::False),
         (b"null", Value::Null),
     ];
     for (word, value) in words {
         if rest.starts_with(word) {
-            return (Kind::Value(value), word.len());
+            return (Token::of(value, at), word.len());
         }
     }
     match vm.json.decode_invalid && rest[0].is_ascii_alphabetic() && number::prefix(rest).is_some()
     {
         true => number(vm, rest, at),
-        false => (Kind::Error("invalid token", at), 0),
+        false => (Token::new(Kind::Invalid, at), 0),
     }
 }
 
-fn number(vm: &Vm, rest: &[u8], at: usize) -> (Kind, usize) {
+#[inline(always)]
+fn number(vm: &Vm, rest: &[u8], at: usize) -> (Token, usize) {
     match number::prefix(rest) {
         Some((number, length)) if vm.json.decode_invalid || !is_invalid(&rest[..length]) => {
             vm.charge(cost::digesting(length) + cost::parsing(length));
-            (Kind::Value(Value::Number(number)), length)
+            (Token::of(Value::Number(number), at), length)
         }
         _ => {
             // The text ends here with an error, so this is charged once.
             vm.charge(cost::scanning(rest.len()));
-            (Kind::Error("invalid number", at), 0)
+            (Token::new(Kind::InvalidNumber, at), 0)
         }
     }
 }

@@ -3,7 +3,7 @@
 use super::{Invalid, JsonSettings};
 use crate::value::{StringId, TableId, Value};
 use crate::vm::{Arguments, Next, Raise, Text, Vm};
-use crate::{Host, cost};
+use crate::{Host, cost, number};
 
 /// The highest depth limit that a script can set.
 pub(super) const DEPTH_MAX: i64 = 2_000;
@@ -21,9 +21,10 @@ pub(in crate::library) fn encode(
     }
     let mut encoder = Encoder {
         out: vm.new_text(),
-        rests: vec![Rest::Value(vm.argument(arguments, 1))],
+        rests: Vec::with_capacity(8),
         depth: 0,
     };
+    encoder.rests.push(Rest::Value(vm.argument(arguments, 1)));
     vm.charge(cost::OBJECT);
     vm.in_pieces(move |vm| {
         let written = encoder.advance(vm);
@@ -67,28 +68,33 @@ enum Rest {
 }
 
 impl Encoder {
+    #[inline(always)]
     fn advance(&mut self, vm: &Vm) -> Result<(), Raise> {
-        match self.rests.pop() {
-            Some(Rest::Value(value)) => self.value(vm, value),
+        match self.rests.last_mut() {
+            Some(&mut Rest::Value(value)) => {
+                self.rests.pop();
+                self.value(vm, value)
+            }
             Some(Rest::Array { index, length, .. }) if index == length => self.close(vm, b"]"),
-            Some(Rest::Array {
-                table,
-                index,
-                length,
-            }) => {
-                if index > 0 {
+            Some(Rest::Array { table, index, .. }) => {
+                if *index > 0 {
                     self.out.push(vm, b",")?;
                 }
-                let index = index + 1;
-                self.rests.push(Rest::Array {
-                    table,
-                    index,
-                    length,
-                });
-                self.value(vm, vm.heap.get_index(table, index))
+                *index += 1;
+                let element = vm.heap.get_index(*table, *index);
+                self.value(vm, element)
             }
-            Some(Rest::Object { table, slot }) => self.pair(vm, table, slot),
-            Some(Rest::String { text, at, is_key }) => self.string(vm, text, at, is_key),
+            Some(Rest::Object { table, slot }) => {
+                let is_first = *slot == 0;
+                match vm.heap.next(*table, slot) {
+                    Some((key, value)) => self.pair(vm, key, value, is_first),
+                    None => self.close(vm, b"}"),
+                }
+            }
+            Some(&mut Rest::String { text, at, is_key }) => {
+                self.rests.pop();
+                self.string(vm, text, at, is_key)
+            }
             None => Ok(()),
         }
     }
@@ -96,8 +102,8 @@ impl Encoder {
     fn value(&mut self, vm: &Vm, value: Value) -> Result<(), Raise> {
         match value {
             Value::Nil | Value::Null => self.out.push(vm, b"null")?,
-            Value::Boolean(true) => self.out.push(vm, b"true")?,
-            Value::Boolean(false) => self.out.push(vm, b"false")?,
+            Value::True => self.out.push(vm, b"true")?,
+            Value::False => self.out.push(vm, b"false")?,
             Value::Number(number) => write_number(vm, number, &mut self.out)?,
             Value::String(text) => return self.string(vm, text, 0, false),
             Value::Table(table) => return self.open(vm, table),
@@ -130,23 +136,20 @@ impl Encoder {
         self.out.push(vm, bracket)
     }
 
-    fn close(&mut self, vm: &Vm, bracket: &[u8]) -> Result<(), Raise> {
+    fn close(&mut self, vm: &Vm, bracket: &[u8; 1]) -> Result<(), Raise> {
+        self.rests.pop();
         self.depth -= 1;
         self.out.push(vm, bracket)?;
         vm.coarse_fit(self.out.len())
     }
 
-    /// Writes the key of an object's next pair, or else the object's end.
-    fn pair(&mut self, vm: &Vm, table: TableId, mut slot: usize) -> Result<(), Raise> {
-        let is_first = slot == 0;
-        let Some((key, value)) = vm.heap.next(table, &mut slot) else {
-            return self.close(vm, b"}");
-        };
+    /// Writes the key of a pair, and leaves its value to the next piece.
+    #[inline(always)]
+    fn pair(&mut self, vm: &Vm, key: Value, value: Value, is_first: bool) -> Result<(), Raise> {
         if !is_first {
             self.out.push(vm, b",")?;
         }
-        self.rests
-            .extend([Rest::Object { table, slot }, Rest::Value(value)]);
+        self.rests.push(Rest::Value(value));
         match key {
             Value::String(text) => self.string(vm, text, 0, true),
             Value::Number(number) => {
@@ -195,6 +198,7 @@ fn write_number(vm: &Vm, number: f64, out: &mut Text) -> Result<(), Raise> {
     out.push_number(vm, number, vm.json.precision as usize)
 }
 
+#[inline]
 fn escape(vm: &Vm, mut text: &[u8], out: &mut Text) -> Result<(), Raise> {
     const DIGITS: &[u8; 16] = b"0123456789abcdef";
     vm.charge(cost::scanning(text.len()));
@@ -224,7 +228,9 @@ fn array_length(vm: &Vm, settings: JsonSettings, table: TableId) -> Result<Optio
     let (mut length, mut count) = (0, 0);
     for (key, _) in vm.heap.pairs(table) {
         let index = match key {
-            Value::Number(number) if number >= 1.0 && number.floor() == number => number as i64,
+            Value::Number(number) if number >= 1.0 && number::floor(number) == number => {
+                number as i64
+            }
             _ => return Ok(None),
         };
         length = length.max(index);
@@ -246,7 +252,7 @@ fn is_marked(vm: &Vm, table: TableId) -> bool {
     mark.is_some_and(|(mark, metatable)| {
         !matches!(
             vm.heap.get(metatable, mark.field),
-            Value::Nil | Value::Boolean(false)
+            Value::Nil | Value::False
         )
     })
 }

@@ -68,7 +68,7 @@ impl Reader {
         };
         let (key, value) = match &mut parent.kind {
             Kind::Array => (Value::Number((parent.stored + 1) as f64), value),
-            Kind::Set => (value, Value::Boolean(true)),
+            Kind::Set => (value, Value::True),
             Kind::Map(pending) => match pending.take() {
                 Some(key) => (key, value),
                 None => {
@@ -78,7 +78,7 @@ impl Reader {
             },
         };
         parent.stored += 1;
-        match vm.raw_set_lazily(parent.table, key, value) {
+        match vm.heap.assign(parent.table, key, value) {
             Err(Raise::Stop(stop)) => Err(stop),
             // Skip keys that are invalid in a Lua table.
             _ => Ok(None),
@@ -112,13 +112,14 @@ impl Reader {
     }
 
     /// Reads an element. Returns `None` if it begins an aggregate.
+    #[inline(always)]
     fn element(&mut self, vm: &mut Vm) -> Result<Option<Value>, Stop> {
         let kind = self.text.get(self.at).copied();
         self.at += 1;
         let value = match kind {
             Some(b':') => Value::Number(self.number()),
             Some(b'$') => match self.number() {
-                length if length < 0.0 => Value::Boolean(false),
+                length if length < 0.0 => Value::False,
                 length => vm.heap.string(self.bytes(length))?,
             },
             Some(b'+') => {
@@ -130,11 +131,11 @@ impl Reader {
                 let key = vm.heap.string(b"err")?;
                 let table = pair(vm, key, text)?;
                 vm.heap
-                    .set_field(table, "ignore_error_stats_update", Value::Boolean(true))?;
+                    .set_field(table, "ignore_error_stats_update", Value::True)?;
                 Value::Table(table)
             }
             Some(b'*' | b'>') => match self.number() {
-                count if count < 0.0 => Value::Boolean(false),
+                count if count < 0.0 => Value::False,
                 count => return self.begin(vm, Kind::Array, count as usize),
             },
             Some(kind @ (b'%' | b'~')) => {
@@ -148,7 +149,7 @@ impl Reader {
             }
             Some(b'#') => {
                 let line = self.line();
-                Value::Boolean(self.text[line] == *b"t")
+                Value::boolean(self.text[line] == *b"t")
             }
             Some(b',') => field(vm, "double", Value::Number(self.number()))?,
             Some(b'(') => {
@@ -257,8 +258,8 @@ impl<'a> Writer<'a> {
         match value {
             Value::String(_) => out.bulk(self.text(value)??),
             Value::Number(number) => out.integer(number::to_integer(number)),
-            Value::Boolean(boolean) if self.vm.protocol == 3 => out.boolean(boolean),
-            Value::Boolean(true) => out.integer(1),
+            Value::False | Value::True if self.vm.protocol == 3 => out.boolean(value.is_truthy()),
+            Value::True => out.integer(1),
             Value::Table(_) if depth >= DEPTH_MAX => out.error("ERR reached lua stack limit"),
             Value::Table(table) => return self.table(table, depth, out),
             _ => out.null(),
