@@ -211,7 +211,7 @@ fn prepare(
     seed: u64,
 ) -> Result<Run, Vec<u8>> {
     let mut catalogue = state.functions();
-    let Some(found) = catalogue.find(args[1]) else {
+    let Some(found) = catalogue.find(args[1]).cloned() else {
         return Err(b"ERR Function not found".into());
     };
     let rest = &args[3..];
@@ -223,13 +223,12 @@ fn prepare(
         Some(count) if count < 0 => return Err(b"ERR Number of keys can't be negative".into()),
         Some(count) => rest.split_at(count as usize),
     };
-    let function = found.function;
-    let refused = refusal(function.flags, only_reads);
-    if let Some(error) = refused.or_else(|| state.script_refusal(Some(function.flags))) {
+    let refused = refusal(found.flags, only_reads);
+    if let Some(error) = refused.or_else(|| state.script_refusal(Some(found.flags))) {
         return Err(error.into());
     }
     let system = state.system();
-    let source = tables::LIBRARIES.entry(system, &found.library);
+    let source = tables::LIBRARIES.entry(system, &found.library[..]);
     let limits = Limits::new(
         state,
         budget,
@@ -245,11 +244,11 @@ fn prepare(
         seed as u32,
         limits.heap_bytes(),
     );
-    let is_read_only = function.flags.contains(Flags::NO_WRITES);
+    let is_read_only = found.flags.contains(Flags::NO_WRITES);
     let runner = Runner::Library(found.library, engine);
     Ok(Run::new(
         runner,
-        &function.name,
+        &found.name,
         is_read_only,
         database,
         limits,

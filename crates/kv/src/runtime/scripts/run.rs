@@ -3,6 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::fmt;
 use std::panic::resume_unwind;
+use std::sync::Arc;
 
 use resp::Encoder;
 use script::{Engine, Outcome, Stop};
@@ -82,7 +83,7 @@ impl Limits {
 pub(crate) enum Runner {
     Scripts(Scripts),
     /// The engine of a library of functions, with the library's name.
-    Library(Vec<u8>, Box<Engine>),
+    Library(Arc<[u8]>, Box<Engine>),
 }
 
 impl Runner {

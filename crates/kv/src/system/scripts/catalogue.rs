@@ -1,8 +1,9 @@
 //! An index from functions to their libraries, and a cache of the libraries' engines.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use script::{Engine, Function};
+use script::{Engine, Flags, Function};
 
 use super::library::{Library, decode, engine_of, source_of};
 use crate::system::{System, tables};
@@ -16,21 +17,23 @@ pub(crate) struct Catalogue {
     /// True once the index is built. Later changes update it directly.
     is_read: bool,
     libraries: BTreeMap<Vec<u8>, Vec<Function>>,
-    /// Maps each lowercase function name to its library and its index there.
-    functions: BTreeMap<Vec<u8>, (Vec<u8>, usize)>,
+    /// The functions, by lowercase name.
+    functions: BTreeMap<Vec<u8>, Found>,
     /// Idle engines, by library.
-    engines: BTreeMap<Vec<u8>, Box<Engine>>,
+    engines: BTreeMap<Arc<[u8]>, Box<Engine>>,
     engine_bytes: usize,
     /// The request of the last call that has paused.
     pub(crate) running: Vec<Vec<u8>>,
 }
 
-/// A function that was found.
+/// A function that was found. Each call clones it, so its names are shared.
+#[derive(Clone)]
 pub(crate) struct Found {
-    pub(crate) library: Vec<u8>,
+    pub(crate) library: Arc<[u8]>,
     /// Its index in the library.
     pub(crate) place: usize,
-    pub(crate) function: Function,
+    pub(crate) name: Arc<[u8]>,
+    pub(crate) flags: Flags,
 }
 
 impl Catalogue {
@@ -69,23 +72,20 @@ impl Catalogue {
     /// The name of the function that is paused, if one is, and the request that has called it.
     pub(crate) fn running(&self) -> Option<(Vec<u8>, Vec<Vec<u8>>)> {
         let found = self.find(self.running.get(1)?)?;
-        Some((found.function.name, self.running.clone()))
+        Some((found.name.to_vec(), self.running.clone()))
     }
 
     /// Looks up a function, ignoring case.
-    pub(crate) fn find(&self, name: &[u8]) -> Option<Found> {
-        let (library, place) = self.functions.get(&name.to_ascii_lowercase())?;
-        let function = self.libraries.get(library)?.get(*place)?;
-        Some(Found {
-            library: library.clone(),
-            place: *place,
-            function: function.clone(),
-        })
+    pub(crate) fn find(&self, name: &[u8]) -> Option<&Found> {
+        match name.iter().any(u8::is_ascii_uppercase) {
+            true => self.functions.get(&name.to_ascii_lowercase()),
+            false => self.functions.get(name),
+        }
     }
 
     /// Returns the flags of a function.
-    pub(crate) fn flags_of(&self, name: &[u8]) -> Option<script::Flags> {
-        Some(self.find(name)?.function.flags)
+    pub(crate) fn flags_of(&self, name: &[u8]) -> Option<Flags> {
+        Some(self.find(name)?.flags)
     }
 
     /// Returns the first function of a new library whose name is used by a library that is kept.
@@ -95,17 +95,24 @@ impl Catalogue {
         stays: impl Fn(&[u8]) -> bool,
     ) -> Option<&'a Function> {
         library.functions.iter().find(|function| {
-            let other = self.functions.get(&function.name.to_ascii_lowercase());
-            other.is_some_and(|(other, _)| stays(other))
+            let other = self.find(&function.name);
+            other.is_some_and(|other| stays(&other.library))
         })
     }
 
     /// Adds a library, in place of one with the same name.
     fn insert(&mut self, name: Vec<u8>, functions: Vec<Function>) {
         self.remove(&name);
+        let library = Arc::from(&name[..]);
         for (place, function) in functions.iter().enumerate() {
             let key = function.name.to_ascii_lowercase();
-            self.functions.insert(key, (name.clone(), place));
+            let found = Found {
+                library: Arc::clone(&library),
+                place,
+                name: function.name[..].into(),
+                flags: function.flags,
+            };
+            self.functions.insert(key, found);
         }
         self.libraries.insert(name, functions);
     }
@@ -114,7 +121,7 @@ impl Catalogue {
     pub(crate) fn add(&mut self, library: Library) {
         self.insert(library.name.clone(), library.functions);
         if let Some(engine) = library.engine {
-            self.put_engine(library.name, engine);
+            self.put_engine(library.name.into(), engine);
         }
     }
 
@@ -143,7 +150,7 @@ impl Catalogue {
 
     /// Caches an engine. If the cache grows too large, the others are dropped and rebuilt on
     /// demand.
-    pub(crate) fn put_engine(&mut self, library: Vec<u8>, mut engine: Box<Engine>) {
+    pub(crate) fn put_engine(&mut self, library: Arc<[u8]>, mut engine: Box<Engine>) {
         if !self.has_library(&library) {
             return;
         }
