@@ -48,7 +48,8 @@ struct Recording {
 
 impl Recording {
     fn make() -> Recording {
-        let cluster = Cluster::start(&Plan::of(1));
+        // An entry with the free memory could land anywhere between those of the script.
+        let cluster = Cluster::start(&Plan::of(1).set("memory-reserve", "0"));
         let (node, vfs) = (cluster.node(1), StdVfs::new());
         let (mut client, mut snapshots) = (node.connect(), Vec::new());
         for (number, command) in SCRIPT.iter().enumerate() {
