@@ -36,7 +36,10 @@ impl Measured {
     fn new(key_count: usize, value_bytes: usize) -> Self {
         let keys = (0..key_count).map(|number| number.to_string()).collect();
         let (value, history) = ("x".repeat(value_bytes), Vec::with_capacity(64));
-        let replica = Replica::new();
+        let mut replica = Replica::new();
+        // The first key that is found allocates the keyspace's hints, whose size is fixed.
+        replica.run("SET k v");
+        replica.run("DEL k");
         Measured {
             keys,
             value,

@@ -81,6 +81,8 @@ fn memory_stays_below_twice_its_count_and_is_freed_in_steps() {
     let arrays = shapes.map(|shape| container("[]", 6_000, |_| shape.into()));
     for text in arrays.into_iter().chain([wide(3_000)]) {
         let mut replica = with_document("1");
+        // The first key that is found allocates the keyspace's hints, whose size is fixed.
+        run(&mut replica, "EXISTS k");
         let (meter, before) = (Meter::start(), replica.store.data_bytes());
         call(
             &mut replica,
