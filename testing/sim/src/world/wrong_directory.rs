@@ -110,7 +110,10 @@ impl World {
         self.nodes.iter().enumerate().all(|(peer, place)| {
             let knows = |process: &Process| process.known_peers.run(run.node) == Some(run);
             let is_gone = place.down == Down::Refused || !place.is_present();
-            peer == node || is_gone || place.process.as_ref().is_some_and(knows)
+            // A node that is not mounted comes back, with only the runs that its own disk remembers.
+            let is_unmounted = (place.wrong_directory.iter()).any(|it| it.right.is_some());
+            peer == node
+                || (!is_unmounted && (is_gone || place.process.as_ref().is_some_and(knows)))
         })
     }
 
