@@ -61,6 +61,8 @@ def arguments() -> argparse.Namespace:
     if parser.parse_args().quick:
         parser.set_defaults(rounds=3, works=PAGE_WORKS)
     options = parser.parse_args()
+    if options.against and not shutil.which(options.against):
+        parser.error(f"--against: {options.against} is not a program")
     named = {"quorate", *options.systems.split(",")}
     if unknown := set(options.works) - set(works.BY_NAME) or named - set(USUAL_SYSTEMS):
         parser.error(f"unknown name: {', '.join(sorted(unknown))}")

@@ -8,6 +8,7 @@ QUORATE and QUORATE_LOAD name programs that are built already.
 """
 
 import argparse
+import shutil
 from pathlib import Path
 
 from comparison import cpu, machine
@@ -26,6 +27,8 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--systems", default="quorate,redis,valkey", help="some of quorate,redis,valkey; Quorate always runs")
     parser.add_argument("--against", type=Path, metavar="PROGRAM", help="another build of Quorate, as one more peer")
     options = parser.parse_args()
+    if options.against and not shutil.which(options.against):
+        parser.error(f"--against: {options.against} is not a program")
     options.peers = [name for name in options.systems.split(",") if name != "quorate"]
     if unknown := set(options.workloads) - set(names) or set(options.peers) - {"redis", "valkey"}:
         parser.error(f"unknown name: {', '.join(sorted(unknown))}")
