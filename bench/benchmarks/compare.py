@@ -54,7 +54,7 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--rounds", type=int, default=pages.ROUNDS_MIN, help="turns of each system at each workload (default: 9)")
     parser.add_argument("--seconds", type=float, default=1.0, help="the measured time of a turn; one node gets a fifth (default: 1)")
     parser.add_argument("--systems", default=",".join(USUAL_SYSTEMS), help="some of %(default)s; Quorate always runs")
-    parser.add_argument("--against", type=Path, metavar="PROGRAM", help="another build of Quorate, as one more peer")
+    parser.add_argument("--against", type=os.path.abspath, metavar="PROGRAM", help="another build of Quorate, as one more peer")
     parser.add_argument("--dir", help="a directory on a disk, for the data")
     if parser.parse_args().smoke:
         parser.set_defaults(rounds=1, seconds=0.2)

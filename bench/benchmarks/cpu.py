@@ -8,8 +8,8 @@ QUORATE and QUORATE_LOAD name programs that are built already.
 """
 
 import argparse
+import os
 import shutil
-from pathlib import Path
 
 from comparison import cpu, machine
 from comparison.commands import WORKLOADS
@@ -25,7 +25,7 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--rounds", type=int, default=9, help="turns of each system (default: 9)")
     parser.add_argument("--seconds", type=float, default=0.2, help="the length of a turn (default: 0.2)")
     parser.add_argument("--systems", default="quorate,redis,valkey", help="some of quorate,redis,valkey; Quorate always runs")
-    parser.add_argument("--against", type=Path, metavar="PROGRAM", help="another build of Quorate, as one more peer")
+    parser.add_argument("--against", type=os.path.abspath, metavar="PROGRAM", help="another build of Quorate, as one more peer")
     options = parser.parse_args()
     if options.against and not shutil.which(options.against):
         parser.error(f"--against: {options.against} is not a program")
