@@ -1,5 +1,5 @@
-//! Scans the source for I/O, clocks, threads and unordered maps, which `replica`, `gateway`, `group` and
-//! `archive` must not use.
+//! Scans the source for I/O, clocks, threads and unordered maps, which `replica`, `gateway`, `group`,
+//! `archive` and `shards` must not use.
 
 use std::path::{Path, PathBuf};
 
@@ -19,7 +19,13 @@ const FORBIDDEN: [&str; 10] = [
 #[test]
 fn source_names_nothing_outside_the_replica() {
     let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let folders = ["replica/src", "gateway/src", "group/src", "archive/src"];
+    let folders = [
+        "replica/src",
+        "gateway/src",
+        "group/src",
+        "archive/src",
+        "shards/src",
+    ];
     let files = folders.map(|folder| sources(&crates.join(folder))).concat();
     assert!(files.len() > 30, "{files:?}");
     for path in files {

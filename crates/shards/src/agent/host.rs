@@ -1,0 +1,79 @@
+//! The agent's view of its node.
+
+use crate::message::Figures;
+use crate::roster::Contact;
+use crate::slots::SlotRange;
+use crate::state::{Digest, State};
+
+/// A node between two entries of its log.
+pub trait Host {
+    /// The source's memory of the keys that it has sent in one attempt.
+    type Copy: Default;
+
+    fn state(&self) -> &State;
+
+    fn local(&self) -> Local;
+
+    /// Returns the peer address of this node.
+    fn address(&self) -> &str;
+
+    /// Returns the members of this node's group as they are now. The version is ignored.
+    fn contact(&self) -> Contact;
+
+    /// Measures a slot of database 0. It may stop counting once the slot exceeds `bytes_max`.
+    fn measure(&self, slot: u16, bytes_max: u64) -> SlotSize;
+
+    /// Continues a *round* over the keys of the outgoing range, or begins the next.
+    ///
+    /// A round encodes every difference between those keys and `copy`, and records it there. The keys are in
+    /// the transit database once the range has departed. One call does a bounded amount of work.
+    fn next_chunk(&self, copy: &mut Self::Copy, range: SlotRange, bytes_max: usize) -> Chunk;
+}
+
+/// The facts about a node that are not replicated.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Local {
+    /// The node's term, if it leads and has applied all entries of earlier terms.
+    pub leads_in: Option<u64>,
+    pub figures: Figures,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SlotSize {
+    pub key_count: u64,
+    pub bytes: u64,
+    /// True if the slot must stay while the shard does, because it holds the stream of a change feed.
+    pub is_pinned: bool,
+}
+
+/// A part of a round.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Chunk {
+    /// The bytes for an [`Effect::Patch`](crate::Effect::Patch). They are empty if nothing has differed.
+    pub bytes: Vec<u8>,
+    /// At the end of a round, the digest that the target's transit database has after all patches.
+    pub end: Option<Digest>,
+}
+
+/// The sizes of moves. The simulator makes them small.
+#[derive(Clone, Copy, Debug)]
+pub struct Limits {
+    /// The size of a range, unless it is one slot. A new leader sends at most this much again.
+    pub range_bytes: u64,
+    /// The keys of a range, unless it is one slot. One entry moves them all between two databases.
+    pub range_keys: u64,
+    pub piece_bytes: usize,
+    /// A round up to this size is the last before the range departs.
+    pub last_round_bytes: usize,
+}
+
+impl Default for Limits {
+    fn default() -> Self {
+        Limits {
+            range_bytes: 16 << 20,
+            range_keys: 16_384,
+            piece_bytes: 256 << 10,
+            last_round_bytes: 1 << 20,
+        }
+    }
+}

@@ -1,0 +1,206 @@
+//! The duties of a shard's leader in one term. Nothing here outlives the term.
+
+use crate::message::{Body, Message, Order};
+use crate::overview::Overview;
+use crate::roster::ShardId;
+use crate::state::{Attempt, Content, Piece, Posting, Standing, Step, Transfer};
+
+use super::Turn;
+use super::first::{self, First};
+use super::host::{Host, Limits};
+use super::peers::Peers;
+use super::range;
+use super::source::{Source, can_take};
+
+/// The time for which the balancer takes it as given that no slot meets an order.
+const DECLINED_US: u64 = 30_000_000;
+
+/// The least interval between two attempts to pass a refused or unanswered notice on.
+const NOTICE_US: u64 = 200_000;
+
+#[derive(Debug)]
+pub(super) struct Leader<C> {
+    pub(super) term: u64,
+    pub(super) peers: Peers,
+    first: First,
+    source: Option<Source<C>>,
+    attempt_count: u64,
+    /// A [`Content::Open`] that waits for the log's time.
+    early: Option<Piece>,
+    /// The weight of an order that no slot could meet, and the time of that.
+    declined: Option<(u64, u64)>,
+    /// The time of the next attempt to post or send a notice.
+    notice_us: u64,
+}
+
+impl<C: Default> Leader<C> {
+    pub(super) fn new(term: u64) -> Self {
+        Leader {
+            term,
+            peers: Peers::default(),
+            first: First::default(),
+            source: None,
+            attempt_count: 0,
+            early: None,
+            declined: None,
+            notice_us: 0,
+        }
+    }
+
+    pub(super) fn has_work(&self) -> bool {
+        self.source.as_ref().is_some_and(Source::has_work)
+    }
+
+    pub(super) fn overview(&self, turn: &Turn<'_, impl Host>) -> Overview {
+        first::overview(turn.state, &self.peers, turn.now_us)
+    }
+
+    /// Takes a message from the current life of another shard.
+    pub(super) fn receive(
+        &mut self,
+        turn: &mut Turn<'_, impl Host>,
+        message: Message,
+        limits: &Limits,
+    ) {
+        let from = message.sender.number;
+        match message.body {
+            Body::Report(..) => self.peers.hear(turn, message),
+            Body::Order(order) if from == ShardId::FIRST => self.obey(turn, &order, limits),
+            Body::Piece(piece) if piece.attempt.from == from => self.take_piece(turn, piece),
+            Body::Notice(posting) if posting.from == from => self.take_notice(turn, posting),
+            _ => {}
+        }
+    }
+
+    pub(super) fn poll<H: Host<Copy = C>>(&mut self, turn: &mut Turn<'_, H>, limits: &Limits) {
+        let now_us = turn.now_us;
+        self.declined.take_if(|(_, at)| now_us >= *at + DECLINED_US);
+        let declined_weight = self.declined.map_or(0, |(weight, _)| weight);
+        self.peers.tell(turn, declined_weight);
+        self.peers.learn(turn);
+        if turn.state.is_first() {
+            for (from, order) in self.first.poll(turn, &self.peers) {
+                match from {
+                    ShardId::FIRST => self.obey(turn, &order, limits),
+                    _ => self.peers.send(turn, from, Body::Order(order)),
+                }
+            }
+        }
+        self.drive_outgoing(turn, limits);
+        if turn.state.standing() == Standing::Open {
+            self.watch_incoming(turn);
+            self.pass_notice(turn);
+        }
+    }
+
+    /// Begins a move for the balancer.
+    fn obey(&mut self, turn: &mut Turn<'_, impl Host>, order: &Order, limits: &Limits) {
+        let state = turn.state;
+        let target = self.peers.get(state, order.to);
+        let Some(target) = target.filter(|it| can_take(it, &turn.local.figures)) else {
+            return;
+        };
+        if order.last_move != state.last_move() || !state.may_move_to(order.to) {
+            return;
+        }
+        // The other half is for the writes that arrive during the move.
+        let room_bytes = target.report.figures.room_bytes / 2;
+        let (id, to) = (order.last_move + 1, order.to);
+        match range::choose(turn.host, order, room_bytes, limits) {
+            Some(range) => {
+                self.declined = None;
+                turn.propose(&Step::Begin { id, to, range });
+            }
+            None => self.declined = Some((order.weight, turn.now_us)),
+        }
+    }
+
+    fn drive_outgoing<H: Host<Copy = C>>(&mut self, turn: &mut Turn<'_, H>, limits: &Limits) {
+        let state = turn.state;
+        let is_open = state.standing() == Standing::Open;
+        let outgoing = state.outgoing();
+        let outgoing = outgoing.filter(|it| is_open && state.roster().is_current(it.to, it.life));
+        let (Some(outgoing), Some(from)) = (outgoing, state.number()) else {
+            self.source = None;
+            return;
+        };
+        self.source.take_if(|it| it.attempt().id != outgoing.id);
+        let source = self.source.get_or_insert_with(|| {
+            self.attempt_count += 1;
+            let attempt = Attempt {
+                from,
+                life: state.life(),
+                id: outgoing.id,
+                rank: (self.term, self.attempt_count),
+            };
+            Source::new(turn, &self.peers, attempt)
+        });
+        if !source.poll(turn, &self.peers, outgoing, limits) {
+            self.source = None;
+        }
+    }
+
+    fn take_piece(&mut self, turn: &mut Turn<'_, impl Host>, piece: Piece) {
+        let is_new = match (&piece.content, turn.state.incoming()) {
+            (Content::Start(range), _) => turn.state.accepts(piece.attempt, *range),
+            (_, Some(it)) => it.attempt == piece.attempt && it.next_piece <= piece.number,
+            (_, None) => false,
+        };
+        match piece.content {
+            // The source has missed a report.
+            _ if !is_new => self.peers.repeat_to(piece.attempt.from),
+            Content::Open { .. } => self.early = Some(piece),
+            _ => turn.propose(&Step::Piece(piece)),
+        }
+    }
+
+    /// Opens the incoming range when the log's time allows it, or drops it when its source has aborted.
+    fn watch_incoming(&mut self, turn: &mut Turn<'_, impl Host>) {
+        let time_ms = turn.local.figures.time_ms;
+        let is_due = |piece: &mut Piece| match piece.content {
+            Content::Open { departed_ms, .. } => time_ms >= departed_ms,
+            _ => true,
+        };
+        if let Some(piece) = self.early.take_if(is_due) {
+            turn.propose(&Step::Piece(piece));
+        }
+        let Some(Attempt { from, id, .. }) = turn.state.incoming().map(|it| it.attempt) else {
+            return;
+        };
+        // A source finishes a move only after the range is open, so any other end is an abort.
+        let has_ended = self.peers.report(turn.state, from).is_some_and(|report| {
+            let goes_on = matches!(report.transfer, Some(Transfer::Outgoing(it)) if it.id == id);
+            report.last_move >= id && !goes_on
+        });
+        if has_ended {
+            turn.propose(&Step::Drop { from, id });
+        }
+    }
+
+    fn take_notice(&mut self, turn: &mut Turn<'_, impl Host>, posting: Posting) {
+        if turn.state.answers(&posting) {
+            turn.propose(&Step::Deliver(posting));
+        }
+    }
+
+    fn pass_notice(&mut self, turn: &mut Turn<'_, impl Host>) {
+        let (state, number) = (turn.state, turn.state.last_notice());
+        let is_due = turn.now_us >= self.notice_us;
+        let Some(to) = state.posted_to() else {
+            if state.notice_count() > 0 && is_due {
+                turn.propose(&Step::Post { number: number + 1 });
+            }
+            return;
+        };
+        let answer = self.peers.get(state, to).map(|heard| heard.partner);
+        if let Some(answer) = answer.filter(|it| it.notice == number) {
+            let is_taken = answer.is_taken;
+            turn.propose(&Step::Settle { number, is_taken });
+            // After a refusal, the map needs some time to learn the owner.
+            self.notice_us = turn.now_us + NOTICE_US * u64::from(!is_taken);
+        } else if is_due && let Some(posting) = state.posting() {
+            self.peers.send(turn, to, Body::Notice(posting));
+            self.notice_us = turn.now_us + NOTICE_US;
+        }
+    }
+}

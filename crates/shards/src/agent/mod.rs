@@ -1,0 +1,313 @@
+//! A node's part in a sharded cluster.
+//!
+//! | module | job |
+//! |---|---|
+//! | `requests` | adds and removes shards for the operator |
+//! | `leader` | the duties of any shard's leader |
+//! | `first` | the further duties of the first shard's leader |
+//! | `source`, `range` | copy a range to another shard, and choose it |
+//! | `peers` | exchanges reports |
+//! | `outbox`, `host` | the work for the node, and the view of it |
+
+mod first;
+mod host;
+mod leader;
+mod outbox;
+mod peers;
+mod range;
+mod requests;
+mod source;
+
+use std::collections::BTreeMap;
+
+use crate::LEVEL;
+use crate::message::{Addressee, Body, Introduction, Message};
+use crate::overview::{Overview, ShardView};
+use crate::roster::{Contact, ShardId};
+use crate::state::{Standing, State, Step};
+
+use self::leader::Leader;
+use self::outbox::Outbox;
+use self::requests::Requests;
+
+pub use self::host::{Chunk, Host, Limits, Local, SlotSize};
+pub use self::outbox::Output;
+pub use self::requests::Request;
+
+/// The longest interval between two looks at an unchanged state.
+const POLL_US: u64 = 10_000;
+
+/// The interval at which a leader checks its contact, and tells its followers about the other shards.
+const SURVEY_US: u64 = 250_000;
+
+/// The most new shards that a node lists as waiting.
+const WAITING_MAX: usize = 64;
+
+/// The facts of one call, and the place for its results.
+struct Turn<'a, H> {
+    host: &'a H,
+    state: &'a State,
+    local: Local,
+    now_us: u64,
+    outbox: &'a mut Outbox,
+}
+
+impl<'a, H: Host> Turn<'a, H> {
+    fn new(host: &'a H, now_us: u64, outbox: &'a mut Outbox) -> Self {
+        Turn {
+            host,
+            state: host.state(),
+            local: host.local(),
+            now_us,
+            outbox,
+        }
+    }
+
+    fn propose(&mut self, step: &Step) {
+        self.outbox.propose(step, self.now_us);
+    }
+
+    fn send<'b>(&mut self, addresses: impl IntoIterator<Item = &'b str>, body: Body) {
+        self.outbox.send(self.host, addresses, body);
+    }
+
+    /// Returns the group's contact as it should be. A member that is down keeps its recorded addresses.
+    fn contact(&self) -> Contact {
+        let (mut contact, known) = (self.host.contact(), self.state.contact());
+        for member in &mut contact.members {
+            let old = known.members.iter().find(|it| it.id == member.id);
+            if let Some(old) = old.filter(|_| member.client_address.is_empty())
+                && contact.history == known.history
+                && self.state.identity() != 0
+            {
+                member.client_address.clone_from(&old.client_address);
+                member.direct_address.clone_from(&old.direct_address);
+            }
+        }
+        contact.version = known.version;
+        contact.version += u64::from(contact != *known);
+        contact
+    }
+}
+
+/// The part of a node that deals with other shards. `C` is [`Host::Copy`].
+///
+/// Call its methods only between two entries, and carry out [`Agent::take_outputs`] afterwards.
+#[derive(Debug)]
+pub struct Agent<C> {
+    /// The identity that this node proposes for its shard.
+    identity: u64,
+    shard_of: Option<String>,
+    limits: Limits,
+    outbox: Outbox,
+    requests: Requests,
+    leader: Option<Leader<C>>,
+    /// The last overview of this shard's leader, and the time at which it came.
+    overview: Option<(Overview, u64)>,
+    /// The peer addresses of new shards that wait to be added, each with the time of its last message.
+    waiting: BTreeMap<String, u64>,
+    /// The version of the state at the last poll. `None` if there has been input since.
+    polled_version: Option<u64>,
+    poll_us: u64,
+    survey_us: u64,
+}
+
+impl<C: Default> Agent<C> {
+    /// `random` must differ between processes. `shard_of` is a peer address of the cluster that this node's
+    /// group should become a shard of.
+    pub fn new(random: u64, shard_of: Option<String>, limits: Limits) -> Self {
+        Agent {
+            identity: random.max(1),
+            shard_of,
+            limits,
+            outbox: Outbox::default(),
+            requests: Requests::default(),
+            leader: None,
+            overview: None,
+            waiting: BTreeMap::new(),
+            polled_version: None,
+            poll_us: 0,
+            survey_us: 0,
+        }
+    }
+
+    /// Returns true if [`Agent::poll`] would do nothing, as on most nodes of an unsharded cluster.
+    #[inline]
+    pub fn is_idle(&self, state: &State, now_us: u64) -> bool {
+        let is_unused = !state.is_sharded() && self.shard_of.is_none() && self.requests.is_empty();
+        let is_unchanged = self.polled_version == Some(state.version());
+        is_unused || (is_unchanged && now_us < self.poll_us && !self.has_work())
+    }
+
+    /// Returns true if the agent needs another poll, even without new input.
+    pub fn has_work(&self) -> bool {
+        self.leader.as_ref().is_some_and(Leader::has_work)
+    }
+
+    pub fn take_outputs(&mut self) -> Vec<Output> {
+        std::mem::take(&mut self.outbox.outputs)
+    }
+
+    /// Returns the state of all shards, unless this shard's leader has been silent.
+    pub fn overview(&self, now_us: u64) -> Option<&Overview> {
+        let (overview, at_us) = self.overview.as_ref()?;
+        is_recent(*at_us, now_us).then_some(overview)
+    }
+
+    /// Returns the peer addresses of the new shards that name this node in `shard-of`.
+    pub fn waiting(&self, now_us: u64) -> impl Iterator<Item = &str> {
+        let waiting = self.waiting.iter();
+        let waiting = waiting.filter(move |(_, at_us)| is_recent(**at_us, now_us));
+        waiting.map(|(address, _)| address.as_str())
+    }
+
+    /// Begins a request. An [`Output::Answer`] with the same token follows within ten seconds. The token is not 0.
+    pub fn request(&mut self, token: u64, request: Request, now_us: u64) {
+        self.requests.add(token, request, now_us);
+        self.polled_version = None;
+    }
+
+    /// Takes the bytes of another node's [`Output::Send`]. Malformed messages are dropped.
+    pub fn receive<H: Host<Copy = C>>(&mut self, host: &H, bytes: &[u8], now_us: u64) {
+        let Ok(message) = borsh::from_slice::<Message>(bytes) else {
+            return tracing::debug!("dropped a malformed message of another shard");
+        };
+        self.polled_version = None;
+        let turn = &mut Turn::new(host, now_us, &mut self.outbox);
+        follow_term(&mut self.leader, turn);
+        let (state, sender) = (turn.state, message.sender);
+        let is_same_cluster = sender.cluster != 0 && sender.cluster == state.cluster();
+        let listed = state.roster().get(sender.number);
+        let listed = listed.filter(|_| is_same_cluster);
+        let is_listed = listed.is_some_and(|it| it.identity == sender.identity);
+        let is_current = is_listed && state.roster().is_current(sender.number, sender.life);
+        let is_over = !is_current && listed.is_some_and(|it| it.life >= sender.life);
+        match message.body {
+            Body::Ask { token } => {
+                let about = introduction(turn, self.shard_of.is_some());
+                turn.send(
+                    [message.address.as_str()],
+                    Body::Introduction { token, about },
+                );
+            }
+            Body::Introduction { token: 0, .. } => {
+                self.waiting.retain(|_, at_us| is_recent(*at_us, now_us));
+                if self.waiting.len() < WAITING_MAX {
+                    self.waiting.insert(message.address, now_us);
+                }
+            }
+            Body::Introduction { token, about } => self.requests.introduce(token, sender, about),
+            Body::Overview(overview) if is_same_cluster && sender.identity == state.identity() => {
+                self.overview = Some((overview, now_us));
+            }
+            Body::Report(_, addressee) if !state.is_sharded() && self.shard_of.is_none() => {
+                stop_if_refounded(turn, &addressee, sender.number);
+            }
+            _ if self.leader.is_none() => {}
+            // A removed or replaced shard learns from the roster that it must retire.
+            Body::Report(..) if is_over => {
+                turn.send([message.address.as_str()], Body::Catalog(state.catalog()));
+            }
+            Body::Catalog(catalog) if !is_over && state.gains_from(&catalog) => {
+                turn.propose(&Step::Merge(catalog));
+            }
+            _ => {
+                if let Some(leader) = self.leader.as_mut().filter(|_| is_current) {
+                    leader.receive(turn, message, &self.limits);
+                }
+            }
+        }
+    }
+
+    /// Does the work that the state, the last inputs or the time call for. Call it after each turn.
+    pub fn poll<H: Host<Copy = C>>(&mut self, host: &H, now_us: u64) {
+        if self.is_idle(host.state(), now_us) {
+            return;
+        }
+        self.polled_version = Some(host.state().version());
+        self.poll_us = now_us + POLL_US;
+        let turn = &mut Turn::new(host, now_us, &mut self.outbox);
+        if follow_term(&mut self.leader, turn) {
+            self.survey_us = now_us;
+        }
+        let overview = self.overview.as_ref();
+        let overview = overview.filter(|(_, at_us)| is_recent(*at_us, now_us));
+        self.requests
+            .poll(turn, overview.map(|(it, _)| it), self.identity);
+        let Some(leader) = &mut self.leader else {
+            return;
+        };
+        let is_enrolled = turn.state.cluster() != 0;
+        if is_enrolled {
+            leader.poll(turn, &self.limits);
+        }
+        if now_us < self.survey_us {
+            return;
+        }
+        self.survey_us = now_us + SURVEY_US;
+        record_contact(turn, self.identity, self.shard_of.is_some());
+        if is_enrolled {
+            let overview = leader.overview(turn);
+            let members = turn.state.contact().members.iter();
+            let addresses = members.map(|it| it.peer_address.as_str());
+            let followers = addresses.filter(|it| *it != host.address());
+            turn.send(followers, Body::Overview(overview.clone()));
+            self.overview = Some((overview, now_us));
+        } else if let Some(address) = self.shard_of.as_deref().filter(|_| turn.state.is_sharded()) {
+            let (token, about) = (0, introduction(turn, true));
+            turn.send([address], Body::Introduction { token, about });
+        }
+    }
+}
+
+fn is_recent(at_us: u64, now_us: u64) -> bool {
+    now_us <= at_us + ShardView::SILENT_MS_MAX * 1_000
+}
+
+/// Begins or ends the duties of a leader. Returns true if they have begun.
+fn follow_term<C: Default>(leader: &mut Option<Leader<C>>, turn: &Turn<'_, impl Host>) -> bool {
+    let figures = turn.local.figures;
+    let is_able = figures.time_ms != 0 && figures.level >= LEVEL;
+    let is_able = is_able && turn.state.standing() != Standing::Retired;
+    let term = turn.local.leads_in.filter(|_| is_able);
+    let is_new = leader.as_ref().map(|it| it.term) != term;
+    if is_new {
+        *leader = term.map(Leader::new);
+    }
+    is_new && term.is_some()
+}
+
+/// Keeps the shard's identity and its list of nodes in the log.
+fn record_contact(turn: &mut Turn<'_, impl Host>, identity: u64, is_meant_as_shard: bool) {
+    let (state, contact) = (turn.state, turn.contact());
+    let is_new = is_meant_as_shard && turn.local.figures.key_count == 0;
+    if state.identity() == 0 && (state.is_sharded() || is_new) {
+        turn.propose(&Step::Identify { identity, contact });
+    } else if state.identity() != 0 && contact != *state.contact() {
+        turn.propose(&Step::Contact(contact));
+    }
+}
+
+fn introduction(turn: &Turn<'_, impl Host>, is_meant_as_shard: bool) -> Introduction {
+    let state = turn.state;
+    Introduction {
+        standing: state.standing(),
+        is_meant_as_shard,
+        origin: state.origin(),
+        number: state.number(),
+        contact: state.contact().clone(),
+        level: turn.local.figures.level,
+    }
+}
+
+/// Stops a group that was founded again, on empty disks, in the place of a shard. It would serve all slots.
+fn stop_if_refounded(turn: &mut Turn<'_, impl Host>, addressee: &Addressee, witness: ShardId) {
+    let (own, (name, history)) = (turn.host.contact(), addressee.group);
+    if own.name == name && own.history != 0 && own.history != history {
+        let number = addressee.number;
+        turn.outbox.outputs.push(Output::Stop(format!(
+            "shard {witness} knows this node's cluster as shard {number}, so its data is lost: restore it, or \
+             start it on empty disks with --shard-of, and run `quorate add-shard --replace {number}`"
+        )));
+    }
+}

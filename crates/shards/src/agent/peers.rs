@@ -1,0 +1,266 @@
+//! A leader's exchange of reports with the leaders of the other shards.
+//!
+//! Leaders report to each other once a second, and sooner after a change. So clients follow a failover or
+//! a move without the first shard.
+
+use std::collections::BTreeMap;
+
+use crate::map::Claim;
+use crate::message::{Addressee, Body, Figures, Message, Report};
+use crate::overview::ShardView;
+use crate::roster::{Shard, ShardId};
+use crate::slots::SlotSet;
+use crate::state::{News, Partner, Standing, State, Step, Transfer};
+
+use super::Turn;
+use super::host::Host;
+
+const REPORT_US: u64 = 1_000_000;
+
+/// The least interval between reports to a shard that a change does not concern, and between catalogs.
+const NEWS_US: u64 = 250_000;
+
+/// The least interval between two entries that record other shards' news.
+const LEARN_US: u64 = 50_000;
+
+/// After this silence, messages for a shard go to all its nodes instead of its last leader.
+const LEADER_SILENT_US: u64 = 1_500_000;
+
+/// The last report of a shard.
+#[derive(Debug)]
+pub(super) struct Heard {
+    pub(super) report: Report,
+    /// The part of its state that concerns this shard.
+    pub(super) partner: Partner,
+    pub(super) at_us: u64,
+    /// The lead of its log's time over that of this shard.
+    pub(super) clock_off_ms: i64,
+    life: u64,
+    address: String,
+}
+
+impl Heard {
+    pub(super) fn is_recent(&self, now_us: u64) -> bool {
+        now_us.saturating_sub(self.at_us) <= ShardView::SILENT_MS_MAX * 1_000
+    }
+}
+
+/// The last things that this leader has told a shard.
+#[derive(Debug, Default)]
+struct Told {
+    report_us: Option<u64>,
+    news: u64,
+    partner: Partner,
+    /// The move between the two shards.
+    transfer: Option<Transfer>,
+    /// The hash of the roster, and the time at which it was sent.
+    catalog: Option<(u64, u64)>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Peers {
+    /// This shard is among them.
+    heard: BTreeMap<ShardId, Heard>,
+    told: BTreeMap<ShardId, Told>,
+    /// Counts the changes of this shard's report that other shards act on.
+    news: u64,
+    /// True if a report has arrived since the map was last compared with the reports.
+    may_learn: bool,
+    learnt_us: u64,
+}
+
+impl Peers {
+    /// Returns the last report of a shard's current life.
+    pub(super) fn get(&self, state: &State, shard: ShardId) -> Option<&Heard> {
+        let heard = self.heard.get(&shard);
+        heard.filter(|heard| state.roster().is_current(shard, heard.life))
+    }
+
+    pub(super) fn report(&self, state: &State, shard: ShardId) -> Option<&Report> {
+        self.get(state, shard).map(|heard| &heard.report)
+    }
+
+    /// Sends a message to the leader of a shard.
+    pub(super) fn send(&self, turn: &mut Turn<'_, impl Host>, to: ShardId, body: Body) {
+        let heard = self.get(turn.state, to);
+        if let Some(heard) = heard.filter(|it| turn.now_us < it.at_us + LEADER_SILENT_US) {
+            turn.send([heard.address.as_str()], body);
+        } else if let Some(shard) = turn.state.roster().get(to) {
+            let members = shard.contact.members.iter();
+            turn.send(members.map(|it| it.peer_address.as_str()), body);
+        }
+    }
+
+    /// Takes a [`Body::Report`] of a shard in the roster.
+    pub(super) fn hear(&mut self, turn: &Turn<'_, impl Host>, message: Message) {
+        let Body::Report(report, addressee) = message.body else {
+            return;
+        };
+        let from = message.sender.number;
+        let known = self.get(turn.state, from);
+        if known.is_some_and(|known| known.report.version > report.version) {
+            return;
+        }
+        if known.is_none_or(|known| known.address != message.address) {
+            // A new leader knows nothing yet.
+            self.repeat_to(from);
+        }
+        let is_about_this_life = addressee.partner.life == turn.state.life();
+        let times = [report.figures.time_ms, turn.local.figures.time_ms];
+        let heard = Heard {
+            partner: Some(addressee.partner)
+                .filter(|_| is_about_this_life)
+                .unwrap_or_default(),
+            at_us: turn.now_us,
+            clock_off_ms: times[0].wrapping_sub(times[1]).cast_signed(),
+            life: message.sender.life,
+            address: message.address,
+            report: *report,
+        };
+        self.heard.insert(from, heard);
+        self.may_learn = true;
+    }
+
+    /// Makes the next report to a shard due at once.
+    pub(super) fn repeat_to(&mut self, shard: ShardId) {
+        self.told.entry(shard).or_default().report_us = None;
+    }
+
+    /// Brings this shard's own report up to date, and sends it to the shards for which it is due.
+    pub(super) fn tell(&mut self, turn: &mut Turn<'_, impl Host>, declined_weight: u64) {
+        let (state, report) = (turn.state, own_report(turn, declined_weight));
+        let Some(own) = state.number() else { return };
+        let known = self.report(state, own);
+        self.news += u64::from(known.is_none_or(|known| is_news(known, &report)));
+        for (number, shard) in state.roster().shards() {
+            if number != own && shard.identity != 0 {
+                self.tell_catalog(turn, number);
+                self.tell_report(turn, (number, shard), &report);
+            }
+        }
+        let heard = Heard {
+            report,
+            partner: Partner::default(),
+            at_us: turn.now_us,
+            clock_off_ms: 0,
+            life: state.life(),
+            address: turn.host.address().to_owned(),
+        };
+        self.heard.insert(own, heard);
+    }
+
+    fn tell_report(
+        &mut self,
+        turn: &mut Turn<'_, impl Host>,
+        (number, shard): (ShardId, &Shard),
+        report: &Report,
+    ) {
+        let partner = turn.state.partner(number, shard.life);
+        let transfer = report.transfer.filter(|it| it.partner() == number);
+        let told = self.told.entry(number).or_default();
+        let interval_us = match told.news == self.news {
+            _ if (told.partner, told.transfer) != (partner, transfer) => 0,
+            false if number == ShardId::FIRST => 0,
+            false => NEWS_US,
+            true => REPORT_US,
+        };
+        if told
+            .report_us
+            .is_some_and(|at| turn.now_us < at + interval_us)
+        {
+            return;
+        }
+        (told.report_us, told.news) = (Some(turn.now_us), self.news);
+        (told.partner, told.transfer) = (partner, transfer);
+        let addressee = Addressee {
+            number,
+            group: (shard.contact.name, shard.contact.history),
+            partner,
+        };
+        let body = Body::Report(Box::new(report.clone()), addressee);
+        self.send(turn, number, body);
+    }
+
+    /// Sends the roster to a shard that has another one, or that may not know this shard.
+    fn tell_catalog(&mut self, turn: &mut Turn<'_, impl Host>, number: ShardId) {
+        let hash = turn.state.roster_hash();
+        let theirs = self.report(turn.state, number).map(|it| it.roster_hash);
+        let told = self.told.entry(number).or_default();
+        // A new leader first waits for the reports, which usually show equal rosters.
+        let (sent_hash, at_us) = *told.catalog.get_or_insert((hash, turn.now_us));
+        let interval_us = theirs.map_or(2 * NEWS_US, |_| NEWS_US);
+        if theirs != Some(hash) && (sent_hash != hash || turn.now_us >= at_us + interval_us) {
+            told.catalog = Some((hash, turn.now_us));
+            self.send(turn, number, Body::Catalog(turn.state.catalog()));
+        }
+    }
+
+    /// Writes the slots and nodes of other shards to the log, so that followers and later leaders know them.
+    pub(super) fn learn(&mut self, turn: &mut Turn<'_, impl Host>) {
+        if !self.may_learn || turn.now_us < self.learnt_us + LEARN_US {
+            return;
+        }
+        let state = turn.state;
+        let news = state.roster().shards().filter_map(|(owner, shard)| {
+            let report = self.report(state, owner)?;
+            let (epoch, slots) = (report.epoch, &report.slots);
+            let has_moved = report.standing == Standing::Open
+                && !state.map().knows(slots, Claim { epoch, owner });
+            let has_changed = report.contact.version > shard.contact.version;
+            (has_moved || has_changed).then(|| News {
+                shard: owner,
+                life: shard.life,
+                epoch,
+                slots: match has_moved {
+                    true => slots.clone(),
+                    false => SlotSet::default(),
+                },
+                contact: has_changed.then(|| report.contact.clone()),
+            })
+        });
+        let news: Vec<News> = news.collect();
+        self.may_learn = false;
+        if !news.is_empty() {
+            self.learnt_us = turn.now_us;
+            turn.propose(&Step::Learn(news));
+        }
+    }
+}
+
+fn own_report(turn: &Turn<'_, impl Host>, declined_weight: u64) -> Report {
+    let state = turn.state;
+    Report {
+        version: state.version(),
+        standing: state.standing(),
+        roster_hash: state.roster_hash(),
+        epoch: state.epoch(),
+        map_epoch: state.map().epoch_max(),
+        slots: state.slots().clone(),
+        contact: state.contact().clone(),
+        last_move: state.last_move(),
+        transfer: state.transfer().copied(),
+        has_notices: state.notice_count() > 0,
+        posted_to: state.posted_to(),
+        declined_weight,
+        figures: turn.local.figures,
+    }
+}
+
+/// Returns true if two reports differ in more than sizes, times and the progress of a copy.
+fn is_news(old: &Report, new: &Report) -> bool {
+    let facts = |it: &Report| {
+        let Figures {
+            level,
+            common_version,
+            room_bytes,
+            ..
+        } = it.figures;
+        (
+            (it.standing, it.roster_hash, it.epoch, it.contact.version),
+            (it.last_move, it.transfer.map(|it| it.departed())),
+            (it.has_notices, it.posted_to, it.declined_weight),
+            (level, common_version, room_bytes == 0),
+        )
+    };
+    facts(old) != facts(new)
+}

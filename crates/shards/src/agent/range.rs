@@ -1,0 +1,68 @@
+//! Chooses the range that a shard gives away.
+
+use crate::balancer::SLOT_WEIGHT;
+use crate::message::Order;
+use crate::roster::Status;
+use crate::slots::{SLOT_COUNT, SlotRange};
+use crate::state::State;
+
+use super::host::{Host, Limits};
+
+/// Returns adjacent slots that weigh no more than the order says, and fit into the target's room. A leaving
+/// shard gives one slot of any weight.
+pub(super) fn choose(
+    host: &impl Host,
+    order: &Order,
+    room_bytes: u64,
+    limits: &Limits,
+) -> Option<SlotRange> {
+    let state = host.state();
+    let is_leaving = state.roster().status(state.number()?) == Some(Status::Leaving);
+    let home = state
+        .home()
+        .filter(|_| state.slots().count() > 1 || !is_leaving);
+    let start = start(state, order, host.local().figures.bytes)?;
+    let above = state.slots().slots().skip_while(|slot| *slot < start);
+    let below = state.slots().slots().take_while(|slot| *slot < start);
+    let mut range: Option<SlotRange> = None;
+    let (mut key_count, mut bytes) = (0, 0);
+    for slot in above.chain(below) {
+        let slot_count = range.map_or(0, |range| u64::from(range.count())) + 1;
+        let bytes_max = match (range, order.weight.checked_sub(slot_count * SLOT_WEIGHT)) {
+            (None, _) if is_leaving => room_bytes,
+            (None, weight) => weight?.min(room_bytes),
+            (Some(range), Some(weight)) if range.last() + 1 == slot => {
+                weight.min(room_bytes).min(limits.range_bytes)
+            }
+            (Some(_), _) => break,
+        };
+        let size = host.measure(slot, bytes_max.saturating_sub(bytes));
+        let stays = home == Some(slot) || (size.is_pinned && !is_leaving);
+        let has_too_many = range.is_some() && key_count + size.key_count > limits.range_keys;
+        if stays || has_too_many || bytes + size.bytes > bytes_max {
+            match range {
+                Some(_) => break,
+                None => continue,
+            }
+        }
+        (key_count, bytes) = (key_count + size.key_count, bytes + size.bytes);
+        range = Some(SlotRange::new(range.map_or(slot, SlotRange::first), slot));
+    }
+    range
+}
+
+/// Returns the slot from which the search goes upwards.
+///
+/// An order can take many moves. The first starts so far below the end of a range that the later ones
+/// reach that end. So the target gets one long range, even if the source serves several targets in turn.
+fn start(state: &State, order: &Order, bytes: u64) -> Option<u16> {
+    let is_targets = |slot: u16| slot < SLOT_COUNT && state.map().owner(slot) == order.to;
+    let ranges = || state.slots().ranges().iter();
+    if let Some(range) = ranges().find(|it| it.first() > 0 && is_targets(it.first() - 1)) {
+        return Some(range.first());
+    }
+    let range = ranges().max_by_key(|it| (is_targets(it.last() + 1), it.count()))?;
+    let slot_weight = SLOT_WEIGHT + bytes / u64::from(state.slots().count());
+    let count = (order.weight / slot_weight).clamp(1, range.count().into()) as u16;
+    Some(range.last() + 1 - count)
+}

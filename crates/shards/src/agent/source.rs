@@ -1,0 +1,212 @@
+//! Drives a move at the leader of its source.
+
+use std::collections::VecDeque;
+
+use crate::message::{Body, Figures};
+use crate::overview::ShardView;
+use crate::state::{Attempt, Content, Digest, Outgoing, Piece, Step, Transfer};
+
+use super::Turn;
+use super::host::{Host, Limits};
+use super::peers::{Heard, Peers};
+
+/// The most pieces that the target has not applied yet.
+const WINDOW: usize = 4;
+
+/// The range departs after this many rounds, however large they stay. So a move ends under any load.
+const ROUNDS_MAX: u32 = 8;
+
+/// The time without progress after which the pieces are sent again, and after which an undecided move ends.
+const RESEND_US: u64 = 300_000;
+const ABORT_US: u64 = 10_000_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    /// The next round begins when the target has applied all pieces.
+    Between,
+    /// A round is under way. It is the last if it began after the departure.
+    Round { is_last: bool, bytes: usize },
+    /// The range departs when the target has applied all pieces.
+    Due,
+    /// The target opens the range with the last piece.
+    Sent,
+}
+
+/// One attempt to copy a range.
+#[derive(Debug)]
+pub(super) struct Source<C> {
+    attempt: Attempt,
+    copy: C,
+    phase: Phase,
+    round_count: u32,
+    next_piece: u64,
+    unapplied: VecDeque<Piece>,
+    progress_us: u64,
+    sent_us: u64,
+}
+
+impl<C: Default> Source<C> {
+    pub(super) fn new<H: Host>(turn: &mut Turn<'_, H>, peers: &Peers, attempt: Attempt) -> Self {
+        let mut source = Source {
+            attempt,
+            copy: C::default(),
+            phase: Phase::Between,
+            round_count: 0,
+            next_piece: 0,
+            unapplied: VecDeque::new(),
+            progress_us: turn.now_us,
+            sent_us: turn.now_us,
+        };
+        if let Some(outgoing) = turn.state.outgoing() {
+            source.push(turn, peers, Content::Start(outgoing.range));
+        }
+        source
+    }
+
+    pub(super) fn attempt(&self) -> Attempt {
+        self.attempt
+    }
+
+    /// Returns true if the next poll can continue a round.
+    pub(super) fn has_work(&self) -> bool {
+        matches!(self.phase, Phase::Round { .. }) && self.unapplied.len() < WINDOW
+    }
+
+    /// Continues the move. Returns false if it needs a new attempt.
+    pub(super) fn poll<H: Host<Copy = C>>(
+        &mut self,
+        turn: &mut Turn<'_, H>,
+        peers: &Peers,
+        outgoing: &Outgoing,
+        limits: &Limits,
+    ) -> bool {
+        let (id, has_departed) = (outgoing.id, outgoing.departed_ms.is_some());
+        let heard = peers.get(turn.state, outgoing.to);
+        if let Some(heard) = heard.filter(|it| has_departed && it.partner.ended_move >= id) {
+            let opened_ms = heard.partner.ended_ms;
+            if turn.local.figures.time_ms >= opened_ms {
+                turn.propose(&Step::Finish { id, opened_ms });
+            }
+            return true;
+        }
+        if let Some(Transfer::Incoming(incoming)) = heard.and_then(|it| it.report.transfer)
+            && incoming.attempt == self.attempt
+        {
+            if incoming.is_spoiled {
+                return false;
+            }
+            self.note_applied(incoming.next_piece, turn.now_us);
+        }
+        let is_stuck = turn.now_us >= self.progress_us + ABORT_US;
+        let is_unfit = heard.is_some_and(|it| !can_take(it, &turn.local.figures));
+        if !has_departed && (is_stuck || is_unfit) {
+            // The copy goes on until the log has decided between this step and an earlier `Depart`.
+            turn.propose(&Step::Abort { id });
+        }
+        if !self.unapplied.is_empty() && turn.now_us >= self.sent_us + RESEND_US {
+            self.sent_us = turn.now_us;
+            for piece in &self.unapplied {
+                peers.send(turn, outgoing.to, Body::Piece(piece.clone()));
+            }
+        }
+        self.advance(turn, peers, outgoing, limits);
+        true
+    }
+
+    fn note_applied(&mut self, next_piece: u64, now_us: u64) {
+        while self
+            .unapplied
+            .front()
+            .is_some_and(|it| it.number < next_piece)
+        {
+            self.unapplied.pop_front();
+            (self.progress_us, self.sent_us) = (now_us, now_us);
+        }
+    }
+
+    fn advance<H: Host<Copy = C>>(
+        &mut self,
+        turn: &mut Turn<'_, H>,
+        peers: &Peers,
+        outgoing: &Outgoing,
+        limits: &Limits,
+    ) {
+        let is_last = outgoing.departed_ms.is_some();
+        match self.phase {
+            _ if !self.unapplied.is_empty() => {}
+            Phase::Due if !is_last => turn.propose(&Step::Depart { id: outgoing.id }),
+            Phase::Between | Phase::Due => self.phase = Phase::Round { is_last, bytes: 0 },
+            Phase::Round { .. } | Phase::Sent => {}
+        }
+        let (Phase::Round { is_last, bytes }, true) = (self.phase, self.has_work()) else {
+            return;
+        };
+        let (host, range) = (turn.host, outgoing.range);
+        let chunk = host.next_chunk(&mut self.copy, range, limits.piece_bytes);
+        let bytes = bytes + chunk.bytes.len();
+        (self.phase, self.progress_us) = (Phase::Round { is_last, bytes }, turn.now_us);
+        if !chunk.bytes.is_empty() {
+            self.push(turn, peers, Content::Keys(chunk.bytes));
+        }
+        if let Some(digest) = chunk.end {
+            let departed_ms = outgoing.departed_ms.filter(|_| is_last);
+            self.end_round(
+                turn,
+                peers,
+                digest,
+                departed_ms,
+                bytes <= limits.last_round_bytes,
+            );
+        }
+    }
+
+    fn end_round<H: Host>(
+        &mut self,
+        turn: &mut Turn<'_, H>,
+        peers: &Peers,
+        digest: Digest,
+        departed_ms: Option<u64>,
+        is_small: bool,
+    ) {
+        self.round_count += 1;
+        if let Some(departed_ms) = departed_ms {
+            let epoch = turn.state.epoch();
+            let open = Content::Open {
+                digest,
+                epoch,
+                departed_ms,
+            };
+            self.push(turn, peers, open);
+            self.phase = Phase::Sent;
+        } else if is_small || self.round_count >= ROUNDS_MAX {
+            self.push(turn, peers, Content::Due);
+            self.phase = Phase::Due;
+        } else {
+            self.phase = Phase::Between;
+        }
+    }
+
+    fn push<H: Host>(&mut self, turn: &mut Turn<'_, H>, peers: &Peers, content: Content) {
+        let piece = Piece {
+            attempt: self.attempt,
+            number: self.next_piece,
+            content,
+        };
+        if let Some(outgoing) = turn.state.outgoing() {
+            peers.send(turn, outgoing.to, Body::Piece(piece.clone()));
+        }
+        if self.unapplied.is_empty() {
+            self.sent_us = turn.now_us;
+        }
+        self.next_piece += 1;
+        self.unapplied.push_back(piece);
+    }
+}
+
+/// Returns true if a range can move to a shard without a long pause.
+pub(super) fn can_take(target: &Heard, own: &Figures) -> bool {
+    let theirs = &target.report.figures;
+    theirs.room_bytes > 0
+        && theirs.level == own.level
+        && target.clock_off_ms.unsigned_abs() <= ShardView::CLOCK_OFF_MS_MAX
+}

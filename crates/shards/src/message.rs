@@ -1,0 +1,115 @@
+//! The messages between shards. Each names its sender, so links need no state of their own.
+
+use borsh::{BorshDeserialize, BorshSerialize};
+
+use crate::overview::Overview;
+use crate::roster::{Contact, ShardId};
+use crate::slots::SlotSet;
+use crate::state::{Catalog, Partner, Piece, Posting, Standing, Transfer};
+
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub(crate) struct Message {
+    pub(crate) sender: Sender,
+    /// The peer address of the node that sent it.
+    pub(crate) address: String,
+    pub(crate) body: Body,
+}
+
+/// A life of a shard. Its cluster is 0 if the group is not enrolled.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub(crate) struct Sender {
+    pub(crate) cluster: u64,
+    pub(crate) number: ShardId,
+    pub(crate) life: u64,
+    pub(crate) identity: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub(crate) enum Body {
+    /// Asks any node for its [`Introduction`].
+    Ask {
+        token: u64,
+    },
+    /// Answers that. A new shard also sends it unasked, with token 0.
+    Introduction {
+        token: u64,
+        about: Introduction,
+    },
+    Report(Box<Report>, Addressee),
+    Catalog(Catalog),
+    Order(Order),
+    Piece(Piece),
+    Notice(Posting),
+    /// From a leader to its own followers.
+    Overview(Overview),
+}
+
+/// The facts that decide whether a group can be enrolled.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub(crate) struct Introduction {
+    pub(crate) standing: Standing,
+    /// True if the node has the setting `shard-of`.
+    pub(crate) is_meant_as_shard: bool,
+    pub(crate) origin: u64,
+    pub(crate) number: Option<ShardId>,
+    pub(crate) contact: Contact,
+    pub(crate) level: u32,
+}
+
+/// A shard's statement about itself. All but its figures are applied state, which no new leader takes back.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub(crate) struct Report {
+    /// Orders the reports of one life.
+    pub(crate) version: u64,
+    pub(crate) standing: Standing,
+    pub(crate) roster_hash: u64,
+    pub(crate) epoch: u64,
+    /// The highest epoch in its map.
+    pub(crate) map_epoch: u64,
+    pub(crate) slots: SlotSet,
+    pub(crate) contact: Contact,
+    pub(crate) last_move: u64,
+    pub(crate) transfer: Option<Transfer>,
+    pub(crate) has_notices: bool,
+    pub(crate) posted_to: Option<ShardId>,
+    /// The largest weight of a recent order that no slot could meet.
+    pub(crate) declined_weight: u64,
+    pub(crate) figures: Figures,
+}
+
+/// The part of a report that concerns its receiver.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub(crate) struct Addressee {
+    pub(crate) number: ShardId,
+    /// The name and the history of its group, as in its [`Contact`].
+    pub(crate) group: (u64, u64),
+    pub(crate) partner: Partner,
+}
+
+/// The measurements in a report.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub struct Figures {
+    /// The log's clock, or 0 if the node does not know it yet.
+    pub time_ms: u64,
+    /// The keys of all databases that clients can select.
+    pub key_count: u64,
+    /// The size of those keys, as `maxmemory` counts it.
+    pub bytes: u64,
+    /// The bytes that can arrive before memory or disk is full. Eviction counts as room.
+    pub room_bytes: u64,
+    pub level: u32,
+    /// The highest feature level that all its members support.
+    pub level_max: u32,
+    /// The version of the users, functions and settings that it has applied.
+    pub common_version: u64,
+}
+
+/// The balancer's request that a shard give one range away.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub(crate) struct Order {
+    pub(crate) to: ShardId,
+    /// The source's last move. A later one outdates the order.
+    pub(crate) last_move: u64,
+    /// The weight that the target should get in this move and the next ones.
+    pub(crate) weight: u64,
+}

@@ -1,0 +1,320 @@
+//! The replicated state of one shard.
+//!
+//! `membership`, `moves` and `notices` apply the steps that `step` defines.
+
+mod membership;
+mod moves;
+mod notices;
+mod step;
+
+use std::collections::{BTreeMap, VecDeque};
+
+use borsh::{BorshDeserialize, BorshSerialize};
+
+use crate::map::SlotMap;
+use crate::roster::{Contact, Roster, ShardId};
+use crate::slots::SlotSet;
+
+use self::notices::{Notice, Posted};
+
+pub use self::moves::{Incoming, Outgoing, Transfer};
+pub use self::step::{Attempt, Catalog, News, Posting};
+pub use self::step::{Content, Digest, Effect, Facts, Piece, Step};
+
+/// The right of a group to serve keys.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub enum Standing {
+    /// The group is a whole cluster.
+    #[default]
+    Unsharded,
+    /// The shard is new, recovered or restored, and serves nothing yet.
+    Closed,
+    Open,
+    /// The shard was removed or replaced, and serves nothing for good.
+    Retired,
+}
+
+/// The place at which a slot is served.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Route {
+    Here,
+    /// This shard is about to open the slot, so a request should wait. The other shard has it so far.
+    Arriving(ShardId),
+    Elsewhere(ShardId),
+    /// This shard is closed, or knows no owner.
+    Nowhere,
+}
+
+/// The parts in which the state is stored. A step rewrites only those that it changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Record {
+    Own,
+    Roster,
+    Map,
+}
+
+impl Record {
+    pub const ALL: [Record; 3] = [Record::Own, Record::Roster, Record::Map];
+
+    /// Returns the stored name, which never changes.
+    pub fn name(self) -> &'static str {
+        match self {
+            Record::Own => "own",
+            Record::Roster => "roster",
+            Record::Map => "map",
+        }
+    }
+}
+
+/// The last things that this shard took from one life of another. They make repeated steps harmless.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub(crate) struct Partner {
+    pub(crate) life: u64,
+    /// The last move that was opened or dropped here, and the log time of that.
+    pub(crate) ended_move: u64,
+    pub(crate) ended_ms: u64,
+    /// The last notice that was answered here, and its answer.
+    pub(crate) notice: u64,
+    pub(crate) is_taken: bool,
+}
+
+/// The facts that only this shard's log decides.
+#[derive(Clone, Debug, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+struct Own {
+    /// Rises with each step that has an effect.
+    version: u64,
+    standing: Standing,
+    /// The identity of the cluster that was first sharded. Restored clusters keep it.
+    origin: u64,
+    /// The identity of this cluster, or 0 while the shard is not enrolled.
+    cluster: u64,
+    identity: u64,
+    number: Option<ShardId>,
+    life: u64,
+    contact: Contact,
+    epoch: u64,
+    /// The slots whose keys are in database 0.
+    slots: SlotSet,
+    home: Option<u16>,
+    last_move: u64,
+    transfer: Option<Transfer>,
+    partners: BTreeMap<ShardId, Partner>,
+    notices: VecDeque<Notice>,
+    last_notice: u64,
+    posted: Option<Posted>,
+}
+
+/// The state of one shard. The default is that of an unsharded cluster, which stores nothing.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct State {
+    own: Own,
+    roster: Roster,
+    map: SlotMap,
+    /// A cache of [`Roster::hash`].
+    roster_hash: u64,
+    /// The records that [`State::take_changes`] has not returned yet, by their place in [`Record::ALL`].
+    changed: [bool; 3],
+}
+
+impl State {
+    /// Loads the state from its records. Returns `None` if one is malformed.
+    pub fn load(mut read: impl FnMut(Record) -> Option<Vec<u8>>) -> Option<State> {
+        fn decode<T: BorshDeserialize + Default>(bytes: Option<Vec<u8>>) -> Option<T> {
+            bytes.map_or(Some(T::default()), |bytes| borsh::from_slice(&bytes).ok())
+        }
+        let Some(own) = read(Record::Own) else {
+            return Some(State::default());
+        };
+        let roster: Roster = decode(read(Record::Roster))?;
+        Some(State {
+            own: decode(Some(own))?,
+            map: decode(read(Record::Map))?,
+            roster_hash: roster.hash(),
+            roster,
+            changed: [false; 3],
+        })
+    }
+
+    /// Returns the records that have changed since the last call.
+    pub fn take_changes(&mut self) -> Vec<(Record, Vec<u8>)> {
+        let changed = std::mem::take(&mut self.changed);
+        let records = Record::ALL.into_iter().filter(|it| changed[*it as usize]);
+        let encoded = records.map(|record| match record {
+            Record::Own => (record, crate::encode(&self.own)),
+            Record::Roster => (record, crate::encode(&self.roster)),
+            Record::Map => (record, crate::encode(&self.map)),
+        });
+        encoded.collect()
+    }
+
+    /// Applies a step. Store [`State::take_changes`] afterwards.
+    pub fn apply(&mut self, step: Step, facts: &Facts) -> Effect {
+        let is_open = self.own.standing == Standing::Open;
+        let effect = match step {
+            Step::Found { identity, contact } => self.found(identity, contact),
+            Step::Identify { identity, contact } => self.identify(identity, contact, facts),
+            _ if self.own.identity == 0 || self.own.standing == Standing::Retired => None,
+            Step::Contact(contact) => self.set_contact(contact),
+            Step::Enrol {
+                identity,
+                contact,
+                replaces,
+                accepts_loss,
+            } => self.enrol(identity, contact, replaces, accepts_loss),
+            Step::Advance {
+                shard,
+                life,
+                status,
+            } => self.advance(shard, life, status),
+            Step::Grant {
+                roster_hash,
+                epoch,
+                slots,
+            } => self.grant(roster_hash, epoch, slots),
+            Step::Merge(catalog) => self.merge(catalog),
+            Step::Learn(news) => self.learn(news),
+            _ if !is_open => None,
+            Step::Begin { id, to, range } => self.begin(id, to, range),
+            Step::Depart { id } => self.depart(id, facts),
+            Step::Abort { id } => self.abort(id),
+            Step::Finish { id, opened_ms } => self.finish(id, opened_ms, facts),
+            Step::Piece(piece) => self.take_piece(piece, facts),
+            Step::Drop { from, id } => self.drop_incoming(from, id, facts),
+            Step::Post { number } => self.post(number),
+            Step::Deliver(posting) => self.deliver(posting),
+            Step::Settle { number, is_taken } => self.settle(number, is_taken),
+        };
+        if effect.is_some() {
+            self.touch(Record::Own);
+        }
+        effect.unwrap_or(Effect::None)
+    }
+
+    /// Closes the state of a recovered or restored shard. It contacts nobody until it is enrolled again.
+    pub fn close(&mut self) {
+        if matches!(self.own.standing, Standing::Open | Standing::Closed) {
+            (self.own.standing, self.own.cluster) = (Standing::Closed, 0);
+            (self.own.identity, self.own.posted) = (0, None);
+            self.touch(Record::Own);
+        }
+    }
+
+    #[inline]
+    pub fn is_sharded(&self) -> bool {
+        self.own.standing != Standing::Unsharded
+    }
+
+    pub fn standing(&self) -> Standing {
+        self.own.standing
+    }
+
+    /// Returns the shard's number. A closed shard remembers the one that it had.
+    pub fn number(&self) -> Option<ShardId> {
+        self.own.number
+    }
+
+    pub fn is_first(&self) -> bool {
+        self.own.number == Some(ShardId::FIRST)
+    }
+
+    #[inline]
+    pub fn route(&self, slot: u16) -> Route {
+        match self.own.standing {
+            Standing::Unsharded => return Route::Here,
+            Standing::Open if self.own.slots.contains(slot) => return Route::Here,
+            Standing::Closed => return Route::Nowhere,
+            Standing::Open | Standing::Retired => {}
+        }
+        match (self.incoming(), self.map.owner(slot)) {
+            (Some(it), _) if it.is_due && it.range.contains(slot) => {
+                Route::Arriving(it.attempt.from)
+            }
+            (_, owner) if Some(owner) == self.own.number => Route::Nowhere,
+            (_, owner) => Route::Elsewhere(owner),
+        }
+    }
+
+    /// Returns the slots whose keys are in database 0. Only an open shard serves them.
+    pub fn slots(&self) -> &SlotSet {
+        &self.own.slots
+    }
+
+    /// Returns the slot that leaves this shard last, and only when the shard is removed.
+    pub fn home(&self) -> Option<u16> {
+        self.own.home
+    }
+
+    pub fn transfer(&self) -> Option<&Transfer> {
+        self.own.transfer.as_ref()
+    }
+
+    pub fn roster(&self) -> &Roster {
+        &self.roster
+    }
+
+    pub fn map(&self) -> &SlotMap {
+        &self.map
+    }
+
+    /// Returns a number that rises with each change.
+    #[inline]
+    pub fn version(&self) -> u64 {
+        self.own.version
+    }
+
+    /// Returns the identity that a cluster shares with all clusters restored from it, or 0.
+    pub fn origin(&self) -> u64 {
+        self.own.origin
+    }
+
+    /// Returns the identity of the cluster, or 0 while this shard is not enrolled.
+    pub fn cluster(&self) -> u64 {
+        self.own.cluster
+    }
+
+    pub fn epoch(&self) -> u64 {
+        self.own.epoch
+    }
+
+    pub(crate) fn identity(&self) -> u64 {
+        self.own.identity
+    }
+
+    pub(crate) fn life(&self) -> u64 {
+        self.own.life
+    }
+
+    pub(crate) fn contact(&self) -> &Contact {
+        &self.own.contact
+    }
+
+    pub(crate) fn roster_hash(&self) -> u64 {
+        self.roster_hash
+    }
+
+    pub(crate) fn catalog(&self) -> Catalog {
+        Catalog {
+            origin: self.own.origin,
+            cluster: self.own.cluster,
+            roster: self.roster.clone(),
+            map: self.map.clone(),
+        }
+    }
+
+    pub(crate) fn partner(&self, shard: ShardId, life: u64) -> Partner {
+        let known = self.own.partners.get(&shard).filter(|it| it.life == life);
+        known.copied().unwrap_or(Partner {
+            life,
+            ..Partner::default()
+        })
+    }
+
+    fn touch(&mut self, record: Record) {
+        self.changed[record as usize] = true;
+        match record {
+            Record::Own => self.own.version += 1,
+            Record::Roster => self.roster_hash = self.roster.hash(),
+            Record::Map => {}
+        }
+    }
+}
