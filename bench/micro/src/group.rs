@@ -125,6 +125,7 @@ fn config(node: NodeId) -> Config {
 
 fn peer_info() -> PeerInfo {
     PeerInfo {
+        direct_addr: String::new(),
         client_addr: String::new(),
         sentinel_port: 0,
         version: String::new(),

@@ -65,7 +65,7 @@ impl BlockedClients {
             Blocked::Streams { wait, .. } => self.streams.insert(client, wait),
             Blocked::Keys(_)
             | Blocked::Copies(_)
-            | Blocked::Deferred(_, Awaited::Deadline | Awaited::Backup) => {}
+            | Blocked::Deferred(_, Awaited::Deadline | Awaited::Backup | Awaited::Agent) => {}
             Blocked::Deferred(..) => {
                 self.polled.insert(client);
             }

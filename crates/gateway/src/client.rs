@@ -44,6 +44,8 @@ pub enum ClientPort {
     Data,
     /// `sentinel-bind`: the node is only a Sentinel there.
     Sentinel,
+    /// `direct-bind`: the port of cluster clients.
+    Direct,
 }
 
 /// The log position of one reply. With it, the simulator replays the log once instead of searching

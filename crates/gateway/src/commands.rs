@@ -40,6 +40,7 @@ mod reply;
 mod scripting;
 mod sentinel;
 mod server;
+mod shard;
 mod slowlog;
 mod status;
 mod subscriber_counts;

@@ -25,6 +25,7 @@
 //! | `stats/` | counters, latencies and the slow log |
 //! | `session/` | a connection: its state, its input and its output |
 //! | `outbox/` | writes and reads on their way to the group, with the plans of their replies |
+//! | `sharding` | the agent that deals with the other shards |
 //! | `migration` | the requests of MIGRATE for the shell |
 //! | `client`, `errors`, `settings` | plain values |
 //!
@@ -52,6 +53,7 @@ mod outbox;
 mod reply;
 mod session;
 mod settings;
+mod sharding;
 mod stats;
 mod turn;
 mod users;

@@ -23,6 +23,7 @@ use crate::session::blocked::Deferred;
 use crate::session::output_limits::{OutputLimits, one_reply_bytes_max};
 use crate::session::{Orders, Session, Sessions};
 use crate::settings::{ClusterSetting, QUORATE_SET, Settings};
+use crate::sharding::Sharding;
 use crate::stats::Stats;
 use crate::stats::slowlog::{Call, CommandLogs};
 use crate::users::Access;
@@ -73,6 +74,7 @@ pub struct Gateway {
     /// Requests for the shell to read a snapshot file.
     backups: Vec<BackupRequest>,
     pub(crate) migrations: Migrations,
+    pub(crate) sharding: Sharding,
     /// The number of the last batch that carries the members' free memory.
     room_sequence: u64,
     victim_writer: VictimWriter,
@@ -114,7 +116,11 @@ pub struct TurnOutput<'a> {
     pub migrations: &'a mut Vec<MigrateRequest>,
     /// The steps that this turn has applied, for the simulator.
     pub applied: &'a mut Vec<Applied>,
+    /// Messages to other shards, each with a peer address.
+    pub links: &'a mut Vec<(String, Vec<u8>)>,
     pub shutdown: Option<Shutdown>,
+    /// The reason why the node must stop, if it must.
+    pub fatal: Option<String>,
 }
 
 /// CLIENT PAUSE.
@@ -151,6 +157,7 @@ impl Gateway {
             blocked: BlockedClients::new(&config),
             backups: Vec::new(),
             migrations: Migrations::default(),
+            sharding: Sharding::new(&config),
             room_sequence: 0,
             victim_writer: VictimWriter::default(),
             is_stopping: false,
@@ -230,7 +237,9 @@ impl Gateway {
             backups: &mut self.backups,
             migrations: self.migrations.unsent(),
             applied: &mut self.applied,
+            links: &mut self.sharding.links,
             shutdown: self.shutdown.take(),
+            fatal: self.sharding.fatal.take(),
         }
     }
 

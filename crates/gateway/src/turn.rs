@@ -2,6 +2,7 @@
 
 mod attached;
 mod settings;
+mod shards;
 mod shell;
 pub(crate) mod steps;
 mod subscribers;

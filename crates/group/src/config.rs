@@ -101,6 +101,12 @@ pub struct Config {
     pub requirepass: Option<String>,
     /// The address at which clients reach this node, told to clients and peers.
     pub client_addr: String,
+    /// The address of this node's direct port, or empty if it has none.
+    pub direct_addr: String,
+    /// A peer address of the cluster that this group is a shard of. An empty group with it serves nothing
+    /// until it is enrolled.
+    pub shard_of: Option<String>,
+    pub shard_limits: shards::Limits,
     pub sentinel: SentinelConfig,
     /// Facts about the process, for INFO and similar commands.
     pub info: NodeInfo,
@@ -160,6 +166,9 @@ impl Config {
             output_bytes_max: 64 << 20,
             requirepass: None,
             client_addr: String::new(),
+            direct_addr: String::new(),
+            shard_of: None,
+            shard_limits: shards::Limits::default(),
             sentinel: SentinelConfig::default(),
             info: NodeInfo::default(),
         }
@@ -224,6 +233,8 @@ pub struct NodeInfo {
 pub struct PeerInfo {
     /// The peer's client address.
     pub client_addr: String,
+    /// The address of its direct port, or empty if it has none.
+    pub direct_addr: String,
     /// Its Sentinel port, or 0 if it has none.
     pub sentinel_port: u16,
     /// Its software version.

@@ -67,7 +67,9 @@ mod system;
 mod types;
 mod work;
 
-pub use commands::{DATA_COMMANDS, MIGRATE_DELETE, MIGRATE_READ, by_id, lookup, lookup_request};
+pub use commands::{
+    DATA_COMMANDS, MIGRATE_DELETE, MIGRATE_READ, SHARD_STEP, by_id, lookup, lookup_request,
+};
 pub use data::{Key, KeyEvent, SLOT_COUNT, key_slot};
 pub use data::{compression, tree};
 pub use runtime::{
@@ -82,7 +84,7 @@ pub use runtime::{
 pub use runtime::{error_text, users};
 pub use store::{
     BLOCK_BYTES_TARGET, Blocks, DecodedBlock, Frozen, LoadError, PARTS_KEPT_MS, Prefetch,
-    SnapshotLoader, Stats, Store, Suspended, UnblockReply, WaitNote,
+    RangeCopy, SnapshotLoader, Stats, Store, Suspended, UnblockReply, WaitNote,
 };
 pub use syntax::{BeginSearch, FindKeys, KeyFlags, KeySpec};
 pub use syntax::{glob, number};

@@ -20,7 +20,7 @@
 //! | `replica/stage` | pauses and resumes a long command |
 //! | `replica/early_reads` | finds the reads that may pass a paused command |
 //! | `replica/attached` | passes copies and changes to Redis replicas |
-//! | `replica/{archiving,clients,snapshots,sources,stop}` | the shell's other calls |
+//! | `replica/{archiving,clients,shards,snapshots,sources,stop}` | the shell's other calls |
 //! | `output`, `apply_position` | the shell's work, and its view of the entry that is being applied |
 //! | [`inspect`] | decodes batches for tools and checkers |
 //!

@@ -11,6 +11,9 @@ use raft::{NodeId, ReadEntries, SendSnapshot};
 pub struct Output {
     /// Messages to send now, in order per peer.
     pub messages: Vec<(NodeId, PeerMessage)>,
+    /// Messages to other shards, each with a peer address. Pass them to [`crate::Replica::link_message`] of the
+    /// node there. They may be lost.
+    pub links: Vec<(String, Vec<u8>)>,
     /// Log writes, in order. Report each with [`crate::Replica::persisted`] once it is durable.
     pub writes: Vec<Write>,
     /// Entries to read back from the log on disk, answered by [`crate::Replica::entries_read`].
@@ -57,7 +60,6 @@ impl Output {
         group.messages().append(gateway.messages());
         group.take_messages(&mut self.messages);
         group.take_archive_requests(&mut self.archive, &mut self.entry_reads);
-        self.fatal = group.fatal().map(str::to_owned);
         self.outdated = group.take_outdated();
         let turn = gateway.end_turn();
         self.flush.append(&mut turn.orders.flush);
@@ -67,11 +69,14 @@ impl Output {
         self.backups.append(turn.backups);
         self.migrations.append(turn.migrations);
         self.applied.append(turn.applied);
+        self.links.append(turn.links);
         self.shutdown = turn.shutdown;
+        self.fatal = group.fatal().map(str::to_owned).or(turn.fatal);
     }
 
     pub(crate) fn clear(&mut self) {
         self.messages.clear();
+        self.links.clear();
         self.writes.clear();
         self.entry_reads.clear();
         self.snapshot = None;

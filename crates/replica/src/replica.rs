@@ -4,6 +4,7 @@ mod archiving;
 mod attached;
 mod clients;
 mod early_reads;
+mod shards;
 mod snapshots;
 mod sources;
 mod stage;

@@ -27,6 +27,7 @@ mod random;
 mod replay;
 mod sentinel;
 mod sessions;
+mod shards;
 mod snapshots;
 mod stopping;
 mod table;

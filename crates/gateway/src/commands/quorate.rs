@@ -88,6 +88,7 @@ pub(super) static ROWS: &[CommandSpec] = &[data_row("", "quorate").subcommands(&
         )
         .session(&deferred(change_members)),
     data_row("quorate", "set"),
+    super::shard::SHARD,
     data_row("quorate", "sources"),
     deferred_row(759, "transfer", 3, "7.0.0")
         .docs(

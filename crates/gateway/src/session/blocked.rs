@@ -29,6 +29,8 @@ pub(crate) enum Awaited {
     Deadline,
     /// QUORATE BACKUP waits for the shell.
     Backup,
+    /// QUORATE SHARD waits for the agent.
+    Agent,
     /// MIGRATE waits for its current step.
     Migration(Migration),
     /// SAVE waits for the snapshot with this name.

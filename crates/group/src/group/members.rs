@@ -17,6 +17,8 @@ pub struct Member {
     pub announced_addr: String,
     /// The member's client address. Empty before its first handshake.
     pub client_addr: String,
+    /// The address of the member's direct port. Empty if it has none, and before its first handshake.
+    pub direct_addr: String,
     /// The member's Sentinel port, on the host of its client address. 0 if it has none.
     pub sentinel_port: u16,
     /// The member's software version. Empty before its first handshake.
@@ -57,6 +59,7 @@ impl Member {
     /// Records a new connection.
     pub(super) fn connect(&mut self, info: PeerInfo) {
         self.client_addr = info.client_addr;
+        self.direct_addr = info.direct_addr;
         self.sentinel_port = info.sentinel_port;
         self.version = info.version;
         self.announced_addr = info.peer_addr;

@@ -75,6 +75,7 @@ pub(super) fn members(config: &Config) -> BTreeMap<NodeId, Member> {
 pub(super) fn own_info(config: &Config) -> PeerInfo {
     PeerInfo {
         client_addr: config.client_addr.clone(),
+        direct_addr: config.direct_addr.clone(),
         sentinel_port: config.sentinel.port,
         version: config.info.version.clone(),
         incarnation: config.incarnation,

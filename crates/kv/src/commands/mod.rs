@@ -56,6 +56,7 @@ use crate::runtime::{CommandId, CommandSpec, CommandTable};
 use crate::types::{bitmap, geo, hash, hyperloglog, json, list, set, stream, string, zset};
 
 pub use self::migrate::{MIGRATE_DELETE, MIGRATE_READ};
+pub use self::rows::quorate::SHARD_STEP;
 pub use self::rows::sources::{REPORT, STEP};
 pub use self::sources::{LOGIN_SETTINGS, advance_args, is_login};
 
@@ -86,6 +87,7 @@ static FAMILIES: &[(u16, u16, &[CommandSpec])] = &[
 pub static DATA_COMMANDS: CommandTable = CommandTable::of_families(FAMILIES).with_unnamed(&[
     &STEP,
     &REPORT,
+    &SHARD_STEP,
     &MIGRATE_READ,
     &MIGRATE_DELETE,
 ]);

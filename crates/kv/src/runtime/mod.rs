@@ -8,6 +8,7 @@
 //! | `unit`, `budget`, `journal` | the limits of a command, transaction or script, and its undo |
 //! | `memory` | the memory limit, eviction, and the use of keys |
 //! | `following` | the sources of a cluster that follows other servers |
+//! | `shard` | the slots and the moves of this shard |
 //! | `scripts`, `users` | running scripts and access rules, which can name any row |
 //! | `changes` | each write as commands for replicas that run Redis |
 //! | `feeds` | each change as an entry of the streams that are change feeds |
@@ -25,6 +26,7 @@ mod following;
 mod journal;
 mod memory;
 mod scripts;
+mod shard;
 mod state;
 mod tables;
 mod trace;

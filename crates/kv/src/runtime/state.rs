@@ -19,7 +19,7 @@ use super::waits::Waits;
 use crate::data::{Database, Garbage, Key, KeyEvent, Keyspace, Placement, Position, entry_bytes};
 use crate::system::{
     Catalogue, DATABASE_COUNT, SYSTEM_DATABASE, Scripts, Setting, SettingValues, Subscribers,
-    System, counter_of,
+    System, TRANSIT_DATABASE, counter_of,
 };
 use crate::work::{Work, meter};
 
@@ -46,7 +46,7 @@ pub const FEATURE_LEVEL: u32 = 5;
 /// tables, describe the current command, or belong to this node alone.
 #[derive(Debug)]
 pub(crate) struct State {
-    /// The numbered databases, followed by the system database.
+    /// The numbered databases, followed by the system database and the transit database.
     pub(super) databases: Vec<Database>,
     secret: [u8; 16],
     /// The log time: the largest time of an applied entry.
@@ -74,6 +74,7 @@ pub(crate) struct State {
     pub(super) memory: MemoryLimit,
     pub(super) following: Following,
     pub(super) feeds: Feeds,
+    pub(super) shards: shards::State,
     pub(super) users: Users,
     pub(super) acting: Acting,
     /// The time that the last read-only script saw at this node.
@@ -102,6 +103,7 @@ impl State {
             memory: MemoryLimit::of(system),
             following: Following::of(system),
             feeds: Feeds::of(system),
+            shards: super::shard::load(system),
             databases,
             secret,
             time_ms,
@@ -169,7 +171,7 @@ impl State {
         while left > 0 {
             let due = |(_, database): &(u8, &Database)| database.next_expiry().unwrap_or(u64::MAX);
             // On a tie, the lower database number wins.
-            let databases = (0..).zip(&self.databases).skip(first);
+            let databases = (0..TRANSIT_DATABASE).zip(&self.databases).skip(first);
             let Some((number, _)) = databases.min_by_key(due) else {
                 return;
             };
@@ -219,7 +221,7 @@ impl State {
             let next = self.databases[usize::from(number)].settle_patches(position);
             self.unsettled = match next {
                 Some(next) => Some((number, next)),
-                None if number < SYSTEM_DATABASE => Some((number + 1, Position::FIRST)),
+                None if number < TRANSIT_DATABASE => Some((number + 1, Position::FIRST)),
                 None => None,
             };
         }
@@ -396,7 +398,7 @@ impl State {
         self.applied << VERSION_OPERATION_BITS | self.operation.min(operation_max)
     }
 
-    /// Returns all databases, with the system database last.
+    /// Returns all databases, with the system database and the transit database last.
     pub(crate) fn databases(&self) -> &[Database] {
         &self.databases
     }
@@ -422,7 +424,7 @@ impl Counters {
 
 pub(crate) fn empty_databases(secret: [u8; 16]) -> Vec<Database> {
     let placement = Placement::new(secret);
-    (0..=SYSTEM_DATABASE)
+    (0..=TRANSIT_DATABASE)
         .map(|number| Keyspace::of_kind(placement.clone(), counter_of(number)))
         .map(|keys| Database::from_parts(keys, Vec::new()))
         .collect()

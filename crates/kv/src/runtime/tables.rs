@@ -57,6 +57,23 @@ impl WriteContext<'_> {
 }
 
 impl State {
+    /// Appends bytes to a record outside of any command, like [`State::set_record`].
+    pub(crate) fn extend_record<S, K: TableKey + ?Sized>(
+        &mut self,
+        table: &Table<S, K, [u8]>,
+        key: &K,
+        bytes: &[u8],
+    ) {
+        let (version, time_ms) = (self.current_version(), self.time_ms());
+        let (system, name) = (self.database_mut(SYSTEM_DATABASE), table.name(key));
+        if !bytes.is_empty() {
+            system.update(&name, version, time_ms, |record: &mut StringValue| {
+                record.write(StringValue::length(record), bytes);
+                ((), Some(KeyEvent::SET))
+            });
+        }
+    }
+
     /// Sets or removes a record outside of any command. No journal undoes this, and no event reports it.
     pub(crate) fn set_record<S, K: TableKey + ?Sized, V: TableValue + ?Sized>(
         &mut self,

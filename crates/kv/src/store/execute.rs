@@ -4,6 +4,7 @@ use resp::Encoder;
 
 use super::Store;
 use super::unit::Ending;
+use crate::commands::SHARD_STEP;
 use crate::runtime::{
     Bound, Budget, CommandFlags, CommandSpec, Effects, Estimate, FEATURE_LEVEL, Feed, Footprint,
     Handler, LOADING, ReadContext, ReadEnv, ReadHandler, ReadOutcome, Trace, WriteOutcome,
@@ -66,9 +67,14 @@ impl Store {
                 Ending::Commit => self.end_write(spec, database, args, effects),
                 Ending::Undo => self.end_stopped(),
                 Ending::Serve => self.settle(effects),
+                Ending::Move => self.continue_shard_step(effects),
             };
         }
         let Handler::Write(handler) = spec.handler else {
+            if spec.id == SHARD_STEP.id {
+                out.ok();
+                return self.apply_shard_step(args, effects);
+            }
             out.error(format!("ERR '{}' is not a command of the log", spec.name));
             return WriteOutcome::Done;
         };

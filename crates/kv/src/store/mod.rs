@@ -11,6 +11,7 @@ mod limits;
 mod parts;
 mod prefetch;
 mod scripts;
+mod shards;
 mod snapshot;
 mod subscribers;
 mod unit;
@@ -24,16 +25,19 @@ use buggify::Point;
 use siphasher::sip::SipHasher13;
 
 use self::execute::PausedRead;
+use self::shards::Transit;
 use self::unit::Ending;
 use self::waits::WaitIndex;
 use crate::commands::DATA_COMMANDS;
 use crate::data::{Database, Key, KeyEvent, rolling, state_hash};
 use crate::runtime::{CommandTable, State, empty_databases};
+use crate::system::TRANSIT_DATABASE;
 
 pub use self::execute::Suspended;
 pub use self::export::{Affected, Contents, Export, Survey};
 pub use self::parts::PARTS_KEPT_MS;
 pub use self::prefetch::Prefetch;
+pub use self::shards::RangeCopy;
 pub use self::snapshot::{
     BLOCK_BYTES_TARGET, BlockKeys, Blocks, DecodedBlock, Frozen, KeyReader, LoadError,
     SnapshotLoader,
@@ -56,6 +60,7 @@ pub struct Store {
     ending: Option<Ending>,
     paused_read: RefCell<Option<Box<PausedRead>>>,
     waits: WaitIndex,
+    transit: Transit,
 }
 
 impl Store {
@@ -71,6 +76,7 @@ impl Store {
             ending: None,
             paused_read: RefCell::default(),
             waits: WaitIndex::default(),
+            transit: Transit::default(),
         };
         store.index_waits();
         store
@@ -176,7 +182,7 @@ impl Store {
     /// Returns the earliest expiry of any key or field. When the leader's clock reaches it, an
     /// entry must advance the log time.
     pub fn next_expiry(&self) -> Option<u64> {
-        self.databases()[self.state.first_expiring_database()..]
+        self.databases()[self.state.first_expiring_database()..TRANSIT_DATABASE.into()]
             .iter()
             .filter_map(Database::next_expiry)
             .min()
@@ -275,11 +281,11 @@ impl Store {
     /// values over 512 bytes it covers the length and both ends. Not comparable with
     /// [`Store::state_hash`].
     pub fn rolling_hash(&self) -> u64 {
-        // Skip an empty system database, to match the first release, which has none.
-        let is_system_empty = self.state.system().is_empty();
-        let databases = match is_system_empty {
-            true => self.state.numbered(),
-            false => self.databases(),
+        // Skip the databases that earlier releases lack, while they must be empty.
+        let databases = match () {
+            () if self.state.system().is_empty() => self.state.numbered(),
+            () if self.shards().is_sharded() => self.databases(),
+            () => &self.databases()[..TRANSIT_DATABASE.into()],
         };
         let databases = databases.iter().map(|database| {
             let keys = database.keys();

@@ -15,6 +15,8 @@ pub(super) enum Ending {
     Commit,
     Undo,
     Serve,
+    /// A step of sharding moves keys between two databases.
+    Move,
 }
 
 impl Store {

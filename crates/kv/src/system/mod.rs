@@ -52,3 +52,7 @@ pub const DATABASE_COUNT: u8 = 16;
 
 /// The number of the system database. Clients cannot select it. It is empty below feature level 2.
 pub(crate) const SYSTEM_DATABASE: u8 = DATABASE_COUNT;
+
+/// The number of the last database, which holds the keys of a range that moves between shards. Clients cannot
+/// select it. It is empty below feature level 5.
+pub(crate) const TRANSIT_DATABASE: u8 = SYSTEM_DATABASE + 1;

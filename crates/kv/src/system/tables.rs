@@ -63,6 +63,11 @@ pub(crate) const SOURCE_LOGIN: Table<Cluster, [u8], [u8]> = Table::new("source-l
 /// The options of each change feed, by the key of its stream.
 pub(crate) const FEEDS: Table<Cluster, [u8], FeedDefinition> = Table::new("feed:");
 
+/// The records of [`shards::State`], by name.
+pub(crate) const SHARD: Table<Slot, [u8], [u8]> = Table::new("shard:");
+/// The beginning of the key that a move is sending to this shard.
+pub(crate) const ARRIVING: Table<Slot, (), [u8]> = Table::new("arriving");
+
 /// The [`Record`](super::Record) of each waiting command.
 pub(crate) const WAITS: Table<Slot, WaitId, [u8]> = Table::new("wait:");
 /// The records of waits whose node seems dead.

@@ -39,7 +39,8 @@ impl Replica {
             self.run_early_reads();
             self.node().refresh_copies();
             let has_reported = self.node().report_subscribers();
-            if !self.node().needs_another_round() && !has_reported {
+            let has_steps = !self.is_within_entry() && self.node().run_agent();
+            if !self.node().needs_another_round() && !has_reported && !has_steps {
                 break;
             }
         }
@@ -74,7 +75,7 @@ impl Replica {
     pub fn has_work(&self) -> bool {
         self.gateway.has_work()
             || match self.stage {
-                Stage::Ready => false,
+                Stage::Ready => self.gateway.has_shard_work(),
                 Stage::Entry { .. } | Stage::Reads(..) => !self.group.awaits_verdict(),
                 Stage::Resting => true,
             }

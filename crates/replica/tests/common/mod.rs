@@ -43,6 +43,10 @@ pub struct World {
     pub transfers_stalled: bool,
     /// Nodes that take no turns.
     pub frozen: BTreeSet<u64>,
+    /// The number of this group among several, from 1. It is the last byte of its nodes' addresses.
+    pub host: u8,
+    /// Messages to other shards that no test has taken: the sender, a peer address and the bytes.
+    pub links: Vec<(u64, String, Vec<u8>)>,
 }
 
 /// A snapshot on a disk.
@@ -186,7 +190,13 @@ impl World {
 
     /// A cluster of nodes whose program knows these feature levels.
     pub fn of_release(levels: FeatureLevels, count: u64, config: fn(&mut Config)) -> World {
+        World::on_host(1, levels, count, config)
+    }
+
+    pub fn on_host(host: u8, levels: FeatureLevels, count: u64, config: fn(&mut Config)) -> World {
         let mut world = World {
+            host,
+            links: Vec::new(),
             nodes: (1..=count).map(|id| Node::new(id, levels)).collect(),
             first: count,
             levels,
@@ -242,7 +252,8 @@ impl World {
     /// Starts a node, or returns its reason for refusing to start.
     pub fn try_start(&mut self, id: u64) -> Result<(), StartError> {
         let count = self.nodes.len() as u64;
-        let first = self.first;
+        let (first, host) = (self.first, self.host);
+        let other = u64::from(host - 1);
         let now = self.now;
         let (change, segment_bytes) = (self.config, self.segment_bytes);
         let node = self.node(id);
@@ -259,7 +270,7 @@ impl World {
         node.log = Some((dir, log));
         let members = (1..=first)
             .chain([id])
-            .map(|id| (NodeId(id), format!("127.0.0.1:{}", 8000 + id)))
+            .map(|id| (NodeId(id), format!("127.0.0.{host}:{}", 8000 + id)))
             .collect();
         let mut config = Config {
             group: GroupId(GROUP),
@@ -268,10 +279,17 @@ impl World {
             feature_level_found: storage::feature_level(recovery.groups.get(&GROUP)),
             is_joined: id > first,
             tick_ms: TICK_MS,
-            seed: id * 31 + node.incarnation,
+            seed: id * 31 + node.incarnation + other * 1_000,
             state_check_entries: 16,
-            client_addr: format!("127.0.0.1:{}", 7000 + id),
-            ..Config::new(ClusterId(7), NodeId(id), members, [id as u8; 16])
+            client_addr: format!("127.0.0.{host}:{}", 7000 + id),
+            direct_addr: format!("127.0.0.{host}:{}", 9000 + id),
+            shard_of: (host > 1).then(|| "127.0.0.1:8001".to_owned()),
+            ..Config::new(
+                ClusterId(7 + other),
+                NodeId(id),
+                members,
+                [(id + 16 * other) as u8; 16],
+            )
         };
         change(&mut config);
         let snapshot = node.stored.as_ref().map(Stored::load);
@@ -312,7 +330,8 @@ impl World {
 
     fn connect(&mut self, id: u64, peer: u64) {
         let info = PeerInfo {
-            client_addr: format!("127.0.0.1:{}", 7000 + peer),
+            client_addr: format!("127.0.0.{}:{}", self.host, 7000 + peer),
+            direct_addr: format!("127.0.0.{}:{}", self.host, 9000 + peer),
             sentinel_port: 26_000 + peer as u16,
             version: "test".into(),
             incarnation: self.node(peer).incarnation,
@@ -582,6 +601,8 @@ impl World {
             }
             log.prepare_next().expect("a disk that works");
         }
+        let links = output.links.drain(..);
+        self.links.extend(links.map(|(to, bytes)| (id, to, bytes)));
         node.output = output;
         for (to, message) in messages {
             self.post(id, to.0, message);

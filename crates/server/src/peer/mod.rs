@@ -804,6 +804,7 @@ fn answer(context: &PeerContext, known: &KnownPeers) -> Answer {
 fn peer_info(hello: &Hello) -> PeerInfo {
     PeerInfo {
         client_addr: hello.client_addr.clone(),
+        direct_addr: String::new(),
         sentinel_port: hello.sentinel_port,
         version: hello.version.clone(),
         incarnation: hello.incarnation,

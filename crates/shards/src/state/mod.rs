@@ -117,8 +117,19 @@ pub struct State {
 }
 
 impl State {
-    /// Loads the state from its records. Returns `None` if one is malformed.
-    pub fn load(mut read: impl FnMut(Record) -> Option<Vec<u8>>) -> Option<State> {
+    /// Loads the state from its records. If one is malformed, the shard serves nothing.
+    pub fn load(read: impl FnMut(Record) -> Option<Vec<u8>>) -> State {
+        State::decode(read).unwrap_or_else(|| {
+            tracing::error!(
+                "the state of this shard is malformed; restore the shard from a backup"
+            );
+            let mut state = State::default();
+            (state.own.standing, state.own.number) = (Standing::Retired, Some(ShardId::FIRST));
+            state
+        })
+    }
+
+    fn decode(mut read: impl FnMut(Record) -> Option<Vec<u8>>) -> Option<State> {
         fn decode<T: BorshDeserialize + Default>(bytes: Option<Vec<u8>>) -> Option<T> {
             bytes.map_or(Some(T::default()), |bytes| borsh::from_slice(&bytes).ok())
         }

@@ -178,6 +178,7 @@ impl World {
             };
             let info = PeerInfo {
                 client_addr: hello.client_addr,
+                direct_addr: String::new(),
                 sentinel_port: hello.sentinel_port,
                 version: hello.version,
                 incarnation: hello.incarnation,

@@ -7,6 +7,13 @@ use crate::runtime::row::flag::{
 use crate::runtime::row::{access, category, command, keys, subcommand};
 use crate::runtime::{Bound, CommandSpec, FEED_COMMAND, Group, Propagation};
 
+/// Applies the encoded [`shards::Step`] in its last argument. No client can send it, because it has only a
+/// number. It has no handler, because it needs the whole [`Store`](crate::Store).
+pub static SHARD_STEP: CommandSpec = subcommand(786, "shard", "step", 2)
+    .flags(&[WRITE, ADMIN, NOSCRIPT])
+    .level(shards::LEVEL)
+    .bound(Bound::Exempt);
+
 /// The rows of this family, numbers 750 to 799.
 pub(crate) static ROWS: &[CommandSpec] = &[command(750, "quorate", -2)
     .in_group(Group::Cluster, "7.0.0")

@@ -40,8 +40,14 @@ impl Entry {
 
     /// The hash of one entry, never dependent on how key or value are kept.
     pub(crate) fn rolling_hash(&self) -> u64 {
+        self.rolling_hash_at(self.version)
+    }
+
+    /// Returns the hash that the entry would have with another version.
+    #[inline(always)]
+    pub(crate) fn rolling_hash_at(&self, version: u64) -> u64 {
         let expire_at = self.expire_at().unwrap_or(0);
-        let key = of_bytes(self.value.rolling_hash() ^ self.version, &self.key);
+        let key = of_bytes(self.value.rolling_hash() ^ version, &self.key);
         mix(key ^ SEEDS[2], expire_at ^ SEEDS[3])
     }
 }

@@ -112,6 +112,8 @@ impl State {
             .or_else(|denial| match &*spec.full_name() {
                 // The link to a source acts for no user, and no client can send its commands.
                 _ if spec.container == "source" || self.open_step().is_some() => Ok(()),
+                // Neither does the agent of a shard.
+                _ if spec.container == "shard" => Ok(()),
                 // The leader writes its configuration under an empty name, which no client can send.
                 "quorate|set" if matches!(args, [b"", ..]) => Ok(()),
                 // A gateway turns CONFIG SET of a cluster's setting into this command.

@@ -3,7 +3,7 @@
 use super::block::{DecodedBlock, OpenEntry};
 use super::loader::LoadError;
 use crate::data::{Entry, Pool};
-use crate::system::SYSTEM_DATABASE;
+use crate::system::TRANSIT_DATABASE;
 
 /// Decodes the blocks of a snapshot in order, and keeps only a value that continues in the next.
 #[derive(Debug, Default)]
@@ -23,7 +23,7 @@ impl KeyReader {
     pub fn block(&mut self, block: &[u8]) -> Result<BlockKeys, LoadError> {
         let block = DecodedBlock::new(block)?;
         let (database, mut entries) = (block.database, block.entries);
-        if database > SYSTEM_DATABASE {
+        if database > TRANSIT_DATABASE {
             return Err(LoadError::Database { database });
         }
         match (self.open.take(), block.continuation) {

@@ -7,7 +7,7 @@ use crate::data::keyspace::{Builder, PushError};
 use crate::data::{Database, Due, Entry, Key, Placement, Pool};
 use crate::runtime::VERSION_OPERATION_BITS;
 use crate::store::Store;
-use crate::system::{SYSTEM_DATABASE, counter_of, is_bookkeeping};
+use crate::system::{SYSTEM_DATABASE, TRANSIT_DATABASE, counter_of, is_bookkeeping};
 
 /// A failure to load a block. The loader must not be used afterwards.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
@@ -115,7 +115,7 @@ impl SnapshotLoader {
         if continues != self.open.is_some() {
             return Err(LoadError::Malformed);
         }
-        if database > SYSTEM_DATABASE {
+        if database > TRANSIT_DATABASE {
             return Err(LoadError::Database { database });
         }
         if usize::from(database) < self.databases.len() {
@@ -148,7 +148,7 @@ impl SnapshotLoader {
 
     pub fn finish(mut self) -> Store {
         self.pool = Pool::default();
-        while self.databases.len() <= usize::from(SYSTEM_DATABASE) {
+        while self.databases.len() <= usize::from(TRANSIT_DATABASE) {
             self.close_database();
         }
         Store::from_parts(self.databases, self.secret, self.applied, self.time_ms)

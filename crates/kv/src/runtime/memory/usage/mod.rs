@@ -190,7 +190,7 @@ impl State {
         }
     }
 
-    pub(super) fn forget_use(&self, database: u8, key: &[u8]) {
+    pub(crate) fn forget_use(&self, database: u8, key: &[u8]) {
         if let Some(mut usage) = self.memory.usage.as_deref().map(RefCell::borrow_mut) {
             let hash = usage.hash(database, key);
             usage.table.remove(hash);

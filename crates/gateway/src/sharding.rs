@@ -1,0 +1,142 @@
+//! This node's [`Agent`], which deals with the other shards, and its view of the group.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use group::{Config, Group};
+use kv::RangeCopy;
+use shards::{Agent, Chunk, Contact, Figures, Host, Local, Member, Request, SlotRange, SlotSize};
+
+use crate::client::ClientId;
+
+/// The most bytes of messages that wait for the end of a long command. Later ones are lost.
+const INBOX_BYTES_MAX: usize = 64 << 20;
+
+#[derive(Debug)]
+pub(crate) struct Sharding {
+    pub(crate) agent: Agent<RangeCopy>,
+    /// Messages of other shards. The agent takes them between two entries.
+    inbox: VecDeque<Vec<u8>>,
+    inbox_bytes: usize,
+    /// Messages to other shards, each with a peer address.
+    pub(crate) links: Vec<(String, Vec<u8>)>,
+    /// The clients that wait for the agent's answer, by token.
+    pub(crate) askers: BTreeMap<u64, ClientId>,
+    last_token: u64,
+    /// The reason why this node must stop, if it must.
+    pub(crate) fatal: Option<String>,
+}
+
+impl Sharding {
+    pub(crate) fn new(config: &Config) -> Self {
+        let mut random = raft::Random::new(config.seed ^ config.cluster.0.rotate_left(32));
+        let mut limits = config.shard_limits;
+        limits.piece_bytes = limits.piece_bytes.min(config.entry_bytes_max / 2);
+        Sharding {
+            agent: Agent::new(random.next_u64(), config.shard_of.clone(), limits),
+            inbox: VecDeque::new(),
+            inbox_bytes: 0,
+            links: Vec::new(),
+            askers: BTreeMap::new(),
+            // A late answer to an earlier process must not match.
+            last_token: random.next_u64() >> 1,
+            fatal: None,
+        }
+    }
+
+    pub(crate) fn request(&mut self, client: ClientId, request: Request, now_us: u64) {
+        self.last_token += 1;
+        self.askers.insert(self.last_token, client);
+        self.agent.request(self.last_token, request, now_us);
+    }
+
+    pub(crate) fn push_message(&mut self, bytes: Vec<u8>) {
+        if self.inbox_bytes < INBOX_BYTES_MAX {
+            self.inbox_bytes += bytes.len();
+            self.inbox.push_back(bytes);
+        }
+    }
+
+    #[inline]
+    pub(crate) fn is_idle(&self, group: &Group, now_us: u64) -> bool {
+        self.inbox.is_empty() && self.agent.is_idle(group.store().shards(), now_us)
+    }
+
+    /// Gives the agent its messages and its turn.
+    pub(crate) fn poll(&mut self, group: &Group, now_us: u64) {
+        let host = GroupHost(group);
+        self.inbox_bytes = 0;
+        for bytes in self.inbox.drain(..) {
+            self.agent.receive(&host, &bytes, now_us);
+        }
+        self.agent.poll(&host, now_us);
+    }
+}
+
+struct GroupHost<'a>(&'a Group);
+
+impl Host for GroupHost<'_> {
+    type Copy = RangeCopy;
+
+    fn state(&self) -> &shards::State {
+        self.0.store().shards()
+    }
+
+    fn local(&self) -> Local {
+        let (group, store, raft) = (self.0, self.0.store(), self.0.raft());
+        let (key_count, bytes) = store.client_data();
+        let time_ms = group.log_clock().time_ms();
+        let levels = group.members().values().map(|it| it.feature_level);
+        Local {
+            leads_in: (raft.is_leader() && raft.has_applied_current_term()).then(|| raft.term().0),
+            figures: Figures {
+                time_ms: time_ms.map_or(0, |time_ms| time_ms.max(store.time_ms())),
+                key_count,
+                bytes,
+                room_bytes: match group.has_full_disk() {
+                    true => 0,
+                    false => store.room_for_slots(),
+                },
+                level: group.machine().feature_level(),
+                level_max: levels.min().unwrap_or(0),
+                common_version: store.common_version(),
+            },
+        }
+    }
+
+    fn address(&self) -> &str {
+        let own = self.0.members().get(&self.0.config().node);
+        own.map_or("", peer_address)
+    }
+
+    fn contact(&self) -> Contact {
+        let members = self.0.members().iter().map(|(id, member)| Member {
+            id: id.0,
+            peer_address: peer_address(member).to_owned(),
+            client_address: member.client_addr.clone(),
+            direct_address: member.direct_addr.clone(),
+        });
+        Contact {
+            version: 0,
+            name: self.0.config().cluster.0,
+            history: self.0.machine().history(),
+            leader: self.0.last_leader().map_or(0, |leader| leader.0),
+            members: members.collect(),
+        }
+    }
+
+    fn measure(&self, slot: u16, bytes_max: u64) -> SlotSize {
+        self.0.store().measure_slot(slot, bytes_max)
+    }
+
+    fn next_chunk(&self, copy: &mut RangeCopy, range: SlotRange, bytes_max: usize) -> Chunk {
+        self.0.store().next_chunk(copy, range, bytes_max)
+    }
+}
+
+/// A member that has moved announces its address before the log has it.
+fn peer_address(member: &group::Member) -> &str {
+    match member.announced_addr.is_empty() {
+        true => &member.peer_addr,
+        false => &member.announced_addr,
+    }
+}

@@ -1,0 +1,64 @@
+//! Runs the node's agent, and carries out its work: see [`shards`].
+
+use kv::SHARD_STEP;
+use shards::{Output, Overview};
+
+use crate::node::{Gateway, Node};
+
+impl Gateway {
+    /// Takes a message of another shard.
+    pub fn link_message(&mut self, bytes: Vec<u8>) {
+        self.sharding.push_message(bytes);
+    }
+
+    /// Returns the state of all shards, unless this shard's leader has been silent.
+    pub fn shards_overview(&self) -> Option<&Overview> {
+        self.sharding.agent.overview(self.now.mono_us)
+    }
+
+    /// Returns true if a move can go on without new input.
+    #[inline]
+    pub fn has_shard_work(&self) -> bool {
+        self.sharding.agent.has_work()
+    }
+
+    /// Adds a step to the open batch. The agent proposes it again if it is lost.
+    fn push_step(&mut self, step: &[u8]) {
+        // A leader that refuses a large step must not refuse the clients' writes with it.
+        let is_large = self.outbox.gathering().bytes() + step.len() > self.config.batch_bytes_max;
+        if is_large {
+            self.outbox.close_batch(self.now.mono_us, self.timeout_us());
+        }
+        self.outbox
+            .push_own(SHARD_STEP.id, [&[][..], step].into_iter());
+    }
+}
+
+impl Node<'_> {
+    /// Gives the agent its turn. Call it between two entries. Returns true if it has written to the open batch.
+    #[inline]
+    pub fn run_agent(&mut self) -> bool {
+        !self
+            .gateway
+            .sharding
+            .is_idle(self.group, self.gateway.now.mono_us)
+            && self.poll_agent()
+    }
+
+    fn poll_agent(&mut self) -> bool {
+        let (gateway, mut has_written) = (&mut *self.gateway, false);
+        gateway.sharding.poll(self.group, gateway.now.mono_us);
+        for output in gateway.sharding.agent.take_outputs() {
+            match output {
+                Output::Send { address, bytes } => gateway.sharding.links.push((address, bytes)),
+                Output::Step(step) => {
+                    gateway.push_step(&step);
+                    has_written = true;
+                }
+                Output::Answer { token, result } => gateway.answer_shard_request(token, result),
+                Output::Stop(reason) => gateway.sharding.fatal = Some(reason),
+            }
+        }
+        has_written
+    }
+}

@@ -1,0 +1,202 @@
+//! Applies the steps of crate [`shards`], and moves keys for them.
+//!
+//! Database 0 holds only the keys of this shard's slots. The keys of a range that is arriving, or that has
+//! departed, are in the *transit database*. No command names it, and nothing expires or is evicted there. So
+//! scans, counts, expiry and exports know nothing of moves.
+//!
+//! | module | job |
+//! |---|---|
+//! | `copy` | finds the changes of a range at its source |
+//! | `patch` | their encoding, and its reader at the target |
+//! | `waits` | blocked clients and their elements |
+
+mod copy;
+mod patch;
+mod waits;
+
+use shards::{Digest, Effect, Facts, SlotRange, SlotSize, Step};
+
+use super::Store;
+use super::unit::Ending;
+use crate::data::{Entry, Key, Keyspace, Position, entry_bytes};
+use crate::runtime::{Effects, WriteOutcome};
+use crate::system::{MAXMEMORY, MAXMEMORY_POLICY, TRANSIT_DATABASE, tables};
+use crate::work::steps;
+
+pub use self::copy::RangeCopy;
+use self::patch::Reader;
+
+/// The part of a move that a store keeps beside its databases.
+#[derive(Debug, Default)]
+pub(super) struct Transit {
+    /// A cache of the record [`tables::ARRIVING`], as far as it is decoded. A loaded store has none yet.
+    reader: Option<Reader>,
+    /// The work that is left of the current step, last first.
+    chores: Vec<Chore>,
+}
+
+/// Work on many keys. It pauses when the turn is used up.
+#[derive(Clone, Copy, Debug)]
+enum Chore {
+    /// Moves a range from database 0 to the transit database.
+    Hide(SlotRange),
+    /// Moves a range from the transit database to database 0.
+    Show(SlotRange),
+    /// Empties the transit database.
+    Discard,
+}
+
+impl Store {
+    #[inline]
+    pub fn shards(&self) -> &shards::State {
+        self.state.shards()
+    }
+
+    /// Closes a shard whose state founds a new group, outside of any log. See [`shards::State::close`].
+    pub fn close_shard(&mut self) {
+        self.state.change_shards(shards::State::close);
+    }
+
+    /// Returns the version of the users, functions and settings that all shards share.
+    pub fn common_version(&self) -> u64 {
+        0
+    }
+
+    /// Returns the count and the size of the keys that clients can reach.
+    pub fn client_data(&self) -> (u64, u64) {
+        let databases = self.state.numbered().iter();
+        databases.fold((0, 0), |(key_count, bytes), database| {
+            let keys = database.keys();
+            (
+                key_count + keys.key_count() as u64,
+                bytes + keys.count().bytes,
+            )
+        })
+    }
+
+    /// Returns the bytes that can arrive before writes are refused. Eviction counts as room.
+    pub fn room_for_slots(&self) -> u64 {
+        const NO_EVICTION: u64 = 0;
+        let below_limit = match (self.setting(&MAXMEMORY), self.setting(&MAXMEMORY_POLICY)) {
+            (limit @ 1.., NO_EVICTION) => limit.saturating_sub(self.data_bytes()),
+            _ => u64::MAX,
+        };
+        below_limit.min(self.memory_room().unwrap_or(u64::MAX))
+    }
+
+    /// See [`shards::Host::measure`].
+    pub fn measure_slot(&self, slot: u16, bytes_max: u64) -> SlotSize {
+        let mut size = SlotSize::default();
+        let range = SlotRange::new(slot, slot);
+        for (_, entry) in entries_of(self.state.database(0).keys(), range, Position::FIRST) {
+            size.key_count += 1;
+            size.bytes += entry_bytes(entry);
+            size.is_pinned |= self.state.feeds().is_stream(0, &entry.key);
+            if size.bytes > bytes_max {
+                break;
+            }
+        }
+        size
+    }
+
+    /// Applies a [`SHARD_STEP`](crate::SHARD_STEP). Every replica skips a malformed one.
+    #[cold]
+    pub(super) fn apply_shard_step(
+        &mut self,
+        args: &[&[u8]],
+        effects: &mut dyn Effects,
+    ) -> WriteOutcome {
+        let step = args.last().and_then(|bytes| Step::decode(bytes));
+        let Some(step) = step.filter(|_| self.feature_level() >= shards::LEVEL) else {
+            return WriteOutcome::Done;
+        };
+        self.state.count_operations(1);
+        let transit = self.state.database(TRANSIT_DATABASE).keys();
+        let facts = Facts {
+            time_ms: self.time_ms(),
+            has_keys: self.client_data().0 > 0,
+            transit: Digest {
+                key_count: transit.key_count() as u64,
+                hash: transit.sum(),
+            },
+        };
+        let effect = self.state.change_shards(|state| state.apply(step, &facts));
+        self.adapt_waits(&effect, effects);
+        let mut chores = Vec::new();
+        match effect {
+            Effect::None | Effect::Found | Effect::Notice(_) => {}
+            Effect::Discard | Effect::Retire => chores.push(Chore::Discard),
+            Effect::Patch(bytes) => self.apply_patch(&bytes),
+            Effect::Depart(range) => chores.push(Chore::Hide(range)),
+            Effect::Open(range) => chores.extend([Chore::Show(range), Chore::Discard]),
+            Effect::Grant { lost, reclaimed } => {
+                chores.extend(reclaimed.ranges().iter().copied().map(Chore::Show));
+                chores.extend(lost.ranges().iter().copied().map(Chore::Hide));
+                chores.push(Chore::Discard);
+            }
+        }
+        chores.reverse();
+        self.transit.chores = chores;
+        self.continue_shard_step(effects)
+    }
+
+    /// Moves the keys of the current step until the turn is used up.
+    pub(super) fn continue_shard_step(&mut self, effects: &mut dyn Effects) -> WriteOutcome {
+        while let Some(&chore) = self.transit.chores.last() {
+            let is_done = match chore {
+                Chore::Hide(range) => self.move_keys(range, 0, TRANSIT_DATABASE),
+                Chore::Show(range) => self.move_keys(range, TRANSIT_DATABASE, 0),
+                Chore::Discard => {
+                    self.state.database_mut(TRANSIT_DATABASE).clear();
+                    self.state.set_record(&tables::ARRIVING, &(), None);
+                    self.transit.reader = None;
+                    true
+                }
+            };
+            if !is_done {
+                return self.pause_at(Ending::Move);
+            }
+            self.transit.chores.pop();
+        }
+        self.settle(effects)
+    }
+
+    /// Moves as many keys of a range as the turn has room for, without events. Returns true if none is left.
+    fn move_keys(&mut self, range: SlotRange, from: u8, to: u8) -> bool {
+        let count_max = self.state.work().elements_left(steps::CHANGE, true);
+        let entries = entries_of(self.state.database(from).keys(), range, Position::FIRST);
+        let keys: Vec<Key> = entries
+            .take(count_max)
+            .map(|(_, it)| it.key.clone())
+            .collect();
+        let version = self.state.current_version();
+        for key in &keys {
+            // An expired key moves too. Its new owner reports the expiry.
+            let Some(mut entry) = self.state.database_mut(from).take(key, 0) else {
+                continue;
+            };
+            match to {
+                // A version is a position in one log.
+                0 => entry.version = version,
+                _ => self.state.forget_use(from, key),
+            }
+            self.state.database_mut(to).restore(key, Some(entry));
+        }
+        self.state
+            .work()
+            .finish_write(keys.len() as u64 * steps::CHANGE);
+        keys.len() < count_max
+    }
+}
+
+/// Returns the entries of a range that are at or after a position.
+fn entries_of(
+    keys: &Keyspace,
+    range: SlotRange,
+    from: Position,
+) -> impl Iterator<Item = (Position, &Entry)> {
+    let first = Position::of_slot(range.first()).unwrap_or(from);
+    let end = Position::of_slot(range.last() + 1);
+    let entries = keys.entries_from(from.max(first));
+    entries.take_while(move |(position, _)| end.is_none_or(|end| *position < end))
+}

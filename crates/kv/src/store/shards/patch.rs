@@ -1,0 +1,170 @@
+//! The stream of changes that a move sends, and its reader at the target.
+//!
+//! The pieces of a move cut the stream anywhere, so an element may be larger than an entry of the log. It
+//! consists of *items*: `u8 tag | u32 length | body`, little-endian.
+//!
+//! | tag | body |
+//! |---|---|
+//! | 0 | a key to delete |
+//! | 1 | `u8 kind of the value, u64 expiry or 0, key`; pieces follow |
+//! | 2 | a piece of the value, as in a snapshot; another follows |
+//! | 3 | its last piece |
+//!
+//! The bytes since the last complete change are a record of the system database. So a snapshot can be taken
+//! after any piece.
+
+use std::num::NonZeroU64;
+
+use crate::data::{Entry, Key, MalformedPiece, Pool, Value, ValueDecoder};
+use crate::store::Store;
+use crate::system::{TRANSIT_DATABASE, tables};
+use crate::work::steps;
+
+/// The version of every arriving key. The transit database's own sum is then a digest without versions.
+pub(super) const ARRIVING_VERSION: u64 = 1;
+
+const DELETE: u8 = 0;
+const BEGIN: u8 = 1;
+const PIECE: u8 = 2;
+const LAST_PIECE: u8 = 3;
+
+const HEADER_BYTES: usize = 5;
+
+pub(super) fn push_deletion(key: &[u8], out: &mut Vec<u8>) {
+    push_item(out, |out| {
+        out.extend_from_slice(key);
+        DELETE
+    });
+}
+
+/// Begins an entry. [`push_piece`] adds its value.
+pub(super) fn push_key(entry: &Entry, out: &mut Vec<u8>) {
+    push_item(out, |out| {
+        out.push(entry.value.kind());
+        out.extend(entry.expire_at().unwrap_or(0).to_le_bytes());
+        out.extend_from_slice(&entry.key);
+        BEGIN
+    });
+}
+
+/// Adds about `bytes_max` bytes of a value, from `mark` on. Returns the mark of the rest, if there is any.
+pub(super) fn push_piece(
+    value: &Value,
+    mark: u64,
+    bytes_max: usize,
+    out: &mut Vec<u8>,
+) -> Option<u64> {
+    let mut next = None;
+    push_item(out, |out| {
+        next = value.encode(mark, bytes_max, out);
+        next.map_or(LAST_PIECE, |_| PIECE)
+    });
+    next
+}
+
+/// `body` returns the item's tag.
+fn push_item(out: &mut Vec<u8>, body: impl FnOnce(&mut Vec<u8>) -> u8) {
+    let start = out.len();
+    out.extend([0; HEADER_BYTES]);
+    out[start] = body(out);
+    // No key or element is longer than 512 MiB.
+    let length = (out.len() - start - HEADER_BYTES) as u32;
+    out[start + 1..start + HEADER_BYTES].copy_from_slice(&length.to_le_bytes());
+}
+
+/// A key with its new entry, or with `None` for a deletion.
+type Change = (Key, Option<Entry>);
+
+#[derive(Debug, Default)]
+pub(super) struct Reader {
+    /// The beginning of the next item.
+    partial: Vec<u8>,
+    /// The key, the expiry and the value so far of the entry that is being read.
+    open: Option<(Key, Option<NonZeroU64>, ValueDecoder)>,
+    /// True after a malformed item. The digest then differs, and the source begins again.
+    is_broken: bool,
+}
+
+impl Reader {
+    /// Passes the changes that `bytes` complete to `apply`. Returns the offset behind the last of them.
+    fn read(&mut self, bytes: &[u8], mut apply: impl FnMut(Change)) -> Option<usize> {
+        let mut input = std::mem::take(&mut self.partial);
+        let known = input.len();
+        input.extend_from_slice(bytes);
+        let (mut at, mut end) = (0, None);
+        while !self.is_broken
+            && let Some((tag, body)) = first_item(&input[at..])
+        {
+            at += HEADER_BYTES + body.len();
+            match self.take_item(tag, body) {
+                Ok(None) => {}
+                Ok(Some(change)) => {
+                    apply(change);
+                    end = Some(at - known);
+                }
+                Err(MalformedPiece) => self.is_broken = true,
+            }
+        }
+        input.drain(..at);
+        self.partial = input;
+        end
+    }
+
+    fn take_item(&mut self, tag: u8, body: &[u8]) -> Result<Option<Change>, MalformedPiece> {
+        match (tag, self.open.take()) {
+            (DELETE, None) => return Ok(Some((Key::new(body), None))),
+            (BEGIN, None) => {
+                let ([kind, expiry @ ..], key) =
+                    body.split_first_chunk::<9>().ok_or(MalformedPiece)?;
+                let value = ValueDecoder::new(*kind).ok_or(MalformedPiece)?;
+                let expire_at = NonZeroU64::new(u64::from_le_bytes(*expiry));
+                self.open = Some((Key::new(key), expire_at, value));
+            }
+            (PIECE, Some((key, expire_at, mut value))) => {
+                value.piece(body)?;
+                self.open = Some((key, expire_at, value));
+            }
+            (LAST_PIECE, Some((key, expire_at, value))) => {
+                let entry = Entry {
+                    key: key.clone(),
+                    value: value.finish(body, &mut Pool::default())?,
+                    version: ARRIVING_VERSION,
+                    expire_at,
+                };
+                return Ok(Some((key, Some(entry))));
+            }
+            _ => return Err(MalformedPiece),
+        }
+        Ok(None)
+    }
+}
+
+/// Returns the tag and the body of the first item, if it is complete.
+fn first_item(bytes: &[u8]) -> Option<(u8, &[u8])> {
+    let ([tag, length @ ..], rest) = bytes.split_first_chunk::<HEADER_BYTES>()?;
+    Some((*tag, rest.get(..u32::from_le_bytes(*length) as usize)?))
+}
+
+impl Store {
+    /// Applies the next bytes of the stream to the transit database.
+    pub(super) fn apply_patch(&mut self, bytes: &[u8]) {
+        let reader = self.transit.reader.get_or_insert_with(|| {
+            let (mut reader, system) = (Reader::default(), self.state.system());
+            let stored = tables::ARRIVING.get(system, &()).unwrap_or_default();
+            reader.read(&stored, drop);
+            reader
+        });
+        let (transit, mut change_count) = (self.state.database_mut(TRANSIT_DATABASE), 0);
+        let end = reader.read(bytes, |(key, entry)| {
+            transit.restore(&key, entry);
+            change_count += 1;
+        });
+        if end.is_some() {
+            self.state.set_record(&tables::ARRIVING, &(), None);
+        }
+        self.state
+            .extend_record(&tables::ARRIVING, &(), &bytes[end.unwrap_or(0)..]);
+        let spent = change_count * steps::CHANGE + bytes.len() as u64 / 16;
+        self.state.work().finish_write(spent);
+    }
+}
