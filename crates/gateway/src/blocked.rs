@@ -65,7 +65,10 @@ impl BlockedClients {
             Blocked::Streams { wait, .. } => self.streams.insert(client, wait),
             Blocked::Keys(_)
             | Blocked::Copies(_)
-            | Blocked::Deferred(_, Awaited::Deadline | Awaited::Backup | Awaited::Agent) => {}
+            | Blocked::Deferred(
+                _,
+                Awaited::Deadline | Awaited::Backup | Awaited::Agent | Awaited::Shards,
+            ) => {}
             Blocked::Deferred(..) => {
                 self.polled.insert(client);
             }

@@ -13,6 +13,7 @@
 
 mod access;
 mod catch_up;
+mod common;
 mod levels;
 mod limits;
 mod local;
@@ -304,8 +305,11 @@ impl Node<'_> {
         if self.is_paused(client, spec, args) {
             return Taken::No;
         }
+        self.session(client).last_command = Some(spec);
+        if let Some(taken) = self.start_common(client, run, spec, args) {
+            return taken;
+        }
         let session = self.session(client);
-        session.last_command = Some(spec);
         let kind = kind(spec.id);
         if session.multi().is_some() && !leaves_queue(spec, kind) {
             return self.queue(client, run, spec, kind, args);

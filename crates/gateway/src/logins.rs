@@ -13,6 +13,9 @@ use crate::client::{ClientId, ClientPort};
 use crate::commands::{COMMANDS, excludes_users};
 use crate::node::{Gateway, Node};
 use crate::session::Session;
+use crate::session::blocked::Awaited;
+use crate::session::login::Round;
+use crate::users::shards::{doubts_users, owns_common_state};
 
 /// The effect of a change of users on one connection.
 enum Verdict {
@@ -38,7 +41,10 @@ impl Node<'_> {
     /// Begins a provisional login.
     pub(crate) fn log_in(&mut self, client: ClientId, user: &User, password: Option<Sha256>) {
         let is_accepted = user.accepts(password);
-        let round = is_accepted.then(|| self.gateway.access.rounds.next());
+        let round = is_accepted.then(|| match doubts_users(self.group) {
+            true => Round::NEVER,
+            false => self.gateway.access.rounds.next(),
+        });
         self.session(client).log_in(user, password, round);
     }
 
@@ -65,7 +71,7 @@ impl Node<'_> {
         }
         let (users, requirepass) = (self.group.store().users(), self.gateway.requirepass());
         let access = &mut self.gateway.access;
-        if access.rounds.has_caught_up() {
+        if access.rounds.has_caught_up() && owns_common_state(self.group) {
             // The next change, of another node, may hide that this node's own was applied.
             let level = self.group.machine().feature_level();
             access.sources.pending(users, requirepass, level);
@@ -78,6 +84,8 @@ impl Node<'_> {
             _ if session.is_closing() || excludes_users(session) => return Verdict::Stays,
             _ if !session.is_authenticated() => return Verdict::StartsOver,
             None if login.user() != UserId::DEFAULT => return Verdict::Closes,
+            // A restored shard may have known another user under this id.
+            Some(user) if user.name() != login.name() => return Verdict::Closes,
             user => user.unwrap_or(default),
         };
         if !self.gateway.access.rounds.is_confirmed(login.round()) && !login.is_accepted_by(user) {
@@ -133,7 +141,9 @@ impl Node<'_> {
 
     /// Returns true if this node has an `acl-file`, and the log that it has applied has never had one.
     pub(crate) fn awaits_acl_file(&self) -> bool {
-        self.gateway.access.sources.has_file() && self.group.store().users().files().is_empty()
+        self.gateway.access.sources.has_file()
+            && self.group.store().users().files().is_empty()
+            && owns_common_state(self.group)
     }
 }
 
@@ -145,6 +155,14 @@ impl Gateway {
             let caller = session.login.caller(is_confirmed);
             push_caller(self.outbox.gathering().records(), &caller);
         }
+    }
+
+    /// Returns the encoded caller of a connected client's next write.
+    pub(crate) fn caller(&mut self, client: ClientId) -> Vec<u8> {
+        let round = self.session(client).login.round();
+        let is_confirmed = self.access.rounds.is_confirmed(round);
+        let caller = self.session(client).login.caller(is_confirmed);
+        caller.encode().to_vec()
     }
 
     /// Puts a change of users into the log that no client waits for.
@@ -160,8 +178,13 @@ impl Gateway {
 
     /// Closes a connection, and ends its wait at once so that it is handed nothing more.
     fn force_disconnect(&mut self, client: ClientId) {
+        let awaits_shards = matches!(self.awaited(client), Some(Awaited::Shards));
         let session = self.session(client);
         session.log_out();
+        if awaits_shards && !session.has_lasting_request() {
+            // The connection closes after that reply.
+            return;
+        }
         if session.waits_for_data() {
             self.blocked.abandon(&mut self.sessions, client);
         }

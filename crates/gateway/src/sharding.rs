@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use group::{Config, Group};
 use kv::RangeCopy;
+use shards::common::{Change, Stored};
 use shards::{Agent, Chunk, Contact, Figures, Host, Local, Member, Request, SlotRange, SlotSize};
 
 use crate::client::ClientId;
@@ -47,6 +48,18 @@ impl Sharding {
         self.last_token += 1;
         self.askers.insert(self.last_token, client);
         self.agent.request(self.last_token, request, now_us);
+    }
+
+    pub(crate) fn change(
+        &mut self,
+        client: ClientId,
+        change: Change,
+        (now_us, timeout_us): (u64, u64),
+    ) {
+        self.last_token += 1;
+        self.askers.insert(self.last_token, client);
+        self.agent
+            .change(self.last_token, change, now_us, timeout_us);
     }
 
     pub(crate) fn push_message(&mut self, bytes: Vec<u8>) {
@@ -101,6 +114,10 @@ impl Host for GroupHost<'_> {
                 common_version: store.common_version(),
             },
         }
+    }
+
+    fn common(&self) -> &impl Stored {
+        self.0.store()
     }
 
     fn address(&self) -> &str {

@@ -344,7 +344,7 @@ fn execute(
         let (store, mut effects) = with_effects(group, observer);
         store.write(spec, command.db, &command.args, &mut effects, out)
     };
-    if spec.id == CHANGE.id {
+    if spec.id == CHANGE.id || spec.id == kv::SHARD_COMMON.id {
         if NodeChange::is_reset(&command.args) {
             let index = group.machine.store.applied();
             tracing::warn!(index, "the default user was reset by a file RESET-PASSWORD");

@@ -40,6 +40,7 @@
 //! | `overview` | the state of all shards, for people |
 //! | `balancer`, `verdict` | the first shard's decisions, as pure functions of the reports |
 //! | `message` | the messages between shards |
+//! | [`common`] | the rules for the users, functions and settings that all shards share |
 //! | `state/` | the replicated state, and the steps that change it |
 //! | `roster`, `map` | the shards, and the last known owner of each slot |
 //! | `slots` | ranges and sets of slots |
@@ -49,6 +50,7 @@
 
 mod agent;
 mod balancer;
+pub mod common;
 mod map;
 mod message;
 mod overview;

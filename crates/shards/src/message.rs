@@ -2,6 +2,7 @@
 
 use borsh::{BorshDeserialize, BorshSerialize};
 
+use crate::common::Note;
 use crate::overview::Overview;
 use crate::roster::{Contact, ShardId};
 use crate::slots::SlotSet;
@@ -42,6 +43,7 @@ pub(crate) enum Body {
     Notice(Posting),
     /// From a leader to its own followers.
     Overview(Overview),
+    Common(Note),
 }
 
 /// The facts that decide whether a group can be enrolled.

@@ -54,6 +54,12 @@ pub(crate) fn decide<'a>(
         let (_, granted) = grants.iter_mut().find(|(number, _)| *number == heir)?;
         granted.extend(free.ranges().iter().copied());
     }
+    // A replaced shard must not serve by old users, and a replaced first shard must not order changes of them.
+    let mut versions = reports.iter().map(|(_, it)| it.figures.common_version);
+    let version = versions.next()?;
+    if versions.any(|other| other != version) {
+        return None;
+    }
     let epochs = reports.iter().map(|(_, it)| it.epoch.max(it.map_epoch));
     Some(Verdict::Grant(Step::Grant {
         roster_hash: state.roster_hash(),

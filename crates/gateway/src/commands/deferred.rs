@@ -137,7 +137,7 @@ impl Node<'_> {
         let out = &mut Encoder::new(&mut reply, session.protocol);
         match *awaited {
             Awaited::Deadline => out.ok(),
-            Awaited::Backup | Awaited::Agent => {}
+            Awaited::Backup | Awaited::Agent | Awaited::Shards => {}
             Awaited::Snapshot(name) => persistence::poll_save(self, name, out),
             Awaited::Change(goal, answer) => {
                 member_changes::poll(self, goal, answer, overdue_ms, out)

@@ -19,6 +19,7 @@ use crate::client::ClientId;
 use crate::commands::{self, run_session_command};
 use crate::node::Node;
 use crate::session::login::Delay;
+use crate::users::shards::owns_common_state;
 
 use super::{Request, Run, Taken};
 
@@ -248,6 +249,7 @@ impl Node<'_> {
     fn send_requirepass(&mut self) {
         let users = self.group.store().users();
         if let Some(own) = self.gateway.requirepass()
+            && owns_common_state(self.group)
             && users.named(DEFAULT_NAME).is_none()
             && users.requirepass() != Some(own)
         {
@@ -303,7 +305,7 @@ impl Node<'_> {
         ])
     }
 
-    fn reject(
+    pub(super) fn reject(
         &mut self,
         client: ClientId,
         run: &mut Run,

@@ -4,6 +4,7 @@ use kv::users::{CHANGE, NodeChange};
 
 use crate::commands::COMMANDS;
 use crate::node::{Gateway, Node};
+use crate::users::shards::owns_common_state;
 use crate::users::sources::UserNews;
 
 impl Gateway {
@@ -27,7 +28,12 @@ impl Gateway {
 impl Node<'_> {
     /// Offers this node's files to the log. Returns true if the users have changed since the last call.
     pub fn tick_users(&mut self) -> bool {
-        self.offer_files();
+        let store = self.group.store();
+        if owns_common_state(self.group) {
+            self.offer_files();
+        } else if !store.shards().is_first() && store.common_version() != 0 {
+            self.gateway.access.sources.pass_over(store.users());
+        }
         let has_changed = std::mem::take(&mut self.gateway.access.has_changed);
         if has_changed {
             self.report_users();

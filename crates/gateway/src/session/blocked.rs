@@ -31,6 +31,8 @@ pub(crate) enum Awaited {
     Backup,
     /// QUORATE SHARD waits for the agent.
     Agent,
+    /// A change of users, functions or settings waits for all shards.
+    Shards,
     /// MIGRATE waits for its current step.
     Migration(Migration),
     /// SAVE waits for the snapshot with this name.

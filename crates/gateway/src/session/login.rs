@@ -142,3 +142,8 @@ impl Login {
 /// The number of a read index that confirms logins. The default is confirmed from the start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Round(pub(crate) u64);
+
+impl Round {
+    /// The round of a login that stays provisional.
+    pub(crate) const NEVER: Round = Round(u64::MAX);
+}

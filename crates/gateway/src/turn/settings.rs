@@ -4,12 +4,13 @@ use kv::CONFIGURED_PREFIX;
 
 use crate::node::Node;
 use crate::settings::QUORATE_SET;
+use crate::users::shards::owns_common_state;
 
 impl Node<'_> {
     /// As the leader, writes the changed values. Until they are applied, each tick writes them again.
     pub(super) fn write_configured_settings(&mut self) {
         let may_write = self.group.raft().is_leader() && !self.group.consensus().disk_full;
-        if !may_write || !self.is_ready() {
+        if !may_write || !self.is_ready() || !owns_common_state(self.group) {
             return;
         }
         let level = self.group.machine().feature_level();

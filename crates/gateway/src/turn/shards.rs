@@ -1,6 +1,6 @@
 //! Runs the node's agent, and carries out its work: see [`shards`].
 
-use kv::SHARD_STEP;
+use kv::{CommandId, SHARD_COMMON, SHARD_STEP};
 use shards::{Output, Overview};
 
 use crate::node::{Gateway, Node};
@@ -23,14 +23,13 @@ impl Gateway {
     }
 
     /// Adds a step to the open batch. The agent proposes it again if it is lost.
-    fn push_step(&mut self, step: &[u8]) {
+    fn push_step(&mut self, id: CommandId, step: &[u8]) {
         // A leader that refuses a large step must not refuse the clients' writes with it.
         let is_large = self.outbox.gathering().bytes() + step.len() > self.config.batch_bytes_max;
         if is_large {
             self.outbox.close_batch(self.now.mono_us, self.timeout_us());
         }
-        self.outbox
-            .push_own(SHARD_STEP.id, [&[][..], step].into_iter());
+        self.outbox.push_own(id, [&[][..], step].into_iter());
     }
 }
 
@@ -52,10 +51,19 @@ impl Node<'_> {
             match output {
                 Output::Send { address, bytes } => gateway.sharding.links.push((address, bytes)),
                 Output::Step(step) => {
-                    gateway.push_step(&step);
+                    gateway.push_step(SHARD_STEP.id, &step);
                     has_written = true;
                 }
                 Output::Answer { token, result } => gateway.answer_shard_request(token, result),
+                Output::Common(entry) => {
+                    gateway.push_step(SHARD_COMMON.id, &entry);
+                    has_written = true;
+                }
+                Output::Reply {
+                    token,
+                    reply,
+                    has_effect,
+                } => Node::new(gateway, self.group).answer_change(token, &reply, has_effect),
                 Output::Stop(reason) => gateway.sharding.fatal = Some(reason),
             }
         }

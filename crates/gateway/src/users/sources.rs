@@ -35,6 +35,8 @@ pub(crate) struct Sources {
     is_file_settled: bool,
     /// The last contents wait for a higher feature level, and a warning has said so.
     is_file_early: bool,
+    /// A warning has said that only the first shard applies the file.
+    is_file_ignored: bool,
     /// The number of the last ACL LOAD, and of the last for which the file was read.
     requested: u64,
     answered: u64,
@@ -118,6 +120,21 @@ impl Sources {
                 .map(|(token, password)| NodeChange::Reset { token, password }),
         );
         changes
+    }
+
+    /// Says that this node's files have no effect, because it belongs to a later shard.
+    pub(crate) fn pass_over(&mut self, users: &Users) {
+        if self.reset.take().is_some() {
+            tracing::error!(
+                "RESET-PASSWORD has no effect on this shard; write it at a node of the first shard"
+            );
+        }
+        let is_unused = self.has_file() && users.files().is_empty();
+        if is_unused && !std::mem::replace(&mut self.is_file_ignored, true) {
+            tracing::warn!(
+                "acl-file has no effect on this shard; give it to the nodes of the first shard"
+            );
+        }
     }
 
     pub(crate) fn requested(&self) -> u64 {

@@ -37,6 +37,7 @@
 //! | 1850–1869 | streams of Redis 8 |
 //! | 1870–1899 | digests of strings, and `COMMANDLOG` |
 
+mod common;
 mod dump;
 mod expire;
 mod feeds;
@@ -55,6 +56,7 @@ mod sources;
 use crate::runtime::{CommandId, CommandSpec, CommandTable};
 use crate::types::{bitmap, geo, hash, hyperloglog, json, list, set, stream, string, zset};
 
+pub use self::common::{SHARD_COMMON, changes_common_state};
 pub use self::migrate::{MIGRATE_DELETE, MIGRATE_READ};
 pub use self::rows::quorate::SHARD_STEP;
 pub use self::rows::sources::{REPORT, STEP};
@@ -88,6 +90,7 @@ pub static DATA_COMMANDS: CommandTable = CommandTable::of_families(FAMILIES).wit
     &STEP,
     &REPORT,
     &SHARD_STEP,
+    &SHARD_COMMON,
     &MIGRATE_READ,
     &MIGRATE_DELETE,
 ]);

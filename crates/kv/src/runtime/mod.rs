@@ -9,6 +9,7 @@
 //! | `memory` | the memory limit, eviction, and the use of keys |
 //! | `following` | the sources of a cluster that follows other servers |
 //! | `shard` | the slots and the moves of this shard |
+//! | `common` | the records that all shards share |
 //! | `scripts`, `users` | running scripts and access rules, which can name any row |
 //! | `changes` | each write as commands for replicas that run Redis |
 //! | `feeds` | each change as an entry of the streams that are change feeds |
@@ -20,6 +21,7 @@
 mod budget;
 mod changes;
 mod command;
+mod common;
 mod context;
 mod feeds;
 mod following;

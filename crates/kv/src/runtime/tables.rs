@@ -13,8 +13,9 @@ impl WriteContext<'_> {
         key: &K,
         value: &V,
     ) {
-        let mut system = self.in_database(SYSTEM_DATABASE);
-        value.encode(|value| system.set(KeyEvent::SET, &table.name(key), value, Expiry::Clear));
+        let (mut system, name) = (self.in_database(SYSTEM_DATABASE), table.name(key));
+        value.encode(|value| system.set(KeyEvent::SET, &name, value, Expiry::Clear));
+        self.state_mut().note_record(&name);
     }
 
     /// Writes bytes at the end of a record, and sets its expiry. Offset 0 replaces the record.
@@ -42,8 +43,12 @@ impl WriteContext<'_> {
         table: &Table<S, K, V>,
         key: &K,
     ) -> bool {
-        self.in_database(SYSTEM_DATABASE)
-            .remove(KeyEvent::DEL, &table.name(key))
+        let (mut system, name) = (self.in_database(SYSTEM_DATABASE), table.name(key));
+        let existed = system.remove(KeyEvent::DEL, &name);
+        if existed {
+            self.state_mut().note_record(&name);
+        }
+        existed
     }
 
     /// Returns a record, and charges for the lookup as for a key.

@@ -3,6 +3,7 @@
 //! `execute` runs a command, and `unit` ends it. `waits` then serves the waiting clients.
 
 mod changes;
+mod common;
 mod eviction;
 mod execute;
 mod export;

@@ -80,7 +80,7 @@ impl<'a> System<'a> {
         self.0.keys().key_count() == 0
     }
 
-    /// Returns the size of the records that expire. Only [`tables::PARTS`](super::tables::PARTS) has any.
+    /// Returns the size of the records that expire: the parts of unfinished writes and copies.
     pub(crate) fn expiring_bytes(self) -> u64 {
         let names = self.0.volatile().iter();
         names

@@ -68,6 +68,13 @@ pub(crate) const SHARD: Table<Slot, [u8], [u8]> = Table::new("shard:");
 /// The beginning of the key that a move is sending to this shard.
 pub(crate) const ARRIVING: Table<Slot, (), [u8]> = Table::new("arriving");
 
+/// The version of the records that all shards share: see [`is_common`].
+pub(crate) const COMMON_VERSION: Table<Cluster, (), u64> = Table::new("common:version");
+/// The first shard's [`Ledger`](shards::common::Ledger).
+pub(crate) const LEDGER: Table<Cluster, (), [u8]> = Table::new("common:ledger");
+/// The beginning of each unfinished copy of another shard's common records, by its hash.
+pub(crate) const COMMON_COPIES: Table<Cluster, u64, [u8]> = Table::new("common:copy:");
+
 /// The [`Record`](super::Record) of each waiting command.
 pub(crate) const WAITS: Table<Slot, WaitId, [u8]> = Table::new("wait:");
 /// The records of waits whose node seems dead.
@@ -76,6 +83,18 @@ pub(crate) const DROPPED_WAITS: Table<Gateway, WaitId, [u8]> = Table::new("dropp
 pub(crate) const SUBSCRIBERS: Table<Gateway, [u8], u64> = Table::new("subscribers:");
 /// The parts of each node's unfinished bulk write.
 pub(crate) const PARTS: Table<Gateway, u64, [u8]> = Table::new("parts:");
+
+/// The bytes of any record, by its whole name.
+pub(crate) const ANY: Table<Cluster, [u8], [u8]> = Table::new("");
+
+/// Returns true if all shards have this record: it belongs to the users, the libraries or the settings.
+pub(crate) fn is_common(name: &[u8]) -> bool {
+    let lists = [REQUIREPASS, USER_FILES, USER_FILE_NAMES, USER_RESETS];
+    [USERS, LIBRARIES].iter().any(|table| table.owns(name))
+        || [SETTINGS, CONFIGURED].iter().any(|table| table.owns(name))
+        || lists.iter().any(|table| table.owns(name))
+        || LAST_USER_ID.owns(name)
+}
 
 #[cfg(test)]
 mod tests {

@@ -9,7 +9,7 @@ use gateway::COMMANDS;
 use group::SnapshotError;
 use group::entry::batch::{BatchHeader, BatchReader};
 use kv::users::{CHANGE, Caller, DEFAULT_NAME, Proof};
-use kv::{Effects, PARTS_KEPT_MS, Store};
+use kv::{Effects, PARTS_KEPT_MS, SHARD_COMMON, Store};
 use raft::{Entry, EntryKind, NodeId};
 use resp::{Encoder, Protocol};
 use snapshot::{Load, Meta, Unloadable};
@@ -142,6 +142,9 @@ impl LogDecoder {
                     return Some(batch);
                 }
             };
+            // The outcome of such an entry depends on the state of the shard, which is not followed here.
+            let is_common = record.commands.iter().any(|it| it.id == SHARD_COMMON.id);
+            self.follows_users &= !(is_common && is_after_snapshot);
             let changes_users = record.commands.iter().any(|it| it.id == CHANGE.id);
             if changes_users && is_after_snapshot && batch.remark.is_none() {
                 // The outcome of WATCH depends on the keys, which are not here.

@@ -2,6 +2,7 @@
 
 #![allow(unreachable_pub, reason = "nothing of a test is public")]
 
+mod common;
 mod moves;
 
 use std::collections::BTreeSet;

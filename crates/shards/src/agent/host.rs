@@ -1,5 +1,6 @@
 //! The agent's view of its node.
 
+use crate::common::Stored;
 use crate::message::Figures;
 use crate::roster::Contact;
 use crate::slots::SlotRange;
@@ -13,6 +14,8 @@ pub trait Host {
     fn state(&self) -> &State;
 
     fn local(&self) -> Local;
+
+    fn common(&self) -> &impl Stored;
 
     /// Returns the peer address of this node.
     fn address(&self) -> &str;

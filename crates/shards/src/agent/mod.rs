@@ -3,12 +3,14 @@
 //! | module | job |
 //! |---|---|
 //! | `requests` | adds and removes shards for the operator |
+//! | `common/` | passes changes of users, functions and settings on, and copies their state |
 //! | `leader` | the duties of any shard's leader |
 //! | `first` | the further duties of the first shard's leader |
 //! | `source`, `range` | copy a range to another shard, and choose it |
 //! | `peers` | exchanges reports |
 //! | `outbox`, `host` | the work for the node, and the view of it |
 
+mod common;
 mod first;
 mod host;
 mod leader;
@@ -21,11 +23,13 @@ mod source;
 use std::collections::BTreeMap;
 
 use crate::LEVEL;
+use crate::common::Change;
 use crate::message::{Addressee, Body, Introduction, Message};
 use crate::overview::{Overview, ShardView};
 use crate::roster::{Contact, ShardId};
 use crate::state::{Standing, State, Step};
 
+use self::common::Common;
 use self::leader::Leader;
 use self::outbox::Outbox;
 use self::requests::Requests;
@@ -101,6 +105,7 @@ pub struct Agent<C> {
     limits: Limits,
     outbox: Outbox,
     requests: Requests,
+    common: Common,
     leader: Option<Leader<C>>,
     /// The last overview of this shard's leader, and the time at which it came.
     overview: Option<(Overview, u64)>,
@@ -122,6 +127,7 @@ impl<C: Default> Agent<C> {
             limits,
             outbox: Outbox::default(),
             requests: Requests::default(),
+            common: Common::new(random),
             leader: None,
             overview: None,
             waiting: BTreeMap::new(),
@@ -167,6 +173,13 @@ impl<C: Default> Agent<C> {
         self.polled_version = None;
     }
 
+    /// Begins a client's change of the common state, on an open shard. An [`Output::Reply`] with the same token
+    /// follows within `timeout_us`.
+    pub fn change(&mut self, token: u64, change: Change, now_us: u64, timeout_us: u64) {
+        self.common.add(token, change, now_us, timeout_us);
+        self.polled_version = None;
+    }
+
     /// Takes the bytes of another node's [`Output::Send`]. Malformed messages are dropped.
     pub fn receive<H: Host<Copy = C>>(&mut self, host: &H, bytes: &[u8], now_us: u64) {
         let Ok(message) = borsh::from_slice::<Message>(bytes) else {
@@ -203,6 +216,11 @@ impl<C: Default> Agent<C> {
             Body::Report(_, addressee) if !state.is_sharded() && self.shard_of.is_none() => {
                 stop_if_refounded(turn, &addressee, sender.number);
             }
+            Body::Common(note) if is_current => {
+                let peers = self.leader.as_ref().map(|it| &it.peers);
+                let from = (sender, message.address.as_str());
+                self.common.receive(turn, peers, from, note, &self.limits);
+            }
             _ if self.leader.is_none() => {}
             // A removed or replaced shard learns from the roster that it must retire.
             Body::Report(..) if is_over => {
@@ -234,6 +252,8 @@ impl<C: Default> Agent<C> {
         let overview = overview.filter(|(_, at_us)| is_recent(*at_us, now_us));
         self.requests
             .poll(turn, overview.map(|(it, _)| it), self.identity);
+        let peers = self.leader.as_mut().map(|it| &mut it.peers);
+        self.common.poll(turn, peers, overview.map(|(it, _)| it));
         let Some(leader) = &mut self.leader else {
             return;
         };

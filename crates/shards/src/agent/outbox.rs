@@ -2,6 +2,7 @@
 
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::common::Entry;
 use crate::message::{Body, Message, Sender};
 use crate::roster::ShardId;
 use crate::state::Step;
@@ -23,6 +24,15 @@ pub enum Output {
         token: u64,
         result: Result<ShardId, String>,
     },
+    /// Write this encoded [`Entry`] to the log.
+    Common(Vec<u8>),
+    /// Answer a [`Change`](crate::common::Change) with these bytes, which are equal in RESP2 and RESP3.
+    Reply {
+        token: u64,
+        reply: Vec<u8>,
+        /// True if the change is known to have taken effect on the first shard.
+        has_effect: bool,
+    },
     /// Stop the node for this reason.
     Stop(String),
 }
@@ -37,13 +47,20 @@ pub(super) struct Outbox {
 impl Outbox {
     /// Proposes a step, unless the same one is probably on its way.
     pub(super) fn propose(&mut self, step: &Step, now_us: u64) {
-        let bytes = step.encode();
+        self.write(step.encode(), Output::Step, now_us);
+    }
+
+    pub(super) fn propose_common(&mut self, entry: &Entry, now_us: u64) {
+        self.write(entry.encode(), Output::Common, now_us);
+    }
+
+    fn write(&mut self, bytes: Vec<u8>, output: fn(Vec<u8>) -> Output, now_us: u64) {
         let hash = xxh3_64(&bytes);
         self.proposed
             .retain(|(_, at_us)| now_us < at_us + PROPOSE_AGAIN_US);
         if self.proposed.iter().all(|(known, _)| *known != hash) {
             self.proposed.push((hash, now_us));
-            self.outputs.push(Output::Step(bytes));
+            self.outputs.push(output(bytes));
         }
     }
 

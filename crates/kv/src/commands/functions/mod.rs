@@ -27,7 +27,9 @@ pub(crate) fn load(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enc
         return out.error([b"ERR Unknown option given: ", *option].concat());
     }
     let replaces = !options.is_empty();
-    if replaces && let Some(name) = name_if_unchanged(context.state(), source) {
+    // Cluster clients send a library to every shard, and all shards share one set of libraries.
+    let may_exist = replaces || context.state().shards().is_sharded();
+    if may_exist && let Some(name) = name_if_unchanged(context.state(), source) {
         return out.bulk(&name);
     }
     match load_library(context.state(), source, replaces) {

@@ -91,6 +91,11 @@ impl State {
         for name in std::mem::take(&mut self.users).by_name.keys() {
             self.set_record(&tables::USERS, name, None);
         }
+        if self.common_version() != 0 {
+            // A shard that has kept its users must not take this state for its own, or for a newer one.
+            let version = shards::common::OLDEST_VERSION;
+            self.set_record(&tables::COMMON_VERSION, &(), Some(&version));
+        }
         self.set_record(&tables::LAST_USER_ID, &(), None);
         for table in [
             tables::REQUIREPASS,

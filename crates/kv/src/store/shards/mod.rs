@@ -57,11 +57,6 @@ impl Store {
         self.state.change_shards(shards::State::close);
     }
 
-    /// Returns the version of the users, functions and settings that all shards share.
-    pub fn common_version(&self) -> u64 {
-        0
-    }
-
     /// Returns the count and the size of the keys that clients can reach.
     pub fn client_data(&self) -> (u64, u64) {
         let databases = self.state.numbered().iter();
@@ -124,7 +119,8 @@ impl Store {
         self.adapt_waits(&effect, effects);
         let mut chores = Vec::new();
         match effect {
-            Effect::None | Effect::Found | Effect::Notice(_) => {}
+            Effect::None | Effect::Notice(_) => {}
+            Effect::Found => self.state.raise_common_version(0),
             Effect::Discard | Effect::Retire => chores.push(Chore::Discard),
             Effect::Patch(bytes) => self.apply_patch(&bytes),
             Effect::Depart(range) => chores.push(Chore::Hide(range)),

@@ -1,0 +1,111 @@
+//! Passes changes of the [common state](shards::common) to the first shard, and guards a shard that lacks it.
+
+use group::entry::command::encoded_length;
+use kv::users::CHANGE;
+use kv::{CommandFlags, CommandSpec, Handler};
+use shards::Standing;
+use shards::common::Change;
+
+use crate::client::ClientId;
+use crate::commands::COMMANDS;
+use crate::node::Node;
+use crate::session::blocked::Awaited;
+use crate::users::shards::{is_shard, lacks_users};
+
+use super::{Run, Taken};
+
+/// The most changes that one node has on their way. Later ones wait in their clients' input.
+const OPEN_MAX: usize = 32;
+
+/// Room in an entry for its header, the ticket and the caller.
+const WRAPPING_BYTES: usize = 256;
+
+/// The commands that a shard needs its users for. Those with keys need slots, and slots come after the users.
+const GUARDED: CommandFlags = CommandFlags::ADMIN
+    .union(CommandFlags::NOSCRIPT)
+    .union(CommandFlags::PUBSUB);
+
+const LACKS_USERS: &str = "LOADING this shard does not have the cluster's users yet, nothing was done; it gets \
+    them from the first shard after \"quorate add-shard\"";
+
+const IN_TRANSACTION: &str = "ERR a transaction cannot change users, functions or settings in a sharded \
+    cluster, because it cannot wait for the other shards; send the command alone";
+
+const NOT_OPEN: &str = "CLUSTERDOWN this shard is closed or removed, nothing was changed; send the command to \
+    another shard";
+
+impl Node<'_> {
+    /// Starts or refuses a request that concerns the common state. Returns `None` for any other.
+    #[inline]
+    pub(super) fn start_common(
+        &mut self,
+        client: ClientId,
+        run: &mut Run,
+        spec: &'static CommandSpec,
+        args: &[&[u8]],
+    ) -> Option<Taken> {
+        match spec.flags.intersects(GUARDED) && is_shard(self.group) {
+            true => self.start_on_shard(client, run, spec, args),
+            false => None,
+        }
+    }
+
+    fn start_on_shard(
+        &mut self,
+        client: ClientId,
+        run: &mut Run,
+        spec: &'static CommandSpec,
+        args: &[&[u8]],
+    ) -> Option<Taken> {
+        // A shard with slots has the users. This spares every script a lookup.
+        let state = self.group.store().shards();
+        let is_unguarded = state.slots().is_empty()
+            && lacks_users(self.group)
+            && self.gateway.requirepass().is_none();
+        let is_refused = is_unguarded && !is_harmless(spec, args);
+        if !is_refused && !kv::changes_common_state(spec, args) {
+            return None;
+        }
+        let refusal = match () {
+            () if is_refused => Some(LACKS_USERS.to_owned()),
+            () if self.session(client).multi().is_some() => Some(IN_TRANSACTION.to_owned()),
+            () if state.standing() != Standing::Open => Some(NOT_OPEN.to_owned()),
+            () => self.size_error(encoded_length(args.iter().copied()) + WRAPPING_BYTES),
+        };
+        let sent = (spec.id == CHANGE.id).then(|| COMMANDS.lookup_request(args));
+        let sent = sent.flatten().unwrap_or(spec);
+        Some(match refusal {
+            _ if !self.is_alone(client, run) => Taken::No,
+            Some(text) => self.reject(client, run, sent, args, text.into()),
+            None if self.gateway.sharding.askers.len() >= OPEN_MAX => {
+                self.gateway.sessions.stall(client);
+                Taken::No
+            }
+            None => {
+                let change = Change {
+                    command: spec.id.0,
+                    args: args.iter().map(|arg| arg.to_vec()).collect(),
+                    caller: self.gateway.caller(client),
+                };
+                let gateway = &mut *self.gateway;
+                let times_us = (gateway.now.mono_us, gateway.timeout_us());
+                gateway.sharding.change(client, change, times_us);
+                let deferred = gateway.defer(client, sent, args);
+                gateway.wait_for(deferred, Awaited::Shards, None);
+                Taken::Yes
+            }
+        })
+    }
+}
+
+/// Returns true if a request only concerns its connection, or shows how far the shard is.
+fn is_harmless(spec: &CommandSpec, args: &[&[u8]]) -> bool {
+    match (spec.container, spec.name) {
+        ("quorate", "members") => true,
+        ("quorate", "shard") => args[2].eq_ignore_ascii_case(b"status"),
+        _ => {
+            let flags = CommandFlags::ADMIN | CommandFlags::PUBSUB;
+            matches!(spec.handler, Handler::Session) && !spec.flags.intersects(flags)
+        }
+    }
+}

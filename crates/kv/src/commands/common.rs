@@ -1,0 +1,99 @@
+//! The command that carries the entries about the [common state](shards::common).
+
+use resp::{Encoder, Protocol};
+use shards::common::{Change, Entry, Outcome, Ticket};
+
+use super::sources::is_login;
+use crate::runtime::row::flag::{ADMIN, NOSCRIPT, SKIP_MONITOR, WRITE};
+use crate::runtime::row::subcommand;
+use crate::runtime::users::{CHANGE, Context};
+use crate::runtime::{Bound, CommandId, CommandSpec, Handler, State, WriteContext, error_text};
+use crate::syntax::errors;
+use crate::system::tables;
+
+/// Applies the encoded [`Entry`] in its last argument. No client can send it, because it has only a number.
+pub static SHARD_COMMON: CommandSpec = subcommand(794, "shard", "common", 2)
+    .flags(&[WRITE, ADMIN, NOSCRIPT, SKIP_MONITOR])
+    .level(shards::LEVEL)
+    .bound(Bound::Exempt)
+    .writes(apply);
+
+/// The longest error that the ledger keeps.
+const ERROR_BYTES_MAX: usize = 1 << 10;
+
+/// Returns true if a write changes users, function libraries or settings of the whole cluster.
+pub fn changes_common_state(spec: &CommandSpec, args: &[&[u8]]) -> bool {
+    match (spec.container, spec.name) {
+        ("function", "load" | "delete" | "flush" | "restore") => true,
+        ("quorate", "set") => args.get(2..).is_some_and(|pairs| !is_login(pairs)),
+        _ => spec.id == CHANGE.id,
+    }
+}
+
+fn apply(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
+    let state = context.state();
+    match Entry::decode(args[1]) {
+        None => return out.error(errors::SYNTAX),
+        Some(Entry::Change(ticket, change)) => apply_change(context, ticket, &change),
+        Some(Entry::Piece(piece)) => context.copy_common(&piece),
+        Some(Entry::Exceed(version)) => {
+            if state.shards().orders_changes() && state.common_version() <= version {
+                context.state_mut().raise_common_version(version);
+            }
+        }
+    }
+    out.ok();
+}
+
+/// Runs a client's change if its ticket is valid, and keeps the reply for the client's node.
+fn apply_change(context: &mut WriteContext<'_>, ticket: Ticket, change: &Change) {
+    let mut ledger = context.state().ledger();
+    if !ledger.admits(context.state().shards(), &ticket) {
+        return;
+    }
+    let args = Vec::from_iter(change.args.iter().map(Vec::as_slice));
+    let mut reply = Vec::new();
+    let out = &mut Encoder::new(&mut reply, Protocol::Resp2);
+    context.state_mut().begin_record(&change.caller);
+    let admitted = admit(context.state(), change.command, &args);
+    match admitted.as_ref().map(|spec| (*spec, spec.handler)) {
+        Ok((spec, Handler::Write(handler))) => context.call((spec, handler), &args, out),
+        Ok(_) => out.error(errors::SYNTAX),
+        Err(error) => out.error(error),
+    }
+    let (version, time_ms) = (context.state().common_version(), context.now_ms());
+    let mut outcome = Outcome { version, reply };
+    // The repetition of a change may fail only because the change is there. That is certain if nothing has
+    // changed since, or if a library to delete is absent.
+    if let Ok(spec) = admitted
+        && outcome.is_error()
+        && let Some(earlier) = ledger.repeated(change, time_ms)
+        && (earlier.version == version || spec.name == "delete")
+    {
+        outcome.reply.clone_from(&earlier.reply);
+    }
+    if outcome.is_error() && outcome.reply.len() > ERROR_BYTES_MAX {
+        outcome.reply.truncate(ERROR_BYTES_MAX - 2);
+        outcome.reply.extend_from_slice(b"\r\n");
+    }
+    ledger.record(ticket, change, time_ms, outcome);
+    context.put(&tables::LEDGER, &(), &ledger.encode());
+}
+
+/// Checks a change as the store checks a write of its own clients. The error is the reply.
+fn admit(state: &State, command: u16, args: &[&[u8]]) -> Result<&'static CommandSpec, String> {
+    let spec = state.commands().by_id(CommandId(command));
+    let spec = spec.filter(|it| it.accepts_argument_count(args.len()));
+    let spec = spec.filter(|it| changes_common_state(it, args));
+    let spec = spec.ok_or("ERR the first shard does not know this command; upgrade its nodes")?;
+    let (level, denied) = (state.feature_level(), state.authorize_write(spec, args));
+    denied.map_err(|denial| denial.error(Context::Request))?;
+    if spec.level_of(args) > level {
+        return Err(error_text::feature_level(spec, args, level));
+    }
+    let is_full = state.exceeds_maxmemory() || state.memory_room() == Some(0);
+    match is_full && spec.needs_memory(level) {
+        true => Err(state.memory_error().to_owned()),
+        false => Ok(spec),
+    }
+}
