@@ -110,7 +110,7 @@ pub struct State {
     own: Own,
     roster: Roster,
     map: SlotMap,
-    /// A cache of [`Roster::hash`].
+    /// A cache of [`Roster::hash`], or 0 while there is no roster.
     roster_hash: u64,
     /// The records that [`State::take_changes`] has not returned yet, by their place in [`Record::ALL`].
     changed: [bool; 3],
@@ -136,11 +136,13 @@ impl State {
         let Some(own) = read(Record::Own) else {
             return Some(State::default());
         };
-        let roster: Roster = decode(read(Record::Roster))?;
+        let stored = read(Record::Roster);
+        let is_listed = stored.is_some();
+        let roster: Roster = decode(stored)?;
         Some(State {
             own: decode(Some(own))?,
             map: decode(read(Record::Map))?,
-            roster_hash: roster.hash(),
+            roster_hash: if is_listed { roster.hash() } else { 0 },
             roster,
             changed: [false; 3],
         })
