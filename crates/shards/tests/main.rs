@@ -1,1 +1,8 @@
-//! The tests of crate `shards`.
+//! The crate's integration tests. They form one program, because each program costs a link.
+
+mod balance;
+mod faults;
+mod formats;
+mod lost;
+mod model;
+mod slots;

@@ -1,0 +1,99 @@
+//! The balancer levels the shards, and comes to rest.
+
+use shards::{Request, ShardId};
+
+use crate::model::{Counters, Model, spread};
+
+/// Returns the weight of each open shard, as the balancer counts it.
+fn weights(model: &Model) -> Vec<u64> {
+    let weights = model.open_groups().map(|group| {
+        let bytes: u64 = group.disk.keys.values().sum();
+        bytes + u64::from(group.disk.state.slots().count()) * 1_024
+    });
+    weights.collect()
+}
+
+#[track_caller]
+fn assert_level(weights: &[u64]) {
+    let (least, most) = (weights.iter().min(), weights.iter().max());
+    let (least, most) = (least.expect("a shard"), most.expect("a shard"));
+    assert!(most * 10 <= least * 11, "{weights:?}");
+}
+
+#[test]
+fn shards_get_equal_weights_in_few_ranges() {
+    let mut model = Model::new(1, spread(256, 1 << 20));
+    (0..3).for_each(|_| _ = model.add());
+    model.rest();
+    assert_level(&weights(&model));
+    let ranges = model.groups[0].disk.state.map().ranges();
+    assert!(
+        ranges.len() <= 10,
+        "{ranges:?} after {} moves",
+        model.opened_count
+    );
+    let opened_count = model.opened_count;
+    model.run_ms(60_000);
+    assert_eq!(model.opened_count, opened_count);
+}
+
+#[test]
+fn a_slot_that_outweighs_all_others_stays_and_the_rest_is_level() {
+    let mut keys = spread(64, 10_000);
+    keys.insert(9_000, 1 << 30);
+    let mut model = Model::new(1, keys);
+    (0..3).for_each(|_| _ = model.add());
+    model.rest();
+    assert!(model.groups[0].disk.keys.contains_key(&9_000));
+    assert_level(&weights(&model)[1..]);
+}
+
+#[test]
+fn a_leaving_shard_gives_away_a_slot_of_any_size() {
+    let mut model = Model::new(1, Counters::new());
+    model.add();
+    model.rest();
+    let slot = model.groups[1].disk.state.home().expect("it has slots");
+    model.groups[1].disk.keys.insert(slot, 1 << 30);
+    model.truth.insert(slot, 1 << 30);
+    model
+        .request(0, &Request::Remove(ShardId(2)))
+        .expect("it leaves");
+    model.rest();
+    assert_eq!(model.open_groups().count(), 1);
+}
+
+#[test]
+fn a_full_shard_gets_nothing() {
+    let mut model = Model::new(1, spread(64, 100_000));
+    model.add();
+    model.groups[1].room_bytes = 0;
+    model.run_ms(5_000);
+    assert!(model.groups[1].disk.state.slots().is_empty());
+    assert!(
+        model
+            .overview(0)
+            .is_some_and(|it| !it.is_resting && !it.shards[1].has_room)
+    );
+    model.groups[1].room_bytes = 1 << 30;
+    model.rest();
+    assert_level(&weights(&model));
+}
+
+#[test]
+fn twenty_shards_rest_after_growth_and_after_shrinking() {
+    let mut model = Model::new(1, Counters::new());
+    (1..20).for_each(|_| _ = model.add());
+    model.rest();
+    assert_level(&weights(&model));
+    for shard in (2..14).map(ShardId) {
+        model
+            .request(0, &Request::Remove(shard))
+            .expect("it leaves");
+    }
+    model.rest();
+    assert_level(&weights(&model));
+    let message_count = model.message_count;
+    model.run_ms(10_000);
+    assert_eq!(model.message_count - message_count, 10 * 8 * 7);
+}

@@ -1,0 +1,95 @@
+//! Moves and notices under lost, repeated and late messages, and changing leaders.
+
+use shards::{Request, ShardId, Standing};
+
+use crate::model::{Faults, Model, spread};
+
+/// Writes to a counter in each tick, and gives some groups a notice. Returns the notices.
+pub(crate) fn work(model: &mut Model, tick_count: u64, has_notices: bool) -> Vec<Vec<u8>> {
+    let mut notices = Vec::new();
+    for _ in 0..tick_count {
+        let (slot, group) = (model.draw(64) as u16 * 256, model.draw(20) as usize);
+        model.write(slot);
+        let state = model.groups.get(group).map(|group| &group.disk.state);
+        let may_keep = state.is_some_and(|it| !it.slots().is_empty() && !it.slots().contains(slot));
+        if has_notices && may_keep && model.draw(4) == 0 {
+            let notice = model.draw(u64::MAX).to_le_bytes().to_vec();
+            model.keep_for_owner(group, slot, notice.clone());
+            notices.push(notice);
+        }
+        model.tick();
+    }
+    notices
+}
+
+#[test]
+fn shards_come_and_go_without_losing_a_write_or_a_notice() {
+    for seed in 0..12 {
+        let mut model = Model::new(seed, spread(64, 100_000));
+        model.faults = Faults {
+            message: seed % 4 * 50,
+            leader: seed % 3 * 5,
+        };
+        let mut notices = Vec::new();
+        for _ in 0..3 {
+            model.add();
+            let (last, clock_off_ms) = (model.groups.len() - 1, model.draw(200));
+            model.groups[last].clock_off_ms = clock_off_ms;
+            notices.extend(work(&mut model, 200, true));
+        }
+        for shard in [2, 4].map(ShardId) {
+            assert_eq!(model.request(0, &Request::Remove(shard)), Ok(shard));
+            notices.extend(work(&mut model, 200, true));
+        }
+        model.faults = Faults::default();
+        model.rest();
+        assert!(model.opened_count >= 6, "seed {seed}");
+        assert_eq!(model.groups[1].disk.state.standing(), Standing::Retired);
+        notices.sort();
+        model.notices.sort();
+        assert_eq!(model.notices, notices, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_move_ends_while_the_first_shard_is_down() {
+    let mut model = Model::new(1, spread(64, 100_000));
+    (model.add(), model.add());
+    model.rest();
+    model
+        .request(0, &Request::Remove(ShardId(2)))
+        .expect("it leaves");
+    let moves_to_third = |model: &mut Model| model.groups[2].disk.state.incoming().is_some();
+    model.run_until("a move begins", moves_to_third);
+    model.groups[0].is_down = true;
+    let opened_count = model.opened_count;
+    model.run_until("it ends", |it| it.groups[1].disk.state.transfer().is_none());
+    assert_eq!(model.opened_count, opened_count + 1);
+}
+
+#[test]
+fn a_source_aborts_when_its_target_is_down_and_goes_on_serving() {
+    let mut model = Model::new(1, spread(64, 100_000));
+    model.add();
+    model.run_until("a move begins", |it| {
+        it.groups[1].disk.state.incoming().is_some()
+    });
+    model.groups[1].is_down = true;
+    model.run_until("it ends", |it| it.groups[0].disk.state.transfer().is_none());
+    assert_eq!(model.groups[0].disk.state.slots().count(), 16_384);
+    model.groups[1].is_down = false;
+    model.rest();
+}
+
+#[test]
+fn no_range_moves_between_clocks_that_differ_too_much() {
+    let mut model = Model::new(1, spread(64, 100_000));
+    model.groups[0].clock_off_ms = 400;
+    model.add();
+    model.run_ms(5_000);
+    let overview = model.overview(0).expect("it leads");
+    assert!(!overview.is_resting && overview.shards[1].clock_off_ms < -400);
+    assert!(model.groups[1].disk.state.slots().is_empty());
+    model.groups[1].clock_off_ms = 300;
+    model.rest();
+}
