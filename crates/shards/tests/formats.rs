@@ -50,7 +50,11 @@ fn steps_and_records_keep_their_bytes() {
         .chain(records.map(|(_, bytes)| bytes))
         .flatten()
         .collect();
-    assert_eq!(xxh3_64(&bytes), 0, "a new format needs a new feature level");
+    assert_eq!(
+        xxh3_64(&bytes),
+        3_566_635_536_765_105_521,
+        "a new format needs a new feature level"
+    );
 }
 
 #[test]

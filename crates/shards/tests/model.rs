@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use shards::common::{Ledger, Records, Stored};
 use shards::{
     Agent, Chunk, Contact, Digest, Effect, Facts, Figures, Host, LEVEL, Limits, Local, Member,
     Output, Record, Request, Route, SLOT_COUNT, ShardId, SlotRange, SlotSize, Standing, State,
@@ -46,6 +47,10 @@ impl Host for Group {
         &self.disk.state
     }
 
+    fn common(&self) -> &impl Stored {
+        self
+    }
+
     fn local(&self) -> Local {
         let figures = Figures {
             time_ms: self.time_ms,
@@ -54,7 +59,7 @@ impl Host for Group {
             room_bytes: self.room_bytes,
             level: LEVEL,
             level_max: LEVEL,
-            common_version: 0,
+            common_version: 1,
         };
         let leads_in = Some(self.term);
         Local { leads_in, figures }
@@ -101,6 +106,21 @@ impl Host for Group {
         *next = slot + 1;
         let bytes = [&slot.to_le_bytes()[..], &value.to_le_bytes()].concat();
         Chunk { bytes, end: None }
+    }
+}
+
+/// All groups have the same common state from the start.
+impl Stored for Group {
+    fn records(&self) -> Records {
+        Records::default()
+    }
+
+    fn ledger(&self) -> Ledger {
+        Ledger::default()
+    }
+
+    fn copied_bytes(&self, _: u64) -> u64 {
+        0
     }
 }
 
@@ -392,7 +412,7 @@ impl Model {
                 }
                 Output::Step(step) => self.groups[index].log.push_back(step),
                 Output::Answer { result, .. } => self.answer = Some(result),
-                Output::Stop(reason) => panic!("{reason}"),
+                other => panic!("{other:?}"),
             }
         }
     }

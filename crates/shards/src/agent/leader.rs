@@ -1,7 +1,7 @@
 //! The duties of a shard's leader in one term. Nothing here outlives the term.
 
 use crate::message::{Body, Message, Order};
-use crate::overview::Overview;
+use crate::overview::{Overview, ShardView};
 use crate::roster::ShardId;
 use crate::state::{Attempt, Content, Piece, Posting, Standing, Step, Transfer};
 
@@ -100,7 +100,9 @@ impl<C: Default> Leader<C> {
         let Some(target) = target.filter(|it| can_take(it, &turn.local.figures)) else {
             return;
         };
-        if order.last_move != state.last_move() || !state.may_move_to(order.to) {
+        // The logs' times drift slowly, and a late report must not end a move. So only its start checks them.
+        let is_skewed = target.clock_off_ms.unsigned_abs() > ShardView::CLOCK_OFF_MS_MAX;
+        if is_skewed || order.last_move != state.last_move() || !state.may_move_to(order.to) {
             return;
         }
         // The other half is for the writes that arrive during the move.

@@ -3,7 +3,6 @@
 use std::collections::VecDeque;
 
 use crate::message::{Body, Figures};
-use crate::overview::ShardView;
 use crate::state::{Attempt, Content, Digest, Outgoing, Piece, Step, Transfer};
 
 use super::Turn;
@@ -203,10 +202,8 @@ impl<C: Default> Source<C> {
     }
 }
 
-/// Returns true if a range can move to a shard without a long pause.
+/// Returns true if a shard has room for this shard's keys, and gives them the same meaning.
 pub(super) fn can_take(target: &Heard, own: &Figures) -> bool {
     let theirs = &target.report.figures;
-    theirs.room_bytes > 0
-        && theirs.level == own.level
-        && target.clock_off_ms.unsigned_abs() <= ShardView::CLOCK_OFF_MS_MAX
+    theirs.room_bytes > 0 && theirs.level == own.level
 }
