@@ -131,6 +131,7 @@ impl Host for GroupHost<'_> {
             peer_address: peer_address(member).to_owned(),
             client_address: member.client_addr.clone(),
             direct_address: member.direct_addr.clone(),
+            is_down: !member.connected,
         });
         Contact {
             version: 0,

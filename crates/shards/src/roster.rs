@@ -58,6 +58,8 @@ pub struct Member {
     pub peer_address: String,
     pub client_address: String,
     pub direct_address: String,
+    /// True if the leader has no connection to it. Cluster clients then avoid it.
+    pub is_down: bool,
 }
 
 /// The nodes of a shard, as its own log last recorded them.
@@ -79,6 +81,12 @@ impl Contact {
     pub fn leader(&self) -> Option<&Member> {
         let leader = self.members.iter().find(|it| it.id == self.leader);
         leader.or(self.members.first())
+    }
+
+    /// Returns the member to which cluster clients are sent: the leader, or else any with a direct address.
+    pub fn direct_leader(&self) -> Option<&Member> {
+        let mut members = self.leader().into_iter().chain(&self.members);
+        members.find(|it| !it.direct_address.is_empty())
     }
 }
 

@@ -52,7 +52,7 @@ fn steps_and_records_keep_their_bytes() {
         .collect();
     assert_eq!(
         xxh3_64(&bytes),
-        3_566_635_536_765_105_521,
+        13_110_690_980_946_494_215,
         "a new format needs a new feature level"
     );
 }

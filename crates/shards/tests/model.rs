@@ -75,6 +75,7 @@ impl Host for Group {
             peer_address: self.address.clone(),
             client_address: format!("client {}", self.address),
             direct_address: format!("direct {}", self.address),
+            is_down: false,
         };
         Contact {
             members: vec![member],

@@ -289,7 +289,8 @@ impl State {
         self.own.epoch
     }
 
-    pub(crate) fn identity(&self) -> u64 {
+    /// Returns the random number of this life of the shard, or 0 before it has one.
+    pub fn identity(&self) -> u64 {
         self.own.identity
     }
 
