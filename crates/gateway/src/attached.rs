@@ -60,6 +60,8 @@ pub(crate) struct AttachedReplicas {
     stream: Stream,
     /// The end of the pause after a refused copy.
     paused_until_us: u64,
+    /// The shard's epoch and its number of slots, at the end of the stream.
+    slots: (u64, u16),
 }
 
 #[derive(Debug)]
@@ -174,6 +176,11 @@ impl AttachedReplicas {
             self.drop_where(sessions, |_, replica| {
                 (replica.next_offset.is_some() && !replica.takes_json).then_some(JSON_WRITTEN)
             });
+        }
+        // A move records no changes. An arrival raises the epoch, and a departure lowers the count.
+        let slots = (store.shards().epoch(), store.shards().slots().count());
+        if std::mem::replace(&mut self.slots, slots) != slots {
+            self.end_stream(sessions, "the slots of this shard have changed");
         }
         match changes {
             Ok(bytes) => self.stream.add_changes(&bytes, store.applied()),

@@ -59,6 +59,8 @@ pub(crate) use admission::{
 };
 pub(crate) use client::{close_idle, unblocked_wait};
 
+pub(crate) use cluster::unsharded_error;
+
 pub use config::NodeParameter;
 pub(crate) use config::{apply_local_config, check_config};
 

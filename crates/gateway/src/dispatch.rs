@@ -18,6 +18,7 @@ mod levels;
 mod limits;
 mod local;
 mod multi;
+mod routing;
 mod settings;
 mod unblock;
 
@@ -291,7 +292,7 @@ impl Node<'_> {
             Some(refusal) => Some(refusal),
             None => match self.check_state(client, run, spec, args) {
                 ControlFlow::Continue(refusal) => refusal,
-                ControlFlow::Break(()) => return Taken::No,
+                ControlFlow::Break(taken) => return taken,
             },
         };
         if let Some(refusal) = refusal {

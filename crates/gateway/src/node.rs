@@ -83,6 +83,10 @@ pub struct Gateway {
     /// The paused script, with the time at which it first paused.
     busy: Option<(PausedCommand, u64)>,
     pause: Option<Pause>,
+    /// True if the node has a direct port, or is meant to be part of a new shard.
+    pub(crate) expects_shards: bool,
+    /// The version of the shard's state at which requests were held, until they are woken.
+    pub(crate) held_at_version: Option<u64>,
 
     /// Set by SHUTDOWN.
     shutdown: Option<Shutdown>,
@@ -140,6 +144,8 @@ impl Gateway {
         let patience_us = (config.election_timeout_ms * 4).max(1000) * 1000;
         Gateway {
             commands,
+            expects_shards: config.shard_of.is_some() || !config.direct_addr.is_empty(),
+            held_at_version: None,
             output_limits: OutputLimits::new(config.output_bytes_max),
             now,
             started: now,

@@ -17,7 +17,7 @@ use kv::CommandSpec;
 use raft::LogIndex;
 use resp::Protocol;
 
-use crate::client::ClientInfo;
+use crate::client::{ClientInfo, ClientPort};
 use crate::errors::Failure;
 use crate::outbox::plan::Plan;
 
@@ -274,6 +274,11 @@ impl Session {
     #[inline]
     pub(crate) fn db(&self) -> u8 {
         self.db
+    }
+
+    /// Returns true if the client uses the direct port.
+    pub(crate) fn is_direct(&self) -> bool {
+        self.info.port == ClientPort::Direct
     }
 
     /// Returns true after [`Sessions::close`].

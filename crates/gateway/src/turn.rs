@@ -201,6 +201,7 @@ impl Node<'_> {
         if is_complete {
             blocking.answer_reads();
             self.gateway.send_invalidations();
+            self.wake_held();
         }
     }
 

@@ -7,6 +7,7 @@
 //! An entry takes three calls: [`Group::begin_entry`], [`Group::apply_batch`] in as many turns as its
 //! records need, and [`Group::end_entry`].
 
+mod routing;
 mod sink;
 
 use kv::users::{CHANGE, NodeChange};
@@ -21,6 +22,7 @@ use crate::entry::parts::Part;
 use crate::group::Group;
 use crate::state::Admission;
 
+pub use self::routing::{misrouted, transaction_need};
 pub use self::sink::{Applied, Observer, Sink, Start};
 
 /// A transaction with this many writes left may overdraw its turn. A longer one pauses, so that reads pass it.
@@ -220,8 +222,8 @@ fn apply_records(
                     Record::Command(command) => command,
                     Record::Transaction { watches, writes } => {
                         let start = begin_transaction(store, &mut batch, &watches, writes)?;
-                        sink.begin_transaction(start);
                         writes_left = (start == Start::Runs).then_some(writes);
+                        sink.begin_transaction(start);
                         continue;
                     }
                 }
@@ -274,7 +276,7 @@ fn prefetch(store: &Store, mut batch: BatchReader<'_>) -> usize {
 pub fn watches_hold(store: &Store, watches: &Watches<'_>) -> bool {
     watches
         .iter()
-        .all(|(db, key, version)| store.version(*db, key) == *version)
+        .all(|(db, key, version)| store.watched_version(*db, key) == *version)
 }
 
 /// Begins the transaction whose `writes` come next in the batch, or skips them.
@@ -284,7 +286,7 @@ fn begin_transaction(
     watches: &Watches<'_>,
     writes: u32,
 ) -> Result<Start, MalformedCommand> {
-    let first = batch.position();
+    let (first, mut again) = (batch.position(), batch.clone());
     let (mut estimate, mut can_grow) = (Estimate::default(), false);
     for _ in 0..writes {
         let command = batch.next_command()?;
@@ -293,6 +295,10 @@ fn begin_transaction(
         if let Some(spec) = spec.filter(|spec| spec.accepts_argument_count(command.args.len())) {
             estimate.add(spec, &command.args);
         }
+    }
+    let commands = (0..writes).map_while(|_| again.next_command().ok());
+    if let Some(start) = misrouted(store, watches, commands) {
+        return Ok(start);
     }
     if can_grow && store.is_full() {
         return Ok(Start::OutOfMemory(store.memory_error()));

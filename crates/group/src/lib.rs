@@ -43,7 +43,9 @@ mod message;
 mod replay;
 mod state;
 
-pub use apply::{Applied, Cursor, Observer, Sink, Start, watches_hold};
+pub use apply::{
+    Applied, Cursor, Observer, Sink, Start, misrouted, transaction_need, watches_hold,
+};
 pub use compaction::{Compaction, LastSnapshot};
 pub use config::{Config, Disconnect, Membership, NodeInfo, Now, PeerInfo, SentinelConfig};
 pub use consistency::{Consistency, StateHash};

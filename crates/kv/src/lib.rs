@@ -82,7 +82,7 @@ pub use runtime::{
     WAIT_NOTE, WaitEvent, WaitingClient, WriteContext, WriteHandler, WriteOutcome, command_keys,
     command_keys_and_flags,
 };
-pub use runtime::{error_text, users};
+pub use runtime::{error_text, routing, users};
 pub use store::{
     BLOCK_BYTES_TARGET, Blocks, DecodedBlock, Frozen, LoadError, PARTS_KEPT_MS, Prefetch,
     RangeCopy, SnapshotLoader, Stats, Store, Suspended, UnblockReply, WaitNote,

@@ -25,6 +25,7 @@ mod memory;
 mod newer_options;
 mod purity;
 mod resident;
+mod routing;
 mod scan;
 mod scripts;
 mod sets;

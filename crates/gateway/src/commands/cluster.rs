@@ -1,17 +1,20 @@
-//! The CLUSTER command, which presents the cluster as one Redis Cluster shard.
+//! The CLUSTER command, which presents the cluster as a Redis Cluster.
 //!
-//! The leader owns all 16384 slots, and the other nodes are its replicas. Without a leader, the
-//! state is `fail` but the slots stay with the last one, because clients reject incomplete maps.
-//! Every node serves every key, so there are no redirections.
+//! The leader of each shard is a master, and the other nodes are its replicas. An unsharded cluster
+//! is one shard with all slots. Every node serves all keys of its shard.
 
-use group::Member;
+mod topology;
+
 use raft::NodeId;
+use shards::SlotRange;
 
+use self::topology::{Listed, Shard};
 use super::password::hex_digest;
 use super::prelude::*;
 
-const ONE_SHARD: &str =
-    "all slots belong to the one shard of this cluster; there is nothing to assign";
+pub(crate) use self::topology::unsharded_error;
+
+const MOVES_SLOTS: &str = "the cluster assigns and moves slots by itself; use \"quorate add-shard\" or \"quorate remove-shard\"";
 
 /// Begins the row of a subcommand of CLUSTER that changes the topology in Redis.
 const fn setup_row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
@@ -35,14 +38,14 @@ pub(super) static ROWS: &[CommandSpec] = &[
                 "O(N), N being the number of slots",
                 "slot [slot ...]",
             )
-            .refused(ONE_SHARD),
+            .refused(MOVES_SLOTS),
         setup_row(702, "addslotsrange", -4, "7.0.0")
             .docs(
                 "Assigns ranges of hash slots to a node.",
                 "O(N), N being the number of slots",
                 "start-slot end-slot [start-slot end-slot ...]",
             )
-            .refused(ONE_SHARD),
+            .refused(MOVES_SLOTS),
         setup_row(703, "bumpepoch", 2, "3.0.0")
             .tips(&["nondeterministic_output"])
             .docs("Raises the configuration epoch of a node.", "O(1)", "")
@@ -59,14 +62,14 @@ pub(super) static ROWS: &[CommandSpec] = &[
                 "O(N), N being the number of slots",
                 "slot [slot ...]",
             )
-            .refused(ONE_SHARD),
+            .refused(MOVES_SLOTS),
         setup_row(707, "delslotsrange", -4, "7.0.0")
             .docs(
                 "Takes ranges of hash slots from a node.",
                 "O(N), N being the number of slots",
                 "start-slot end-slot [start-slot end-slot ...]",
             )
-            .refused(ONE_SHARD),
+            .refused(MOVES_SLOTS),
         setup_row(708, "failover", -2, "3.0.0")
             .docs(
                 "Makes a replica the primary of its shard.",
@@ -79,7 +82,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
             ),
         setup_row(709, "flushslots", 2, "3.0.0")
             .docs("Takes all hash slots from a node.", "O(1)", "")
-            .refused(ONE_SHARD),
+            .refused(MOVES_SLOTS),
         setup_row(710, "forget", 3, "3.0.0")
             .docs(
                 "Takes a node out of the cluster's table.",
@@ -169,7 +172,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
                 "O(1)",
                 "slot <IMPORTING node-id | MIGRATING node-id | NODE node-id | STABLE>",
             )
-            .refused(ONE_SHARD),
+            .refused(MOVES_SLOTS),
         cluster_row(726, "shards", 2, "7.0.0")
             .tips(&["nondeterministic_output"])
             .docs(
@@ -230,12 +233,12 @@ pub(super) static ROWS: &[CommandSpec] = &[
 /// The length of a node's name.
 const NAME_DIGITS: usize = 40;
 
-/// The name of a node: the same on all nodes, and for as long as the cluster lives.
+/// The name of a node of this group: the same on all its nodes, and for as long as it lives.
 pub(super) fn node_name(node: &Node, id: NodeId) -> String {
     name(b"node", node.gateway.config.cluster.0, id.0)
 }
 
-/// The name of the one shard.
+/// The name of this group.
 pub(super) fn shard_name(node: &Node) -> String {
     name(
         b"shard",
@@ -272,27 +275,22 @@ fn client_addr<'a>(node: &'a Node, id: NodeId) -> &'a str {
         .map_or("", |member| member.client_addr.as_str())
 }
 
-/// Returns true for this node and for connected members.
-fn is_reachable(node: &Node, id: NodeId, member: &Member) -> bool {
-    id == node.gateway.config.node || member.connected
+/// Returns true if `redis-mode` makes every node report that it is a standalone primary. The direct
+/// port ignores that setting, because it exists for cluster clients.
+pub(super) fn is_standalone(node: &Node, is_direct: bool) -> bool {
+    !is_direct && node.group.store().setting(&kv::REDIS_MODE) != kv::REDIS_MODE.default
 }
 
-/// Members by id, the owner of the slots first.
-fn owner_first<'a>(node: &'a Node) -> Vec<(NodeId, &'a Member)> {
-    let owner = slot_owner(node);
-    let members = node.group.members().iter();
-    let mut members = Vec::from_iter(members.map(|(id, member)| (*id, member)));
-    members.sort_by_key(|(id, _)| (*id != owner, *id));
-    members
-}
-
-/// Returns true if `redis-mode` makes every node report that it is a standalone primary.
-pub(super) fn is_standalone(node: &Node) -> bool {
-    node.group.store().setting(&kv::REDIS_MODE) != kv::REDIS_MODE.default
+/// Returns the mode that INFO and HELLO report.
+pub(super) fn mode(node: &Node, is_direct: bool) -> &'static str {
+    match is_standalone(node, is_direct) {
+        true => "standalone",
+        false => "cluster",
+    }
 }
 
 /// `READONLY`: affects only PUBSUB. The node's role counts as of now, because a cluster client is
-/// never redirected, and so keeps its map when the leader changes.
+/// never redirected within a shard, and so keeps its map when the leader changes.
 fn readonly(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
     node.session(client).is_replica_connection = slot_owner(node) != node.gateway.config.node;
     out.ok();
@@ -305,20 +303,24 @@ fn readwrite(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encod
 }
 
 /// `CLUSTER INFO`
-fn info(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
+fn info(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
+    let shards = topology::of(node, client).unwrap_or_default();
+    let slots = if shards.is_empty() { 0 } else { kv::SLOT_COUNT };
     let (state, slots_ok) = match node.group.consensus().leader {
-        Some(_) => ("ok", u32::from(kv::SLOT_COUNT)),
-        None => ("fail", 0),
+        Some(_) if slots > 0 => ("ok", slots),
+        _ => ("fail", 0),
     };
-    let slots = u32::from(kv::SLOT_COUNT);
-    let term = node.group.consensus().term.0;
+    let epoch_max = shards.iter().map(|it| it.epoch).max().unwrap_or(0);
+    let own = shards.iter().find(|it| it.is_own());
     let lines = format!(
         "cluster_state:{state}\r\ncluster_slots_assigned:{slots}\r\ncluster_slots_ok:{slots_ok}\r\n\
          cluster_slots_pfail:0\r\ncluster_slots_fail:{}\r\ncluster_known_nodes:{}\r\n\
-         cluster_size:1\r\ncluster_current_epoch:{term}\r\ncluster_my_epoch:{term}\r\n\
+         cluster_size:{}\r\ncluster_current_epoch:{epoch_max}\r\ncluster_my_epoch:{}\r\n\
          total_cluster_links_buffer_limit_exceeded:0\r\n",
         slots - slots_ok,
-        node.group.members().len(),
+        shards.iter().map(|it| it.nodes.len()).sum::<usize>(),
+        shards.iter().filter(|it| !it.ranges.is_empty()).count(),
+        own.map_or(epoch_max, |it| it.epoch),
     );
     text(out, lines.as_bytes());
 }
@@ -342,130 +344,137 @@ pub(super) fn endpoint<'a>(node: &'a Node<'_>, client: ClientId, id: NodeId) -> 
 
 /// `CLUSTER NODES`
 fn nodes(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
+    let shards = match topology::of(node, client) {
+        Ok(shards) => shards,
+        Err(error) => return out.error(error),
+    };
     let mut lines = String::new();
-    for (id, member) in node.group.members() {
-        lines.push_str(&node_line(node, client, *id, member));
-        lines.push('\n');
+    for shard in &shards {
+        lines.extend(shard.nodes.iter().map(|it| node_line(shard, it) + "\n"));
     }
     text(out, lines.as_bytes());
 }
 
 /// `<id> <ip:port@peer-port> <flags> <master> <ping-sent> <pong-received> <epoch> <link> <slots>`
-fn node_line(node: &Node, client: ClientId, id: NodeId, member: &Member) -> String {
-    let owner = slot_owner(node);
-    let (host, port) = endpoint(node, client, id);
-    let (_, peer_port) = host_and_port(&member.peer_addr);
-    let mut flags = Vec::new();
-    if id == node.gateway.config.node {
-        flags.push("myself");
-    }
-    flags.push(if id == owner { "master" } else { "slave" });
-    if !is_reachable(node, id, member) {
-        flags.push("fail?");
-    }
-    if host.is_empty() {
-        flags.push("noaddr");
-    }
-    let master = match id == owner {
-        true => "-".to_owned(),
-        false => node_name(node, owner),
-    };
+fn node_line(shard: &Shard<'_>, node: &Listed<'_>) -> String {
+    let is_master = shard.is_master(node);
+    let flags = [
+        node.is_myself.then_some("myself"),
+        Some(if is_master { "master" } else { "slave" }),
+        (!node.is_reachable).then_some("fail?"),
+        node.host.is_empty().then_some("noaddr"),
+    ];
+    let ranges = shard.ranges.iter().filter(|_| is_master);
     format!(
-        "{} {host}:{port}@{peer_port} {} {master} 0 0 {} {}{}",
-        node_name(node, id),
-        flags.join(","),
-        node.group.consensus().term.0,
-        if is_reachable(node, id, member) {
-            "connected"
-        } else {
-            "disconnected"
+        "{} {}:{}@{} {} {} 0 0 {} {}{}",
+        node.name,
+        node.host,
+        node.port,
+        node.peer_port,
+        Vec::from_iter(flags.into_iter().flatten()).join(","),
+        if is_master { "-" } else { &shard.master },
+        shard.epoch,
+        match node.is_reachable {
+            true => "connected",
+            false => "disconnected",
         },
-        if id == owner { " 0-16383" } else { "" },
+        String::from_iter(ranges.map(|range| format!(" {range}"))),
     )
 }
 
-/// `CLUSTER SLOTS`: one range, the owner and the replicas that can be reached.
+/// `CLUSTER SLOTS`: the ranges in ascending order, each with its master and the replicas that can be reached.
 fn slots(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    let owner = slot_owner(node);
-    let shown: Vec<NodeId> = owner_first(node)
-        .into_iter()
-        .filter(|(id, member)| {
-            *id == owner || (is_reachable(node, *id, member) && !client_addr(node, *id).is_empty())
-        })
-        .map(|(id, _)| id)
-        .collect();
-    out.array(1);
-    out.array(2 + shown.len());
-    out.integer(0);
-    out.integer(i64::from(kv::SLOT_COUNT) - 1);
-    for id in shown {
-        let (host, port) = endpoint(node, client, id);
-        out.array(4);
-        out.bulk(host.as_bytes());
-        out.integer(i64::from(port));
-        out.bulk(node_name(node, id).as_bytes());
-        out.map(0);
+    let shards = match topology::of(node, client) {
+        Ok(shards) => shards,
+        Err(error) => return out.error(error),
+    };
+    let mut ranges: Vec<(SlotRange, &Shard<'_>)> = Vec::new();
+    for shard in &shards {
+        ranges.extend(shard.ranges.iter().map(|range| (*range, shard)));
+    }
+    ranges.sort_by_key(|(range, _)| *range);
+    out.array(ranges.len());
+    for (range, shard) in ranges {
+        let mut shown = shard.master_first();
+        shown.retain(|it| shard.is_master(it) || (it.is_reachable && !it.host.is_empty()));
+        out.array(2 + shown.len());
+        out.integer(range.first().into());
+        out.integer(range.last().into());
+        for listed in shown {
+            out.array(4);
+            out.bulk(listed.host.as_bytes());
+            out.integer(listed.port.into());
+            out.bulk(listed.name.as_bytes());
+            out.map(0);
+        }
     }
 }
 
 /// `CLUSTER SHARDS`
 fn shards(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    let members = owner_first(node);
-    let owner = slot_owner(node);
-    out.array(1);
-    out.map(2);
-    key(out, "slots");
-    out.array(2);
-    out.integer(0);
-    out.integer(i64::from(kv::SLOT_COUNT) - 1);
-    key(out, "nodes");
-    out.array(members.len());
-    for (id, member) in members {
-        let (host, port) = endpoint(node, client, id);
-        let offset = match id == node.gateway.config.node {
-            true => node.group.consensus().applied.0,
-            false => member.matched,
-        };
-        out.map(7);
-        text_field(out, "id", node_name(node, id));
-        integer_field(out, "port", i64::from(port));
-        text_field(out, "ip", host);
-        text_field(out, "endpoint", host);
-        key(out, "role");
-        out.bulk(if id == owner { b"master" } else { b"replica" });
-        integer_field(out, "replication-offset", offset as i64);
-        key(out, "health");
-        out.bulk(if is_reachable(node, id, member) {
-            b"online"
-        } else {
-            b"fail"
-        });
+    let shards = match topology::of(node, client) {
+        Ok(shards) => shards,
+        Err(error) => return out.error(error),
+    };
+    out.array(shards.len());
+    for shard in &shards {
+        out.map(2);
+        key(out, "slots");
+        out.array(2 * shard.ranges.len());
+        for range in &shard.ranges {
+            out.integer(range.first().into());
+            out.integer(range.last().into());
+        }
+        key(out, "nodes");
+        out.array(shard.nodes.len());
+        for listed in shard.master_first() {
+            let role = match shard.is_master(listed) {
+                true => "master",
+                false => "replica",
+            };
+            let health = match listed.is_reachable {
+                true => "online",
+                false => "fail",
+            };
+            out.map(7);
+            text_field(out, "id", &listed.name);
+            integer_field(out, "port", listed.port.into());
+            text_field(out, "ip", listed.host);
+            text_field(out, "endpoint", listed.host);
+            text_field(out, "role", role);
+            integer_field(out, "replication-offset", listed.offset as i64);
+            text_field(out, "health", health);
+        }
     }
 }
 
 /// `CLUSTER MYID`
 fn myid(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    out.bulk(node_name(node, node.gateway.config.node).as_bytes());
+    out.bulk(topology::member_name(node, node.gateway.config.node).as_bytes());
 }
 
 /// `CLUSTER MYSHARDID`
 fn myshardid(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    out.bulk(shard_name(node).as_bytes());
+    out.bulk(topology::own_shard_name(node).as_bytes());
 }
 
 /// `CLUSTER REPLICAS node-id`: their lines of CLUSTER NODES.
 fn replicas(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let owner = slot_owner(node);
-    let members = node.group.members();
-    let is_asked = |id: &&NodeId| node_name(node, **id).as_bytes() == args[2];
-    match members.keys().find(is_asked) {
+    let shards = match topology::of(node, client) {
+        Ok(shards) => shards,
+        Err(error) => return out.error(error),
+    };
+    let has_node = |shard: &&Shard<'_>| shard.nodes.iter().any(|it| it.name.as_bytes() == args[2]);
+    match shards.iter().find(has_node) {
         None => error_about(out, "ERR Unknown node ", args[2], ""),
-        Some(id) if *id != owner => out.error("ERR The specified node is not a master"),
-        Some(_) => {
-            let replicas = Vec::from_iter(members.iter().filter(|(id, _)| **id != owner));
+        Some(shard) if shard.master.as_bytes() != args[2] => {
+            out.error("ERR The specified node is not a master");
+        }
+        Some(shard) => {
+            let replicas = Vec::from_iter(shard.nodes.iter().filter(|it| !shard.is_master(it)));
             out.array(replicas.len());
-            for (id, member) in replicas {
-                out.bulk(node_line(node, client, *id, member).as_bytes());
+            for replica in replicas {
+                out.bulk(node_line(shard, replica).as_bytes());
             }
         }
     }
@@ -480,7 +489,7 @@ fn links(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<
         .collect();
     out.array(2 * linked.len());
     for id in linked {
-        let name = node_name(node, id);
+        let name = topology::member_name(node, id);
         let link = node.gateway.link(id);
         for (direction, queued_bytes) in [("to", link.queued_bytes), ("from", 0)] {
             out.map(6);

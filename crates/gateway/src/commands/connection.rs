@@ -5,7 +5,7 @@ use resp::Protocol;
 use crate::session::Label;
 
 use super::client::BAD_NAME;
-use super::cluster::is_standalone;
+use super::cluster::{is_standalone, mode};
 use super::password::{WRONGPASS, authenticate};
 use super::prelude::*;
 use super::server::{is_leader, redis_version};
@@ -146,6 +146,12 @@ fn select(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'
         return out
             .error("ERR value is out of range, value must between -2147483648 and 2147483647");
     }
+    // A shard without a number may still become the first.
+    let store = node.group.store();
+    let is_other_shard = store.shards().number().is_some() && !store.shards().is_first();
+    if is_other_shard && (1..kv::DATABASE_COUNT.into()).contains(&index) {
+        return out.error(store.first_shard_error());
+    }
     match node.session(client).select(index) {
         true => out.ok(),
         false => out.error("ERR DB index is out of range"),
@@ -185,12 +191,13 @@ fn hello(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_
     if let Some(protocol) = hello.protocol {
         session.protocol = protocol;
     }
-    let (protocol, id) = (session.protocol, session.id);
+    let (protocol, id, is_direct) = (session.protocol, session.id, session.is_direct());
     let mut reply = Vec::with_capacity(160);
     greet(
         node,
         id,
         is_sentinel,
+        is_direct,
         &mut Encoder::new(&mut reply, protocol),
     );
     out.raw(&reply);
@@ -226,7 +233,7 @@ fn parse_hello<'a>(args: &[&'a [u8]]) -> Result<Hello<'a>, Vec<u8>> {
 
 /// Writes the reply to HELLO. Clients depend on its names, order and types, and on `server` being
 /// "redis". INFO's `server_name` gives the real name.
-fn greet(node: &Node, id: u64, is_sentinel: bool, out: &mut Encoder<'_>) {
+fn greet(node: &Node, id: u64, is_sentinel: bool, is_direct: bool, out: &mut Encoder<'_>) {
     out.map(if is_sentinel { 6 } else { 7 });
     text_field(out, "server", b"redis");
     text_field(out, "version", redis_version(node));
@@ -240,9 +247,8 @@ fn greet(node: &Node, id: u64, is_sentinel: bool, out: &mut Encoder<'_>) {
         // A Sentinel reports no role.
         text_field(out, "mode", "sentinel");
     } else {
-        let mode = node.group.store().setting_text(&kv::REDIS_MODE);
-        let is_master = is_leader(node) || is_standalone(node);
-        text_field(out, "mode", mode);
+        let is_master = is_leader(node) || is_standalone(node, is_direct);
+        text_field(out, "mode", mode(node, is_direct));
         text_field(out, "role", if is_master { "master" } else { "replica" });
     }
     key(out, "modules");

@@ -11,7 +11,7 @@ use raft::Role;
 use crate::session::blocked::Blocked;
 use crate::watch::pubsub::Topic;
 
-use super::cluster::{is_standalone, shard_name};
+use super::cluster::{is_standalone, mode, shard_name};
 use super::memory::{client_bytes, percentage};
 use super::persistence;
 use super::prelude::*;
@@ -57,7 +57,10 @@ static SECTIONS: &[Section] = &[
     section("errorstats", "Errorstats", true, errorstats),
     section("latencystats", "Latencystats", false, latencystats),
     section("cluster", "Cluster", true, |node, fields| {
-        fields.add("cluster_enabled", u8::from(!is_standalone(node)))
+        fields.add(
+            "cluster_enabled",
+            u8::from(!is_standalone(node, fields.is_direct)),
+        )
     }),
     section("raft", "Raft", true, raft),
     section("status", "Status", false, super::status::section),
@@ -88,6 +91,8 @@ const fn section(
 #[derive(Default)]
 pub(super) struct Fields {
     pub(super) lines: String,
+    /// True if the client uses the direct port.
+    is_direct: bool,
 }
 
 impl Fields {
@@ -115,7 +120,10 @@ fn info(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>
     let asks = |word: &str| wanted.iter().any(|arg| is(arg, word));
     let everything = asks("all") || asks("everything");
     let by_default = wanted.is_empty() || asks("default");
-    let mut fields = Fields::default();
+    let mut fields = Fields {
+        lines: String::new(),
+        is_direct: node.session(client).is_direct(),
+    };
     let sections = match node.session(client).is_sentinel_client() {
         true => SENTINEL_SECTIONS,
         false => SECTIONS,
@@ -151,7 +159,6 @@ fn kilobytes(bytes: u64) -> String {
 
 pub(super) fn server(node: &Node, fields: &mut Fields) {
     let gateway = &node.gateway;
-    let store = node.group.store();
     let info = &gateway.config.info;
     let uptime_seconds = gateway.now.since_us(gateway.started.mono_us) / 1_000_000;
     let hz = 1_000 / gateway.config.tick_ms.max(1);
@@ -162,7 +169,7 @@ pub(super) fn server(node: &Node, fields: &mut Fields) {
     fields.add("redis_git_sha1", "00000000");
     fields.add("redis_git_dirty", 0);
     fields.add("redis_build_id", 0);
-    fields.add("redis_mode", store.setting_text(&kv::REDIS_MODE));
+    fields.add("redis_mode", mode(node, fields.is_direct));
     fields.add("os", &info.os);
     fields.add("arch_bits", usize::BITS);
     fields.add("process_id", info.process_id);
@@ -318,7 +325,7 @@ fn replication(node: &Node, fields: &mut Fields) {
     let consensus = node.group.consensus();
     match is_leader(node) {
         _ if super::following::replication(node, fields) => {}
-        _ if is_standalone(node) => {
+        _ if is_standalone(node, fields.is_direct) => {
             fields.add("role", "master");
             fields.add("connected_slaves", replication::replica_count(node));
             replication::info_replicas(node, 0, fields);

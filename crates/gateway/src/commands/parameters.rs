@@ -264,7 +264,12 @@ pub(super) static PARAMETERS: &[Parameter] = &[
     fixed("cluster-announce-ip", announced_host),
     fixed("cluster-announce-port", announced_port),
     fixed("cluster-enabled", |node| {
-        if is_standalone(node) { "no" } else { "yes" }.into()
+        if is_standalone(node, false) {
+            "no"
+        } else {
+            "yes"
+        }
+        .into()
     }),
     fixed("cluster-name", |node| {
         node.gateway.config.info.cluster_name.clone().into_bytes()

@@ -18,8 +18,14 @@ pub(super) const SHARD: CommandSpec = subcommand(787, "quorate", "shard", -3)
     )
     .session(&deferred(begin));
 
+const FOLLOWS: &str = "ERR a cluster that follows another server cannot add a shard, nothing was changed; \
+     end that with REPLICAOF NO ONE first";
+
 fn begin(node: &mut Node, deferred: Deferred) {
     match parse(&deferred.args()[2..]) {
+        Ok(Some(Request::Add { .. })) if !node.group.store().sources().is_empty() => {
+            node.gateway.answer(deferred, |out| out.error(FOLLOWS));
+        }
         Ok(Some(request)) => {
             let now_us = node.gateway.now.mono_us;
             node.gateway

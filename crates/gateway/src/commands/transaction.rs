@@ -90,7 +90,7 @@ pub(crate) fn watch(
         .watch(command.args[1..].iter().map(|key| Watch {
             db: command.db,
             key: Bytes::copy_from_slice(key),
-            version: store.version(command.db, key),
+            version: store.watched_version(command.db, key),
         }));
     out.ok();
 }

@@ -9,13 +9,14 @@ use std::ops::ControlFlow;
 use kv::{CommandFlags, CommandSpec};
 
 use crate::client::ClientId;
+use crate::errors::Failure;
 use crate::node::Node;
 use crate::session::CatchUp;
 
-use super::Run;
+use super::{Run, Taken};
 
 impl Node<'_> {
-    /// Returns the refusal of a request, if any. Breaks if the request must wait for a read index.
+    /// Returns the refusal of a request, if any. Breaks if it must wait, or is not for this shard.
     #[inline]
     pub(super) fn check_state(
         &mut self,
@@ -23,12 +24,16 @@ impl Node<'_> {
         run: &mut Run,
         spec: &CommandSpec,
         args: &[&[u8]],
-    ) -> ControlFlow<(), Option<String>> {
+    ) -> ControlFlow<Taken, Option<String>> {
+        self.route(client, run, spec, args)?;
         let lacks_memory =
             || spec.flags.contains(CommandFlags::DENYOOM) && self.group.store().stays_full();
         match self.lacks_level(spec, args) || lacks_memory() {
             false => ControlFlow::Continue(None),
-            true => self.refuse(client, run, spec, args).map_continue(Some),
+            true => self
+                .refuse(client, run, spec, args)
+                .map_continue(Some)
+                .map_break(|()| Taken::No),
         }
     }
 
@@ -43,13 +48,28 @@ impl Node<'_> {
         if !self.is_alone(client, run) {
             return ControlFlow::Break(());
         }
-        let refusal = match run.caught_up.map(|catch_up| catch_up.failure) {
-            None => None,
-            Some(Some(failure)) => failure.of_unsent(),
-            Some(None) if self.lacks_level(spec, args) => Some(self.level_error(spec, args)),
-            Some(None) => Some(self.group.store().memory_error().to_owned()),
-        };
-        if refusal.is_none() {
+        ControlFlow::Continue(match self.catch_up(client, run)? {
+            Some(error) => error,
+            None if self.lacks_level(spec, args) => self.level_error(spec, args),
+            None => self.group.store().memory_error().to_owned(),
+        })
+    }
+
+    /// Breaks until this node has applied a read index for the current request. Returns the reply
+    /// if that has failed.
+    pub(super) fn catch_up(
+        &mut self,
+        client: ClientId,
+        run: &mut Run,
+    ) -> ControlFlow<(), Option<String>> {
+        if let Some(caught_up) = run.caught_up {
+            match caught_up.failure.map(Failure::of_unsent) {
+                None => return ControlFlow::Continue(None),
+                Some(Some(error)) => return ControlFlow::Continue(Some(error)),
+                Some(None) => {}
+            }
+        }
+        if self.is_alone(client, run) {
             // An empty run of reads ends when this node has applied its read index.
             self.target_reads(run);
             self.session(client).catch_up = Some(CatchUp {
@@ -57,7 +77,7 @@ impl Node<'_> {
                 failure: None,
             });
         }
-        refusal.map_or(ControlFlow::Break(()), ControlFlow::Continue)
+        ControlFlow::Break(())
     }
 
     /// Returns the outcome of a client's read index, once.

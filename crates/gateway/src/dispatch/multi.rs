@@ -89,7 +89,7 @@ impl Node<'_> {
     }
 
     /// Ends a transaction without running it, if the request of `command` was taken.
-    fn discard_if(&mut self, taken: Taken, client: ClientId, command: &[u8]) -> Taken {
+    pub(super) fn discard_if(&mut self, taken: Taken, client: ClientId, command: &[u8]) -> Taken {
         if taken == Taken::Yes {
             let (watchers, sessions) = (&mut self.gateway.watchers, &mut self.gateway.sessions);
             watchers.watch_discard(sessions, self.gateway.now, client, command);

@@ -212,6 +212,14 @@ impl<'a> Runner<'a> {
         if !self.may_run(group, &command) {
             return false;
         }
+        // The slot of WATCH or SSUBSCRIBE may have left since the request arrived.
+        if needs_log
+            && let Some(spec) = COMMANDS.by_id(command.id)
+            && let Some(error) = group.store().route_error(spec, command.db, &command.args)
+        {
+            self.encoder().error(error);
+            return false;
+        }
         let (length, bytes_max) = (self.out.len(), self.out_bytes_max());
         let mut out = Encoder::limited(&mut self.out, self.protocol, bytes_max);
         run_session_command(

@@ -1,7 +1,8 @@
 //! Makes the reply to EXEC from the replies of its commands.
 
 use group::entry::batch::{BatchReader, Record};
-use group::{Group, Start, watches_hold};
+use group::entry::command::{Command, Reader};
+use group::{Group, Start, misrouted, watches_hold};
 
 use crate::commands::transaction::refused_exec;
 use crate::outbox::plan::Step;
@@ -23,15 +24,34 @@ pub(super) struct Transaction {
 impl Runner<'_> {
     /// Begins a transaction that no entry decides: it has no writes, or its batch has failed.
     pub(super) fn begin_local_exec(&mut self, group: &Group, step: Step) {
-        let start = match BatchReader::at_record(self.step_bytes(step)).next_record() {
-            Ok(Some(Record::Transaction { watches, .. }))
-                if watches_hold(group.store(), &watches) =>
-            {
-                Start::Runs
+        let step_bytes = self.step_bytes(step);
+        let start = match BatchReader::at_record(step_bytes).next_record() {
+            Ok(Some(Record::Transaction { watches, .. })) => {
+                match misrouted(group.store(), &watches, self.queued_reads(step)) {
+                    Some(start) => start,
+                    None if watches_hold(group.store(), &watches) => Start::Runs,
+                    None => Start::Overtaken,
+                }
             }
             _ => Start::Overtaken,
         };
         self.begin_exec(start);
+    }
+
+    /// Returns the reads of the transaction without writes that begins at the current step.
+    fn queued_reads(&self, exec: Step) -> impl Iterator<Item = Command<'_>> {
+        let count = match exec {
+            Step::ReadExec { steps, .. } => steps as usize,
+            _ => 0,
+        };
+        let mut end = self.byte + exec.length();
+        let steps = self.plan.steps[self.step + 1..][..count].iter();
+        steps.filter_map(move |step| {
+            let bytes = &self.plan.buffer[end..];
+            end += step.length();
+            let is_read = matches!(step, Step::Read { .. });
+            is_read.then(|| Reader::new(bytes).command().ok())?
+        })
     }
 
     /// Writes the header of the transaction at the current step. If the transaction does not run,
@@ -51,7 +71,7 @@ impl Runner<'_> {
             );
         }
         let length = self.out.len();
-        match (self.point, start) {
+        match (self.point, &start) {
             (Point::Failed(failure), _) => {
                 self.gateway.stats.count_failure(failure);
                 self.encoder().error(match is_logged {
@@ -64,6 +84,7 @@ impl Runner<'_> {
                 let error = refused_exec(reason.as_bytes());
                 self.encoder().error(error);
             }
+            (_, Start::Refused(error)) => self.encoder().error(error),
             (_, Start::Runs) => self.encoder().array(steps_left as usize),
         }
         self.silence(length);

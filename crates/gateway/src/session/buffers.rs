@@ -27,6 +27,8 @@ pub(crate) struct InputBuffer {
     pub(crate) taken_bytes: usize,
     /// The time since which the first request waits for room. Those behind it share its deadline.
     pub(crate) waiting_since_us: Option<u64>,
+    /// Likewise for a request that waits for its slot to arrive.
+    pub(crate) held_since_us: Option<u64>,
     /// True if the first request may not start yet. Invariant: the end of its wait wakes the session.
     is_stalled: bool,
     /// True if the shell was told not to read the socket.
@@ -58,7 +60,7 @@ impl InputBuffer {
             if buffer.capacity() > BUFFER_RETAINED_MAX {
                 buffer = Vec::new();
             }
-            self.waiting_since_us = None;
+            (self.waiting_since_us, self.held_since_us) = (None, None);
         } else if start > buffer.len() / 2 {
             buffer.drain(..start);
             start = 0;

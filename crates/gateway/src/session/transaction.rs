@@ -39,8 +39,8 @@ impl Session {
         is_session: bool,
         is_solo: bool,
     ) {
+        let db = self.queued_db();
         let Some(multi) = &mut self.multi else { return };
-        let db = multi.db.unwrap_or(self.db);
         push_command(&mut multi.commands, spec.id, db, args.iter().copied());
         multi.count += 1;
         multi.write_count += u32::from(spec.is_write());
@@ -85,6 +85,15 @@ impl Session {
     #[inline]
     pub(crate) fn multi(&self) -> Option<&Multi> {
         self.multi.as_ref()
+    }
+
+    pub(crate) fn watches(&self) -> &[Watch] {
+        &self.watches
+    }
+
+    /// Returns the database of the next command that is queued.
+    pub(crate) fn queued_db(&self) -> u8 {
+        self.multi().and_then(|multi| multi.db).unwrap_or(self.db)
     }
 
     /// Returns the bytes of the commands queued since MULTI.

@@ -66,13 +66,15 @@ pub trait Sink {
 }
 
 /// The decision at the start of a transaction.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Start {
     Runs,
-    /// A watched key has changed.
+    /// A watched key has changed, or its slot has moved.
     Overtaken,
     /// The transaction can add data, and the store is full. Holds the reason.
     OutOfMemory(&'static str),
+    /// This shard does not serve the transaction. Holds the reply.
+    Refused(String),
 }
 
 /// A step of applying the log. Every replica reports the same steps, so a checker learns the outcome

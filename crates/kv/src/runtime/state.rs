@@ -319,7 +319,7 @@ impl State {
             return 0;
         };
         let end = Position::of_slot(slot + 1);
-        self.numbered()
+        self.slotted()
             .iter()
             .map(|database| database.keys().count_between(first, end))
             .sum()
@@ -331,13 +331,21 @@ impl State {
         };
         let end = Position::of_slot(slot + 1);
         let in_slot = |position: Position| end.is_none_or(|end| position < end);
-        let keys = self.numbered().iter().flat_map(|database| {
+        let keys = self.slotted().iter().flat_map(|database| {
             let entries = database.keys().entries_from(first);
             entries.take_while(move |(position, _)| in_slot(*position))
         });
         keys.take(count_max)
             .map(|(_, entry)| entry.key.clone())
             .collect()
+    }
+
+    /// Returns the databases whose keys belong to slots.
+    fn slotted(&self) -> &[Database] {
+        match self.shards().is_sharded() {
+            true => &self.databases[..1],
+            false => self.numbered(),
+        }
     }
 
     pub(crate) fn commands(&self) -> &'static CommandTable {

@@ -93,6 +93,10 @@ impl Store {
             out.error(error_text::feature_level(spec, args, level));
             return WriteOutcome::Done;
         }
+        if let Some(error) = self.route_error(spec, database, args) {
+            out.error(error);
+            return WriteOutcome::Done;
+        }
         if !self.state.admit_write(spec, database, args) {
             out.error(self.memory_error());
             return WriteOutcome::Done;
@@ -169,6 +173,10 @@ impl Store {
         }
         if self.state.is_loading() && !spec.flags.contains(CommandFlags::LOADING) {
             out.error(LOADING);
+            return ReadOutcome::Done;
+        }
+        if let Some(error) = self.route_error(spec, database, args) {
+            out.error(error);
             return ReadOutcome::Done;
         }
         let is_script = matches!(spec.bound, Bound::Script);

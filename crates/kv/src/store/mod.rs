@@ -11,6 +11,7 @@ mod following;
 mod limits;
 mod parts;
 mod prefetch;
+mod routing;
 mod scripts;
 mod shards;
 mod snapshot;

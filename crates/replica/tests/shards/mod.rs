@@ -4,6 +4,8 @@
 
 mod common;
 mod moves;
+mod routing;
+mod topology;
 
 use std::collections::BTreeSet;
 

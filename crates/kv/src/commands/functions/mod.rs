@@ -234,7 +234,7 @@ fn prepare(
     let limits = Limits::new(
         state,
         budget,
-        args,
+        (database, args),
         source.map_or(0, |it| it.value.length()),
     );
     let mut engine = catalogue.engine(&found.library, system)?;

@@ -216,7 +216,12 @@ impl<'a> Call<'a> {
             database: context.database_number(),
             seed: context.seed(0),
             only_reads: false,
-            limits: Limits::new(context.state(), context.budget(), args, source_bytes),
+            limits: Limits::new(
+                context.state(),
+                context.budget(),
+                (context.database_number(), args),
+                source_bytes,
+            ),
         }
     }
 
@@ -226,7 +231,12 @@ impl<'a> Call<'a> {
             database: context.database_number(),
             seed: context.seed(),
             only_reads: true,
-            limits: Limits::new(context.state(), context.budget(), args, source_bytes),
+            limits: Limits::new(
+                context.state(),
+                context.budget(),
+                (context.database_number(), args),
+                source_bytes,
+            ),
         }
     }
 }

@@ -14,6 +14,7 @@ use super::run::Limits;
 use crate::data::{Position, SLOT_COUNT};
 use crate::runtime::budget::Limit;
 use crate::runtime::error_text;
+use crate::runtime::routing::Refusal;
 use crate::runtime::{
     Budget, CommandFlags, CommandSpec, Handler, READ_ONLY, ReadContext, ReadEnv, State,
     WriteContext, argument_steps,
@@ -72,6 +73,8 @@ pub(super) struct Progress {
     pub(super) time_us: Option<u64>,
     /// The limit that a command has exceeded.
     pub(super) exceeded: Option<Limit>,
+    /// The reason why a sharded cluster has refused a command. It stops the script.
+    pub(super) refusal: Option<Refusal>,
     /// The bytes that its commands have written, by their [`Cost`].
     written_bytes: u64,
 }
@@ -93,6 +96,7 @@ impl Progress {
             unfinished: None,
             time_us: None,
             exceeded: None,
+            refusal: None,
             written_bytes: 0,
         }
     }
@@ -214,6 +218,12 @@ impl<T: Target> Commands<'_, T> {
     fn begin(&mut self, spec: &CommandSpec, args: &[&[u8]]) -> Result<Begun, Stop> {
         let (state, database) = (self.target.state(), self.progress.database);
         state.trace_call(database, args);
+        if let Some(need) = self.limits.need
+            && let Err(refusal) = need.check_call(spec, database, args)
+        {
+            self.progress.refusal = Some(refusal);
+            return Err(Stop::Writes);
+        }
         let begun = match self.target.budget() {
             Some(budget) => {
                 let start = budget.begin_command();

@@ -14,6 +14,7 @@ use super::host::{Applied, Commands, Progress, Served, Target};
 use super::kill::{Gate, KILLABLE_AFTER_STEPS, KillableScript, Verdict};
 use super::old_cost::WRITTEN_BYTES_MAX;
 use crate::runtime::budget::Limit;
+use crate::runtime::routing::Need;
 use crate::runtime::{Budget, ReadContext, State, WriteContext};
 use crate::system::scripts::guard;
 use crate::system::{COMMAND_STEPS_MAX, Digest, SCRIPT_STEPS_MAX, Scripts};
@@ -35,6 +36,8 @@ pub(crate) struct Limits {
     /// The steps of starting the run.
     start_steps: u64,
     pub(super) heap: Limit,
+    /// The data that the script may use, if the cluster is sharded.
+    pub(super) need: Option<Need>,
 }
 
 impl Limits {
@@ -42,7 +45,7 @@ impl Limits {
     pub(crate) fn new(
         state: &State,
         budget: Option<&Budget>,
-        args: &[&[u8]],
+        (database, args): (u8, &[&[u8]]),
         source_bytes: usize,
     ) -> Limits {
         let own = state.setting(&SCRIPT_STEPS_MAX);
@@ -51,6 +54,7 @@ impl Limits {
             steps_max: own,
             start_steps: 0,
             heap: Limit::ScriptHeap(MEMORY_MAX as u64),
+            need: (state.shards().is_sharded()).then(|| Need::of_script(database, args)),
         };
         let Some(budget) = budget else {
             return limits;
@@ -342,6 +346,9 @@ impl Run {
         let Some(outcome) = result else {
             return Ended::Broken;
         };
+        if let Some(refusal) = self.progress.refusal {
+            return Ended::Stopped(refusal.to_string());
+        }
         match outcome {
             Outcome::Paused => stopped(limits.steps),
             Outcome::Stopped(Stop::Memory) => stopped(limits.heap),

@@ -102,7 +102,9 @@ impl Store {
         effects: &mut dyn Effects,
     ) -> WriteOutcome {
         let step = args.last().and_then(|bytes| Step::decode(bytes));
-        let Some(step) = step.filter(|_| self.feature_level() >= shards::LEVEL) else {
+        // A source's writes ignore slots, so a cluster that follows one stays unsharded.
+        let may_shard = self.feature_level() >= shards::LEVEL && !self.state.follows();
+        let Some(step) = step.filter(|_| may_shard) else {
             return WriteOutcome::Done;
         };
         self.state.count_operations(1);

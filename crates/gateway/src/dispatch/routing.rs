@@ -1,0 +1,169 @@
+//! Redirects, holds or refuses the requests that this shard does not serve now.
+//!
+//! This keeps such requests out of the log, and lets them wait for a range that is arriving. Safety does
+//! not depend on it: the store checks each write when it is applied, and each read when it runs.
+//!
+//! A node applies a read index before it redirects. The source of a move redirects only after the
+//! target's log has announced the range, so a client is never sent back to the source.
+
+use std::ops::ControlFlow::{self, Break, Continue};
+
+use group::entry::command::Reader;
+use kv::CommandSpec;
+use kv::routing::{self, Need, Refusal};
+use shards::SlotRange;
+
+use crate::client::ClientId;
+use crate::commands::kinds::{Kind, kind};
+use crate::commands::unsharded_error;
+use crate::node::Node;
+
+use super::multi::leaves_queue;
+use super::{Run, Taken};
+
+impl Node<'_> {
+    /// Breaks if the request was answered with an error, or must wait.
+    #[inline]
+    pub(super) fn route(
+        &mut self,
+        client: ClientId,
+        run: &mut Run,
+        spec: &CommandSpec,
+        args: &[&[u8]],
+    ) -> ControlFlow<Taken> {
+        match self.gateway.expects_shards || self.group.store().shards().is_sharded() {
+            false => Continue(()),
+            true => self.route_among_shards(client, run, spec, args),
+        }
+    }
+
+    #[inline(never)]
+    fn route_among_shards(
+        &mut self,
+        client: ClientId,
+        run: &mut Run,
+        spec: &CommandSpec,
+        args: &[&[u8]],
+    ) -> ControlFlow<Taken> {
+        let verdict = match self.group.store().shards().is_sharded() {
+            true => self.judge_on_shard(client, run, spec, args),
+            false => self.judge_before_sharding(client, run, spec, args),
+        };
+        let error = match verdict {
+            Break(()) => return Break(Taken::No),
+            Continue(None) => return Continue(()),
+            Continue(Some(error)) => error,
+        };
+        let taken = self.reply_error(client, run, error.as_bytes());
+        if taken == Taken::Yes {
+            let stats = &mut self.gateway.stats;
+            stats.count_rejection(spec.id, error.as_bytes());
+            self.session(client).abort_transaction();
+        }
+        // As in Redis Cluster, a refused EXEC gets the plain error, and ends its transaction.
+        Break(match kind(spec.id) {
+            Kind::Exec => self.discard_if(taken, client, b"exec"),
+            _ => taken,
+        })
+    }
+
+    /// Returns the error for a request, if any. Breaks if the request must wait.
+    fn judge_on_shard(
+        &mut self,
+        client: ClientId,
+        run: &mut Run,
+        spec: &CommandSpec,
+        args: &[&[u8]],
+    ) -> ControlFlow<(), Option<String>> {
+        let need = match self.need(client, spec, args) {
+            // Only an open shard passes messages on to the others.
+            Ok(Need::Nothing) if spec.name == "publish" => Need::Keyspace,
+            Ok(Need::Nothing) => return Continue(None),
+            Ok(need) => need,
+            Err(refusal) => return Continue(Some(refusal.to_string())),
+        };
+        let session = self.session(client);
+        if session.multi().is_some() && !session.watches().is_empty() {
+            // EXEC answers null if the slot is not here: see `group::misrouted`.
+            return Continue(None);
+        }
+        let store = self.group.store();
+        let arriving = store.shards().incoming().filter(|it| it.is_due);
+        match (need, arriving.map(|it| it.range)) {
+            (Need::Slot(slot), Some(range)) if range.contains(slot) => {
+                return self.hold(client, range);
+            }
+            // The source may already have flushed without these keys.
+            (Need::Flush, Some(range)) => return self.hold(client, range),
+            _ => {}
+        }
+        let mut error = store.need_error(need);
+        if error.is_some() || need == Need::Flush {
+            error = self.catch_up(client, run)?.or(error);
+        }
+        self.session(client).input.held_since_us = None;
+        Continue(error)
+    }
+
+    /// Keeps keys away from a group that may lack the slots that its client expects.
+    fn judge_before_sharding(
+        &mut self,
+        client: ClientId,
+        run: &mut Run,
+        spec: &CommandSpec,
+        args: &[&[u8]],
+    ) -> ControlFlow<(), Option<String>> {
+        match unsharded_error(self, client) {
+            Some(error) if self.need(client, spec, args) != Ok(Need::Nothing) => {
+                Continue(self.catch_up(client, run)?.or(Some(error)))
+            }
+            _ => Continue(None),
+        }
+    }
+
+    /// Returns the need of a request. That of EXEC is the need of its whole transaction.
+    fn need(&self, client: ClientId, spec: &CommandSpec, args: &[&[u8]]) -> Result<Need, Refusal> {
+        let Some(session) = self.gateway.sessions.find(client) else {
+            return Ok(Need::Nothing);
+        };
+        let Some(multi) = session.multi() else {
+            return routing::need(spec, session.db(), args);
+        };
+        match kind(spec.id) {
+            Kind::Exec if !multi.aborted => {
+                let watched = session.watches().iter().map(|it| (it.db, &it.key[..]));
+                let mut reader = Reader::new(&multi.commands);
+                let commands = std::iter::from_fn(|| reader.command().ok());
+                group::transaction_need(self.group.store(), watched, commands)
+            }
+            kind if matches!(kind, Kind::Watch) || leaves_queue(spec, kind) => Ok(Need::Nothing),
+            _ => Need::Nothing.with(spec, session.queued_db(), args),
+        }
+    }
+
+    /// Leaves a request in the input until the shard's state changes, or fails it at its deadline.
+    fn hold(&mut self, client: ClientId, range: SlotRange) -> ControlFlow<(), Option<String>> {
+        let now_us = self.gateway.now.mono_us;
+        let input = &mut self.session(client).input;
+        let waited_us = now_us - *input.held_since_us.get_or_insert(now_us);
+        if waited_us < self.gateway.timeout_us() {
+            self.gateway.held_at_version = Some(self.group.store().shards().version());
+            self.gateway.sessions.stall(client);
+            return Break(());
+        }
+        Continue(Some(format!(
+            "CLUSTERDOWN slots {range} are moving to this shard and did not arrive within {} ms, nothing \
+             was read or written; try again, or see \"quorate status\"",
+            waited_us / 1000
+        )))
+    }
+
+    /// Wakes the held requests if the shard's state has changed. Call it after each entry.
+    #[inline]
+    pub(crate) fn wake_held(&mut self) {
+        let is_outdated = |held: &mut u64| *held != self.group.store().shards().version();
+        if self.gateway.held_at_version.take_if(is_outdated).is_some() {
+            self.gateway.sessions.wake_stalled();
+        }
+    }
+}

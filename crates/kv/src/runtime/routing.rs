@@ -1,0 +1,247 @@
+//! Tells which shard an operation needs, or why a sharded cluster refuses it.
+//!
+//! An *operation* is a command, a script or a transaction. The rules depend only on its arguments, and
+//! never on the present owners of slots. So an operation that works today still works after any move.
+
+use thiserror::Error;
+
+use super::command::CommandSpec;
+use crate::data::key_slot;
+use crate::syntax::{KeyFlags, StreamRequest, parse_integer};
+use crate::system::DATABASE_COUNT;
+
+/// The data that an operation uses.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Need {
+    /// It uses no key, so any shard serves it.
+    #[default]
+    Nothing,
+    /// Keys of database 0, or shard channels, in this slot.
+    Slot(u16),
+    /// Databases 1 to 15.
+    FirstShard,
+    /// It concerns all of database 0. Each shard answers for its own slots.
+    Keyspace,
+    /// It empties database 0. Each shard empties its own slots.
+    Flush,
+}
+
+/// The reason why a sharded cluster refuses an operation. The texts are the replies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Error)]
+pub enum Refusal {
+    #[error(
+        "CROSSSLOT Keys in request don't hash to the same slot, nothing was read or written; give them \
+         the same hash tag, as in {{user1}}:a and {{user1}}:b"
+    )]
+    CrossSlot,
+    #[error(
+        "CROSSSLOT the script used a key outside the slot of its declared keys, nothing that it did \
+         took effect; pass its keys in KEYS, with the same hash tag"
+    )]
+    UndeclaredKey,
+    #[error(
+        "ERR a sharded cluster cannot use database 0 and another database in one command, script or \
+         transaction, nothing was written; use separate commands, such as DUMP and RESTORE"
+    )]
+    TwoDatabases,
+    #[error(
+        "ERR a sharded cluster allows no command on all of database 0 in a script or transaction, \
+         nothing was written; send that command alone to each shard"
+    )]
+    WholeKeyspace,
+    #[error(
+        "ERR in a sharded cluster, the BY and GET patterns of SORT need the sorted key's hash tag before \
+         their *, nothing was read or written; write them as {{tag}}:weight:*"
+    )]
+    SortPattern,
+    #[error(
+        "ERR a sharded cluster cannot follow another server, nothing was changed; use \"quorate import\", \
+         or follow with an unsharded cluster and add shards afterwards"
+    )]
+    Following,
+}
+
+/// Returns the need of a command that runs alone. The caller has checked the arity.
+///
+/// # Errors
+/// Returns the reason if no shard may run it.
+pub fn need(spec: &CommandSpec, database: u8, args: &[&[u8]]) -> Result<Need, Refusal> {
+    let is = |at: usize, word: &str| args[at].eq_ignore_ascii_case(word.as_bytes());
+    let whole = |need| {
+        Ok(if database == 0 {
+            need
+        } else {
+            Need::FirstShard
+        })
+    };
+    match (spec.container, spec.name) {
+        ("", "dbsize" | "keys" | "scan" | "randomkey") => whole(Need::Keyspace),
+        ("cluster", "countkeysinslot" | "getkeysinslot") => Ok(Need::Keyspace),
+        // Each shard has its own stream of a feed.
+        ("quorate", "feed") => whole(Need::Keyspace),
+        ("", "flushdb") => whole(Need::Flush),
+        ("", "flushall") => Ok(Need::Flush),
+        ("", "swapdb") => match database_of(args[1]).zip(database_of(args[2])) {
+            None | Some((0, 0)) => Ok(Need::Nothing),
+            Some((0, _) | (_, 0)) => Err(Refusal::TwoDatabases),
+            Some(_) => Ok(Need::FirstShard),
+        },
+        ("", "move") if crosses(database, args[2]) => Err(Refusal::TwoDatabases),
+        ("", "copy") if values_of(&args[3..], &["db"]).any(|it| crosses(database, it)) => {
+            Err(Refusal::TwoDatabases)
+        }
+        ("", "replicaof" | "slaveof") if !(is(1, "no") && is(2, "one")) => Err(Refusal::Following),
+        ("quorate", "follow") if !is(2, "abort") => Err(Refusal::Following),
+        // A subscription must be able to end wherever it is.
+        ("", "sunsubscribe") => Ok(Need::Nothing),
+        _ if spec.key_specs.is_empty() => Ok(Need::Nothing),
+        _ if database != 0 && !spec.key_specs[0].flags.contains(KeyFlags::NOT_KEY) => {
+            Ok(Need::FirstShard)
+        }
+        _ => slot_of_keys(spec, args),
+    }
+}
+
+impl Need {
+    /// Adds a queued command to the need of a transaction.
+    ///
+    /// # Errors
+    /// Returns the reason if no shard may run that transaction.
+    pub fn with(self, spec: &CommandSpec, database: u8, args: &[&[u8]]) -> Result<Need, Refusal> {
+        self.join(need_of_part(spec, database, args)?)
+    }
+
+    /// Adds a watched key to the need of a transaction.
+    ///
+    /// # Errors
+    /// Returns the reason if no shard may run that transaction.
+    pub fn with_key(self, database: u8, key: &[u8]) -> Result<Need, Refusal> {
+        self.join(match database {
+            0 => Need::Slot(key_slot(key)),
+            _ => Need::FirstShard,
+        })
+    }
+
+    /// Checks a command that a script calls. `self` is the need of the script's own request.
+    ///
+    /// # Errors
+    /// Returns the reason if the script must be undone.
+    pub fn check_call(
+        self,
+        spec: &CommandSpec,
+        database: u8,
+        args: &[&[u8]],
+    ) -> Result<(), Refusal> {
+        match need_of_part(spec, database, args) {
+            Ok(need) if need == Need::Nothing || need == self => Ok(()),
+            Ok(Need::Slot(_)) | Err(Refusal::CrossSlot) => Err(Refusal::UndeclaredKey),
+            Ok(_) => Err(Refusal::TwoDatabases),
+            Err(refusal) => Err(refusal),
+        }
+    }
+
+    /// Returns the need of EVAL, FCALL or one of their other forms.
+    pub(crate) fn of_script(database: u8, args: &[&[u8]]) -> Need {
+        match args {
+            _ if database != 0 => Need::FirstShard,
+            [_, _, count, key, ..] if parse_integer(count) > Some(0) => Need::Slot(key_slot(key)),
+            _ => Need::Nothing,
+        }
+    }
+
+    fn join(self, other: Need) -> Result<Need, Refusal> {
+        match (self, other) {
+            (need, Need::Nothing) | (Need::Nothing, need) => Ok(need),
+            _ if self == other => Ok(self),
+            (Need::Slot(_), Need::Slot(_)) => Err(Refusal::CrossSlot),
+            _ => Err(Refusal::TwoDatabases),
+        }
+    }
+}
+
+/// Returns the need of a command within a script or transaction.
+fn need_of_part(spec: &CommandSpec, database: u8, args: &[&[u8]]) -> Result<Need, Refusal> {
+    match need(spec, database, args)? {
+        Need::Keyspace | Need::Flush => Err(Refusal::WholeKeyspace),
+        _ if spec.name == "select" && crosses(database, args[1]) => Err(Refusal::TwoDatabases),
+        need => Ok(need),
+    }
+}
+
+/// Finds the one slot of a command's keys. The key specifications of some commands miss keys, or
+/// take other arguments for keys. A command with malformed arguments fails before it uses any key.
+fn slot_of_keys(spec: &CommandSpec, args: &[&[u8]]) -> Result<Need, Refusal> {
+    let with_destination = |options: usize| {
+        let destination = values_of(&args[options..], &["store", "storedist"]).last();
+        one_slot([args[1]].into_iter().chain(destination))
+    };
+    match spec.name {
+        "sort" | "sort_ro" => slot_of_sort(args),
+        "georadius" => with_destination(6),
+        "georadiusbymember" => with_destination(5),
+        "xreadgroup" => {
+            let keys = StreamRequest::parse_of_group(args).map_or(&[][..], |(it, _)| it.keys);
+            one_slot(keys.iter().copied())
+        }
+        _ => {
+            // MIGRATE has an empty key if a list of keys follows.
+            let skipped = usize::from(spec.name == "migrate" && args[3].is_empty());
+            let places = spec.key_specs[skipped..].iter();
+            let places = places.filter_map(|it| it.places(args)).flatten();
+            one_slot(places.map(|place| args[place]))
+        }
+    }
+}
+
+fn slot_of_sort(args: &[&[u8]]) -> Result<Need, Refusal> {
+    let (slot, mut options) = (key_slot(args[1]), &args[2..]);
+    while let [option, value, ..] = options {
+        let is = |name: &str| option.eq_ignore_ascii_case(name.as_bytes());
+        let is_pattern = is("by") || is("get");
+        if is_pattern && !stays_in_slot(value, slot) {
+            return Err(Refusal::SortPattern);
+        }
+        if is("store") && key_slot(value) != slot {
+            return Err(Refusal::CrossSlot);
+        }
+        options = &options[1 + usize::from(is_pattern || is("store"))..];
+    }
+    Ok(Need::Slot(slot))
+}
+
+/// Returns true if a pattern of SORT names no key, or has a hash tag of `slot` before its `*`.
+fn stays_in_slot(pattern: &[u8], slot: u16) -> bool {
+    let find = |bytes: &[u8], wanted: u8| bytes.iter().position(|byte| *byte == wanted);
+    let Some(star) = find(pattern, b'*') else {
+        return true;
+    };
+    let prefix = &pattern[..star];
+    let tag_length = find(prefix, b'{').and_then(|open| find(&prefix[open + 1..], b'}'));
+    tag_length > Some(0) && key_slot(prefix) == slot
+}
+
+fn one_slot<'a>(mut keys: impl Iterator<Item = &'a [u8]>) -> Result<Need, Refusal> {
+    keys.try_fold(Need::Nothing, |need, key| need.with_key(0, key))
+}
+
+/// Returns the argument after each of the options with these names.
+fn values_of<'a>(
+    options: &'a [&'a [u8]],
+    names: &'a [&'a str],
+) -> impl Iterator<Item = &'a [u8]> + 'a {
+    let mut words = options.iter().copied();
+    std::iter::from_fn(move || {
+        words.find(|word| (names.iter()).any(|name| word.eq_ignore_ascii_case(name.as_bytes())))?;
+        words.next()
+    })
+}
+
+/// Returns true if `other` names a database, and exactly one of the two is database 0.
+fn crosses(database: u8, other: &[u8]) -> bool {
+    database_of(other).is_some_and(|other| (other == 0) != (database == 0))
+}
+
+fn database_of(text: &[u8]) -> Option<u8> {
+    let number = u8::try_from(parse_integer(text)?).ok()?;
+    (number < DATABASE_COUNT).then_some(number)
+}
