@@ -16,7 +16,7 @@ use server::{
     status::{Absence, Status},
 };
 
-pub(crate) use self::survey::ask;
+pub(crate) use self::survey::{ask, survey};
 use crate::{
     failure::Failure,
     health,
@@ -31,7 +31,7 @@ const WAIT_INTERVAL: Duration = Duration::from_millis(200);
 #[derive(Debug, Args)]
 #[command(
     after_help = "The exit code is 0 if one leader exists and a majority of the voters answers, else 1. \
-                  With --wait it is 1 if the time runs out."
+                  In a sharded cluster, every shard with slots must serve too. With --wait it is 1 if the time runs out."
 )]
 pub(crate) struct StatusArguments {
     #[command(flatten)]
@@ -56,6 +56,8 @@ enum Condition {
     Ready,
     /// Every node answers and has caught up, so the next one may be restarted.
     CaughtUp,
+    /// All shards are active, and no slot has to move.
+    Balanced,
 }
 
 /// Prints the status of a cluster.
@@ -63,7 +65,7 @@ pub(crate) fn run(arguments: &StatusArguments) -> Result<ExitCode, Failure> {
     let (seeds, login) = arguments.cluster.resolve()?;
     let mut addresses = seeds.clone();
     let mut look = || {
-        let mut rows = survey::survey(&addresses, &login);
+        let mut rows = survey(&addresses, &login);
         // A starting node serves only its admin port.
         if let [row] = &mut rows[..]
             && matches!(row.node, Err(Absence::Unreachable(_)))
@@ -101,7 +103,8 @@ pub(crate) fn run(arguments: &StatusArguments) -> Result<ExitCode, Failure> {
             arguments.timeout
         )));
     }
-    Ok(ExitCode::from(u8::from(!status.is_healthy())))
+    let is_good = arguments.wait.is_some() || status.serves_all_slots();
+    Ok(ExitCode::from(u8::from(!is_good)))
 }
 
 /// A terminal gets the columns that fit, and a pipe gets all.
@@ -138,6 +141,7 @@ fn wait(
         let obstacle = match (status.is_healthy(), condition) {
             (false, _) => Some(status.sentence()),
             (true, Condition::Ready) => None,
+            (true, Condition::Balanced) => status.imbalance(),
             (true, Condition::CaughtUp) => status.obstacle(goal.unwrap_or(status.commit())),
         };
         let Some(obstacle) = obstacle else {

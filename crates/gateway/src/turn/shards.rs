@@ -16,6 +16,11 @@ impl Gateway {
         self.sharding.agent.overview(self.now.mono_us)
     }
 
+    /// Returns the peer addresses of the new shards that have told this node that they wait.
+    pub fn shards_waiting(&self) -> impl Iterator<Item = &str> {
+        self.sharding.agent.waiting(self.now.mono_us)
+    }
+
     /// Returns true if a move can go on without new input.
     #[inline]
     pub fn has_shard_work(&self) -> bool {

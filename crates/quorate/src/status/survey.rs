@@ -79,11 +79,13 @@ fn ask_with_neighbours(
     Ok((node, addresses_of(&nodes)))
 }
 
-/// Asks the nodes of these addresses, all at once, and then those that they name.
-pub(super) fn survey(seeds: &[Address], login: &Login) -> Vec<Row> {
+/// Asks the nodes of these addresses, all at once, and then those that they name. If the addresses
+/// lead to several shards, only the one with the lowest number counts.
+pub(crate) fn survey(seeds: &[Address], login: &Login) -> Vec<Row> {
     let mut asked: BTreeSet<Address> = BTreeSet::new();
     let mut to_ask: BTreeSet<Address> = seeds.iter().cloned().collect();
     let mut rows: Vec<Row> = Vec::new();
+    let mut first: Option<NodeInfo> = None;
     while !to_ask.is_empty() {
         let round: Vec<Address> = std::mem::take(&mut to_ask).into_iter().collect();
         let answers: Vec<_> = std::thread::scope(|scope| {
@@ -96,9 +98,12 @@ pub(super) fn survey(seeds: &[Address], login: &Login) -> Vec<Row> {
                 .map(|thread| thread.join().expect("asking does not panic"))
                 .collect()
         });
+        let nodes = answers.iter().flatten().map(|(node, _)| node);
+        first = first.or_else(|| nodes.min_by_key(|node| node.shard_rank()).cloned());
         for (address, answer) in round.into_iter().zip(answers) {
             asked.insert(address.clone());
             let (node, neighbours) = match answer {
+                Ok((node, _)) if first.iter().any(|it| it.is_of_another_shard(&node)) => continue,
                 Ok((node, neighbours)) => (Ok(node), neighbours),
                 Err(error) => (Err(absence(error)), Vec::new()),
             };

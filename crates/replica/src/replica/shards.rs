@@ -22,4 +22,9 @@ impl Replica {
     pub fn shards_overview(&self) -> Option<&Overview> {
         self.gateway.shards_overview()
     }
+
+    /// Returns the peer addresses of the new shards that have told this node that they wait.
+    pub fn shards_waiting(&self) -> impl Iterator<Item = &str> {
+        self.gateway.shards_waiting()
+    }
 }

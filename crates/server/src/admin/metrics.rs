@@ -13,6 +13,7 @@ macro_rules! figures {
 mod archive;
 mod cluster;
 mod process;
+mod shards;
 mod traffic;
 
 use std::fmt;
@@ -87,6 +88,7 @@ impl Collector for SnapshotCollector {
         cluster::encode(&mut encoder, &snapshot)?;
         if let Some(own) = &snapshot.own {
             archive::encode(&mut encoder, own)?;
+            shards::encode(&mut encoder, own)?;
         }
         traffic::encode(&mut encoder, &snapshot.traffic)?;
         role(&mut encoder, snapshot.replica.role)?;

@@ -14,11 +14,11 @@ impl Status {
         let events = self.events().iter();
         let events = events.map(|event| json!({"time_ms": event.wall_ms, "text": event.text}));
         let load = self.load();
-        json!({
+        let mut document = json!({
             "time_ms": self.now_ms,
             "cluster": self.authority().map(|node| &node.cluster_name),
             "summary": self.sentence(),
-            "healthy": self.is_healthy(),
+            "healthy": self.serves_all_slots(),
             "conflict": self.conflict(),
             "leader": self.leader(),
             "voters": self.voters().len(),
@@ -37,7 +37,11 @@ impl Status {
                 "errors_per_second": load.errors,
                 "p99_microseconds": load.p99_us,
             },
-        })
+        });
+        if let Some(sharding) = self.shards_json() {
+            document["sharding"] = sharding;
+        }
+        document
     }
 
     fn row_json(&self, row: &Row) -> Value {

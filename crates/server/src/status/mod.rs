@@ -18,6 +18,7 @@ pub(crate) mod page;
 mod problems;
 pub(crate) mod progress;
 mod published;
+mod shards;
 mod text;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,6 +28,7 @@ use self::load::Load;
 pub use self::node_info::{LongScript, MemberInfo, NodeInfo};
 pub(crate) use self::observer::Observer;
 pub(crate) use self::published::{Published, Snapshot};
+pub(crate) use self::shards::{ShardInfo, ShardTable};
 pub use self::text::{aligned, grouped};
 use crate::config::Address;
 use crate::os::clock::wall_ms;
@@ -283,7 +285,8 @@ impl Status {
             1 => "one".to_owned(),
             more => more.to_string(),
         };
-        format!("Serving: node {leader} leads; {count}, {spare} may fail")
+        let serving = self.serving();
+        format!("{serving}: node {leader} leads; {count}, {spare} may fail")
     }
 
     /// Names two clusters that pass for one, or two nodes that both claim to lead.

@@ -6,6 +6,7 @@ use std::fmt;
 use super::archive_info::ArchiveInfo;
 use super::events::Event;
 use super::load::Load;
+use super::shards::{Membership, ShardTable};
 use super::text::duration_text;
 use crate::config::Address;
 
@@ -42,6 +43,12 @@ pub struct NodeInfo {
     pub(crate) failed_reloads: [(&'static str, bool); 3],
     /// `None` if it lacks the setting `archive`.
     pub(crate) archive: Option<ArchiveInfo>,
+    /// `None` in an unsharded cluster.
+    pub(crate) membership: Option<Membership>,
+    /// The node's view of all shards. Reports in pings lack it.
+    pub(crate) shard_table: Option<ShardTable>,
+    /// The peer addresses of the new shards that wait to be added.
+    pub(super) waiting_shards: Vec<String>,
     pub(super) commit: u64,
     pub(super) applied: u64,
     pub(super) uptime_seconds: u64,
@@ -152,6 +159,11 @@ impl NodeInfo {
             failed_reloads: ["certificates", "users", "settings"]
                 .map(|kind| (kind, text(&format!("node_reload_failed_{kind}")) == "1")),
             archive: ArchiveInfo::parse(&fields),
+            membership: Membership::parse(&fields),
+            shard_table: ShardTable::parse(&fields),
+            waiting_shards: Vec::from_iter(
+                text("shards_waiting").split_whitespace().map(Into::into),
+            ),
             commit: number("raft_commit_index")?,
             applied: number("raft_applied_index")?,
             uptime_seconds: number("uptime_in_seconds").unwrap_or(0),
@@ -234,7 +246,7 @@ fn script(value: &str) -> Option<LongScript> {
     })
 }
 
-fn part<'a>(value: &'a str, prefix: &str) -> &'a str {
+pub(super) fn part<'a>(value: &'a str, prefix: &str) -> &'a str {
     let mut parts = value.split(',');
     parts
         .find_map(|it| it.strip_prefix(prefix))

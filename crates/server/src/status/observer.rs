@@ -11,6 +11,7 @@ use super::archive_info::ArchiveSettings;
 use super::archive_report::Reminder;
 use super::events::EventLog;
 use super::load::Sampler;
+use super::shards::ShardWatch;
 use super::text::clock_text;
 use super::{Absence, NodeInfo, Row};
 use crate::config::{Address, Config};
@@ -29,6 +30,7 @@ pub(crate) struct Observer {
     archive_reminder: Reminder,
     events: EventLog,
     sampler: Sampler,
+    shards: ShardWatch,
     /// The wall-clock time when each peer was last heard.
     heard_ms: BTreeMap<u64, u64>,
     /// The client that began a backup last, and the bytes that it has not fetched yet.
@@ -51,6 +53,7 @@ impl Observer {
             archive_reminder: Reminder::default(),
             events: EventLog::default(),
             sampler: Sampler::default(),
+            shards: ShardWatch::default(),
             heard_ms: BTreeMap::new(),
             backup: None,
             last_backup_seconds: None,
@@ -71,10 +74,8 @@ impl Observer {
         if let Some((settings, status)) = self.archive.as_ref().zip(replica.archive_status()) {
             fields.extend(settings.fields(&status));
         }
-        replica.set_status_fields(fields);
-        let report = replica.status_report();
-        snapshot.own = NodeInfo::parse(&report);
-        peers.set_report(report.into());
+        fields.extend(ShardWatch::own_fields(replica));
+        snapshot.own = self.report(now, fields, replica, peers);
         let Some(own) = &snapshot.own else { return };
         if let Some(line) = self.archive_reminder.due(now.mono_us, own) {
             warn!("{line}");
@@ -113,6 +114,28 @@ impl Observer {
             }
             _ => {}
         }
+    }
+
+    /// Gives the fields to INFO and to the peers, and returns them parsed.
+    fn report(
+        &mut self,
+        now: Now,
+        fields: Vec<(String, String)>,
+        replica: &mut Replica,
+        peers: &mut Peers,
+    ) -> Option<NodeInfo> {
+        let (state, overview) = (replica.shards(), replica.shards_overview());
+        let table = self.shards.table_fields(state, overview, now.mono_us);
+        // The table of the shards can be long, and the peers have their own.
+        let with_table = (!table.is_empty()).then(|| [fields.clone(), table].concat());
+        replica.set_status_fields(fields);
+        let mut report = replica.status_report();
+        peers.set_report(report.clone().into());
+        if let Some(fields) = with_table {
+            replica.set_status_fields(fields);
+            report = replica.status_report();
+        }
+        NodeInfo::parse(&report)
     }
 
     fn peer(

@@ -30,7 +30,7 @@ const CHART_HEIGHT: f64 = 20.0;
 /// Renders the page of node `own`.
 pub(crate) fn render(status: &Status, own: Option<u64>) -> String {
     let tone = match status.problems().first() {
-        _ if !status.takes_writes() => "alarm",
+        _ if !status.takes_writes() || !status.serves_all_slots() => "alarm",
         Some(_) => "warning",
         None => "good",
     };
@@ -43,11 +43,21 @@ pub(crate) fn render(status: &Status, own: Option<u64>) -> String {
         true => String::new(),
         false => format!("<p>See <a href=\"{TROUBLESHOOTING_URL}\">Troubleshooting</a>.</p>"),
     };
+    let of_shard = status.of_shard();
     let sections = [
         section("Problems", "ul", &problems(status)) + &help,
-        section("Nodes", "table", &nodes(status)) + &notes,
-        section("Data and clients", "dl", &totals(status)),
-        section(&format!("Load in the last {span}"), "div", &charts(status)),
+        status.shards_html(),
+        section(&format!("Nodes{of_shard}"), "table", &nodes(status)) + &notes,
+        section(
+            &format!("Data and clients{of_shard}"),
+            "dl",
+            &totals(status),
+        ),
+        section(
+            &format!("Load{of_shard} in the last {span}"),
+            "div",
+            &charts(status),
+        ),
         section("Recent events", "ol", &events(status)),
     ];
     format!(
@@ -175,7 +185,7 @@ fn events(status: &Status) -> String {
 }
 
 /// Makes text safe within an element, or within an attribute in double quotes.
-fn escape(text: &str) -> String {
+pub(super) fn escape(text: &str) -> String {
     text.replace('&', "&amp;")
         .replace('<', "&lt;")
         .replace('>', "&gt;")

@@ -83,6 +83,7 @@ impl Status {
         }
         problems.extend(self.authority().and_then(memory));
         problems.extend(self.authority().and_then(failed_source));
+        problems.extend(self.shard_problems());
         problems.extend(self.archive_problems());
         problems.extend(self.long_scripts());
         problems.extend(self.unfinished_upgrade());

@@ -4,6 +4,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use replica::{HostStats, Traffic};
+use shards::Standing;
 
 use super::{NodeInfo, Row, Status};
 use crate::peer::PeerStatistics;
@@ -31,6 +32,12 @@ pub(crate) struct Snapshot {
     pub(crate) own: Option<NodeInfo>,
     /// All members as this node sees them.
     pub(crate) rows: Vec<Row>,
+}
+
+impl Snapshot {
+    fn standing(&self) -> Option<Standing> {
+        Some(self.own.as_ref()?.membership?.standing)
+    }
 }
 
 /// State shared by the reactor and the admin thread.
@@ -70,7 +77,10 @@ impl Published {
             Some(format!("stuck: no progress for {:?}", published.elapsed()))
         } else if snapshot.is_stopping {
             Some("stopping".into())
+        } else if snapshot.standing() == Some(Standing::Retired) {
+            Some("this shard was removed or replaced: stop its nodes".into())
         } else if metrics.ready {
+            // A closed shard is ready too: `add-shard` and joining nodes must reach it.
             None
         } else if metrics.disk_full {
             Some("the disk is full".into())

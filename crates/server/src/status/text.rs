@@ -43,7 +43,7 @@ impl Status {
                 .iter_mut()
                 .for_each(|cells| cells.truncate(BASIC_COLUMNS));
         }
-        let mut text = fit::table(table, width);
+        let mut text = self.shards_text(width) + &fit::table(table, width);
         for line in self.lines(width) {
             text.push_str(&line);
             text.push('\n');

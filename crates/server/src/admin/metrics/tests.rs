@@ -3,11 +3,12 @@ use std::time::SystemTime;
 use super::*;
 use crate::status::NodeInfo;
 
-/// Returns the metrics of a node with a certificate, a peer, a command and an archive, so that none
-/// is left out.
+/// Returns the metrics of a node with a certificate, a peer, a command, an archive and shards, so
+/// that none is left out.
 fn scrape() -> String {
     let info = "raft_node_id:1\nraft_role:leader\nraft_term:1\nraft_commit_index:1\n\
                 raft_applied_index:1\nnode_disk_free_bytes:1\n\
+                shard_standing:open\nshard_number:1\nshard_1:nodes=1,keys=1\nshards_resting:1\n\
                 archive_address:a\narchive_state:running\narchive_restorable_ms:";
     let mut snapshot = Snapshot {
         own: NodeInfo::parse(info),

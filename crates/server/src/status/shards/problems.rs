@@ -1,0 +1,214 @@
+//! The problems of a sharded cluster, each with the command that helps.
+
+use shards::{ShardId, ShardView, SlotSet, Standing};
+
+use super::{Membership, ShardInfo, ShardTable};
+use crate::status::problems::{Problem, Severity};
+use crate::status::text::duration_text;
+use crate::status::{Status, grouped, node_list};
+
+/// The most ranges that a sentence lists.
+const RANGES_SHOWN: usize = 4;
+
+impl Status {
+    pub(in crate::status) fn shard_problems(&self) -> Vec<Problem> {
+        let mut problems = Vec::from_iter(self.membership().and_then(|it| self.closure(it)));
+        if let Some(table) = self.shard_table() {
+            problems.extend(lacking_slots(table));
+            for shard in &table.shards {
+                problems.extend(silence(shard).or_else(|| pending(table, shard)));
+                problems.extend(fullness(shard));
+                problems.extend(old_users(shard));
+                problems.extend(missing_ports(shard));
+            }
+            problems.extend(clocks(table));
+            problems.extend(levels(table));
+        }
+        problems.extend(self.waiting_shards().into_iter().map(|address| {
+            Severity::Warning.problem(
+                format!("the new shard of {address} waits to be added"),
+                "It gets no slots until then. At the first shard",
+                format!("quorate add-shard {address}"),
+            )
+        }));
+        problems
+    }
+
+    /// Explains why this shard serves nothing, unless it only waits for its grant.
+    fn closure(&self, membership: &Membership) -> Option<Problem> {
+        let node = self.authority()?;
+        let own = node.members.get(&node.id);
+        let address = own.map_or("PEER-ADDRESS", |member| &member.peer_addr);
+        Some(match (membership.standing, membership.number) {
+            (Standing::Retired, _) => Severity::Warning.problem(
+                format!("{} was removed or replaced", membership.name()),
+                "It serves nothing for good. Stop its nodes. On each machine",
+                "systemctl disable --now quorate",
+            ),
+            _ if membership.is_enrolled => return None,
+            (_, None) => Severity::Warning.problem(
+                "this new shard waits to be added".to_owned(),
+                "It serves nothing until then",
+                format!("quorate add-shard {address} --cluster FIRST-SHARD"),
+            ),
+            (_, Some(number)) => Severity::Alarm.problem(
+                format!("shard {number} was recovered or restored, and is closed"),
+                "It may remember slots that it gave away, so it serves nothing until you enrol it again",
+                replacement(address, number),
+            ),
+        })
+    }
+}
+
+fn replacement(address: &str, number: ShardId) -> String {
+    let seed = match number {
+        ShardId::FIRST => "ANOTHER-SHARD",
+        _ => "FIRST-SHARD",
+    };
+    format!("quorate add-shard {address} --replace {number} --cluster {seed}")
+}
+
+fn lacking_slots(table: &ShardTable) -> Option<Problem> {
+    let mut shards = table.shards.iter();
+    let heir = shards.find(|it| it.status == shards::Status::Pending)?;
+    (!table.lacking.is_empty()).then(|| {
+        Severity::Alarm.problem(
+            format!("no shard has the data of {}", slots_text(&table.lacking)),
+            "Replace the lost shard from a newer backup or from its archive. Only to give these keys up for good",
+            replacement("PEER-ADDRESS", heir.number) + " --accept-loss",
+        )
+    })
+}
+
+fn silence(shard: &ShardInfo) -> Option<Problem> {
+    if !shard.is_silent() {
+        return None;
+    }
+    let (number, time) = (shard.number, duration_text(shard.silent_ms / 1_000));
+    if shard.status == shards::Status::Pending && shard.node_count == 0 {
+        return Some(Severity::Alarm.problem(
+            format!("the restored cluster waits for shard {number}"),
+            "No shard opens before all are back. Restore it from the same backup, start it, and enrol it",
+            format!("quorate add-shard PEER-ADDRESS --replace {number}"),
+        ));
+    }
+    let (severity, stake) = match (number, shard.slots.count()) {
+        (ShardId::FIRST, count) => (
+            Severity::Alarm,
+            format!("{} and databases 1 to 15 may be down, and ", counted(count)),
+        ),
+        (_, 0) => (Severity::Warning, String::new()),
+        (_, count) => (
+            Severity::Alarm,
+            format!("{} may be down, and ", counted(count)),
+        ),
+    };
+    Some(severity.problem(
+        format!("shard {number} has been silent for {time}, so {stake}no move begins"),
+        "Start its nodes, or check the network and the certificates between the shards. To ask it",
+        tool(shard, "status"),
+    ))
+}
+
+fn pending(table: &ShardTable, shard: &ShardInfo) -> Option<Problem> {
+    // Lacking slots are a problem of their own, and explain this one.
+    (shard.status == shards::Status::Pending && table.lacking.is_empty()).then(|| {
+        Severity::Alarm.problem(
+            format!(
+                "shard {} replaces a lost shard, and waits for its slots",
+                shard.number
+            ),
+            "It opens once every shard answers, so start or replace the silent ones. To wait for it",
+            "quorate status --wait balanced",
+        )
+    })
+}
+
+fn fullness(shard: &ShardInfo) -> Option<Problem> {
+    shard.is_full().then(|| {
+        Severity::Warning.problem(
+            format!("shard {} is full, so no slots move to it", shard.number),
+            "Raise maxmemory, give its nodes more memory or disk, or add a shard. To see what it lacks",
+            tool(shard, "status"),
+        )
+    })
+}
+
+fn old_users(shard: &ShardInfo) -> Option<Problem> {
+    shard.has_old_users().then(|| {
+        Severity::Alarm.problem(
+            format!(
+                "shard {} still has old users, functions or settings",
+                shard.number
+            ),
+            "It accepts revoked logins until it catches up. Check its disks, its version and its link to the first shard",
+            tool(shard, "status"),
+        )
+    })
+}
+
+fn missing_ports(shard: &ShardInfo) -> Option<Problem> {
+    let nodes = node_list(shard.without_direct.iter().copied())?;
+    Some(Severity::Warning.problem(
+        format!(
+            "shard {} has no direct port on {nodes}, so cluster clients cannot connect there",
+            shard.number
+        ),
+        "Restart one node at a time with this setting",
+        "--direct-bind HOST:PORT",
+    ))
+}
+
+fn clocks(table: &ShardTable) -> Option<Problem> {
+    let (behind, ahead, spread_ms) = table.clock_spread()?;
+    (spread_ms > ShardView::CLOCK_OFF_MS_MAX).then(|| {
+        Severity::Warning.problem(
+            format!(
+                "the clock of shard {ahead} is {:.1} s ahead of shard {behind}, so no slots move between them",
+                spread_ms as f64 / 1_000.0
+            ),
+            "Set the clocks right. On the machines of both",
+            "timedatectl set-ntp true",
+        )
+    })
+}
+
+fn levels(table: &ShardTable) -> Option<Problem> {
+    let levels = table.shards.iter();
+    let levels = levels.filter_map(|it| Some((it.heard()?.level, it)));
+    let highest = levels.clone().map(|(level, _)| level).max()?;
+    let (lowest, shard) = levels.min_by_key(|(level, _)| *level)?;
+    (lowest < highest).then(|| {
+        Severity::Warning.problem(
+            format!(
+                "shard {} runs at feature level {lowest} and another at {highest}, so no slots move between them",
+                shard.number
+            ),
+            "Finish the upgrade. To see what holds it back",
+            tool(shard, "status"),
+        )
+    })
+}
+
+/// Returns a command line for the nodes of a shard.
+fn tool(shard: &ShardInfo, name: &str) -> String {
+    match shard.leader.as_str() {
+        "" => format!("quorate {name} --cluster HOST:PORT"),
+        leader => format!("quorate {name} --cluster {leader}"),
+    }
+}
+
+pub(super) fn counted(slot_count: u16) -> String {
+    match slot_count {
+        1 => "1 slot".to_owned(),
+        count => format!("{} slots", grouped(count.into())),
+    }
+}
+
+/// Returns "101 slots (0-99, 200)".
+fn slots_text(slots: &SlotSet) -> String {
+    let ranges = slots.ranges().iter().take(RANGES_SHOWN);
+    let mut ranges: Vec<String> = ranges.map(ToString::to_string).collect();
+    ranges.extend((slots.ranges().len() > RANGES_SHOWN).then(|| "...".to_owned()));
+    format!("{} ({})", counted(slots.count()), ranges.join(", "))
+}

@@ -1,0 +1,195 @@
+use shards::{Contact, Facts, Member, Move, Overview, ShardView, SlotRange, State, Step};
+
+use super::*;
+use crate::status::page;
+use crate::status::tests::node;
+
+const OPEN: &str = "shard_standing:open\nshard_enrolled:1\nshard_number:1\n";
+const FIRST: &str = "shard_1:slots=0-8191,nodes=3,leader=a:1,keys=7,bytes=2048,level=5\n";
+
+/// The status of the first of two shards. `second` precedes, and so overrides, the other's figures.
+fn two(second: &str, more: &str) -> Status {
+    let second = format!("shard_2:{second},slots=8192-16383,nodes=3,leader=b:1,keys=9,level=5");
+    of(&format!("{OPEN}{FIRST}{second}\nshards_resting:1\n{more}"))
+}
+
+fn of(fields: &str) -> Status {
+    Status::new(vec![node(1, fields), node(2, ""), node(3, "")])
+}
+
+#[test]
+fn an_unsharded_cluster_shows_nothing_of_shards() {
+    let status = of("");
+    let faces = [status.to_text(), status.to_json().to_string()];
+    for face in faces.into_iter().chain([page::render(&status, None)]) {
+        assert!(!face.to_lowercase().contains("shard"), "{face}");
+    }
+    assert!(status.serves_all_slots() && status.imbalance().is_none());
+}
+
+#[test]
+fn each_shard_and_move_has_a_line() {
+    let moving = "shards_resting:0\nshard_move_0:from=1,to=2,slots=8000-8191,departed=0";
+    let status = two("", moving);
+    let expected = "SHARD  LEADER  STATE   NODES  SLOTS  KEYS  DATA\n\
+                    1      a:1     active  3      8,192  7     2.0KiB\n\
+                    2      b:1     active  3      8,192  9     0B\n\
+                    moving 192 slots (8000-8191) from shard 1 to shard 2: copying\n\n\
+                    Nodes of shard 1:\n";
+    assert_eq!(status.shards_text(80), expected);
+    let sentence = status.sentence();
+    assert!(sentence.starts_with("Serving all slots on 2 shards. In shard 1: node 1 leads"));
+    assert!(status.problems().is_empty() && status.imbalance().is_some());
+    let json = &status.to_json()["sharding"];
+    assert_eq!(json["shards"][1]["ranges"].to_string(), "[[8192,16383]]");
+    assert_eq!(json["moves"][0]["state"], "copying");
+    assert_eq!(two("", "").imbalance(), None);
+}
+
+#[test]
+fn each_fault_of_a_shard_is_one_problem() {
+    let closed = "shard_standing:closed\nmember_1:peer=p:1\n";
+    for (status, is_serving, text, command) in [
+        (
+            two("silent_ms=9000", ""),
+            false,
+            "shard 2 has been silent for 9s, so 8,192 slots",
+            "status --cluster b:1",
+        ),
+        (
+            two("status=pending", ""),
+            false,
+            "waits for its slots",
+            "--wait balanced",
+        ),
+        (
+            two("status=pending", "shards_lacking:5-9 11"),
+            false,
+            "the data of 6 slots (5-9, 11)",
+            "--accept-loss",
+        ),
+        (
+            two("status=pending,nodes=0,silent_ms=4000", ""),
+            false,
+            "waits for shard 2",
+            "--replace 2",
+        ),
+        (
+            two("clock_off_ms=-700", ""),
+            true,
+            "shard 1 is 0.7 s ahead of shard 2",
+            "timedatectl",
+        ),
+        (two("full=1", ""), true, "shard 2 is full", "b:1"),
+        (
+            two("old_users=1", ""),
+            true,
+            "shard 2 still has old users",
+            "b:1",
+        ),
+        (
+            two("level=6", ""),
+            true,
+            "shard 1 runs at feature level 5",
+            "a:1",
+        ),
+        (
+            two("without_direct=2 3", ""),
+            true,
+            "no direct port on nodes 2, 3",
+            "--direct-bind",
+        ),
+        (
+            of("shards_waiting:c:2"),
+            true,
+            "the new shard of c:2 waits",
+            "add-shard c:2",
+        ),
+        (
+            of(closed),
+            false,
+            "this new shard waits",
+            "add-shard p:1 --cluster",
+        ),
+        (
+            of(&format!("{closed}shard_number:2")),
+            false,
+            "shard 2 was recovered",
+            "p:1 --replace 2",
+        ),
+        (
+            of("shard_standing:retired\nshard_number:2"),
+            false,
+            "shard 2 was removed",
+            "disable",
+        ),
+    ] {
+        let problems = status.problems();
+        assert_eq!(problems.len(), 1, "{problems:?}");
+        assert!(problems[0].text.contains(text), "{problems:?}");
+        assert!(problems[0].command.contains(command), "{problems:?}");
+        assert_eq!(status.serves_all_slots(), is_serving, "{text}");
+    }
+}
+
+#[test]
+fn only_a_lasting_silence_or_lag_is_reported() {
+    let members = vec![Member {
+        id: 4,
+        client_address: "a:1".into(),
+        ..Member::default()
+    }];
+    let contact = Contact {
+        members,
+        ..Contact::default()
+    };
+    let mut state = State::default();
+    let found = Step::Found {
+        identity: 1,
+        contact: contact.clone(),
+    };
+    let enrolments = [2, 3].map(|identity| Step::Enrol {
+        identity,
+        contact: contact.clone(),
+        replaces: None,
+        accepts_loss: false,
+    });
+    for step in [found].into_iter().chain(enrolments) {
+        let _ = state.apply(step, &Facts::default());
+    }
+    let view = |number, common_version| ShardView {
+        number: ShardId(number),
+        silent_ms: 0,
+        key_count: 0,
+        bytes: 0,
+        has_room: true,
+        level: 5,
+        common_version,
+        clock_off_ms: 0,
+    };
+    let overview = Overview {
+        shards: vec![view(1, 8), view(2, 7)],
+        moves: vec![Move {
+            from: ShardId(1),
+            to: ShardId(2),
+            range: SlotRange::new(3, 3),
+            has_departed: true,
+        }],
+        ..Overview::default()
+    };
+    let mut watch = ShardWatch::default();
+    let mut faults_at = |overview: Option<&Overview>, seconds: u64| {
+        let fields = watch.table_fields(&state, overview, seconds * 1_000_000);
+        let fields = fields.iter().map(|(name, value)| (&**name, &**value));
+        let table = ShardTable::parse(&fields.collect()).expect("three shards");
+        assert_eq!(table.shards[0].slots.count(), SLOT_COUNT);
+        assert_eq!(table.shards[0].without_direct, [4]);
+        assert_eq!(table.moves, overview.map_or(&[][..], |it| &it.moves));
+        (table.shards[1].has_old_users(), table.shards[2].is_silent())
+    };
+    assert_eq!(faults_at(Some(&overview), 10), (false, false));
+    assert_eq!(faults_at(Some(&overview), 14), (true, true));
+    // The time without a leader counts against nobody.
+    assert_eq!(faults_at(None, 15), (false, false));
+    assert_eq!(faults_at(Some(&overview), 30), (false, false));
+}
