@@ -14,7 +14,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use resp::{ReplyBuffer, Value, encode_request};
+use resp::{ReplyBuffer, ReplyLimits, Value, encode_request};
 use server::config::Address;
 
 use crate::{login::Login, transport::Transport};
@@ -135,6 +135,14 @@ impl Connection {
         self.send_timeout = timeout;
         let set = self.stream.socket().set_write_timeout(Some(timeout));
         set.map_err(|error| self.lost(&error))
+    }
+
+    /// Raises the limit for the lines of later replies. Call it while no reply is on its way.
+    pub(crate) fn set_line_bytes_max(&mut self, line_bytes_max: usize) {
+        self.replies = ReplyBuffer::with_limits(ReplyLimits {
+            line_bytes_max,
+            ..ReplyLimits::default()
+        });
     }
 
     /// Sends requests that [`encode_request`] wrote.

@@ -38,6 +38,7 @@ mod restore;
 mod saved;
 mod search;
 mod serve;
+mod shard_check;
 mod status;
 mod transport;
 mod wal_tools;
@@ -92,6 +93,8 @@ enum Command {
     Demote(members::TakeArguments),
     /// Transfer leadership to a node.
     Transfer(members::NodeArguments),
+    /// List the live commands that a sharded cluster would refuse.
+    ShardCheck(shard_check::ShardCheckArguments),
     /// Create a certificate authority and certificates for the nodes.
     Cert(cert::CertArguments),
     /// Import keys from Redis or its files, or from a backup or archive.
@@ -146,6 +149,7 @@ fn main() -> ExitCode {
         Command::Promote(arguments) => members::promote(&arguments),
         Command::Demote(arguments) => members::demote(&arguments),
         Command::Transfer(arguments) => members::transfer(&arguments),
+        Command::ShardCheck(arguments) => shard_check::run(&arguments),
         Command::Cert(arguments) => cert::run(&arguments),
         Command::Import(arguments) => import::run(&arguments),
         Command::ConvertConfig(arguments) => convert_config::run(&arguments),

@@ -29,6 +29,7 @@ mod pressure;
 mod restore_point;
 mod sentinel;
 mod serve;
+mod shard_check;
 mod snapshots;
 mod streams;
 mod tls;

@@ -1,0 +1,145 @@
+//! `quorate shard-check` beside the clients of real nodes.
+
+use harness::{Cluster, Connection, Plan, Running, Signal, output, poll, quorate, signal};
+use serde_json::{Value, json};
+
+fn start(cluster: &Cluster, flags: &[&str]) -> Running {
+    let address = format!("127.0.0.1:{}", cluster.node(1).port);
+    let mut command = quorate();
+    command.args(["shard-check", "--for", "1h", "--cluster", &address]);
+    let mut check = Running::start(command.args(flags));
+    check.wait_for("watching the commands");
+    check
+}
+
+/// Presses Ctrl-C, and returns the exit code.
+fn interrupt(check: &mut Running) -> i32 {
+    signal(check.child.id(), Signal::INT);
+    check.wait()
+}
+
+fn send(client: &mut Connection, commands: &str) {
+    for command in commands.split("; ") {
+        let reply = client.call(&Vec::from_iter(command.split(' ')));
+        assert_eq!(reply.as_error(), None, "{command}");
+    }
+}
+
+/// Returns "count reason client database subject: example" for each finding.
+fn findings(report: &Value) -> Vec<String> {
+    let findings = report["findings"].as_array().expect("a list").iter();
+    let line = |it: &Value| {
+        let [reason, client, subject, example] = ["reason", "client", "subject", "example"]
+            .map(|name| it[name].as_str().expect("a text"));
+        let (count, database) = (&it["count"], &it["database"]);
+        format!("{count} {reason} {client} {database} {subject}: {example}")
+    };
+    findings.map(line).collect()
+}
+
+#[test]
+fn the_check_lists_what_shards_would_refuse_on_any_node() {
+    let cluster = Cluster::of_three();
+    let [mut web, mut jobs, mut good] = [1, 2, 3].map(|id| cluster.node(id).connect());
+    send(&mut web, "CLIENT SETNAME web");
+    let mut check = start(&cluster, &["--json"]);
+
+    send(
+        &mut web,
+        "MSET a secret b secret; MGET a b c; MGET b a; DBSIZE",
+    );
+    send(&mut web, &format!("SET large {}", "x".repeat(2 << 20)));
+    send(
+        &mut web,
+        "RENAME a session:9f8e7d6c5b4a; MOVE b 1; SORT l BY w*",
+    );
+    send(&mut jobs, "CLIENT SETNAME jobs");
+    send(
+        &mut jobs,
+        "MULTI; SET a secret; SET a secret; INCR n; INCR m; EXEC",
+    );
+    send(&mut jobs, "WATCH w; GET other; MULTI; SET a secret; EXEC");
+    send(
+        &mut jobs,
+        "MULTI; KEYS *; EXEC; MULTI; SELECT 1; EXEC; SELECT 0",
+    );
+    let script = "return(redis.call('get',ARGV[1]))";
+    send(
+        &mut jobs,
+        &format!("EVAL {script} 1 a b; EVAL {script} 0 b"),
+    );
+    send(
+        &mut good,
+        "MSET {t}a 1 {t}b 2; WATCH w; UNWATCH; WATCH {t}a",
+    );
+    send(
+        &mut good,
+        "MULTI; INCR {t}b; PUBLISH news 1; EXEC; MULTI; INCR n; EXEC",
+    );
+    send(
+        &mut good,
+        &format!("EVAL {script} 1 {{t}}a {{t}}b; SELECT 2"),
+    );
+    send(
+        &mut good,
+        &format!("MSET a 1 b 2; EVAL {script} 0 b; KEYS *"),
+    );
+
+    assert_eq!(interrupt(&mut check), 1);
+    let line = check.wait_for("\"findings\"");
+    assert!(!line.contains("secret") && !line.contains("9f8e"), "{line}");
+    let report: Value = serde_json::from_str(&line).expect("JSON");
+    let digest = harness::text(&good.call(&["SCRIPT", "LOAD", script]));
+    let (web, jobs) = ("127.0.0.1 (web) 0", "127.0.0.1 (jobs) 0");
+    assert_eq!(
+        findings(&report),
+        [
+            format!("1 cross-slot {jobs} transaction with SET and INCR: SET a; INCR n"),
+            format!("1 cross-slot {jobs} transaction with WATCH and SET: WATCH w; SET a"),
+            format!("1 cross-slot {web} RENAME: RENAME a session:*"),
+            format!("2 undeclared-key {jobs} script {digest}: EVAL a, which calls GET b"),
+            format!("1 two-databases {jobs} transaction with SELECT: SELECT"),
+            format!("1 two-databases {web} MOVE: MOVE b"),
+            format!("1 whole-keyspace {jobs} transaction with KEYS: KEYS"),
+            format!("1 sort-pattern {web} SORT: SORT l"),
+            format!("2 split {web} MGET: MGET a b ..."),
+            format!("1 split {web} MSET: MSET a b"),
+            format!("1 one-shard {web} DBSIZE: DBSIZE"),
+        ]
+    );
+    let totals = ["nodes", "complete", "refused", "split"].map(|name| &report[name]);
+    assert_eq!(json!(totals), json!([3, true, 9, 3]));
+}
+
+#[test]
+fn the_exit_code_is_zero_only_for_a_clean_and_complete_check() {
+    let mut cluster = Cluster::start(&Plan::of(1));
+    let mut client = cluster.node(1).connect();
+    let mut check = start(&cluster, &[]);
+    send(&mut client, "MSET {t}a 1 {t}b 2; SCAN 0");
+    assert_eq!(interrupt(&mut check), 0);
+    check.wait_for("A sharded cluster would serve all these commands.");
+
+    send(&mut client, "ACL SETUSER reader on >word +info");
+    let address = format!("127.0.0.1:{}", cluster.node(1).port);
+    let login = ["--user", "reader", "-a", "word"];
+    let refused = output(
+        quorate()
+            .args(["shard-check", "--cluster", &address])
+            .args(login),
+    );
+    let error = &refused.stderr;
+    assert!(error.contains("a user with +monitor"), "{error}");
+    assert_eq!(refused.code, 2);
+
+    let mut check = start(&cluster, &[]);
+    cluster.node_mut(1).kill();
+    cluster.node_mut(1).start();
+    cluster.await_ready(&[1]);
+    poll("the check is back", || {
+        let clients = harness::text(&cluster.node(1).ask(&["CLIENT", "LIST"]));
+        clients.contains("flags=O").then_some(())
+    });
+    assert_eq!(interrupt(&mut check), 1);
+    check.wait_for("node 1 was not watched all the time");
+}
