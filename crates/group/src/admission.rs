@@ -52,7 +52,8 @@ pub use self::refusal::{RefusalReason, Refused};
 
 /// The newest peer protocol of this release. Version 2 added snapshots, and version 3 feature
 /// levels. Version 4 added remembered runs, [`Purpose::Question`] and the notice that a node is
-/// stopping. Version 5 added compressed batches, and version 6 reports of free memory.
+/// stopping. Version 5 added compressed batches, and version 6 reports of free memory and
+/// [`Purpose::Link`].
 pub const PROTOCOL_VERSION: u32 = 6;
 
 /// The oldest peer protocol that supports questions from nodes without data.
@@ -86,6 +87,8 @@ pub struct Hello {
     pub client_addr: String,
     /// Its Sentinel port, or 0 if it has none.
     pub sentinel_port: u16,
+    /// The address of its direct port. Empty if it has none.
+    pub direct_addr: String,
     /// Empty if unknown.
     pub peer_addr: String,
     /// Its software version.
@@ -122,6 +125,8 @@ pub enum Purpose {
     Snapshot = 1,
     /// The question of a node without data, before it founds or joins a cluster: see [`crate::founding`].
     Question = 2,
+    /// Messages between shards, from the dialler to the acceptor. Either may belong to any cluster.
+    Link = 3,
 }
 
 impl Purpose {
@@ -130,6 +135,7 @@ impl Purpose {
             0 => Some(Purpose::Messages),
             1 => Some(Purpose::Snapshot),
             2 => Some(Purpose::Question),
+            3 => Some(Purpose::Link),
             _ => None,
         }
     }
@@ -319,9 +325,12 @@ fn judge_history(
     }
 }
 
-/// Checks the other node's identity. The protocol version comes first, because no other field can
-/// be trusted if it is unsupported.
-fn judge_identity(ours: &Hello, theirs: &Hello) -> Result<(), Refused> {
+/// Refuses a node that has no peer protocol in common with this one. A link needs no other check,
+/// because each of its messages names its sender.
+///
+/// # Errors
+/// Fails if one of the two releases is too old for the other.
+pub fn judge_protocol(ours: &Hello, theirs: &Hello) -> Result<(), Refused> {
     if theirs.protocol_version < ours.protocol_version_min {
         return refuse(
             RefusalReason::ProtocolTooOld,
@@ -352,6 +361,13 @@ fn judge_identity(ours: &Hello, theirs: &Hello) -> Result<(), Refused> {
             ),
         );
     }
+    Ok(())
+}
+
+/// Checks the other node's identity. The protocol version comes first, because no other field can
+/// be trusted if it is unsupported.
+fn judge_identity(ours: &Hello, theirs: &Hello) -> Result<(), Refused> {
+    judge_protocol(ours, theirs)?;
     if theirs.cluster != ours.cluster {
         return refuse(
             RefusalReason::WrongCluster,

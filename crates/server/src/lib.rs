@@ -18,7 +18,7 @@
 //! | `error`, [`inspect`] | [`ServeError`]; reading a log without a node |
 //! | `disk`, `snapshots` | the threads that write the log and the snapshots |
 //! | `migrate` | the threads that send the keys of MIGRATE |
-//! | [`peer`] | connections to other nodes, and their protocol |
+//! | [`peer`] | connections to other nodes and shards, and their protocol |
 //! | `net` | streams over TCP or TLS, and poll tokens |
 //! | [`config`], `os`, `release` | settings, their reload, and logging; clocks, signals and memory; the version |
 //!
@@ -32,7 +32,7 @@
 //! - The **crash marker** (`crash_marker`) records which entry the replica is applying.
 //! - A **link thread** (`follow`) runs on the leader for each server that the cluster follows.
 //! - An **archive thread** (`archive`) runs on the leader for each upload, listing or deletion.
-//! - A **resolver thread** runs if peers have host names, and a **certificate thread** if TLS is
+//! - **Resolver threads** run if peers or other shards have host names, and a **certificate thread** if TLS is
 //!   on.
 //!
 //! # Guarantees

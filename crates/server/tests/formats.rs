@@ -259,6 +259,7 @@ fn greetings(version: u32) -> Vec<(&'static str, Frame)> {
         peer_addr: "127.0.0.1:8002".into(),
         client_addr: "127.0.0.1:7002".into(),
         sentinel_port: 0,
+        direct_addr: String::new(),
         version: "0.1.0".into(),
         // Older protocols carry no feature levels.
         levels: match version {

@@ -92,7 +92,7 @@ impl Scene {
 }
 
 /// A greeting of node 2 to node 1, of no cluster.
-fn hello_of_two() -> Hello {
+pub(crate) fn hello_of_two() -> Hello {
     Hello {
         protocol_version: PROTOCOL_VERSION,
         protocol_version_min: PROTOCOL_VERSION,
@@ -107,6 +107,7 @@ fn hello_of_two() -> Hello {
         peer_addr: String::new(),
         client_addr: "127.0.0.1:1".into(),
         sentinel_port: 0,
+        direct_addr: String::new(),
         version: "test".into(),
         levels: FeatureLevels::OF_FIRST_RELEASE,
         history: 0,
@@ -115,30 +116,30 @@ fn hello_of_two() -> Hello {
 }
 
 /// One end of a peer connection, played by the test.
-struct Wire {
-    stream: TcpStream,
+pub(crate) struct Wire {
+    pub(crate) stream: TcpStream,
     reader: FrameReader,
 }
 
 impl Wire {
-    fn new(stream: TcpStream) -> Wire {
+    pub(crate) fn new(stream: TcpStream) -> Wire {
         stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
         let reader = FrameReader::new(FRAME_BYTES_MAX);
         Wire { stream, reader }
     }
 
-    fn send(&mut self, bytes: &[u8]) {
+    pub(crate) fn send(&mut self, bytes: &[u8]) {
         self.stream.write_all(bytes).expect("the node reads");
     }
 
-    fn greet(&mut self, greeting: &Greeting) {
+    pub(crate) fn greet(&mut self, greeting: &Greeting) {
         let mut bytes = Vec::new();
         encode_greeting(greeting, true, &mut bytes);
         self.send(&bytes);
     }
 
     /// The next frame, `None` at the end of the connection.
-    fn frame(&mut self) -> Option<bytes::Bytes> {
+    pub(crate) fn frame(&mut self) -> Option<bytes::Bytes> {
         let mut buffer = [0; 4096];
         loop {
             if let Some(body) = self.reader.next_body().expect("whole frames") {
@@ -153,7 +154,7 @@ impl Wire {
         }
     }
 
-    fn greeting(&mut self) -> Greeting {
+    pub(crate) fn greeting(&mut self) -> Greeting {
         let mut magic = [0; MAGIC.len()];
         self.stream.read_exact(&mut magic).expect("the magic");
         assert_eq!(magic, MAGIC);
@@ -161,7 +162,7 @@ impl Wire {
         decode_greeting(body).expect("a greeting")
     }
 
-    fn is_closed(&mut self) -> bool {
+    pub(crate) fn is_closed(&mut self) -> bool {
         self.frame().is_none()
     }
 }

@@ -6,6 +6,7 @@ mod common;
 mod disaster_recovery;
 mod formats;
 mod handshake;
+mod links;
 mod lost_data;
 mod scrub;
 mod single;

@@ -12,14 +12,14 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
 /// An authority and a certificate for localhost that it signed, as files.
-struct Pki {
-    ca: PathBuf,
-    cert: PathBuf,
-    key: PathBuf,
+pub(crate) struct Pki {
+    pub(crate) ca: PathBuf,
+    pub(crate) cert: PathBuf,
+    pub(crate) key: PathBuf,
 }
 
 impl Pki {
-    fn new(dir: &Path, name: &str) -> Pki {
+    pub(crate) fn new(dir: &Path, name: &str) -> Pki {
         let mut ca_params = CertificateParams::new(vec![]).expect("parameters");
         ca_params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let ca_key = KeyPair::generate().expect("a key");
@@ -63,7 +63,7 @@ impl Pki {
     }
 }
 
-fn text(path: &Path) -> &str {
+pub(crate) fn text(path: &Path) -> &str {
     path.to_str().expect("a UTF-8 path")
 }
 
@@ -96,6 +96,22 @@ fn clients_speak_tls_where_a_certificate_is_configured() {
     for _ in 0..5 {
         assert_eq!(client.receive(), bulk(&value));
     }
+}
+
+#[test]
+fn the_direct_port_speaks_the_tls_of_the_clients() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let pki = Pki::new(dir.path(), "node");
+    let settings = [
+        ("tls-cert", text(&pki.cert)),
+        ("tls-key", text(&pki.key)),
+        ("peer-bind", "127.0.0.1:0"),
+        ("direct-bind", "127.0.0.1:0"),
+    ];
+    let mut node = Node::start(&config(&dir.path().join("data"), &settings), options());
+    node.client_addr = node.direct_addr.expect("a direct port");
+    let mut client = connect(&node, pki.connector(None));
+    assert_eq!(client.call(&["ECHO", "hello"]), bulk("hello"));
 }
 
 #[test]

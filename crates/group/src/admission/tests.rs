@@ -14,6 +14,7 @@ fn node(id: u64, target: u64) -> Hello {
         directory: 500 + id,
         client_addr: "127.0.0.1:6379".into(),
         sentinel_port: 0,
+        direct_addr: String::new(),
         peer_addr: "127.0.0.1:7379".into(),
         version: "0.1.0".into(),
         levels: FeatureLevels::OF_FIRST_RELEASE,

@@ -124,6 +124,7 @@ fn a_member_that_looks_for_this_node_is_asked() {
         directory: 1,
         client_addr: String::new(),
         sentinel_port: 0,
+        direct_addr: String::new(),
         peer_addr: "h2:1".into(),
         version: "0.1.0".into(),
         levels: crate::entry::features::FeatureLevels::OF_FIRST_RELEASE,

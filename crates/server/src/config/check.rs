@@ -23,6 +23,7 @@ pub(super) fn check(config: &Config) -> Vec<ConfigError> {
         check_cluster(config),
         check_addresses(config),
         check_tls(config),
+        super::shards::check(config),
         super::archive::check_directory(config),
         check_client_protection(config),
         check_peer_protection(config),
@@ -309,7 +310,13 @@ fn check_addresses(config: &Config) -> Result<(), ConfigError> {
         .iter()
         .map(|address| ("admin-bind", address));
     let sentinel = config.sentinel_bind.iter().map(|it| ("sentinel-bind", it));
-    for (second, address) in clients.chain(peers).chain(admin).chain(sentinel) {
+    let direct = config.direct_bind.iter().map(|it| ("direct-bind", it));
+    for (second, address) in clients
+        .chain(peers)
+        .chain(admin)
+        .chain(sentinel)
+        .chain(direct)
+    {
         let same = used
             .iter()
             .find(|(_, other)| *other == address && address.port != 0);
@@ -386,7 +393,7 @@ fn check_tls(config: &Config) -> Result<(), ConfigError> {
         .find(|(_, is_set, _, is_there)| *is_set && !*is_there)
     {
         None => Ok(()),
-        Some((key, _, missing, _)) => Err(Problem::TlsIncomplete {
+        Some((key, _, missing, _)) => Err(Problem::Incomplete {
             key,
             origin: config.origin(key).clone(),
             missing,
@@ -410,11 +417,14 @@ fn check_client_protection(config: &Config) -> Result<(), ConfigError> {
     let is_guarded = config.requirepass.is_some()
         || users.is_some_and(|users| users.requires_login())
         || config.tls_client_auth == TlsClientAuth::Required;
-    let open = config.bind.iter().find(|address| !address.is_loopback());
-    if let (Some(address), false) = (open, is_guarded) {
+    let ordinary = config.bind.iter().map(|it| ("bind", it));
+    let direct = config.direct_bind.iter().map(|it| ("direct-bind", it));
+    let open = ordinary.chain(direct).find(|(_, it)| !it.is_loopback());
+    if let (Some((key, address)), false) = (open, is_guarded) {
         return Err(Problem::UnprotectedClients {
+            key,
             address: address.clone(),
-            origin: config.origin("bind").clone(),
+            origin: config.origin(key).clone(),
         }
         .into());
     }

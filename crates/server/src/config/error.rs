@@ -123,11 +123,15 @@ pub enum Problem {
     },
     /// The client port is exposed without authentication.
     #[error(
-        "bind = {address} ({origin}) can be reached by other machines, and nothing protects it: set \
+        "{key} = {address} ({origin}) can be reached by other machines, and nothing protects it: set \
          requirepass or tls-client-auth = \"required\", or bind to 127.0.0.1 (protected-mode = \"no\" \
          turns this check off)"
     )]
-    UnprotectedClients { address: Address, origin: Origin },
+    UnprotectedClients {
+        key: &'static str,
+        address: Address,
+        origin: Origin,
+    },
     /// The peer port is exposed without TLS.
     #[error(
         "peer-bind = {address} ({origin}) can be reached by other machines, and nothing protects it: \
@@ -135,9 +139,9 @@ pub enum Problem {
          turns this check off)"
     )]
     UnprotectedPeers { address: Address, origin: Origin },
-    /// A setting of TLS needs another that is not set.
+    /// A setting needs another that is not set.
     #[error("{key} ({origin}) needs {missing}, which is not set: set it, or remove {key}")]
-    TlsIncomplete {
+    Incomplete {
         /// The setting that was given.
         key: &'static str,
         origin: Origin,

@@ -23,6 +23,7 @@ mod print;
 mod redis;
 pub(crate) mod reload;
 mod sentinel;
+mod shards;
 mod source;
 mod table;
 pub mod text_file;
@@ -223,6 +224,18 @@ settings! {
 
     /// Password of Sentinel clients. It gives no access to data. Not set: `sentinel-bind` asks for none.
     "sentinel-password" sentinel_password: Option<Secret>, "PASSWORD", "";
+
+    /// Address to serve cluster clients on, such as 0.0.0.0:9379. Every node of a sharded cluster needs
+    /// one, and a peer port. It uses the TLS settings of `bind`. Not set: none.
+    "direct-bind" direct_bind: Option<Address>, "HOST:PORT", "";
+
+    /// Address at which clients reach `direct-bind`, as reported by CLUSTER and MOVED. Not set:
+    /// `direct-bind`; for 0.0.0.0, with the host of `advertise-client` or of its default.
+    "advertise-direct" advertise_direct: Option<Address>, "HOST:PORT", "";
+
+    /// Peer address of a node of the first shard. A new cluster with this setting serves no slot, and
+    /// waits for `quorate add-shard`. Not set: the cluster stands alone, or is the first shard.
+    "shard-of" shard_of: Option<Address>, "PEER-HOST:PORT", "";
 
     /// Size of each log file.
     "wal-segment-size" wal_segment_size: ByteSize, "SIZE", "64MiB";

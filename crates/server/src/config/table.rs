@@ -11,6 +11,7 @@ const GROUPS: &[(&str, &str)] = &[
     ("Data and memory", "max-entry-size"),
     ("Clients", "notify-keyspace-events"),
     ("Sentinel", "sentinel-master-name"),
+    ("Shards", "direct-bind"),
     ("Log, snapshots and upgrades", "wal-segment-size"),
     ("Archive", "archive"),
     ("Logging", "log-format"),

@@ -167,6 +167,42 @@ fn bad_settings_of_the_sentinel_are_refused() {
 }
 
 #[test]
+fn bad_settings_of_shards_are_refused() {
+    let peer = ("peer-bind", "127.0.0.1:7379");
+    for (flags, reason) in [
+        (&[("shard-of", "db1:7379")][..], "needs direct-bind"),
+        (&[("advertise-direct", "db1:9379")], "needs direct-bind"),
+        (&[("direct-bind", "127.0.0.1:9379")], "needs peer-bind"),
+        (&[peer, ("direct-bind", "127.0.0.1:6379")], "direct-bind"),
+        (
+            &[peer, ("direct-bind", "0.0.0.0:9379")],
+            "direct-bind = 0.0.0.0:9379 (--direct-bind) can be reached",
+        ),
+    ] {
+        let text = refusal(with_flags(flags));
+        assert!(text.contains(reason), "{text}");
+    }
+}
+
+#[test]
+fn the_direct_address_takes_its_host_from_the_client_address() {
+    let bound = ["0.0.0.0:9379".parse().expect("an address")];
+    for (flag, address) in [
+        (("direct-bind", "10.0.0.5:0"), "10.0.0.5:9379"),
+        (("bind", "10.0.0.6:6379"), "10.0.0.6:9379"),
+        (("bind", "0.0.0.0:6379"), "db1:9379"),
+        (("bind", "127.0.0.1:6379"), "db1:9379"),
+        (("advertise-client", "outside:16379"), "outside:9379"),
+        (("advertise-direct", "outside:19379"), "outside:19379"),
+    ] {
+        let mut flags = vec![("protected-mode", "no"), ("peer-bind", "db1:7379"), flag];
+        flags.extend((flag.0 != "direct-bind").then_some(("direct-bind", "0.0.0.0:9379")));
+        let config = with_flags(&flags).expect("good");
+        assert_eq!(config.direct_address(&bound), address, "{flag:?}");
+    }
+}
+
+#[test]
 fn any_setting_can_come_from_a_file() {
     let mut file = tempfile::NamedTempFile::new().expect("a temporary file");
     writeln!(file, "\u{feff}orders\r\nignored").expect("written");

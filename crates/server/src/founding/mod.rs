@@ -195,6 +195,7 @@ fn question(config: &Config) -> Result<Hello, ServeError> {
         directory: 0,
         client_addr: config.client_address().to_string(),
         sentinel_port: 0,
+        direct_addr: String::new(),
         peer_addr: config.reached_at().to_string(),
         version: crate::release::version_with_commit(),
         levels: config.feature_levels(),
@@ -267,7 +268,10 @@ impl Shell {
             Event::Asked(address, Err(reason)) => self.founding.failed(now_us, &address, &reason),
             Event::Visited(hello) => {
                 self.visitors -= 1;
-                if let Some(hello) = hello.filter(|hello| hello.purpose != Purpose::Question) {
+                // A link comes from another shard, which may have the same name.
+                let is_of_member =
+                    |it: &Hello| matches!(it.purpose, Purpose::Messages | Purpose::Snapshot);
+                if let Some(hello) = hello.filter(is_of_member) {
                     self.founding.heard(&hello);
                 }
             }

@@ -7,6 +7,8 @@ const PEER_LISTENER: usize = 2;
 const CLIENT_LISTENERS: usize = 16;
 const OUTBOUND: usize = 1 << 12;
 const INBOUND: usize = 1 << 16;
+const DIALLED_LINKS: usize = 1 << 17;
+const ACCEPTED_LINKS: usize = 1 << 18;
 const CLIENTS: usize = 1 << 20;
 
 /// A source of events.
@@ -24,6 +26,10 @@ pub(crate) enum Source {
     Outbound(usize),
     /// A connection that a peer dialled.
     Inbound(usize),
+    /// A link that this node dialled.
+    DialledLink(usize),
+    /// A link that a node of a shard dialled.
+    AcceptedLink(usize),
     /// A client's connection, by the slot of its id.
     Client(usize),
 }
@@ -38,6 +44,9 @@ impl Source {
     /// The most connections that peers may have dialled at once, greeted or not.
     pub(crate) const INBOUND_MAX: usize = 256;
 
+    /// The most links in each direction.
+    pub(crate) const LINKS_MAX: usize = 4096;
+
     /// The source of a token.
     pub(crate) fn from_token(Token(token): Token) -> Source {
         match token {
@@ -46,7 +55,9 @@ impl Source {
             PEER_LISTENER..CLIENT_LISTENERS => Source::PeerListener,
             CLIENT_LISTENERS..OUTBOUND => Source::ClientListener(token - CLIENT_LISTENERS),
             OUTBOUND..INBOUND => Source::Outbound(token - OUTBOUND),
-            INBOUND..CLIENTS => Source::Inbound(token - INBOUND),
+            INBOUND..DIALLED_LINKS => Source::Inbound(token - INBOUND),
+            DIALLED_LINKS..ACCEPTED_LINKS => Source::DialledLink(token - DIALLED_LINKS),
+            ACCEPTED_LINKS..CLIENTS => Source::AcceptedLink(token - ACCEPTED_LINKS),
             CLIENTS.. => Source::Client(token - CLIENTS),
         }
     }
@@ -60,6 +71,8 @@ impl Source {
             Source::ClientListener(index) => CLIENT_LISTENERS + index,
             Source::Outbound(index) => OUTBOUND + index,
             Source::Inbound(index) => INBOUND + index,
+            Source::DialledLink(index) => DIALLED_LINKS + index,
+            Source::AcceptedLink(index) => ACCEPTED_LINKS + index,
             Source::Client(slot) => CLIENTS + slot,
         })
     }
@@ -79,6 +92,8 @@ mod tests {
             Source::ClientListener(Source::CLIENT_LISTENERS_MAX - 1),
             Source::Outbound(0),
             Source::Inbound(Source::INBOUND_MAX - 1),
+            Source::DialledLink(Source::LINKS_MAX - 1),
+            Source::AcceptedLink(Source::LINKS_MAX - 1),
             Source::Client(0),
             Source::Client(1_000_000),
         ] {

@@ -614,6 +614,7 @@ fn hello_to_wire(hello: &Hello) -> wire::Hello {
         purpose: hello.purpose as u32,
         client_addr: hello.client_addr.clone(),
         sentinel_port: hello.sentinel_port.into(),
+        direct_addr: hello.direct_addr.clone(),
         peer_addr: hello.peer_addr.clone(),
         version: hello.version.clone(),
         feature_level_min: hello.levels.least,
@@ -631,6 +632,7 @@ fn hello_from_wire(hello: wire::Hello) -> Result<Hello, DecodeError> {
     for text in [
         &hello.cluster_name,
         &hello.client_addr,
+        &hello.direct_addr,
         &hello.peer_addr,
         &hello.version,
     ] {
@@ -661,6 +663,7 @@ fn hello_from_wire(hello: wire::Hello) -> Result<Hello, DecodeError> {
         directory: hello.directory,
         client_addr: printable(hello.client_addr),
         sentinel_port: hello.sentinel_port.try_into().unwrap_or(0),
+        direct_addr: printable(hello.direct_addr),
         peer_addr: printable(hello.peer_addr),
         version: printable(hello.version),
         levels: match hello.feature_level_max {

@@ -276,6 +276,7 @@ fn hello() -> Hello {
         peer_addr: String::new(),
         client_addr: "127.0.0.1:7002".into(),
         sentinel_port: 26379,
+        direct_addr: "10.0.0.2:9379".into(),
         version: "0.1.0".into(),
         levels: FeatureLevels {
             least: 2,

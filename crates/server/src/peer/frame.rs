@@ -62,13 +62,20 @@ pub fn begin_frame(out: &mut Vec<u8>) -> usize {
 /// If the body exceeds [`FRAME_BYTES_MAX`]. The `max-entry-size` check prevents that.
 pub fn finish_frame(out: &mut [u8], start: usize) {
     let (header, body) = out[start..].split_at_mut(FRAME_HEADER_BYTES);
+    header.copy_from_slice(&frame_header(body));
+}
+
+/// Returns the header of the frame with this body. It panics like [`finish_frame`].
+pub(super) fn frame_header(body: &[u8]) -> [u8; FRAME_HEADER_BYTES] {
     assert!(
         body.len() <= FRAME_BYTES_MAX,
         "frame body of {} bytes exceeds the limit of {FRAME_BYTES_MAX}",
         body.len()
     );
+    let mut header = [0; FRAME_HEADER_BYTES];
     header[..4].copy_from_slice(&(body.len() as u32).to_le_bytes());
     header[4..].copy_from_slice(&crc32c::crc32c(body).to_le_bytes());
+    header
 }
 
 /// Gathers received bytes and cuts them into frame bodies.

@@ -8,7 +8,7 @@
 
 pub use replica::admission::{
     Denial, Hello, LivePeer, MemberList, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, Purpose,
-    RefusalReason, Refused, judge_hello, judge_welcome,
+    RefusalReason, Refused, judge_hello, judge_protocol, judge_welcome,
 };
 
 /// The first bytes on a peer connection, each way. The last byte is the version of the framing and
@@ -18,6 +18,10 @@ pub const MAGIC: [u8; 8] = *b"QUORATE\x01";
 /// The first protocol version with snapshot connections. Their `Hello` requires it, so that an
 /// older node refuses them instead of expecting messages.
 pub const PROTOCOL_VERSION_SNAPSHOT: u32 = 2;
+
+/// The first protocol version with links. An older node closes the connection at their `Hello`,
+/// because it does not know the purpose.
+pub const PROTOCOL_VERSION_LINK: u32 = 6;
 
 /// The largest handshake frame, which limits the memory for an unidentified peer.
 pub const HANDSHAKE_BYTES_MAX: usize = 4096;

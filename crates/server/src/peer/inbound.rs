@@ -190,7 +190,7 @@ impl Inbound {
                         },
                     ),
                     Purpose::Snapshot => (TRANSFER_FRAME_BYTES_MAX, Phase::Snapshot),
-                    Purpose::Question => (HANDSHAKE_BYTES_MAX, Phase::Ending),
+                    Purpose::Question | Purpose::Link => (HANDSHAKE_BYTES_MAX, Phase::Ending),
                 };
                 self.stream.reader.set_body_bytes_max(bytes_max);
                 self.phase = phase;
@@ -223,6 +223,11 @@ impl Inbound {
     /// Removes an admitted snapshot connection from the reactor.
     pub(super) fn detach(self, registry: &Registry) -> io::Result<Detached> {
         self.stream.detach(registry)
+    }
+
+    /// Gives up a connection whose greeting asks for a link.
+    pub(super) fn into_link(self) -> (Stream, SocketAddr) {
+        (self.stream, self.address)
     }
 
     pub(super) fn close(mut self, registry: &Registry) {

@@ -16,6 +16,9 @@
 //! # Message loss
 //! Messages are dropped if the peer is disconnected or its queue is full. Raft tolerates this. The
 //! gateway learns of every disconnect and resends its forwarded batches.
+//!
+//! # Other shards
+//! Their connections use the same port, and have rules of their own: see `links`.
 
 pub mod codec;
 pub mod frame;
@@ -26,6 +29,7 @@ mod compression;
 mod history;
 mod inbound;
 mod large;
+mod links;
 mod outbound;
 mod reports;
 mod resolver;
@@ -58,6 +62,7 @@ use self::handshake::{
     Denial, Hello, MemberList, PROTOCOL_VERSION_SNAPSHOT, Purpose, RefusalReason, Refused,
 };
 use self::inbound::Inbound;
+use self::links::ShardLinks;
 use self::outbound::Outbound;
 use self::resolver::Resolver;
 use self::stream::{Stream, is_reset};
@@ -83,6 +88,8 @@ pub(crate) struct PeerSettings {
     pub(crate) compression: PeerCompression,
     /// A connection that is silent for this long is closed.
     pub(crate) idle_timeout_us: u64,
+    /// `max-entry-size`, which also bounds a message of another shard.
+    pub(crate) entry_bytes_max: usize,
     /// Seeds the jitter of reconnects.
     pub(crate) seed: u64,
     /// The peers that this node has met before.
@@ -137,6 +144,8 @@ pub(crate) enum PeerEvent {
     /// Messages to this peer are dropped until it reconnects.
     Disconnected(NodeId, Disconnect),
     Message(NodeId, PeerMessage),
+    /// A message that a link has brought.
+    Link(Vec<u8>),
     /// A connection on which this peer brings a snapshot.
     Snapshot(NodeId, Detached),
     /// A member remembers a newer run of this node than its data directory does. This node must
@@ -228,6 +237,7 @@ pub(crate) struct Peers {
     /// name lookups identify a peer only by index.
     peers: Vec<Peer>,
     inbound: Vec<Option<Inbound>>,
+    links: ShardLinks,
     resolver: Resolver,
     compressor: BatchCompressor,
     events: Vec<PeerEvent>,
@@ -269,6 +279,7 @@ impl Peers {
             known: settings.known,
             peers,
             inbound: Vec::new(),
+            links: ShardLinks::new(settings.entry_bytes_max, Arc::clone(&waker)),
             resolver: Resolver::new(waker),
             compressor: BatchCompressor::default(),
             events: Vec::new(),
@@ -387,7 +398,7 @@ impl Peers {
                     inbound.set_ready(readable, writable, closed);
                 }
             }
-            _ => {}
+            _ => self.links.set_ready(source, readable, writable, closed),
         }
     }
 
@@ -421,11 +432,14 @@ impl Peers {
                 }
             }
         }
+        let deliver = |message| self.events.push(PeerEvent::Link(message));
+        self.links.receive(&self.context, now_us, scratch, deliver);
         self.events.drain(..)
     }
 
     /// Dials, pings and closes timed-out connections.
     pub(crate) fn tick(&mut self, now_us: u64) {
+        self.links.tick(&self.context, now_us);
         for index in 0..self.peers.len() {
             let outcome = self.peers[index].outbound.tick(&self.context, now_us);
             self.outbound_outcome(index, now_us, outcome);
@@ -461,16 +475,28 @@ impl Peers {
         }
     }
 
+    /// Queues a message for the node of any shard at a peer address, or drops it.
+    pub(crate) fn send_on_link(&mut self, address: &str, message: Vec<u8>, now_us: u64) {
+        self.links.send(address, message, now_us);
+    }
+
+    /// Tells the links if this node belongs to a shard.
+    pub(crate) fn set_sharded(&mut self, is_sharded: bool) {
+        self.links.set_sharded(&self.context, is_sharded);
+    }
+
     /// Sends this turn's messages, with one system call per peer.
     pub(crate) fn flush(&mut self, now_us: u64) {
         while let Some(index) = self.unflushed.pop() {
             self.flush_one(index, now_us);
         }
+        self.links.flush(&self.context, now_us);
     }
 
     /// Returns true if another turn is needed without waiting for a poll event.
     pub(crate) fn has_work(&self) -> bool {
         !self.events.is_empty()
+            || self.links.has_work()
             || self.peers.iter().any(|peer| peer.outbound.has_input())
             || self.inbound.iter().flatten().any(Inbound::has_input)
     }
@@ -656,6 +682,11 @@ impl Peers {
 
     /// Handles the greeting of an inbound connection.
     fn greet(&mut self, index: usize, now_us: u64, hello: &Hello) {
+        if let Some(inbound) = self.inbound[index].take_if(|_| hello.purpose == Purpose::Link) {
+            return self
+                .links
+                .accept(&self.context, inbound.into_link(), hello, now_us);
+        }
         let earlier = self
             .inbound
             .iter()
@@ -804,7 +835,7 @@ fn answer(context: &PeerContext, known: &KnownPeers) -> Answer {
 fn peer_info(hello: &Hello) -> PeerInfo {
     PeerInfo {
         client_addr: hello.client_addr.clone(),
-        direct_addr: String::new(),
+        direct_addr: hello.direct_addr.clone(),
         sentinel_port: hello.sentinel_port,
         version: hello.version.clone(),
         incarnation: hello.incarnation,

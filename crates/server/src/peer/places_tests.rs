@@ -33,6 +33,7 @@ fn hello(node: u64, target: u64) -> Hello {
         directory: node,
         client_addr: String::new(),
         sentinel_port: 0,
+        direct_addr: String::new(),
         peer_addr: String::new(),
         version: "0.0.0".into(),
         levels: FeatureLevels::OF_FIRST_RELEASE,
@@ -55,6 +56,7 @@ fn peers(poll: &Poll, address: &str) -> Peers {
         tls: None,
         compression: crate::config::PeerCompression::Auto,
         idle_timeout_us: 1_000_000,
+        entry_bytes_max: 1 << 20,
         seed: 1,
         known: known.expect("nobody was met"),
     };

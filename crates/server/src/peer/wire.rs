@@ -82,6 +82,9 @@ pub(crate) struct Hello {
     /// From protocol 6 on. Zero stands for none.
     #[prost(uint32, tag = "18")]
     pub(crate) sentinel_port: u32,
+    /// From protocol 6 on. Empty stands for none.
+    #[prost(string, tag = "19")]
+    pub(crate) direct_addr: String,
 }
 
 /// A run of the node that is addressed. See [`wal::PeerRun`].

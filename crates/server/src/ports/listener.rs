@@ -169,12 +169,9 @@ impl Listener {
         }
     }
 
-    /// Makes this the listener of `sentinel-bind`.
-    pub(crate) fn for_sentinel(self) -> Listener {
-        Listener {
-            port: ClientPort::Sentinel,
-            ..self
-        }
+    /// Sets the kind of client port.
+    pub(crate) fn for_port(self, port: ClientPort) -> Listener {
+        Listener { port, ..self }
     }
 
     pub(crate) fn set_readable(&mut self) {

@@ -277,7 +277,10 @@ impl Reactor {
                         listener.set_readable();
                     }
                 }
-                source @ (Source::Outbound(_) | Source::Inbound(_)) => {
+                source @ (Source::Outbound(_)
+                | Source::Inbound(_)
+                | Source::DialledLink(_)
+                | Source::AcceptedLink(_)) => {
                     parts.peers.set_ready(source, event);
                 }
                 Source::Client(slot) => {
@@ -327,6 +330,7 @@ impl Reactor {
                     replica.peer_disconnected(now, node, reason);
                 }
                 PeerEvent::Message(node, message) => replica.peer_message(now, node, message),
+                PeerEvent::Link(message) => replica.link_message(now, message),
                 PeerEvent::Snapshot(node, connection) => {
                     let applied = LogIndex(replica.metrics().applied_index);
                     parts.snapshots.receive(node, connection, applied);
@@ -398,6 +402,7 @@ impl Reactor {
             parts.disk.set_scrub_rate(config.scrub_bytes_per_second.0);
         }
         parts.user_files.tick(&mut parts.replica);
+        parts.peers.set_sharded(parts.replica.shards().is_sharded());
         parts.peers.tick(now.mono_us);
         parts
             .clients
@@ -438,6 +443,9 @@ impl Reactor {
         disk.submit(&mut output.writes, &mut output.entry_reads);
         for (to, message) in output.messages.drain(..) {
             peers.send(to, &message, now.mono_us);
+        }
+        for (address, message) in output.links.drain(..) {
+            peers.send_on_link(&address, message, now.mono_us);
         }
         peers.flush(now.mono_us);
         if membership.is_some_and(|membership| membership.is_removed) {

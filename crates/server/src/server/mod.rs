@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 use mio::{Interest, Poll, Waker};
 use raft::{ClusterId, ConfState, NodeId};
 use replica::founding::{LISTEN_US, must_listen};
-use replica::{NodeInfo, OutputLimits, Replica};
+use replica::{ClientPort, NodeInfo, OutputLimits, Replica};
 use tracing::{error, info, warn};
 use vfs::Vfs;
 use wal::{DataDir, KnownPeers};
@@ -121,6 +121,7 @@ pub struct Server {
     reactor: Reactor,
     stopper: Stopper,
     client_addrs: Vec<SocketAddr>,
+    direct_addrs: Vec<SocketAddr>,
     admin_addrs: Vec<SocketAddr>,
     _crash_marker: Option<CrashMarker>,
     /// Locked until the node has stopped.
@@ -133,6 +134,7 @@ struct Bound {
     clients: Vec<TcpListener>,
     local: Option<LocalListener>,
     sentinel: Vec<TcpListener>,
+    direct: Vec<TcpListener>,
     peers: Vec<TcpListener>,
     admin: Vec<TcpListener>,
     tls: NodeTls,
@@ -172,6 +174,7 @@ impl Server {
         )?;
         let client_addrs = addresses(&bound.clients)?;
         let sentinel = config.sentinel(&addresses(&bound.sentinel)?);
+        let direct_addrs = addresses(&bound.direct)?;
         let admin_addrs = addresses(&bound.admin)?;
         let has_real_files = options.vfs.is_none();
         let vfs = options
@@ -231,6 +234,8 @@ impl Server {
             addresses,
             feature_level_found: feature_level,
             sentinel,
+            direct_addr: config.direct_address(&direct_addrs),
+            shard_of: config.shard_of.as_ref().map(Address::to_string),
             ..replica_config
         };
         let hello = hello(
@@ -323,11 +328,14 @@ impl Server {
                 .map_err(ServeError::system("watch a listening socket"))?;
             client_listeners.push(listener);
         }
-        let first = client_listeners.len();
-        let sentinel = register(&poll, bound.sentinel, |it| {
-            Source::ClientListener(first + it)
-        })?;
-        client_listeners.extend(sentinel.into_iter().map(Listener::for_sentinel));
+        for (sockets, port) in [
+            (bound.sentinel, ClientPort::Sentinel),
+            (bound.direct, ClientPort::Direct),
+        ] {
+            let first = client_listeners.len();
+            let listeners = register(&poll, sockets, |it| Source::ClientListener(first + it))?;
+            client_listeners.extend(listeners.into_iter().map(|it| it.for_port(port)));
+        }
         let reactor = Reactor::new(Parts {
             user_files: UserFiles::start(config, &mut replica)
                 .map_err(ServeError::system("start the thread for users"))?,
@@ -367,6 +375,7 @@ impl Server {
             reactor,
             stopper,
             client_addrs,
+            direct_addrs,
             admin_addrs,
             _crash_marker: crash_marker.flatten(),
             data_dir,
@@ -401,6 +410,10 @@ impl Server {
         &self.client_addrs
     }
 
+    pub fn direct_addrs(&self) -> &[SocketAddr] {
+        &self.direct_addrs
+    }
+
     pub fn admin_addrs(&self) -> &[SocketAddr] {
         &self.admin_addrs
     }
@@ -421,16 +434,15 @@ impl Bound {
             None if !config.serves_peers() => Vec::new(),
             None => listener::bind("peer-bind", &config.peer_address())?,
         };
-        let sentinel = match &config.sentinel_bind {
-            Some(address) => listener::bind("sentinel-bind", address)?,
-            None => Vec::new(),
-        };
+        let sentinel = bind_all("sentinel-bind", config.sentinel_bind.as_slice())?;
+        let direct = bind_all("direct-bind", config.direct_bind.as_slice())?;
         let local = config.unixsocket.as_ref();
         let local = local.map(|path| LocalListener::bind(path, config.unixsocketperm));
         Ok(Bound {
             clients,
             local: local.transpose()?,
             sentinel,
+            direct,
             peers,
             admin: bind_admin(config)?,
             tls,
@@ -682,6 +694,7 @@ fn hello(
         directory,
         client_addr: replica_config.client_addr.clone(),
         sentinel_port: replica_config.sentinel.port,
+        direct_addr: replica_config.direct_addr.clone(),
         peer_addr: match config.serves_peers() {
             true => identity.peer_addr(),
             false => String::new(),
@@ -717,6 +730,7 @@ fn peer_settings(
         tls,
         compression: config.peer_compression,
         idle_timeout_us: micros(idle),
+        entry_bytes_max: config.max_entry_size.bytes(),
         seed,
         known,
     }

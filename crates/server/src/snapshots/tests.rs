@@ -80,6 +80,7 @@ fn target(node: NodeId) -> SnapshotTarget {
         directory: 1,
         client_addr: String::new(),
         sentinel_port: 0,
+        direct_addr: String::new(),
         peer_addr: String::new(),
         version: "0.0.0".into(),
         levels: FeatureLevels::OF_FIRST_RELEASE,

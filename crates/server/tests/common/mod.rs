@@ -49,6 +49,7 @@ pub fn options_on(vfs: &(impl Vfs + Clone + 'static)) -> Options {
 /// A node that runs on a thread, stopped when it is dropped.
 pub struct Node {
     pub client_addr: SocketAddr,
+    pub direct_addr: Option<SocketAddr>,
     pub admin_addr: Option<SocketAddr>,
     stopper: Stopper,
     thread: Option<JoinHandle<Result<(), ServeError>>>,
@@ -64,6 +65,7 @@ impl Node {
         let server = Server::start(config, options).expect("the node starts");
         Node {
             client_addr: server.client_addrs()[0],
+            direct_addr: server.direct_addrs().first().copied(),
             admin_addr: server.admin_addrs().first().copied(),
             stopper: server.stopper(),
             thread: Some(thread::spawn(move || server.run())),

@@ -37,6 +37,7 @@ impl Node {
             directory: process.run.directory,
             client_addr: format!("127.0.0.1:{}", 7000 + self.id.0),
             sentinel_port: 0,
+            direct_addr: String::new(),
             peer_addr: self.peer_addr.clone(),
             version: "simulated".to_owned(),
             levels: FeatureLevels::OF_THIS_RELEASE,

@@ -1,0 +1,47 @@
+//! The settings of a node in a sharded cluster.
+
+use std::net::SocketAddr;
+
+use super::{Address, Config, ConfigError, Problem};
+
+impl Config {
+    /// Returns the direct address that clients are told, or an empty text if there is none. `bound`
+    /// holds the addresses of `direct-bind`, whose port the system may have chosen.
+    pub(crate) fn direct_address(&self, bound: &[SocketAddr]) -> String {
+        let (Some(direct), Some(bound)) = (&self.direct_bind, bound.first()) else {
+            return String::new();
+        };
+        if let Some(address) = &self.advertise_direct {
+            return address.to_string();
+        }
+        let (client, peer) = (self.client_address(), self.reached_at());
+        let host = match direct.is_wildcard() {
+            false => &direct.host,
+            // `bind` keeps its clients local, but `direct-bind` does not.
+            true if client.is_loopback() && self.advertise_client.is_none() => &peer.host,
+            true => &client.host,
+        };
+        Address::new(host, bound.port()).to_string()
+    }
+}
+
+/// Refuses a setting of shards that lacks another one.
+pub(super) fn check(config: &Config) -> Result<(), ConfigError> {
+    let has_direct = config.direct_bind.is_some();
+    let (key, missing) = if config.shard_of.is_some() && !has_direct {
+        ("shard-of", "direct-bind")
+    } else if config.advertise_direct.is_some() && !has_direct {
+        ("advertise-direct", "direct-bind")
+    } else if has_direct && !config.serves_peers() {
+        ("direct-bind", "peer-bind")
+    } else {
+        return Ok(());
+    };
+    let origin = config.origin(key).clone();
+    Err(Problem::Incomplete {
+        key,
+        origin,
+        missing,
+    }
+    .into())
+}
