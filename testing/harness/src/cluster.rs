@@ -65,17 +65,29 @@ impl Cluster {
 
     /// Starts the nodes and waits until they have a leader and answer.
     pub fn start(plan: &Plan) -> Cluster {
-        for _ in 1..START_ATTEMPTS_MAX {
-            match Cluster::try_start(plan) {
-                Some(cluster) => return cluster,
-                None => eprintln!("a port is in use, trying other ports"),
-            }
-        }
-        Cluster::try_start(plan).expect("free ports")
+        Cluster::start_one_of(|| {
+            let network = plan.is_proxied.then(|| Network::before(&[]));
+            let mut cluster = Cluster::new(plan, network.as_ref(), false);
+            cluster.network = network;
+            cluster
+        })
     }
 
-    /// `None` if a node exited because its port was in use.
-    fn try_start(plan: &Plan) -> Option<Cluster> {
+    /// Starts the clusters that `create` makes, until one finds all its ports free.
+    pub(crate) fn start_one_of(create: impl Fn() -> Cluster) -> Cluster {
+        for _ in 0..START_ATTEMPTS_MAX {
+            let mut cluster = create();
+            cluster.nodes.iter_mut().for_each(Node::start);
+            if cluster.await_start() {
+                return cluster;
+            }
+            eprintln!("a port is in use, trying other ports");
+        }
+        panic!("no free ports");
+    }
+
+    /// Creates the nodes without starting them. Those of a shard always have a peer port and a direct port.
+    pub(crate) fn new(plan: &Plan, network: Option<&Network>, is_shard: bool) -> Cluster {
         let directory = tempfile::Builder::new()
             .prefix("quorate-test-")
             .tempdir()
@@ -83,23 +95,26 @@ impl Cluster {
         let count = plan.nodes;
         let ports = free_ports(2 * count);
         let (clients, peers) = ports.split_at(count);
-        let network = plan.is_proxied.then(|| Network::before(peers));
-        let reached_at = network
-            .as_ref()
-            .map_or_else(|| peers.to_vec(), Network::ports);
+        let reached_at: Vec<u16> = peers
+            .iter()
+            .map(|port| network.map_or(*port, |network| network.add(*port)))
+            .collect();
         let members: Vec<String> = (1..=count)
             .map(|id| format!("{id}=127.0.0.1:{}", reached_at[id - 1]))
             .collect();
         let nodes = (1..=count).map(|id| {
             let mut settings = plan.settings.clone();
             settings.push(("node-id", id.to_string()));
-            if count > 1 {
+            if count > 1 || is_shard {
                 settings.push(("cluster", members.join(",")));
                 settings.push(("peer-bind", format!("127.0.0.1:{}", peers[id - 1])));
                 settings.push((
                     "advertise-peer",
                     format!("127.0.0.1:{}", reached_at[id - 1]),
                 ));
+            }
+            if is_shard {
+                settings.push(("direct-bind", format!("127.0.0.1:{}", free_ports(1)[0])));
             }
             let mut node = Node::new(id, clients[id - 1], directory.path(), settings);
             node.set_variables(&plan.variables);
@@ -108,17 +123,21 @@ impl Cluster {
             }
             node
         });
-        let mut cluster = Cluster {
+        Cluster {
             nodes: nodes.collect(),
-            network,
+            network: None,
             directory,
-        };
-        for node in &mut cluster.nodes {
-            node.start();
         }
-        cluster.await_start().then_some(cluster)
     }
 
+    /// Starts the nodes that do not run, and waits until all answer.
+    pub fn start_all(&mut self) {
+        let stopped = self.nodes.iter_mut().filter(|node| !node.is_running());
+        stopped.for_each(Node::start);
+        assert!(self.await_start(), "another process has taken a port");
+    }
+
+    /// Returns false if a node exited because its port was in use.
     fn await_start(&mut self) -> bool {
         poll("the nodes have started", || {
             for node in &mut self.nodes {

@@ -1,6 +1,6 @@
 //! Shared support for tests that use real processes and sockets.
 //!
-//! - [`Cluster`] runs nodes that a test can kill, freeze and partition.
+//! - [`Cluster`] runs nodes that a test can kill, freeze and partition. [`Shards`] joins several.
 //! - [`quorate`] and [`Running`] run any other command of the program.
 //! - [`Redis`] runs a real Redis, and [`FakeServer`] a scripted one.
 //! - [`S3`] runs a real S3 server that a test can stop, slow down and fill.
@@ -21,7 +21,9 @@ mod proxy;
 pub mod quota;
 mod redis;
 mod s3;
+mod shards;
 mod skip;
+mod slot_client;
 mod wait;
 
 pub use self::{
@@ -37,7 +39,9 @@ pub use self::{
     proxy::Network,
     redis::Redis,
     s3::S3,
+    shards::Shards,
     skip::skip,
+    slot_client::SlotClient,
     wait::{PATIENCE, alone, poll, wait_until},
 };
 pub use rustix::process::Signal;

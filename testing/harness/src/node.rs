@@ -129,6 +129,25 @@ impl Node {
         &self.settings
     }
 
+    /// Returns the port of `direct-bind`.
+    pub fn direct_port(&self) -> u16 {
+        let port = self.setting("direct-bind").rsplit_once(':');
+        port.and_then(|(_, port)| port.parse().ok())
+            .expect("HOST:PORT")
+    }
+
+    /// Returns the address at which other nodes reach this one.
+    pub fn peer_address(&self) -> &str {
+        self.setting("advertise-peer")
+    }
+
+    fn setting(&self, key: &str) -> &str {
+        let found = self.settings.iter().find(|(other, _)| *other == key);
+        &found
+            .unwrap_or_else(|| panic!("node {} has no {key}", self.id))
+            .1
+    }
+
     pub fn data_dir(&self) -> &Path {
         &self.data_dir
     }
@@ -200,14 +219,22 @@ impl Node {
         reply.unwrap_or_else(|error| panic!("node {}: {command:?}: {error}", self.id))
     }
 
-    /// Returns true if the node serves reads.
+    /// Returns true if the node serves reads. A shard without the key's slot only needs a leader.
     pub fn is_ready(&self) -> bool {
         let read = || {
             let mut connection = Connection::open(self.port)?;
             connection.set_patience(READ_PATIENCE);
             connection.ask(&["EXISTS", "nothing"])
         };
-        matches!(read(), Ok(Value::Integer(_)))
+        match read() {
+            Ok(Value::Integer(_)) => true,
+            Ok(Value::Error(error))
+                if error.starts_with(b"MOVED") || error.starts_with(b"CLUSTERDOWN") =>
+            {
+                self.info().is_some_and(|info| info.leader.is_some())
+            }
+            _ => false,
+        }
     }
 
     /// Returns `None` if the node does not answer.

@@ -25,14 +25,15 @@ type Link = (usize, usize);
 
 /// The links of a cluster.
 pub struct Network {
-    ports: Vec<u16>,
     state: Arc<State>,
-    acceptors: Vec<JoinHandle<()>>,
+    acceptors: Mutex<Vec<JoinHandle<()>>>,
 }
 
 #[derive(Default)]
 struct State {
     is_closed: AtomicBool,
+    has_shards: bool,
+    ports: Mutex<Vec<u16>>,
     /// Bytes from the first to the second are dropped.
     cut: Mutex<BTreeSet<Link>>,
     /// Live connections, to be closed from outside.
@@ -49,37 +50,57 @@ struct Pair {
 impl Network {
     /// A proxy in front of each port; node N is behind `targets[N - 1]`.
     pub fn before(targets: &[u16]) -> Network {
-        let state = Arc::new(State::default());
-        let mut ports = Vec::new();
-        let mut acceptors = Vec::new();
-        for (index, target) in targets.iter().enumerate() {
-            let port = super::free_ports(1)[0];
-            let listener = TcpListener::bind(("127.0.0.1", port)).expect("a free port");
-            listener
-                .set_nonblocking(true)
-                .expect("a socket that does not block");
-            ports.push(port);
-            let (state, target) = (Arc::clone(&state), *target);
-            acceptors.push(thread::spawn(move || {
-                accept_all(&listener, index + 1, target, &state)
-            }));
+        let network = Network::with(State::default());
+        for target in targets {
+            network.add(*target);
         }
+        network
+    }
+
+    /// A network for several clusters. Their ids repeat, so a node has the number of its proxy.
+    pub(crate) fn of_shards() -> Network {
+        Network::with(State {
+            has_shards: true,
+            ..State::default()
+        })
+    }
+
+    fn with(state: State) -> Network {
         Network {
-            ports,
-            state,
-            acceptors,
+            state: Arc::new(state),
+            acceptors: Mutex::default(),
         }
+    }
+
+    /// Adds the proxy of the next node, and returns its port.
+    pub(crate) fn add(&self, target: u16) -> u16 {
+        let port = super::free_ports(1)[0];
+        let listener = TcpListener::bind(("127.0.0.1", port)).expect("a free port");
+        listener
+            .set_nonblocking(true)
+            .expect("a socket that does not block");
+        let mut ports = guard(&self.state.ports);
+        ports.push(port);
+        let (node, state) = (ports.len(), Arc::clone(&self.state));
+        let acceptor = thread::spawn(move || accept_all(&listener, node, target, &state));
+        guard(&self.acceptors).push(acceptor);
+        port
     }
 
     /// The ports of the proxies.
     pub fn ports(&self) -> Vec<u16> {
-        self.ports.clone()
+        guard(&self.state.ports).clone()
+    }
+
+    /// Returns the number of the proxy at a peer address.
+    pub(crate) fn node_at(&self, address: &str) -> usize {
+        self.state.node_at(address).expect("a proxy's address")
     }
 
     /// Drops all bytes from and to a node.
     pub fn isolate(&self, node: usize) {
         let mut cut = guard(&self.state.cut);
-        for other in (1..=self.ports.len()).filter(|other| *other != node) {
+        for other in (1..=self.ports().len()).filter(|other| *other != node) {
             cut.extend([(node, other), (other, node)]);
         }
     }
@@ -119,10 +140,17 @@ impl Drop for Network {
         for pair in guard(&self.state.connections).values() {
             pair.close();
         }
-        for acceptor in self.acceptors.drain(..) {
+        for acceptor in guard(&self.acceptors).drain(..) {
             // A panic in a proxy has already been printed and has failed the test.
             let _ = acceptor.join();
         }
+    }
+}
+
+impl State {
+    fn node_at(&self, address: &str) -> Option<usize> {
+        let port: u16 = address.rsplit_once(':')?.1.parse().ok()?;
+        Some(guard(&self.ports).iter().position(|it| *it == port)? + 1)
     }
 }
 
@@ -201,7 +229,7 @@ fn forward(
         if is_forth && pair.link.is_none() {
             // Buffer the bytes until the dialler is identified.
             greeting.extend_from_slice(passing);
-            match dialler_of(&greeting) {
+            match dialler_of(&greeting, state) {
                 Some(dialler) => pair.link = Some((dialler, node)),
                 None => continue,
             }
@@ -227,17 +255,21 @@ fn forward(
     }
 }
 
-/// Returns the node id in a greeting, or `None` if the greeting is incomplete.
+/// Returns the node that sent a greeting, or `None` if the greeting is incomplete.
 ///
 /// The layout is: magic (8 bytes), length (4, little-endian), checksum (4), protobuf message.
-/// Field 1 of the message is the greeting, and field 5 of the greeting is the id.
-fn dialler_of(greeting: &[u8]) -> Option<usize> {
+/// Field 1 of the message is the greeting. Its field 5 is the id, and field 13 the peer address.
+fn dialler_of(greeting: &[u8], state: &State) -> Option<usize> {
     let length = u32::from_le_bytes(greeting.get(8..12)?.try_into().ok()?) as usize;
     let body = greeting.get(16..16 + length)?;
     let hello = field(body, 1).expect("a greeting");
     let Field::Bytes(hello) = hello else {
         panic!("a greeting is a message")
     };
+    if let Some(Field::Bytes(address)) = field(hello, 13).filter(|_| state.has_shards) {
+        // No cut names node 0, which stands for a node without a proxy.
+        return state.node_at(&String::from_utf8_lossy(address)).or(Some(0));
+    }
     match field(hello, 5).expect("a greeting names its sender") {
         Field::Number(id) => Some(id as usize),
         Field::Bytes(_) => panic!("a node id is a number"),

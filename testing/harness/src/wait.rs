@@ -9,7 +9,7 @@ use std::{
 /// The timeout for every wait.
 pub const PATIENCE: Duration = Duration::from_secs(30);
 
-const POLL_INTERVAL: Duration = Duration::from_millis(5);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Runs the tests that call it one at a time, because they are sensitive to CPU contention.
 pub fn alone() -> MutexGuard<'static, ()> {
