@@ -201,7 +201,16 @@ fn every_row_is_complete() {
 /// Any subcommand that a refusal recommends must exist.
 #[test]
 fn refusals_name_only_commands_of_the_program_that_exist() {
-    const PROGRAM: [&str; 6] = ["serve", "dev", "cli", "status", "wal", "remove-node"];
+    const PROGRAM: [&str; 8] = [
+        "serve",
+        "dev",
+        "cli",
+        "status",
+        "wal",
+        "remove-node",
+        "add-shard",
+        "remove-shard",
+    ];
     for spec in everything() {
         for named in spec.refusal.unwrap_or_default().split("\"quorate ").skip(1) {
             let subcommand = named.split([' ', '"']).next().unwrap_or_default();
