@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use kv::row::{access, keys};
 
 use crate::commands::subscriber_counts::{self, Query};
-use crate::watch::pubsub::{Topic, count_of, names_of};
+use crate::watch::pubsub::{Topic, confirm, count_of, names_of};
 
 use super::prelude::*;
 
@@ -186,13 +186,6 @@ fn remove(node: &mut Node, client: ClientId, topic: Topic, args: &[&[u8]], out: 
         let count = pubsub.unsubscribe(topic, client, session, &name);
         confirm(out, word, Some(&name), count);
     }
-}
-
-fn confirm(out: &mut Encoder<'_>, word: &[u8], name: Option<&[u8]>, count: usize) {
-    out.push(3);
-    out.bulk(word);
-    out.bulk_or_null(name);
-    out.integer(count as i64);
 }
 
 /// `PUBSUB NUMSUB`, `NUMPAT`, `CHANNELS` and their shard forms. A cluster client that asks replicas

@@ -9,6 +9,7 @@ use kv::{
 };
 use raft::LogIndex;
 use resp::{Encoder, Protocol};
+use shards::SlotSet;
 
 use crate::blocked::BlockedClients;
 use crate::node::{Gateway, Node};
@@ -145,5 +146,16 @@ impl Effects for Delivery<'_> {
 
     fn popped(&mut self, pop: &Pop<'_>) {
         self.blocked.keys.popped(pop);
+    }
+
+    fn slots_lost(&mut self, slots: &SlotSet) {
+        self.blocked.streams.note_changes();
+        if !slots.is_empty() {
+            // This node sees no further change of their keys.
+            self.watchers.tracking.note_event(KeyEvent::Databases, b"");
+            self.watchers
+                .pubsub
+                .end_shard_channels(self.sessions, slots);
+        }
     }
 }

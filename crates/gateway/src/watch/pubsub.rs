@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use kv::glob;
 use resp::{Encoder, Protocol};
+use shards::SlotSet;
 
 use crate::client::ClientId;
 use crate::session::{Session, Sessions};
@@ -71,6 +72,26 @@ impl PubSub {
         for topic in [Topic::Channel, Topic::Pattern, Topic::ShardChannel] {
             for name in std::mem::take(names_of(session, topic)) {
                 self.forget(topic, client, &name);
+            }
+        }
+    }
+
+    /// Ends the subscriptions to the shard channels of some slots, and tells their clients.
+    pub(crate) fn end_shard_channels(&mut self, sessions: &mut Sessions, slots: &SlotSet) {
+        let channels = self.shard_channels.iter();
+        let ended = channels.filter(|(name, _)| slots.contains(kv::key_slot(name)));
+        let ended: Vec<_> = ended.map(|(name, it)| (name.clone(), it.clone())).collect();
+        for (name, clients) in ended {
+            for client in clients {
+                let Some(session) = sessions.find_mut(client) else {
+                    continue;
+                };
+                let count = self.unsubscribe(Topic::ShardChannel, client, session, &name);
+                if !session.is_closing() {
+                    let out = &mut Encoder::new(&mut session.output.buffer, session.protocol);
+                    confirm(out, b"sunsubscribe", Some(&name), count);
+                    sessions.flush(client);
+                }
             }
         }
     }
@@ -177,6 +198,14 @@ pub(crate) fn count_of(session: &Session, topic: Topic) -> usize {
         Topic::Channel | Topic::Pattern => session.subscription_count(),
         Topic::ShardChannel => session.shard_channels.len(),
     }
+}
+
+/// Writes the confirmation that a subscription has begun or ended.
+pub(crate) fn confirm(out: &mut Encoder<'_>, word: &[u8], name: Option<&[u8]>, count: usize) {
+    out.push(3);
+    out.bulk(word);
+    out.bulk_or_null(name);
+    out.integer(count as i64);
 }
 
 /// Appends a message to the output of each client. It is encoded at most once per protocol, however

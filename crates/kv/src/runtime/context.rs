@@ -56,6 +56,11 @@ pub trait Effects {
     fn popped(&mut self, pop: &Pop<'_>) {
         let _ = pop;
     }
+
+    /// Reports that the shard refuses requests that it has served so far, such as all for these slots.
+    fn slots_lost(&mut self, slots: &shards::SlotSet) {
+        let _ = slots;
+    }
 }
 
 /// The result of a read.

@@ -31,6 +31,15 @@ impl Parcel {
         }
     }
 
+    /// Returns the key that the elements came from, and the key that they went to or else the same one.
+    pub(crate) fn keys(&self) -> [&[u8]; 2] {
+        match self {
+            Parcel::List(popped) => [&popped.key; 2],
+            Parcel::Moved(moved) => [&moved.source.0, &moved.destination.0],
+            Parcel::SortedSet(popped) => [&popped.key; 2],
+        }
+    }
+
     /// Splits off the half of the elements that was taken last. Returns `None` for a single element.
     pub(crate) fn split_off_half(&mut self) -> Option<Parcel> {
         match self {

@@ -1,11 +1,57 @@
 //! The blocked clients of slots that leave this shard, and their elements.
+//!
+//! Such a wait is *dropped*, like that of a silent node, and its parcel goes back before the keys leave. Its
+//! node then renews it, and gets `MOVED`. An answer at once would be wrong: a node that catches up from a
+//! snapshot takes a vanished wait for a successful claim, and would hand out the returned element.
+//!
+//! An element can also return after its slot has left. It then travels to the owner as a notice.
 
-use shards::Effect;
+use shards::{Effect, SlotRange, SlotSet};
 
+use crate::data::key_slot;
 use crate::runtime::Effects;
 use crate::store::Store;
+use crate::system::Record;
 
 impl Store {
     /// Follows a step that the state of the shard has applied. No key has moved yet.
-    pub(super) fn adapt_waits(&mut self, _effect: &Effect, _effects: &mut dyn Effects) {}
+    pub(super) fn adapt_waits(&mut self, effect: &Effect, effects: &mut dyn Effects) {
+        let (lost, keeps_parcels) = match effect {
+            Effect::Found => (SlotSet::default(), true),
+            Effect::Depart(range) => (SlotSet::from(*range), true),
+            // Another shard has a newer copy of these keys, and may have handed the elements out.
+            Effect::Grant { lost, .. } => (lost.clone(), false),
+            Effect::Retire => (SlotRange::ALL.into(), false),
+            Effect::Notice(record) => return self.put_back(record, effects),
+            Effect::None | Effect::Discard | Effect::Patch(_) | Effect::Open(_) => return,
+        };
+        let waits = self.waiting_gateways().flat_map(|it| self.waits_of(it));
+        let mut refused: Vec<_> = waits.map(|(wait, _)| wait).collect();
+        refused.retain(|wait| self.is_wait_refused(*wait));
+        refused.sort_unstable();
+        for record in self.drop_waits(refused, effects) {
+            if keeps_parcels {
+                self.put_back(&record, effects);
+            }
+        }
+        effects.slots_lost(&lost);
+    }
+
+    /// Puts a record's elements back, or keeps them for the shard that has their key.
+    pub(in crate::store) fn return_parcel(&mut self, bytes: &[u8], effects: &mut dyn Effects) {
+        let record = self.shards().is_sharded().then(|| Record::decode(bytes));
+        let record = record.flatten().filter(|record| record.database == 0);
+        let Some(parcel) = record.and_then(|record| record.parcel) else {
+            return self.put_back(bytes, effects);
+        };
+        let [slot, other] = parcel.keys().map(key_slot);
+        let slots = self.shards().slots();
+        if slots.contains(slot) && slots.contains(other) {
+            self.put_back(bytes, effects);
+        } else if slot == other {
+            // A BLMOVE from before the sharding can have two slots. Its element stays in the destination.
+            self.state
+                .change_shards(|shards| shards.keep_for_owner(slot, bytes.to_vec()));
+        }
+    }
 }

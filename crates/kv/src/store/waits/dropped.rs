@@ -1,11 +1,12 @@
-//! The waits of nodes that have died or seem dead.
+//! The waits of nodes that have died or seem dead, and those of slots that have left the shard.
 //!
 //! A node that seems dead may only be cut off, and may catch up from a snapshot. It must then tell a
 //! wait that was dropped from a wait whose elements it has claimed. So a dropped wait stays in the
 //! state, outside of all queues, until its node renews or discards it, restarts, or is removed.
 
 use super::unlist;
-use crate::runtime::{Effects, WaitEvent, WaitingClient};
+use crate::commands::by_id;
+use crate::runtime::{CommandId, Effects, WaitEvent, WaitingClient};
 use crate::store::Store;
 use crate::system::{DATABASE_COUNT, Record, WaitId, tables};
 
@@ -33,12 +34,25 @@ impl Store {
         self.discard_all(gateway);
     }
 
-    /// Drops all waits and subscribers of a node. The newest parcel goes back first, which restores the order of the elements.
+    /// Drops all waits and subscribers of a node.
     pub(super) fn drop_gateway(&mut self, gateway: u64, effects: &mut dyn Effects) {
         self.forget_subscribers(gateway);
         let Some(waits) = self.waits.gateways.remove(&gateway) else {
             return;
         };
+        for bytes in self.drop_waits(Vec::from_iter(waits), effects) {
+            self.return_parcel(&bytes, effects);
+        }
+        self.serve_waits(effects);
+    }
+
+    /// Drops waits, given the oldest first. Returns their records with the newest first, because parcels
+    /// that go back in that order restore the order of the elements.
+    pub(in crate::store) fn drop_waits(
+        &mut self,
+        waits: Vec<WaitId>,
+        effects: &mut dyn Effects,
+    ) -> Vec<Vec<u8>> {
         let mut records = Vec::new();
         for wait in waits.into_iter().rev() {
             let Some(bytes) = self.take_record(wait) else {
@@ -46,7 +60,7 @@ impl Store {
             };
             if let Some(mut record) = Record::decode(&bytes) {
                 record.parcel = None;
-                let dropped = record.encode();
+                let (gateway, dropped) = (record.gateway, record.encode());
                 if self.keeps_dropped_waits() {
                     self.state
                         .set_record(&tables::DROPPED_WAITS, &wait, Some(&dropped));
@@ -58,14 +72,11 @@ impl Store {
             }
             records.push(bytes);
         }
-        for bytes in records {
-            self.return_parcel(&bytes, effects);
-        }
-        self.serve_waits(effects);
+        records
     }
 
-    /// Puts a dropped wait back into its old place in the queues.
-    pub(super) fn renew(&mut self, wait: WaitId, record: &[u8]) {
+    /// Puts a dropped wait back into its old place in the queues. Ends it if its keys have left this shard.
+    pub(super) fn renew(&mut self, wait: WaitId, record: &[u8], effects: &mut dyn Effects) {
         let Some(record) = Record::decode(record) else {
             return;
         };
@@ -76,10 +87,23 @@ impl Store {
         if is_new && is_valid {
             self.discard(record.gateway, wait);
             self.put_record(wait, &record);
+            if let Some(error) = self.wait_refusal(&record) {
+                return self.end_wait(wait, effects, |out| out.error(error));
+            }
             for key in record.keys() {
                 self.state.waits.note_change(record.database, key);
             }
         }
+    }
+
+    /// Returns true if this shard would refuse the command of a wait now.
+    pub(in crate::store) fn is_wait_refused(&self, wait: WaitId) -> bool {
+        self.with_record(wait, |record| self.wait_refusal(record).is_some()) == Some(true)
+    }
+
+    fn wait_refusal(&self, record: &Record<'_>) -> Option<String> {
+        let spec = by_id(CommandId(record.command_id))?;
+        self.route_error(spec, record.database, &record.args)
     }
 
     /// Removes a dropped wait if it belongs to `gateway`.

@@ -2,6 +2,7 @@
 
 use resp::Encoder;
 
+use crate::commands::lookup_request;
 use crate::runtime::{Budget, ReadContext, ReadEnv, ReadWait};
 use crate::store::Store;
 use crate::types::stream;
@@ -19,6 +20,11 @@ impl Store {
             return false;
         }
         let args: Vec<&[u8]> = wait.args.iter().map(Vec::as_slice).collect();
+        let spec = lookup_request(&args);
+        if let Some(error) = spec.and_then(|spec| self.route_error(spec, wait.database, &args)) {
+            out.error(error);
+            return true;
+        }
         let env = ReadEnv {
             wall_ms: self.time_ms(),
             seed: 0,

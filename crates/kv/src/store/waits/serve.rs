@@ -153,7 +153,7 @@ impl Store {
                 out.integer(i64::from(is_ended));
             }
             WaitNote::Return(_, record) => self.return_parcel(&record, effects),
-            WaitNote::Renew(wait, record) => self.renew(wait, &record),
+            WaitNote::Renew(wait, record) => self.renew(wait, &record, effects),
             WaitNote::Gone(gateway, _) => self.drop_gateway(gateway, effects),
             WaitNote::Discard(wait) => self.discard(self.state.waits.gateway, wait),
             WaitNote::Removed(gateway) => self.discard_all(gateway),
@@ -333,7 +333,7 @@ impl Store {
     }
 
     /// Ends a wait with a reply.
-    fn end_wait(
+    pub(super) fn end_wait(
         &mut self,
         wait: WaitId,
         effects: &mut dyn Effects,
@@ -372,7 +372,7 @@ impl Store {
 
     /// Puts a record's elements back. They are discarded if their key has another type by now, or if
     /// a source has replaced the data.
-    pub(super) fn return_parcel(&mut self, record: &[u8], effects: &mut dyn Effects) {
+    pub(in crate::store) fn put_back(&mut self, record: &[u8], effects: &mut dyn Effects) {
         if let Some(record) = Record::decode(record)
             && record.database < DATABASE_COUNT
             && !self.state.has_copied()
