@@ -74,6 +74,12 @@ impl Sharding {
         self.inbox.is_empty() && self.agent.is_idle(group.store().shards(), now_us)
     }
 
+    /// Sends the agent's questions and answers about published messages.
+    pub(crate) fn send_broadcast(&mut self, group: &Group) {
+        let host = GroupHost(group);
+        self.links.extend(self.agent.take_broadcast(&host));
+    }
+
     /// Gives the agent its messages and its turn.
     pub(crate) fn poll(&mut self, group: &Group, now_us: u64) {
         let host = GroupHost(group);

@@ -2,6 +2,7 @@
 
 mod attached;
 mod common;
+mod broadcast;
 mod settings;
 mod shards;
 mod shell;
@@ -202,6 +203,9 @@ impl Node<'_> {
             blocking.answer_reads();
             self.gateway.send_invalidations();
             self.wake_held();
+            if self.group.store().shards().is_sharded() {
+                self.keep_published();
+            }
         }
     }
 
@@ -277,6 +281,7 @@ impl Node<'_> {
         self.blocking().recover_waits(old);
         self.gateway.blocked.streams.note_changes();
         self.gateway.watchers.tracking.invalidate_all();
+        self.skip_published();
         self.end_entry(true);
         self.gateway.sessions.close_where(Session::is_subscribed);
         let (attached, sessions) = (&mut self.gateway.attached, &mut self.gateway.sessions);

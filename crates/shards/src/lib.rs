@@ -41,6 +41,7 @@
 //! | `balancer`, `verdict` | the first shard's decisions, as pure functions of the reports |
 //! | `message` | the messages between shards |
 //! | [`common`] | the rules for the users, functions and settings that all shards share |
+//! | `broadcast/` | carries the messages of PUBLISH to the subscribers of other shards |
 //! | `state/` | the replicated state, and the steps that change it |
 //! | `roster`, `map` | the shards, and the last known owner of each slot |
 //! | `slots` | ranges and sets of slots |
@@ -51,6 +52,7 @@
 mod agent;
 mod balancer;
 pub mod common;
+mod broadcast;
 mod map;
 mod message;
 mod overview;
@@ -60,6 +62,7 @@ mod state;
 mod verdict;
 
 pub use agent::{Agent, Chunk, Host, Limits, Local, Output, Request, SlotSize};
+pub use broadcast::{Broadcast, Published};
 pub use map::SlotMap;
 pub use message::Figures;
 pub use overview::{Move, Overview, ShardView};

@@ -3,6 +3,7 @@
 use borsh::{BorshDeserialize, BorshSerialize};
 
 use crate::common::Note;
+use crate::broadcast::Packet;
 use crate::overview::Overview;
 use crate::roster::{Contact, ShardId};
 use crate::slots::SlotSet;
@@ -44,6 +45,8 @@ pub(crate) enum Body {
     /// From a leader to its own followers.
     Overview(Overview),
     Common(Note),
+    /// Between any two nodes of different shards.
+    Broadcast(Packet),
 }
 
 /// The facts that decide whether a group can be enrolled.

@@ -99,9 +99,11 @@ impl Sink for Gateway {
 
 impl Effects for Delivery<'_> {
     fn publish(&mut self, sharded: bool, channel: &[u8], message: &[u8]) -> i64 {
-        self.watchers
-            .pubsub
-            .publish(self.sessions, sharded, channel, message)
+        let pubsub = &mut self.watchers.pubsub;
+        if let Some(published) = pubsub.published.as_mut().filter(|_| !sharded) {
+            published.push(channel, message);
+        }
+        pubsub.publish(self.sessions, sharded, channel, message)
     }
 
     fn receivers(&self, sharded: bool, channel: &[u8]) -> i64 {
@@ -127,7 +129,8 @@ impl Effects for Delivery<'_> {
         }
         if self.notifications.selects(event) {
             for (channel, message) in self.notifications.messages(event, database, key) {
-                self.publish(false, &channel, &message);
+                // Other shards do not get these.
+                self.watchers.pubsub.publish(self.sessions, false, &channel, &message);
             }
         }
     }

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use kv::glob;
 use resp::{Encoder, Protocol};
-use shards::SlotSet;
+use shards::{Published, SlotSet};
 
 use crate::client::ClientId;
 use crate::session::{Session, Sessions};
@@ -27,6 +27,8 @@ pub(crate) struct PubSub {
     patterns: Listeners,
     shard_channels: Listeners,
     pub(crate) reported: Reported,
+    /// The messages of the current entry that other shards get too. `None` unless the cluster is sharded.
+    pub(crate) published: Option<Published>,
 }
 
 /// Subscribers by channel or pattern. The order is deterministic, because the simulator compares
@@ -72,6 +74,16 @@ impl PubSub {
         for topic in [Topic::Channel, Topic::Pattern, Topic::ShardChannel] {
             for name in std::mem::take(names_of(session, topic)) {
                 self.forget(topic, client, &name);
+            }
+        }
+    }
+
+    /// Disconnects the subscribers of channels and patterns, because they have missed messages.
+    pub(crate) fn disconnect_listeners(&mut self, sessions: &mut Sessions) {
+        for client in sessions.select(|session| session.subscription_count() > 0) {
+            if let Some(session) = sessions.find_mut(client).filter(|it| !it.is_sentinel_client()) {
+                self.remove_client(client, session);
+                sessions.close(client);
             }
         }
     }
@@ -137,6 +149,11 @@ impl PubSub {
         let matching = patterns.filter(|(pattern, _)| glob::matches(pattern, channel));
         let by_pattern: usize = matching.map(|(_, clients)| clients.len()).sum();
         (self.listener_count(Topic::Channel, channel) + by_pattern) as i64
+    }
+
+    /// Returns true if a client has subscribed to a channel or a pattern.
+    pub(crate) fn has_listeners(&self) -> bool {
+        !self.channels.is_empty() || !self.patterns.is_empty()
     }
 
     /// Returns the subscribed names in order.

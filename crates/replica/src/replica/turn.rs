@@ -26,6 +26,8 @@ impl Replica {
         output.clear();
         self.node().poll_deferred();
         self.resume();
+        // A series of long reads leaves no other gap.
+        self.run_broadcast();
         loop {
             self.node().run_runnable();
             self.hand_over();
@@ -38,8 +40,9 @@ impl Replica {
             self.run_reads();
             self.run_early_reads();
             self.node().refresh_copies();
-            let has_reported = self.node().report_subscribers();
             let has_steps = !self.is_within_entry() && self.node().run_agent();
+            self.run_broadcast();
+            let has_reported = self.node().report_subscribers();
             if !self.node().needs_another_round() && !has_reported && !has_steps {
                 break;
             }
@@ -84,6 +87,13 @@ impl Replica {
     /// Returns the time at which the replica needs a turn without input, in [`Now::mono_us`].
     pub fn next_turn_us(&self) -> Option<u64> {
         self.group.next_message_us()
+    }
+
+    /// Exchanges published messages with other shards, unless a reply may be half finished.
+    fn run_broadcast(&mut self) {
+        if !self.is_busy() {
+            self.node().run_broadcast();
+        }
     }
 
     /// Passes the gateway's requests, batches and reads to the group.

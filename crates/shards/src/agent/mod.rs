@@ -24,6 +24,7 @@ use std::collections::BTreeMap;
 
 use crate::LEVEL;
 use crate::common::Change;
+use crate::broadcast::Broadcast;
 use crate::message::{Addressee, Body, Introduction, Message};
 use crate::overview::{Overview, ShardView};
 use crate::roster::{Contact, ShardId};
@@ -106,6 +107,7 @@ pub struct Agent<C> {
     outbox: Outbox,
     requests: Requests,
     common: Common,
+    broadcast: Broadcast,
     leader: Option<Leader<C>>,
     /// The last overview of this shard's leader, and the time at which it came.
     overview: Option<(Overview, u64)>,
@@ -128,6 +130,7 @@ impl<C: Default> Agent<C> {
             outbox: Outbox::default(),
             requests: Requests::default(),
             common: Common::new(random),
+            broadcast: Broadcast::default(),
             leader: None,
             overview: None,
             waiting: BTreeMap::new(),
@@ -152,6 +155,18 @@ impl<C: Default> Agent<C> {
 
     pub fn take_outputs(&mut self) -> Vec<Output> {
         std::mem::take(&mut self.outbox.outputs)
+    }
+
+    /// Returns the node's exchange of published messages. [`Agent::poll`] does not run it.
+    pub fn broadcast(&mut self) -> &mut Broadcast {
+        &mut self.broadcast
+    }
+
+    /// Takes the messages that the [`Broadcast`] sends, each with its peer address.
+    pub fn take_broadcast(&mut self, host: &impl Host) -> impl Iterator<Item = (String, Vec<u8>)> {
+        let packets = self.broadcast.take_packets().into_iter();
+        let packets = packets.filter(|(address, _)| !address.is_empty());
+        packets.map(|(address, packet)| (address, outbox::encode(host, Body::Broadcast(packet))))
     }
 
     /// Returns the state of all shards, unless this shard's leader has been silent.
@@ -185,6 +200,14 @@ impl<C: Default> Agent<C> {
         let Ok(message) = borsh::from_slice::<Message>(bytes) else {
             return tracing::debug!("dropped a malformed message of another shard");
         };
+        if let Body::Broadcast(packet) = message.body {
+            let (state, sender) = (host.state(), message.sender);
+            if sender.cluster != 0 && sender.cluster == state.cluster() {
+                let from = (sender.identity, message.address);
+                self.broadcast.receive(state, from, packet, now_us);
+            }
+            return;
+        }
         self.polled_version = None;
         let turn = &mut Turn::new(host, now_us, &mut self.outbox);
         follow_term(&mut self.leader, turn);

@@ -70,6 +70,18 @@ impl Outbox {
         addresses: impl IntoIterator<Item = &'a str>,
         body: Body,
     ) {
+        let bytes = encode(host, body);
+        let addresses: Vec<&str> = addresses.into_iter().filter(|it| !it.is_empty()).collect();
+        let copies = std::iter::repeat_n(bytes, addresses.len());
+        for (address, bytes) in addresses.into_iter().zip(copies) {
+            let address = address.to_owned();
+            self.outputs.push(Output::Send { address, bytes });
+        }
+    }
+}
+
+/// Encodes a message of this node.
+pub(super) fn encode(host: &impl Host, body: Body) -> Vec<u8> {
         let state = host.state();
         let sender = Sender {
             cluster: state.cluster(),
@@ -78,16 +90,9 @@ impl Outbox {
             identity: state.identity(),
         };
         let address = host.address().to_owned();
-        let bytes = crate::encode(&Message {
+        crate::encode(&Message {
             sender,
             address,
             body,
-        });
-        let addresses: Vec<&str> = addresses.into_iter().filter(|it| !it.is_empty()).collect();
-        let copies = std::iter::repeat_n(bytes, addresses.len());
-        for (address, bytes) in addresses.into_iter().zip(copies) {
-            let address = address.to_owned();
-            self.outputs.push(Output::Send { address, bytes });
-        }
-    }
+        })
 }

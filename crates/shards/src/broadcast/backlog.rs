@@ -1,0 +1,119 @@
+//! The recent messages of a node's own shard. Every node keeps them, so a listener can resume at any.
+
+use std::collections::VecDeque;
+
+use super::wire::{Position, Published};
+
+/// The size of the messages that a node keeps for listeners.
+const KEPT_BYTES: usize = 16 << 20;
+
+/// The time for which the oldest entry may exceed that size. It may be one large message.
+const EXCESS_US: u64 = 10_000_000;
+
+/// The size of an [`Entry`] without its messages.
+const ENTRY_BYTES: usize = 64;
+
+/// The most bytes in one answer.
+const READ_BYTES_MAX: usize = 512 << 10;
+
+#[derive(Debug)]
+pub(super) struct Backlog {
+    /// The entries that have published something, from index `first` to just before `next`.
+    entries: VecDeque<Entry>,
+    first: u64,
+    next: u64,
+    bytes: usize,
+    /// The time at which the node last dropped or skipped a message.
+    dropped_us: Option<u64>,
+    /// The last entry with messages that the node has replayed at its start. Their age is unknown.
+    replayed: u64,
+}
+
+#[derive(Debug)]
+struct Entry {
+    index: u64,
+    applied_us: u64,
+    bytes: Box<[u8]>,
+}
+
+impl Entry {
+    fn size(&self) -> usize {
+        ENTRY_BYTES + self.bytes.len()
+    }
+}
+
+impl Backlog {
+    /// Begins after an entry. `dropped_us` is `None` if no earlier message concerns other shards.
+    pub(super) fn after(index: u64, dropped_us: Option<u64>) -> Backlog {
+        Backlog {
+            entries: VecDeque::new(),
+            first: index + 1,
+            next: index + 1,
+            bytes: 0,
+            dropped_us,
+            replayed: 0,
+        }
+    }
+
+    /// Adds the next entry of the log.
+    pub(super) fn push(&mut self, index: u64, published: Published, is_replay: bool, now_us: u64) {
+        self.next = index + 1;
+        if !published.0.is_empty() {
+            let entry = Entry {
+                index,
+                applied_us: now_us,
+                bytes: published.0.into(),
+            };
+            self.bytes += entry.size();
+            self.entries.push_back(entry);
+            if is_replay {
+                self.replayed = index;
+            }
+        }
+        while self.bytes > KEPT_BYTES
+            && let Some(oldest) = self.entries.front()
+            && (self.bytes - oldest.size() >= KEPT_BYTES || now_us >= oldest.applied_us + EXCESS_US)
+        {
+            self.bytes -= oldest.size();
+            (self.first, self.dropped_us) = (oldest.index + 1, Some(oldest.applied_us));
+            self.entries.pop_front();
+        }
+    }
+
+    pub(super) fn end(&self) -> Position {
+        Position::before(self.next)
+    }
+
+    /// Returns the position before the messages of the last `age_us`, as far as the node has them. Also
+    /// returns the age of the last message before that position.
+    pub(super) fn start(&self, age_us: u64, now_us: u64) -> (Position, u64) {
+        let age_of = |applied_us: u64| now_us.saturating_sub(applied_us);
+        let is_old = |it: &Entry| it.index <= self.replayed || age_of(it.applied_us) >= age_us;
+        let count = self.entries.partition_point(is_old);
+        let index = self.entries.get(count).map_or(self.next, |it| it.index);
+        let last_us = self.entries.range(..count).next_back();
+        let last_us = last_us.map(|it| it.applied_us).or(self.dropped_us);
+        (Position::before(index), last_us.map_or(u64::MAX, age_of))
+    }
+
+    /// Returns some bytes after a position, and their end. Returns `None` if the node has dropped any.
+    pub(super) fn read(&self, from: Position) -> Option<(Position, Vec<u8>)> {
+        if from.index < self.first {
+            return None;
+        }
+        let mut bytes = Vec::new();
+        let skipped = self.entries.partition_point(|it| it.index < from.index);
+        for entry in self.entries.range(skipped..) {
+            let index = entry.index;
+            let start = if index == from.index { from.offset } else { 0 };
+            let rest = entry.bytes.get(usize::try_from(start).ok()?..)?;
+            let count = rest.len().min(READ_BYTES_MAX - bytes.len());
+            bytes.extend_from_slice(&rest[..count]);
+            if count < rest.len() {
+                let offset = start + count as u64;
+                return Some((Position { index, offset }, bytes));
+            }
+        }
+        Some((self.end(), bytes))
+    }
+}

@@ -1,0 +1,184 @@
+//! Follows the messages of all other shards, for the subscribers of one node.
+
+use std::collections::BTreeMap;
+
+use crate::roster::{Contact, ShardId, Status};
+use crate::state::State;
+
+use super::wire::{Answer, Packet, Position, Published, Question};
+
+/// The longest time for which the first subscription waits for a silent shard.
+const START_US_MAX: u64 = 500_000;
+
+/// The time after which another node is asked: for a start or after a refusal, and for the next bytes.
+const ASK_SOON_US: u64 = 150_000;
+pub(super) const ASK_AGAIN_US: u64 = 1_000_000;
+
+/// The messages are lost if nodes refuse for this long, or if a removed shard is silent for this long.
+const LOST_US: u64 = 3_000_000;
+
+#[derive(Debug)]
+pub(super) struct Listener {
+    /// The time of the first subscription.
+    began_us: u64,
+    /// The time from which subscriptions are confirmed. Every later message must arrive.
+    ready_us: u64,
+    streams: BTreeMap<ShardId, Stream>,
+}
+
+/// The listener's progress in one life of a shard.
+#[derive(Debug)]
+struct Stream {
+    identity: u64,
+    /// The end of the received bytes. `None` until a node has named a start.
+    position: Option<Position>,
+    undelivered: Published,
+    /// The peer address of the node that was asked or has answered last.
+    address: String,
+    is_answered: bool,
+    /// The time of the next question.
+    ask_us: u64,
+    answered_us: u64,
+    /// The times of the first and the last refusal since that answer.
+    refused_us: Option<(u64, u64)>,
+    has_ended: bool,
+}
+
+impl Listener {
+    pub(super) fn new(began_us: u64) -> Listener {
+        Listener {
+            began_us,
+            ready_us: began_us + START_US_MAX,
+            streams: BTreeMap::new(),
+        }
+    }
+
+    /// Takes an answer from the node at `address`. Repeated and outdated answers have no effect.
+    pub(super) fn receive(&mut self, identity: u64, address: String, answer: Answer, now_us: u64) {
+        let Some(stream) = self.streams.values_mut().find(|it| it.identity == identity) else {
+            return;
+        };
+        match answer {
+            Answer::Start {
+                token,
+                position,
+                age_us,
+            } if token == self.began_us && stream.position.is_none() => {
+                // The skipped messages must be older than the first confirmation. The answer's own
+                // delay only makes them older, so no two clocks are compared.
+                match age_us >= now_us.saturating_sub(self.ready_us) {
+                    true => stream.advance(position, address, now_us),
+                    false => stream.note_refusal(now_us),
+                }
+            }
+            Answer::Bytes {
+                from,
+                to,
+                bytes,
+                is_last,
+            } if stream.position == Some(from) && (to > from || address == stream.address) => {
+                stream.undelivered.0.extend(bytes);
+                stream.has_ended = is_last;
+                stream.advance(to, address, now_us);
+            }
+            Answer::Missing(from) if stream.position == Some(from) => stream.note_refusal(now_us),
+            _ => {}
+        }
+    }
+
+    pub(super) fn deliver(&mut self, mut deliver: impl FnMut(&[u8], &[u8])) {
+        for stream in self.streams.values_mut() {
+            stream.undelivered.drain(&mut deliver);
+        }
+    }
+
+    /// Follows the roster, and asks the questions that are due. Returns a shard whose messages are lost.
+    pub(super) fn poll(
+        &mut self,
+        state: &State,
+        now_us: u64,
+        outbox: &mut Vec<(String, Packet)>,
+    ) -> Option<ShardId> {
+        let roster = state.roster();
+        for (number, shard) in roster.shards() {
+            if Some(number) != state.number() && shard.identity != 0 {
+                let new = || Stream::new(shard.identity, &shard.contact, now_us);
+                self.streams.entry(number).or_insert_with(new);
+            }
+        }
+        let is_removed = |number| roster.status(number) == Some(Status::Removed);
+        self.streams
+            .retain(|number, it| !(it.has_ended && is_removed(*number)));
+        for (&number, stream) in &mut self.streams {
+            let shard = roster.get(number);
+            let Some(shard) = shard.filter(|it| it.identity == stream.identity) else {
+                return Some(number);
+            };
+            let is_gone = shard.status == Status::Removed && now_us >= stream.answered_us + LOST_US;
+            let is_refused = |(first_us, last_us)| last_us >= first_us + LOST_US;
+            if is_gone || stream.refused_us.is_some_and(is_refused) {
+                return Some(number);
+            }
+            if now_us >= stream.ask_us {
+                outbox.push(stream.ask(&shard.contact, self.began_us, now_us));
+            }
+        }
+        if self.streams.values().all(|it| it.position.is_some()) {
+            self.ready_us = self.ready_us.min(now_us);
+        }
+        None
+    }
+
+    /// Returns true if subscriptions may be confirmed.
+    pub(super) fn is_ready(&self, now_us: u64) -> bool {
+        now_us >= self.ready_us
+    }
+}
+
+impl Stream {
+    /// Begins at the leader, which has the newest messages first.
+    fn new(identity: u64, contact: &Contact, now_us: u64) -> Stream {
+        let leader = contact.leader().map(|it| it.peer_address.clone());
+        Stream {
+            identity,
+            position: None,
+            undelivered: Published::default(),
+            address: leader.unwrap_or_default(),
+            is_answered: true,
+            ask_us: now_us,
+            answered_us: now_us,
+            refused_us: None,
+            has_ended: false,
+        }
+    }
+
+    fn advance(&mut self, position: Position, address: String, now_us: u64) {
+        (self.position, self.address) = (Some(position), address);
+        (self.is_answered, self.refused_us) = (true, None);
+        (self.ask_us, self.answered_us) = (now_us, now_us);
+    }
+
+    fn note_refusal(&mut self, now_us: u64) {
+        let first_us = self.refused_us.map_or(now_us, |(first_us, _)| first_us);
+        self.refused_us = Some((first_us, now_us));
+        self.ask_us = self.ask_us.min(now_us + ASK_SOON_US);
+    }
+
+    /// Returns the next question. It goes to the next member if the last one has not helped.
+    fn ask(&mut self, contact: &Contact, began_us: u64, now_us: u64) -> (String, Packet) {
+        if !std::mem::take(&mut self.is_answered) {
+            let addresses = || contact.members.iter().map(|it| &it.peer_address);
+            let next = addresses().skip_while(|it| **it != self.address).nth(1);
+            self.address = next.or(addresses().next()).cloned().unwrap_or_default();
+        }
+        let (token, age_us) = (began_us, now_us.saturating_sub(began_us));
+        let (question, patience_us) = match self.position {
+            Some(position) => (Question::Next(position), ASK_AGAIN_US),
+            None => (Question::Start { token, age_us }, ASK_SOON_US),
+        };
+        self.ask_us = now_us + patience_us;
+        let identity = self.identity;
+        let packet = Packet::Question { identity, question };
+        (self.address.clone(), packet)
+    }
+}

@@ -1,0 +1,185 @@
+//! Carries the messages of PUBLISH to the subscribers of other shards.
+//!
+//! A message is an entry of its publisher's shard. All nodes of that shard apply the same messages, so
+//! these form one stream, in which a position of the log names a place. A node with subscribers has a
+//! *listener*. It asks one node of each other shard for the bytes after its position. That node answers
+//! as soon as it has some. Without an answer, the listener asks the next node. So links may lose, repeat
+//! and reorder packets, and a node without subscribers sends and gets none.
+//!
+//! A subscription is confirmed once the listener has a position in each shard. It does not wait long
+//! for a silent shard. The listener later asks that shard for all messages since the subscription, and
+//! does the same for a new shard. If no node has the messages any more, the subscribers are disconnected.
+//! So a message can be late, but it is never left out silently.
+
+mod backlog;
+mod listener;
+mod wire;
+
+use std::collections::BTreeMap;
+
+use crate::state::{Standing, State};
+
+use self::backlog::Backlog;
+use self::listener::{ASK_AGAIN_US, Listener};
+use self::wire::{Answer, Question};
+
+pub(crate) use self::wire::Packet;
+pub use self::wire::Published;
+
+/// The time after which a question is answered even without a message.
+const HELD_US_MAX: u64 = ASK_AGAIN_US / 2;
+
+/// The most listeners that one node serves. Others go on to the next node.
+const QUESTIONS_MAX: usize = 4_096;
+
+/// A node's part in the exchange of published messages. Nothing in it is replicated.
+#[derive(Debug, Default)]
+pub struct Broadcast {
+    /// `None` until an entry has ended.
+    backlog: Option<Backlog>,
+    /// False while the node replays its log after a start.
+    has_caught_up: bool,
+    /// The open question of each listener, by its peer address, with the time of its arrival.
+    questions: BTreeMap<String, (Question, u64)>,
+    /// The time at which one of them may have an answer.
+    answer_us: u64,
+    listener: Option<Listener>,
+    outbox: Vec<(String, Packet)>,
+}
+
+impl Broadcast {
+    /// Takes the messages of an entry of a sharded cluster. `None` stands for the unknown messages of all
+    /// entries up to this one: after a start, a snapshot, or the entry that shards the cluster.
+    pub fn end_entry(
+        &mut self,
+        state: &State,
+        index: u64,
+        published: Option<Published>,
+        now_us: u64,
+    ) {
+        match (&mut self.backlog, published) {
+            _ if state.cluster() == 0 => self.backlog = Some(Backlog::after(index, None)),
+            (Some(backlog), Some(published)) => {
+                if !published.0.is_empty() {
+                    self.answer_us = 0;
+                }
+                backlog.push(index, published, !self.has_caught_up, now_us);
+            }
+            _ => self.backlog = Some(Backlog::after(index, Some(now_us))),
+        }
+    }
+
+    /// Notes subscribers that were confirmed before the cluster was sharded.
+    pub fn inherit_subscribers(&mut self) {
+        self.listener.get_or_insert_with(|| Listener::new(0));
+    }
+
+    /// Answers the listeners of other shards. `is_current` is true if this node knows a leader, and
+    /// has applied the committed entries.
+    pub fn serve(&mut self, state: &State, is_current: bool, now_us: u64) {
+        self.has_caught_up |= is_current;
+        let Some(backlog) = self.backlog.as_ref().filter(|_| now_us >= self.answer_us) else {
+            return;
+        };
+        self.answer_us = u64::MAX;
+        self.questions.retain(|address, (question, asked_us)| {
+            let due_us = *asked_us + HELD_US_MAX;
+            let is_due = now_us >= due_us;
+            // A node that is cut off stays silent, so that the listener tries another.
+            let answer = answer(backlog, state, *question, now_us).filter(|answer| match answer {
+                Answer::Bytes { bytes, .. } if bytes.is_empty() => is_due && is_current,
+                Answer::Start { .. } => is_current,
+                Answer::Bytes { .. } | Answer::Missing(_) => true,
+            });
+            let stays = answer.is_none() && !is_due;
+            if stays {
+                self.answer_us = self.answer_us.min(due_us);
+            }
+            let packet = answer.map(|answer| (address.clone(), Packet::Answer(answer)));
+            self.outbox.extend(packet);
+            stays
+        });
+    }
+
+    /// Passes each received message to `deliver` with its channel, and asks for more. Call it in each
+    /// turn while the node has subscribers. Returns false if they must be disconnected.
+    #[must_use]
+    pub fn listen(&mut self, state: &State, now_us: u64, deliver: impl FnMut(&[u8], &[u8])) -> bool {
+        let is_member = state.cluster() != 0 && state.standing() != Standing::Retired;
+        let listener = self.listener.get_or_insert_with(|| Listener::new(now_us));
+        listener.deliver(deliver);
+        if is_member {
+            let Some(shard) = listener.poll(state, now_us, &mut self.outbox) else {
+                return true;
+            };
+            tracing::warn!("disconnecting the subscribers, which miss messages of shard {shard}");
+        }
+        self.stop_listening();
+        false
+    }
+
+    /// Notes that the node has no subscribers.
+    pub fn stop_listening(&mut self) {
+        self.listener = None;
+    }
+
+    /// Returns true if subscriptions may be confirmed: each later message arrives, or its loss is noticed.
+    pub fn is_listening(&self, now_us: u64) -> bool {
+        self.listener.as_ref().is_some_and(|it| it.is_ready(now_us))
+    }
+
+    /// Takes a packet from the node at `address`, whose shard of this cluster has the identity `from`.
+    pub(crate) fn receive(
+        &mut self,
+        state: &State,
+        (from, address): (u64, String),
+        packet: Packet,
+        now_us: u64,
+    ) {
+        match (packet, &mut self.listener) {
+            (Packet::Question { identity, question }, _) if identity == state.identity() => {
+                let is_outdated = match (self.questions.get(&address), question) {
+                    (Some((Question::Next(open), _)), Question::Next(new)) => new <= *open,
+                    _ => false,
+                };
+                if !is_outdated && self.questions.len() < QUESTIONS_MAX {
+                    self.questions.insert(address, (question, now_us));
+                    self.answer_us = 0;
+                }
+            }
+            (Packet::Answer(answer), Some(listener)) => {
+                listener.receive(from, address, answer, now_us);
+            }
+            _ => {}
+        }
+    }
+
+    /// Takes the packets to send, each with its peer address.
+    pub(crate) fn take_packets(&mut self) -> Vec<(String, Packet)> {
+        std::mem::take(&mut self.outbox)
+    }
+}
+
+/// Returns `None` if the listener is ahead of this node.
+fn answer(backlog: &Backlog, state: &State, question: Question, now_us: u64) -> Option<Answer> {
+    Some(match question {
+        Question::Start { token, age_us } => {
+            let (position, age_us) = backlog.start(age_us, now_us);
+            Answer::Start {
+                token,
+                position,
+                age_us,
+            }
+        }
+        Question::Next(from) if from > backlog.end() => return None,
+        Question::Next(from) => match backlog.read(from) {
+            Some((to, bytes)) => Answer::Bytes {
+                from,
+                to,
+                bytes,
+                is_last: state.standing() == Standing::Retired && to == backlog.end(),
+            },
+            None => Answer::Missing(from),
+        },
+    })
+}
