@@ -152,6 +152,10 @@ impl Host for GroupHost<'_> {
         self.0.store().measure_slot(slot, bytes_max)
     }
 
+    fn feeds(&self) -> Vec<u8> {
+        self.0.store().encode_feeds()
+    }
+
     fn next_chunk(&self, copy: &mut RangeCopy, range: SlotRange, bytes_max: usize) -> Chunk {
         self.0.store().next_chunk(copy, range, bytes_max)
     }

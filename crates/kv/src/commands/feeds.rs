@@ -2,10 +2,10 @@
 
 use resp::Encoder;
 
-use crate::data::{Expiry, KeyEvent, Stream, Value, Variant as _};
+use crate::data::{Expiry, KeyEvent, Stream, Value, Variant as _, key_slot};
 use crate::runtime::{FEEDS_MAX, Feed, State, WriteContext};
 use crate::syntax::or_reply;
-use crate::system::{FeedDefinition, tables};
+use crate::system::{FeedDefinition, SourceFeed, tables, tagged_stream};
 
 /// The longest name of a feed. Every write is compared with the names.
 const NAME_BYTES_MAX: usize = 1 << 10;
@@ -56,8 +56,14 @@ pub(crate) fn feed(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enc
 
 fn create(context: &mut WriteContext<'_>, name: &[u8], options: &[&[u8]], out: &mut Encoder<'_>) {
     let parsed = FeedDefinition::parse(context.database_number(), options);
-    let (definition, replaces) = or_reply!(out, parsed);
-    match context.state().feeds().named(name).map(Feed::definition) {
+    let (mut definition, replaces) = or_reply!(out, parsed);
+    let old = context.state().feeds().find(name);
+    let (stream, is_tagged) = match old {
+        Some(old) => (old.name().to_vec(), old.definition().is_tagged),
+        None => or_reply!(out, new_stream(context.state(), definition.database, name)),
+    };
+    definition.is_tagged = is_tagged;
+    match old.map(Feed::definition) {
         Some(old) if *old == definition => return out.ok(),
         Some(old) if old.database != definition.database => {
             return out.error(format!(
@@ -72,20 +78,68 @@ fn create(context: &mut WriteContext<'_>, name: &[u8], options: &[&[u8]], out: &
             );
         }
         Some(_) => {}
-        None => or_reply!(out, check_new(context.state(), name)),
+        None => or_reply!(out, check_new(context.state(), name, &stream)),
     }
-    context.put(&tables::FEEDS, name, &definition);
-    context.state_mut().reload_feeds();
-    if !context.exists(name) {
-        let (event, stream) = (KeyEvent::Stream("feed-create"), Stream::default());
-        context.set(event, name, Value::from(stream), Expiry::Clear);
-    }
+    define(context, &stream, &definition);
     out.ok();
 }
 
-fn check_new(state: &State, name: &[u8]) -> Result<(), String> {
+/// Creates the feeds that a range's source has and this shard lacks, so that they go on covering its keys.
+pub(crate) fn adopt_feeds(context: &mut WriteContext<'_>, sources: &[SourceFeed]) {
+    // A restored shard may remember feeds whose streams have left it.
+    let (feeds, slots) = (context.state().feeds(), context.state().shards().slots());
+    let streams = feeds.all().iter().filter(|it| it.definition().database == 0);
+    let gone = streams.filter(|it| !slots.contains(key_slot(it.name())));
+    for stream in Vec::from_iter(gone.map(|it| it.name().to_vec())) {
+        delete(context, &stream);
+    }
+    for source in sources {
+        let (state, name) = (context.state(), source.name());
+        let Some(home) = state.shards().home().filter(|_| state.feeds().find(name).is_none()) else {
+            continue;
+        };
+        // The stream of a removed shard may have come with the home slot. The feed then continues it.
+        let stream = tagged_stream(name, home);
+        let known = context.entry(&stream);
+        let is_free = known.is_none_or(|it| Stream::of(&it.value).is_some() && it.expire_at().is_none());
+        if is_free && state.feeds().all().len() < FEEDS_MAX {
+            let mut definition = source.definition.clone();
+            (definition.database, definition.is_tagged) = (0, true);
+            define(context, &stream, &definition);
+        } else {
+            tracing::warn!(
+                "this shard lacks the feed '{}', because it has {FEEDS_MAX} feeds or the key '{}' is taken",
+                name.escape_ascii(),
+                stream.escape_ascii()
+            );
+        }
+    }
+}
+
+/// Returns the key of a new feed's stream, and true if it has a tag. A shard's home slot never moves away.
+fn new_stream(state: &State, database: u8, name: &[u8]) -> Result<(Vec<u8>, bool), &'static str> {
+    match state.shards().home() {
+        _ if database != 0 || !state.shards().is_sharded() => Ok((name.to_vec(), false)),
+        Some(home) => Ok((tagged_stream(name, home), true)),
+        None => Err(
+            "ERR this shard has no slot, so no feed was created; \
+             it gets the feeds of the other shards with their slots",
+        ),
+    }
+}
+
+fn define(context: &mut WriteContext<'_>, stream: &[u8], definition: &FeedDefinition) {
+    context.put(&tables::FEEDS, stream, definition);
+    context.state_mut().reload_feeds();
+    if !context.exists(stream) {
+        let (event, value) = (KeyEvent::Stream("feed-create"), Stream::default());
+        context.set(event, stream, Value::from(value), Expiry::Clear);
+    }
+}
+
+fn check_new(state: &State, name: &[u8], stream: &[u8]) -> Result<(), String> {
     let mut databases = state.numbered().iter();
-    if let Some(number) = databases.position(|database| database.raw(name).is_some()) {
+    if let Some(number) = databases.position(|database| database.raw(stream).is_some()) {
         Err(format!(
             "BUSYKEY a key of this name exists in database {number}, so no feed was created; \
              delete the key, or choose another name"
@@ -108,13 +162,13 @@ fn check_new(state: &State, name: &[u8]) -> Result<(), String> {
 
 /// Returns true if the feed existed.
 fn delete(context: &mut WriteContext<'_>, name: &[u8]) -> bool {
-    let Some(feed) = context.state().feeds().named(name) else {
+    let Some(feed) = context.state().feeds().find(name) else {
         return false;
     };
     // The name is still reserved, so no other feed reports this removal.
-    let database = feed.definition().database;
-    context.in_database(database).remove(KeyEvent::DEL, name);
-    context.delete(&tables::FEEDS, name);
+    let (database, stream) = (feed.definition().database, feed.name().to_vec());
+    context.in_database(database).remove(KeyEvent::DEL, &stream);
+    context.delete(&tables::FEEDS, &stream[..]);
     context.state_mut().reload_feeds();
     true
 }

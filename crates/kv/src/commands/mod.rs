@@ -57,6 +57,7 @@ use crate::runtime::{CommandId, CommandSpec, CommandTable};
 use crate::types::{bitmap, geo, hash, hyperloglog, json, list, set, stream, string, zset};
 
 pub use self::common::{SHARD_COMMON, changes_common_state};
+pub(crate) use self::feeds::adopt_feeds;
 pub use self::migrate::{MIGRATE_DELETE, MIGRATE_READ};
 pub use self::rows::quorate::SHARD_STEP;
 pub use self::rows::sources::{REPORT, STEP};

@@ -4,7 +4,7 @@ use super::DATABASE_COUNT;
 use super::fields::{Fields, push_bytes};
 use super::notifications::Notifications;
 use super::table::TableValue;
-use crate::data::{KeyEvent, NewValue, StringValue};
+use crate::data::{KeyEvent, NewValue, StringValue, key_slot};
 use crate::syntax::{glob, parse_integer, parse_size};
 use crate::work::meter;
 
@@ -21,6 +21,9 @@ const VALUE_BYTES_MAX: u64 = 1 << 20;
 /// The letters of `notify-keyspace-events` that name changes.
 const EVENT_LETTERS: &[u8] = b"Ag$lshzxetd";
 
+/// The flag for [`FeedDefinition::is_tagged`], in the byte of the database.
+const TAGGED: u8 = 0x80;
+
 const SYNTAX: &str = "ERR syntax error, no feed was changed; QUORATE FEED HELP lists the options";
 const PATTERNS: &str =
     "ERR a feed has at most 16 patterns, of 1024 bytes together; no feed was changed";
@@ -34,6 +37,8 @@ const VALUES: &str = "ERR VALUES takes a size from 1 to 1mb; no feed was changed
 pub(crate) struct FeedDefinition {
     /// The database of the feed's stream. The feed covers all databases.
     pub(crate) database: u8,
+    /// True if the stream's key is the feed's name with a hash tag for its shard.
+    pub(crate) is_tagged: bool,
     /// Sorted and distinct. Without patterns, the feed covers all keys.
     patterns: Vec<Vec<u8>>,
     /// `None` selects all events.
@@ -75,6 +80,16 @@ impl FeedDefinition {
         Ok((FeedDefinition { database, ..feed }, replaces))
     }
 
+    /// Returns the name of the feed whose stream has this key.
+    pub(crate) fn name_of<'a>(&self, stream: &'a [u8]) -> &'a [u8] {
+        let name = match stream {
+            _ if !self.is_tagged => None,
+            [b'{', ..] => stream.splitn(2, |byte| *byte == b'}').nth(1),
+            _ => stream.split(|byte| *byte == b'{').next(),
+        };
+        name.unwrap_or(stream)
+    }
+
     /// Returns the patterns. Without any, that is `*`.
     pub(crate) fn patterns(&self) -> impl Iterator<Item = &[u8]> {
         let all = self.patterns.is_empty().then_some(&b"*"[..]);
@@ -111,9 +126,27 @@ impl FeedDefinition {
         Ok(())
     }
 
+    fn encode_fields(&self) -> Vec<u8> {
+        let numbers = [
+            self.events.map_or(0, |events| events.bits),
+            self.length_max,
+            self.age_seconds_max,
+            self.bytes_max,
+            self.value_bytes_max,
+        ];
+        let mut bytes = vec![self.database | (u8::from(self.is_tagged) * TAGGED)];
+        bytes.extend(numbers.iter().flat_map(|number| number.to_le_bytes()));
+        for pattern in &self.patterns {
+            push_bytes(&mut bytes, pattern);
+        }
+        bytes
+    }
+
     fn decode_fields(mut fields: Fields<'_>) -> Option<Self> {
+        let place = fields.u8()?;
         let mut feed = FeedDefinition {
-            database: fields.u8().filter(|number| *number < DATABASE_COUNT)?,
+            database: Some(place & !TAGGED).filter(|number| *number < DATABASE_COUNT)?,
+            is_tagged: place & TAGGED != 0,
             patterns: Vec::new(),
             events: Some(Notifications {
                 bits: fields.u64()?,
@@ -131,7 +164,7 @@ impl FeedDefinition {
     }
 }
 
-/// `u8 database | u64 events | u64 length | u64 age | u64 bytes | u64 value bytes | patterns`
+/// `u8 database and flag | u64 events | u64 length | u64 age | u64 bytes | u64 value bytes | patterns`
 impl TableValue for FeedDefinition {
     type Owned = FeedDefinition;
 
@@ -140,19 +173,54 @@ impl TableValue for FeedDefinition {
     }
 
     fn encode(&self, store: impl FnOnce(NewValue<'_>)) {
-        let numbers = [
-            self.events.map_or(0, |events| events.bits),
-            self.length_max,
-            self.age_seconds_max,
-            self.bytes_max,
-            self.value_bytes_max,
-        ];
-        let mut bytes = vec![self.database];
-        bytes.extend(numbers.iter().flat_map(|number| number.to_le_bytes()));
-        for pattern in &self.patterns {
-            push_bytes(&mut bytes, pattern);
+        store(self.encode_fields()[..].into());
+    }
+}
+
+/// Returns the key for a feed's stream in a slot. The hash tag follows the name if it can, so that access
+/// rules for a prefix cover the key.
+pub(crate) fn tagged_stream(name: &[u8], slot: u16) -> Vec<u8> {
+    let mut digits = itoa::Buffer::new();
+    // Every slot has a number of at most six digits.
+    let number = (0..u32::MAX).find(|it| key_slot(digits.format(*it).as_bytes()) == slot);
+    let tag = format!("{{{}}}", number.unwrap_or(0));
+    match name.contains(&b'{') {
+        true => [tag.as_bytes(), name].concat(),
+        false => [name, tag.as_bytes()].concat(),
+    }
+}
+
+/// A feed of the shard that a range comes from.
+#[derive(Debug)]
+pub(crate) struct SourceFeed {
+    pub(crate) stream: Vec<u8>,
+    /// The stream's last id, as text. No later entry concerns the range.
+    pub(crate) last_id: Vec<u8>,
+    pub(crate) definition: FeedDefinition,
+}
+
+impl SourceFeed {
+    pub(crate) fn name(&self) -> &[u8] {
+        self.definition.name_of(&self.stream)
+    }
+
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
+        for field in [&self.stream, &self.last_id, &self.definition.encode_fields()] {
+            push_bytes(out, field);
         }
-        store(bytes[..].into());
+    }
+
+    /// Decodes a series of feeds, up to the first malformed one.
+    pub(crate) fn decode_all(bytes: &[u8]) -> Vec<SourceFeed> {
+        let mut fields = Fields(bytes);
+        let next = || {
+            Some(SourceFeed {
+                stream: fields.bytes()?.to_vec(),
+                last_id: fields.bytes()?.to_vec(),
+                definition: FeedDefinition::decode_fields(Fields(fields.bytes()?))?,
+            })
+        };
+        std::iter::from_fn(next).collect()
     }
 }
 

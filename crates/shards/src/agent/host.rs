@@ -26,6 +26,11 @@ pub trait Host {
     /// Measures a slot of database 0. It may stop counting once the slot exceeds `bytes_max`.
     fn measure(&self, slot: u16, bytes_max: u64) -> SlotSize;
 
+    /// Encodes the shard's change feeds with their last ids, for the target of a departed range.
+    fn feeds(&self) -> Vec<u8> {
+        Vec::new()
+    }
+
     /// Continues a *round* over the keys of the outgoing range, or begins the next.
     ///
     /// A round encodes every difference between those keys and `copy`, and records it there. The keys are in

@@ -174,6 +174,7 @@ impl<C: Default> Source<C> {
                 digest,
                 epoch,
                 departed_ms,
+                feeds: turn.host.feeds(),
             };
             self.push(turn, peers, open);
             self.phase = Phase::Sent;

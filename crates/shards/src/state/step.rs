@@ -67,6 +67,17 @@ impl Step {
         crate::encode(self)
     }
 
+    /// Returns the change feeds that come with the [`Effect::Open`] of this step.
+    pub fn feeds(&self) -> &[u8] {
+        match self {
+            Step::Piece(Piece {
+                content: Content::Open { feeds, .. },
+                ..
+            }) => feeds,
+            _ => &[],
+        }
+    }
+
     /// Returns `None` if the bytes are malformed.
     pub fn decode(bytes: &[u8]) -> Option<Step> {
         borsh::from_slice(bytes).ok()
@@ -124,6 +135,8 @@ pub enum Content {
         digest: Digest,
         epoch: u64,
         departed_ms: u64,
+        /// The source's change feeds: see [`Host::feeds`](crate::Host::feeds).
+        feeds: Vec<u8>,
     },
 }
 

@@ -87,6 +87,7 @@ impl State {
         let [mut database, mut position, mut number] = [itoa::Buffer::new(); 3];
         let database = database.format(change.database.map_or(-1, i16::from));
         let end: &[u8] = if feed.staged_count == 0 { b"1" } else { b"0" };
+        let slots;
         let mut fields = SmallVec::<[&[u8]; 16]>::from_slice(&[
             b"key",
             &change.key,
@@ -103,6 +104,14 @@ impl State {
         match &change.after {
             After::Swapped(other) => {
                 fields.extend_from_slice(&[b"with", number.format(*other).as_bytes()]);
+            }
+            After::Arrived(arrival) => {
+                slots = arrival.0.to_string();
+                fields.extend_from_slice(&[b"slots", slots.as_bytes()]);
+                if let Some(source) = &arrival.1 {
+                    let (stream, id) = (&source.stream[..], &source.last_id[..]);
+                    fields.extend_from_slice(&[b"from", stream, b"from-id", id]);
+                }
             }
             After::Absent if value_bytes_max > 0 => fields.extend_from_slice(&[b"type", b"none"]),
             After::Present(content) if value_bytes_max > 0 => {

@@ -106,6 +106,12 @@ impl Feeds {
         self.list.iter().find(|feed| *feed.name == *key)
     }
 
+    /// Returns the feed that has this name, or whose stream has this key. The two differ only on a shard.
+    pub(crate) fn find(&self, name: &[u8]) -> Option<&Feed> {
+        let has_name = |feed: &&Feed| feed.definition.name_of(&feed.name) == name;
+        self.named(name).or_else(|| self.list.iter().find(has_name))
+    }
+
     /// Returns the names of the streams in one database.
     pub(super) fn names_in(&self, database: u8) -> impl Iterator<Item = &Key> {
         let feeds = self.list.iter();

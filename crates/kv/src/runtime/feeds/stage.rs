@@ -1,9 +1,11 @@
 //! Notes the changes of the running unit, and charges for the entries that they will become.
 
+use shards::SlotRange;
+
 use super::{FeedSet, Feeds, members};
 use crate::data::{Entry, Key, KeyEvent, StringValue, Value};
 use crate::runtime::{Estimate, State};
-use crate::system::SYSTEM_DATABASE;
+use crate::system::{SYSTEM_DATABASE, SourceFeed};
 use crate::work::{Meter, STORED_BYTES_PER_STEP, meter};
 
 /// The steps and the bytes of one entry, apart from its key and its value.
@@ -37,6 +39,8 @@ pub(super) enum After {
     Unknown,
     /// The database has changed places with this one.
     Swapped(u8),
+    /// These slots have arrived. Their earlier changes are in a feed of another shard, if that has one.
+    Arrived(Box<(SlotRange, Option<SourceFeed>)>),
     Absent,
     Present(Content),
 }
@@ -149,6 +153,23 @@ impl State {
         });
         self.work.finish_write(steps);
         (steps / STEPS_PER_KEY) as usize
+    }
+
+    /// Stages an entry for each feed that names a range, and the feed of that name at the range's source.
+    pub(crate) fn stage_arrival(&mut self, range: SlotRange, mut sources: Vec<SourceFeed>) {
+        for place in 0..self.feeds.list.len() {
+            let feed = &self.feeds.list[place];
+            let name = feed.definition.name_of(&feed.name);
+            let source = sources.iter().position(|it| it.name() == name);
+            let source = source.map(|at| sources.remove(at));
+            self.feeds.stage(Staged {
+                feeds: 1 << place,
+                event: "arrived",
+                database: Some(0),
+                key: Key::new(b""),
+                after: After::Arrived(Box::new((range, source))),
+            });
+        }
     }
 
     pub(in crate::runtime) fn stage_database_change(&mut self, change: DatabaseChange) {

@@ -7,10 +7,12 @@
 //! | module | job |
 //! |---|---|
 //! | `copy` | finds the changes of a range at its source |
+//! | `feeds` | change feeds, which follow the slots |
 //! | `patch` | their encoding, and its reader at the target |
 //! | `waits` | blocked clients and their elements |
 
 mod copy;
+mod feeds;
 mod patch;
 mod waits;
 
@@ -33,6 +35,8 @@ pub(super) struct Transit {
     reader: Option<Reader>,
     /// The work that is left of the current step, last first.
     chores: Vec<Chore>,
+    /// The change feeds that have come with the current step.
+    feeds: Vec<u8>,
 }
 
 /// Work on many keys. It pauses when the turn is used up.
@@ -42,6 +46,8 @@ enum Chore {
     Hide(SlotRange),
     /// Moves a range from the transit database to database 0.
     Show(SlotRange),
+    /// Notes an arrived range in the change feeds.
+    Feed(SlotRange),
     /// Empties the transit database.
     Discard,
 }
@@ -117,6 +123,7 @@ impl Store {
                 hash: transit.sum(),
             },
         };
+        self.transit.feeds = step.feeds().to_vec();
         let effect = self.state.change_shards(|state| state.apply(step, &facts));
         self.adapt_waits(&effect, effects);
         let mut chores = Vec::new();
@@ -126,7 +133,7 @@ impl Store {
             Effect::Discard | Effect::Retire => chores.push(Chore::Discard),
             Effect::Patch(bytes) => self.apply_patch(&bytes),
             Effect::Depart(range) => chores.push(Chore::Hide(range)),
-            Effect::Open(range) => chores.extend([Chore::Show(range), Chore::Discard]),
+            Effect::Open(range) => chores.extend([Chore::Show(range), Chore::Feed(range), Chore::Discard]),
             Effect::Grant { lost, reclaimed } => {
                 chores.extend(reclaimed.ranges().iter().copied().map(Chore::Show));
                 chores.extend(lost.ranges().iter().copied().map(Chore::Hide));
@@ -144,6 +151,11 @@ impl Store {
             let is_done = match chore {
                 Chore::Hide(range) => self.move_keys(range, 0, TRANSIT_DATABASE),
                 Chore::Show(range) => self.move_keys(range, TRANSIT_DATABASE, 0),
+                Chore::Feed(range) => {
+                    let feeds = std::mem::take(&mut self.transit.feeds);
+                    self.continue_feeds(range, &feeds, effects);
+                    true
+                }
                 Chore::Discard => {
                     self.state.database_mut(TRANSIT_DATABASE).clear();
                     self.state.set_record(&tables::ARRIVING, &(), None);

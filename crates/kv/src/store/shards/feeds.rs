@@ -1,0 +1,47 @@
+//! Carries change feeds along with the slots that they cover.
+//!
+//! Each shard has its own feeds, with streams in its home slot. The piece that opens a range lists the feeds
+//! of its source. The target creates those that it lacks, in the same entry, so no change of the range is
+//! missed. Each of its feeds then gets an entry that names the end of the range's earlier changes.
+
+use shards::SlotRange;
+
+use crate::commands::adopt_feeds;
+use crate::data::{Stream, Variant as _};
+use crate::runtime::{Effects, Propagation, WriteContext};
+use crate::store::Store;
+use crate::system::{SourceFeed, TRANSIT_DATABASE};
+use crate::work::meter;
+
+impl Store {
+    /// See [`shards::Host::feeds`].
+    pub fn encode_feeds(&self) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        for feed in self.state.feeds().all() {
+            // The stream departs with the last slot of a leaving shard.
+            let mut databases = [feed.definition().database, TRANSIT_DATABASE].into_iter();
+            let entry = databases.find_map(|it| self.state.database(it).raw(feed.name()));
+            if let Some(stream) = entry.and_then(|it| Stream::of(&it.value)) {
+                let source = SourceFeed {
+                    stream: feed.name().to_vec(),
+                    last_id: stream.counters().last_id.to_string().into_bytes(),
+                    definition: feed.definition().clone(),
+                };
+                source.encode(&mut bytes);
+            }
+        }
+        bytes
+    }
+
+    /// Follows the arrival of a range's keys in database 0. `feeds` are those of its source.
+    pub(super) fn continue_feeds(&mut self, range: SlotRange, feeds: &[u8], effects: &mut dyn Effects) {
+        let (sources, version) = (SourceFeed::decode_all(feeds), self.state.current_version());
+        meter::free(|| {
+            self.state.begin_changes(Propagation::Results);
+            adopt_feeds(&mut WriteContext::new(&mut self.state, 0, version, effects), &sources);
+            self.state.stage_arrival(range, sources);
+            self.state.end_changes();
+            self.state.append_to_feeds(effects, false);
+        });
+    }
+}
