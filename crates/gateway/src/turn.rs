@@ -1,8 +1,8 @@
 //! The gateway's steps in a turn of its replica: deadlines, handing work to the group, and taking its results.
 
 mod attached;
-mod common;
 mod broadcast;
+mod common;
 mod settings;
 mod shards;
 mod shell;

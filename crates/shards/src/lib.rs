@@ -51,8 +51,8 @@
 
 mod agent;
 mod balancer;
-pub mod common;
 mod broadcast;
+pub mod common;
 mod map;
 mod message;
 mod overview;

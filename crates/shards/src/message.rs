@@ -2,8 +2,8 @@
 
 use borsh::{BorshDeserialize, BorshSerialize};
 
-use crate::common::Note;
 use crate::broadcast::Packet;
+use crate::common::Note;
 use crate::overview::Overview;
 use crate::roster::{Contact, ShardId};
 use crate::slots::SlotSet;

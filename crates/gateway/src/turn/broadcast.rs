@@ -16,19 +16,30 @@ impl Node<'_> {
     /// Keeps the messages of a complete entry of a sharded cluster for the other shards.
     pub(super) fn keep_published(&mut self) {
         let (gateway, store) = (&mut *self.gateway, self.group.store());
-        let (pubsub, broadcast) = (&mut gateway.watchers.pubsub, gateway.sharding.agent.broadcast());
+        let (pubsub, broadcast) = (
+            &mut gateway.watchers.pubsub,
+            gateway.sharding.agent.broadcast(),
+        );
         let published = pubsub.published.replace(Published::default());
         if published.is_none() && pubsub.has_listeners() {
             broadcast.inherit_subscribers();
         }
-        broadcast.end_entry(store.shards(), store.applied(), published, gateway.now.mono_us);
+        broadcast.end_entry(
+            store.shards(),
+            store.applied(),
+            published,
+            gateway.now.mono_us,
+        );
     }
 
     /// Follows a snapshot, which has skipped messages.
     pub(super) fn skip_published(&mut self) {
         let gateway = &mut *self.gateway;
         gateway.watchers.pubsub.published = None;
-        gateway.watchers.pubsub.disconnect_listeners(&mut gateway.sessions);
+        gateway
+            .watchers
+            .pubsub
+            .disconnect_listeners(&mut gateway.sessions);
         gateway.sharding.agent.broadcast().stop_listening();
     }
 
@@ -37,7 +48,11 @@ impl Node<'_> {
         let gateway = &mut *self.gateway;
         self.group.store().shards().is_sharded()
             && gateway.watchers.pubsub.has_listeners()
-            && !gateway.sharding.agent.broadcast().is_listening(gateway.now.mono_us)
+            && !gateway
+                .sharding
+                .agent
+                .broadcast()
+                .is_listening(gateway.now.mono_us)
     }
 
     fn exchange_messages(&mut self) {

@@ -12,7 +12,9 @@ impl Node<'_> {
         let own = self.gateway.config.node.0;
         let stored_count = self.group.store().subscribed_name_count(own);
         let reported = &self.gateway.watchers.pubsub.reported;
-        !reported.is_settled(stored_count) && !self.awaits_other_shards() && self.write_subscriber_notes(stored_count)
+        !reported.is_settled(stored_count)
+            && !self.awaits_other_shards()
+            && self.write_subscriber_notes(stored_count)
     }
 
     fn write_subscriber_notes(&mut self, stored_count: usize) -> bool {

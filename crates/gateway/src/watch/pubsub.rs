@@ -81,7 +81,10 @@ impl PubSub {
     /// Disconnects the subscribers of channels and patterns, because they have missed messages.
     pub(crate) fn disconnect_listeners(&mut self, sessions: &mut Sessions) {
         for client in sessions.select(|session| session.subscription_count() > 0) {
-            if let Some(session) = sessions.find_mut(client).filter(|it| !it.is_sentinel_client()) {
+            if let Some(session) = sessions
+                .find_mut(client)
+                .filter(|it| !it.is_sentinel_client())
+            {
                 self.remove_client(client, session);
                 sessions.close(client);
             }

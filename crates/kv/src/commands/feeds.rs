@@ -88,20 +88,28 @@ fn create(context: &mut WriteContext<'_>, name: &[u8], options: &[&[u8]], out: &
 pub(crate) fn adopt_feeds(context: &mut WriteContext<'_>, sources: &[SourceFeed]) {
     // A restored shard may remember feeds whose streams have left it.
     let (feeds, slots) = (context.state().feeds(), context.state().shards().slots());
-    let streams = feeds.all().iter().filter(|it| it.definition().database == 0);
+    let streams = feeds
+        .all()
+        .iter()
+        .filter(|it| it.definition().database == 0);
     let gone = streams.filter(|it| !slots.contains(key_slot(it.name())));
     for stream in Vec::from_iter(gone.map(|it| it.name().to_vec())) {
         delete(context, &stream);
     }
     for source in sources {
         let (state, name) = (context.state(), source.name());
-        let Some(home) = state.shards().home().filter(|_| state.feeds().find(name).is_none()) else {
+        let Some(home) = state
+            .shards()
+            .home()
+            .filter(|_| state.feeds().find(name).is_none())
+        else {
             continue;
         };
         // The stream of a removed shard may have come with the home slot. The feed then continues it.
         let stream = tagged_stream(name, home);
         let known = context.entry(&stream);
-        let is_free = known.is_none_or(|it| Stream::of(&it.value).is_some() && it.expire_at().is_none());
+        let is_free =
+            known.is_none_or(|it| Stream::of(&it.value).is_some() && it.expire_at().is_none());
         if is_free && state.feeds().all().len() < FEEDS_MAX {
             let mut definition = source.definition.clone();
             (definition.database, definition.is_tagged) = (0, true);
@@ -121,10 +129,8 @@ fn new_stream(state: &State, database: u8, name: &[u8]) -> Result<(Vec<u8>, bool
     match state.shards().home() {
         _ if database != 0 || !state.shards().is_sharded() => Ok((name.to_vec(), false)),
         Some(home) => Ok((tagged_stream(name, home), true)),
-        None => Err(
-            "ERR this shard has no slot, so no feed was created; \
-             it gets the feeds of the other shards with their slots",
-        ),
+        None => Err("ERR this shard has no slot, so no feed was created; \
+             it gets the feeds of the other shards with their slots"),
     }
 }
 

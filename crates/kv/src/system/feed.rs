@@ -205,7 +205,11 @@ impl SourceFeed {
     }
 
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
-        for field in [&self.stream, &self.last_id, &self.definition.encode_fields()] {
+        for field in [
+            &self.stream,
+            &self.last_id,
+            &self.definition.encode_fields(),
+        ] {
             push_bytes(out, field);
         }
     }

@@ -3,9 +3,12 @@
 #![allow(unreachable_pub, reason = "nothing of a test is public")]
 
 mod common;
+mod feeds;
 mod moves;
 mod routing;
 mod topology;
+mod publish;
+mod waits;
 
 use std::collections::BTreeSet;
 

@@ -23,8 +23,8 @@ mod source;
 use std::collections::BTreeMap;
 
 use crate::LEVEL;
-use crate::common::Change;
 use crate::broadcast::Broadcast;
+use crate::common::Change;
 use crate::message::{Addressee, Body, Introduction, Message};
 use crate::overview::{Overview, ShardView};
 use crate::roster::{Contact, ShardId};

@@ -82,17 +82,17 @@ impl Outbox {
 
 /// Encodes a message of this node.
 pub(super) fn encode(host: &impl Host, body: Body) -> Vec<u8> {
-        let state = host.state();
-        let sender = Sender {
-            cluster: state.cluster(),
-            number: state.number().unwrap_or(ShardId(0)),
-            life: state.life(),
-            identity: state.identity(),
-        };
-        let address = host.address().to_owned();
-        crate::encode(&Message {
-            sender,
-            address,
-            body,
-        })
+    let state = host.state();
+    let sender = Sender {
+        cluster: state.cluster(),
+        number: state.number().unwrap_or(ShardId(0)),
+        life: state.life(),
+        identity: state.identity(),
+    };
+    let address = host.address().to_owned();
+    crate::encode(&Message {
+        sender,
+        address,
+        body,
+    })
 }

@@ -117,3 +117,33 @@ impl Backlog {
         Some((self.end(), bytes))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn push(backlog: &mut Backlog, index: u64, bytes: usize, now_us: u64) {
+        backlog.push(index, Published(vec![0; bytes]), false, now_us);
+    }
+
+    #[test]
+    fn old_messages_make_room_and_their_loss_shows() {
+        let mut backlog = Backlog::after(0, None);
+        for index in 1..=20 {
+            push(&mut backlog, index, 1 << 20, index);
+        }
+        assert!(backlog.read(Position::before(4)).is_none());
+        assert!(backlog.read(Position::before(5)).is_some());
+        assert_eq!(backlog.start(u64::MAX, 100), (Position::before(5), 96));
+    }
+
+    #[test]
+    fn a_large_message_stays_long_enough_to_be_read() {
+        let mut backlog = Backlog::after(0, None);
+        push(&mut backlog, 1, 2 * KEPT_BYTES, 0);
+        push(&mut backlog, 2, 1, 1);
+        assert!(backlog.read(Position::before(1)).is_some());
+        push(&mut backlog, 3, 0, EXCESS_US);
+        assert_eq!(backlog.bytes, ENTRY_BYTES + 1);
+    }
+}

@@ -104,7 +104,12 @@ impl Broadcast {
     /// Passes each received message to `deliver` with its channel, and asks for more. Call it in each
     /// turn while the node has subscribers. Returns false if they must be disconnected.
     #[must_use]
-    pub fn listen(&mut self, state: &State, now_us: u64, deliver: impl FnMut(&[u8], &[u8])) -> bool {
+    pub fn listen(
+        &mut self,
+        state: &State,
+        now_us: u64,
+        deliver: impl FnMut(&[u8], &[u8]),
+    ) -> bool {
         let is_member = state.cluster() != 0 && state.standing() != Standing::Retired;
         let listener = self.listener.get_or_insert_with(|| Listener::new(now_us));
         listener.deliver(deliver);

@@ -21,7 +21,10 @@ impl Position {
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub(crate) enum Packet {
     /// A question for the life of a shard that has this identity.
-    Question { identity: u64, question: Question },
+    Question {
+        identity: u64,
+        question: Question,
+    },
     Answer(Answer),
 }
 

@@ -34,11 +34,19 @@ impl Store {
     }
 
     /// Follows the arrival of a range's keys in database 0. `feeds` are those of its source.
-    pub(super) fn continue_feeds(&mut self, range: SlotRange, feeds: &[u8], effects: &mut dyn Effects) {
+    pub(super) fn continue_feeds(
+        &mut self,
+        range: SlotRange,
+        feeds: &[u8],
+        effects: &mut dyn Effects,
+    ) {
         let (sources, version) = (SourceFeed::decode_all(feeds), self.state.current_version());
         meter::free(|| {
             self.state.begin_changes(Propagation::Results);
-            adopt_feeds(&mut WriteContext::new(&mut self.state, 0, version, effects), &sources);
+            adopt_feeds(
+                &mut WriteContext::new(&mut self.state, 0, version, effects),
+                &sources,
+            );
             self.state.stage_arrival(range, sources);
             self.state.end_changes();
             self.state.append_to_feeds(effects, false);

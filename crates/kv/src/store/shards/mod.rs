@@ -133,7 +133,9 @@ impl Store {
             Effect::Discard | Effect::Retire => chores.push(Chore::Discard),
             Effect::Patch(bytes) => self.apply_patch(&bytes),
             Effect::Depart(range) => chores.push(Chore::Hide(range)),
-            Effect::Open(range) => chores.extend([Chore::Show(range), Chore::Feed(range), Chore::Discard]),
+            Effect::Open(range) => {
+                chores.extend([Chore::Show(range), Chore::Feed(range), Chore::Discard])
+            }
             Effect::Grant { lost, reclaimed } => {
                 chores.extend(reclaimed.ranges().iter().copied().map(Chore::Show));
                 chores.extend(lost.ranges().iter().copied().map(Chore::Hide));
