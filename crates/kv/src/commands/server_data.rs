@@ -59,6 +59,13 @@ pub(crate) fn swapdb(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
 
 /// `PUBLISH channel message`
 pub(crate) fn publish(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
+    let shards = context.state().shards();
+    if shards.is_sharded() && !shards.is_member() {
+        return out.error(
+            "CLUSTERDOWN this shard is not part of the cluster, so nothing was published; \
+             connect to another shard",
+        );
+    }
     send_message(context, false, args, out);
 }
 

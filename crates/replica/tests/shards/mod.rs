@@ -5,9 +5,9 @@
 mod common;
 mod feeds;
 mod moves;
+mod publish;
 mod routing;
 mod topology;
-mod publish;
 mod waits;
 
 use std::collections::BTreeSet;

@@ -73,6 +73,8 @@ fn a_subscriber_stays_while_shards_come_and_go() {
     });
     assert_eq!(messages(&mut shards, 1, client, 1_500), ["first", "last"]);
     assert!(is_closed(&mut shards, 2, leaving));
+    let reply = shards.show(2, "PUBLISH news unheard");
+    assert!(reply.starts_with("-CLUSTERDOWN"), "{reply}");
     shards.group(2).crash(1);
     shards.run_ms(4_000);
     assert!(!is_closed(&mut shards, 1, client));

@@ -110,10 +110,9 @@ impl Broadcast {
         now_us: u64,
         deliver: impl FnMut(&[u8], &[u8]),
     ) -> bool {
-        let is_member = state.cluster() != 0 && state.standing() != Standing::Retired;
         let listener = self.listener.get_or_insert_with(|| Listener::new(now_us));
         listener.deliver(deliver);
-        if is_member {
+        if state.is_member() {
             let Some(shard) = listener.poll(state, now_us, &mut self.outbox) else {
                 return true;
             };

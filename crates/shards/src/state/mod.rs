@@ -226,6 +226,11 @@ impl State {
         self.own.number
     }
 
+    /// Returns true if this shard is enrolled, and has not retired.
+    pub fn is_member(&self) -> bool {
+        self.own.cluster != 0 && self.own.standing != Standing::Retired
+    }
+
     pub fn is_first(&self) -> bool {
         self.own.number == Some(ShardId::FIRST)
     }
