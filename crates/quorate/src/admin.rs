@@ -109,13 +109,13 @@ fn member(value: &Value) -> Option<Member> {
 }
 
 /// A field of a map, which RESP2 sends as a flat array.
-fn field<'a>(value: &'a Value, name: &str) -> Option<&'a Value> {
+pub(crate) fn field<'a>(value: &'a Value, name: &str) -> Option<&'a Value> {
     let mut pairs = value.as_slice()?.chunks_exact(2);
     let pair = pairs.find(|pair| pair[0].as_bytes() == Some(name.as_bytes()))?;
     Some(&pair[1])
 }
 
-fn text(value: &Value, name: &str) -> Option<String> {
+pub(crate) fn text(value: &Value, name: &str) -> Option<String> {
     let bytes = field(value, name)?.as_bytes()?;
     Some(String::from_utf8_lossy(bytes).into_owned())
 }

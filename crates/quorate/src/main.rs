@@ -39,6 +39,7 @@ mod saved;
 mod search;
 mod serve;
 mod shard_check;
+mod sharding;
 mod status;
 mod transport;
 mod wal_tools;
@@ -95,6 +96,10 @@ enum Command {
     Transfer(members::NodeArguments),
     /// List the live commands that a sharded cluster would refuse.
     ShardCheck(shard_check::ShardCheckArguments),
+    /// Add a shard, or put one in the place of a lost shard.
+    AddShard(sharding::AddArguments),
+    /// Move a shard's slots to the others, and remove it permanently.
+    RemoveShard(sharding::RemoveArguments),
     /// Create a certificate authority and certificates for the nodes.
     Cert(cert::CertArguments),
     /// Import keys from Redis or its files, or from a backup or archive.
@@ -150,6 +155,8 @@ fn main() -> ExitCode {
         Command::Demote(arguments) => members::demote(&arguments),
         Command::Transfer(arguments) => members::transfer(&arguments),
         Command::ShardCheck(arguments) => shard_check::run(&arguments),
+        Command::AddShard(arguments) => sharding::add(&arguments),
+        Command::RemoveShard(arguments) => sharding::remove(&arguments),
         Command::Cert(arguments) => cert::run(&arguments),
         Command::Import(arguments) => import::run(&arguments),
         Command::ConvertConfig(arguments) => convert_config::run(&arguments),

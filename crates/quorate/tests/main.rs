@@ -30,6 +30,7 @@ mod restore_point;
 mod sentinel;
 mod serve;
 mod shard_check;
+mod shard_commands;
 mod snapshots;
 mod streams;
 mod tls;

@@ -15,9 +15,9 @@ use kv::FEATURE_LEVEL;
 use resp::Value;
 
 use harness::{
-    Cluster, Exit, Plan, alone,
+    Cluster, Exit, Plan, Shards, SlotClient, alone, free_ports,
     load::{Load, Seen, Task, check_appended},
-    poll, text,
+    output, poll, quorate, text,
 };
 
 /// Replies that clients get before and after something is done to a node.
@@ -59,6 +59,17 @@ fn old_level() -> String {
 /// The program of an older commit, if `tests/upgrade/run` has built one.
 fn old_program() -> Option<PathBuf> {
     std::env::var_os("QUORATE_OLD_PROGRAM").map(PathBuf::from)
+}
+
+/// Makes a cluster start with the older release.
+fn old_plan(plan: Plan) -> Plan {
+    match old_program() {
+        Some(program) => Plan {
+            program: Some(program),
+            ..plan
+        },
+        None => plan.set("test-feature-level", &old_level()),
+    }
 }
 
 /// Makes a node run the older release from its next start on.
@@ -290,6 +301,61 @@ fn a_cluster_walks_to_this_release_back_and_forth_while_its_operator_holds_the_l
     check_newer(&cluster);
 }
 
+#[test]
+fn a_cluster_becomes_the_first_shard_without_a_stop() {
+    let _alone = alone();
+    let mut shards = Shards::around(Cluster::start(&old_plan(Plan::of(3))), &Plan::of(1));
+    let keys: Vec<String> = (0..40).map(|number| format!("key:{number}")).collect();
+    for key in &keys {
+        shards.node((1, 1)).connect().call(&["SET", key, key]);
+    }
+    let mut increments = 0;
+    for id in 1..=3 {
+        let seen = restart_under_load(shards.group_mut(1), id, id, |node| {
+            make_new(node);
+            node.set("direct-bind", &format!("127.0.0.1:{}", free_ports(1)[0]));
+        });
+        increments += seen
+            .iter()
+            .step_by(3)
+            .map(|it| it.acknowledged)
+            .sum::<u64>();
+    }
+    await_level(shards.group(1), &[1, 2, 3], &FEATURE_LEVEL.to_string());
+    let second = shards.start_group();
+
+    let mut client = SlotClient::new(vec![shards.node((1, 2)).port]);
+    let mut rounds = 0;
+    let mut add = quorate();
+    add.args([
+        "add-shard",
+        &shards.peer_address(second),
+        "--cluster",
+        &shards.client_address(1),
+    ]);
+    thread::scope(|scope| {
+        let adding = scope.spawn(|| output(&mut add));
+        while !adding.is_finished() {
+            rounds += 1;
+            for key in &keys {
+                let length = client.call(&["APPEND", key, "."]);
+                assert_eq!(length, Value::Integer(key.len() as i64 + rounds));
+            }
+        }
+        let added = adding.join().expect("no panic");
+        assert_eq!(added.code, 0, "{added:?}");
+    });
+    for key in &keys {
+        let expected = key.clone() + &".".repeat(rounds as usize);
+        assert_eq!(text(&client.call(&["GET", key])), expected);
+    }
+    assert_eq!(
+        text(&client.call(&["GET", "counter"])),
+        increments.to_string()
+    );
+    assert_ne!(shards.node((second, 1)).ask(&["DBSIZE"]), Value::Integer(0));
+}
+
 /// A cluster whose nodes change their programs one by one, and the replies that its clients got.
 struct Walk {
     cluster: Cluster,
@@ -316,15 +382,8 @@ impl Walk {
         let plan = settings
             .iter()
             .fold(Plan::of(3), |plan, (key, value)| plan.set(key, value));
-        let plan = match old_program() {
-            Some(program) => Plan {
-                program: Some(program),
-                ..plan
-            },
-            None => plan.set("test-feature-level", &level),
-        };
         let mut walk = Walk {
-            cluster: Cluster::start(&plan),
+            cluster: Cluster::start(&old_plan(plan)),
             increments: (0, 0),
             appended: Vec::new(),
             rounds: 0,

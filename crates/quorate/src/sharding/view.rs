@@ -1,0 +1,244 @@
+//! One node's view of the shards: the reply of QUORATE SHARD STATUS.
+
+use resp::Value;
+use server::config::Address;
+use shards::{ShardId, ShardView, Status};
+
+use crate::admin::{field, text};
+
+pub(super) const FIRST: u32 = ShardId::FIRST.0;
+
+#[derive(Debug, Default)]
+pub(crate) struct View {
+    standing: String,
+    /// The number of the node's own shard, or 0.
+    pub(super) own: u32,
+    /// False for a new, recovered or restored shard that no cluster has taken yet.
+    pub(crate) is_enrolled: bool,
+    is_resting: bool,
+    /// The ranges of slots whose data no shard has.
+    pub(super) lacking: String,
+    pub(super) shards: Vec<Shard>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Shard {
+    pub(super) number: u32,
+    status: String,
+    slot_count: u64,
+    /// The client addresses of its nodes, with the leader first.
+    pub(super) addresses: Vec<Address>,
+    /// `None` if the leader of the node's shard has never heard it.
+    report: Option<Report>,
+}
+
+#[derive(Debug, Default, Clone, Copy)]
+struct Report {
+    silent_ms: u64,
+    has_room: bool,
+    level: u64,
+    common_version: u64,
+    clock_off_ms: i64,
+}
+
+impl View {
+    /// Reads the reply; `None` if it is something else.
+    pub(super) fn parse(value: &Value) -> Option<View> {
+        let shards = field(value, "shards")?.as_slice()?;
+        Some(View {
+            standing: text(value, "standing")?,
+            own: number(value, "shard")?,
+            is_enrolled: number::<u8>(value, "enrolled")? == 1,
+            is_resting: number::<u8>(value, "resting")? == 1,
+            lacking: text(value, "lacking")?,
+            shards: shards.iter().map(Shard::parse).collect::<Option<_>>()?,
+        })
+    }
+
+    pub(super) fn is_sharded(&self) -> bool {
+        self.standing != "unsharded"
+    }
+
+    pub(super) fn is_open(&self) -> bool {
+        self.standing == "open"
+    }
+
+    pub(super) fn is_closed(&self) -> bool {
+        self.standing == "closed"
+    }
+
+    /// Returns false if the node has not heard its own leader, so that the view may be old.
+    pub(super) fn is_fresh(&self) -> bool {
+        !self.is_enrolled || self.shard(self.own).is_some_and(|it| it.report.is_some())
+    }
+
+    /// Returns true if no slot has to move. The reports may be older than the list of shards.
+    pub(crate) fn is_resting(&self) -> bool {
+        let is_settled = |it: &Shard| it.status == Status::Active.name() && it.report.is_some();
+        self.is_resting && self.shards.iter().all(is_settled)
+    }
+
+    pub(super) fn shard(&self, number: u32) -> Option<&Shard> {
+        self.shards.iter().find(|shard| shard.number == number)
+    }
+
+    pub(super) fn slot_count(&self, number: u32) -> u64 {
+        self.shard(number).map_or(0, |shard| shard.slot_count)
+    }
+
+    /// Names the shards that a restored cluster still waits for.
+    pub(super) fn unenrolled(&self) -> Option<String> {
+        self.name(|shard| shard.is_pending() && shard.addresses.is_empty())
+    }
+
+    /// Returns the first reason why slots cannot move, with its remedy.
+    pub(super) fn obstacle(&self) -> Option<String> {
+        if !self.is_fresh() {
+            return Some(format!("shard {} has no leader", self.own));
+        }
+        let is_silent = |it: &Shard| {
+            it.report
+                .is_none_or(|it| it.silent_ms > ShardView::SILENT_MS_MAX)
+        };
+        if let Some(silent) = self.name(is_silent) {
+            return Some(format!(
+                "no answer from {silent}: no slot moves until all shards run"
+            ));
+        }
+        if !self.lacking.is_empty() {
+            return Some(format!("no shard has the data of slots {}", self.lacking));
+        }
+        let reports = || {
+            self.shards
+                .iter()
+                .filter_map(|it| Some((it.number, it.report?)))
+        };
+        let (behind, earliest) = reports().min_by_key(|(_, it)| it.clock_off_ms)?;
+        let (ahead, latest) = reports().max_by_key(|(_, it)| it.clock_off_ms)?;
+        let apart_ms = latest.clock_off_ms.abs_diff(earliest.clock_off_ms);
+        if apart_ms > ShardView::CLOCK_OFF_MS_MAX {
+            return Some(format!(
+                "the clock of shard {ahead} is {apart_ms} ms ahead of shard {behind}: correct it, so that slots can move"
+            ));
+        }
+        let first = self.shard(FIRST)?.report?;
+        let named = |test: &dyn Fn(Report) -> bool| self.name(|it| it.report.is_some_and(test));
+        if let Some(full) = named(&|it| !it.has_room) {
+            return Some(format!(
+                "no room for slots on {full}: raise maxmemory, or free the disk"
+            ));
+        }
+        if let Some(other) = named(&|it| it.level != first.level) {
+            return Some(format!(
+                "another feature level on {other}: finish the upgrade"
+            ));
+        }
+        named(&|it| it.common_version != first.common_version)
+            .map(|late| format!("copying users, functions and settings to {late}"))
+    }
+
+    /// Names the shards that pass a test, if there are any: `shard 2` or `shards 2, 3`.
+    fn name(&self, test: impl Fn(&Shard) -> bool) -> Option<String> {
+        let shards = self.shards.iter().filter(|shard| test(shard));
+        let numbers: Vec<String> = shards.map(|it| it.number.to_string()).collect();
+        match &numbers[..] {
+            [] => None,
+            [one] => Some(format!("shard {one}")),
+            several => Some(format!("shards {}", several.join(", "))),
+        }
+    }
+}
+
+impl Shard {
+    fn parse(value: &Value) -> Option<Shard> {
+        let leader: u64 = number(value, "leader")?;
+        let mut nodes = Vec::from_iter(field(value, "nodes")?.as_slice()?);
+        nodes.sort_by_key(|node| number(node, "id") != Some(leader));
+        let address = |node: &Value| text(node, "client-address")?.parse().ok();
+        Some(Shard {
+            number: number(value, "shard")?,
+            status: text(value, "status")?,
+            slot_count: number(value, "slot-count")?,
+            addresses: nodes.into_iter().filter_map(address).collect(),
+            report: Report::parse(value),
+        })
+    }
+
+    pub(super) fn is_pending(&self) -> bool {
+        self.status == Status::Pending.name()
+    }
+}
+
+impl Report {
+    fn parse(value: &Value) -> Option<Report> {
+        Some(Report {
+            silent_ms: number(value, "silent-ms")?,
+            has_room: number::<u8>(value, "has-room")? == 1,
+            level: number(value, "feature-level")?,
+            common_version: number::<i64>(value, "common-version")?.cast_unsigned(),
+            clock_off_ms: number(value, "clock-off-ms")?,
+        })
+    }
+}
+
+fn number<T: TryFrom<i64>>(value: &Value, name: &str) -> Option<T> {
+    field(value, name)?.as_integer()?.try_into().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_obstacle_names_its_shard() {
+        let good = Report {
+            has_room: true,
+            ..Report::default()
+        };
+        let obstacle = |report| {
+            let shard = |number, report| Shard {
+                number,
+                report,
+                ..Shard::default()
+            };
+            let view = View {
+                shards: vec![shard(1, Some(good)), shard(2, report)],
+                ..View::default()
+            };
+            view.obstacle().unwrap_or_default()
+        };
+        assert_eq!(obstacle(Some(good)), "");
+        assert!(obstacle(None).starts_with("no answer from shard 2"));
+        for (report, start) in [
+            (
+                Report {
+                    silent_ms: 3_001,
+                    ..good
+                },
+                "no answer from shard 2",
+            ),
+            (
+                Report {
+                    clock_off_ms: -900,
+                    ..good
+                },
+                "the clock of shard 1 is 900 ms ahead of shard 2",
+            ),
+            (Report::default(), "no room for slots on shard 2"),
+            (
+                Report { level: 6, ..good },
+                "another feature level on shard 2",
+            ),
+            (
+                Report {
+                    common_version: 1,
+                    ..good
+                },
+                "copying users",
+            ),
+        ] {
+            let text = obstacle(Some(report));
+            assert!(text.starts_with(start), "{text}");
+        }
+    }
+}
