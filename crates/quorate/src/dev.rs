@@ -7,9 +7,12 @@
 mod node;
 mod plan;
 mod ports;
+mod shards;
+mod table;
 mod watch;
 
 use std::{
+    collections::BTreeMap,
     io::Write,
     path::PathBuf,
     process::ExitCode,
@@ -40,12 +43,19 @@ const POLL: Duration = Duration::from_millis(50);
 /// The timeout for asking a node about the leader.
 const ASK_TIMEOUT: Duration = Duration::from_millis(250);
 
+/// The id of each shard's leader. An unsharded cluster counts as shard 1.
+type Leaders = BTreeMap<u16, u64>;
+
 /// Arguments of `quorate dev`.
 #[derive(Debug, Args)]
 pub(crate) struct DevArguments {
-    /// Number of nodes.
+    /// Number of nodes, of each shard if there are several.
     #[arg(long, value_name = "COUNT", default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=9))]
     nodes: u16,
+    /// Number of shards. With 2 or more, the nodes also serve cluster clients from BASE+3000 if those
+    /// ports are free.
+    #[arg(long, value_name = "COUNT", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=100))]
+    shards: u16,
     /// First client port. The nodes use BASE, BASE+1 and so on, and serve metrics from BASE+2000 if
     /// those ports are free. Other ports are chosen automatically.
     #[arg(long, value_name = "BASE", default_value_t = 7001)]
@@ -101,13 +111,13 @@ fn run_plan(plan: &Plan, restarts: bool, stop: &AtomicBool) -> Result<ExitCode, 
     for node_plan in &plan.nodes {
         nodes.push(Node::start(node_plan)?);
     }
-    let outcome = match wait_for_leader(&mut nodes, &plan.login, stop)? {
-        Start::Leader(leader) => {
+    let outcome = match wait_for_leaders(&mut nodes, &plan.login, stop)? {
+        Some(leaders) if shards::enrol(plan, stop)? => {
             let processes: Vec<u32> = nodes.iter().map(Node::process_id).collect();
-            plan.print_table(&processes, leader)?;
-            Watch::new(nodes, plan.login.clone(), leader, restarts).run(stop)
+            table::print(plan, &processes, &leaders)?;
+            Watch::new(nodes, plan.login.clone(), leaders, restarts).run(stop)
         }
-        Start::Stopped => Ok(nodes),
+        _ => Ok(nodes),
     };
     let (nodes, code) = match outcome {
         Ok(nodes) => (nodes, ExitCode::SUCCESS),
@@ -123,25 +133,23 @@ fn run_plan(plan: &Plan, restarts: bool, stop: &AtomicBool) -> Result<ExitCode, 
     Ok(code)
 }
 
-enum Start {
-    /// All nodes follow one leader.
-    Leader(u64),
-    /// The user pressed Ctrl-C.
-    Stopped,
-}
-
-/// Waits until all nodes report the same leader. If a node dies, fails at once with its message.
-fn wait_for_leader(nodes: &mut [Node], login: &Login, stop: &AtomicBool) -> Result<Start, Failure> {
+/// Waits until the nodes of each shard report the same leader. Returns `None` after Ctrl-C. If a node
+/// dies, fails at once with its message.
+fn wait_for_leaders(
+    nodes: &mut [Node],
+    login: &Login,
+    stop: &AtomicBool,
+) -> Result<Option<Leaders>, Failure> {
     let started = Instant::now();
     let mut is_announced = false;
     while started.elapsed() < START_TIMEOUT {
         if stop.swap(false, Ordering::Relaxed) {
-            return Ok(Start::Stopped);
+            return Ok(None);
         }
         for node in nodes.iter_mut() {
             if let Some(death) = node.death() {
                 let words = complaint(&node.last_words());
-                let line = format!("node {} {}: {words}", node.id(), death.text);
+                let line = format!("{} {}: {words}", node.name(), death.text);
                 return Err(if death.is_usage {
                     Failure::usage(line)
                 } else {
@@ -149,20 +157,16 @@ fn wait_for_leader(nodes: &mut [Node], login: &Login, stop: &AtomicBool) -> Resu
                 });
             }
         }
-        let leaders: Vec<Option<u64>> = nodes
-            .iter()
-            .map(|node| {
-                status::ask(node.client_address(), login, ASK_TIMEOUT)
-                    .ok()?
-                    .leader
-            })
-            .collect();
-        if let Some(Some(leader)) = leaders.first()
-            && leaders.iter().all(|one| one == &Some(*leader))
-        {
-            return Ok(Start::Leader(*leader));
+        let mut leaders = Leaders::new();
+        let agree = nodes.iter().all(|node| {
+            let info = status::ask(node.client_address(), login, ASK_TIMEOUT);
+            let leader = info.ok().and_then(|info| info.leader);
+            leader.is_some_and(|id| *leaders.entry(node.plan().shard).or_insert(id) == id)
+        });
+        if agree {
+            return Ok(Some(leaders));
         }
-        if !is_announced && leaders.iter().any(Option::is_none) && started.elapsed() > POLL * 10 {
+        if !is_announced && started.elapsed() > POLL * 10 {
             eprintln!("waiting for a leader");
             is_announced = true;
         }
@@ -201,14 +205,14 @@ fn stop_all(mut nodes: Vec<Node>, plan: &Plan, stop: &AtomicBool) -> Result<(), 
     for node in &mut nodes {
         if node.death().is_none() {
             node.kill();
-            killed.push(node.id().to_string());
+            killed.push(node.name().to_owned());
         }
     }
     if killed.is_empty() {
         return Ok(());
     }
     Err(Failure::running(format!(
-        "killed after the shutdown timeout: node {}",
+        "killed after the shutdown timeout: {}",
         killed.join(", ")
     )))
 }

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use harness::{Running, Signal, output, quorate, signal, wait_until};
+use harness::{Running, Signal, SlotClient, output, quorate, signal, wait_until};
 
 /// Finds a base port with free ports for three nodes. Concurrent tests search different ranges,
 /// chosen by process id and `test`.
@@ -274,5 +274,41 @@ fn two_clusters_run_a_thousand_ports_apart_and_find_their_data_again() {
             signal(cluster.child.id(), Signal::INT);
             assert_eq!(cluster.wait(), 0, "{:#?}", cluster.lines());
         }
+    }
+}
+
+#[test]
+fn shards_are_enrolled_and_find_their_data_again() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let base = free_base(8);
+    let with_shards = |count: &str| {
+        let mut command = dev(base, &["--nodes", "1", "--shards", count]);
+        command.current_dir(directory.path());
+        command
+    };
+    // The second run has one shard more, so some of the keys move.
+    for (count, expected) in [(2, 1), (3, 2)] {
+        let mut cluster = Running::start(&mut with_shards(&count.to_string()));
+        cluster.wait_for("Ctrl-C stops all nodes");
+        let advice = cluster.wait_for("redis-cli -c -p ");
+        let direct = advice.rsplit(' ').next().and_then(|it| it.parse().ok());
+        let mut client = SlotClient::new(vec![direct.expect("a port")]);
+        for key in 0..30 {
+            let reply = client.call(&["INCR", &format!("starts:{key}")]);
+            assert_eq!(reply.as_integer(), Some(expected));
+        }
+        for port in base..base + count {
+            assert_ne!(ask(port, "DBSIZE").expect("an answer"), ":0\r\n");
+        }
+        signal(cluster.child.id(), Signal::INT);
+        assert_eq!(cluster.wait(), 0, "{:#?}", cluster.lines());
+    }
+    for count in ["1", "2"] {
+        let run = output(&mut with_shards(count));
+        assert_eq!(run.code, 2, "{run:?}");
+        assert!(
+            run.stderr.contains("was made with other --shards"),
+            "{run:?}"
+        );
     }
 }

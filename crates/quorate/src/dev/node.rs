@@ -56,7 +56,7 @@ impl Node {
         let tail = LogTail::at_end(&path).map_err(cannot)?;
         let child = command(plan, log.try_clone().map_err(cannot)?, log)
             .spawn()
-            .map_err(|error| Failure::running(format!("cannot start node {}: {error}", plan.id)))?;
+            .map_err(|error| Failure::running(format!("cannot start {}: {error}", plan.name)))?;
         Ok(Self {
             plan: plan.clone(),
             child,
@@ -66,8 +66,8 @@ impl Node {
         })
     }
 
-    pub(super) fn id(&self) -> u64 {
-        self.plan.id
+    pub(super) fn name(&self) -> &str {
+        &self.plan.name
     }
 
     pub(super) fn process_id(&self) -> u32 {

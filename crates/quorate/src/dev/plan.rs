@@ -1,6 +1,7 @@
 //! Plans and validates a development cluster before any node starts.
 
 use std::{
+    collections::BTreeMap,
     io::Write,
     net::TcpListener,
     path::{Path, PathBuf},
@@ -16,7 +17,7 @@ use super::{
     DEV_DATA_DIRECTORY, DevArguments,
     ports::{HOST, Ports},
 };
-use crate::{failure::Failure, login::Login, serve::ServeArguments, status::aligned};
+use crate::{failure::Failure, login::Login, serve::ServeArguments};
 
 const DEFAULT_DIRECTORY: &str = "quorate-dev";
 /// Per-node settings, which the shared flags must not contain.
@@ -27,6 +28,9 @@ const OWN_SETTINGS: &[&str] = &[
     "peer-bind",
     "admin-bind",
     "sentinel-bind",
+    "direct-bind",
+    "shard-of",
+    "advertise-direct",
     "advertise-client",
     "advertise-peer",
     "data-dir",
@@ -37,8 +41,6 @@ pub(super) struct Plan {
     /// The parent of all node directories.
     pub(super) directory: PathBuf,
     pub(super) login: Login,
-    /// The cluster id.
-    cluster: u64,
     pub(super) shutdown_timeout: Duration,
     /// If true, the directory is removed at the end, so it must start empty.
     is_ephemeral: bool,
@@ -46,9 +48,15 @@ pub(super) struct Plan {
 
 #[derive(Debug, Clone)]
 pub(super) struct NodePlan {
+    /// The number of its shard, which is 1 in an unsharded cluster.
+    pub(super) shard: u16,
     pub(super) id: u64,
+    /// The node's name in messages: `node 2`, or `node 2 of shard 3`.
+    pub(super) name: String,
     pub(super) client: Address,
     pub(super) peer: Address,
+    /// `None` in an unsharded cluster.
+    pub(super) direct: Option<Address>,
     pub(super) admin: Address,
     /// Holds the node's log file and data directory.
     pub(super) directory: PathBuf,
@@ -59,13 +67,14 @@ impl Plan {
     /// Builds and validates the plan without changing any file.
     pub(super) fn make(arguments: &DevArguments) -> Result<Self, Failure> {
         let common = parse_serve_flags(&arguments.serve_flags)?;
-        let last = u32::from(arguments.port) + u32::from(arguments.nodes) - 1;
+        let count = arguments.nodes * arguments.shards;
+        let last = u32::from(arguments.port) + u32::from(count) - 1;
         if arguments.port == 0 || last > u32::from(u16::MAX) {
             return Err(Failure::usage(format!(
                 "--port {}: this needs ports up to {last}, and the largest is {}: choose a base from 1 to {}",
                 arguments.port,
                 u16::MAX,
-                u16::MAX - (arguments.nodes - 1)
+                u16::MAX - (count - 1)
             )));
         }
         let directory = match (&arguments.data_dir, arguments.ephemeral) {
@@ -93,10 +102,18 @@ impl Plan {
                 password,
                 ..Login::default()
             },
-            cluster: config.cluster_id(),
             shutdown_timeout: config.shutdown_timeout,
             is_ephemeral: arguments.ephemeral,
         })
+    }
+
+    /// Returns the nodes of each shard.
+    pub(super) fn shards(&self) -> impl Iterator<Item = &[NodePlan]> {
+        self.nodes.chunk_by(|one, other| one.shard == other.shard)
+    }
+
+    pub(super) fn is_sharded(&self) -> bool {
+        self.nodes[0].direct.is_some()
     }
 
     /// Fails if a required port is in use.
@@ -121,8 +138,8 @@ impl Plan {
                         _ => "choose other ports with --port BASE",
                     };
                     return Err(Failure::usage(format!(
-                        "port {} ({what} of node {}) {reason}: free the port, or {advice}",
-                        address.port, node.id
+                        "port {} ({what} of {}) {reason}: free the port, or {advice}",
+                        address.port, node.name
                     )));
                 }
             }
@@ -133,11 +150,24 @@ impl Plan {
     /// Fails if the directory holds another cluster's data. A node would refuse it too, but its
     /// message would mention flags that the user never typed.
     pub(super) fn check_data(&self) -> Result<(), Failure> {
+        let others = match self.is_sharded() {
+            true => vec![
+                "node-1".to_owned(),
+                format!("shard-{}", self.shards().count() + 1),
+            ],
+            false => vec!["shard-1".to_owned()],
+        };
+        if others.iter().any(|name| self.directory.join(name).exists()) {
+            return Err(Failure::usage(format!(
+                "{} was made with other --shards: use the same, or choose another --data-dir, or remove it",
+                self.directory.display()
+            )));
+        }
         let vfs = StdVfs::new();
         for node in &self.nodes {
             let data = node.directory.join(DEV_DATA_DIRECTORY);
             if let Ok(Some(identity)) = wal::data_dir::read_identity(&vfs, &data)
-                && (identity.cluster, identity.node) != (self.cluster, node.id)
+                && (identity.cluster, identity.node) != (node.config()?.cluster_id(), node.id)
             {
                 return Err(Failure::usage(format!(
                     "{} was made with other --nodes, --port or --cluster-name: use the same, or choose \
@@ -169,17 +199,21 @@ impl Plan {
         Ok(())
     }
 
-    /// Founds the cluster if no node has data. The nodes need not ask each other then.
+    /// Founds each shard whose nodes have no data. They need not ask each other then.
     pub(super) fn found(&self) -> Result<(), Failure> {
-        let load = |node: &NodePlan| node.arguments.load(|_| None).map_err(Failure::usage);
-        let configs: Vec<Config> = self.nodes.iter().map(load).collect::<Result<_, _>>()?;
-        for config in &configs {
-            if server::has_data(config).map_err(Failure::usage)? {
-                return Ok(());
+        'shards: for nodes in self.shards() {
+            let configs: Vec<Config> = nodes
+                .iter()
+                .map(NodePlan::config)
+                .collect::<Result<_, _>>()?;
+            for config in &configs {
+                if server::has_data(config).map_err(Failure::usage)? {
+                    continue 'shards;
+                }
             }
-        }
-        for config in &configs {
-            server::found(config).map_err(Failure::running)?;
+            for config in &configs {
+                server::found(config).map_err(Failure::running)?;
+            }
         }
         Ok(())
     }
@@ -196,67 +230,17 @@ impl Plan {
     /// Prints the settings of each node.
     pub(super) fn print_configurations(&self) -> Result<ExitCode, Failure> {
         for node in &self.nodes {
-            let config = node.arguments.load(|_| None).map_err(Failure::usage)?;
-            writeln!(
-                std::io::stdout(),
-                "# Node {}\n{}",
-                node.id,
-                config.to_toml()
-            )?;
+            let (name, settings) = (node.name.replacen('n', "N", 1), node.config()?.to_toml());
+            writeln!(std::io::stdout(), "# {name}\n{settings}")?;
         }
         Ok(ExitCode::SUCCESS)
     }
+}
 
-    /// Prints the nodes and suggests next steps.
-    pub(super) fn print_table(&self, processes: &[u32], leader: u64) -> Result<(), Failure> {
-        let header = ["NODE", "CLIENTS", "PEERS", "METRICS", "PID", "ROLE"];
-        let mut lines = vec![header.map(str::to_owned).to_vec()];
-        for (plan, process) in self.nodes.iter().zip(processes) {
-            let peer = if self.nodes.len() == 1 {
-                "-".into()
-            } else {
-                plan.peer.to_string()
-            };
-            lines.push(vec![
-                plan.id.to_string(),
-                plan.client.to_string(),
-                peer,
-                format!("http://{}/metrics", plan.admin),
-                process.to_string(),
-                if plan.id == leader {
-                    "leader".into()
-                } else {
-                    "follower".into()
-                },
-            ]);
-        }
-        let addresses: Vec<String> = self
-            .nodes
-            .iter()
-            .map(|node| node.client.to_string())
-            .collect();
-        let list = addresses.join(",");
-        let port = self.nodes[0].client.port;
-        let login = if self.login.password.is_some() {
-            " -a PASSWORD"
-        } else {
-            ""
-        };
-        let leader_process = (1..)
-            .zip(processes)
-            .find(|(id, _)| *id == leader)
-            .map_or(0, |(_, process)| *process);
-        let text = format!(
-            "\n{}\nlogs: {}/node-*/log\n\n  redis-cli -p {port}{login}\n  quorate cli --cluster {list}{login}\n  \
-             quorate status --cluster {list}{login}\n  kill -9 {leader_process}   # the leader\n\n\
-             Ctrl-C stops all nodes.\n",
-            aligned(&lines),
-            self.directory.display()
-        );
-        let mut output = std::io::stdout();
-        output.write_all(text.as_bytes())?;
-        output.flush()?;
-        Ok(())
+impl NodePlan {
+    /// The children get no settings from the environment either.
+    fn config(&self) -> Result<Config, Failure> {
+        self.arguments.load(|_| None).map_err(Failure::usage)
     }
 }
 
@@ -266,39 +250,53 @@ fn plan_nodes(
     common: &ServeArguments,
     directory: &Path,
 ) -> Result<Vec<NodePlan>, Failure> {
-    let clients = arguments.port..=arguments.port + (arguments.nodes - 1);
-    let directory_of = |id: u64| directory.join(format!("node-{id}"));
-    let data_of = |id| directory_of(id).join(DEV_DATA_DIRECTORY);
-    let data_dirs: Vec<_> = (1..=arguments.nodes.into()).map(data_of).collect();
-    let mut ports = Ports::beside(clients.clone());
-    let mut peers = Vec::new();
-    for (id, client) in (1..).zip(clients.clone()) {
-        peers.push((id, Address::new(HOST, ports.peer(id, client, &data_dirs)?)));
+    let (size, is_sharded) = (arguments.nodes, arguments.shards > 1);
+    let places = || (1..=arguments.shards).flat_map(|shard| (1..=size).map(move |id| (shard, id)));
+    let client_of = |(shard, id): (u16, u16)| arguments.port + (shard - 1) * size + (id - 1);
+    let directory_of = |(shard, id): (u16, u16)| match is_sharded {
+        true => directory.join(format!("shard-{shard}/node-{id}")),
+        false => directory.join(format!("node-{id}")),
+    };
+    let data_of = |place| directory_of(place).join(DEV_DATA_DIRECTORY);
+    let mut ports = Ports::beside(places().map(client_of));
+    let mut peers = BTreeMap::new();
+    for place @ (shard, id) in places() {
+        let data_dirs: Vec<_> = (1..=size).map(|id| data_of((shard, id))).collect();
+        let port = ports.peer(id.into(), client_of(place), &data_dirs)?;
+        peers.insert(place, Address::new(HOST, port));
     }
-    let members: Vec<_> = peers
-        .iter()
-        .map(|(id, peer)| format!("{id}={peer}"))
-        .collect();
     let mut nodes = Vec::new();
-    for ((id, peer), client) in peers.into_iter().zip(clients) {
-        let admin = Address::new(HOST, ports.metrics(client)?);
-        let client = Address::new(HOST, client);
+    for (&place, peer) in &peers {
+        let (shard, id) = place;
+        let client = Address::new(HOST, client_of(place));
+        let admin = Address::new(HOST, ports.metrics(client.port)?);
+        let direct = is_sharded.then(|| ports.direct(client.port)).transpose()?;
+        let direct = direct.map(|port| Address::new(HOST, port));
         let mut flags = vec![
             ("node-id", id.to_string()),
             ("bind", client.to_string()),
             ("admin-bind", admin.to_string()),
-            ("data-dir", data_of(id).to_string_lossy().into_owned()),
+            ("data-dir", data_of(place).to_string_lossy().into_owned()),
         ];
-        if arguments.nodes > 1 {
-            flags.push(("cluster", members.join(",")));
+        if size > 1 || is_sharded {
+            let members = (1..=size).map(|id| format!("{id}={}", peers[&(shard, id)]));
+            flags.push(("cluster", Vec::from_iter(members).join(",")));
             flags.push(("peer-bind", peer.to_string()));
         }
+        flags.extend(direct.iter().map(|it| ("direct-bind", it.to_string())));
+        flags.extend((shard > 1).then(|| ("shard-of", peers[&(1, 1)].to_string())));
         nodes.push(NodePlan {
-            id,
+            shard,
+            id: id.into(),
+            name: match is_sharded {
+                true => format!("node {id} of shard {shard}"),
+                false => format!("node {id}"),
+            },
             client,
-            peer,
+            peer: peer.clone(),
+            direct,
             admin,
-            directory: directory_of(id),
+            directory: directory_of(place),
             arguments: common.with_flags(flags),
         });
     }
@@ -331,9 +329,7 @@ fn parse_serve_flags(flags: &[String]) -> Result<ServeArguments, Failure> {
 fn check_configurations(nodes: &[NodePlan]) -> Result<Config, Failure> {
     let mut first = None;
     for node in nodes {
-        // The children get no settings from the environment either.
-        let config = node.arguments.load(|_| None).map_err(Failure::usage)?;
-        first = first.or(Some(config));
+        first = first.or(Some(node.config()?));
     }
     Ok(first.expect("there is at least one node"))
 }

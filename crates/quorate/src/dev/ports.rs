@@ -12,6 +12,9 @@ pub(super) const HOST: &str = "127.0.0.1";
 /// Distance of the preferred metrics port from the client port.
 const METRICS_DISTANCE: u16 = 2000;
 
+/// Distance of the preferred direct port from the client port.
+const DIRECT_DISTANCE: u16 = 3000;
+
 /// Distance of the peer port in data of the first release, which has no CHARTER.
 const FIRST_PEER_DISTANCE: u16 = 1000;
 
@@ -47,6 +50,11 @@ impl Ports {
     /// Returns the usual metrics port, or a free one if that is taken.
     pub(super) fn metrics(&mut self, client: u16) -> Result<u16, Failure> {
         self.free(client.checked_add(METRICS_DISTANCE), client)
+    }
+
+    /// Returns the usual direct port, or a free one if that is taken.
+    pub(super) fn direct(&mut self, client: u16) -> Result<u16, Failure> {
+        self.free(client.checked_add(DIRECT_DISTANCE), client)
     }
 
     fn free(&mut self, preferred: Option<u16>, client: u16) -> Result<u16, Failure> {

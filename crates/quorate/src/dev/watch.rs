@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::{ASK_TIMEOUT, POLL, node::Node};
+use super::{ASK_TIMEOUT, Leaders, POLL, node::Node};
 use crate::{login::Login, status};
 
 /// The restart delay grows while a node keeps dying younger than this.
@@ -20,8 +20,8 @@ pub(super) struct AllDied;
 pub(super) struct Watch {
     nodes: Vec<Watched>,
     login: Login,
-    /// The last reported leader, or `None` while there is none.
-    leader: Option<u64>,
+    /// The last reported leaders. A shard is missing while it has none.
+    leaders: Leaders,
     restarts: bool,
 }
 
@@ -35,7 +35,7 @@ struct Watched {
 
 impl Watch {
     /// Begins to watch nodes that have a leader.
-    pub(super) fn new(nodes: Vec<Node>, login: Login, leader: u64, restarts: bool) -> Self {
+    pub(super) fn new(nodes: Vec<Node>, login: Login, leaders: Leaders, restarts: bool) -> Self {
         let nodes = nodes
             .into_iter()
             .map(|node| Watched {
@@ -48,7 +48,7 @@ impl Watch {
         Self {
             nodes,
             login,
-            leader: Some(leader),
+            leaders,
             restarts,
         }
     }
@@ -59,7 +59,7 @@ impl Watch {
             for watched in &mut self.nodes {
                 for line in watched.node.new_lines() {
                     if is_warning(&line) {
-                        eprintln!("node {} | {line}", watched.node.id());
+                        eprintln!("{} | {line}", watched.node.name());
                     }
                 }
             }
@@ -86,15 +86,16 @@ impl Watch {
                 continue;
             };
             watched.is_reported_dead = true;
-            let (id, process) = (watched.node.id(), watched.node.process_id());
-            eprintln!("node {id} (process {process}) {}", death.text);
+            let (name, process) = (watched.node.name().to_owned(), watched.node.process_id());
+            eprintln!("{name} (process {process}) {}", death.text);
             if !death.is_killed {
                 for line in watched.node.last_words() {
-                    eprintln!("node {id} | {line}");
+                    eprintln!("{name} | {line}");
                 }
             }
-            if self.leader == Some(id) {
-                self.leader = None;
+            let plan = watched.node.plan();
+            if self.leaders.get(&plan.shard) == Some(&plan.id) {
+                self.leaders.remove(&plan.shard);
             }
             if death.is_removed {
                 // The node's last log lines give the advice.
@@ -130,8 +131,8 @@ impl Watch {
             match Node::start(&plan) {
                 Ok(node) => {
                     eprintln!(
-                        "node {} started again as process {}",
-                        node.id(),
+                        "{} started again as process {}",
+                        node.name(),
                         node.process_id()
                     );
                     watched.node = node;
@@ -148,22 +149,21 @@ impl Watch {
     /// Reports the new leader after the old one has died. Otherwise it sends no requests, which
     /// would disturb the user's own.
     fn look_for_leader(&mut self) {
-        if self.leader.is_some() {
-            return;
-        }
         let alive = self
             .nodes
             .iter()
             .filter(|watched| !watched.is_reported_dead);
         for watched in alive {
-            let address = watched.node.client_address();
-            let Ok(node) = status::ask(address, &self.login, ASK_TIMEOUT) else {
+            let plan = watched.node.plan();
+            if self.leaders.contains_key(&plan.shard) {
+                continue;
+            }
+            let Ok(node) = status::ask(&plan.client, &self.login, ASK_TIMEOUT) else {
                 continue;
             };
             if node.role == "leader" {
-                eprintln!("node {} leads now, in term {}", node.id, node.term);
-                self.leader = Some(node.id);
-                return;
+                eprintln!("{} leads now, in term {}", plan.name, node.term);
+                self.leaders.insert(plan.shard, node.id);
             }
         }
     }
