@@ -29,6 +29,15 @@ def container_of(objects):
     return objects["StatefulSet"]["template"]["spec"]["containers"][0]
 
 
+def job_name(objects: dict) -> str:
+    return next(name for name in objects if name.startswith("Job-add-shards"))
+
+
+def job_commands(objects: dict) -> list[list[str]]:
+    pod = objects[job_name(objects)]["template"]["spec"]
+    return [container["args"] for container in pod.get("initContainers", []) + pod["containers"]]
+
+
 class Rendering(Case):
     def test_defaults_protect_the_quorum(self):
         run("helm", "lint", "--strict", CHART, "--values=-", input=yaml.dump(REQUIRED))
@@ -94,11 +103,44 @@ class Rendering(Case):
         for values, message in [({"auth": {}}, "auth.existingSecret"), ({"tls": {}}, "tls.issuerRef"),
                                 ({"replicas": 1}, "founders"), ({"memory": "1G"}, "memory"), ({"replica": 5}, "replica"),
                                 ({"archive": {"address": "/data/a"}}, "address"), ({"backup": {"keep": 0}}, "keep"),
+                                ({"shards": -1}, "shards"),
                                 ({"backup": {"address": "s3://b", "existingClaim": "b"}}, "one place")]:
             self.assertIn(message, template(code=1, **values))
 
 
-class Pods(Case):
+class Shards(Case):
+    def test_each_selector_finds_its_own_pods(self) -> None:
+        objects = render(shards=3, podMonitor={"enabled": True})
+        pods = {suffix: objects["StatefulSet" + suffix]["template"]["metadata"]["labels"] for suffix in ("", "-s2", "-s3")}
+        pods["old"] = render()["StatefulSet"]["template"]["metadata"]["labels"]
+
+        def selected(name: str) -> set[str]:
+            selector = objects[name]["selector"]
+            return {key for key, labels in pods.items() if selector.get("matchLabels", selector).items() <= labels.items()}
+
+        for kind in ("StatefulSet", "Service", "PodDisruptionBudget"):
+            self.assertEqual([selected(kind + suffix) for suffix in ("", "-s2", "-s3")], [{"", "old"}, {"-s2"}, {"-s3"}])
+        self.assertEqual(selected("Service-peers"), set(pods))
+        for name in ("Service-all", "PodMonitor"):
+            self.assertEqual(selected(name), {"", "-s2", "-s3"})
+
+    def test_the_first_shard_keeps_its_pods_and_volumes(self) -> None:
+        old, new = render()["StatefulSet"], render(shards=2)["StatefulSet"]
+        self.assertEqual(old | {"template": None}, new | {"template": None})
+        self.assertEqual(render(shards=None), render())
+        self.assertEqual(render(shards=1)["StatefulSet"], new)
+        self.assertEqual(render(shards=4)["StatefulSet-s2"], render(shards=2)["StatefulSet-s2"])
+
+    def test_a_new_job_adds_the_shards_in_order(self) -> None:
+        run("helm", "lint", "--strict", CHART, "--values=-", input=yaml.dump(REQUIRED | {"shards": 4}))
+        names = [job_name(render(**values)) for values in ({"shards": 2}, {"shards": 4}, {"shards": 4, "forceShards": True})]
+        self.assertEqual(len(set(names)), 3)
+        commands = job_commands(render(shards=4, forceShards=True))
+        self.assertEqual([command[1].split(".")[0] for command in commands], ["quorate-s2-0", "quorate-s3-0", "quorate-s4-0"])
+        self.assertIn("--force", commands[0])
+
+
+class Kubelet(Case):
     """Plays the kubelet, the DNS and cert-manager."""
 
     def setUp(self):
@@ -115,12 +157,13 @@ class Pods(Case):
         (auth / "password").write_text("secret")
         run("chmod", "-R", "a+rX", certs, auth)
 
-    def start(self, ordinal, host=None):
-        name, pods = f"quorate-{ordinal}", self.objects["StatefulSet"]
+    def start(self, ordinal, host=None, shard=""):
+        name, pods = f"quorate{shard}-{ordinal}", self.objects["StatefulSet" + shard]
         spec = pods["template"]["spec"]
+        container = spec["containers"][0]
         ids = spec["securityContext"]
         environment = {}
-        for variable in self.container["env"]:
+        for variable in container["env"]:
             value = variable.get("value") or {"metadata.name": name}[variable["valueFrom"]["fieldRef"]["fieldPath"]]
             environment[variable["name"]] = re.sub(r"\$\((\w+)\)", lambda match: environment[match[1]], value)
         claim = self.directory / f"data-{name}"
@@ -130,9 +173,11 @@ class Pods(Case):
         volumes = {it["name"]: self.directory / it["secret"]["secretName"] for it in spec["volumes"]}
         volumes[pods["volumeClaimTemplates"][0]["metadata"]["name"]] = claim
         mounts = [(volumes[it["name"]], it["mountPath"], "ro" if it.get("readOnly") else "rw")
-                  for it in self.container["volumeMounts"]]
-        pod = self.pods[ordinal] = Container(self, self.image, name, environment, mounts, self.container["args"],
-                                             f"{ids['runAsUser']}:{ids['runAsGroup']}", host).start()
+                  for it in container["volumeMounts"]]
+        pod = Container(self, self.image, name, environment, mounts, container["args"],
+                        f"{ids['runAsUser']}:{ids['runAsGroup']}", host).start()
+        if not shard:
+            self.pods[ordinal] = pod
         self.image.publish(f"{name}.{pods['serviceName']}.shop.svc.cluster.local", pod.host.address)
         self.image.publish(SERVICE, self.pods[0].host.address)
         return pod
@@ -147,6 +192,8 @@ class Pods(Case):
 
         wait_for(look, lambda answer: answer[0] == status)
 
+
+class Pods(Kubelet):
     def check(self, ids, count):
         """Waits for a whole cluster of these ids, and checks that no earlier write is lost."""
         for pod in self.pods.values():
@@ -204,3 +251,27 @@ class Pods(Case):
         self.start(4)
         self.check([1, 3, 4, 5, 6], 5)
         self.check_backup()
+
+
+class Growth(Kubelet):
+    def test_a_release_becomes_the_first_shard_with_its_data_and_certificate(self) -> None:
+        values = {"tls": {"issuerRef": {"name": "ca"}, "clients": True}, "replicas": 1, "founders": 1}
+        cli = ["cli", "--cluster", f"{SERVICE}:6379", "--tls", "--cacert", "/certs/ca.crt", "-a", "secret"]
+        self.objects = render(**values)
+        self.wait_for_probe(self.start(0), "readinessProbe", 200)
+        for key in "abcd":
+            self.pods[0].quorate(*cli, "set", key, key)
+        self.pods[0].stop()
+
+        self.objects = render(shards=2, **values)
+        first, second = self.start(0), self.start(0, shard="-s2")
+        # A shard is ready before it is added, or `helm --wait` and joining pods would wait for ever.
+        for pod in (first, second):
+            self.wait_for_probe(pod, "readinessProbe", 200)
+        for command in job_commands(self.objects) * 2:
+            self.assertIn("shard 2", first.quorate(*command))
+        shards = json_of(first.quorate("status", "--wait", "balanced", "--json"))["sharding"]["shards"]
+        self.assertEqual([shard["slots"] > 0 for shard in shards], [True, True])
+        self.assertIn("quorate-s2-0.quorate-peers.shop.svc.cluster.local:9379", first.quorate(*cli, "cluster", "nodes"))
+        wait_for(lambda: json_of(second.quorate("status", "--json"))["sharding"]["shards"],
+                 lambda shards: sum(shard["keys"] or 0 for shard in shards) == 4)

@@ -22,9 +22,10 @@ def group(name):
 DISCOVERY = {
     "/version": {"major": "1", "minor": "31", "gitVersion": "v1.31.0"},
     "/api": {"kind": "APIVersions", "versions": ["v1"]},
-    "/apis": {"kind": "APIGroupList", "groups": [group("apps"), group("policy")]},
+    "/apis": {"kind": "APIGroupList", "groups": [group("apps"), group("batch"), group("policy")]},
     "/api/v1": resources("v1", "Pod", "Service"),
     "/apis/apps/v1": resources("apps/v1", "StatefulSet"),
+    "/apis/batch/v1": resources("batch/v1", "Job"),
     "/apis/policy/v1": resources("policy/v1", "PodDisruptionBudget"),
 }
 
@@ -89,3 +90,14 @@ class Guard(Case):
         self.set_pods("RRR")
         resumed = render(*self.flags, "--set=updateStrategy=RollingUpdate", memory="2Gi")["StatefulSet"]
         self.assertEqual(resumed["template"], held["template"], "the repaired pod does not restart again")
+
+    def test_only_a_removed_shard_is_deleted(self) -> None:
+        self.set_pods("RRR")
+        for shard, ready in [(2, 0), (3, 3)]:
+            self.api.objects[f"/apis/apps/v1/namespaces/shop/statefulsets/quorate-s{shard}"] = {
+                "apiVersion": "apps/v1", "kind": "StatefulSet", "spec": {"replicas": 3}, "status": {"readyReplicas": ready}}
+        for count in (0, 1, 2):
+            self.assertIn("would delete quorate-s3, which still serves", template(*self.flags, code=1, shards=count))
+        self.assertIn("StatefulSet-s3", render(*self.flags, shards=3))
+        self.api.objects["/apis/apps/v1/namespaces/shop/statefulsets/quorate-s3"]["status"] = {}
+        self.assertNotIn("StatefulSet-s3", render(*self.flags, shards=2))

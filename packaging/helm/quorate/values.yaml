@@ -10,6 +10,12 @@ image:
 replicas: 3
 # The first pods, which found the cluster. Further pods join it. Never raise this afterwards.
 founders: 3
+# 0: no shards. From 1 on, every pod has a direct port for cluster clients. From 2 on, the cluster is
+# sharded for good, and each shard has `replicas` pods. Run `quorate shard-check` before that.
+# Run `quorate remove-shard` before you lower this, and never go back to 0.
+shards: 0
+# Shard the cluster although its clients send commands that shards refuse.
+forceShards: false
 # RollingUpdate restarts the pods one by one. The chart refuses it if that would stop a second pod.
 # OnDelete restarts none: a pod gets the new settings when you delete it. Use it to repair a pod.
 updateStrategy: RollingUpdate

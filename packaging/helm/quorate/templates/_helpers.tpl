@@ -3,9 +3,40 @@
 {{ contains "quorate" .Release.Name | ternary .Release.Name (print .Release.Name "-quorate") | trunc 52 | trimSuffix "-" }}
 {{- end }}
 
+{{/* Calls a template once for each shard. Its context has the shard's place from 1 as `.Shard`. */}}
+{{- define "quorate.eachShard" -}}
+{{- $root := index . 0 }}
+{{- $template := index . 1 }}
+{{- range $index := until (max 1 ($root.Values.shards | default 0) | int) }}
+{{- if $index }}
+---
+{{ end }}
+{{- include $template (dict "Shard" (add1 $index) "Values" $root.Values "Release" $root.Release "Chart" $root.Chart "Capabilities" $root.Capabilities) }}
+{{- end }}
+{{- end }}
+
+{{/* The first shard keeps the names of an unsharded release, and so its pods and volumes. */}}
+{{- define "quorate.shardName" -}}
+{{- if gt (.Shard | default 1 | int) 1 }}
+  {{- include "quorate.name" . | trunc 47 | trimSuffix "-" }}-s{{ .Shard }}
+{{- else }}
+  {{- include "quorate.name" . }}
+{{- end }}
+{{- end }}
+
+{{/* The selector of the first shard can never change, so further shards must not match it. */}}
 {{- define "quorate.selector" -}}
-app.kubernetes.io/name: quorate
+{{- $isFurther := gt (.Shard | default 1 | int) 1 -}}
+app.kubernetes.io/name: quorate{{ if $isFurther }}-shard{{ end }}
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- if $isFurther }}
+app.kubernetes.io/component: s{{ .Shard }}
+{{- end }}
+{{- end }}
+
+{{- define "quorate.allSelector" -}}
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+app.kubernetes.io/part-of: quorate
 {{- end }}
 
 {{- define "quorate.metadata" -}}
@@ -20,6 +51,10 @@ labels:
 {{ include "quorate.name" . }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end }}
 
+{{- define "quorate.allHost" -}}
+{{ include "quorate.name" . }}-all.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+{{- end }}
+
 {{- define "quorate.peerDomain" -}}
 {{ include "quorate.name" . }}-peers.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end }}
@@ -31,7 +66,7 @@ labels:
 {{- end }}
 {{- range $ordinal := until (int .Values.founders) }}
   {{- if $ordinal }},{{ end }}
-  {{- add1 $ordinal }}={{ include "quorate.name" $ }}-{{ $ordinal }}.{{ include "quorate.peerDomain" $ }}:7379
+  {{- add1 $ordinal }}={{ include "quorate.shardName" $ }}-{{ $ordinal }}.{{ include "quorate.peerDomain" $ }}:7379
 {{- end }}
 {{- end }}
 

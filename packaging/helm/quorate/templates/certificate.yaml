@@ -16,4 +16,10 @@ spec:
     - {{ $name }}.{{ .Release.Namespace }}.svc
     - {{ $name }}.{{ .Release.Namespace }}
     - {{ $name }}
+    {{- if .Values.shards }}
+    - {{ include "quorate.allHost" . }}
+    - {{ $name }}-all.{{ .Release.Namespace }}.svc
+    - {{ $name }}-all.{{ .Release.Namespace }}
+    - {{ $name }}-all
+    {{- end }}
 {{- end }}

@@ -54,6 +54,9 @@ spec:
             - --with-password
             - --host=*.{{ include "quorate.peerDomain" . }}
             - --host={{ include "quorate.serviceHost" . }}
+            {{- if .Values.shards }}
+            - --host={{ include "quorate.allHost" . }}
+            {{- end }}
           volumeMounts: [{name: certs, mountPath: /certs}]
       containers:
         - name: store

@@ -10,7 +10,7 @@ metadata:
 spec:
   selector:
     matchLabels:
-      {{- include "quorate.selector" . | nindent 6 }}
+      {{- include (empty .Values.shards | ternary "quorate.selector" "quorate.allSelector") . | nindent 6 }}
   podMetricsEndpoints:
     - port: admin
       # The pod's name outlives its address.

@@ -1,11 +1,15 @@
-{{- $name := include "quorate.name" . }}
+{{- include "quorate.shardGuard" . }}
+{{- include "quorate.eachShard" (list . "quorate.statefulSet") }}
+
+{{- define "quorate.statefulSet" }}
+{{- $name := include "quorate.shardName" . }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ $name }}
   {{- include "quorate.metadata" . | nindent 2 }}
 spec:
-  serviceName: {{ $name }}-peers
+  serviceName: {{ include "quorate.name" . }}-peers
   replicas: {{ .Values.replicas }}
   # No pod is ready without a quorum, so an ordered start would never get past the first.
   podManagementPolicy: Parallel
@@ -24,6 +28,9 @@ spec:
     metadata:
       labels:
         {{- include "quorate.selector" . | nindent 8 }}
+        {{- if .Values.shards }}
+        app.kubernetes.io/part-of: quorate
+        {{- end }}
       annotations: {{ toJson .Values.podAnnotations }}
     spec:
       enableServiceLinks: false
@@ -53,10 +60,14 @@ spec:
           # One command line serves the first start, a restart, a lost volume and a new pod.
           args:
             - serve
-            - --join={{ include "quorate.serviceHost" . }}:6379
+            - --join={{ $name }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}:6379
             {{- if .Values.tls.clients }}
             - --tls
             - --cacert=/certs/ca.crt
+            {{- if gt .Shard 1 }}
+            # The certificate of an unsharded release serves further shards too.
+            - --sni={{ include "quorate.serviceHost" . }}
+            {{- end }}
             {{- end }}
             {{- if (.Values.archive).address }}
             - {{ print "--archive=" .Values.archive.address | quote }}
@@ -81,6 +92,13 @@ spec:
             - {name: QUORATE_PEER_BIND, value: "0.0.0.0:7379"}
             - {name: QUORATE_ADVERTISE_PEER, value: "$(POD_NAME).{{ include "quorate.peerDomain" . }}:7379"}
             - {name: QUORATE_ADVERTISE_CLIENT, value: "$(POD_NAME).{{ include "quorate.peerDomain" . }}:6379"}
+            {{- if .Values.shards }}
+            - {name: QUORATE_DIRECT_BIND, value: "0.0.0.0:9379"}
+            - {name: QUORATE_ADVERTISE_DIRECT, value: "$(POD_NAME).{{ include "quorate.peerDomain" . }}:9379"}
+            {{- end }}
+            {{- if gt .Shard 1 }}
+            - {name: QUORATE_SHARD_OF, value: "{{ include "quorate.name" . }}-0.{{ include "quorate.peerDomain" . }}:7379"}
+            {{- end }}
             - {name: QUORATE_MAXMEMORY, value: "{{ include "quorate.maxmemory" . }}"}
             - {name: QUORATE_SHUTDOWN_TIMEOUT, value: "{{ .Values.shutdownTimeoutSeconds }}s"}
             - {name: QUORATE_REQUIREPASS_FILE, value: /auth/password}
@@ -95,6 +113,9 @@ spec:
             - {name: client, containerPort: 6379}
             - {name: peer, containerPort: 7379}
             - {name: admin, containerPort: 8379}
+            {{- if .Values.shards }}
+            - {name: direct, containerPort: 9379}
+            {{- end }}
           # /healthz answers while the log is read and without a quorum: a restart helps with neither.
           startupProbe:
             httpGet: {path: /healthz, port: admin}
@@ -145,3 +166,4 @@ spec:
         {{- end }}
         resources:
           requests: {storage: {{ .Values.storage.size | quote }}}
+{{- end }}

@@ -1,0 +1,58 @@
+{{- /*
+Adds the further shards, in their order. It fails and starts again until all pods are up with their direct ports.
+It is no hook: a failed hook could roll the release back, and so delete shards that have slots.
+A Job cannot change, so its name depends on its content. Adding a shard again is harmless.
+*/}}
+{{- if gt (.Values.shards | default 0 | int) 1 }}
+{{- $spec := include "quorate.addShards" . }}
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ include "quorate.name" . | trunc 43 | trimSuffix "-" }}-add-shards-{{ sha256sum $spec | trunc 8 }}
+  {{- include "quorate.metadata" . | nindent 2 }}
+{{ $spec }}
+{{- end }}
+
+{{- define "quorate.addShards" -}}
+spec:
+  backoffLimit: 12
+  template:
+    spec:
+      restartPolicy: Never
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      securityContext: {{ toJson .Values.podSecurityContext }}
+      imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
+      {{- range $shard := untilStep 2 (add1 .Values.shards | int) 1 }}
+      {{- if eq $shard (int $.Values.shards) }}
+      containers:
+      {{- else if eq $shard 2 }}
+      initContainers:
+      {{- end }}
+        - name: s{{ $shard }}
+          {{- include "quorate.tool" $ | nindent 10 }}
+          args:
+            - add-shard
+            - {{ include "quorate.shardName" (dict "Shard" $shard "Release" $.Release) }}-0.{{ include "quorate.peerDomain" $ }}:7379
+            - --no-wait
+            - --cluster={{ include "quorate.serviceHost" $ }}:6379
+            - --pass-file=/auth/password
+            {{- if $.Values.tls.clients }}
+            - --cacert=/certs/ca.crt
+            {{- end }}
+            {{- if $.Values.forceShards }}
+            - --force
+            {{- end }}
+          terminationMessagePolicy: FallbackToLogsOnError
+          volumeMounts:
+            - {name: certs, mountPath: /certs, readOnly: true}
+            - {name: auth, mountPath: /auth, readOnly: true}
+      {{- end }}
+      volumes:
+        - name: certs
+          secret:
+            secretName: {{ include "quorate.tlsSecret" . | quote }}
+            items: [{key: ca.crt, path: ca.crt}]
+        - name: auth
+          secret: {secretName: {{ .Values.auth.existingSecret | quote }}}
+{{- end }}
