@@ -99,7 +99,14 @@ fn cells(shard: &ShardInfo) -> [String; COLUMNS.len()] {
         shard.number.to_string(),
         or_dash(Some(shard.leader.clone()).filter(|it| !it.is_empty())),
         state,
-        shard.node_count.to_string(),
+        match shard.nodes_down.len() as u64 {
+            0 => shard.node_count.to_string(),
+            down => format!(
+                "{} of {}",
+                shard.node_count.saturating_sub(down),
+                shard.node_count
+            ),
+        },
         grouped(shard.slots.count().into()),
         or_dash(shard.figures.map(|it| grouped(it.key_count))),
         or_dash(shard.figures.map(|it| size_text(it.bytes))),
@@ -127,6 +134,7 @@ fn shard_json(shard: &ShardInfo) -> Value {
         "silent": shard.is_silent(),
         "leader": Some(&shard.leader).filter(|it| !it.is_empty()),
         "nodes": shard.node_count,
+        "nodes_down": shard.nodes_down,
         "slots": shard.slots.count(),
         "ranges": ranges_json(&shard.slots),
         "keys": shard.figures.map(|it| it.key_count),
@@ -160,7 +168,7 @@ fn row_html(shard: &ShardInfo) -> String {
     let cells = cells.map(|(name, cell)| format!("<td data-label=\"{name}\">{cell}</td>"));
     let tone = match shard {
         _ if shard.is_down() => "alarm",
-        _ if shard.is_full() || shard.has_old_users() => "warning",
+        _ if shard.is_full() || shard.has_old_users() || !shard.nodes_down.is_empty() => "warning",
         _ => "",
     };
     format!("<tr class=\"{tone}\">{}</tr>", cells.collect::<String>())

@@ -112,10 +112,11 @@ fn listing(shard: &Shard, slots: &SlotSet) -> String {
     let heard = members.iter().filter(|it| !it.client_address.is_empty());
     let without_direct = heard.filter(|it| it.direct_address.is_empty());
     format!(
-        "status={},slots={},nodes={},leader={},without_direct={}",
+        "status={},slots={},nodes={},down={},leader={},without_direct={}",
         shard.status.name(),
         spaced(slots.ranges()),
         members.len(),
+        spaced(members.iter().filter(|it| it.is_down).map(|it| it.id)),
         shard.contact.leader().map_or("", |it| &it.client_address),
         spaced(without_direct.map(|it| it.id)),
     )

@@ -35,6 +35,8 @@ pub(crate) struct ShardInfo {
     pub(crate) status: Status,
     pub(crate) slots: SlotSet,
     pub(super) node_count: u64,
+    /// The ids of the nodes that its leader does not reach.
+    pub(super) nodes_down: Vec<u64>,
     /// The client address of its last known leader; empty if unknown.
     pub(super) leader: String,
     /// The ids of its nodes that lack a direct port.
@@ -131,14 +133,18 @@ impl ShardInfo {
         let statuses = [Status::Pending, Status::Leaving, Status::Drained];
         let mut statuses = statuses.into_iter();
         let status = statuses.find(|it| it.name() == part(value, "status="));
-        let ids = part(value, "without_direct=").split(' ');
+        let ids = |prefix| {
+            let ids = part(value, prefix).split(' ');
+            ids.filter_map(|id| id.parse().ok()).collect()
+        };
         Some(ShardInfo {
             number: shard_id(number)?,
             status: status.unwrap_or(Status::Active),
             slots: slot_set(part(value, "slots=")),
             node_count: count("nodes=")?,
             leader: part(value, "leader=").to_owned(),
-            without_direct: ids.filter_map(|id| id.parse().ok()).collect(),
+            nodes_down: ids("down="),
+            without_direct: ids("without_direct="),
             silent_ms: count("silent_ms=").unwrap_or(0),
             figures: count("keys=").map(|key_count| Figures {
                 key_count,

@@ -17,6 +17,10 @@ impl Status {
             problems.extend(lacking_slots(table));
             for shard in &table.shards {
                 problems.extend(silence(shard).or_else(|| pending(table, shard)));
+                // The rows of the status cover this shard's own nodes.
+                if self.membership().and_then(|it| it.number) != Some(shard.number) {
+                    problems.extend(nodes_down(shard));
+                }
                 problems.extend(fullness(shard));
                 problems.extend(old_users(shard));
                 problems.extend(missing_ports(shard));
@@ -122,6 +126,15 @@ fn pending(table: &ShardTable, shard: &ShardInfo) -> Option<Problem> {
             "quorate status --wait balanced",
         )
     })
+}
+
+fn nodes_down(shard: &ShardInfo) -> Option<Problem> {
+    let nodes = node_list(shard.nodes_down.iter().copied()).filter(|_| !shard.is_silent())?;
+    Some(Severity::Warning.problem(
+        format!("shard {} runs without {nodes}", shard.number),
+        "Start what is missing, or read its log. To ask that shard",
+        tool(shard, "status"),
+    ))
 }
 
 fn fullness(shard: &ShardInfo) -> Option<Problem> {

@@ -51,6 +51,12 @@ fn each_fault_of_a_shard_is_one_problem() {
     let closed = "shard_standing:closed\nmember_1:peer=p:1\n";
     for (status, is_serving, text, command) in [
         (
+            two("down=3", ""),
+            true,
+            "shard 2 runs without node 3",
+            "b:1",
+        ),
+        (
             two("silent_ms=9000", ""),
             false,
             "shard 2 has been silent for 9s, so 8,192 slots",
