@@ -207,3 +207,55 @@ groups:
         annotations:
           summary: Nothing can be restored from the archive of {{ $labels.cluster }}.
           first_command: quorate status
+
+      # Each shard has a cluster-name of its own, so the alerts above cover it. The next four come from the first
+      # shard, because all shards would repeat them. If that one is down, QuorateNoQuorum fires.
+      - alert: QuorateShardDown
+        expr: |
+          min by (cluster) ((quorate_shards_silent + quorate_shards_pending and quorate_shard_number == 1)
+            * on (job, instance) group_left (cluster, node) quorate_node_info) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: A shard of {{ $labels.cluster }} is silent, or waits for its slots.
+          first_command: quorate status
+
+      - alert: QuorateSlotsLack
+        expr: |
+          max by (cluster) ((quorate_slots_lacking and quorate_shard_number == 1)
+            * on (job, instance) group_left (cluster, node) quorate_node_info) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: No shard of {{ $labels.cluster }} has the data of {{ $value }} slots.
+          first_command: quorate status
+
+      - alert: QuorateShardOutdated
+        expr: |
+          max by (cluster) ((quorate_shards_outdated and quorate_shard_number == 1)
+            * on (job, instance) group_left (cluster, node) quorate_node_info) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A shard of {{ $labels.cluster }} still has old users, functions or settings.
+          first_command: quorate status
+
+      - alert: QuorateMovesBlocked
+        expr: |
+          max by (cluster) (((quorate_shards_full > 0 or quorate_shards_clock_spread_seconds > 0.25)
+            and quorate_shards_balanced == 0 and quorate_shard_number == 1)
+            * on (job, instance) group_left (cluster, node) quorate_node_info)
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Slots of {{ $labels.cluster }} have to move, but a shard is full or the clocks differ.
+          first_command: quorate status
+
+      - alert: QuorateShardClosed
+        expr: |
+          max by (cluster) (quorate_shard_open
+            * on (job, instance) group_left (cluster, node) quorate_node_info) == 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The shard {{ $labels.cluster }} serves nothing, because it waits to be added or was removed.
+          first_command: quorate status

@@ -11,6 +11,7 @@ BACKUP = "last_backup_timestamp_seconds"
 LAG = "archive_lag_seconds"
 GAP = "archive_last_gap_timestamp_seconds"
 RESTORABLE = "archive_restorable_to_timestamp_seconds"
+SPREAD = "shards_clock_spread_seconds"
 
 # The series of a healthy node in promtool's notation. A `*` repeats a value to the end.
 HEALTHY = {
@@ -22,6 +23,8 @@ HEALTHY = {
     "data_bytes": "90*", "max_memory_bytes": "0*", "process_resident_memory_bytes": "100*",
     "memory_limit_bytes": "1000*", "memory_full": "0*", EXPIRY: "9000000*", BACKUP: "0*",
     LAG: "3*", "archive_lag_target_seconds": "5*", "archive_failing": "0*", GAP: "0*", RESTORABLE: "1*",
+    "shard_number": "1*", "shard_open": "1*", "shards_silent": "0*", "shards_pending": "0*", "slots_lacking": "0*",
+    "shards_outdated": "0*", "shards_full": "0*", SPREAD: "0*", "shards_balanced": "1*",
 }
 
 # The name, the minute of the check, the number of affected nodes, their series, the firing alerts.
@@ -62,6 +65,16 @@ CASES = [
     ("a gap", 2, 3, {GAP: "1*"}, ["ArchiveGap warning"]),
     ("a gap of 25 hours ago", 1500, 3, {GAP: "1*"}, []),
     ("nothing restorable", 31, 3, {RESTORABLE: "0*"}, ["ArchiveEmpty critical"]),
+    ("a silent shard", 2, 3, {"shards_silent": "1*"}, ["ShardDown critical"]),
+    ("a silent shard, seen by the second", 2, 3, {"shards_silent": "1*", "shard_number": "2*"}, []),
+    ("lacking slots", 2, 3, {"shards_pending": "1*", "slots_lacking": "9*"}, ["ShardDown critical", "SlotsLack critical"]),
+    ("old users", 6, 3, {"shards_outdated": "1*"}, ["ShardOutdated warning"]),
+    ("long moves", 16, 3, {"shards_balanced": "0*"}, []),
+    ("a full target", 16, 3, {"shards_balanced": "0*", "shards_full": "1*"}, ["MovesBlocked warning"]),
+    ("clocks that block moves", 16, 3, {"shards_balanced": "0*", SPREAD: "0.4*"}, ["MovesBlocked warning"]),
+    ("different clocks at rest", 16, 3, {SPREAD: "0.4*"}, []),
+    ("a new shard", 5, 3, {"shard_open": "0*", "shard_number": "0*"}, []),
+    ("a forgotten shard", 16, 3, {"shard_open": "0*", "shard_number": "0*"}, ["ShardClosed warning"]),
 ]
 
 
