@@ -81,6 +81,9 @@ impl ShardTable {
             false => return self.moves.iter().map(move_text).collect(),
             true if !self.is_current => "the state of the shards is unknown without a leader",
             true if self.is_balanced() => "the shards are balanced",
+            true if self.shards.iter().any(ShardInfo::is_down) => {
+                "no move begins while a shard is silent or pending"
+            }
             true => "the shards are not balanced yet, and no slots move at the moment",
         };
         vec![line.to_owned()]
@@ -188,11 +191,16 @@ fn band(table: &ShardTable) -> String {
     }
     for it in &table.moves {
         shapes += &rectangle(it.range, &(colour(it.to) + " moving"), 70, &move_text(it));
+        // The label must stay within the page.
+        let margin = LABELLED_SLOTS_MIN;
+        let x = percent(middle(it.range).clamp(margin, SLOT_COUNT - margin));
+        let (from, to) = (it.from, it.to);
+        shapes += &format!("<text class=\"move\" x=\"{x}\" y=\"-10\">{from} → {to}</text>");
     }
     for shard in &table.shards {
         let ranges = shard.slots.ranges().iter();
         for range in ranges.filter(|range| range.count() >= LABELLED_SLOTS_MIN) {
-            let x = percent(range.first() + range.count() / 2);
+            let x = percent(middle(*range));
             let class = if shard.is_down() { "down" } else { "" };
             let number = shard.number;
             shapes += &format!("<text class=\"{class}\" x=\"{x}\" y=\"50%\">{number}</text>");
@@ -213,6 +221,10 @@ fn rectangle(range: SlotRange, class: &str, top_percent: u8, title: &str) -> Str
         percent(range.count()),
         100 - top_percent,
     )
+}
+
+fn middle(range: SlotRange) -> u16 {
+    range.first() + range.count() / 2
 }
 
 fn percent(slot_count: u16) -> String {
