@@ -105,6 +105,25 @@ class Host:
         self.enter = ["nsenter", f"--net=/run/netns/{self.name}"]
 
 
+class LocalShard:
+    """A shard of one node on the loopback interface. All but the first wait to be added."""
+
+    def __init__(self, case: Case, number: int) -> None:
+        self.address, self.peer, self.admin = (f"127.0.0.1:{port + number}" for port in (7100, 8100, 9100))
+        flags = ["--cluster-name", f"orders-{number}", "--admin-bind", self.admin, "--peer-bind", self.peer,
+                 "--direct-bind", f"127.0.0.1:{10100 + number}", "--wal-segment-size", "4MiB", "--max-entry-size", "2MiB"]
+        flags += ["--shard-of", "127.0.0.1:8101"] * (number > 1)
+        self.process = case.spawn(f"shard-{number}", serve_command(
+            QUORATE, 1, 7100 + number, [8100 + number], case.directory / f"shard-{number}", *flags))
+        wait_for(lambda: get(f"http://{self.admin}/readyz")[0] == 200)
+
+    def tool(self, name: str, *arguments: str, code: int = 0) -> str:
+        return str(run(QUORATE, name, "--cluster", self.address, *arguments, code=code))
+
+    def get(self, path: str) -> str:
+        return str(get(f"http://{self.admin}{path}")[1])
+
+
 class LocalNode:
     """One of three nodes on the loopback interface, with a small disk of its own."""
 

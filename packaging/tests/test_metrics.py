@@ -5,7 +5,7 @@ import re
 
 import yaml
 
-from support import DOCS, PACKAGING, QUORATE, Case, LocalNode, attempt, run, wait_for, wait_for_text
+from support import DOCS, PACKAGING, QUORATE, Case, LocalNode, LocalShard, attempt, run, wait_for, wait_for_text
 
 DEPRECATED = {"quorate_" + name for name in """clock_off_milliseconds cpu_system_microseconds_total
 cpu_user_microseconds_total peer_round_trip_microseconds resident_memory_bytes snapshot_last_milliseconds""".split()}
@@ -59,7 +59,11 @@ class Metrics(Case):
         self.assertGreater(seen['quorate_command_duration_seconds_sum{kind="write"}'], 0)
 
     def check_names(self, node):
-        existing = names_in(" ".join(samples(node)))
+        self.assertNotIn("shard", node.get("/metrics"))
+        first, second = LocalShard(self, 1), LocalShard(self, 2)
+        first.tool("add-shard", second.peer)
+        sharded = wait_for_text(lambda: first.get("/metrics"), "quorate_shards 2", "quorate_shards_balanced 1")
+        existing = names_in(" ".join(samples(node) | samples(first)))
         self.assertLessEqual(DEPRECATED, existing)
         for file in ("alerts.yaml", "dashboard.json"):
             used = names_in((PACKAGING / "monitoring" / file).read_text())
@@ -68,9 +72,9 @@ class Metrics(Case):
         text = node.get("/metrics")
         documented = names_in((DOCS / "operating/monitoring.md").read_text())
         self.assertLessEqual(DEPRECATED, documented)
-        self.assertEqual(documented - names_in(text), set())
-        run("promtool", "check", "metrics",
-            input="".join(line for line in text.splitlines(True) if not names_in(line) & DEPRECATED))
+        self.assertEqual(documented - names_in(text + sharded), set())
+        for lines in (text.splitlines(True), sharded.splitlines(True)):
+            run("promtool", "check", "metrics", input="".join(line for line in lines if not names_in(line) & DEPRECATED))
 
     def test_dashboard_queries_parse(self):
         panels = json.loads((PACKAGING / "monitoring/dashboard.json").read_text())["panels"]

@@ -1,9 +1,10 @@
 """The status page in a browser, and `quorate status` beside it, while a real cluster is broken."""
 
 import json
+import signal
 
 from browser import Browser
-from support import QUORATE, Case, LocalNode, attempt, run, wait_for, wait_for_text
+from support import QUORATE, Case, LocalNode, LocalShard, attempt, run, wait_for, wait_for_text
 
 
 def essentials(text):
@@ -100,3 +101,59 @@ class Status(Case):
         # A leader with a full disk hands over, so writes stop for good only when two disks are full.
         wait_for(write, lambda status: status.count('"state": "disk full"') >= 2)
         self.expect("disk-full", "Refusing writes for lack of disk space", "ALARM: the disk of node", "df -h")
+
+
+class Shards(Case):
+    def test_page_and_terminal_follow_the_shards(self) -> None:
+        self.browser = Browser(self.directory)
+        self.addCleanup(self.browser.close)
+        self.first, second, third = (LocalShard(self, number) for number in (1, 2, 3))
+        self.url = f"http://{self.first.admin}/"
+        self.browser.open(self.url)
+        self.first.tool("cli", "eval", "for i = 1, 3000 do redis.call('set', 'private' .. i, i) end", "0")
+        self.expect("shards-waiting", f"quorate add-shard {second.peer}", f"quorate add-shard {third.peer}")
+        # A new shard serves nothing, but must be reachable to be added.
+        self.assertIn("this new shard is closed", second.tool("status", code=1))
+        run(QUORATE, "health", "--admin", second.admin)
+
+        for shard in (second, third):
+            self.first.tool("add-shard", shard.peer, "--no-wait")
+        self.first.tool("status", "--wait", "balanced")
+        self.expect("shards-balanced", "Serving all slots on 3 shards", "the shards are balanced")
+        self.check_figures(second)
+
+        third.process.send_signal(signal.SIGSTOP)
+        self.expect("shards-silent", "Serving only", "ALARM: shard 3 has been silent", f"status --cluster {third.address}")
+        self.first.tool("status", code=1)
+        self.assertIn("quorate_shards_silent 1", self.first.get("/metrics"))
+        self.other_devices()
+        third.process.send_signal(signal.SIGCONT)
+
+        self.first.tool("remove-shard", "3")
+        self.expect("shards-removed", "Serving all slots on 2 shards")
+        wait_for_text(lambda: attempt(QUORATE, "health", "--admin", third.admin).stdout, "was removed")
+        self.assertEqual(self.browser.errors, [])
+
+    def expect(self, name: str, *parts: str) -> None:
+        wait_for_text(lambda: attempt(QUORATE, "status", "--cluster", self.first.address).stdout, *parts)
+        wait_for_text(self.browser.text, *parts)
+        self.browser.screenshot(name)
+
+    def check_figures(self, other: LocalShard) -> None:
+        """Addresses of two shards are no conflict, and the figures of all shards add up."""
+        def totals() -> list[int]:
+            status = json.loads(run(QUORATE, "status", "--json", "--cluster", f"{other.address},{self.first.address}"))
+            shards = status["sharding"]["shards"]
+            return [status["sharding"]["shard"], len(status["nodes"]), *(sum(it[key] for it in shards) for key in ("slots", "keys"))]
+
+        wait_for(totals, lambda seen: seen == [1, 1, 16384, 3000])
+        covered = "[...document.querySelectorAll('#shards rect')].reduce((sum, it) => sum + it.getBBox().width, 0)"
+        band = self.browser.value("document.querySelector('#shards svg').clientWidth")
+        self.assertAlmostEqual(self.browser.value(covered), band, delta=1)
+        self.assertNotIn("private", self.first.get("/") + self.first.get("/status.json"))
+
+    def other_devices(self) -> None:
+        for width, scheme in [(360, "light"), (360, "dark"), (1100, "dark")]:
+            self.browser.open(self.url, width=width, scheme=scheme)
+            self.assertLessEqual(self.browser.value("document.documentElement.scrollWidth"), width)
+            self.browser.screenshot(f"shards-{width}-{scheme}")
