@@ -241,6 +241,10 @@ impl Uploader {
     }
 
     fn upload(&mut self, view: &View, needs: &mut Needs) {
+        let has_other_origin = |tip: Tip| tip.span.timeline.origin != view.origin;
+        if self.leads && self.known.tip.is_some_and(has_other_origin) {
+            self.lose_tip(view, "this group has become a shard, and has a new folder");
+        }
         if (self.known.tip).is_some_and(|tip| self.segments.cursor(&tip).index() < view.base) {
             self.lose_tip(view, "this node's log no longer reaches the archive's end");
         }

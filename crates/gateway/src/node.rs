@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use group::{Applied, Config, Group, MemberChange, Now, PeerMessage};
+use group::{Applied, Config, Group, MarkStep, MemberChange, Now, PeerMessage};
 use kv::{CommandId, CommandTable, MemoryRoom, PausedCommand};
 use raft::{NodeId, Random};
 use resp::Encoder;
@@ -106,6 +106,8 @@ pub struct Gateway {
 pub enum GroupRequest {
     /// Takes a snapshot. SAVE waits for it, BGSAVE does not.
     Snapshot(Option<Deferred>),
+    /// Takes a step of a backup of all shards.
+    Mark(MarkStep, Deferred),
     /// Changes the members or the leader.
     Members(MemberChange, Deferred),
 }

@@ -228,6 +228,17 @@ impl Compaction {
         });
     }
 
+    /// Like [`Compaction::begin`], for a state that was frozen a moment ago. Returns the snapshot's number,
+    /// or `None` while another is being written.
+    pub(crate) fn begin_earlier(&mut self, last: EntryId, now: Now) -> Option<u64> {
+        if self.running.is_some() {
+            return None;
+        }
+        self.begin(last, now);
+        self.running.as_mut()?.cut.place = self.places.behind(last.index);
+        Some(self.begun)
+    }
+
     /// Completes a snapshot without writing, because the state has not changed since the last one.
     pub(crate) fn end_unchanged(&mut self, now: Now) {
         self.is_wanted = false;

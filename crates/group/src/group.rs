@@ -9,6 +9,7 @@ mod clocks;
 mod commit_notices;
 mod disks;
 mod levels;
+mod marks;
 mod members;
 mod membership;
 mod memory;
@@ -44,10 +45,12 @@ use self::archiving::Archiving;
 use self::commit_notices::CommitNotices;
 use self::disks::Disks;
 use self::levels::Raise;
+use self::marks::Mark;
 use self::membership::Changes;
 use self::memory::Memories;
 use self::verdicts::Verdicts;
 
+pub use self::marks::{MarkProgress, MarkStep};
 pub use self::members::{Consensus, Member};
 pub use self::membership::{Answer, Begun, Goal, MemberChange};
 pub use self::memory::MemorySample;
@@ -99,6 +102,8 @@ pub struct Group {
     raise: Option<Raise>,
     /// Verdicts on long scripts that this node has asked for.
     verdicts: Verdicts,
+    /// The last point at which this leader has held batches back for a backup.
+    mark: Option<Box<Mark>>,
     /// `None` if the archive is off.
     archiving: Option<Box<Archiving>>,
     /// The reason why the node must stop, if it must.
@@ -176,6 +181,7 @@ impl Group {
             time_entry: None,
             raise: None,
             verdicts: Verdicts::default(),
+            mark: None,
             archiving: Archiving::new(&config, now),
             fatal: None,
             outdated: None,
@@ -214,10 +220,10 @@ impl Group {
         self.poll_archive();
     }
 
-    /// Appends a batch of this node's gateway. Returns false if Raft does not take it.
+    /// Appends a batch of this node's gateway. Returns false if Raft does not take it, or a mark holds it back.
     #[inline]
     pub fn propose_batch(&mut self, batch: Bytes, time_ms: u64) -> bool {
-        self.raft.propose(EntryKind::Batch, batch, time_ms).is_ok()
+        !self.holds_batches() && self.raft.propose(EntryKind::Batch, batch, time_ms).is_ok()
     }
 
     /// As the leader, appends an entry without effect.
@@ -355,7 +361,7 @@ impl Group {
         let has_no_time = self.raft.is_leader() && self.stamp_ms().is_none();
         let reason = if oversized {
             Refusal::Malformed
-        } else if has_no_time || buggify::point(Point::ForwardRefusedBusy) {
+        } else if has_no_time || self.holds_batches() || buggify::point(Point::ForwardRefusedBusy) {
             Refusal::Busy
         } else if !self.admit_batch(from, forward.batch.len())
             || buggify::point(Point::ForwardRefusedFull)
@@ -426,6 +432,7 @@ impl Group {
         let mut next = next_expiry.into_iter().chain(store.next_wait_end());
         let is_due = next.any(|at| at <= time_ms.max(store.time_ms()));
         let is_due = is_due || (!is_paused && store.needs_eviction());
+        let is_due = is_due || self.archive_needs_time(time_ms);
         let is_due = is_due || buggify::point(Point::TimeEntryUnasked);
         if is_due && let Ok(id) = self.raft.propose(EntryKind::Noop, Bytes::new(), time_ms) {
             self.time_entry = Some(id.index);

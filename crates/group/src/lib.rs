@@ -13,7 +13,7 @@
 //! |---|---|
 //! | `replay` | applies an archived log to a snapshot, for a restore |
 //! | `apply/` | applies committed entries, by the same code on every node |
-//! | `group/` | Raft and its duties: members, disks, memory, clocks, feature levels, snapshots, verdicts, the archive |
+//! | `group/` | Raft and its duties: members, disks, memory, clocks, feature levels, snapshots, marks, verdicts, the archive |
 //! | [`founding`] | a node without data founds a cluster, joins one, or stops |
 //! | [`admission`] | the handshake accepts or refuses a peer |
 //! | [`storage`] | Raft's entries as records of the log on disk |
@@ -50,8 +50,8 @@ pub use compaction::{Compaction, LastSnapshot};
 pub use config::{Config, Disconnect, Membership, NodeInfo, Now, PeerInfo, SentinelConfig};
 pub use consistency::{Consistency, StateHash};
 pub use group::{
-    Answer, Begun, Consensus, Goal, Group, Member, MemberChange, MemorySample, Progress,
-    StartError, Write,
+    Answer, Begun, Consensus, Goal, Group, MarkProgress, MarkStep, Member, MemberChange,
+    MemorySample, Progress, StartError, Write,
 };
 pub use log_clock::{ClockRequest, ClockResponse, LogClock};
 pub use message::{

@@ -17,6 +17,7 @@ mod following;
 mod jobs;
 mod json;
 mod long_scripts;
+mod marks;
 mod membership;
 mod memory;
 mod migrate;

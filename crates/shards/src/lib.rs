@@ -39,6 +39,7 @@
 //! | `agent/` | a node's duties: reports, moves, notices, the operator's requests |
 //! | `overview` | the state of all shards, for people |
 //! | `balancer`, `verdict` | the first shard's decisions, as pure functions of the reports |
+//! | `cut` | the holder of each slot in a backup of all shards |
 //! | `message` | the messages between shards |
 //! | [`common`] | the rules for the users, functions and settings that all shards share |
 //! | `broadcast/` | carries the messages of PUBLISH to the subscribers of other shards |
@@ -53,6 +54,7 @@ mod agent;
 mod balancer;
 mod broadcast;
 pub mod common;
+mod cut;
 mod map;
 mod message;
 mod overview;
@@ -63,6 +65,7 @@ mod verdict;
 
 pub use agent::{Agent, Chunk, Host, Limits, Local, Output, Request, SlotSize};
 pub use broadcast::{Broadcast, Published};
+pub use cut::{Share, shares};
 pub use map::SlotMap;
 pub use message::Figures;
 pub use overview::{Move, Overview, ShardView};

@@ -9,7 +9,7 @@ use crate::client::ClientId;
 use crate::node::{Gateway, Node};
 use crate::session::blocked::{Awaited, Blocked, Deadline, Deferred};
 
-use super::{member_changes, migrate, other_nodes, persistence, replication, scripting};
+use super::{backup, member_changes, migrate, other_nodes, persistence, replication, scripting};
 
 impl Gateway {
     /// Makes an idle connection wait for the answer to a command.
@@ -138,6 +138,7 @@ impl Node<'_> {
         match *awaited {
             Awaited::Deadline => out.ok(),
             Awaited::Backup | Awaited::Agent | Awaited::Shards => {}
+            Awaited::Mark(name) => backup::poll_mark(self, name, out),
             Awaited::Snapshot(name) => persistence::poll_save(self, name, out),
             Awaited::Change(goal, answer) => {
                 member_changes::poll(self, goal, answer, overdue_ms, out)

@@ -28,7 +28,7 @@ pub(super) static ROWS: &[CommandSpec] = &[data_row("", "quorate").subcommands(&
         .docs(
             "Hands out the node's newest snapshot, piece by piece: see \"quorate backup\".",
             "O(N), N being the number of bytes",
-            "BEGIN | READ offset count",
+            "BEGIN | READ offset count | SHARD | MARK milliseconds | RELEASE mark | WRITE mark",
         )
         .session(&deferred(super::backup::begin)),
     deferred_row(752, "demote", -3, "7.0.0")

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use group::{Answer, Goal};
 use kv::{CommandSpec, PausedCommand, ReadWait, WaitId};
-use raft::NodeId;
+use raft::{LogIndex, NodeId};
 
 use crate::client::ClientId;
 
@@ -33,6 +33,8 @@ pub(crate) enum Awaited {
     Agent,
     /// A change of users, functions or settings waits for all shards.
     Shards,
+    /// QUORATE BACKUP waits for the last step of the mark with this name.
+    Mark(LogIndex),
     /// MIGRATE waits for its current step.
     Migration(Migration),
     /// SAVE waits for the snapshot with this name.

@@ -14,6 +14,9 @@ use super::Group;
 /// The first feature level whose releases know [`PeerMessage::ArchiveReport`].
 const ARCHIVE_REPORT_LEVEL: u32 = 5;
 
+/// The longest interval between two entries of a shard that archives.
+const SHARD_TIME_MS: u64 = 1_000;
+
 /// The state of a node that has an archive.
 #[derive(Debug)]
 pub(super) struct Archiving {
@@ -151,8 +154,33 @@ impl Group {
         held_to.min(cut_to)
     }
 
+    /// Returns true if an idle shard must log the time. A restore cuts all shards' logs at one time, so
+    /// each archive must show that it is complete up to there.
+    pub(super) fn archive_needs_time(&self, time_ms: u64) -> bool {
+        let store = &self.machine.store;
+        self.archiving.is_some()
+            && store.shards().cluster() != 0
+            && time_ms >= store.time_ms() + SHARD_TIME_MS
+    }
+
+    /// Returns the number under which this group archives. An unsharded cluster is shard 1. An empty new
+    /// shard has none yet.
+    fn archived_shard(&self) -> Option<u64> {
+        let (store, shards) = (&self.machine.store, self.machine.store.shards());
+        let is_meant_as_shard = || {
+            self.config.shard_of.is_some()
+                && (0..kv::DATABASE_COUNT).all(|database| store.key_count(database) == 0)
+        };
+        match shards.number() {
+            Some(number) => Some(number.0.into()),
+            None if shards.is_sharded() || is_meant_as_shard() => None,
+            None => Some(self.config.group.0),
+        }
+    }
+
     fn archive_view(&self) -> View {
         let (raft, store, applied) = (&self.raft, &self.machine.store, self.consensus.applied);
+        let shard = self.archived_shard();
         let is_between_entries = store.applied() == applied.0;
         View {
             now_ms: self.now.mono_us / 1000,
@@ -160,11 +188,11 @@ impl Group {
             origin: Origin {
                 cluster: self.config.cluster.0,
                 history: self.machine.history(),
-                shard: self.config.group.0,
+                shard: shard.unwrap_or_default(),
             },
             role: match raft.leader() {
                 Some(leader) if leader != self.config.node => Role::Follower,
-                Some(_) if raft.has_applied_current_term() => Role::Leader,
+                Some(_) if raft.has_applied_current_term() && shard.is_some() => Role::Leader,
                 _ => Role::Undecided,
             },
             base: raft.base().index,

@@ -102,6 +102,9 @@ impl Group {
     /// Takes a snapshot if one is due. Called at the end of a turn, between two entries.
     pub fn cut_snapshot(&mut self) -> Option<Snapshot> {
         let now = self.now;
+        if self.has_unwritten_mark() && self.fatal.is_none() {
+            return self.advance_mark();
+        }
         if self.fatal.is_some() || !self.compaction.is_due(&self.config, now) {
             return None;
         }
@@ -113,18 +116,24 @@ impl Group {
             self.cut_log(self.raft.snapshot().clone());
             return None;
         }
+        let Some(snapshot) = self.freeze() else {
+            let reason = "no leader has been elected yet, there is no state".to_owned();
+            self.compaction.fail(reason, now);
+            return None;
+        };
+        self.compaction.begin(snapshot.meta.last, now);
+        Some(snapshot)
+    }
+
+    /// Returns the applied state, or `None` before the bootstrap record.
+    pub(super) fn freeze(&self) -> Option<Snapshot> {
         let store = &self.machine.store;
         let mut meta = self.raft.snapshot_meta(store.time_ms());
         if meta.conf.is_empty() {
             // This node has joined, but has not applied a configuration yet.
             meta.conf = self.machine.founders();
         }
-        let Some(head) = self.machine.head(meta.clone()) else {
-            let reason = "no leader has been elected yet, there is no state".to_owned();
-            self.compaction.fail(reason, now);
-            return None;
-        };
-        self.compaction.begin(meta.last, now);
+        let head = self.machine.head(meta.clone())?;
         Some(Snapshot {
             head: Bytes::from(head.encode()),
             frozen: store.freeze(),

@@ -106,6 +106,10 @@ impl Replica {
                         self.gateway.await_snapshot(saver, name);
                     }
                 }
+                GroupRequest::Mark(step, deferred) => {
+                    let name = self.group.step_mark(step);
+                    self.gateway.await_mark(deferred, name);
+                }
                 GroupRequest::Members(change, deferred) => {
                     let begun = self.group.change_members(&change);
                     self.node().await_change(deferred, begun);

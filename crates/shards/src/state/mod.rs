@@ -148,16 +148,22 @@ impl State {
         })
     }
 
+    /// Returns `None` if the bytes are not those of [`State::to_bytes`].
+    pub fn from_bytes(bytes: &[u8]) -> Option<State> {
+        let records: [Vec<u8>; 3] = borsh::from_slice(bytes).ok()?;
+        State::decode(|record| Some(records[record as usize].clone()))
+    }
+
+    /// Encodes the whole state, for tools.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        crate::encode(&Record::ALL.map(|record| self.record(record)))
+    }
+
     /// Returns the records that have changed since the last call.
     pub fn take_changes(&mut self) -> Vec<(Record, Vec<u8>)> {
         let changed = std::mem::take(&mut self.changed);
         let records = Record::ALL.into_iter().filter(|it| changed[*it as usize]);
-        let encoded = records.map(|record| match record {
-            Record::Own => (record, crate::encode(&self.own)),
-            Record::Roster => (record, crate::encode(&self.roster)),
-            Record::Map => (record, crate::encode(&self.map)),
-        });
-        encoded.collect()
+        records.map(|it| (it, self.record(it))).collect()
     }
 
     /// Applies a step. Store [`State::take_changes`] afterwards.
@@ -166,6 +172,10 @@ impl State {
         let effect = match step {
             Step::Found { identity, contact } => self.found(identity, contact),
             Step::Identify { identity, contact } => self.identify(identity, contact, facts),
+            Step::Close => {
+                self.close();
+                None
+            }
             _ if self.own.identity == 0 || self.own.standing == Standing::Retired => None,
             Step::Contact(contact) => self.set_contact(contact),
             Step::Enrol {
@@ -326,6 +336,14 @@ impl State {
             life,
             ..Partner::default()
         })
+    }
+
+    fn record(&self, record: Record) -> Vec<u8> {
+        match record {
+            Record::Own => crate::encode(&self.own),
+            Record::Roster => crate::encode(&self.roster),
+            Record::Map => crate::encode(&self.map),
+        }
     }
 
     fn touch(&mut self, record: Record) {

@@ -60,6 +60,8 @@ pub enum Step {
     Deliver(Posting),
     /// Records the answer to the posted notice.
     Settle { number: u64, is_taken: bool },
+    /// Ends the log of a recovered shard: see [`State::close`](super::State::close). No agent proposes it.
+    Close,
 }
 
 impl Step {
