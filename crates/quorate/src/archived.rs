@@ -4,9 +4,10 @@ mod arguments;
 mod fetch;
 mod rebuild;
 
-use archive::{Catalog, Name, Object, Plan, PlanError, Point, Position, Span};
+use archive::{Catalog, Name, Object, Plan, PlanError, Point, Position, Span, Timeline};
 use bucket::{Address, Bucket, Retries};
 use server::inspect::time_text;
+use shards::ShardId;
 
 use crate::{
     failure::Failure,
@@ -43,6 +44,19 @@ impl Archive {
         Ok(Archive { bucket, catalog })
     }
 
+    /// Leaves out the objects of all other shards.
+    pub(crate) fn of_shard(self, number: ShardId) -> Archive {
+        let timelines = self.catalog.timelines();
+        let own = timelines.filter(|it| it.id().origin.shard == u64::from(number.0));
+        let catalog = own.flat_map(Timeline::objects).copied().collect();
+        Archive { catalog, ..self }
+    }
+
+    /// Returns true if any object belongs to a shard beside the first.
+    pub(crate) fn has_shards(&self) -> bool {
+        (self.catalog.timelines()).any(|timeline| timeline.id().origin.shard != 1)
+    }
+
     pub(crate) fn address(&self) -> &Address {
         self.bucket.address()
     }
@@ -63,6 +77,15 @@ impl Archive {
                 "{address} has no snapshot of timeline {number:016x}; `quorate archive list \
                  {address}` shows the timelines"
             ),
+            (Err(PlanError::Ambiguous(spans)), _)
+                if (spans.windows(2))
+                    .any(|it| it[0].timeline.origin.shard != it[1].timeline.origin.shard) =>
+            {
+                format!(
+                    "{address} has several shards, so choose one with --shard; `quorate archive list \
+                     {address}` shows them"
+                )
+            }
             (Err(PlanError::Ambiguous(spans)), _) => format!(
                 "{address} has several timelines, so choose one with --timeline: {}",
                 self.spans_text(&spans)

@@ -2,8 +2,12 @@
 //!
 //! Any node can serve a backup. It writes a snapshot unless it has a current one, and sends it in
 //! chunks over its client port. The file keeps its checksums, so it can be verified anywhere later.
+//! The backup of a sharded cluster is a [`Set`] of such files, all of one moment.
 
+mod cut;
 mod keep;
+pub(crate) mod set;
+mod sharded;
 pub(crate) mod stored;
 mod upload;
 
@@ -16,13 +20,18 @@ use std::{
 
 use bucket::Address;
 use clap::{Args, Subcommand};
+use jiff::Timestamp;
 use replica::BACKUP_PIECE_BYTES_MAX;
 use resp::Value;
 use serde_json::json;
 use snapshot::{Report, format::finished_name, verify};
 use vfs::{File, StdVfs, Vfs, parent_of};
 
-use self::keep::Keep;
+use self::{
+    keep::Keep,
+    set::Set,
+    stored::{Found, Name},
+};
 use crate::{
     client::{ClientError, Connection},
     cluster::Cluster,
@@ -57,6 +66,7 @@ const DIFFERENT_SNAPSHOT: &str = "the node sent a different snapshot than it ann
     subcommand_negates_reqs = true,
     after_help = "A backup holds all data at one moment, including every write acknowledged \
      before it began. The cluster keeps serving, and the finished file is verified.\n\n\
+    The backup of a sharded cluster is a folder with a file for each shard. Any node leads to all shards.\n\n\
     An s3:// address takes its credentials, region and endpoint from the AWS_* variables.\n\n\
     `quorate restore FILE|ADDRESS` creates a new cluster from it."
 )]
@@ -114,13 +124,33 @@ impl Offer {
             checksum: report.checksum,
         }
     }
+
+    /// Reads the reply to QUORATE BACKUP BEGIN.
+    fn in_reply(reply: &Value) -> Option<Offer> {
+        let number = |value: &Value| u64::try_from(value.as_integer()?).ok();
+        let [index, term, bytes, checksum, ..] = reply.as_slice()? else {
+            return None;
+        };
+        Some(Offer {
+            index: number(index)?,
+            term: number(term)?,
+            bytes: number(bytes)?,
+            checksum: number(checksum)? as u32,
+        })
+    }
+}
+
+/// A node's answer to the request for a backup.
+enum Obtained {
+    Snapshot(Offer),
+    /// The node belongs to a shard.
+    Shard(Box<cut::Seen>),
 }
 
 /// Takes or checks a backup.
 pub(crate) fn run(arguments: &BackupArguments) -> Result<ExitCode, Failure> {
     if let Some(BackupCommand::Verify { file, format }) = &arguments.command {
-        let (file, report) = verify_at(file)?;
-        return describe(&file, &report, None, *format);
+        return verify_at(file, *format);
     }
     let to = arguments.to.as_deref().unwrap_or(Path::new("."));
     match (address_in(to)?, arguments.keep) {
@@ -148,12 +178,23 @@ fn take_to_folder(arguments: &BackupArguments, folder: &Address) -> Result<ExitC
     let bucket = stored::open_bucket(folder)?;
     let (addresses, login) = arguments.cluster.resolve()?;
     let mut cluster = Cluster::new(addresses, login);
-    let offer = obtain_between_scripts(&mut cluster)?;
+    let delete = |name, bytes| {
+        let delete = |keep| upload::delete_expired(&bucket, keep, name, bytes);
+        arguments.keep.map(delete).transpose()
+    };
+    let address_of = |name: Name| folder.join(&name.to_string());
+    let offer = match obtain_between_scripts(&mut cluster)? {
+        Obtained::Snapshot(offer) => offer,
+        Obtained::Shard(seen) => {
+            let (name, set) = sharded::take(seen.state, cluster.login(), address_of)?;
+            return set.describe(delete(name, set.bytes())?.as_deref(), arguments.format);
+        }
+    };
     let connection = cluster.into_connection().expect("the node of the offer");
-    let (name, report) = upload::upload(connection, offer, &bucket)?;
-    let delete = |keep| upload::delete_expired(&bucket, keep, name, report.bytes);
-    let deleted = arguments.keep.map(delete).transpose()?;
-    let file = path_of(&folder.join(&name.to_string()));
+    let name_of = |meta: &snapshot::Meta| Name::of(meta, Timestamp::now());
+    let (name, report) = upload::upload(connection, offer, &bucket, name_of, &mut watcher())?;
+    let deleted = delete(name, report.bytes)?;
+    let file = path_of(&address_of(name));
     describe(&file, &report, deleted.as_deref(), arguments.format)
 }
 
@@ -164,7 +205,17 @@ fn take_to_file(arguments: &BackupArguments, to: &Path) -> Result<ExitCode, Fail
     }
     let (addresses, login) = arguments.cluster.resolve()?;
     let mut cluster = Cluster::new(addresses, login);
-    let offer = obtain_between_scripts(&mut cluster)?;
+    let offer = match obtain_between_scripts(&mut cluster)? {
+        Obtained::Snapshot(offer) => offer,
+        Obtained::Shard(seen) => {
+            let folder_of = |name: Name| match is_directory {
+                true => unused_name(to.join(format!("{:020}.{}", name.index, stored::SET_SUFFIX))),
+                false => to.to_owned(),
+            };
+            let (_, set) = sharded::take(seen.state, cluster.login(), |it| folder_of(it).into())?;
+            return set.describe(None, arguments.format);
+        }
+    };
     let connection = cluster.connection().expect("the node of the offer");
     let file = match is_directory {
         true => to.join(finished_name(offer.index, offer.term)),
@@ -176,27 +227,22 @@ fn take_to_file(arguments: &BackupArguments, to: &Path) -> Result<ExitCode, Fail
     describe(&file, &report, None, arguments.format)
 }
 
-/// Verifies a backup, or the newest one in a directory or at an address. Returns its name too.
-fn verify_at(place: &Path) -> Result<(PathBuf, Report), Failure> {
+/// Verifies a backup, or the newest one in a directory or at an address.
+fn verify_at(place: &Path, format: Format) -> Result<ExitCode, Failure> {
     let address = address_in(place)?;
     let directory = place.is_dir().then(|| place.to_owned().into());
     let found = address.as_ref().or(directory.as_ref()).map(stored::open);
-    let stored = match found.transpose()? {
-        Some(Some(stored)) => stored,
+    let (file, report) = match found.transpose()? {
+        Some(Some(Found::Snapshot(stored))) => (path_of(&stored.address), stored.verify()?),
+        Some(Some(Found::Set(set))) => {
+            return set.verify().and_then(|()| set.describe(None, format));
+        }
         Some(None) if !is_of_redis(place) => {
             return Err(about(place, "holds no backup; check the address"));
         }
-        _ => return Ok((place.to_owned(), verify_named(place)?)),
+        _ => (place.to_owned(), verify_named(place)?),
     };
-    let (file, bytes) = (path_of(&stored.address), stored.reader.size());
-    let opened = snapshot::Reader::of_stream(stored.reader, bytes, &file);
-    let (meta, reader) = opened.map_err(Failure::running)?;
-    let (started, mut progress) = (Instant::now(), Progress::new());
-    let report = reader.verify(meta, &mut |offset, bytes| {
-        progress.show(|| progress_text(offset, bytes, started));
-        true
-    });
-    Ok((file, report.map_err(Failure::running)?))
+    describe(&file, &report, None, format)
 }
 
 /// Returns an address as a path, for messages.
@@ -236,13 +282,25 @@ pub(crate) fn is_of_redis(path: &Path) -> bool {
         })
 }
 
-/// Takes a backup into `file`, which may exist.
-pub(crate) fn take(cluster: &ClusterArguments, file: &Path) -> Result<Report, Failure> {
+/// Takes a backup into `file`, which may exist. For a sharded cluster that becomes the folder of a set.
+pub(crate) fn take(cluster: &ClusterArguments, file: &Path) -> Result<Option<Set>, Failure> {
     let (addresses, login) = cluster.resolve()?;
     let mut cluster = Cluster::new(addresses, login);
-    let offer = obtain_between_scripts(&mut cluster)?;
-    let connection = cluster.connection().expect("the node of the offer");
-    fetch(connection, offer, file)
+    match obtain_between_scripts(&mut cluster)? {
+        Obtained::Snapshot(offer) => {
+            let connection = cluster.connection().expect("the node of the offer");
+            fetch(connection, offer, file).map(|_| None)
+        }
+        Obtained::Shard(seen) => {
+            let taken = sharded::take(seen.state, cluster.login(), |_| file.to_owned().into());
+            taken.map(|(_, set)| Some(set))
+        }
+    }
+}
+
+/// Returns the state of a node's shard, or `None` if its cluster is not sharded.
+pub(crate) fn shard_state(connection: &mut Connection) -> Result<Option<shards::State>, Failure> {
+    Ok(cut::describe(connection)?.map(|seen| seen.state))
 }
 
 /// Summarises a valid backup in one line, and adds a line for each backup that `--keep` deleted.
@@ -254,7 +312,7 @@ fn describe(
 ) -> Result<ExitCode, Failure> {
     let summary = replica::summary(&report.meta.head);
     let summary = summary.map_err(|error| about(file, error))?;
-    let mut text = format!(
+    let text = format!(
         "{}: good: {} keys at entry {} of cluster {:016x}, as of {} s ago, {}",
         file.display(),
         grouped(summary.keys),
@@ -263,7 +321,7 @@ fn describe(
         age_seconds(report.meta.time_ms),
         bytes_text(report.bytes),
     );
-    let mut json = json!({
+    let json = json!({
         "file": file.to_string_lossy(),
         "cluster": cluster_id(report.meta.cluster),
         "keys": summary.keys,
@@ -272,6 +330,15 @@ fn describe(
         "time_ms": report.meta.time_ms,
         "bytes": report.bytes,
     });
+    print_outcome(text, json, deleted, format)
+}
+
+fn print_outcome(
+    mut text: String,
+    mut json: serde_json::Value,
+    deleted: Option<&[Address]>,
+    format: Format,
+) -> Result<ExitCode, Failure> {
     if let Some(deleted) = deleted {
         text.extend(deleted.iter().map(|it| format!("\ndeleted {it}")));
         json["deleted"] = deleted.iter().map(Address::to_string).collect();
@@ -315,7 +382,7 @@ pub(crate) fn check_name(file: &Path) -> Result<(), Failure> {
 }
 
 /// Obtains a snapshot, and waits while a script keeps every node from taking one.
-fn obtain_between_scripts(cluster: &mut Cluster) -> Result<Offer, Failure> {
+fn obtain_between_scripts(cluster: &mut Cluster) -> Result<Obtained, Failure> {
     let mut progress = Progress::new();
     loop {
         let failure = match obtain_from_any(cluster) {
@@ -342,7 +409,7 @@ fn obtain_between_scripts(cluster: &mut Cluster) -> Result<Offer, Failure> {
 }
 
 /// Asks each node once until one offers a snapshot. Returns the first failure if none does.
-fn obtain_from_any(cluster: &mut Cluster) -> Result<Offer, Failure> {
+fn obtain_from_any(cluster: &mut Cluster) -> Result<Obtained, Failure> {
     let (mut left, mut failures) = (Vec::new(), Vec::new());
     loop {
         match obtain(cluster.connect(PATIENCE).map_err(Failure::running)?) {
@@ -363,9 +430,15 @@ fn obtain_from_any(cluster: &mut Cluster) -> Result<Offer, Failure> {
 }
 
 /// Obtains a snapshot that includes every write acknowledged so far.
-fn obtain(connection: &mut Connection) -> Result<Offer, Failure> {
+fn obtain(connection: &mut Connection) -> Result<Obtained, Failure> {
     // A read returns only after the node has applied all acknowledged writes.
     let read = connection.call(&["EXISTS", "x"], PATIENCE);
+    let is_foreign = |text: &[u8]| text.starts_with(b"MOVED ") || text.starts_with(b"CLUSTERDOWN ");
+    if matches!(&read, Ok(Value::Error(text)) if is_foreign(text))
+        && let Some(seen) = cut::describe(connection)?
+    {
+        return Ok(Obtained::Shard(seen));
+    }
     accepted(connection, "EXISTS", read)?;
     let info = connection.call(&["INFO", "raft"], PATIENCE);
     let info = accepted(connection, "INFO", info)?;
@@ -378,13 +451,21 @@ fn obtain(connection: &mut Connection) -> Result<Offer, Failure> {
             Failure::running(format!("{} is not a Quorate node", connection.address()))
         })?;
     let mut progress = Progress::new();
+    let mut offer = None;
     loop {
-        let is_saved = save(connection, &mut progress)?;
-        if is_saved && let Some(offer) = begin(connection)?.filter(|offer| offer.index >= applied) {
-            return Ok(offer);
+        // The cluster may also have become sharded while the snapshot was written.
+        match (cut::describe(connection)?, offer) {
+            (Some(seen), _) => return Ok(Obtained::Shard(seen)),
+            (None, Some(offer)) => return Ok(Obtained::Snapshot(offer)),
+            (None, None) => {}
         }
-        // Another snapshot is in progress, and it may have started too early for this backup.
-        std::thread::sleep(BUSY_PAUSE);
+        if save(connection, &mut progress)? {
+            offer = begin(connection)?.filter(|offer| offer.index >= applied);
+        }
+        if offer.is_none() {
+            // Another snapshot is in progress, and it may have started too early for this backup.
+            std::thread::sleep(BUSY_PAUSE);
+        }
     }
 }
 
@@ -416,23 +497,7 @@ fn save(connection: &mut Connection, progress: &mut Progress) -> Result<bool, Fa
 fn begin(connection: &mut Connection) -> Result<Option<Offer>, Failure> {
     let reply = connection.call(&["QUORATE", "BACKUP", "BEGIN"], PATIENCE);
     let reply = accepted(connection, "QUORATE BACKUP", reply)?;
-    let Value::Array(numbers) = &reply else {
-        return Ok(None);
-    };
-    let number = |value: &Value| match value {
-        Value::Integer(number) => u64::try_from(*number).ok(),
-        _ => None,
-    };
-    let numbers: Option<Vec<u64>> = numbers.iter().map(number).collect();
-    Ok(match numbers.as_deref() {
-        Some([index, term, bytes, checksum, ..]) => Some(Offer {
-            index: *index,
-            term: *term,
-            bytes: *bytes,
-            checksum: *checksum as u32,
-        }),
-        _ => None,
-    })
+    Ok(Offer::in_reply(&reply))
 }
 
 /// Downloads the snapshot, verifies it and renames it to `file`.
@@ -490,6 +555,15 @@ fn fetch_piece(connection: &mut Connection, offer: Offer, offset: u64) -> Result
         )));
     }
     Ok(piece.to_vec())
+}
+
+/// Returns a function that shows the progress of a transfer, and never ends it.
+fn watcher() -> impl FnMut(u64, u64) -> bool {
+    let (started, mut progress) = (Instant::now(), Progress::new());
+    move |offset, bytes| {
+        progress.show(|| progress_text(offset, bytes, started));
+        true
+    }
 }
 
 fn progress_text(offset: u64, bytes: u64, started: Instant) -> String {

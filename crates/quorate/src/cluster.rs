@@ -1,7 +1,8 @@
 //! A client connection that fails over between nodes.
 //!
 //! Any node serves any command, so the client only needs a live one. It starts with the node used
-//! last, then cycles through the given addresses and those learned from CLUSTER NODES.
+//! last, then cycles through the given addresses and those learned from CLUSTER NODES. Of a sharded
+//! cluster it learns only the shard that it has reached, because another shard would answer differently.
 
 use std::{
     sync::mpsc::{Receiver, channel},
@@ -36,10 +37,12 @@ pub(crate) struct Cluster {
     connect_timeout: Duration,
     /// A node has answered before. Until then there is no failover to wait for.
     was_reached: bool,
+    /// True if a node has named other shards.
+    has_shards: bool,
 }
 
-/// A connection to a node that answers, and the addresses that it names.
-type Greeting = Result<(Connection, Vec<Address>), ClientError>;
+/// A connection to a node that answers, and its reply to CLUSTER NODES.
+type Greeting = Result<(Connection, Value), ClientError>;
 
 impl Cluster {
     /// A cluster of which these addresses are known. `addresses` is not empty.
@@ -52,6 +55,15 @@ impl Cluster {
             connection: None,
             connect_timeout: CONNECT_TIMEOUT,
             was_reached: false,
+            has_shards: false,
+        }
+    }
+
+    /// Returns the shard of another node, with the same login.
+    pub(crate) fn at(&self, address: Address) -> Self {
+        Self {
+            connect_timeout: self.connect_timeout,
+            ..Self::new(vec![address], self.login.clone())
         }
     }
 
@@ -80,10 +92,10 @@ impl Cluster {
         if self.addresses.iter().all(|address| left.contains(address)) {
             return false;
         }
-        let Ok((connection, named)) = self.try_all(left) else {
+        let Ok((connection, nodes)) = self.try_all(left) else {
             return false;
         };
-        self.add_addresses(named);
+        self.learn(&nodes);
         self.connection = Some(connection);
         true
     }
@@ -91,7 +103,7 @@ impl Cluster {
     /// Forgets all nodes and the connection. The next one goes to `address`.
     pub(crate) fn start_over_at(&mut self, address: Address) {
         (self.addresses, self.last) = (vec![address], 0);
-        (self.connection, self.was_reached) = (None, false);
+        (self.connection, self.was_reached, self.has_shards) = (None, false, false);
     }
 
     /// The connection, if there is one.
@@ -125,6 +137,10 @@ impl Cluster {
         &self.addresses
     }
 
+    pub(crate) fn has_shards(&self) -> bool {
+        self.has_shards
+    }
+
     pub(crate) fn is_connected(&self) -> bool {
         self.connection.is_some()
     }
@@ -145,9 +161,9 @@ impl Cluster {
         };
         loop {
             match self.try_all(&[]) {
-                Ok((connection, named)) => {
+                Ok((connection, nodes)) => {
                     self.was_reached = true;
-                    self.add_addresses(named);
+                    self.learn(&nodes);
                     return Ok(connection);
                 }
                 // A wrong password fails on every node, so do not retry.
@@ -203,7 +219,7 @@ impl Cluster {
                 Connection::open(&address, &login, timeout).and_then(|mut connection| {
                     let nodes = connection.call(&["CLUSTER", "NODES"], timeout)?;
                     connection.set_send_timeout(SEND_TIMEOUT)?;
-                    Ok((connection, addresses_of(&nodes)))
+                    Ok((connection, nodes))
                 });
             // Nobody listens if another node was chosen.
             let _ = sender.send(greeting);
@@ -211,13 +227,38 @@ impl Cluster {
         receiver
     }
 
-    fn add_addresses(&mut self, named: Vec<Address>) {
+    fn learn(&mut self, nodes: &Value) {
+        let (own, has_others) = own_shard(nodes);
+        self.has_shards |= has_others;
+        self.add_addresses(addresses_of(&own));
+    }
+
+    pub(crate) fn add_addresses(&mut self, named: Vec<Address>) {
         for address in named {
             if !self.addresses.contains(&address) {
                 self.addresses.push(address);
             }
         }
     }
+}
+
+/// Reduces a CLUSTER NODES reply to the shard of its node. The flag is true if that drops any node.
+fn own_shard(nodes: &Value) -> (Value, bool) {
+    /// Returns the id of a node's master, which may be its own.
+    fn master_of(line: &str) -> Option<&str> {
+        let named = line.split(' ').nth(3).filter(|master| *master != "-");
+        named.or(line.split(' ').next())
+    }
+    let text = String::from_utf8_lossy(nodes.as_bytes().unwrap_or_default());
+    let own = text.lines().find(|line| line.contains("myself"));
+    let (kept, dropped): (Vec<&str>, Vec<&str>) = match own {
+        // Without a leader, the nodes of an unsharded cluster have no common master.
+        Some(own) if text.lines().filter(|line| line.contains("master")).count() > 1 => {
+            (text.lines()).partition(|line| master_of(line) == master_of(own))
+        }
+        _ => return (nodes.clone(), false),
+    };
+    (Value::Bulk(kept.join("\n").into()), !dropped.is_empty())
 }
 
 /// Parses the addresses in a CLUSTER NODES reply, skipping malformed lines. Unlike CLUSTER SLOTS,
@@ -245,6 +286,18 @@ pub(crate) fn addresses_of(nodes: &Value) -> Vec<Address> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_nodes_of_the_own_shard_are_learned() {
+        let text = "a1 127.0.0.1:7001@8001 master - 0 0 1 connected 0-99\n\
+                    a2 127.0.0.1:7002@8002 myself,slave a1 0 0 1 connected\n\
+                    b1 127.0.0.1:7003@8003 master - 0 0 2 connected 100-16383\n\
+                    b2 127.0.0.1:7004@8004 slave b1 0 0 2 connected\n";
+        let (own, has_others) = own_shard(&Value::Bulk(text.into()));
+        let ports = Vec::from_iter(addresses_of(&own).into_iter().map(|it| it.port));
+        assert_eq!((ports, has_others), (vec![7001, 7002], true));
+        assert!(!own_shard(&own).1);
+    }
 
     #[test]
     fn addresses_are_taken_from_cluster_nodes_and_nothing_else() {

@@ -10,17 +10,21 @@ use std::{
 };
 
 use clap::{Args, builder::PossibleValuesParser};
-use kv::export::{BlockKeys, Contents, Export, KeyReader, Survey, Target};
+use kv::export::{Contents, Export, Survey, Target};
 use serde_json::json;
-use snapshot::Reader;
 use vfs::{StdVfs, Vfs, parent_of};
 
 use crate::{
-    backup::{self, Partial, about, check_name, failed},
+    backup::{
+        self, Partial, about, check_name, failed,
+        set::Set,
+        stored::{self, Found},
+    },
     failure::Failure,
     local::ClusterArguments,
     outcome::Format,
     progress::{Progress, bytes_text, grouped},
+    saved::{Backup, Snapshots, mention_lone_shard},
 };
 
 /// Arguments of `quorate export`.
@@ -34,7 +38,7 @@ pub(crate) struct ExportArguments {
     /// RDB file to write.
     #[arg(value_name = "FILE")]
     to: PathBuf,
-    /// Read this backup instead of a running cluster.
+    /// Read this backup instead of a running cluster. That of a sharded cluster is a directory.
     #[arg(long, value_name = "FILE")]
     backup: Option<PathBuf>,
     /// Oldest release that must load the file [default: redis-7.0, or redis-7.4 if hash fields expire].
@@ -55,22 +59,18 @@ pub(crate) fn run(arguments: &ExportArguments) -> Result<ExitCode, Failure> {
     check_name(file)?;
     let fetched;
     let source = match &arguments.backup {
-        Some(source) => source,
+        Some(source) => open(source)?,
         None => {
-            fetched = Partial(with_suffix(file, ".source.partial"));
-            backup::take(&arguments.cluster, &fetched.0)?;
-            &fetched.0
+            fetched = Fetched::take(&arguments.cluster, with_suffix(file, ".source.partial"))?;
+            fetched.snapshots()?
         }
     };
-    let (meta, _) = Reader::open(&StdVfs::new(), source).map_err(Failure::running)?;
-    replica::summary(&meta.head).map_err(|error| about(source, error))?;
+    let meta = source.meta()?;
     let mut survey = Survey::new(Contents::ALL, meta.time_ms);
-    each_block(source, "reading", |keys| {
-        survey.add_block(keys);
-        ControlFlow::Continue(())
-    })?;
+    source.survey(&mut survey, &mut watcher("reading"))?;
+    mention_lone_shard(&survey);
     let (target, losses) = choose_target(arguments, &survey)?;
-    let (keys, bytes) = write(source, &survey, target, file)?;
+    let (keys, bytes) = write(&source, &survey, target, file)?;
     for loss in &losses {
         eprintln!("quorate: warning: {loss}");
     }
@@ -103,6 +103,47 @@ pub(crate) fn run(arguments: &ExportArguments) -> Result<ExitCode, Failure> {
         "losses": losses,
     });
     arguments.format.print(text, json)
+}
+
+/// Opens a file, or the backup that a directory is or holds.
+fn open(source: &Path) -> Result<Snapshots, Failure> {
+    if !source.is_dir() {
+        return Ok(Snapshots::of_backup(Backup::File(source.to_owned())));
+    }
+    match stored::open(&source.to_owned().into())? {
+        Some(Found::Set(set)) => Snapshots::of_set(&set, None),
+        Some(Found::Snapshot(stored)) => Ok(Snapshots::of_backup(Backup::Object(stored.address))),
+        None => Err(about(source, "holds no backup; check the name")),
+    }
+}
+
+/// The backup of a running cluster. It is removed on drop.
+struct Fetched {
+    file: Partial,
+    set: Option<Set>,
+}
+
+impl Fetched {
+    fn take(cluster: &ClusterArguments, path: PathBuf) -> Result<Fetched, Failure> {
+        // Remove the leftover of an interrupted export.
+        let _ = std::fs::remove_file(&path);
+        let file = Partial(path);
+        let set = backup::take(cluster, &file.0)?;
+        Ok(Fetched { file, set })
+    }
+
+    fn snapshots(&self) -> Result<Snapshots, Failure> {
+        match &self.set {
+            Some(set) => Snapshots::of_set(set, None),
+            None => open(&self.file.0),
+        }
+    }
+}
+
+impl Drop for Fetched {
+    fn drop(&mut self) {
+        self.set.iter().for_each(Set::discard);
+    }
 }
 
 /// Returns the target, and a sentence for each thing that it cannot hold.
@@ -141,7 +182,7 @@ fn choose_target(
 
 /// Writes the file, which gets its name once it is durable. Returns its keys and bytes.
 fn write(
-    source: &Path,
+    source: &Snapshots,
     survey: &Survey,
     target: Target,
     file: &Path,
@@ -162,7 +203,7 @@ fn write(
         }
     };
     let mut export = Export::new(survey, target, &mut sink);
-    each_block(source, "writing", |keys| export.add_block(keys))?;
+    source.export(&mut export, &mut watcher("writing"))?;
     let keys = export.finish().continue_value().unwrap_or(0);
     let synced = written.and_then(|()| output.sync_data());
     synced.map_err(failed(&partial.0))?;
@@ -171,24 +212,13 @@ fn write(
     Ok((keys, bytes))
 }
 
-/// Passes the keys of a backup to `take` until it breaks, and shows the progress.
-fn each_block(
-    source: &Path,
-    activity: &str,
-    mut take: impl FnMut(&BlockKeys) -> ControlFlow<()>,
-) -> Result<(), Failure> {
-    let (_, mut reader) = Reader::open(&StdVfs::new(), source).map_err(Failure::running)?;
-    let (mut keys, mut progress) = (KeyReader::default(), Progress::new());
-    while let Some(block) = reader.next_block().map_err(Failure::running)? {
-        if take(&keys.block(&block).map_err(|error| about(source, error))?).is_break() {
-            return Ok(());
-        }
-        progress.show(|| {
-            let percent = reader.offset() * 100 / reader.file_bytes().max(1);
-            format!("{activity} the keys: {percent}%")
-        });
+/// Returns a function that shows the progress of a pass.
+fn watcher(activity: &'static str) -> impl FnMut(u64, u64) -> bool {
+    let mut progress = Progress::new();
+    move |offset, bytes| {
+        progress.show(|| format!("{activity} the keys: {}%", offset * 100 / bytes.max(1)));
+        true
     }
-    keys.finish().map_err(|error| about(source, error))
 }
 
 fn with_suffix(file: &Path, suffix: &str) -> PathBuf {

@@ -9,6 +9,8 @@ mod files;
 mod follow;
 mod live;
 mod record;
+mod requests;
+mod routes;
 mod saved;
 mod selection;
 mod tally;
@@ -144,6 +146,8 @@ fn check_flags(arguments: &ImportArguments) -> Result<(), Failure> {
         "--match cannot limit --follow, because a replica takes all writes of its source"
     } else if has_patterns && arguments.users {
         "--match brings only keys, so copy the users in another import"
+    } else if arguments.point.shard().is_some() && arguments.from.is_some() {
+        "--shard needs a backup or an archive of Quorate"
     } else if arguments.point.is_given() && arguments.from.is_some() {
         NO_PAST
     } else {

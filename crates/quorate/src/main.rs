@@ -20,6 +20,7 @@ mod client;
 mod cluster;
 mod convert_config;
 mod dev;
+mod enrolment;
 mod export;
 mod failure;
 mod generate;

@@ -14,6 +14,7 @@ use server::{Kept, SurvivingData};
 use wal::DumpLine;
 
 use crate::{
+    enrolment,
     failure::Failure,
     outcome::{Format, cluster_id},
     point,
@@ -97,25 +98,30 @@ pub(crate) fn run(arguments: &RecoverArguments) -> Result<ExitCode, Failure> {
     if !arguments.yes && !is_confirmed()? {
         return Err(Failure::usage("nothing was done"));
     }
+    let shard = survivor.shard_in(&kept).map_err(Failure::running)?;
     let mut progress = Progress::new();
     let cluster = survivor.found_cluster_with(&kept, &arguments.to, &mut |step, done, total| {
         progress.show(|| format!("{step}: {}%", done * 100 / total.max(1)));
     });
     progress.clear();
     let cluster = cluster.map_err(Failure::running)?;
-    let text = format!(
+    let mut text = format!(
         "cluster {cluster:016x} with only node {} was created in {}; start it with --data-dir {}, and let others \
          --join it",
         survivor.node(),
         arguments.to.display(),
         arguments.to.display()
     );
-    let json = json!({
+    let mut json = json!({
         "data_dir": arguments.to.to_string_lossy(),
         "cluster": cluster_id(cluster),
         "node": survivor.node(),
         "index": kept.last().0,
     });
+    if let Some(advice) = enrolment::advice(&shard, "PEER-ADDRESS") {
+        text.push_str(&format!("\n{advice}"));
+        json["shard"] = shard.number().map(|number| number.0).into();
+    }
     arguments.format.print(text, json)
 }
 

@@ -23,6 +23,7 @@ use self::state::{Blocks, FromArchive, State};
 use crate::{
     archived::PointArguments,
     backup::{about, about_usage},
+    enrolment,
     failure::Failure,
     outcome::{Format, cluster_id},
     progress::grouped,
@@ -90,7 +91,12 @@ pub(crate) fn run(arguments: &RestoreArguments) -> Result<ExitCode, Failure> {
             let _ = fs::remove_dir(&config.data_dir);
         })?;
     }
-    describe(&config, &meta, state.from_archive, arguments)
+    describe(
+        &config,
+        &meta,
+        (state.from_archive, &state.shard),
+        arguments,
+    )
 }
 
 /// Derives the new cluster's id from the settings and the state's identity.
@@ -165,7 +171,7 @@ fn write_identity(vfs: Arc<dyn Vfs>, config: &Config, cluster: u64) -> Result<()
 fn describe(
     config: &Config,
     meta: &Meta,
-    from_archive: Option<FromArchive>,
+    (from_archive, shard): (Option<FromArchive>, &shards::State),
     arguments: &RestoreArguments,
 ) -> Result<ExitCode, Failure> {
     let summary = replica::summary(&meta.head).map_err(Failure::running)?;
@@ -187,7 +193,10 @@ fn describe(
         "time_ms": meta.time_ms,
         "written": is_written,
     });
-    let mut same = "the same file".to_owned();
+    let mut same = match shard.number() {
+        Some(_) => "the same shard".to_owned(),
+        None => "the same file".to_owned(),
+    };
     if let Some(FromArchive { timeline, checks }) = from_archive {
         let before = meta.index + 1;
         same = format!("with --before {before} --timeline {timeline}");
@@ -213,6 +222,10 @@ fn describe(
             ));
         }
         text.push_str("; then start it with `quorate serve` with the same settings");
+    }
+    if let Some(advice) = enrolment::advice(shard, &config.peer_address().to_string()) {
+        text.push_str(&format!("\n{advice}"));
+        json["shard"] = shard.number().map(|number| number.0).into();
     }
     arguments.format.print(text, json)
 }

@@ -56,7 +56,7 @@ pub use group::{
 };
 pub use group::{CheckCounts, Replay, ReplayError, ReplayStep};
 pub use kv::users::UsersFile;
-pub use kv::{DATABASE_COUNT, DecodedBlock, compression, following, is_panic_caught};
+pub use kv::{DATABASE_COUNT, DecodedBlock, SHARD_STEP, compression, following, is_panic_caught};
 
 pub use apply_position::ApplyPosition;
 pub use output::Output;

@@ -81,7 +81,7 @@ pub use server::{Options, Server, check, check_certificate_files, is_running};
 pub use snapshots::{ParallelLoader, SnapshotStartError};
 
 /// The only Raft group. Messages and records name it so that later releases can add more.
-const GROUP: raft::GroupId = raft::GroupId(1);
+pub const GROUP: raft::GroupId = raft::GroupId(1);
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 

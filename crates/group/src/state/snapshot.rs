@@ -147,6 +147,13 @@ impl LoadedSnapshot {
         &self.machine.store
     }
 
+    /// Closes the state of a shard that founds a new group. An unsharded state stays as it is.
+    pub fn close_shard(&mut self) {
+        if self.store().shards().is_sharded() {
+            self.machine.store.close_shard();
+        }
+    }
+
     /// Removes users and passwords, and returns the state for writing.
     pub fn without_users(mut self) -> Snapshot {
         self.machine.store.remove_users();

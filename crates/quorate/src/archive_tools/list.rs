@@ -20,7 +20,7 @@ pub(super) fn run(archive: &Archive, format: Format) -> Result<ExitCode, Failure
             "{address} holds no archive and no backup; give the address of the setting `archive`"
         )));
     }
-    let clusters = origins.iter().flat_map(|it| cluster_lines(catalog, *it));
+    let clusters = origins.iter().flat_map(|it| cluster_lines(archive, *it));
     let mut lines: Vec<String> = clusters.collect();
     for backup in &backups {
         let size = bytes_text(backup.bytes);
@@ -43,7 +43,11 @@ fn timelines(catalog: &Catalog, origin: Origin) -> Vec<&Timeline> {
 }
 
 /// Describes a cluster's objects, and then its spans and gaps in the order of the log.
-fn cluster_lines(catalog: &Catalog, origin: Origin) -> Vec<String> {
+fn cluster_lines(archive: &Archive, origin: Origin) -> Vec<String> {
+    let catalog = archive.catalog();
+    let shard = archive
+        .has_shards()
+        .then(|| format!(", shard {}", origin.shard));
     let timelines = timelines(catalog, origin);
     let sizes = |objects: fn(&Timeline) -> &[Object], one, several| {
         let count: usize = timelines.iter().map(|it| objects(it).len()).sum();
@@ -51,8 +55,9 @@ fn cluster_lines(catalog: &Catalog, origin: Origin) -> Vec<String> {
         format!("{} ({size})", counted(count as u64, one, several))
     };
     let mut lines = vec![format!(
-        "cluster {}: {}, {}",
+        "cluster {}{}: {}, {}",
         cluster_id(origin.cluster),
+        shard.unwrap_or_default(),
         sizes(Timeline::snapshots, "snapshot", "snapshots"),
         sizes(Timeline::segments, "log segment", "log segments"),
     )];

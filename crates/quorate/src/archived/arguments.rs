@@ -4,8 +4,9 @@ use archive::Point;
 use clap::Args;
 use raft::LogIndex;
 use server::inspect::{self, time_text};
+use shards::ShardId;
 
-use crate::point;
+use crate::{failure::Failure, point};
 
 // A doc comment here would become part of the help.
 #[derive(Debug, Default, Clone, Copy, Args)]
@@ -21,6 +22,9 @@ pub(crate) struct PointArguments {
     /// Choose among several timelines of the archive. `quorate archive list` shows them.
     #[arg(long, value_name = "ID", value_parser = parse_timeline)]
     timeline: Option<u64>,
+    /// Take this shard from the backup or the archive of a sharded cluster.
+    #[arg(long, value_name = "N")]
+    shard: Option<u32>,
 }
 
 impl PointArguments {
@@ -32,7 +36,21 @@ impl PointArguments {
         self.timeline
     }
 
-    /// Returns true if any of the flags is given.
+    pub(crate) fn shard(&self) -> Option<ShardId> {
+        self.shard.map(ShardId)
+    }
+
+    /// Refuses a state that is not that of `--shard`. A cluster that is not sharded yet is shard 1.
+    pub(crate) fn check_shard(&self, found: Option<ShardId>) -> Result<(), Failure> {
+        match (self.shard(), found.unwrap_or(ShardId::FIRST)) {
+            (Some(wanted), found) if wanted != found => Err(Failure::usage(format!(
+                "this is the data of shard {found}, and not of shard {wanted}"
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns true if any flag is given that only an archive can meet.
     pub(crate) fn is_given(&self) -> bool {
         self.point() != Point::Latest || self.timeline.is_some()
     }

@@ -2,21 +2,26 @@
 //!
 //! A name says when a backup was taken, and of which cluster. So `--keep` needs only a listing.
 
-use std::{fmt, fs, path::Path};
+use std::{collections::BTreeMap, fmt, fs, path::Path};
 
 use bucket::{Address, Bucket, Retries};
 use jiff::{Timestamp, civil::DateTime, tz::TimeZone};
-use snapshot::Meta;
+use shards::ShardId;
+use snapshot::{Meta, Report};
 use vfs::StdVfs;
 
+use super::set::{MANIFEST, Part, Set};
 use crate::failure::Failure;
 
 /// The folder of backups below an address. An archive can share the address.
 pub(super) const FOLDER: &str = "backups";
+/// The extension of the folder that holds a [`Set`].
+pub(super) const SET_SUFFIX: &str = "shards";
+const FILE_SUFFIX: &str = "backup";
 const TIME_FORMAT: &str = "%Y%m%dT%H%M%SZ";
 
 /// The name of a backup: `TIME-CLUSTER-HISTORY-INDEX.backup`. Values compare in the order of the
-/// log, whatever the clocks said.
+/// log, whatever the clocks said. The folder of a [`Set`] has the numbers of its first shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Name {
     pub(super) index: u64,
@@ -24,6 +29,7 @@ pub(super) struct Name {
     pub(super) time: Timestamp,
     /// The cluster id, and the number that tells apart clusters with equal settings.
     pub(super) owner: (u64, u64),
+    is_set: bool,
 }
 
 impl Name {
@@ -33,12 +39,23 @@ impl Name {
             index: meta.index,
             time: Timestamp::from_second(time.as_second()).ok()?,
             owner: (meta.cluster, replica::summary(&meta.head).ok()?.history),
+            is_set: false,
         })
+    }
+
+    pub(super) fn of_set(owner: (u64, u64), index: u64, time: Timestamp) -> Name {
+        Name {
+            index,
+            time: Timestamp::from_second(time.as_second()).unwrap_or(time),
+            owner,
+            is_set: true,
+        }
     }
 
     /// Returns `None` for a name that this program does not write.
     pub(super) fn parse(text: &str) -> Option<Name> {
-        let fields: Vec<&str> = text.strip_suffix(".backup")?.split('-').collect();
+        let (fields, suffix) = text.rsplit_once('.')?;
+        let fields: Vec<&str> = fields.split('-').collect();
         let [time, cluster, history, index] = fields[..] else {
             return None;
         };
@@ -48,6 +65,7 @@ impl Name {
             index: index.parse().ok()?,
             time: TimeZone::UTC.to_timestamp(time).ok()?,
             owner: (hex(cluster)?, hex(history)?),
+            is_set: suffix == SET_SUFFIX,
         };
         (name.to_string() == text).then_some(name)
     }
@@ -57,9 +75,10 @@ impl fmt::Display for Name {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (time, (cluster, history)) = (self.time.strftime(TIME_FORMAT), self.owner);
         let index = self.index;
+        let suffix = if self.is_set { SET_SUFFIX } else { FILE_SUFFIX };
         write!(
             formatter,
-            "{time}-{cluster:016x}-{history:016x}-{index}.backup"
+            "{time}-{cluster:016x}-{history:016x}-{index}.{suffix}"
         )
     }
 }
@@ -71,24 +90,53 @@ pub(crate) struct Listed {
     name: Name,
 }
 
-/// A backup that is open for reading.
+/// A snapshot that is open for reading.
 pub(crate) struct Stored {
     pub(crate) address: Address,
-    pub(crate) reader: bucket::Reader,
+    reader: bucket::Reader,
 }
 
-/// Opens the newest backup that [`list`] finds, or else the object at `address` itself. Returns
+impl Stored {
+    /// Checks every byte, and shows the progress.
+    pub(super) fn verify(self) -> Result<Report, Failure> {
+        let (file, bytes) = (super::path_of(&self.address), self.reader.size());
+        let opened = snapshot::Reader::of_stream(self.reader, bytes, &file);
+        let (meta, reader) = opened.map_err(Failure::running)?;
+        let report = reader.verify(meta, &mut super::watcher());
+        report.map_err(Failure::running)
+    }
+}
+
+/// A backup of either kind.
+pub(crate) enum Found {
+    Snapshot(Stored),
+    Set(Set),
+}
+
+/// Opens the newest backup that [`list`] finds, or else the backup at `address` itself. Returns
 /// `None` if there is neither.
-pub(crate) fn open(address: &Address) -> Result<Option<Stored>, Failure> {
-    let is_object = match address.directory() {
+pub(crate) fn open(address: &Address) -> Result<Option<Found>, Failure> {
+    let name = (address.split_last()).and_then(|(_, name)| Name::parse(&name));
+    let is_listed = match address.directory() {
         Some(path) => !path.is_dir(),
-        None => (address.split_last()).is_some_and(|(_, name)| Name::parse(&name).is_some()),
+        None => name.is_some(),
     };
-    let newest = match is_object {
+    let newest = match is_listed {
         true => None,
         false => newest(address)?,
     };
     let address = newest.unwrap_or_else(|| address.clone());
+    let may_be_set = match address.directory() {
+        Some(path) => path.is_dir(),
+        None => name.is_none_or(|name| name.is_set),
+    };
+    if may_be_set && let Some(set) = Set::open(&address)? {
+        return Ok(Some(Found::Set(set)));
+    }
+    Ok(open_object(address)?.map(Found::Snapshot))
+}
+
+pub(super) fn open_object(address: Address) -> Result<Option<Stored>, Failure> {
     let Some((folder, name)) = address.split_last() else {
         return Ok(None);
     };
@@ -128,42 +176,92 @@ pub(crate) fn list(address: &Address) -> Result<Vec<Listed>, Failure> {
 }
 
 fn named_in(folder: &Address) -> Result<Vec<Listed>, Failure> {
-    let listed = |(name, bytes): (Name, u64)| Listed {
+    let backups = objects_in(folder)?.into_iter();
+    let complete = backups.filter(|(_, objects)| objects.is_complete);
+    let listed = complete.map(|(name, objects)| Listed {
         address: folder.join(&name.to_string()),
-        bytes,
+        bytes: objects.bytes,
         name,
-    };
-    Ok(names_in(folder)?.into_iter().map(listed).collect())
+    });
+    Ok(listed.collect())
 }
 
-/// Returns the names and sizes of the backups directly in `folder`.
-pub(super) fn names_in(folder: &Address) -> Result<Vec<(Name, u64)>, Failure> {
+/// The objects of one backup.
+#[derive(Default)]
+pub(super) struct Objects {
+    /// Their paths below the listed folder.
+    pub(super) paths: Vec<String>,
+    /// The size of the snapshots.
+    pub(super) bytes: u64,
+    /// False for a set that has no manifest.
+    pub(super) is_complete: bool,
+}
+
+/// Returns the backups directly in `folder`.
+pub(super) fn objects_in(folder: &Address) -> Result<BTreeMap<Name, Objects>, Failure> {
+    let mut backups: BTreeMap<Name, Objects> = BTreeMap::new();
+    let mut add = |path: String, bytes: u64| {
+        let (name, inner) = path.split_once('/').unwrap_or((&path, ""));
+        let Some(name) = Name::parse(name).filter(|it| it.is_set != inner.is_empty()) else {
+            return;
+        };
+        let objects = backups.entry(name).or_default();
+        objects.is_complete |= inner.is_empty() || inner == MANIFEST;
+        objects.bytes += if inner == MANIFEST { 0 } else { bytes };
+        objects.paths.push(path);
+    };
     // A bucket would also list all folders below a directory, which may be a whole disk.
     if let Some(directory) = folder.directory() {
-        let named = |(name, bytes): (String, u64)| Some((Name::parse(&name)?, bytes));
-        return Ok(files_in(directory)?.filter_map(named).collect());
+        files_in(directory)?.for_each(|(name, bytes)| add(name, bytes));
+        for set in sets_in(directory) {
+            let files = files_in(&directory.join(&set))?;
+            files.for_each(|(name, bytes)| add(format!("{set}/{name}"), bytes));
+        }
+        return Ok(backups);
     }
-    let mut names = Vec::new();
     for object in open_bucket(folder)?.list("") {
         let object = object.map_err(Failure::running)?;
-        names.extend(Name::parse(&object.path).map(|name| (name, object.size)));
+        add(object.path, object.size);
     }
-    Ok(names)
+    Ok(backups)
 }
 
-/// Finds the files that `quorate backup DIR` writes without `--keep`, and reads their heads.
+/// Finds the backups that `quorate backup DIR` writes without `--keep`, and reads their heads.
 fn snapshots_in(directory: &Path) -> impl Iterator<Item = Listed> {
+    let name_of = |snapshot: &Path| {
+        let (meta, _) = snapshot::Reader::open(&StdVfs::new(), snapshot).ok()?;
+        let time = Timestamp::from_millisecond(meta.time_ms.try_into().ok()?).ok()?;
+        Name::of(&meta, time)
+    };
     let files = files_in(directory).into_iter().flatten();
-    files.filter_map(move |(file, bytes)| {
+    let files = files.filter_map(move |(file, bytes)| {
         let path = directory.join(file);
         (path.extension()? == snapshot::format::FINISHED_SUFFIX).then_some(())?;
-        let (meta, _) = snapshot::Reader::open(&StdVfs::new(), &path).ok()?;
-        let time = Timestamp::from_millisecond(meta.time_ms.try_into().ok()?).ok()?;
         Some(Listed {
-            name: Name::of(&meta, time)?,
+            name: name_of(&path)?,
             address: path.into(),
             bytes,
         })
+    });
+    let sets = sets_in(directory).filter(|name| Name::parse(name).is_none());
+    files.chain(sets.filter_map(move |set| {
+        let path = directory.join(set);
+        path.join(MANIFEST).exists().then_some(())?;
+        Some(Listed {
+            name: name_of(&path.join(Part::file_name(ShardId::FIRST)))?,
+            bytes: files_in(&path).ok()?.map(|(_, bytes)| bytes).sum(),
+            address: path.into(),
+        })
+    }))
+}
+
+/// Returns the names in a directory that have the extension of a set.
+fn sets_in(directory: &Path) -> impl Iterator<Item = String> + use<> {
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+    let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
+    names.filter(|name| {
+        name.rsplit_once('.')
+            .is_some_and(|(_, it)| it == SET_SUFFIX)
     })
 }
 

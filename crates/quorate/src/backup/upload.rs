@@ -6,27 +6,32 @@ use std::{
     io::{self, Read, Write},
     path::Path,
     sync::mpsc::{self, Receiver, Sender},
-    time::Instant,
 };
 
 use bucket::{Address, Bucket};
-use jiff::Timestamp;
-use snapshot::{Report, SnapshotError};
+use jiff::SignedDuration;
+use snapshot::{Meta, Report, SnapshotError};
 
 use super::{
     DIFFERENT_SNAPSHOT, Offer, fetch_piece,
     keep::Keep,
-    progress_text,
+    set::MANIFEST,
     stored::{self, Name},
 };
-use crate::{client::Connection, failure::Failure, progress::Progress};
+use crate::{client::Connection, failure::Failure};
 
-/// Stores the offered snapshot directly below the bucket's address.
-pub(super) fn upload(
+/// The age at which a set without a manifest counts as abandoned.
+const ABANDONED: SignedDuration = SignedDuration::from_hours(24);
+
+/// Stores the offered snapshot directly below the bucket's address, under the name that `name_of` gives
+/// it. `watch` gets the progress, and ends the upload by returning false.
+pub(super) fn upload<N: std::fmt::Display>(
     connection: Connection,
     offer: Offer,
     bucket: &Bucket,
-) -> Result<(Name, Report), Failure> {
+    name_of: impl FnOnce(&Meta) -> Option<N>,
+    watch: &mut impl FnMut(u64, u64) -> bool,
+) -> Result<(N, Report), Failure> {
     let source = format!("the snapshot of {}", connection.address());
     let (sender, copies) = mpsc::channel();
     let pieces = Pieces {
@@ -43,14 +48,15 @@ pub(super) fn upload(
     };
     let opened = snapshot::Reader::of_stream(pieces, offer.bytes, Path::new(&source));
     let (meta, mut reader) = opened.map_err(failed)?;
-    let name = Name::of(&meta, Timestamp::now())
-        .ok_or_else(|| not_stored(format!("{source} needs a newer quorate")))?;
+    let name =
+        name_of(&meta).ok_or_else(|| not_stored(format!("{source} needs a newer quorate")))?;
     let writer = bucket.writer(&name.to_string(), offer.bytes);
     let mut writer = writer.map_err(not_stored)?;
-    let (started, mut progress) = (Instant::now(), Progress::new());
     while reader.next_block().map_err(failed)?.is_some() {
         write_copies(&copies, &mut writer)?;
-        progress.show(|| progress_text(reader.offset(), offer.bytes, started));
+        if !watch(reader.offset(), offer.bytes) {
+            return Err(failed(SnapshotError::Stopped));
+        }
     }
     write_copies(&copies, &mut writer)?;
     let report = reader.verify(meta, &mut |_, _| true).map_err(failed)?;
@@ -67,7 +73,7 @@ fn write_copies(copies: &Receiver<Vec<u8>>, writer: &mut impl Write) -> Result<(
     written.map_err(not_stored)
 }
 
-fn not_stored(problem: impl std::fmt::Display) -> Failure {
+pub(super) fn not_stored(problem: impl std::fmt::Display) -> Failure {
     Failure::running(format!("no backup was stored: {problem}"))
 }
 
@@ -88,16 +94,28 @@ pub(super) fn delete_expired(
             "{new} is stored, but older backups may remain: {problem}"
         ))
     };
-    let names = stored::names_in(folder).map_err(|failure| failed(failure.into_line()))?;
-    if !names.contains(&(new, new_bytes)) {
+    let backups = stored::objects_in(folder).map_err(|failure| failed(failure.into_line()))?;
+    if !(backups.get(&new)).is_some_and(|it| it.is_complete && it.bytes == new_bytes) {
         let problem = "the store does not list it; check it with `quorate backup verify`";
         return Err(failed(problem.to_owned()));
     }
-    let expired = keep.expired(new, names.into_iter().map(|(name, _)| name));
-    let paths: Vec<String> = expired.iter().map(Name::to_string).collect();
-    let deleted = bucket.delete(&paths);
-    deleted.map_err(|error| failed(error.to_string()))?;
-    Ok(paths.iter().map(|path| folder.join(path)).collect())
+    let (complete, incomplete): (Vec<Name>, Vec<Name>) =
+        backups.keys().partition(|name| backups[name].is_complete);
+    let mut expired = keep.expired(new, complete.into_iter());
+    expired.extend(
+        incomplete.into_iter().filter(|name| {
+            name.owner == new.owner && new.time.duration_since(name.time) > ABANDONED
+        }),
+    );
+    // The manifests go first, so that an interrupted deletion leaves no backup with a hole.
+    let paths = expired.iter().flat_map(|name| &backups[name].paths);
+    let (manifests, others): (Vec<_>, Vec<_>) = paths.partition(|path| path.ends_with(MANIFEST));
+    for paths in [manifests, others].iter().filter(|it| !it.is_empty()) {
+        let deleted = bucket.delete(paths);
+        deleted.map_err(|error| failed(error.to_string()))?;
+    }
+    let addresses = expired.iter().map(|name| folder.join(&name.to_string()));
+    Ok(addresses.collect())
 }
 
 /// The bytes of a node's snapshot. It sends a copy of each piece that it fetches.

@@ -8,6 +8,8 @@
 //!
 //! A node may also refuse a command without effect, because it is full, behind or cut off. Each other
 //! node is then tried once, unless that would lose the connection's state or reorder commands.
+//!
+//! A sharded cluster gets one command at a time, and the session follows each MOVED.
 
 use std::{
     io::Write,
@@ -36,6 +38,10 @@ pub(super) const PIPELINE_BYTES_MAX: usize = 64 << 10;
 const PATIENCE: Duration = Duration::from_millis(1500);
 /// Retrying stops after this many consecutive connections break without a reply.
 const FRUITLESS_EXCHANGES_MAX: u32 = 10;
+/// The most MOVED replies that one command follows.
+const REDIRECTS_MAX: u32 = 16;
+/// The delay before a repeated redirect, in which the shards learn of a move.
+const REDIRECT_PAUSE: Duration = Duration::from_millis(20);
 /// On a terminal, a reply this slow is followed by its duration.
 const SLOW: Duration = Duration::from_millis(500);
 /// Commands without the READONLY flag that change at most the connection's state.
@@ -76,6 +82,10 @@ pub(super) struct Session {
     patience: Duration,
     /// True between MULTI and EXEC or DISCARD on the current connection.
     is_in_transaction: bool,
+    /// True if the open transaction has a command, or has failed to queue one.
+    has_queued: bool,
+    /// The number of consecutive MOVED replies.
+    redirect_count: u32,
     /// True if the current connection may have state that a login does not restore, as after WATCH.
     has_state: bool,
     /// Set by Ctrl-C inside `interruptible`. Elsewhere Ctrl-C ends the process.
@@ -115,6 +125,8 @@ impl Session {
             was_connected: false,
             patience: Duration::ZERO,
             is_in_transaction: false,
+            has_queued: false,
+            redirect_count: 0,
             has_state: false,
             interrupted,
             dies_of_interrupt,
@@ -292,7 +304,7 @@ impl Session {
     /// caller resends the rest. That loop ends when all are answered, no node is reachable, or too
     /// many connections have broken.
     fn exchange(&mut self, commands: &[Command], answers: &mut [Option<Answer>]) {
-        let open: Vec<usize> = (0..commands.len())
+        let mut open: Vec<usize> = (0..commands.len())
             .filter(|at| answers[*at].is_none())
             .collect();
         if let Err(error) = self.connect() {
@@ -302,6 +314,10 @@ impl Session {
             return;
         }
         let open_count = open.len();
+        if self.cluster.has_shards() {
+            open.truncate(1);
+        }
+        let is_alone = open.len() == 1;
         let mut requests = Vec::new();
         for at in &open {
             encode_request(&mut requests, &commands[*at]);
@@ -315,6 +331,7 @@ impl Session {
         for at in waiting.by_ref() {
             if failure.is_none() {
                 match self.receive(&commands[at]) {
+                    Ok(value) if is_alone && self.follow_redirect(&value) => return,
                     Ok(value) => {
                         self.note_effect(&commands[at], &value);
                         in_transaction = self.is_in_transaction;
@@ -342,6 +359,30 @@ impl Session {
                 *answer = Some(Answer::Failed(error.to_string()));
             }
         }
+    }
+
+    /// Goes to the node that a MOVED names, unless that would lose the connection's state. Returns true if
+    /// the command should be sent again.
+    fn follow_redirect(&mut self, reply: &Value) -> bool {
+        let count = std::mem::take(&mut self.redirect_count);
+        let must_stay = self.has_state || (self.is_in_transaction && self.has_queued);
+        let Some(address) = moved_to(reply).filter(|_| !must_stay && count < REDIRECTS_MAX) else {
+            return false;
+        };
+        std::thread::sleep(REDIRECT_PAUSE * count);
+        // If the owner does not answer, the session stays where it is, and shows the reply.
+        let mut cluster = self.cluster.at(address.clone());
+        let is_ready = cluster.connect(PATIENCE).is_ok_and(|connection| {
+            let mut begin = || connection.call(&["MULTI"], PATIENCE);
+            !self.is_in_transaction || begin().is_ok_and(|reply| reply.is_ok())
+        });
+        if is_ready {
+            (self.cluster, self.redirect_count) = (cluster, count + 1);
+            if self.style.format == Format::Terminal {
+                self.notice(&format!("redirected to {address}"));
+            }
+        }
+        is_ready
     }
 
     /// Moves to a node outside of `left` if this one refused the last commands, and clears their
@@ -396,6 +437,7 @@ impl Session {
 
     /// Tracks changes that a command makes to the connection's state.
     fn note_effect(&mut self, command: &Command, reply: &Value) {
+        self.has_queued = self.is_in_transaction;
         if reply.as_error().is_some() {
             // EXEC ends the transaction also when it fails.
             if name_of(command) == "exec" {
@@ -555,6 +597,16 @@ fn refusal(answer: &Answer) -> Option<&'static str> {
         .find(|code| text.starts_with(code))?;
     // The code alone is not enough, because a script can return any code after it has written.
     text.contains(", nothing was ").then(|| code.trim_end())
+}
+
+/// Returns the address in a MOVED reply.
+fn moved_to(reply: &Value) -> Option<Address> {
+    let text = str::from_utf8(reply.as_error()?.strip_prefix(b"MOVED ")?).ok()?;
+    let (host, port) = text.split_once(' ')?.1.rsplit_once(':')?;
+    Some(Address::new(
+        host.trim_matches(['[', ']']),
+        port.parse().ok()?,
+    ))
 }
 
 /// Returns true if the command is safe to send twice.

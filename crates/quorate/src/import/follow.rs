@@ -49,6 +49,12 @@ pub(super) fn run(arguments: &ImportArguments, url: &RedisUrl) -> Result<ExitCod
     let mut target = Target::new(cluster(), existing, patience, None);
     let mut masters = Masters::open(url, patience)?;
     target.check_is_quorate()?;
+    if target.is_sharded() {
+        return Err(Failure::usage(
+            "a sharded cluster cannot follow a Redis, nothing was changed: stop the writers and import \
+             without --follow, or follow with an unsharded cluster and add shards after the cutover",
+        ));
+    }
     let users = users_to_copy(&mut masters, arguments.users)?;
     let connected = masters.connect_each()?.into_iter();
     let mut sides = Sides {

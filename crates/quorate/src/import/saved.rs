@@ -12,7 +12,7 @@ use std::{
 
 use kv::{
     Frozen,
-    export::{self, BlockKeys, Contents, Export, KeyReader, Survey},
+    export::{self, Contents, Export, Survey},
 };
 use rdb::reader::{Item, Reader};
 
@@ -27,7 +27,7 @@ use crate::{
     archived::{PointArguments, position_text},
     failure::Failure,
     progress::{Progress, reading},
-    saved::{Backup, Saved},
+    saved::{Saved, Snapshots, mention_lone_shard},
 };
 
 /// The format that holds the expiries of hash fields, and everything about consumers.
@@ -35,7 +35,7 @@ const FORMAT: export::Target = export::Target::Redis74;
 
 /// The keys of a source. Those of a backup are read block by block, so they need little memory.
 enum Keys {
-    Unread(Backup),
+    Unread(Snapshots),
     InMemory(Frozen),
 }
 
@@ -49,6 +49,7 @@ pub(super) fn import(
     target.disconnect();
     target.tally.expects_feeds = true;
     let (keys, survey) = survey(saved, point, selection).map_err(nothing_imported)?;
+    mention_lone_shard(&survey);
     let counts = survey.key_counts();
     target.prepare(&counts.keys().copied().map(u32::from).collect())?;
     let pipe = std::io::pipe();
@@ -83,27 +84,25 @@ fn survey(
         ..Contents::ALL
     };
     let begin = |time_ms| Survey::new(contents, time_ms).matching(selection.patterns().to_vec());
-    match saved {
+    let snapshots = match saved {
         Saved::Archive(archive) => {
             let (_, replayed) = archive.state_at(point)?;
             eprintln!("note: the state is of {}", position_text(replayed.position));
             let frozen = replayed.state.freeze().frozen;
             let mut survey = begin(replayed.position.time_ms);
+            survey.begin_part(None);
             survey.add_frozen(&frozen);
-            Ok((Keys::InMemory(frozen), survey))
+            return Ok((Keys::InMemory(frozen), survey));
         }
-        Saved::Backup(backup) => {
-            let (meta, _) = backup.open()?;
-            replica::summary(&meta.head).map_err(|error| backup.failure(error))?;
-            let (mut survey, mut watch) = (begin(meta.time_ms), reading("checking"));
-            each_block(&backup, |keys, reader| {
-                survey.add_block(keys);
-                watch(reader.offset(), reader.file_bytes());
-                ControlFlow::Continue(())
-            })?;
-            Ok((Keys::Unread(backup), survey))
-        }
+        Saved::Backup(backup) => Snapshots::of_backup(backup),
+        Saved::Set(set) => Snapshots::of_set(&set, point.shard())?,
+    };
+    let mut survey = begin(snapshots.meta()?.time_ms);
+    snapshots.survey(&mut survey, &mut reading("checking"))?;
+    if let Some(state) = survey.lone_shard() {
+        point.check_shard(state.number())?;
     }
+    Ok((Keys::Unread(snapshots), survey))
 }
 
 /// Writes the keys into the pipe, until its reader has gone.
@@ -115,8 +114,11 @@ fn export(keys: Keys, survey: &Survey, mut pipe: PipeWriter) -> Result<(), Failu
     let mut export = Export::new(survey, FORMAT, &mut sink);
     // After a break, the reader has its own failure to report.
     match keys {
-        Keys::Unread(backup) => each_block(&backup, |keys, _| export.add_block(keys))?,
-        Keys::InMemory(frozen) => _ = export.add_frozen(frozen),
+        Keys::Unread(snapshots) => snapshots.export(&mut export, &mut |_, _| true)?,
+        Keys::InMemory(frozen) => {
+            export.begin_part();
+            let _ = export.add_frozen(frozen);
+        }
     }
     let _ = export.finish();
     Ok(())
@@ -138,21 +140,6 @@ fn send_keys(
         }
     }
     Ok(())
-}
-
-/// Passes the keys of a backup to `take` until it breaks.
-fn each_block(
-    backup: &Backup,
-    mut take: impl FnMut(&BlockKeys, &snapshot::Reader) -> ControlFlow<()>,
-) -> Result<(), Failure> {
-    let ((_, mut reader), mut keys) = (backup.open()?, KeyReader::default());
-    while let Some(block) = reader.next_block().map_err(Failure::running)? {
-        let block = keys.block(&block).map_err(|error| backup.failure(error))?;
-        if take(&block, &reader).is_break() {
-            return Ok(());
-        }
-    }
-    keys.finish().map_err(|error| backup.failure(error))
 }
 
 /// Adds to a failure that it has changed nothing.

@@ -2,17 +2,20 @@
 //!
 //! After `-UNCERTAIN` or a lost connection, the batch is resent from the first unconfirmed command.
 //! Setting a value twice is harmless, and keeping the order ensures that the last value of a key
-//! wins.
+//! wins. In a sharded cluster each shard gets its part of the batch, and MOVED corrects the [`Routes`].
 
 use std::{
-    collections::{BTreeSet, VecDeque},
+    collections::{BTreeMap, BTreeSet},
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
-use resp::{Value, encode_request};
+use resp::Value;
+use shards::ShardId;
 
 use super::{
-    record::{self, Record},
+    record::Record,
+    requests::{Outcome, Pending, encode, outcome, refusal},
+    routes::Routes,
     tally::{EXISTS, Tally},
 };
 use crate::{
@@ -20,6 +23,8 @@ use crate::{
     cluster::{CONNECT_TIMEOUT, Cluster},
     failure::Failure,
 };
+
+pub(crate) use super::requests::{Existing, error_text};
 
 /// Keys of one batch.
 const BATCH_KEYS_MAX: usize = 1000;
@@ -34,34 +39,6 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// A request that only Quorate knows.
 const PROBE: [&str; 2] = ["QUORATE", "HELP"];
 
-/// The policy for keys that already exist.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Existing {
-    /// Refuse to import into a database that holds keys.
-    Refuse,
-    /// Overwrite them.
-    Replace,
-    /// Leave them unchanged.
-    Keep,
-}
-
-/// An unconfirmed key.
-struct Pending {
-    record: Record,
-    /// True if an earlier attempt may have taken effect.
-    may_be_done: bool,
-}
-
-/// The meaning of a reply.
-enum Outcome {
-    Done,
-    /// The key exists and shall be kept.
-    Exists,
-    /// A temporary failure.
-    Again(String),
-    Failed(String),
-}
-
 /// The result of a command sent outside a batch.
 pub(crate) enum Answer {
     /// A reply that is no error.
@@ -72,7 +49,7 @@ pub(crate) enum Answer {
 
 /// The cluster that is imported into.
 pub(crate) struct Target {
-    cluster: Cluster,
+    routes: Routes,
     existing: Existing,
     /// The import fails after this long without progress.
     patience: Duration,
@@ -82,7 +59,7 @@ pub(crate) struct Target {
     /// The cluster's time, and when it was read.
     clock: Option<(i64, Instant)>,
     /// Keys of one database, in the order in which they came.
-    pending: VecDeque<Pending>,
+    pending: Vec<Pending>,
     pending_bytes: usize,
     /// Databases that the cluster does not have.
     missing: BTreeSet<u32>,
@@ -101,13 +78,13 @@ impl Target {
         rate: Option<u32>,
     ) -> Self {
         Self {
-            cluster,
+            routes: Routes::new(cluster),
             existing,
             patience,
             rate,
             started: Instant::now(),
             clock: None,
-            pending: VecDeque::new(),
+            pending: Vec::new(),
             pending_bytes: 0,
             missing: BTreeSet::new(),
             run: run_number(),
@@ -118,26 +95,32 @@ impl Target {
 
     /// Refuses addresses at which another server answers, because a retry may go to any of them.
     pub(crate) fn check_is_quorate(&mut self) -> Result<(), Failure> {
-        let given = self.cluster.addresses().to_vec();
-        let connection = connect(&mut self.cluster, self.patience)?;
+        let given = self.routes.first.addresses().to_vec();
+        let connection = connect(&mut self.routes.first, self.patience)?;
         let reply = ask(connection, &PROBE)?;
         judge_probe(connection, &reply)?;
-        for address in given.iter().filter(|it| *it != self.cluster.address()) {
+        for address in given.iter().filter(|it| *it != self.routes.first.address()) {
             // A node may be down, or too slow to answer.
-            if let Ok(mut other) = Connection::open(address, self.cluster.login(), CONNECT_TIMEOUT)
+            if let Ok(mut other) =
+                Connection::open(address, self.routes.first.login(), CONNECT_TIMEOUT)
                 && let Ok(reply) = other.call(&PROBE, CONNECT_TIMEOUT)
             {
                 judge_probe(&other, &reply)?;
             }
         }
+        self.routes.refresh(ShardId::FIRST);
         Ok(())
+    }
+
+    pub(crate) fn is_sharded(&self) -> bool {
+        self.routes.is_sharded()
     }
 
     /// Checks that the databases exist, and that they are empty unless `--keep` or `--replace` was
     /// given.
     pub(crate) fn prepare(&mut self, databases: &BTreeSet<u32>) -> Result<(), Failure> {
         for database in databases {
-            let connection = connect(&mut self.cluster, self.patience)?;
+            let connection = connect(&mut self.routes.first, self.patience)?;
             if self.clock.is_none() {
                 let told_ms = time_ms(&ask(connection, &["TIME"])?);
                 self.clock = told_ms.map(|told_ms| (told_ms, Instant::now()));
@@ -163,36 +146,26 @@ impl Target {
             if self.existing != Existing::Refuse {
                 continue;
             }
-            let size = ask(connection, &["DBSIZE"])?;
-            let Some(keys) = size.as_integer() else {
-                return Err(Failure::running(format!(
-                    "cannot check if {} is empty: {}",
-                    connection.address(),
-                    error_text(&size)
-                )));
-            };
-            if keys > 0 {
-                return Err(Failure::usage(format!(
-                    "database {database} of {} holds {keys} keys, nothing was imported: add \
-                     --replace to overwrite keys of the same name, or --keep to leave them",
-                    connection.address()
-                )));
+            check_empty(connection, *database)?;
+            for shard in self.routes.others().into_iter().filter(|_| *database == 0) {
+                let connection = self.routes.connect(shard, self.patience);
+                check_empty(connection.map_err(Failure::running)?, 0)?;
             }
         }
         // The connection may have any of them selected.
-        self.cluster.close();
+        self.routes.close();
         self.started = Instant::now();
         Ok(())
     }
 
     /// Closes the connection before a long pause, in which it might time out.
     pub(crate) fn disconnect(&mut self) {
-        self.cluster.close();
+        self.routes.close();
     }
 
     /// The run id of the server, to see whether it is also the source.
     pub(crate) fn run_id(&mut self) -> Result<Option<String>, Failure> {
-        run_id(connect(&mut self.cluster, self.patience)?).map_err(Failure::running)
+        run_id(connect(&mut self.routes.first, self.patience)?).map_err(Failure::running)
     }
 
     /// Returns the cluster's time in Unix milliseconds, so that a wrong local clock loses no keys.
@@ -213,7 +186,7 @@ impl Target {
 
     /// Returns the name under which the import logs in, unless it is the default user.
     pub(crate) fn user(&self) -> Option<&[u8]> {
-        self.cluster.login().user.as_deref()
+        self.routes.first.login().user.as_deref()
     }
 
     /// Counts a key that exists and is kept.
@@ -237,10 +210,10 @@ impl Target {
 
     /// Selects the database for the following commands.
     pub(crate) fn select(&mut self, database: u32) -> Result<(), Failure> {
-        if database != self.cluster.login().database {
+        if database != self.routes.first.login().database {
             self.flush()?;
-            self.cluster.close();
-            self.cluster.login_mut().database = database;
+            self.routes.first.close();
+            self.routes.first.login_mut().database = database;
         }
         Ok(())
     }
@@ -258,23 +231,31 @@ impl Target {
         }
     }
 
-    /// Sends one command and retries until it has an answer. It may take effect twice.
+    /// Sends one command to the first shard, and retries until it has an answer. It may take effect twice.
     pub(crate) fn insist(&mut self, words: &[&[u8]]) -> Result<Answer, Failure> {
+        self.insist_at(|_| ShardId::FIRST, words)
+    }
+
+    /// Like [`Target::insist`], at the shard of a key.
+    pub(crate) fn insist_for(&mut self, key: &[u8], words: &[&[u8]]) -> Result<Answer, Failure> {
+        self.insist_at(|routes| routes.shard_of(key), words)
+    }
+
+    fn insist_at(
+        &mut self,
+        shard_of: impl Fn(&Routes) -> ShardId,
+        words: &[&[u8]],
+    ) -> Result<Answer, Failure> {
         let started = Instant::now();
         loop {
-            let sent = self
-                .cluster
-                .connect(self.patience)
-                .and_then(|connection| connection.call(words, REPLY_TIMEOUT));
-            let hindrance = match sent {
-                Err(error) if error.is_of_the_login() => return Err(Failure::running(error)),
-                Err(error) => {
-                    self.cluster.abandon();
-                    error.to_string()
-                }
+            let shard = shard_of(&self.routes);
+            let connection = self.routes.connect(shard, self.patience);
+            let hindrance = match connection.and_then(|it| it.call(words, REPLY_TIMEOUT)) {
+                Err(error) => self.lose(shard, error)?,
                 Ok(reply) if reply.as_error().is_none() => return Ok(Answer::Reply(reply)),
                 Ok(reply) => match refusal(&reply) {
                     Outcome::Again(text) => text,
+                    Outcome::Moved(text) => self.follow_move(shard).map(|()| text)?,
                     _ => return Ok(Answer::Refused(error_text(&reply))),
                 },
             };
@@ -282,6 +263,27 @@ impl Target {
                 return Err(self.gave_up(&hindrance));
             }
             std::thread::sleep(RETRY_PAUSE);
+        }
+    }
+
+    /// Handles the failure of a connection, and returns its text if another attempt may succeed.
+    fn lose(&mut self, shard: ShardId, error: ClientError) -> Result<String, Failure> {
+        if error.is_of_the_login() {
+            return Err(Failure::running(error));
+        }
+        self.routes.abandon(shard);
+        Ok(error.to_string())
+    }
+
+    /// Handles a MOVED of this shard.
+    fn follow_move(&mut self, shard: ShardId) -> Result<(), Failure> {
+        self.routes.refresh(shard);
+        match self.routes.is_sharded() {
+            true => Ok(()),
+            false => Err(Failure::running(
+                "the cluster is sharded, but does not list its shards; the imported keys remain: allow \
+                 this user +quorate|backup, and repeat the import with --replace or --keep",
+            )),
         }
     }
 
@@ -300,7 +302,7 @@ impl Target {
         }
         self.select(record.database)?;
         self.pending_bytes += record.bytes();
-        self.pending.push_back(Pending {
+        self.pending.push(Pending {
             record,
             may_be_done: false,
         });
@@ -319,14 +321,8 @@ impl Target {
         let mut progress_at = Instant::now();
         while !self.pending.is_empty() {
             let before = self.pending.len();
-            let hindrance = match self.send_batch() {
-                Ok(None) => continue,
-                Ok(Some(answer)) => answer,
-                Err(error) if error.is_of_the_login() => return Err(Failure::running(error)),
-                Err(error) => {
-                    self.cluster.abandon();
-                    error.to_string()
-                }
+            let Some(hindrance) = self.send_batch()? else {
+                continue;
             };
             if self.pending.len() < before {
                 progress_at = Instant::now();
@@ -350,47 +346,114 @@ impl Target {
 
     /// Sends the pending keys once and removes the settled ones. Returns the first temporary error,
     /// if any.
-    fn send_batch(&mut self) -> Result<Option<String>, ClientError> {
-        let connection = self.cluster.connect(self.patience)?;
-        let mut requests = Vec::new();
-        for pending in &self.pending {
-            encode(&mut requests, pending, self.existing);
+    fn send_batch(&mut self) -> Result<Option<String>, Failure> {
+        let mut parts: BTreeMap<ShardId, Vec<Pending>> = BTreeMap::new();
+        for pending in std::mem::take(&mut self.pending) {
+            let shard = self.routes.shard_of(&pending.record.key);
+            parts.entry(shard).or_default().push(pending);
         }
-        let keeps = self.existing == Existing::Keep;
-        let asks_for_old: Vec<bool> = self
-            .pending
-            .iter()
-            .map(|pending| keeps && pending.may_be_done)
-            .collect();
-        for pending in &mut self.pending {
-            pending.may_be_done = true;
-        }
-        connection.send(&requests)?;
-        drop(requests);
-        let mut hindrance = None;
-        for asks_for_old in asks_for_old {
-            let reply = receive(connection)?;
-            if hindrance.is_some() {
-                // An earlier command must be resent, so this one is too.
-                continue;
-            }
-            let record = &self
-                .pending
-                .front()
-                .expect("a reply to each command")
-                .record;
-            match outcome(&reply, record, asks_for_old) {
-                Outcome::Done => self.tally.import(record.bytes()),
-                Outcome::Exists => self.tally.skip_for(EXISTS),
-                Outcome::Failed(answer) => self.tally.fail(&record.key, answer),
-                Outcome::Again(answer) => {
-                    hindrance = Some(answer);
-                    continue;
+        // All shards work at once.
+        let sent = Vec::from_iter(
+            parts
+                .iter()
+                .map(|(shard, part)| self.send_part(*shard, part)),
+        );
+        let (mut hindrance, mut lost, mut moved) = (None, Vec::new(), Vec::new());
+        for ((shard, part), sent) in parts.into_iter().zip(sent) {
+            let settled = match sent {
+                Ok(()) => self.settle_part(shard, part),
+                Err(error) => {
+                    // Without a connection, nothing was sent.
+                    let may_be_done = self.routes.connection(shard).is_some();
+                    self.pending
+                        .extend(part.into_iter().map(|it| it.retried(may_be_done)));
+                    Err(error)
                 }
+            };
+            match settled {
+                Ok(Some(Outcome::Moved(text))) => moved.push((shard, text)),
+                Ok(Some(Outcome::Again(text))) => hindrance = Some(text),
+                Ok(_) => {}
+                Err(error) => lost.push((shard, error)),
             }
-            self.pending.pop_front();
+        }
+        // These ask the shards, so no reply may be open any more.
+        for (shard, error) in lost {
+            hindrance = Some(self.lose(shard, error)?);
+        }
+        for (shard, text) in moved {
+            self.follow_move(shard)?;
+            hindrance.get_or_insert(text);
         }
         Ok(hindrance)
+    }
+
+    fn send_part(&mut self, shard: ShardId, part: &[Pending]) -> Result<(), ClientError> {
+        let connection = self.routes.connect(shard, self.patience)?;
+        let mut requests = Vec::new();
+        for pending in part {
+            encode(&mut requests, pending, self.existing);
+        }
+        connection.send(&requests)
+    }
+
+    /// Reads a shard's replies, and queues the unsettled keys again. Returns the reason for those.
+    fn settle_part(
+        &mut self,
+        shard: ShardId,
+        part: Vec<Pending>,
+    ) -> Result<Option<Outcome>, ClientError> {
+        let (mut reason, mut moved_keys) = (Ok(None), BTreeSet::new());
+        for pending in part {
+            let reply = match (&reason, self.routes.connection(shard)) {
+                (Ok(_), Some(connection)) => {
+                    receive(connection).map_err(|it| reason = Err(it)).ok()
+                }
+                _ => None,
+            };
+            let record = &pending.record;
+            let asks_for_old = self.existing == Existing::Keep && pending.may_be_done;
+            let is_held_up = matches!(reason, Ok(Some(Outcome::Again(_))));
+            match reply.map(|reply| outcome(&reply, record, asks_for_old)) {
+                Some(moved @ Outcome::Moved(_)) => {
+                    moved_keys.insert(record.key.clone());
+                    if !is_held_up {
+                        reason = Ok(Some(moved));
+                    }
+                    self.pending.push(pending);
+                }
+                // An earlier command must be resent, so this one is too.
+                _ if is_held_up || moved_keys.contains(&record.key) => {
+                    self.pending.push(pending.retried(true));
+                }
+                None => self.pending.push(pending.retried(true)),
+                Some(again @ Outcome::Again(_)) => {
+                    reason = Ok(Some(again));
+                    self.pending.push(pending.retried(true));
+                }
+                Some(Outcome::Done) => self.tally.import(record.bytes()),
+                Some(Outcome::Exists) => self.tally.skip_for(EXISTS),
+                Some(Outcome::Failed(answer)) => self.tally.fail(&record.key, answer),
+            }
+        }
+        reason
+    }
+}
+
+/// Refuses the selected database if it holds keys.
+fn check_empty(connection: &mut Connection, database: u32) -> Result<(), Failure> {
+    let size = ask(connection, &["DBSIZE"])?;
+    let address = connection.address();
+    match size.as_integer() {
+        None => Err(Failure::running(format!(
+            "cannot check if {address} is empty: {}",
+            error_text(&size)
+        ))),
+        Some(keys @ 1..) => Err(Failure::usage(format!(
+            "database {database} of {address} holds {keys} keys, nothing was imported: add \
+             --replace to overwrite keys of the same name, or --keep to leave them"
+        ))),
+        Some(_) => Ok(()),
     }
 }
 
@@ -406,80 +469,6 @@ fn judge_probe(connection: &Connection, reply: &Value) -> Result<(), Failure> {
         _ => Err(Failure::usage(format!(
             "{address} is not a node of Quorate, nothing was imported: name the cluster with --cluster HOST:PORT"
         ))),
-    }
-}
-
-/// The command that sets a key.
-fn encode(out: &mut Vec<u8>, pending: &Pending, existing: Existing) {
-    let record = &pending.record;
-    match &record.value {
-        record::Value::String(value) => encode_set(out, pending, value, existing),
-        record::Value::Dumped(value) => {
-            // 0 is for keys that do not expire.
-            let expiry = record.expires_at_ms.map_or(0, |at| at.max(1)).to_string();
-            let mut words: Vec<&[u8]> = vec![b"RESTORE", &record.key, expiry.as_bytes(), value];
-            words.push(b"ABSTTL");
-            if existing != Existing::Keep {
-                words.push(b"REPLACE");
-            }
-            encode_request(out, &words);
-        }
-    }
-}
-
-/// Encodes a SET. With `--keep`, a retry also uses `GET`, to recognize a value that the first
-/// attempt wrote.
-fn encode_set(out: &mut Vec<u8>, pending: &Pending, value: &[u8], existing: Existing) {
-    let record = &pending.record;
-    let expiry = record.expires_at_ms.map(|at| at.to_string());
-    let mut words: Vec<&[u8]> = vec![b"SET", &record.key, value];
-    if let Some(expiry) = &expiry {
-        words.extend([b"PXAT".as_slice(), expiry.as_bytes()]);
-    }
-    if existing == Existing::Keep {
-        words.push(b"NX");
-        if pending.may_be_done {
-            words.push(b"GET");
-        }
-    }
-    encode_request(out, &words);
-}
-
-fn outcome(reply: &Value, record: &Record, asks_for_old: bool) -> Outcome {
-    match (reply, asks_for_old) {
-        (Value::Simple(_), _) => return Outcome::Done,
-        // Without GET nil says that the key exists; with it, that there was none.
-        (Value::Null, true) => return Outcome::Done,
-        (Value::Null, false) => return Outcome::Exists,
-        (Value::Bulk(old), true) if record::Value::String(old.clone()) == record.value => {
-            return Outcome::Done;
-        }
-        (Value::Bulk(_), true) => return Outcome::Exists,
-        _ => {}
-    }
-    refusal(reply)
-}
-
-/// Distinguishes temporary from permanent errors.
-fn refusal(reply: &Value) -> Outcome {
-    let text = error_text(reply);
-    let code = text.split(' ').next().unwrap_or_default();
-    if code == "BUSYKEY" {
-        return Outcome::Exists;
-    }
-    let is_for_the_moment = [
-        "UNCERTAIN",
-        "NOQUORUM",
-        "DISKFULL",
-        "LOADING",
-        "CLUSTERDOWN",
-        "TRYAGAIN",
-        "MASTERDOWN",
-    ]
-    .contains(&code);
-    match is_for_the_moment {
-        true => Outcome::Again(text),
-        false => Outcome::Failed(text),
     }
 }
 
@@ -510,14 +499,6 @@ pub(crate) fn run_id(connection: &mut Connection) -> Result<Option<String>, Clie
     let mut lines = text.lines();
     let found = lines.find_map(|line| line.strip_prefix("run_id:"));
     Ok(found.map(|id| id.trim_end().to_owned()))
-}
-
-/// Returns the text of an error, or describes an unexpected reply.
-pub(crate) fn error_text(reply: &Value) -> String {
-    match reply.as_error() {
-        Some(text) => String::from_utf8_lossy(text).into_owned(),
-        None => format!("unexpected reply: {reply:?}"),
-    }
 }
 
 /// A reply of TIME, in milliseconds since 1970.

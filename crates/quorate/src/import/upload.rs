@@ -101,7 +101,8 @@ impl<'t> Upload<'t> {
 
     fn drop_temporary(self) -> Result<(), Failure> {
         if let State::InPieces { temporary, .. } = self.state {
-            self.target.insist(&[b"UNLINK", &temporary])?;
+            self.target
+                .insist_for(&self.key, &[b"UNLINK", &temporary])?;
         }
         Ok(())
     }
@@ -129,7 +130,7 @@ impl<'t> Upload<'t> {
             count.as_bytes(),
             &piece,
         ];
-        match self.target.insist(&words)? {
+        match self.target.insist_for(&self.key, &words)? {
             // The count has fallen, so another client removed the key.
             Answer::Reply(Value::Integer(count)) if count >= *element_count => {
                 *element_count = count;
@@ -142,7 +143,7 @@ impl<'t> Upload<'t> {
             Answer::Refused(answer) => {
                 self.target.tally.fail(&self.key, answer);
                 let unlink = [b"UNLINK".as_slice(), temporary];
-                self.target.insist(&unlink)?;
+                self.target.insist_for(&self.key, &unlink)?;
                 self.state = State::Settled;
             }
         }
@@ -157,7 +158,7 @@ impl<'t> Upload<'t> {
         self.target.select(self.database)?;
         self.target.flush()?;
         if self.target.existing() == Existing::Keep {
-            let found = self.target.insist(&[b"EXISTS", &self.key])?;
+            let found = self.target.insist_for(&self.key, &[b"EXISTS", &self.key])?;
             if matches!(found, Answer::Reply(Value::Integer(1))) {
                 self.target.skip_existing();
                 return Ok(false);
@@ -185,12 +186,17 @@ impl<'t> Upload<'t> {
         match &expiry {
             Some(at) => self
                 .target
-                .insist(&[b"PEXPIREAT", temporary, at.as_bytes()])?,
-            None => self.target.insist(&[b"PERSIST", temporary])?,
+                .insist_for(&self.key, &[b"PEXPIREAT", temporary, at.as_bytes()])?,
+            None => self
+                .target
+                .insist_for(&self.key, &[b"PERSIST", temporary])?,
         };
         let keeps = self.target.existing() == Existing::Keep;
         let rename: &[u8] = if keeps { b"RENAMENX" } else { b"RENAME" };
-        match self.target.insist(&[rename, temporary, &self.key])? {
+        match self
+            .target
+            .insist_for(&self.key, &[rename, temporary, &self.key])?
+        {
             Answer::Reply(Value::Integer(0)) => {
                 self.target.skip_existing();
                 return self.drop_temporary();

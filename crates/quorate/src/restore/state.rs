@@ -1,10 +1,12 @@
 //! Reads the state that a restore writes, from a backup or an archive.
+//!
+//! The state of a shard is closed, because it may own slots that the shard has given away since.
 
 use std::path::Path;
 
 use archive::TimelineId;
 use kv::Frozen;
-use replica::{CheckCounts, LoadedSnapshot};
+use replica::{CheckCounts, LoadedSnapshot, inspect::DecoderLoader};
 use server::ParallelLoader;
 use snapshot::{Meta, Report, Writer};
 
@@ -22,6 +24,7 @@ pub(super) struct State {
     /// Numbers that differ for any two states. Those of a backup must stay as earlier releases have them.
     pub(super) identity: Vec<u64>,
     pub(super) blocks: Blocks,
+    pub(super) shard: shards::State,
     pub(super) from_archive: Option<FromArchive>,
 }
 
@@ -45,12 +48,15 @@ impl State {
         point: &PointArguments,
         without_users: bool,
     ) -> Result<State, Failure> {
-        match Saved::find(place, point)? {
+        let state = match Saved::find(place, point)? {
             Some(Saved::Archive(archive)) => State::of_archive(&archive, point, without_users),
             Some(Saved::Backup(backup)) => State::of_backup(backup, without_users),
+            Some(Saved::Set(set)) => Backup::of_part(&set, set.part(point.shard())?)
+                .and_then(|backup| State::of_backup(backup, without_users)),
             None if is_of_redis(place) => State::of_backup(Backup::File(place.into()), false),
             None => Err(Saved::absent(place)),
-        }
+        }?;
+        point.check_shard(state.shard.number()).map(|()| state)
     }
 
     /// The identity depends only on the entry and the state after it. So it is the same from every
@@ -64,11 +70,12 @@ impl State {
         let (origin, last, checks) = (timeline.origin, replayed.position, replayed.checks);
         let (term, index, time_ms) = (last.id.term.0, last.index().0, last.time_ms);
         let hash = replayed.state.rolling_hash();
+        let shard = replayed.state.store().shards().clone();
         let snapshot = freeze(replayed.state, without_users);
         Ok(State {
             meta: Meta {
                 cluster: origin.cluster,
-                group: origin.shard,
+                group: server::GROUP.0,
                 term,
                 index,
                 time_ms,
@@ -76,21 +83,21 @@ impl State {
             },
             identity: vec![origin.cluster, origin.history, term, index, time_ms, hash],
             blocks: Blocks::InMemory(snapshot.frozen),
+            shard,
             from_archive: Some(FromArchive { timeline, checks }),
         })
     }
 
     fn of_backup(backup: Backup, without_users: bool) -> Result<State, Failure> {
-        let Report {
-            mut meta, checksum, ..
-        } = verify(&backup)?;
+        let (shard, report) = verify(&backup)?;
+        let (mut meta, checksum) = (report.meta, report.checksum);
         let identity = vec![meta.cluster, meta.term, meta.index, checksum.into()];
-        let blocks = match without_users {
+        let blocks = match without_users || shard.is_sharded() {
             false => Blocks::Unread(backup),
             true => {
                 let (found, reader) = backup.open()?;
                 let loaded = reader.load::<ParallelLoader>(found, &mut reading("loading"));
-                let snapshot = loaded.map_err(Failure::running)?.0.without_users();
+                let snapshot = freeze(loaded.map_err(Failure::running)?.0, without_users);
                 meta.head = snapshot.head;
                 Blocks::InMemory(snapshot.frozen)
             }
@@ -99,25 +106,31 @@ impl State {
             meta,
             identity,
             blocks,
+            shard,
             from_archive: None,
         })
     }
 }
 
-fn freeze(state: LoadedSnapshot, without_users: bool) -> replica::Snapshot {
+fn freeze(mut state: LoadedSnapshot, without_users: bool) -> replica::Snapshot {
+    state.close_shard();
     match without_users {
         true => state.without_users(),
         false => state.freeze(),
     }
 }
 
-fn verify(backup: &Backup) -> Result<Report, Failure> {
-    if let Backup::File(file) = backup {
-        return verify_named(file);
+/// Checks every byte, and returns the state that the backup has as a shard.
+fn verify(backup: &Backup) -> Result<(shards::State, Report), Failure> {
+    if let Backup::File(file) = backup
+        && is_of_redis(file)
+    {
+        verify_named(file)?;
     }
     let (meta, reader) = backup.open()?;
-    let report = reader.verify(meta, &mut reading("checking"));
-    report.map_err(Failure::running)
+    let loaded = reader.load::<DecoderLoader>(meta, &mut reading("checking"));
+    let (decoder, report) = loaded.map_err(Failure::running)?;
+    Ok((decoder.shards().clone(), report))
 }
 
 impl Blocks {

@@ -102,6 +102,11 @@ impl LogDecoder {
         decoder
     }
 
+    /// Returns the state of the shard in the snapshot with which the decoder began.
+    pub fn shards(&self) -> &shards::State {
+        self.system.shards()
+    }
+
     /// Takes the next entry, of any kind. Returns its content if it is a batch with a header.
     pub fn decode<'a>(&'a mut self, entry: &'a Entry) -> Option<DecodedBatch<'a>> {
         let index = entry.id.index.0;

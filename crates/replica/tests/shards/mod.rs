@@ -4,6 +4,7 @@
 
 mod common;
 mod feeds;
+mod backup;
 mod moves;
 mod publish;
 mod routing;

@@ -5,13 +5,14 @@
 //! directory is only read, so trying is safe.
 
 mod before;
+mod shard;
 
 use std::io;
 use std::ops::{ControlFlow, RangeInclusive};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use raft::{EntryId, HardState, LogIndex, NodeId, Term};
+use raft::{EntryId, EntryKind, HardState, LogIndex, NodeId, Term};
 use replica::{SnapshotLoader, storage};
 use snapshot::{Choice, Directory, Found, LogMismatch, Position, Reader, SnapshotError, Writer};
 use thiserror::Error;
@@ -404,7 +405,9 @@ impl SurvivingData {
         let node = NodeId(self.identity.node);
         let membership = storage::sole_membership(node, &self.log, head, first.as_ref());
         let verdicts = kept.verdicts.iter().map(|it| (it.tag, it.body.clone()));
-        let entries = verdicts.chain([(storage::MEMBERSHIP_TAG, membership)]);
+        let is_shard = self.shard_in(kept)?.is_sharded();
+        let closing = is_shard.then(|| (EntryKind::Batch as u8, shard::closing_batch(term)));
+        let entries = (verdicts.chain(closing)).chain([(storage::MEMBERSHIP_TAG, membership)]);
         let mut records = vec![Record::state(GROUP.0, state.encode().to_vec().into())];
         for (index, (tag, body)) in (kept.last.0 + 1..).zip(entries) {
             records.push(Record::entry(

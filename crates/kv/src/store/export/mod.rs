@@ -4,6 +4,10 @@
 //! version of the format, the libraries and the counts. An [`Export`] then writes the keys. Both take
 //! a [`Frozen`] state, or the blocks of a snapshot one at a time. Neither holds more than one value.
 //!
+//! # Shards
+//! A file may join several *parts*, one for each shard. Keys in the transit database belong to it only if
+//! they have departed, and no other shard has opened their range.
+//!
 //! # Elements that are set aside
 //! An element leaves its list when a blocking pop is served, but its client may never receive it. A
 //! file that stands alone puts such elements back, as a restored backup does. A file for a replica
@@ -52,6 +56,8 @@ pub struct Export<'a> {
     /// The database of the last key.
     database: Option<u8>,
     key_count: u64,
+    /// The number of parts that have begun.
+    part_count: usize,
 }
 
 impl<'a> Export<'a> {
@@ -70,7 +76,13 @@ impl<'a> Export<'a> {
             parcels,
             database: None,
             key_count: 0,
+            part_count: 0,
         }
+    }
+
+    /// Begins the next part of the [`Survey`].
+    pub fn begin_part(&mut self) {
+        self.part_count += 1;
     }
 
     /// Writes the keys of a state, and releases each part of it as soon as that is written.
@@ -109,6 +121,7 @@ impl<'a> Export<'a> {
     }
 
     fn add(&mut self, database: u8, entry: &Entry) -> ControlFlow<()> {
+        let database = self.survey.database_in_file(self.part_count, database);
         if !self.survey.is_exported(database, entry) {
             return ControlFlow::Continue(());
         }

@@ -9,7 +9,7 @@ use crate::data::{Entry, Stream, Value};
 use crate::store::snapshot::{BlockKeys, Frozen};
 use crate::syntax::glob;
 use crate::system::scripts::source_in;
-use crate::system::{DATABASE_COUNT, Parcel, Record, SYSTEM_DATABASE, tables};
+use crate::system::{DATABASE_COUNT, Parcel, Record, SYSTEM_DATABASE, TRANSIT_DATABASE, tables};
 
 /// The facts about a state that a file needs before its keys.
 #[derive(Debug)]
@@ -21,8 +21,12 @@ pub struct Survey {
     counts: [Counts; DATABASE_COUNT as usize],
     /// The source of each library, by name.
     libraries: BTreeMap<Vec<u8>, Vec<u8>>,
-    /// Each parcel and its database, by the encoded id of its wait.
-    parcels: BTreeMap<Vec<u8>, (u8, Parcel)>,
+    /// Each parcel and its database, by its part and the encoded id of its wait.
+    parcels: BTreeMap<(usize, Vec<u8>), (u8, Parcel)>,
+    /// The argument of each [`Survey::begin_part`], until the part's own state replaces a `None`.
+    parts: Vec<Option<bool>>,
+    /// That state.
+    lone_shard: Option<shards::State>,
     field_expiries: Option<Affected>,
     active_times: Option<Affected>,
     json_documents: Option<Affected>,
@@ -54,6 +58,8 @@ impl Survey {
             counts: Default::default(),
             libraries: BTreeMap::new(),
             parcels: BTreeMap::new(),
+            parts: Vec::new(),
+            lone_shard: None,
             field_expiries: None,
             active_times: None,
             json_documents: None,
@@ -72,6 +78,12 @@ impl Survey {
     /// before any key is added.
     pub fn matching(self, patterns: Vec<Vec<u8>>) -> Self {
         Survey { patterns, ..self }
+    }
+
+    /// Begins the keys of a shard. Only the first part gives libraries. See [`shards::Share`] for the
+    /// argument. With `None` the other shards are unknown, so departed keys count.
+    pub fn begin_part(&mut self, has_departed_keys: Option<bool>) {
+        self.parts.push(has_departed_keys);
     }
 
     /// Adds the keys of a state.
@@ -127,6 +139,11 @@ impl Survey {
         of_parcels.chain(counts).collect()
     }
 
+    /// Returns the state, without roster and map, of a shard whose part began with `None`.
+    pub fn lone_shard(&self) -> Option<&shards::State> {
+        self.lone_shard.as_ref()
+    }
+
     /// Returns the sources of the libraries.
     pub fn libraries(&self) -> impl ExactSizeIterator<Item = &[u8]> {
         self.libraries.values().map(Vec::as_slice)
@@ -153,6 +170,15 @@ impl Survey {
         self.contents.has_keys && database < DATABASE_COUNT && !is_gone && self.selects(&entry.key)
     }
 
+    /// Returns the database that an entry has in the file, after `part_count` parts have begun.
+    pub(super) fn database_in_file(&self, part_count: usize, database: u8) -> u8 {
+        let part = || self.parts.get(part_count.checked_sub(1)?);
+        match database == TRANSIT_DATABASE && part() == Some(&Some(true)) {
+            true => 0,
+            false => database,
+        }
+    }
+
     pub(super) fn counts(&self, database: u8) -> Counts {
         self.counts[usize::from(database)]
     }
@@ -173,7 +199,9 @@ impl Survey {
         if database == SYSTEM_DATABASE {
             self.add_library(entry);
             self.add_parcel(entry);
+            self.add_shard(entry);
         }
+        let database = self.database_in_file(self.parts.len(), database);
         if !self.is_exported(database, entry) {
             return;
         }
@@ -200,6 +228,7 @@ impl Survey {
 
     fn add_library(&mut self, entry: &Entry) {
         if self.contents.has_libraries
+            && self.parts.len() <= 1
             && let Some((name, record)) = tables::LIBRARIES.record(entry)
             && let Some(source) = source_in(&record)
         {
@@ -215,8 +244,21 @@ impl Survey {
             && record.database < DATABASE_COUNT
             && let Some(parcel) = record.parcel
         {
-            self.parcels
-                .insert(wait.to_vec(), (record.database, parcel));
+            let id = (self.parts.len(), wait.to_vec());
+            self.parcels.insert(id, (record.database, parcel));
+        }
+    }
+
+    /// Reads the slots of a lone shard. The system database precedes the transit database.
+    fn add_shard(&mut self, entry: &Entry) {
+        if let Some(part @ None) = self.parts.last_mut()
+            && let Some((name, bytes)) = tables::SHARD.record(entry)
+            && name == shards::Record::Own.name().as_bytes()
+        {
+            let state =
+                shards::State::load(|it| (it == shards::Record::Own).then(|| bytes.to_vec()));
+            *part = Some(state.transfer().is_some_and(|it| it.departed().is_some()));
+            self.lone_shard = Some(state);
         }
     }
 }

@@ -21,7 +21,7 @@ use shards::{Digest, Effect, Facts, SlotRange, SlotSize, Step};
 use super::Store;
 use super::unit::Ending;
 use crate::data::{Entry, Key, Keyspace, Position, entry_bytes};
-use crate::runtime::{Effects, WriteOutcome};
+use crate::runtime::{Effects, VERSION_OPERATION_BITS, WriteOutcome};
 use crate::system::{MAXMEMORY, MAXMEMORY_POLICY, TRANSIT_DATABASE, tables};
 use crate::work::steps;
 
@@ -60,6 +60,8 @@ impl Store {
 
     /// Closes a shard whose state founds a new group, outside of any log. See [`shards::State::close`].
     pub fn close_shard(&mut self) {
+        // The record gets the entry's last version. A replay and a snapshot have counted its writes differently.
+        self.state.count_operations(1 << VERSION_OPERATION_BITS);
         self.state.change_shards(shards::State::close);
     }
 

@@ -1,0 +1,159 @@
+//! Takes the backup of a sharded cluster: repeats the [`cut`] until it holds, and stores its snapshots.
+
+use std::{
+    sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+    thread,
+    time::{Duration, Instant},
+};
+
+use bucket::{Address, Bucket};
+use jiff::Timestamp;
+use shards::State;
+
+use super::{
+    LOOK_INTERVAL, Offer, PATIENCE,
+    cut::{self, Marked, Setback},
+    set::{Part, Set},
+    stored::{self, Name},
+    upload,
+};
+use crate::{
+    client::ClientError,
+    failure::Failure,
+    login::Login,
+    progress::{Progress, bytes_text},
+};
+
+/// The longest pause of writes in the first attempts.
+const HOLD_MS: u64 = 200;
+/// The same in later attempts, for shards that are slow or far away.
+const LONG_HOLD_MS: u64 = 1_000;
+const SHORT_ATTEMPTS: u32 = 10;
+
+/// The time after which the backup fails if no attempt has succeeded.
+const ATTEMPTS_PATIENCE: Duration = Duration::from_secs(60);
+
+/// The state that the threads of one attempt share.
+#[derive(Default)]
+struct Shared {
+    bytes: AtomicU64,
+    has_failed: AtomicBool,
+}
+
+/// Stores a backup of all shards in the folder that `folder_of` chooses for its name. `known` is the state
+/// of any shard.
+pub(super) fn take(
+    mut known: State,
+    login: &Login,
+    folder_of: impl Fn(Name) -> Address,
+) -> Result<(Name, Set), Failure> {
+    if known.cluster() == 0 {
+        return Err(upload::not_stored(
+            "this shard is not enrolled; name a node of the cluster, or run `quorate add-shard` first",
+        ));
+    }
+    let (started, mut progress) = (Instant::now(), Progress::new());
+    let mut attempt_count = 0;
+    loop {
+        attempt_count += 1;
+        let hold_ms = match attempt_count <= SHORT_ATTEMPTS {
+            true => HOLD_MS,
+            false => LONG_HOLD_MS,
+        };
+        let marked = cut::mark(&mut known, login, hold_ms);
+        let reason = match marked.and_then(|marked| store(marked, &folder_of)) {
+            Ok(stored) => return Ok(stored),
+            Err(Setback::Final(failure)) => return Err(failure),
+            Err(Setback::Passing(reason)) => reason,
+        };
+        if started.elapsed() >= ATTEMPTS_PATIENCE {
+            return Err(upload::not_stored(format!(
+                "a backup needs all shards at once, but {reason}; see `quorate status`"
+            )));
+        }
+        progress.show(|| format!("trying again, because {reason}"));
+        // The attempts pause writes for at most a third of the time.
+        thread::sleep(Duration::from_millis(2 * hold_ms));
+    }
+}
+
+/// Stores all snapshots, and then the manifest. A failure removes the snapshots.
+fn store(marked: Vec<Marked>, folder_of: impl Fn(Name) -> Address) -> Result<(Name, Set), Setback> {
+    let first = marked.first().expect("a cut has the first shard");
+    let name = Name::of_set(first.owner, first.index, Timestamp::now());
+    let bucket = stored::open_bucket(&folder_of(name))?;
+    let files = Vec::from_iter(marked.iter().map(|it| Part::file_name(it.share.number)));
+    let stored = store_all(marked, &bucket).and_then(|parts| {
+        let set = Set::create(&bucket, name.owner.0, parts);
+        Ok((name, set?))
+    });
+    // Without a manifest, files that remain are no backup.
+    stored.inspect_err(|_| drop(bucket.delete(&files)))
+}
+
+/// Fetches the snapshots side by side, because a node keeps an unread one open only for a minute.
+fn store_all(marked: Vec<Marked>, bucket: &Bucket) -> Result<Vec<Part>, Setback> {
+    let shared = &Shared::default();
+    let outcomes: Vec<Option<Result<Part, Setback>>> = thread::scope(|scope| {
+        let spawn = |leader| {
+            scope.spawn(move || {
+                let outcome = store_one(leader, bucket, shared);
+                // The first failure ends the other threads, and only it says why.
+                let is_consequence = outcome.is_err() && shared.has_failed.swap(true, Relaxed);
+                (!is_consequence).then_some(outcome)
+            })
+        };
+        let (threads, mut progress) = (
+            Vec::from_iter(marked.into_iter().map(spawn)),
+            Progress::new(),
+        );
+        while let left @ 1.. = threads.iter().filter(|it| !it.is_finished()).count() {
+            let bytes = shared.bytes.load(Relaxed);
+            progress.show(|| format!("{} stored, {left} shards to go", bytes_text(bytes)));
+            thread::sleep(LOOK_INTERVAL / 10);
+        }
+        let joined = threads.into_iter().map(|thread| thread.join());
+        joined
+            .map(|it| it.expect("a panic ends the process"))
+            .collect()
+    });
+    outcomes.into_iter().flatten().collect()
+}
+
+fn store_one(leader: Marked, bucket: &Bucket, shared: &Shared) -> Result<Part, Setback> {
+    let Marked {
+        mut connection,
+        mark,
+        index,
+        share,
+        ..
+    } = leader;
+    // With both requests at the node, no later snapshot can come between them.
+    let write = ["QUORATE", "BACKUP", "WRITE", &mark.to_string()];
+    cut::send(&mut connection, &[&write, &["QUORATE", "BACKUP", "BEGIN"]]);
+    let written = loop {
+        match connection.receive(Some(LOOK_INTERVAL), None) {
+            Err(ClientError::TimedOut { .. }) if !shared.has_failed.load(Relaxed) => {}
+            reply => break reply,
+        }
+    };
+    cut::judge(share.number, &connection, written)?;
+    let begun = connection.receive(Some(PATIENCE), None);
+    let offer = Offer::in_reply(&cut::judge(share.number, &connection, begun)?);
+    let offer = offer.filter(|offer| offer.index == index).ok_or_else(|| {
+        let number = share.number;
+        Setback::Passing(format!(
+            "shard {number} has replaced the snapshot of its mark"
+        ))
+    })?;
+    let mut counted = 0;
+    let watch = &mut |offset: u64, _| {
+        shared
+            .bytes
+            .fetch_add(offset - std::mem::replace(&mut counted, offset), Relaxed);
+        !shared.has_failed.load(Relaxed)
+    };
+    let name_of = |_: &snapshot::Meta| Some(Part::file_name(share.number));
+    let (_, report) = upload::upload(connection, offer, bucket, name_of, watch)?;
+    Ok(Part::new(&share, &report)?)
+}
