@@ -34,6 +34,11 @@ impl State {
         self.own.notices.len()
     }
 
+    /// Returns the bytes that wait for their owners, oldest first.
+    pub fn notices(&self) -> impl Iterator<Item = &[u8]> {
+        self.own.notices.iter().map(|notice| &notice.bytes[..])
+    }
+
     pub(crate) fn last_notice(&self) -> u64 {
         self.own.last_notice
     }

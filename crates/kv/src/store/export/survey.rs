@@ -21,7 +21,7 @@ pub struct Survey {
     counts: [Counts; DATABASE_COUNT as usize],
     /// The source of each library, by name.
     libraries: BTreeMap<Vec<u8>, Vec<u8>>,
-    /// Each parcel and its database, by its part and the encoded id of its wait.
+    /// Each parcel and its database, by its part and the encoded id of its wait, or its number among the notices.
     parcels: BTreeMap<(usize, Vec<u8>), (u8, Parcel)>,
     /// The argument of each [`Survey::begin_part`], until the part's own state replaces a `None`.
     parts: Vec<Option<bool>>,
@@ -198,7 +198,9 @@ impl Survey {
     fn add(&mut self, database: u8, entry: &Entry) {
         if database == SYSTEM_DATABASE {
             self.add_library(entry);
-            self.add_parcel(entry);
+            if let Some((wait, record)) = tables::WAITS.record(entry) {
+                self.add_parcel(wait, &record);
+            }
             self.add_shard(entry);
         }
         let database = self.database_in_file(self.parts.len(), database);
@@ -236,11 +238,10 @@ impl Survey {
         }
     }
 
-    fn add_parcel(&mut self, entry: &Entry) {
+    fn add_parcel(&mut self, wait: &[u8], record: &[u8]) {
         if self.contents.has_keys
             && self.contents.stands_alone
-            && let Some((wait, bytes)) = tables::WAITS.record(entry)
-            && let Some(record) = Record::decode(&bytes)
+            && let Some(record) = Record::decode(record)
             && record.database < DATABASE_COUNT
             && let Some(parcel) = record.parcel
         {
@@ -249,14 +250,20 @@ impl Survey {
         }
     }
 
-    /// Reads the slots of a lone shard. The system database precedes the transit database.
+    /// Reads the own record of a part's shard. The system database precedes the transit database.
     fn add_shard(&mut self, entry: &Entry) {
-        if let Some(part @ None) = self.parts.last_mut()
-            && let Some((name, bytes)) = tables::SHARD.record(entry)
-            && name == shards::Record::Own.name().as_bytes()
-        {
-            let state =
-                shards::State::load(|it| (it == shards::Record::Own).then(|| bytes.to_vec()));
+        let own = shards::Record::Own;
+        let record = tables::SHARD.record(entry);
+        let record = record.filter(|(name, _)| *name == own.name().as_bytes());
+        let Some((_, bytes)) = record.filter(|_| !self.parts.is_empty()) else {
+            return;
+        };
+        let state = shards::State::load(|it| (it == own).then(|| bytes.to_vec()));
+        // These elements have returned after their slot had left.
+        for (number, record) in (0_u64..).zip(state.notices()) {
+            self.add_parcel(&number.to_be_bytes(), record);
+        }
+        if let Some(part @ None) = self.parts.last_mut() {
             *part = Some(state.transfer().is_some_and(|it| it.departed().is_some()));
             self.lone_shard = Some(state);
         }
