@@ -85,6 +85,13 @@ impl Directory {
         }
     }
 
+    pub(crate) fn tidy(&self) {
+        let folder = self.root.join(PARTIAL_FOLDER);
+        remove_abandoned(&folder);
+        let _ = fs::remove_dir(folder);
+        let _ = fs::remove_dir(&self.root);
+    }
+
     /// Deletes files, and the folders that become empty.
     pub(crate) fn delete(&self, paths: &[&str]) -> Result<(), Problem> {
         let mut folders = BTreeSet::new();

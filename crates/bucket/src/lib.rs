@@ -212,6 +212,14 @@ impl Bucket {
         result.map_err(|problem| problem.at(&self.address, Action::Delete))
     }
 
+    /// Removes a directory's folder of unfinished objects, and then the directory, if they are empty.
+    /// Nobody else may be writing there.
+    pub fn tidy(&self) {
+        if let Store::Directory(directory) = &self.store {
+            directory.tidy();
+        }
+    }
+
     /// Returns the address of an object. Refuses a path that would leave the bucket's address.
     fn address_of(&self, path: &str, action: Action) -> Result<Address, Error> {
         match is_valid_path(path) {

@@ -153,6 +153,10 @@ pub(crate) fn run(arguments: &BackupArguments) -> Result<ExitCode, Failure> {
         return verify_at(file, *format);
     }
     let to = arguments.to.as_deref().unwrap_or(Path::new("."));
+    if to.join(set::MANIFEST).exists() {
+        // The directory is itself a backup.
+        check_name(to)?;
+    }
     match (address_in(to)?, arguments.keep) {
         (Some(address), _) => take_to_folder(arguments, &address.join(stored::FOLDER)),
         (None, Some(_)) if to.is_dir() => take_to_folder(arguments, &to.to_owned().into()),

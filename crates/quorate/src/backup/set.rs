@@ -109,8 +109,10 @@ impl Set {
     pub(crate) fn discard(&self) {
         let files = self.parts.iter().map(|it| Part::file_name(it.number));
         let files = Vec::from_iter(files.chain([MANIFEST.to_owned()]));
-        let _ = stored::open_bucket(&self.folder).map(|bucket| bucket.delete(&files));
-        let _ = self.folder.directory().map(std::fs::remove_dir);
+        if let Ok(bucket) = stored::open_bucket(&self.folder) {
+            let _ = bucket.delete(&files);
+            bucket.tidy();
+        }
     }
 
     /// Checks every byte of every snapshot.

@@ -87,8 +87,12 @@ fn store(marked: Vec<Marked>, folder_of: impl Fn(Name) -> Address) -> Result<(Na
         let set = Set::create(&bucket, name.owner.0, parts);
         Ok((name, set?))
     });
-    // Without a manifest, files that remain are no backup.
-    stored.inspect_err(|_| drop(bucket.delete(&files)))
+    if stored.is_err() {
+        // Without a manifest, files that remain are no backup.
+        let _ = bucket.delete(&files);
+    }
+    bucket.tidy();
+    stored
 }
 
 /// Fetches the snapshots side by side, because a node keeps an unread one open only for a minute.

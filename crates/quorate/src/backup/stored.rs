@@ -29,7 +29,7 @@ pub(super) struct Name {
     pub(super) time: Timestamp,
     /// The cluster id, and the number that tells apart clusters with equal settings.
     pub(super) owner: (u64, u64),
-    is_set: bool,
+    pub(super) is_set: bool,
 }
 
 impl Name {
@@ -216,6 +216,10 @@ pub(super) fn objects_in(folder: &Address) -> Result<BTreeMap<Name, Objects>, Fa
         for set in sets_in(directory) {
             let files = files_in(&directory.join(&set))?;
             files.for_each(|(name, bytes)| add(format!("{set}/{name}"), bytes));
+        }
+        // The folder of a backup that was killed may hold only unfinished files.
+        for name in sets_in(directory).filter_map(|set| Name::parse(&set)) {
+            backups.entry(name).or_default();
         }
         return Ok(backups);
     }

@@ -114,6 +114,9 @@ pub(super) fn delete_expired(
         let deleted = bucket.delete(paths);
         deleted.map_err(|error| failed(error.to_string()))?;
     }
+    for set in expired.iter().filter(|name| name.is_set) {
+        stored::open_bucket(&folder.join(&set.to_string()))?.tidy();
+    }
     let addresses = expired.iter().map(|name| folder.join(&name.to_string()));
     Ok(addresses.collect())
 }
