@@ -31,6 +31,7 @@ mod sentinel;
 mod serve;
 mod shard_check;
 mod shard_commands;
+mod shard_data;
 mod snapshots;
 mod streams;
 mod tls;

@@ -2,9 +2,9 @@
 
 #![allow(unreachable_pub, reason = "nothing of a test is public")]
 
+mod backup;
 mod common;
 mod feeds;
-mod backup;
 mod moves;
 mod publish;
 mod routing;
