@@ -9,8 +9,10 @@
 //! - Runs are repeatable. A seed determines each connection's keys, values and operations
 //!   ([`commands`]).
 //!
+//! With `--cluster` it follows the map of slots ([`cluster_client`]).
 //! It does not support TLS, passwords or load from several machines.
 
+mod cluster_client;
 mod commands;
 #[cfg(feature = "etcd")]
 mod etcd;
@@ -59,6 +61,7 @@ fn main() -> ExitCode {
 
 fn run(plan: &Plan) -> Result<Run, String> {
     match plan.protocol {
+        Protocol::Resp if plan.is_cluster => cluster_client::run(plan),
         Protocol::Resp => resp_client::run(plan),
         #[cfg(feature = "etcd")]
         Protocol::Etcd => etcd::run(plan),

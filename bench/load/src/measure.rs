@@ -57,6 +57,8 @@ pub(crate) struct Recorder {
     pub(crate) unanswered: u64,
     /// When the last reply came.
     pub(crate) last_reply: u64,
+    /// With `--cluster`, each master's address and the longest latency of a command that it answered.
+    pub(crate) longest_by_master: Vec<(String, u64)>,
 }
 
 impl Recorder {
@@ -72,6 +74,7 @@ impl Recorder {
             misses: 0,
             unanswered: 0,
             last_reply: 0,
+            longest_by_master: Vec::new(),
         }
     }
 

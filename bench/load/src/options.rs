@@ -41,6 +41,10 @@ pub(crate) struct Flags {
     /// The nodes' protocol.
     #[arg(long, value_enum, default_value = "resp")]
     protocol: Protocol,
+    /// Act as a cluster client: read the map of slots from the first target, and follow MOVED.
+    /// Each master gets --connections connections.
+    #[arg(long, conflicts_with_all = ["protocol", "command", "rate", "wait_aof"])]
+    cluster: bool,
     /// Connections that are open at the same time.
     #[arg(long, value_name = "N", default_value_t = 50)]
     connections: usize,
@@ -118,6 +122,8 @@ pub(crate) struct Plan {
     /// The nodes to connect to. Invariant: not empty.
     pub(crate) targets: Vec<Target>,
     pub(crate) protocol: Protocol,
+    /// Send each command to the master of its slot.
+    pub(crate) is_cluster: bool,
     pub(crate) connections: usize,
     /// The commands in flight on each of them.
     pub(crate) pipeline: usize,
@@ -194,6 +200,7 @@ impl Flags {
         Ok(Plan {
             targets,
             protocol: self.protocol,
+            is_cluster: self.cluster,
             connections: self.connections,
             pipeline: self.pipeline,
             value_bytes: self.value_bytes,

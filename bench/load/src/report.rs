@@ -126,6 +126,11 @@ impl<'a> Report<'a> {
                 object.insert("sent_bytes".into(), json!(traffic.sent_bytes));
                 object.insert("received_bytes".into(), json!(traffic.received_bytes));
             }
+            if plan.is_cluster {
+                let masters = recorder.longest_by_master.iter();
+                let longest = masters.map(|(name, longest)| (name.clone(), json!(longest / 1000)));
+                object.insert("longest_us".into(), Value::Object(longest.collect()));
+            }
             object.insert("latency_us".into(), latency_json(&self.latencies));
             if !recorder.reads.is_empty() && !recorder.writes.is_empty() {
                 object.insert("read_latency_us".into(), latency_json(&recorder.reads));

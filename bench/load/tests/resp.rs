@@ -295,3 +295,65 @@ fn what_is_wrong_is_said_in_one_line() {
         assert!(output.stdout.is_empty());
     }
 }
+
+/// A master that serves the keys for which `route` returns `None`, and gives that reply for the others. It
+/// tells clients that it owns all slots, and sends each key that it has served to `served`.
+fn master(
+    served: mpsc::Sender<Vec<u8>>,
+    route: impl Fn(&[u8]) -> Option<String> + Clone + Send + 'static,
+) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap();
+    let serve = move |mut stream: TcpStream| {
+        let (mut parser, mut input, mut chunk) = (RequestParser::new(), Vec::new(), [0; 4096]);
+        while let Ok(bytes @ 1..) = stream.read(&mut chunk) {
+            input.extend_from_slice(&chunk[..bytes]);
+            while let Some(consumed) = parser.parse(&input, &Limits::AUTHENTICATED).unwrap() {
+                let key = parser.source(&input)[parser.args()[1].clone()].to_vec();
+                input.drain(..consumed);
+                let reply = match &key[..] {
+                    b"SLOTS" => format!(
+                        "*1\r\n*3\r\n:0\r\n:16383\r\n*2\r\n$9\r\n127.0.0.1\r\n:{}\r\n",
+                        address.port()
+                    ),
+                    _ => route(&key).unwrap_or_else(|| {
+                        served.send(key).unwrap();
+                        "+OK\r\n".to_owned()
+                    }),
+                };
+                stream.write_all(reply.as_bytes()).unwrap();
+            }
+        }
+    };
+    thread::spawn(move || {
+        for stream in listener.incoming() {
+            let serve = serve.clone();
+            thread::spawn(move || serve(stream.unwrap()));
+        }
+    });
+    address.to_string()
+}
+
+#[test]
+fn a_cluster_client_follows_moved() {
+    const MOVED: (&[u8], u16) = (b"key:000000000000", 13_053);
+    let ((at_source, source_keys), (at_target, target_keys)) = (mpsc::channel(), mpsc::channel());
+    let target = master(at_target, |_| None);
+    let redirect = format!("-MOVED {} {target}\r\n", MOVED.1);
+    let redirects = Arc::new(AtomicUsize::new(0));
+    let counter = Arc::clone(&redirects);
+    let source = master(at_source, move |key| {
+        (key == MOVED.0).then(|| {
+            counter.fetch_add(1, Ordering::Relaxed);
+            redirect.clone()
+        })
+    });
+    let flags = ["--json", "--cluster", "--fill", "--target", &source];
+    let more = ["--keys=100", "--connections=2", "--pipeline=7"];
+    let report = json(&load(&[&flags[..], &more, &["--patience=60"]].concat()));
+    assert_eq!(report["completed"], 100, "{report}");
+    assert_eq!(source_keys.try_iter().count(), 99);
+    assert_eq!(target_keys.try_iter().collect::<Vec<_>>(), [MOVED.0]);
+    assert_eq!(redirects.load(Ordering::Relaxed), 1);
+    assert!(report["longest_us"][&target].as_u64().unwrap() > 0);
+}
