@@ -50,6 +50,12 @@ def serve_command(program: object, node_id: int, port: int, peer_ports: Iterable
     return [program, "serve", "--node-id", node_id, "--bind", f"127.0.0.1:{port}", "--cluster", members, "--data-dir", data, *flags]
 
 
+def in_namespaces(*command: object) -> list[str]:
+    """Returns a command line that gives `command` its own network and process ids. Its children end with it."""
+    words = ["setpriv", "--pdeathsig", "KILL", "unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
+    return [*words, *(["--map-root-user"] if os.geteuid() != 0 else []), *map(str, command)]
+
+
 def wait_until(what: str, look: Callable[[], Seen], is_good: Callable[[Seen], object] = bool,
                seconds: float = PATIENCE_SECONDS, pause_seconds: float = 0.03) -> Seen:
     """Calls `look` until its result is good, and returns that result."""
@@ -61,9 +67,9 @@ def wait_until(what: str, look: Callable[[], Seen], is_good: Callable[[Seen], ob
     return seen
 
 
-def request(port: int, *words: str, seconds: float = 5) -> str:
+def request(port: int, *words: str, seconds: float = 5, host: str = "127.0.0.1") -> str:
     """Returns the content of a bulk reply, or the first line of any other reply. Raises OSError if none comes."""
-    with socket.create_connection(("127.0.0.1", port), seconds) as connection, connection.makefile("rb") as stream:
+    with socket.create_connection((host, port), seconds) as connection, connection.makefile("rb") as stream:
         connection.sendall((f"*{len(words)}\r\n" + "".join(f"${len(word.encode())}\r\n{word}\r\n" for word in words)).encode())
         line = stream.readline()
         if not line.endswith(b"\r\n"):
