@@ -117,7 +117,7 @@ pub(crate) fn ask_view(address: &Address, login: &Login) -> Result<View, Failure
             Some("NOAUTH") => {
                 Failure::usage(format!("{address} needs a password: give --pass-file"))
             }
-            Some("ERR" | "") => {
+            _ if error.is_empty() || error.contains("unknown") => {
                 Failure::running(format!("{address} knows no shards: upgrade all its nodes"))
             }
             _ => Failure::running(format!("{address}: {error}")),
