@@ -5,7 +5,8 @@ use std::fmt;
 
 use gateway::COMMANDS;
 use kv::users::CHANGE;
-use kv::{WAIT_NOTE, WaitNote};
+use kv::{CommandId, SHARD_COMMON, WAIT_NOTE, WaitNote};
+use shards::common::Entry;
 
 use super::{BatchRecord, LoggedCommand, Remark};
 
@@ -46,6 +47,10 @@ impl<'a> LoggedCommand<'a> {
             let text = WaitNote::of_args(&self.args).map_or("unknown".to_owned(), note_text);
             return Vec::from_iter(text.split(' ').map(|word| Cow::Owned(word.into())));
         }
+        if self.id == SHARD_COMMON.id {
+            let entry = self.args.last().and_then(|bytes| Entry::decode(bytes));
+            return common_words(entry).into_iter().map(Cow::Owned).collect();
+        }
         let words = words.skip(name.split(' ').count());
         let is_password = |word: &&[u8]| word.eq_ignore_ascii_case(b"masterauth");
         if name == "QUORATE SET" && self.args.iter().any(is_password) {
@@ -64,6 +69,23 @@ impl<'a> LoggedCommand<'a> {
         let name = self.args.first().copied().unwrap_or_default();
         self.id == WAIT_NOTE || name.is_empty() || (self.id == CHANGE.id && name == b"node")
     }
+}
+
+/// Shows a client's change of a sharded cluster as its command. A copy holds digests of passwords.
+fn common_words(entry: Option<Entry>) -> Vec<Vec<u8>> {
+    let Some(Entry::Change(_, change)) = entry else {
+        return Vec::new();
+    };
+    let command = LoggedCommand {
+        id: CommandId(change.command),
+        db: 0,
+        args: change.args.iter().map(Vec::as_slice).collect(),
+    };
+    let mut words = Vec::from_iter(command.name().split(' ').map(Vec::from));
+    if command.id != SHARD_COMMON.id {
+        words.extend(command.arguments().into_iter().map(Cow::into_owned));
+    }
+    words
 }
 
 fn note_text(note: WaitNote) -> String {

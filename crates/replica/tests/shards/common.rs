@@ -1,10 +1,12 @@
 //! Users, functions and settings are equal on all shards, whichever shard or link fails.
 
+use raft::NodeId;
 use replica::{COMMANDS, ClusterSetting, Config, UserNews, UsersFile};
 use shards::Standing;
+use vfs::MemVfs;
 
 use super::Shards;
-use crate::common::{Client, show};
+use crate::common::{Client, Stored, show};
 
 const WRONGPASS: &str = "-WRONGPASS";
 const LACKS_USERS: &str = "-LOADING this shard does not have the cluster's users";
@@ -52,6 +54,38 @@ fn await_open(shards: &mut Shards, group: usize) {
     shards.run_until("the shard opens", |it| {
         it.state(group).standing() == Standing::Open
     });
+}
+
+/// Takes a snapshot of a group with one node.
+fn back_up(shards: &mut Shards, group: usize) -> Stored {
+    let world = shards.group(group);
+    let now = world.now;
+    world.replica(1).request_snapshot(now);
+    world.settle();
+    world.node(1).stored.clone().expect("a snapshot")
+}
+
+/// Starts a closed group from the backup of a shard, and returns the group's number.
+fn restore(shards: &mut Shards, backup: &Stored, has_users: bool) -> usize {
+    let mut state = backup.load();
+    state.close_shard();
+    let snapshot = match has_users {
+        true => state.freeze(),
+        false => state.without_users(),
+    };
+    let group = shards.start_group();
+    let members = [(NodeId(1), format!("127.0.0.{group}:8001"))].into();
+    let world = shards.group(group);
+    world.crash(1);
+    world.node(1).vfs = MemVfs::new(1);
+    world.node(1).stored = Some(Stored {
+        head: group::adopt(&snapshot.head, &members).expect("a head"),
+        blocks: snapshot.frozen.blocks().collect(),
+        meta: snapshot.meta,
+    });
+    world.start(1);
+    shards.run_ms(4_000);
+    group
 }
 
 #[test]
@@ -309,9 +343,7 @@ fn a_copy_in_many_pieces_survives_restarts() {
     for group in [2, 1] {
         shards.run_ms(400);
         assert!(shards.state(2).slots().is_empty());
-        let now = shards.group(group).now;
-        shards.group(group).replica(1).request_snapshot(now);
-        shards.group(group).settle();
+        back_up(&mut shards, group);
         shards.group(group).crash(1);
         shards.group(group).start(1);
     }
@@ -343,4 +375,88 @@ fn an_empty_first_shard_takes_the_newest_users_before_it_opens() {
     shards.rest();
     assert_eq!(shards.show(3, "ACL SETUSER cid"), "OK");
     assert_eq!(shards.show(2, "ACL USERS"), "[ann cid default]");
+}
+
+#[test]
+fn a_restored_first_shard_brings_no_user_or_password_back() {
+    let mut shards = Shards::resting(2, 1);
+    let users = [
+        ("ACL SETUSER ann on >old +@all", "OK"),
+        ("ACL SETUSER bob on >pw +@all", "OK"),
+    ];
+    let admin = visit(&mut shards, 1, &users);
+    let backup = back_up(&mut shards, 1);
+    expect(
+        &mut shards,
+        admin,
+        &[
+            ("ACL DELUSER bob", "1"),
+            ("ACL SETUSER ann <old >new", "OK"),
+        ],
+    );
+    shards.group(1).crash(1);
+    let new = restore(&mut shards, &backup, true);
+    let ann = visit(
+        &mut shards,
+        new,
+        &[("AUTH ann old", "OK"), ("FUNCTION FLUSH", "-CLUSTERDOWN")],
+    );
+    let bob = visit(&mut shards, new, &[("AUTH bob pw", "OK")]);
+    assert_eq!(
+        shards.show(2, "QUORATE SHARD ADD 127.0.0.3:8001 REPLACE 1"),
+        "1"
+    );
+    await_open(&mut shards, new);
+    assert!(is_closed(&mut shards, bob));
+    expect(
+        &mut shards,
+        ann,
+        &[("ACL WHOAMI", "default"), ("AUTH ann new", "OK")],
+    );
+    assert_eq!(
+        [2, new].map(|it| shards.show(it, "ACL USERS")),
+        ["[ann default]"; 2]
+    );
+}
+
+#[test]
+fn a_first_shard_that_is_restored_without_users_wipes_none() {
+    let mut shards = Shards::resting(2, 1);
+    assert_eq!(shards.show(1, "ACL SETUSER ann"), "OK");
+    let backup = back_up(&mut shards, 1);
+    shards.group(1).crash(1);
+    let new = restore(&mut shards, &backup, false);
+    assert_eq!(
+        shards.show(2, "QUORATE SHARD ADD 127.0.0.3:8001 REPLACE 1"),
+        "1"
+    );
+    shards.rest();
+    assert_eq!(shards.show(new, "ACL SETUSER bob"), "OK");
+    assert_eq!(shards.show(2, "ACL USERS"), "[ann bob default]");
+}
+
+#[test]
+fn a_restored_shard_with_a_newer_state_takes_that_of_the_open_first_shard() {
+    let mut shards = Shards::resting(2, 1);
+    let backups = [1, 2].map(|group| back_up(&mut shards, group));
+    assert_eq!(shards.show(1, "ACL SETUSER ann"), "OK");
+    let newer = back_up(&mut shards, 2);
+    (1..=2).for_each(|group| shards.group(group).crash(1));
+    let [first, second] = backups.map(|backup| restore(&mut shards, &backup, true));
+    assert_eq!(
+        shards.show(first, "QUORATE SHARD ADD 127.0.0.4:8001 REPLACE 2"),
+        "2"
+    );
+    await_open(&mut shards, second);
+    shards.group(second).crash(1);
+    let third = restore(&mut shards, &newer, true);
+    assert_eq!(
+        shards.show(first, "QUORATE SHARD ADD 127.0.0.5:8001 REPLACE 2"),
+        "2"
+    );
+    await_open(&mut shards, third);
+    assert_eq!(
+        [first, third].map(|it| shards.show(it, "ACL USERS")),
+        ["[default]"; 2]
+    );
 }
