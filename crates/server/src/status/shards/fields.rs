@@ -1,12 +1,15 @@
 //! Writes a node's view of the shards as fields of `INFO status`. An unsharded cluster has none.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Display;
 
 use replica::Replica;
 use shards::{Overview, Shard, ShardId, ShardView, SlotSet, Standing, State};
 
 type Field = (String, String);
+
+/// The time for which the measured offsets of a shard's clock count.
+const CLOCK_WINDOW_US: u64 = 5_000_000;
 
 /// Remembers since when each shard has been silent or behind. Both are ordinary for a moment.
 #[derive(Debug, Default)]
@@ -15,6 +18,8 @@ pub(in crate::status) struct ShardWatch {
     heard_us: BTreeMap<ShardId, u64>,
     /// The version of each shard that lacks common state, and the time at which it was first seen.
     behind: BTreeMap<ShardId, (u64, u64)>,
+    /// The recent offsets of each shard's clock, each with its time, oldest first.
+    clocks: BTreeMap<ShardId, VecDeque<(u64, i64)>>,
 }
 
 impl ShardWatch {
@@ -100,8 +105,17 @@ impl ShardWatch {
             u8::from(!view.has_room),
             view.level,
             u8::from(is_behind && is_lasting),
-            view.clock_off_ms,
+            self.clock_off_ms(view, now_us),
         )
+    }
+
+    /// Returns the smallest recent offset, because a delayed report looks like a clock that is behind.
+    fn clock_off_ms(&mut self, view: &ShardView, now_us: u64) -> i64 {
+        let recent = self.clocks.entry(view.number).or_default();
+        recent.retain(|(at_us, _)| now_us < at_us + CLOCK_WINDOW_US);
+        recent.push_back((now_us, view.clock_off_ms));
+        let offsets = recent.iter().map(|(_, off_ms)| *off_ms);
+        offsets.min_by_key(|it| it.unsigned_abs()).unwrap_or(0)
     }
 }
 

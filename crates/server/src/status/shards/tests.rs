@@ -198,4 +198,11 @@ fn only_a_lasting_silence_or_lag_is_reported() {
     // The time without a leader counts against nobody.
     assert_eq!(faults_at(None, 15), (false, false));
     assert_eq!(faults_at(Some(&overview), 30), (false, false));
+
+    let mut delayed = overview.clone();
+    delayed.shards[1].clock_off_ms = -900;
+    for (seconds, expected) in [(31, "clock_off_ms=0"), (36, "clock_off_ms=-900")] {
+        let fields = watch.table_fields(&state, Some(&delayed), seconds * 1_000_000);
+        assert!(fields[1].1.ends_with(expected), "{fields:?}");
+    }
 }
