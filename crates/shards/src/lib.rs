@@ -12,7 +12,7 @@
 //! |---|---|---|
 //! | [`Step::Begin`] | source | Names a range and a target. The source still serves the range. |
 //! | [`Content::Start`], [`Content::Keys`] | target | Copy the range into the *transit database*, which clients cannot see. Each round sends the keys that have changed since the last. |
-//! | [`Content::Due`] | target | Follows a small round, or the eighth. The target now holds requests for the range. |
+//! | [`Content::Due`] | target | Follows a small round, or a late one that has not shrunk. The target now holds requests for the range. |
 //! | [`Step::Depart`] | source | **The commit point.** The keys go into the source's transit database, and requests get `MOVED`. |
 //! | [`Content::Keys`], [`Content::Open`] | target | The last round. The target compares a digest, and serves the range. |
 //! | [`Step::Finish`] | source | Drops the departed keys. |

@@ -12,8 +12,13 @@ use super::peers::{Heard, Peers};
 /// The most pieces that the target has not applied yet.
 const WINDOW: usize = 4;
 
-/// The range departs after this many rounds, however large they stay. So a move ends under any load.
-const ROUNDS_MAX: u32 = 8;
+/// From this round on, the range departs after any round that has not shrunk. It departs after
+/// [`ROUNDS_MAX`] in any case, so a move ends under any load.
+const PATIENT_ROUNDS: u32 = 8;
+const ROUNDS_MAX: u32 = 32;
+
+/// A small round that takes longer is not the last while rounds shrink. Its changes are many and short.
+const QUICK_ROUND_US: u64 = 50_000;
 
 /// The time without progress after which the pieces are sent again, and after which an undecided move ends.
 const RESEND_US: u64 = 300_000;
@@ -38,6 +43,9 @@ pub(super) struct Source<C> {
     copy: C,
     phase: Phase,
     round_count: u32,
+    /// The start of the current round, and the size of the one before it.
+    round_us: u64,
+    previous_bytes: usize,
     next_piece: u64,
     unapplied: VecDeque<Piece>,
     progress_us: u64,
@@ -51,6 +59,8 @@ impl<C: Default> Source<C> {
             copy: C::default(),
             phase: Phase::Between,
             round_count: 0,
+            round_us: turn.now_us,
+            previous_bytes: usize::MAX,
             next_piece: 0,
             unapplied: VecDeque::new(),
             progress_us: turn.now_us,
@@ -134,7 +144,9 @@ impl<C: Default> Source<C> {
         match self.phase {
             _ if !self.unapplied.is_empty() => {}
             Phase::Due if !is_last => turn.propose(&Step::Depart { id: outgoing.id }),
-            Phase::Between | Phase::Due => self.phase = Phase::Round { is_last, bytes: 0 },
+            Phase::Between | Phase::Due => {
+                (self.phase, self.round_us) = (Phase::Round { is_last, bytes: 0 }, turn.now_us);
+            }
             Phase::Round { .. } | Phase::Sent => {}
         }
         let (Phase::Round { is_last, bytes }, true) = (self.phase, self.has_work()) else {
@@ -149,14 +161,21 @@ impl<C: Default> Source<C> {
         }
         if let Some(digest) = chunk.end {
             let departed_ms = outgoing.departed_ms.filter(|_| is_last);
-            self.end_round(
-                turn,
-                peers,
-                digest,
-                departed_ms,
-                bytes <= limits.last_round_bytes,
-            );
+            let is_due = self.count_round(bytes, turn.now_us, limits);
+            self.end_round(turn, peers, digest, departed_ms, is_due);
         }
+    }
+
+    /// Notes a round of this size. Returns true if more rounds are not worth their time.
+    fn count_round(&mut self, bytes: usize, now_us: u64, limits: &Limits) -> bool {
+        let previous = std::mem::replace(&mut self.previous_bytes, bytes);
+        let has_shrunk = bytes < previous - previous / 8;
+        let is_quick = now_us <= self.round_us + QUICK_ROUND_US;
+        self.round_count += 1;
+        let is_small = bytes <= limits.last_round_bytes;
+        (is_small && is_quick)
+            || (!has_shrunk && (is_small || self.round_count >= PATIENT_ROUNDS))
+            || self.round_count >= ROUNDS_MAX
     }
 
     fn end_round<H: Host>(
@@ -165,9 +184,8 @@ impl<C: Default> Source<C> {
         peers: &Peers,
         digest: Digest,
         departed_ms: Option<u64>,
-        is_small: bool,
+        is_due: bool,
     ) {
-        self.round_count += 1;
         if let Some(departed_ms) = departed_ms {
             let epoch = turn.state.epoch();
             let open = Content::Open {
@@ -178,7 +196,7 @@ impl<C: Default> Source<C> {
             };
             self.push(turn, peers, open);
             self.phase = Phase::Sent;
-        } else if is_small || self.round_count >= ROUNDS_MAX {
+        } else if is_due {
             self.push(turn, peers, Content::Due);
             self.phase = Phase::Due;
         } else {
