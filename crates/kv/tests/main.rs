@@ -29,6 +29,7 @@ mod routing;
 mod scan;
 mod scripts;
 mod sets;
+mod shards;
 mod sharing;
 mod snapshot;
 mod sort;

@@ -165,6 +165,7 @@ impl Store {
     ///
     /// Every entry does this too, so callers need it only to use idle time.
     pub fn tidy(&mut self) -> bool {
+        self.empty_bin();
         self.state.tidy()
     }
 

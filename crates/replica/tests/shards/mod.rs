@@ -5,6 +5,7 @@
 mod backup;
 mod common;
 mod feeds;
+mod large;
 mod moves;
 mod publish;
 mod routing;

@@ -75,6 +75,7 @@
 
 mod ascending;
 mod builder;
+mod diff;
 mod garbage;
 mod inner;
 mod iter;
@@ -94,6 +95,7 @@ use std::ops::Range;
 use crate::work::meter;
 
 pub use builder::{Builder, OutOfOrder};
+pub(crate) use diff::{KeyDiff, PlaceDiff, Splice};
 pub use garbage::Garbage;
 pub(crate) use garbage::Nodes;
 use inner::Inner;

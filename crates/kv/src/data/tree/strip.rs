@@ -305,6 +305,11 @@ impl<L: Layout> Strip<L> {
         }
     }
 
+    /// Identifies the allocation. Strips with equal addresses have equal elements.
+    pub(super) fn address(&self) -> usize {
+        Arc::as_ptr(&self.bytes).addr()
+    }
+
     /// All records with their lengths.
     #[inline]
     pub(super) fn records(&self) -> &[u8] {

@@ -4,9 +4,11 @@
 //! 1. Copy the shape of [`list`]: `value.rs` implements [`DataType`], and `encoding.rs` its [`Decoder`].
 //! 2. Add a `mod` and a variant of [`Value`] below. A value has 16 bytes: an `Arc`, or an enum of them.
 //! 3. Add its commands to [`crate::types`].
+//! 4. Name it in `edits.rs`. Without edits of its own, a move of slots sends its values whole.
 
 pub(crate) mod capacity;
 mod data_type;
+mod edits;
 pub(crate) mod hash;
 pub(crate) mod json;
 pub(crate) mod list;
@@ -24,6 +26,7 @@ use super::tree::Garbage;
 use crate::work::{Task, Work};
 
 pub(crate) use self::data_type::{DataType, MalformedPiece, Variant};
+pub(crate) use self::edits::{Compared, Cursor, Edits};
 pub(crate) use self::hash::HashValue;
 pub(crate) use self::json::JsonValue;
 pub(crate) use self::list::List;

@@ -3,28 +3,69 @@
 //! A round walks the range in the order of positions, and compares each key with the one that was sent. So
 //! applying a write needs no hook, and deletions, evictions and undone scripts need no code of their own. The
 //! keys may change during a round. Only the last round must be exact, and its keys have departed.
+//!
+//! A small value is sent whole. A large one is sent as edits: first against a blank value, and later against a
+//! clone of the value as it was sent.
 
 use std::collections::VecDeque;
 
 use shards::{Chunk, Digest, SlotRange};
 
 use super::entries_of;
-use super::patch::{ARRIVING_VERSION, push_deletion, push_key, push_piece};
+use super::held::{Bin, Held};
+use super::patch::{ARRIVING_VERSION, push_deletion, push_edits, push_key, push_piece};
+use crate::data::values::{Compared, Cursor, Edits};
 use crate::data::{Entry, Key, Keyspace, Position, Value};
 use crate::store::Store;
 use crate::system::TRANSIT_DATABASE;
 
-/// The most keys that one call compares: about half a millisecond.
-const COMPARED_KEYS_MAX: usize = 8_192;
+/// The work of one call, in keys that are compared. That is half a millisecond for small keys, and a few
+/// milliseconds inside a value.
+const WORK_MAX: usize = 8_192;
+
+/// The work of one step inside a value, and the bytes that it reads for one more unit.
+const STEP_WORK: usize = 2;
+const READ_BYTES_PER_WORK: usize = 4_096;
+
+/// A value is large if this many would fill a chunk.
+const LARGE_VALUES_PER_CHUNK: usize = 64;
+
+/// Each item of edits repeats its key, so a value with a longer key is sent whole.
+const EDITED_KEY_BYTES_MAX: usize = 1_024;
+
+/// An edit takes at least this much of a chunk's room. That bounds the time in which the target applies it.
+const EDIT_BYTES_MIN: usize = 32;
+
+/// A value that has shrunk by this factor is cheaper to send again.
+const SHRUNK_FACTOR: usize = 16;
 
 /// A key as the target has it.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug)]
 struct Sent {
     position: Position,
     key: Key,
     version: u64,
     /// Covers the changes that keep the version, such as those of consumer groups.
     hash: u64,
+    /// The value, if it is large.
+    value: Option<Box<Held>>,
+}
+
+/// A value that may take several calls.
+#[derive(Debug)]
+enum Sending {
+    /// A whole value, with the mark of its next piece.
+    Pieces(Held, u64),
+    Edits(Box<Comparison>),
+}
+
+#[derive(Debug)]
+struct Comparison {
+    key: Key,
+    expire_at: Option<u64>,
+    old: Held,
+    new: Held,
+    cursor: Cursor,
 }
 
 /// The keys that one attempt has sent. See [`shards::Host::Copy`].
@@ -33,11 +74,20 @@ pub struct RangeCopy {
     /// The keys that this round has passed, and those that it has not reached. Both ascend.
     passed: Vec<Sent>,
     ahead: VecDeque<Sent>,
-    /// A value that takes several pieces, with the mark of the next. Clones share their contents.
-    value: Option<(Value, u64)>,
+    sending: Option<Sending>,
     /// Encoded changes, of which those before `returned` are in a chunk.
     encoded: Vec<u8>,
     returned: usize,
+    /// The number of edits in `encoded`.
+    edit_count: usize,
+}
+
+/// The means of one call.
+struct Call<'a> {
+    /// The bytes that make a chunk full.
+    full_bytes: usize,
+    work_left: usize,
+    bin: &'a Bin,
 }
 
 impl Store {
@@ -47,28 +97,33 @@ impl Store {
         let keys = self
             .state
             .database(departed.map_or(0, |_| TRANSIT_DATABASE));
-        let is_at_end = copy.returned == 0 && copy.encode(keys.keys(), range, bytes_max);
+        let mut call = Call {
+            // The margin takes the last item of ordinary size.
+            full_bytes: (bytes_max - bytes_max / 8).max(1),
+            work_left: WORK_MAX,
+            bin: self.transit.bin.get_or_init(Bin::default),
+        };
+        let is_at_end = copy.encode(keys.keys(), range, &mut call);
+        // Few pieces are under way at a time, so only full ones keep up with the writes.
+        if !is_at_end && copy.room(&call, &Edits::default()) > 0 {
+            return Chunk::default();
+        }
         let end = copy.encoded.len().min(copy.returned + bytes_max);
         let bytes = copy.encoded[copy.returned..end].to_vec();
         copy.returned = end;
         if end == copy.encoded.len() {
             copy.encoded.clear();
-            copy.returned = 0;
+            (copy.returned, copy.edit_count) = (0, 0);
         }
-        let end = (is_at_end && copy.encoded.is_empty()).then(|| copy.end_round());
+        let end = is_at_end.then(|| copy.end_round());
         Chunk { bytes, end }
     }
 }
 
 impl RangeCopy {
-    /// Encodes changes until they nearly fill a chunk. Returns true at the end of the range.
-    fn encode(&mut self, keys: &Keyspace, range: SlotRange, bytes_max: usize) -> bool {
-        // The margin takes the last item of ordinary size.
-        let bytes_max = (bytes_max - bytes_max / 8).max(1);
-        if let Some((value, mark)) = self.value.take() {
-            let next = push_piece(&value, mark, bytes_max, &mut self.encoded);
-            self.value = next.map(|mark| (value, mark));
-        }
+    /// Encodes changes until the chunk is full or the work is used up. Returns true at the end of the range,
+    /// which it reaches only while the chunk has room.
+    fn encode(&mut self, keys: &Keyspace, range: SlotRange, call: &mut Call<'_>) -> bool {
         let last = self.passed.last().map(|it| (it.position, it.key.clone()));
         let from = last
             .as_ref()
@@ -79,9 +134,22 @@ impl RangeCopy {
                 last.is_some_and(|last| (*position, &entry.key) <= (last.0, &last.1))
             })
             .peekable();
-        for _ in 0..COMPARED_KEYS_MAX {
-            if self.value.is_some() || self.encoded.len() >= bytes_max {
-                break;
+        while call.work_left > 0
+            && let room @ 1.. = self.room(call, &Edits::default())
+        {
+            call.work_left -= 1;
+            if let Some(sending) = self.sending.take() {
+                self.sending = match sending {
+                    Sending::Pieces(value, mark) => {
+                        let next = push_piece(&value, mark, room, &mut self.encoded);
+                        next.map(|mark| Sending::Pieces(value, mark))
+                    }
+                    Sending::Edits(mut comparison) => {
+                        let is_done = self.continue_edits(&mut comparison, call);
+                        (!is_done).then_some(Sending::Edits(comparison))
+                    }
+                };
+                continue;
             }
             let next = entries
                 .peek()
@@ -91,7 +159,7 @@ impl RangeCopy {
                 push_deletion(&gone.key, &mut self.encoded);
                 self.ahead.pop_front();
             } else if let Some((position, entry)) = entries.next() {
-                self.compare(position, entry, bytes_max);
+                self.compare(position, entry, call);
             } else {
                 return true;
             }
@@ -99,26 +167,78 @@ impl RangeCopy {
         false
     }
 
-    /// Encodes an entry, unless the target has it.
-    fn compare(&mut self, position: Position, entry: &Entry, bytes_max: usize) {
+    /// Begins to encode an entry, unless the target has it.
+    fn compare(&mut self, position: Position, entry: &Entry, call: &Call<'_>) {
         let is_known = self.ahead.front().is_some_and(|it| it.key == entry.key);
-        let known = is_known.then(|| self.ahead.pop_front()).flatten();
+        let mut known = is_known.then(|| self.ahead.pop_front()).flatten();
         let (version, hash) = (entry.version, entry.rolling_hash_at(ARRIVING_VERSION));
-        let unchanged = known.filter(|it| (it.version, it.hash) == (version, hash));
-        let sent = unchanged.unwrap_or_else(|| {
+        if let Some(unchanged) = known.take_if(|it| (it.version, it.hash) == (version, hash)) {
+            return self.passed.push(unchanged);
+        }
+        let (hold, bytes) = (
+            || call.bin.hold(entry.value.clone()),
+            entry.value.data_bytes(),
+        );
+        let is_large = bytes >= call.full_bytes / LARGE_VALUES_PER_CHUNK
+            && entry.key.len() <= EDITED_KEY_BYTES_MAX
+            && entry.value.is_editable();
+        if is_large {
+            let old = known.and_then(|it| it.value);
+            let old = match old.filter(|old| old.data_bytes() / SHRUNK_FACTOR <= bytes) {
+                Some(old) => *old,
+                None => self.begin_again(&entry.key, &entry.value, call),
+            };
+            self.sending = Some(Sending::Edits(Box::new(Comparison {
+                key: entry.key.clone(),
+                expire_at: entry.expire_at(),
+                old,
+                new: hold(),
+                cursor: Cursor::default(),
+            })));
+        } else {
             push_key(entry, &mut self.encoded);
-            let room = bytes_max.saturating_sub(self.encoded.len()).max(1);
+            let room = self.room(call, &Edits::default()).max(1);
             let next = push_piece(&entry.value, 0, room, &mut self.encoded);
-            self.value = next.map(|mark| (entry.value.clone(), mark));
-            let key = entry.key.clone();
-            Sent {
-                position,
-                key,
-                version,
-                hash,
-            }
+            self.sending = next.map(|mark| Sending::Pieces(hold(), mark));
+        }
+        self.passed.push(Sent {
+            position,
+            key: entry.key.clone(),
+            version,
+            hash,
+            value: is_large.then(|| Box::new(hold())),
         });
-        self.passed.push(sent);
+    }
+
+    /// Encodes the next edits of a value. Returns true after the last.
+    fn continue_edits(&mut self, it: &mut Comparison, call: &mut Call<'_>) -> bool {
+        let (mut edits, mut is_done) = (Edits::default(), false);
+        while !is_done && call.work_left > 0 && self.room(call, &edits) > 0 {
+            let mut work = STEP_WORK;
+            match it.new.compare(&it.old, &mut it.cursor, &mut edits) {
+                Compared::Part(read_bytes) => work += read_bytes / READ_BYTES_PER_WORK,
+                Compared::All => is_done = true,
+                Compared::Unrelated => {
+                    it.old = self.begin_again(&it.key, &it.new, call);
+                    it.cursor = Cursor::default();
+                }
+            }
+            call.work_left = call.work_left.saturating_sub(work);
+        }
+        // The last item may have no edits, since the expiry may be the only change.
+        if is_done || edits.count() > 0 {
+            let (kind, out) = (it.new.kind(), &mut self.encoded);
+            push_edits(&it.key, kind, it.expire_at, edits.bytes(), out);
+            self.edit_count += edits.count();
+        }
+        is_done
+    }
+
+    /// Deletes a key at the target, and returns the value from which its edits begin there.
+    fn begin_again(&mut self, key: &[u8], value: &Value, call: &Call<'_>) -> Held {
+        push_deletion(key, &mut self.encoded);
+        let blank = Value::blank(value.kind());
+        call.bin.hold(blank.expect("the value is editable"))
     }
 
     fn end_round(&mut self) -> Digest {
@@ -128,5 +248,12 @@ impl RangeCopy {
             key_count: self.ahead.len() as u64,
             hash: hashes.fold(0, u64::wrapping_add),
         }
+    }
+
+    /// Returns the bytes that the chunk has left after some more edits.
+    fn room(&self, call: &Call<'_>, edits: &Edits) -> usize {
+        let bytes = self.encoded.len() + edits.bytes().len();
+        let weight = (self.edit_count + edits.count()) * EDIT_BYTES_MIN;
+        call.full_bytes.saturating_sub(bytes.max(weight))
     }
 }

@@ -8,13 +8,17 @@
 //! |---|---|
 //! | `copy` | finds the changes of a range at its source |
 //! | `feeds` | change feeds, which follow the slots |
-//! | `patch` | their encoding, and its reader at the target |
+//! | `held` | the clones of large values that a source keeps |
+//! | `patch` | the encoding of changes, and its reader at the target |
 //! | `waits` | blocked clients and their elements |
 
 mod copy;
 mod feeds;
+mod held;
 mod patch;
 mod waits;
+
+use std::cell::OnceCell;
 
 use shards::{Digest, Effect, Facts, SlotRange, SlotSize, Step};
 
@@ -26,6 +30,7 @@ use crate::system::{MAXMEMORY, MAXMEMORY_POLICY, TRANSIT_DATABASE, tables};
 use crate::work::steps;
 
 pub use self::copy::RangeCopy;
+use self::held::Bin;
 use self::patch::Reader;
 
 /// The part of a move that a store keeps beside its databases.
@@ -37,6 +42,8 @@ pub(super) struct Transit {
     chores: Vec<Chore>,
     /// The change feeds that have come with the current step.
     feeds: Vec<u8>,
+    /// The clones that moves from this node have dropped.
+    bin: OnceCell<Bin>,
 }
 
 /// Work on many keys. It pauses when the turn is used up.
@@ -87,6 +94,15 @@ impl Store {
         below_limit.min(self.memory_room().unwrap_or(u64::MAX))
     }
 
+    /// Returns the digest of the keys that are arriving or have departed.
+    pub fn transit_digest(&self) -> Digest {
+        let transit = self.state.database(TRANSIT_DATABASE).keys();
+        Digest {
+            key_count: transit.key_count() as u64,
+            hash: transit.sum(),
+        }
+    }
+
     /// See [`shards::Host::measure`].
     pub fn measure_slot(&self, slot: u16, bytes_max: u64) -> SlotSize {
         let mut size = SlotSize::default();
@@ -116,14 +132,10 @@ impl Store {
             return WriteOutcome::Done;
         };
         self.state.count_operations(1);
-        let transit = self.state.database(TRANSIT_DATABASE).keys();
         let facts = Facts {
             time_ms: self.time_ms(),
             has_keys: self.client_data().0 > 0,
-            transit: Digest {
-                key_count: transit.key_count() as u64,
-                hash: transit.sum(),
-            },
+            transit: self.transit_digest(),
         };
         self.transit.feeds = step.feeds().to_vec();
         let effect = self.state.change_shards(|state| state.apply(step, &facts));

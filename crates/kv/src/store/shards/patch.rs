@@ -9,16 +9,17 @@
 //! | 1 | `u8 kind of the value, u64 expiry or 0, key`; pieces follow |
 //! | 2 | a piece of the value, as in a snapshot; another follows |
 //! | 3 | its last piece |
+//! | 4 | `u8 kind of the value, u64 expiry or 0, u32 length of the key, key`, and edits of a large value |
 //!
 //! The bytes since the last complete change are a record of the system database. So a snapshot can be taken
 //! after any piece.
 
 use std::num::NonZeroU64;
 
-use crate::data::{Entry, Key, MalformedPiece, Pool, Value, ValueDecoder};
+use crate::data::{Database, Entry, Garbage, Key, MalformedPiece, Pool, Value, ValueDecoder};
 use crate::store::Store;
 use crate::system::{TRANSIT_DATABASE, tables};
-use crate::work::steps;
+use crate::work::{meter, steps};
 
 /// The version of every arriving key. The transit database's own sum is then a digest without versions.
 pub(super) const ARRIVING_VERSION: u64 = 1;
@@ -27,6 +28,7 @@ const DELETE: u8 = 0;
 const BEGIN: u8 = 1;
 const PIECE: u8 = 2;
 const LAST_PIECE: u8 = 3;
+const EDITS: u8 = 4;
 
 const HEADER_BYTES: usize = 5;
 
@@ -62,6 +64,24 @@ pub(super) fn push_piece(
     next
 }
 
+/// Adds edits of a key's value. An absent key has the blank value of `kind`.
+pub(super) fn push_edits(
+    key: &[u8],
+    kind: u8,
+    expire_at: Option<u64>,
+    edits: &[u8],
+    out: &mut Vec<u8>,
+) {
+    push_item(out, |out| {
+        out.push(kind);
+        out.extend(expire_at.unwrap_or(0).to_le_bytes());
+        out.extend((key.len() as u32).to_le_bytes());
+        out.extend_from_slice(key);
+        out.extend_from_slice(edits);
+        EDITS
+    });
+}
+
 /// `body` returns the item's tag.
 fn push_item(out: &mut Vec<u8>, body: impl FnOnce(&mut Vec<u8>) -> u8) {
     let start = out.len();
@@ -72,8 +92,39 @@ fn push_item(out: &mut Vec<u8>, body: impl FnOnce(&mut Vec<u8>) -> u8) {
     out[start + 1..start + HEADER_BYTES].copy_from_slice(&length.to_le_bytes());
 }
 
-/// A key with its new entry, or with `None` for a deletion.
-type Change = (Key, Option<Entry>);
+enum Change<'a> {
+    /// A key with its new entry, or with `None` for a deletion.
+    Whole(Key, Option<Entry>),
+    /// Edits, and the entry from which they begin if the key is absent.
+    Edits(Entry, &'a [u8]),
+}
+
+impl Change<'_> {
+    /// Returns the number of keys and elements that it has changed.
+    ///
+    /// A malformed edit only ends its item, and the digest then differs. It must not break the reader: that
+    /// would depend on the value, so a replica that loads a snapshot would not find it again.
+    fn apply(self, transit: &mut Database) -> u64 {
+        match self {
+            Change::Whole(key, entry) => {
+                transit.restore(&key, entry);
+                1
+            }
+            Change::Edits(mut entry, edits) => {
+                if let Some(known) = transit.take(&entry.key, 0) {
+                    entry.value = known.value;
+                }
+                let mut garbage = Garbage::default();
+                let count = meter::free(|| entry.value.apply_edits(edits, &mut garbage));
+                transit.discard(garbage);
+                if !entry.value.is_absent() {
+                    transit.restore(&entry.key.clone(), Some(entry));
+                }
+                1 + count
+            }
+        }
+    }
+}
 
 #[derive(Debug, Default)]
 pub(super) struct Reader {
@@ -87,7 +138,7 @@ pub(super) struct Reader {
 
 impl Reader {
     /// Passes the changes that `bytes` complete to `apply`. Returns the offset behind the last of them.
-    fn read(&mut self, bytes: &[u8], mut apply: impl FnMut(Change)) -> Option<usize> {
+    fn read(&mut self, bytes: &[u8], mut apply: impl FnMut(Change<'_>)) -> Option<usize> {
         let mut input = std::mem::take(&mut self.partial);
         let known = input.len();
         input.extend_from_slice(bytes);
@@ -110,9 +161,14 @@ impl Reader {
         end
     }
 
-    fn take_item(&mut self, tag: u8, body: &[u8]) -> Result<Option<Change>, MalformedPiece> {
+    fn take_item<'a>(
+        &mut self,
+        tag: u8,
+        body: &'a [u8],
+    ) -> Result<Option<Change<'a>>, MalformedPiece> {
         match (tag, self.open.take()) {
-            (DELETE, None) => return Ok(Some((Key::new(body), None))),
+            (DELETE, None) => return Ok(Some(Change::Whole(Key::new(body), None))),
+            (EDITS, None) => return read_edits(body).map(Some).ok_or(MalformedPiece),
             (BEGIN, None) => {
                 let ([kind, expiry @ ..], key) =
                     body.split_first_chunk::<9>().ok_or(MalformedPiece)?;
@@ -131,12 +187,25 @@ impl Reader {
                     version: ARRIVING_VERSION,
                     expire_at,
                 };
-                return Ok(Some((key, Some(entry))));
+                return Ok(Some(Change::Whole(key, Some(entry))));
             }
             _ => return Err(MalformedPiece),
         }
         Ok(None)
     }
+}
+
+fn read_edits(body: &[u8]) -> Option<Change<'_>> {
+    let ([kind, expiry @ ..], rest) = body.split_first_chunk::<9>()?;
+    let (length, rest) = rest.split_first_chunk()?;
+    let (key, edits) = rest.split_at_checked(u32::from_le_bytes(*length) as usize)?;
+    let blank = Entry {
+        key: Key::new(key),
+        value: Value::blank(*kind)?,
+        version: ARRIVING_VERSION,
+        expire_at: NonZeroU64::new(u64::from_le_bytes(*expiry)),
+    };
+    Some(Change::Edits(blank, edits))
 }
 
 /// Returns the tag and the body of the first item, if it is complete.
@@ -146,19 +215,18 @@ fn first_item(bytes: &[u8]) -> Option<(u8, &[u8])> {
 }
 
 impl Store {
-    /// Applies the next bytes of the stream to the transit database.
-    pub(super) fn apply_patch(&mut self, bytes: &[u8]) {
+    /// Applies the next bytes of the stream to the transit database, within the current entry.
+    ///
+    /// Only tests call this directly. A replica gets the bytes in a [`SHARD_STEP`](crate::SHARD_STEP).
+    pub fn apply_patch(&mut self, bytes: &[u8]) {
         let reader = self.transit.reader.get_or_insert_with(|| {
             let (mut reader, system) = (Reader::default(), self.state.system());
             let stored = tables::ARRIVING.get(system, &()).unwrap_or_default();
-            reader.read(&stored, drop);
+            reader.read(&stored, |_| ());
             reader
         });
         let (transit, mut change_count) = (self.state.database_mut(TRANSIT_DATABASE), 0);
-        let end = reader.read(bytes, |(key, entry)| {
-            transit.restore(&key, entry);
-            change_count += 1;
-        });
+        let end = reader.read(bytes, |change| change_count += change.apply(transit));
         if end.is_some() {
             self.state.set_record(&tables::ARRIVING, &(), None);
         }

@@ -1,5 +1,6 @@
 //! Hashes: fields with values. A field can expire like a key.
 
+mod edits;
 mod encoding;
 mod expiry;
 mod times;

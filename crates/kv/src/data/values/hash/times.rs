@@ -3,6 +3,7 @@
 //! A snapshot does not record whether they are in a strip or in trees. So they make their own charges.
 
 use crate::data::tree::{MemberScores, Tree};
+use crate::data::values::member::member_hash;
 use crate::data::values::{DataType, ZSetValue};
 use crate::data::{Garbage, Pool, rolling};
 use crate::work::meter;
@@ -77,6 +78,17 @@ impl Times {
     pub(crate) fn at(&self, place: usize) -> Option<(&[u8], u64)> {
         let (field, time) = self.look(0, |fields| fields.at(place))?;
         Some((field, time as u64))
+    }
+
+    /// Returns the times in the order of the fields' hashes. Only a few are ever copied for this.
+    pub(super) fn by_field(&self) -> Tree<MemberScores> {
+        self.fields.by_member().cloned().unwrap_or_else(|| {
+            let mut tree = Tree::new();
+            for (field, time) in self.fields.iter() {
+                tree.insert(((member_hash(field), field), time));
+            }
+            tree
+        })
     }
 
     /// A hash of the fields and their times.

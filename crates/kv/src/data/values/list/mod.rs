@@ -1,5 +1,6 @@
 //! Lists of byte strings.
 
+mod edits;
 mod encoding;
 mod value;
 

@@ -1,5 +1,6 @@
 //! Sets: members without order.
 
+mod edits;
 mod encoding;
 mod value;
 

@@ -75,7 +75,7 @@ impl Group {
         [self.number, id.time_ms(), id.sequence(), entries_read]
     }
 
-    fn of_words([number, time_ms, sequence, entries_read]: [u64; 4]) -> Self {
+    pub(super) fn of_words([number, time_ms, sequence, entries_read]: [u64; 4]) -> Self {
         Group {
             number,
             last_id: StreamId::new(time_ms, sequence),
@@ -90,7 +90,7 @@ impl Consumer {
         [self.number, self.seen_ms, active_ms]
     }
 
-    fn of_words([number, seen_ms, active_ms]: [u64; 3]) -> Self {
+    pub(super) fn of_words([number, seen_ms, active_ms]: [u64; 3]) -> Self {
         Consumer {
             number,
             seen_ms,
@@ -259,6 +259,19 @@ impl Groups {
         garbage.append(self.pending.into_garbage());
         garbage.append(self.owned.into_garbage());
         garbage
+    }
+
+    /// Returns the tree of the groups. The first word of a group or a consumer is its number.
+    pub(super) fn by_name(&self) -> &Tree<Named<4>> {
+        &self.groups
+    }
+
+    pub(super) fn consumer_tree(&self) -> &Tree<Named<3>> {
+        &self.consumers
+    }
+
+    pub(super) fn pending_tree(&self) -> &Tree<Numbered<3, 3>> {
+        &self.pending
     }
 
     /// The group of a name.

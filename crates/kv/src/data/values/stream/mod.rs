@@ -1,6 +1,7 @@
 //! Streams: entries in the order of their ids, and consumer groups.
 
 mod dump;
+mod edits;
 mod encoding;
 mod fields;
 mod groups;

@@ -108,6 +108,16 @@ impl Producers {
         before.is_none()
     }
 
+    /// Removes the receipt of a request, if there is one.
+    pub(super) fn forget(&mut self, producer: &[u8], own_id: &[u8]) {
+        let receipt = self.stored(producer, own_id).map(|id| Receipt {
+            producer,
+            own_id,
+            id,
+        });
+        self.remove(receipt.map(|it| it.keys()));
+    }
+
     /// Removes a few receipts that have expired.
     pub(crate) fn remove_expired(&mut self, now_ms: u64) {
         for _ in 0..REMOVED_MAX {
@@ -179,6 +189,11 @@ impl Producers {
                 id: StreamId(u128::from_be_bytes(*id)),
             }
         })
+    }
+
+    /// Returns the entry ids, by the length of the producer's name, that name and the own id.
+    pub(super) fn by_name(&self) -> &Tree<Named<2>> {
+        &self.by_name
     }
 
     /// Returns the limits and the counters.

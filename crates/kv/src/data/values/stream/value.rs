@@ -79,6 +79,11 @@ impl Stream {
         parts.counters.entries_added += 1;
     }
 
+    /// Adds or replaces an entry, and leaves the counters alone. The caller has checked the id and the fields.
+    pub(super) fn set_packed(&mut self, id: StreamId, packed: &[u8]) {
+        self.parts_mut().entries.insert((id.0, packed));
+    }
+
     /// Removes an entry. Returns true if it existed.
     pub(crate) fn remove(&mut self, id: StreamId) -> bool {
         if self.get(id).is_none() {
@@ -111,6 +116,10 @@ impl Stream {
 
     pub(crate) fn set_counters(&mut self, counters: Counters) {
         self.parts_mut().counters = counters;
+    }
+
+    pub(super) fn names_mut(&mut self) -> &mut NameLists {
+        &mut self.parts_mut().names
     }
 
     pub(crate) fn groups_mut(&mut self) -> &mut Groups {
@@ -169,6 +178,10 @@ impl Stream {
         entry.map(|(_, packed)| Fields { lists, packed })
     }
 
+    pub(super) fn entries(&self) -> &Tree<Entries> {
+        &self.parts().entries
+    }
+
     pub(super) fn names(&self) -> &NameLists {
         &self.parts().names
     }
@@ -212,7 +225,7 @@ impl Stream {
 }
 
 impl Counters {
-    fn words(self) -> [u64; 5] {
+    pub(super) fn words(self) -> [u64; 5] {
         [
             self.last_id.time_ms(),
             self.last_id.sequence(),

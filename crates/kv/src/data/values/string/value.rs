@@ -28,7 +28,7 @@ use crate::work::{Task, meter};
 const INLINE_BYTES_MAX: usize = 22;
 
 /// The longest string that is kept in one allocation.
-const FLAT_BYTES_MAX: usize = 64 << 10;
+pub(super) const FLAT_BYTES_MAX: usize = 64 << 10;
 
 /// The longest string that Redis reports as `embstr`.
 const EMBSTR_BYTES_MAX: usize = 44;

@@ -2,6 +2,7 @@
 //! and ZSCAN.
 
 mod builder;
+mod edits;
 mod encoding;
 mod value;
 
