@@ -105,8 +105,11 @@ impl Host for GroupHost<'_> {
         let (key_count, bytes) = store.client_data();
         let time_ms = group.log_clock().time_ms();
         let levels = group.members().values().map(|it| it.feature_level);
+        let own_address = group.config().members.get(&group.config().node);
+        let is_listed = own_address.is_none_or(|it| it == self.address());
         Local {
             leads_in: (raft.is_leader() && raft.has_applied_current_term()).then(|| raft.term().0),
+            is_current: group.is_current() && raft.has_applied_current_term() && is_listed,
             figures: Figures {
                 time_ms: time_ms.map_or(0, |time_ms| time_ms.max(store.time_ms())),
                 key_count,

@@ -52,6 +52,8 @@ pub(crate) enum Body {
 /// The facts that decide whether a group can be enrolled.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub(crate) struct Introduction {
+    /// False while the node lacks a leader, or its applied log lacks entries or new addresses.
+    pub(crate) is_current: bool,
     pub(crate) standing: Standing,
     /// True if the node has the setting `shard-of`.
     pub(crate) is_meant_as_shard: bool,

@@ -155,3 +155,23 @@ fn a_restored_shard_is_refused_under_another_number() {
         assert!(refusal.contains("enrol it with --replace 2"), "{refusal}");
     }
 }
+
+#[test]
+fn a_recovered_shard_is_judged_only_after_it_has_replayed_its_log() {
+    let (mut model, _) = busy(1, 1);
+    lose(&mut model, 1);
+    let lost = model.groups[1].disk.clone();
+    // The entry that closes the shard is the last of its log.
+    let group = model.start(lost.clone());
+    model.groups[group].is_current = false;
+    let request = Request::Add {
+        address: group.to_string(),
+        replaces: Some(ShardId(2)),
+        accepts_loss: false,
+    };
+    let refusal = model.request(0, &request).expect_err("it is refused");
+    assert!(refusal.contains("has no leader"), "{refusal}");
+    model.groups[group].disk = lost.restored();
+    model.groups[group].is_current = true;
+    assert_eq!(model.request(0, &request), Ok(ShardId(2)));
+}

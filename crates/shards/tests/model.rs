@@ -30,6 +30,8 @@ pub struct Disk {
 pub struct Group {
     pub disk: Disk,
     pub is_down: bool,
+    /// False while it replays its log.
+    pub is_current: bool,
     pub clock_off_ms: u64,
     pub room_bytes: u64,
     address: String,
@@ -61,8 +63,12 @@ impl Host for Group {
             level_max: LEVEL,
             common_version: 1,
         };
-        let leads_in = Some(self.term);
-        Local { leads_in, figures }
+        let leads_in = self.is_current.then_some(self.term);
+        Local {
+            leads_in,
+            is_current: self.is_current,
+            figures,
+        }
     }
 
     fn address(&self) -> &str {
@@ -246,6 +252,7 @@ impl Model {
         self.groups.push(Group {
             disk,
             is_down: false,
+            is_current: true,
             clock_off_ms: 0,
             room_bytes: u64::MAX,
             address: index.to_string(),

@@ -43,6 +43,8 @@ pub trait Host {
 pub struct Local {
     /// The node's term, if it leads and has applied all entries of earlier terms.
     pub leads_in: Option<u64>,
+    /// True if the node knows a leader, has applied all entries of earlier terms, and is listed at its address.
+    pub is_current: bool,
     pub figures: Figures,
 }
 

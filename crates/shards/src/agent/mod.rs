@@ -332,8 +332,12 @@ fn record_contact(turn: &mut Turn<'_, impl Host>, identity: u64, is_meant_as_sha
 }
 
 fn introduction(turn: &Turn<'_, impl Host>, is_meant_as_shard: bool) -> Introduction {
-    let state = turn.state;
+    let (state, contact) = (turn.state, turn.host.contact());
+    // A shard that is enrolled under old addresses would never hear of its enrolment.
+    let recorded = state.contact().members.iter().map(|it| &it.peer_address);
+    let is_recorded = recorded.eq(contact.members.iter().map(|it| &it.peer_address));
     Introduction {
+        is_current: turn.local.is_current && (is_recorded || state.identity() == 0),
         standing: state.standing(),
         is_meant_as_shard,
         origin: state.origin(),

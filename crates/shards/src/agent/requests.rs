@@ -113,8 +113,15 @@ impl Open {
         let roster = state.roster();
         match self.request {
             Request::Remove(shard) => (roster.status(shard)? >= Status::Leaving).then_some(shard),
-            Request::Add { accepts_loss, .. } => {
-                let number = roster.number_of(self.candidate.as_ref()?.0.identity)?;
+            Request::Add {
+                accepts_loss,
+                replaces,
+                ..
+            } => {
+                // A recovered shard has the identity of the lost one until it has replayed its log.
+                let candidate = self.candidate.as_ref();
+                let (sender, _) = candidate.filter(|it| it.1.is_current || replaces.is_none())?;
+                let number = roster.number_of(sender.identity)?;
                 let shard = roster.get(number)?;
                 let lacks_consent =
                     accepts_loss && !shard.accepts_loss && shard.status == Status::Pending;
@@ -146,7 +153,7 @@ impl Open {
             let token = self.token;
             turn.send([address.as_str()], Body::Ask { token });
         }
-        let Some((sender, about)) = &self.candidate else {
+        let Some((sender, about)) = self.candidate.as_ref().filter(|it| it.1.is_current) else {
             return Ok(Vec::new());
         };
         if about.standing == Standing::Unsharded && !about.is_meant_as_shard {
