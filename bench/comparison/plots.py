@@ -2,6 +2,7 @@
 
 import html
 import math
+from collections.abc import Iterable
 
 from . import clusters, cpu, works
 from .ratios import quartiles
@@ -22,15 +23,19 @@ def box(x: float, y: float, width: float, height: float, colour: str) -> str:
     return f'<rect x="{x:.1f}" y="{y:.1f}" width="{width:.1f}" height="{height:.1f}" fill="{colour}"/>'
 
 
-def picture(title: str, systems: list[str], height: float, shapes: list[str]) -> str:
-    """Returns the file, with a title and a legend above the shapes."""
+def picture(title: str, legend: dict[str, str], height: float, shapes: list[str]) -> str:
+    """Returns the file, with a title and a legend above the shapes. The legend has the colour of each label."""
     head = f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {height}" width="{WIDTH}" height="{height}" '
     parts = [head + 'font-family="sans-serif">', box(0, 0, WIDTH, height, "white"), text(14, 24, title, size=15)]
     x = LEFT
-    for name in systems:
-        parts += [box(x, 38, 12, 12, COLOURS[name]), text(x + 17, 48, SYSTEMS[name].label)]
-        x += 40 + 7 * len(SYSTEMS[name].label)
+    for label, colour in legend.items():
+        parts += [box(x, 38, 12, 12, colour), text(x + 17, 48, label)]
+        x += 40 + 7 * len(label)
     return "\n".join([*parts, *shapes, "</svg>"]) + "\n"
+
+
+def legend_of(systems: Iterable[str]) -> dict[str, str]:
+    return {SYSTEMS[name].label: COLOURS[name] for name in systems}
 
 
 def throughput(results: dict[str, clusters.Turns]) -> str:
@@ -47,7 +52,7 @@ def throughput(results: dict[str, clusters.Turns]) -> str:
             y += 16
         y += 16
     systems = [name for name in COLOURS if any(name in turns for turns in results.values())]
-    return picture("Commands a second, three nodes: median and quartiles", systems, y, shapes)
+    return picture("Commands a second, three nodes: median and quartiles", legend_of(systems), y, shapes)
 
 
 def processor_time(times: cpu.Times) -> str:
@@ -73,4 +78,5 @@ def processor_time(times: cpu.Times) -> str:
             ratio, y = column[name], TOP + 18 * row + 5 + 8 * place
             shapes.append(box(x(ratio.low), y - 1, x(ratio.high) - x(ratio.low), 2, COLOURS[peer]))
             shapes.append(f'<circle cx="{x(ratio.median):.1f}" cy="{y}" r="3.5" fill="{COLOURS[peer]}"/>')
-    return picture("Quorate's processor time divided by the peer's, one node: median and quartiles", list(columns), bottom + 28, shapes)
+    title = "Quorate's processor time divided by the peer's, one node: median and quartiles"
+    return picture(title, legend_of(columns), bottom + 28, shapes)

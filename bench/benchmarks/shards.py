@@ -1,0 +1,238 @@
+"""Measures how shards divide a node's work, and how long clients pause while slots move.
+
+  bench/run shards            1, 2, 4 and 8 shards: some minutes; needs 10 GiB of memory and 20 GiB of disk
+  bench/run shards --keys N   another number of keys; more keys shrink the share of a node's fixed memory
+  bench/run shards --smoke    seconds
+
+All but the last rewrite the figures of docs/operating/shards.md, and their plot.
+QUORATE and QUORATE_LOAD name programs that are built already.
+"""
+
+import argparse
+import contextlib
+import dataclasses
+import shutil
+import tempfile
+import threading
+import time
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any
+
+from comparison import machine, pages, plots, report, works
+from comparison.ratios import figure
+from comparison.systems import Quorate, info
+from nodes import Failure, request, serve_command, wait_until
+
+PAGE, PLOT = machine.ROOT / "docs/operating/shards.md", machine.ROOT / "docs/reference/bench/shards.svg"
+KEYS, VALUE_BYTES = 2_000_000, 512
+# The connections to each shard, and the pipeline of each.
+CONNECTIONS, PIPELINE = 8, 128
+# The busiest of N shards should need at most this many N-ths of one shard's resources.
+TARGET = 1.3
+RESOURCES = {"processor time": "#0072b2", "bytes written to disk": "#e69f00", "memory": "#009e73"}
+# The use of each resource by the node that uses most of it, in seconds or bytes, for each number of shards.
+Uses = dict[int, tuple[float, ...]]
+
+
+@dataclasses.dataclass(frozen=True)
+class Extent:
+    keys: int
+    shard_counts: tuple[int, ...]
+    # The keys before the move, and the length of one run of the load generator during it.
+    move_keys: int
+    turn_seconds: float
+
+
+class Shard(Quorate):
+    def __init__(self, folder: Path, first: "Shard | None") -> None:
+        super().__init__(folder)
+        self.direct_ports = machine.free_ports(len(self.ports))
+        self.flags = ["--shard-of", f"127.0.0.1:{first.peer_ports[0]}"] if first else []
+
+    def start(self) -> None:
+        for node, (port, direct_port) in enumerate(zip(self.ports, self.direct_ports, strict=True), 1):
+            # All nodes share one disk, whose stalls must not look like a lost quorum.
+            flags = ["--direct-bind", f"127.0.0.1:{direct_port}", "--request-timeout", "60s", *self.flags]
+            self.spawn(*serve_command(self.program, node, port, self.peer_ports, self.folder / f"node-{node}", *flags))
+
+    def serves(self, address: str) -> bool:
+        return int(address.rpartition(":")[2]) in self.ports + self.direct_ports
+
+
+class Cluster:
+    def __init__(self, shards: list[Shard], generator: Path) -> None:
+        self.shards, self.generator = shards, generator
+
+    def add(self, count: int) -> None:
+        """Enrols the shards up to number `count`, and waits until no slot has to move."""
+        port = self.shards[0].ports[0]
+        for shard in self.shards[1:count]:
+            reply = request(port, "QUORATE", "SHARD", "ADD", f"127.0.0.1:{shard.peer_ports[0]}", seconds=60)
+            if not reply.startswith(":"):
+                raise Failure(f"a shard was not added: {reply}")
+
+        def is_resting() -> bool:
+            status = info(port, "status")
+            has_slots = all("slots=," not in status.get(f"shard_{number}", "slots=,") for number in range(1, count + 1))
+            return count == 1 or (has_slots and status.get("shards_resting") == "1")
+
+        wait_until("the moves to end", is_resting, seconds=300)
+
+    def load(self, keys: int, *flags: object) -> dict[str, Any]:
+        outcome = works.generate(
+            self.generator, "--cluster", "--target", self.shards[0].leader, "--keys", keys, "--value-bytes", VALUE_BYTES,
+            "--connections", CONNECTIONS, "--pipeline", PIPELINE, "--patience", 60, *flags,
+        )  # fmt: skip
+        if outcome["errors"] or outcome["unanswered"]:
+            raise Failure(f"a write has failed: {outcome['first_error'] or 'it got no reply'}")
+        return outcome
+
+    def wait_until_idle(self) -> None:
+        for shard in self.shards:
+            shard.wait_until_saved()
+
+    def pids(self) -> list[int]:
+        return [process.pid for shard in self.shards for process in shard.processes]
+
+
+@contextlib.contextmanager
+def started(shard_count: int, folder: str, generator: Path) -> Iterator[Cluster]:
+    """Runs the nodes of some shards. Only the first has slots."""
+    with tempfile.TemporaryDirectory(dir=folder) as own, contextlib.ExitStack() as stack:
+        shards: list[Shard] = []
+        for number in range(1, shard_count + 1):
+            shards.append(stack.enter_context(Shard(Path(own) / f"shard-{number}", shards[0] if shards else None)))
+        yield Cluster(shards, generator)
+
+
+def written_bytes(pid: int) -> int:
+    """Returns the bytes that a node has written to files. Its main thread is the reactor, which writes to sockets."""
+
+    def of(task: Path) -> int:
+        return int((task / "io").read_text().partition("wchar:")[2].split()[0])
+
+    process = Path(f"/proc/{pid}")
+    return of(process) - of(process / "task" / str(pid))
+
+
+def measure_use(cluster: Cluster, keys: int) -> tuple[float, ...]:
+    cluster.add(len(cluster.shards))
+    for shard in cluster.shards:
+        shard.wait_until_quiet()
+    before = {pid: (machine.cpu_seconds(pid), written_bytes(pid)) for pid in cluster.pids()}
+    cluster.load(keys, "--fill")
+    cluster.wait_until_idle()
+    nodes = [
+        (machine.cpu_seconds(pid) - seconds, written_bytes(pid) - written, machine.resident_bytes(pid))
+        for pid, (seconds, written) in before.items()
+    ]
+    return tuple(max(column) for column in zip(*nodes, strict=True))
+
+
+def measure_move(cluster: Cluster, extent: Extent) -> list[str]:
+    """Adds the second shard under full load. Returns the paragraph about it."""
+    source, target = cluster.shards
+    keys, timed = extent.move_keys, ("--warm-up", 0, "--duration", extent.turn_seconds)
+    cluster.load(keys, "--fill")
+    cluster.wait_until_idle()
+    calm = [cluster.load(keys, *timed, "--seed", seed) for seed in range(3)]
+    turns: list[dict[str, Any]] = []
+    has_ended = threading.Event()
+
+    def keep_loading() -> None:
+        while not turns or not has_ended.is_set():
+            turns.append(cluster.load(keys, *timed, "--seed", 3 + len(turns)))
+
+    with ThreadPoolExecutor(1) as pool:
+        loading, began = pool.submit(keep_loading), time.monotonic()
+        try:
+            cluster.add(2)
+        finally:
+            has_ended.set()
+        seconds = time.monotonic() - began
+        loading.result()
+    moved = int(request(target.ports[0], "DBSIZE")[1:])
+
+    def longest(outcomes: list[dict[str, Any]], shard: Shard) -> str:
+        latencies = (us for it in outcomes for address, us in it["longest_us"].items() if shard.serves(address))
+        return report.milliseconds(max(latencies, default=0))
+
+    def rate(outcomes: list[dict[str, Any]]) -> str:
+        return report.number(round(sum(it["throughput"] for it in outcomes) / len(outcomes), -3))
+
+    return report.paragraph(
+        f"A second shard joined one with {keys:,} keys, while the same connections overwrote random keys as fast as they could. "
+        f"It took {moved:,} keys in {figure(seconds)} s, at {rate(turns)} writes a second; before, there were {rate(calm)}. "
+        f"The slowest write took {longest(turns, target)} ms in the slots that moved, and {longest(turns, source)} ms in the others. "
+        f"Before the move, it took {longest(calm, source)} ms."
+    )
+
+
+def shares(uses: Uses, count: int) -> list[float]:
+    return [own / whole for own, whole in zip(uses[count], uses[1], strict=True)]
+
+
+def table(uses: Uses) -> list[str]:
+    def row(count: int) -> list[str]:
+        seconds, written, resident = uses[count]
+        amounts = [f"{figure(seconds)} s", f"{report.number(written / 2**20)} MiB", f"{report.number(resident / 2**20)} MiB"]
+        if count == 1:
+            return ["1", *amounts, ""]
+        cells = [f"{amount} ({share:.1%})" for amount, share in zip(amounts, shares(uses, count), strict=True)]
+        return [cell.replace("%", " %") for cell in [str(count), *cells, f"{TARGET / count:.1%}"]]
+
+    return report.table(["shards", *RESOURCES, f"target: {TARGET}/N"], [row(count) for count in uses])
+
+
+def plot(uses: Uses) -> str:
+    """Draws a group of bars for each number of shards, with a line at its target."""
+    shapes, y = [], plots.TOP
+    for count in uses:
+        height = 16 * len(RESOURCES)
+        shapes.append(plots.text(plots.LEFT - 10, y + height / 2 + 4, f"{count} shard{'s' * (count > 1)}", "end"))
+        label_at = max(*shares(uses, count), TARGET / count if count > 1 else 0)
+        for colour, share in zip(RESOURCES.values(), shares(uses, count), strict=True):
+            shapes.append(plots.box(plots.LEFT, y, share * plots.AREA, 14, colour))
+            shapes.append(plots.text(plots.LEFT + label_at * plots.AREA + 8, y + 11, f"{share * 100:.1f} %"))
+            y += 16
+        if count > 1:
+            shapes.append(plots.box(plots.LEFT + TARGET / count * plots.AREA, y - height - 4, 2, height + 6, "#222"))
+        y += 16
+    legend = RESOURCES | {f"target: {TARGET}/N": "#222"}
+    return plots.picture("The busiest node under the same load, as a share of one shard's", legend, y, shapes)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--smoke", action="store_true")
+    parser.add_argument("--keys", type=int, default=KEYS)
+    parser.add_argument("--dir", help="a directory on a disk, for the data")
+    options = parser.parse_args()
+    extent = Extent(5_000, (1, 2), 5_000, 0.2) if options.smoke else Extent(options.keys, (1, 2, 4, 8), max(options.keys // 4, 1), 2)
+    Quorate.program, generator = machine.build(False)
+    folder = machine.work_folder(options.dir)
+    uses: Uses = {}
+    command = "bench/run shards" + (f" --keys {extent.keys}" if extent.keys != KEYS else "")
+    try:
+        origin = report.origin(machine.describe(folder, [], Quorate.program), command)
+        machine.say("a move under load")
+        with started(2, folder, generator) as cluster:
+            move = measure_move(cluster, extent)
+        for count in extent.shard_counts:
+            machine.say(f"shards: {count}")
+            with started(count, folder, generator) as cluster:
+                uses[count] = measure_use(cluster, extent.keys)
+    finally:
+        shutil.rmtree(folder, ignore_errors=True)
+    method = (
+        f"Each shard had three nodes, all on that machine. {CONNECTIONS} connections to each shard wrote {extent.keys:,} keys with values "
+        f"of {VALUE_BYTES} bytes, in pipelines of {PIPELINE}. A figure is that of the busiest node; memory is its resident set at the end."
+    )
+    parts = {"shards": [*report.paragraph(" ".join([*origin[:-1], method])), *table(uses)], "move": move[:-1]}
+    print(*parts["shards"], "", *parts["move"], sep="\n")
+    picture = plot(uses)
+    if not options.smoke:
+        pages.replace_parts(PAGE, parts)
+        PLOT.write_text(picture)
