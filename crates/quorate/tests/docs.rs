@@ -228,7 +228,11 @@ fn every_command_that_the_manual_shows_runs() {
     let mut pages = vec!["README.md".to_owned()];
     pages.extend(files("docs"));
     // These pages start their own clusters.
-    const ALONE: [&str; 2] = ["docs/operating/archive.md", "docs/operating/cluster.md"];
+    const ALONE: [&str; 3] = [
+        "docs/operating/archive.md",
+        "docs/operating/cluster.md",
+        "docs/operating/shards.md",
+    ];
     // `tests/apps/run --switch` runs that page.
     const SWITCHING: &str = "docs/starting/switching.md";
     assert!(read(".ci/run").contains("tests/apps/run --switch"));
@@ -355,7 +359,7 @@ impl Terminal<'_> {
             _ if self.redis.is_none() && (shown.contains("import") || shown.contains("6379")) => {
                 harness::skip(&format!("Redis is not installed: {shown}"));
             }
-            ["quorate", "dev"] => {
+            ["quorate", "dev"] | ["quorate", "dev", "--shards", "2"] => {
                 let mut dev = self.start(&format!("{command} --port {}", self.base_port));
                 dev.0.wait_for("Ctrl-C stops");
                 self.servers.push((command, dev));
@@ -467,7 +471,7 @@ impl Terminal<'_> {
     }
 }
 
-/// Returns the first of five free ports. The ports 1,000 and 2,000 above them are free too.
+/// Returns the first of six free ports. The ports 1,000 and 2,000 above them are free too.
 ///
 /// All lie below the ephemeral range, where closed connections hold their ports for a minute.
 fn free_ports() -> u16 {
@@ -476,8 +480,8 @@ fn free_ports() -> u16 {
     let is_free = |port| TcpListener::bind(("127.0.0.1", port)).is_ok();
     (begin..PORTS.end)
         .chain(PORTS.start..begin)
-        .step_by(5)
-        .find(|base| (0..5).all(|node| (0..3).all(|above| is_free(base + node + above * 1000))))
+        .step_by(6)
+        .find(|base| (0..6).all(|node| (0..3).all(|above| is_free(base + node + above * 1000))))
         .expect("free ports")
 }
 
