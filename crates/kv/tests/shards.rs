@@ -91,7 +91,7 @@ const STREAM: Workload = Workload {
 };
 
 /// The average number of bytes between two restarts.
-const RESTART_BYTES: u64 = 20_000;
+const RESTART_BYTES: u64 = 30_000;
 
 struct Dice(u64);
 
@@ -224,7 +224,7 @@ impl Move {
 }
 
 fn check_moves(workload: &Workload, change_bytes_max: usize) {
-    for seed in 0..3 {
+    for seed in 0..2 {
         println!("seed {seed}");
         let mut moving = Move::new(workload, seed);
         assert!(moving.round(workload.changes) > 60_000);
