@@ -116,17 +116,33 @@ impl Replay {
         }
         group.machine = snapshot.machine.with_commands(commands);
         Ok(Replay {
-            group,
             point,
             meta: snapshot.meta,
             snapshot_bytes: snapshot.bytes,
+            received,
+            ..Replay::of(group)
+        })
+    }
+
+    /// Begins before the first entry of a log. The simulator follows a shard's state that way.
+    pub fn from_start(commands: &'static CommandTable) -> Replay {
+        Replay::of(idle_group(commands))
+    }
+
+    fn of(group: Group) -> Replay {
+        let meta = SnapshotMeta::default();
+        Replay {
+            group,
+            point: Point::Latest,
+            received: position(&meta),
+            meta,
+            snapshot_bytes: 0,
             paused: None,
             unapplied: Unapplied::default(),
-            received,
             has_log_ended: false,
             hashes: BTreeSet::new(),
             checks: CheckCounts::default(),
-        })
+        }
     }
 
     /// Advances until the replay is done, and takes only the segments that it needs.
@@ -218,6 +234,10 @@ impl Replay {
             machine: self.group.machine,
             bytes: self.snapshot_bytes,
         }
+    }
+
+    pub fn store(&self) -> &kv::Store {
+        self.group.store()
     }
 
     /// Returns the last entry that is fully applied.
