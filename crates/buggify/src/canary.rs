@@ -280,6 +280,55 @@ canaries! {
     RestoreCutsLate = 82;
     /// A restore applies the entries of a segment that its snapshot already has.
     OverlapReplayedAgain = 82;
+    /// An abort counts although the range has departed.
+    AbortAfterDepart = 83;
+    /// A target drops a range that is due, because its source has been silent for a while.
+    DueRangeDropped = 83;
+    /// A source drops its departed keys as soon as it has sent the last piece.
+    FinishBeforeOpen = 83;
+    /// A restored shard serves the slots that it remembers, without waiting for its grant.
+    ClosedShardOpensItself = 83;
+    /// A round of a move sends no deletions.
+    RoundMissesDeletion = 84;
+    /// A round of a move misses the changes that keep a key's version.
+    RoundMissesHiddenChange = 84;
+    /// A target takes a late piece of an earlier attempt.
+    OldPieceCounts = 84;
+    /// A key loses its expiry when its range opens.
+    ArrivalLosesExpiry = 84;
+    /// A target opens a range before its log has reached the time of the departure.
+    OpenIgnoresTime = 85;
+    /// A source drops its departed keys before its log has reached the time of their opening.
+    FinishIgnoresTime = 85;
+    /// Only the arrival of a read checks that its shard serves the slot.
+    ReadRoutedOnArrival = 86;
+    /// Only the arrival of a write checks that its shard serves the slot.
+    WriteRoutedOnArrival = 86;
+    /// A watch on an absent key survives a move and a move back.
+    WatchSurvivesMove = 86;
+    /// DBSIZE counts the keys that are arriving or have departed.
+    TransitKeysCounted = 86;
+    /// A departure does not return the elements that were set aside for waiting clients.
+    DepartKeepsParcel = 87;
+    /// Clients go on waiting for a key whose slot has departed.
+    DepartKeepsWaits = 87;
+    /// An element that returns after its slot has departed is not passed on.
+    LateReturnStaysBehind = 87;
+    /// A shard applies a notice again if it arrives again.
+    NoticeAppliedTwice = 87;
+    /// A node that gets no answer skips some messages of the other shard.
+    ListenerResumesLate = 88;
+    /// A change of users is answered before all shards have it.
+    UsersAnsweredEarly = 88;
+    /// A new leader does not resume a move whose range has departed.
+    DepartedMoveNotResumed = 89;
+}
+
+impl Canary {
+    /// Returns true if it shows only in a cluster with several shards.
+    pub fn needs_shards(self) -> bool {
+        (83..=89).contains(&self.row())
+    }
 }
 
 #[cfg(test)]

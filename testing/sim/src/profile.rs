@@ -27,6 +27,8 @@ pub enum Profile {
     Feeds,
     /// An archive in every run, with the faults of its store, the network, processes and members.
     Archive,
+    /// Several shards that come and go, with faults of their links, networks, processes and disks.
+    Shards,
 }
 
 impl Profile {
@@ -42,6 +44,7 @@ impl Profile {
         Profile::Client,
         Profile::Feeds,
         Profile::Archive,
+        Profile::Shards,
     ];
 
     /// Its name on a command line.
@@ -57,6 +60,15 @@ impl Profile {
             Profile::Client => "client",
             Profile::Feeds => "feeds",
             Profile::Archive => "archive",
+            Profile::Shards => "shards",
+        }
+    }
+
+    /// Returns the default duration of a run. A second of shards holds many moves.
+    pub fn duration_us(self) -> u64 {
+        match self {
+            Profile::Shards => 10_000_000,
+            _ => 120_000_000,
         }
     }
 
@@ -73,7 +85,7 @@ impl Profile {
         let is_client = (F::ClientDisconnect..=F::Burst).contains(&class);
         let is_members = class.is_of_members();
         match self {
-            Profile::Default | Profile::Feeds => true,
+            Profile::Default | Profile::Feeds => !class.is_of_shards(),
             // No removal of members is known to be safe if any number of disks may be lost.
             Profile::Ruin => (!is_members && class <= F::DeadPromoted) || class.is_of_store(),
             Profile::Calm => false,
@@ -85,6 +97,12 @@ impl Profile {
             Profile::Archive => {
                 let is_other = matches!(class, F::DiskFull | F::ClockJump | F::Buggify);
                 class.is_of_store() || is_network || is_process || is_members || is_other
+            }
+            // Clocks that jump would stop all moves, as they should.
+            Profile::Shards => {
+                let is_failing_disk = (F::SlowDisk..=F::DiskFull).contains(&class);
+                let is_other = matches!(class, F::SlowReader | F::Buggify);
+                class.is_of_shards() || is_network || is_process || is_failing_disk || is_other
             }
         }
     }

@@ -31,16 +31,13 @@ pub struct RunOptions {
 }
 
 impl RunOptions {
-    /// The default duration of a run.
-    pub const DURATION_US: u64 = 120_000_000;
-
     /// A plain run of a seed.
     pub fn new(seed: u64, profile: Profile) -> RunOptions {
         RunOptions {
             seed,
             profile,
             canary: None,
-            duration_us: RunOptions::DURATION_US,
+            duration_us: profile.duration_us(),
             only: None,
             record: false,
             trace: false,
@@ -84,6 +81,8 @@ pub struct RunReport {
     pub feeds: FeedCounts,
     /// The work of the archive.
     pub archive: ArchiveCounts,
+    /// The moves between shards.
+    pub shards: ShardCounts,
     /// The failure, if any.
     pub failure: Option<Failure>,
     /// The choices that were not benign, if they were recorded.
@@ -168,6 +167,35 @@ impl ArchiveCounts {
         self.restores += other.restores;
         self.replayed += other.replayed;
         self.idle += other.idle;
+    }
+}
+
+/// The moves between shards.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ShardCounts {
+    /// Ranges that a target has opened.
+    pub moves: u64,
+    /// Moves that ended before their range departed.
+    pub aborted: u64,
+    /// Attempts that began after their range had departed.
+    pub resumed: u64,
+    /// Keys and hash fields that were compared at a hand-over.
+    pub items: u64,
+    /// Returned elements that had to follow their slot.
+    pub notices: u64,
+    /// `MOVED` replies.
+    pub redirects: u64,
+}
+
+impl ShardCounts {
+    /// Adds those of another run.
+    pub fn merge(&mut self, other: ShardCounts) {
+        self.moves += other.moves;
+        self.aborted += other.aborted;
+        self.resumed += other.resumed;
+        self.items += other.items;
+        self.notices += other.notices;
+        self.redirects += other.redirects;
     }
 }
 
@@ -349,6 +377,28 @@ fault_classes! {
     StoreLate = "store's requests late";
     /// Another cluster writes to the archive's address.
     StoreShared = "store shared";
+    /// A message between shards is lost.
+    ShardMessageLost = "shard message lost";
+    /// A message between shards arrives twice, the second time perhaps much later.
+    ShardMessageDoubled = "shard message doubled";
+    /// A message between shards is overtaken by later ones.
+    ShardMessageLate = "shard message late";
+    /// The links between two shards are cut, or hold everything back for a while.
+    ShardsCut = "shards cut apart";
+    /// All clocks of a shard are ahead.
+    ShardSkewed = "shard skewed";
+    /// The leader of a move's source or target fails just after a step.
+    StruckInMove = "leader fails in a move";
+    /// All nodes of a shard are down for a while.
+    ShardDown = "shard down";
+    /// An operator adds a shard.
+    ShardAdded = "shard added";
+    /// An operator removes a shard.
+    ShardRemoved = "shard removed";
+    /// A shard is lost, and an empty one takes its place.
+    ShardLost = "shard lost";
+    /// A shard is lost, and an earlier state of it takes its place.
+    ShardRestored = "shard restored";
 }
 
 /// How often each class of faults was injected.
@@ -370,6 +420,11 @@ impl FaultClass {
     /// Returns true if it strikes the archive's store.
     pub fn is_of_store(self) -> bool {
         (FaultClass::StoreSlow..=FaultClass::StoreShared).contains(&self)
+    }
+
+    /// Returns true if it needs several shards.
+    pub fn is_of_shards(self) -> bool {
+        (FaultClass::ShardMessageLost..=FaultClass::ShardRestored).contains(&self)
     }
 }
 

@@ -11,7 +11,8 @@ use siphasher::sip::SipHasher13;
 
 use crate::judges::Violation;
 use crate::report::{
-    ArchiveCounts, Failure, FaultClass, FaultCounts, FeedCounts, LimitCounts, RunOptions, RunReport,
+    ArchiveCounts, Failure, FaultClass, FaultCounts, FeedCounts, LimitCounts, RunOptions,
+    RunReport, ShardCounts,
 };
 
 /// The property that two runs of a seed agree.
@@ -63,6 +64,8 @@ pub struct Totals {
     pub feeds: FeedCounts,
     /// The work of the archive.
     pub archive: ArchiveCounts,
+    /// The moves between shards.
+    pub shards: ShardCounts,
     /// Partitions of histories whose check was given up.
     pub inconclusive: u64,
     /// Faults injected.
@@ -296,6 +299,7 @@ impl Summary {
         totals.limits.merge(report.limits);
         totals.feeds.merge(report.feeds);
         totals.archive.merge(report.archive);
+        totals.shards.merge(report.shards);
         totals.inconclusive += report.inconclusive;
         totals.faults.merge(&report.faults);
         totals.busy += busy;

@@ -51,11 +51,13 @@ pub enum SiteKind {
     Snapshot = 15,
     /// The archive's options, audits and requests. Of: option, or node.
     Archive = 16,
+    /// The options of a run with shards. Of: option.
+    Shards = 17,
 }
 
 impl SiteKind {
     /// The number of kinds.
-    pub const COUNT: usize = 17;
+    pub const COUNT: usize = 18;
 }
 
 /// A site: a kind of decision, and the node, link, client or fault class it is about.
@@ -129,6 +131,13 @@ impl Tape {
             kept: Some(kept),
             ..Tape::record(seed)
         }
+    }
+
+    /// Returns the tape of one shard among several. Its choices have numbers of their own, so the shards
+    /// do not shift each other's. `number` is at least 1.
+    pub fn of_shard(mut self, number: u8) -> Tape {
+        self.counts.fill(u32::from(number) << 24);
+        self
     }
 
     /// The seed.

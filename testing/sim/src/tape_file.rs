@@ -52,6 +52,7 @@ const KINDS: &[(SiteKind, &str); SiteKind::COUNT] = &[
     (SiteKind::Clock, "clock"),
     (SiteKind::Snapshot, "snapshot"),
     (SiteKind::Archive, "archive"),
+    (SiteKind::Shards, "shards"),
 ];
 
 /// A tape file's content.

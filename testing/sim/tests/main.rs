@@ -7,3 +7,4 @@ mod feeds;
 mod healing;
 mod limits;
 mod members;
+mod shards;

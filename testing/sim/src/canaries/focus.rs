@@ -28,6 +28,34 @@ const OVERFULL_HOLDS: &[Condition] = &[
     Without(F::Buggify),
 ];
 
+/// Runs with shards in which nothing holds the moves up, so there are many.
+const STEADY_MOVES: &[Condition] = &[
+    CalmShards,
+    Without(F::StruckInMove),
+    Without(F::ShardsCut),
+    Without(F::ShardDown),
+    Without(F::ShardLost),
+    Without(F::ShardRestored),
+    Without(F::ShardSkewed),
+];
+
+/// Runs with shards whose leaders often fail in a move.
+const STRUCK_MOVES: &[Condition] = &[
+    CalmShards,
+    With(F::StruckInMove),
+    Without(F::ShardLost),
+    Without(F::ShardRestored),
+];
+
+/// Runs with many moves, in which messages between shards often arrive again.
+const DOUBLED_MESSAGES: &[Condition] = &[
+    CalmShards,
+    With(F::ShardMessageDoubled),
+    Without(F::ShardsCut),
+    Without(F::ShardLost),
+    Without(F::ShardRestored),
+];
+
 /// A selection of runs in which a mistake is likely to show.
 #[derive(Clone, Copy, Debug)]
 pub struct Focus {
@@ -243,7 +271,39 @@ impl Focus {
             Canary::RestoreCutsLate => {
                 Focus::new(20, &[Archive, Nodes(3), ShortLogs]).caught_by("archive_restore")
             }
-            _ => Focus::NONE,
+            _ => Focus::among_shards(canary),
+        }
+    }
+
+    fn among_shards(canary: Canary) -> Focus {
+        let (conditions, property): (&[Condition], _) = match canary {
+            Canary::AbortAfterDepart | Canary::DueRangeDropped => (STRUCK_MOVES, None),
+            Canary::FinishBeforeOpen => (&[CalmShards], Some("one owner")),
+            Canary::ClosedShardOpensItself => (&[With(F::ShardRestored)], Some("one owner")),
+            Canary::RoundMissesDeletion
+            | Canary::RoundMissesHiddenChange
+            | Canary::ArrivalLosesExpiry => (STEADY_MOVES, Some("hand-over")),
+            Canary::OldPieceCounts | Canary::NoticeAppliedTwice => (DOUBLED_MESSAGES, None),
+            Canary::OpenIgnoresTime | Canary::FinishIgnoresTime => {
+                (&[With(F::ShardSkewed)], Some("log time of a move"))
+            }
+            Canary::ReadRoutedOnArrival => (STEADY_MOVES, Some("linearizable")),
+            Canary::WriteRoutedOnArrival => (STEADY_MOVES, None),
+            Canary::WatchSurvivesMove => (STEADY_MOVES, Some("watch")),
+            Canary::TransitKeysCounted => (STEADY_MOVES, Some("whole keyspace")),
+            Canary::DepartKeepsParcel | Canary::LateReturnStaysBehind => {
+                (STEADY_MOVES, Some("queues"))
+            }
+            Canary::DepartKeepsWaits => (STEADY_MOVES, Some("liveness")),
+            Canary::ListenerResumesLate => (&[With(F::ShardMessageLost)], None),
+            Canary::UsersAnsweredEarly => (&[With(F::ShardsCut)], Some("users")),
+            Canary::DepartedMoveNotResumed => (STRUCK_MOVES, Some("liveness")),
+            _ => return Focus::NONE,
+        };
+        Focus {
+            conditions,
+            property,
+            ..Focus::NONE
         }
     }
 

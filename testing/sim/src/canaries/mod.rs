@@ -221,9 +221,9 @@ where
     } else {
         Focus::NONE
     };
-    let duration_us = focus.duration_us.min(plan.template.duration_us);
-    let is_suitable =
-        |seed: &u64| condition::all_hold(focus.conditions, *seed, plan.template.profile);
+    let template = template_for(canary, &plan.template);
+    let duration_us = focus.duration_us.min(template.duration_us);
+    let is_suitable = |seed: &u64| condition::all_hold(focus.conditions, *seed, template.profile);
     for seed in (first_seed..=u64::MAX).filter(is_suitable) {
         if hunt.seeds == plan.seeds_max || stop.load(Ordering::Relaxed) {
             break;
@@ -233,7 +233,7 @@ where
             seed,
             canary: Some(canary),
             duration_us,
-            ..plan.template.clone()
+            ..template.clone()
         };
         let report = runner::guarded(run, &options);
         hunt.simulated_us += report.simulated_us;
@@ -263,6 +263,18 @@ where
     }
     hunt.busy = began.elapsed();
     hunt
+}
+
+/// Returns the options of the runs for a canary. A mistake of sharding needs the profile with shards.
+fn template_for(canary: Canary, template: &RunOptions) -> RunOptions {
+    match canary.needs_shards() {
+        true => RunOptions {
+            profile: Profile::Shards,
+            duration_us: template.duration_us.min(Profile::Shards.duration_us()),
+            ..template.clone()
+        },
+        false => template.clone(),
+    }
 }
 
 #[cfg(test)]

@@ -44,8 +44,13 @@ pub fn line(canary: Canary, start: usize, hunt: &Hunt) -> String {
     let (row, name, seeds) = (canary.row(), canary.name(), hunt.seeds);
     let outcome = match &hunt.catch {
         Some(catch) => format!(
-            "seed {} (--duration {}) after {:.1} s: {}",
+            "seed {} ({}--duration {}) after {:.1} s: {}",
             catch.seed,
+            if canary.needs_shards() {
+                "--profile shards "
+            } else {
+                ""
+            },
             catch.duration_us as f64 / 1e6,
             catch.at_us as f64 / 1e6,
             catch.violation

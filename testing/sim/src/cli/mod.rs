@@ -157,7 +157,7 @@ pub(crate) fn replay_command(options: &RunOptions) -> String {
     if options.profile != Profile::Default {
         command += &format!(" --profile {}", options.profile.name());
     }
-    if options.duration_us != RunOptions::DURATION_US {
+    if options.duration_us != options.profile.duration_us() {
         command += &format!(" --duration {}", options.duration_us as f64 / 1e6);
     }
     if let Some(canary) = options.canary {

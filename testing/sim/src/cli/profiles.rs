@@ -54,5 +54,6 @@ fn summary(profile: Profile) -> &'static str {
         Profile::Client => "clients that leave, give up, burst; and crashes",
         Profile::Feeds => "the faults of default, and change feeds in every run",
         Profile::Archive => "an archive whose store fails; crashes, partitions and full disks",
+        Profile::Shards => "shards that come and go, while links, nodes and whole shards fail",
     }
 }

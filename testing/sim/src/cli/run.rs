@@ -42,9 +42,9 @@ pub(crate) struct RunArguments {
     /// The faults to inject; `profiles` lists the choices.
     #[arg(long, default_value = "default", value_parser = cli::profile)]
     profile: Profile,
-    /// Simulated seconds of each run.
-    #[arg(long, value_name = "SECONDS", default_value = "120", value_parser = cli::seconds_as_us)]
-    duration: u64,
+    /// Simulated seconds of each run [default: 120, or 10 with shards].
+    #[arg(long, value_name = "SECONDS", value_parser = cli::seconds_as_us)]
+    duration: Option<u64>,
     /// A known mistake to switch on; `profiles --canaries` lists them. Needs testing/sim/mistakes/run.
     #[arg(long, value_name = "NAME", value_parser = cli::canary)]
     canary: Option<Canary>,
@@ -122,7 +122,7 @@ fn plan(arguments: &RunArguments) -> Plan {
         keep_going: arguments.keep_going,
         template: RunOptions {
             canary: arguments.canary,
-            duration_us: arguments.duration,
+            duration_us: (arguments.duration).unwrap_or(arguments.profile.duration_us()),
             ..RunOptions::new(0, arguments.profile)
         },
         tell_every: Duration::from_secs(if stderr().is_terminal() { 1 } else { 10 }),
@@ -150,7 +150,7 @@ fn headline(arguments: &RunArguments, plan: &Plan) -> String {
         plan.first_seed,
         limit.map_or(String::new(), |limit| format!(", for {limit}")),
         arguments.profile.name(),
-        arguments.duration as f64 / 1e6,
+        plan.template.duration_us as f64 / 1e6,
         plan.jobs,
         commit_or_version()
     )

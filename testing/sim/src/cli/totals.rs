@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use sim::report::{ArchiveCounts, FaultClass, FaultCounts};
+use sim::report::{ArchiveCounts, FaultClass, FaultCounts, ShardCounts};
 use sim::runner::Totals;
 
 /// Formats the progress line.
@@ -74,6 +74,7 @@ pub(crate) fn table(totals: &Totals) -> String {
         ("feeds", feeds),
         ("archive", archive(&totals.archive)),
         ("restores", restores(&totals.archive)),
+        ("shards", shards(&totals.shards)),
         ("inconclusive", count(totals.inconclusive)),
         ("elections", count(totals.elections)),
         ("time", time(totals.wall)),
@@ -102,6 +103,18 @@ fn archive(counts: &ArchiveCounts) -> String {
 fn restores(counts: &ArchiveCounts) -> String {
     let (restores, replayed) = (count(counts.restores), count(counts.replayed));
     format!("{restores} compared, {replayed} entries replayed")
+}
+
+fn shards(counts: &ShardCounts) -> String {
+    format!(
+        "{} moves, {} aborted, {} resumed; {} items compared, {} notices, {} redirects",
+        count(counts.moves),
+        count(counts.aborted),
+        count(counts.resumed),
+        count(counts.items),
+        count(counts.notices),
+        count(counts.redirects)
+    )
 }
 
 /// Formats the fault counts in three columns, and lists the classes that never occurred.

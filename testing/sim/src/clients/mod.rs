@@ -36,7 +36,7 @@
 mod client;
 mod commands;
 mod connection;
-mod dice;
+pub(crate) mod dice;
 pub(crate) mod feeds;
 mod optimistic;
 pub mod replies;

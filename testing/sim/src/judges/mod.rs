@@ -24,6 +24,7 @@ pub mod queues;
 #[cfg(test)]
 pub(crate) mod samples;
 pub mod shadow;
+pub mod shards;
 pub mod witness;
 
 #[cfg(test)]

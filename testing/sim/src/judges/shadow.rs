@@ -93,6 +93,15 @@ pub struct NodeShadow {
 }
 
 impl Shadow {
+    /// Returns the shadow of a group that was restored from another's state after an entry.
+    pub fn after(ledger: &Ledger, last: LogIndex) -> Shadow {
+        let mut shadow = Shadow::default();
+        for entry in ledger.entries().iter().take(last.0 as usize) {
+            shadow.ledger.push(entry.clone());
+        }
+        shadow
+    }
+
     /// Takes in a fact.
     pub fn take(&mut self, fact: &Fact<'_>) {
         match *fact {

@@ -15,7 +15,7 @@ pub enum Condition {
     Nodes(usize),
     /// The members never change.
     FixedMembers,
-    /// The fault is enabled.
+    /// The fault is enabled. A fault of shards has its highest rate.
     With(FaultClass),
     /// The fault is disabled.
     Without(FaultClass),
@@ -57,10 +57,15 @@ pub enum Condition {
     Eviction,
     /// Clients create and follow change feeds.
     Feeds,
+    /// The run has shards, and these have no faults or rare paths of their own.
+    CalmShards,
 }
 
 /// Returns true if the run of this seed meets all conditions.
 pub fn all_hold(conditions: &[Condition], seed: u64, profile: Profile) -> bool {
+    if profile == Profile::Shards {
+        return crate::world::shards::all_hold(conditions, seed);
+    }
     // The world draws its options in the same order.
     let mut tape = Tape::new(seed);
     let swarm = Swarm::draw(profile, &mut tape);
@@ -97,5 +102,6 @@ pub fn all_hold(conditions: &[Condition], seed: u64, profile: Profile) -> bool {
         Condition::Maxmemory => workload.limits.memory,
         Condition::Eviction => workload.limits.evicts,
         Condition::Feeds => workload.feeds.followers > 0,
+        Condition::CalmShards => false,
     })
 }

@@ -48,7 +48,7 @@ impl Node {
             (Command::Join, _) => BTreeMap::new(),
             (_, true) if first > 1 => {
                 let first = (1..=first as u64).map(NodeId);
-                first.map(|id| (id, first_address(id))).collect()
+                first.map(|id| (id, first_address(self.host, id))).collect()
             }
             _ => BTreeMap::from([(node, self.peer_addr.clone())]),
         };
@@ -83,7 +83,7 @@ impl Node {
                 id: ClusterId(CLUSTER),
                 members: members.collect(),
                 ids_used_below: process.membership.ids_used_below,
-                client_addr: format!("127.0.0.1:{}", 7000 + self.id.0),
+                client_addr: self.client_addr(),
             }),
         })
     }

@@ -2,13 +2,14 @@
 //!
 //! Bytes arrive in order, after a delay. Bytes in flight are lost if the gateway's process dies.
 
-use replica::{ClientId, ClientInfo, Output, Witness};
+use replica::{ClientId, ClientInfo, ClientPort, Output, Witness};
 
 use crate::clients::Action;
 use crate::report::TraceKind;
 use crate::tape::{Site, SiteKind};
 use crate::world::World;
 use crate::world::queue::{Event, Replies};
+use crate::world::shards::Outside;
 
 /// A client's connection, or its absence.
 #[derive(Debug, Default)]
@@ -129,6 +130,10 @@ impl World {
         let now = self.nodes[node].clock.at(self.now_us);
         let info = ClientInfo {
             peer_addr: format!("127.0.0.1:{}", 20_000 + client),
+            port: match self.swarm.shard {
+                Some(_) if client.is_multiple_of(2) => ClientPort::Direct,
+                _ => ClientPort::Data,
+            },
             ..ClientInfo::default()
         };
         let life = self.nodes[node].life;
@@ -150,8 +155,10 @@ impl World {
     }
 
     pub(super) fn client_is_up(&mut self, client: usize, epoch: u32) {
-        if self.connections[client].epoch == epoch {
-            self.with_clients(|clients, scene| clients.connected(client, scene));
+        match self.swarm.shard {
+            _ if self.connections[client].epoch != epoch => {}
+            Some(_) => self.outside.push(Outside::Connected { client }),
+            None => self.with_clients(|clients, scene| clients.connected(client, scene)),
         }
     }
 
@@ -299,8 +306,16 @@ impl World {
         self.queue.push(at_us, Event::ClientGone { client, epoch });
     }
 
-    pub(super) fn client_hears(&mut self, client: usize, epoch: u32, reply: &Replies) {
-        if self.connections[client].epoch != epoch {
+    pub(super) fn client_hears(&mut self, client: usize, epoch: u32, reply: Replies) {
+        let is_read = self.connections[client].epoch == epoch;
+        if self.swarm.shard.is_some() {
+            let bytes = reply.bytes;
+            return self.outside.push(match is_read {
+                true => Outside::Replies { client, bytes },
+                false => Outside::Unread { bytes },
+            });
+        }
+        if !is_read {
             return;
         }
         self.with_clients(|clients, scene| {
@@ -330,7 +345,10 @@ impl World {
         self.connections[client].session = None;
         self.connections[client].backlog.clear();
         self.show_client(client, "cut off");
-        self.with_clients(|clients, scene| clients.disconnected(client, scene));
+        match self.swarm.shard {
+            Some(_) => self.outside.push(Outside::Disconnected { client }),
+            None => self.with_clients(|clients, scene| clients.disconnected(client, scene)),
+        }
     }
 
     /// The process of a node has ended: its clients find their connections reset.

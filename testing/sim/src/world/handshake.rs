@@ -35,7 +35,7 @@ impl Node {
             incarnation: process.run.incarnation,
             process: process.run.process,
             directory: process.run.directory,
-            client_addr: format!("127.0.0.1:{}", 7000 + self.id.0),
+            client_addr: self.client_addr(),
             sentinel_port: 0,
             direct_addr: String::new(),
             peer_addr: self.peer_addr.clone(),
@@ -179,7 +179,7 @@ impl World {
             };
             let info = PeerInfo {
                 client_addr: hello.client_addr,
-                direct_addr: String::new(),
+                direct_addr: self.nodes[peer].direct_addr(&self.swarm),
                 sentinel_port: hello.sentinel_port,
                 version: hello.version,
                 incarnation: hello.incarnation,

@@ -1,4 +1,4 @@
-//! The free memory of the nodes. They measure it only in runs with [`FaultClass::MemoryShort`].
+//! The free memory of the nodes. They measure it only in runs with [`FaultClass::MemoryShort`] or with shards.
 
 use replica::MemorySample;
 
@@ -39,7 +39,8 @@ impl World {
             resident_bytes: TOTAL_BYTES - free_bytes,
             reserve_bytes: Some(RESERVE_BYTES),
         };
-        self.swarm.is_on(FaultClass::MemoryShort).then_some(sample)
+        let measures = self.swarm.is_on(FaultClass::MemoryShort) || self.swarm.shard.is_some();
+        measures.then_some(sample)
     }
 
     /// Describes a node whose log does not say yet that all members have free memory again.

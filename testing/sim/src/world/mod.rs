@@ -25,6 +25,7 @@
 //! | `nemesis` | faults, and their ends |
 //! | `phases`, `stable_leader`, `order` | healing, and what must follow |
 //! | `watch` | facts for the judges, and the trace |
+//! | `shards` | several worlds as the shards of one cluster |
 
 mod archive;
 pub mod condition;
@@ -42,6 +43,7 @@ mod peers;
 mod phases;
 mod process;
 mod queue;
+mod shards;
 mod snapshots;
 mod stable_leader;
 mod swarm;
@@ -57,6 +59,7 @@ use crate::history::History;
 use crate::judges::outcomes::Outcomes;
 use crate::judges::witness::Excuses;
 use crate::judges::{Judges, Shadow, Violation};
+use crate::profile::Profile;
 use crate::report::{Failure, FaultClass, RunOptions, RunReport, TraceEvent};
 use crate::tape::{Site, SiteKind, Tape};
 use crate::world::archive::Archive;
@@ -66,6 +69,7 @@ use crate::world::network::Network;
 use crate::world::node::Node;
 use crate::world::operator::Operator;
 use crate::world::queue::{Event, Queue};
+use crate::world::shards::Outside;
 use crate::world::swarm::Swarm;
 use crate::world::transfers::Transfer;
 
@@ -86,6 +90,8 @@ struct World {
     clients: Clients,
     /// Indexed by client.
     connections: Vec<Connection>,
+    /// The work for the cluster, if this world is one of its shards.
+    outside: Vec<Outside>,
     history: History,
     shadow: Shadow,
     excuses: Excuses,
@@ -105,29 +111,49 @@ struct World {
 
 /// Runs a seed. Never panics: a panic of the code under test is a failure of the run.
 pub fn run(options: &RunOptions) -> RunReport {
-    let tape = match &options.only {
+    if options.profile == Profile::Shards {
+        return shards::run(options);
+    }
+    let mut tape = tape_of(options);
+    let swarm = Swarm::draw(options.profile, &mut tape);
+    let points = swarm.points.clone();
+    let mut world = World::new(options.clone(), swarm, tape);
+    let (outcome, decisions) = armed(options, &points, || world.live());
+    if let Err(violation) = outcome {
+        world.fail(violation);
+    }
+    world.finish(decisions)
+}
+
+fn tape_of(options: &RunOptions) -> Tape {
+    match &options.only {
         Some(kept) => Tape::only(options.seed, kept.clone()),
         None if options.record => Tape::record(options.seed),
         None => Tape::new(options.seed),
-    };
-    let mut world = World::new(options.clone(), tape);
+    }
+}
+
+/// Calls `live` with the run's canary and these points switched on. A panic becomes a violation.
+fn armed(
+    options: &RunOptions,
+    points: &[buggify::Point],
+    live: impl FnOnce(),
+) -> (Result<(), Violation>, Decisions) {
     let decisions = Arc::new(Mutex::new(Decisions::new(options)));
     let shared = Arc::clone(&decisions);
     let decide = Box::new(move |point: buggify::Point| {
         let mut decisions = shared.lock().unwrap_or_else(PoisonError::into_inner);
         decisions.fires(point)
     });
-    let armed = buggify::arm(options.canary, &world.swarm.points, decide);
-    let outcome = catch_unwind(AssertUnwindSafe(|| world.live()));
+    let armed = buggify::arm(options.canary, points, decide);
+    let outcome = catch_unwind(AssertUnwindSafe(live));
     drop(armed);
-    if let Err(panic) = outcome {
-        world.fail(Violation {
-            property: "panic",
-            detail: crate::panics::describe(panic.as_ref()),
-        });
-    }
+    let outcome = outcome.map_err(|panic| Violation {
+        property: "panic",
+        detail: crate::panics::describe(panic.as_ref()),
+    });
     let decisions = std::mem::take(&mut *decisions.lock().unwrap_or_else(PoisonError::into_inner));
-    world.finish(decisions)
+    (outcome, decisions)
 }
 
 /// Decides which `buggify` points fire. Production code asks without access to the world, so this
@@ -140,13 +166,8 @@ struct Decisions {
 
 impl Decisions {
     fn new(options: &RunOptions) -> Decisions {
-        let tape = match &options.only {
-            Some(kept) => Tape::only(options.seed, kept.clone()),
-            None if options.record => Tape::record(options.seed),
-            None => Tape::new(options.seed),
-        };
         Decisions {
-            tape: Some(tape),
+            tape: Some(tape_of(options)),
             fired: 0,
         }
     }
@@ -172,10 +193,9 @@ impl Decisions {
 }
 
 impl World {
-    fn new(options: RunOptions, mut tape: Tape) -> World {
-        let swarm = Swarm::draw(options.profile, &mut tape);
+    fn new(options: RunOptions, swarm: Swarm, mut tape: Tape) -> World {
         let nodes = (0..swarm.places)
-            .map(|index| Node::new(index, index < swarm.nodes, &mut tape))
+            .map(|index| Node::new(index, &swarm, &mut tape))
             .collect();
         let clients = Clients::new(options.profile, swarm.places, &mut tape);
         World {
@@ -194,9 +214,10 @@ impl World {
             swarm,
             options,
             tape,
-            queue: Queue::default(),
+            queue: Queue::new(),
             now_us: 0,
             step: 0,
+            outside: Vec::new(),
             history: History::default(),
             shadow: Shadow::default(),
             excuses: Excuses::default(),
@@ -214,16 +235,18 @@ impl World {
     /// Runs all phases.
     fn live(&mut self) {
         self.begin();
+        self.with_clients(|clients, scene| clients.begin(scene));
         self.run_until(self.options.duration_us);
         if self.failure.is_none() {
             self.end_safely();
         }
     }
 
+    /// Starts the nodes and the nemesis.
     fn begin(&mut self) {
         self.show_begin();
         for node in 0..self.nodes.len() {
-            self.queue.push(0, Event::Start { node, life: 0 });
+            self.queue.push(self.now_us, Event::Start { node, life: 0 });
         }
         for one in 0..self.nodes.len() {
             for other in one + 1..self.nodes.len() {
@@ -231,9 +254,9 @@ impl World {
             }
         }
         self.set_initial_clocks();
-        self.queue.push(swarm::NEMESIS_PERIOD_US, Event::Nemesis);
+        self.queue
+            .push(self.now_us + swarm::NEMESIS_PERIOD_US, Event::Nemesis);
         self.audit_later();
-        self.with_clients(|clients, scene| clients.begin(scene));
     }
 
     /// Handles events until a time, or until a property breaks.
@@ -297,7 +320,7 @@ impl World {
                 client,
                 epoch,
                 reply,
-            } => self.client_hears(client, epoch, &reply),
+            } => self.client_hears(client, epoch, *reply),
             Event::ClientReads { client, epoch } => self.client_reads(client, epoch),
             Event::ClientGone { client, epoch } => self.client_is_gone(client, epoch),
             Event::ClientLeft {

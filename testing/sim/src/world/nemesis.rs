@@ -200,6 +200,17 @@ impl World {
             | F::StoreAnswerLost
             | F::StoreLate
             | F::StoreShared => self.inject_in_store(class),
+            F::ShardMessageLost
+            | F::ShardMessageDoubled
+            | F::ShardMessageLate
+            | F::ShardsCut
+            | F::ShardSkewed
+            | F::StruckInMove
+            | F::ShardDown
+            | F::ShardAdded
+            | F::ShardRemoved
+            | F::ShardLost
+            | F::ShardRestored => unreachable!("the cluster of shards injects {class:?}"),
             F::SlowReader => self.inject_slow_reader(),
             F::NodeAdded
             | F::LearnerAdded
@@ -326,7 +337,7 @@ impl World {
         order
     }
 
-    fn cut(&mut self, class: FaultClass, links: Vec<(usize, usize)>) {
+    pub(super) fn cut(&mut self, class: FaultClass, links: Vec<(usize, usize)>) {
         // Stacked cuts soon stop all progress, leaving nothing to test.
         if self.network.is_any_cut() && self.below(class, 4) < 3 {
             return;

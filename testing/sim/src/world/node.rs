@@ -79,6 +79,8 @@ pub(super) enum Down {
 
 pub(super) struct Node {
     pub(super) id: NodeId,
+    /// The last byte of its addresses. Each shard has its own.
+    pub(super) host: u8,
     pub(super) vfs: MemVfs,
     /// The last receipt, with the id of its directory. It outlives a kill, but not a power failure.
     pub(super) receipt: Option<(u64, Vec<u8>)>,
@@ -192,21 +194,22 @@ pub(super) enum StartFailure {
 }
 
 impl Node {
-    pub(super) fn new(index: usize, is_first: bool, tape: &mut Tape) -> Node {
+    pub(super) fn new(index: usize, swarm: &Swarm, tape: &mut Tape) -> Node {
         let seed = tape.below(Site::new(SiteKind::Seed, index), u64::MAX);
         Node {
             id: NodeId(index as u64 + 1),
+            host: swarm.host(),
             vfs: MemVfs::new(seed),
             receipt: None,
             clock: Clock::default(),
             process: None,
             life: 0,
-            down: if is_first {
+            down: if index < swarm.nodes {
                 Down::Restarts
             } else {
                 Down::NoMachine
             },
-            peer_addr: first_address(NodeId(index as u64 + 1)),
+            peer_addr: first_address(swarm.host(), NodeId(index as u64 + 1)),
             join_members: None,
             asking: None,
             wrong_directory: None,
@@ -381,7 +384,7 @@ impl Node {
             (None, Some(wrong_directory)) => wrong_directory.plan.founders.clone(),
             (None, None) => self.plan(Command::Usual, swarm.nodes).founders,
         };
-        Config {
+        let mut config = Config {
             group: GroupId(GROUP),
             incarnation,
             is_joined: self.join_members.is_some(),
@@ -402,13 +405,31 @@ impl Node {
             archive: swarm.archive.map(|archive| archive.config),
             clients_max: 100,
             output_bytes_max: 1 << 20,
-            client_addr: format!("127.0.0.1:{}", 7000 + self.id.0),
+            client_addr: self.client_addr(),
+            direct_addr: self.direct_addr(swarm),
             ..Config::new(
                 ClusterId(CLUSTER),
                 self.process_id(),
                 members,
-                [self.id.0 as u8; 16],
+                [self.id.0 as u8 + 4 * (self.host - 1); 16],
             )
+        };
+        if let Some(shard) = swarm.shard {
+            config.shard_limits = shard.limits;
+            config.shard_of = shard.first_host.map(|host| first_address(host, NodeId(1)));
+        }
+        config
+    }
+
+    pub(super) fn client_addr(&self) -> String {
+        format!("127.0.0.{}:{}", self.host, 7000 + self.id.0)
+    }
+
+    /// Returns the address of its direct port, which only the nodes of a shard have.
+    pub(super) fn direct_addr(&self, swarm: &Swarm) -> String {
+        match swarm.shard {
+            Some(_) => format!("127.0.0.{}:{}", self.host, 6000 + self.id.0),
+            None => String::new(),
         }
     }
 
@@ -450,8 +471,8 @@ impl Node {
 }
 
 /// Returns the peer address of a first member.
-pub(super) fn first_address(id: NodeId) -> String {
-    format!("127.0.0.1:{}", 8000 + id.0)
+pub(super) fn first_address(host: u8, id: NodeId) -> String {
+    format!("127.0.0.{host}:{}", 8000 + id.0)
 }
 
 fn refused(error: impl std::fmt::Display) -> StartFailure {

@@ -343,7 +343,7 @@ impl World {
     }
 
     /// Describes work still pending on a node although no client waits for it.
-    fn missing_quiet(&self, core: &[usize]) -> Option<String> {
+    pub(super) fn missing_quiet(&self, core: &[usize]) -> Option<String> {
         let processes = core
             .iter()
             .filter_map(|&node| self.nodes[node].process.as_ref());
@@ -353,7 +353,7 @@ impl World {
     }
 
     /// A node that was asked to stop does so first.
-    fn missing_calm(&self, core: &[usize]) -> Option<String> {
+    pub(super) fn missing_calm(&self, core: &[usize]) -> Option<String> {
         let is_stopping = |&node: &usize| {
             let process = self.nodes[node].process.as_ref();
             process.is_none_or(|process| process.stops_at_us.is_some())

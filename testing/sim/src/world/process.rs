@@ -318,6 +318,7 @@ impl World {
             return;
         };
         let requests = std::mem::take(&mut output.archive);
+        let links = std::mem::take(&mut output.links);
         process.output = output;
         if has_work && !process.turn_scheduled {
             process.turn_scheduled = true;
@@ -325,6 +326,7 @@ impl World {
         }
         self.schedule_deadline(node, life);
         self.stepped(node);
+        self.send_to_shards(node, links);
         for request in requests {
             self.send_to_store(node, request);
         }

@@ -99,43 +99,50 @@ pub(super) struct Replies {
 }
 
 #[derive(Debug)]
-struct Scheduled {
+struct Scheduled<E> {
     at_us: u64,
     /// Events at the same time happen in the order in which they were scheduled.
     order: u64,
-    event: Event,
+    event: E,
 }
 
-impl Ord for Scheduled {
-    fn cmp(&self, other: &Scheduled) -> Ordering {
+impl<E> Ord for Scheduled<E> {
+    fn cmp(&self, other: &Self) -> Ordering {
         (self.at_us, self.order).cmp(&(other.at_us, other.order))
     }
 }
 
-impl PartialOrd for Scheduled {
-    fn partial_cmp(&self, other: &Scheduled) -> Option<Ordering> {
+impl<E> PartialOrd for Scheduled<E> {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl PartialEq for Scheduled {
-    fn eq(&self, other: &Scheduled) -> bool {
+impl<E> PartialEq for Scheduled<E> {
+    fn eq(&self, other: &Self) -> bool {
         self.cmp(other) == Ordering::Equal
     }
 }
 
-impl Eq for Scheduled {}
+impl<E> Eq for Scheduled<E> {}
 
 /// Scheduled events, ordered by time.
-#[derive(Debug, Default)]
-pub(super) struct Queue {
-    heap: BinaryHeap<Reverse<Scheduled>>,
+#[derive(Debug)]
+pub(super) struct Queue<E = Event> {
+    heap: BinaryHeap<Reverse<Scheduled<E>>>,
     scheduled: u64,
 }
 
-impl Queue {
+impl<E> Queue<E> {
+    pub(super) fn new() -> Self {
+        Queue {
+            heap: BinaryHeap::new(),
+            scheduled: 0,
+        }
+    }
+
     /// Schedules an event.
-    pub(super) fn push(&mut self, at_us: u64, event: Event) {
+    pub(super) fn push(&mut self, at_us: u64, event: E) {
         self.scheduled += 1;
         self.heap.push(Reverse(Scheduled {
             at_us,
@@ -145,11 +152,16 @@ impl Queue {
     }
 
     /// Takes the next event, if it is due by `until_us`.
-    pub(super) fn pop(&mut self, until_us: u64) -> Option<(u64, Event)> {
+    pub(super) fn pop(&mut self, until_us: u64) -> Option<(u64, E)> {
         if self.heap.peek()?.0.at_us > until_us {
             return None;
         }
         let Reverse(next) = self.heap.pop()?;
         Some((next.at_us, next.event))
+    }
+
+    /// Returns the time of the next event.
+    pub(super) fn next_us(&self) -> Option<u64> {
+        Some(self.heap.peek()?.0.at_us)
     }
 }

@@ -9,6 +9,7 @@ use crate::report::FaultClass;
 use crate::tape::{Site, SiteKind, Tape};
 use crate::world::archive::ArchiveOptions;
 use crate::world::peers::Fate;
+use crate::world::shards::ShardOptions;
 
 /// The options of a run.
 #[derive(Clone, Debug)]
@@ -59,6 +60,8 @@ pub(super) struct Swarm {
     pub(super) restart_us: u64,
     /// `None` if the nodes have no archive.
     pub(super) archive: Option<ArchiveOptions>,
+    /// `None` if the world is a whole cluster.
+    pub(super) shard: Option<ShardOptions>,
     /// By fault class, how often it strikes, in a million per nemesis round; 0 is never.
     pub(super) rates: [u64; FaultClass::ALL.len()],
     /// The points of `buggify` that may fire.
@@ -125,6 +128,7 @@ impl Swarm {
             chunk_bytes: pick(27, &[64 << 10, 4_000, 500]) as usize,
             restart_us: pick(20, &[300_000, 20_000, 1_000_000, 4_000_000]),
             archive: None,
+            shard: None,
             rates: [0; FaultClass::ALL.len()],
             points: Vec::new(),
         };
@@ -136,7 +140,7 @@ impl Swarm {
                 let rounds = members_gap * pick(64 + index, &[0, 0, 4, 10, 30]);
                 swarm.rates[index] = 1_000_000_u64.checked_div(rounds).unwrap_or(0);
                 swarm.rates[index] *= u64::from(churns);
-            } else if profile.allows(class) && !class.is_of_store() {
+            } else if profile.allows(class) && !class.is_of_store() && !class.is_of_shards() {
                 // One in this many rounds of the nemesis; 0 is never.
                 let rounds = gap * pick(64 + index, &[0, 0, 0, 10, 30, 100, 300]);
                 swarm.rates[index] = 1_000_000_u64.checked_div(rounds).unwrap_or(0);
@@ -183,6 +187,11 @@ impl Swarm {
         }
         swarm.archive = ArchiveOptions::draw(profile, &mut swarm.rates, tape);
         swarm
+    }
+
+    /// Returns the last byte of the nodes' addresses.
+    pub(super) fn host(&self) -> u8 {
+        self.shard.map_or(1, |shard| shard.host)
     }
 
     /// Returns true if faults of a class are on in this run.

@@ -23,9 +23,16 @@ impl World {
             return;
         }
         self.shadow.take(fact);
-        if let Err(violation) = self.judges.see(fact, &self.shadow) {
+        if self.is_judged()
+            && let Err(violation) = self.judges.see(fact, &self.shadow)
+        {
             self.fail(violation);
         }
+    }
+
+    /// Returns true if the judges of single steps can follow this world.
+    pub(super) fn is_judged(&self) -> bool {
+        self.swarm.shard.is_none_or(|shard| !shard.is_restored)
     }
 
     pub(super) fn show_begin(&mut self) {

@@ -1,0 +1,126 @@
+//! Reads the keys of database 0 with the commands that clients have.
+//!
+//! A move encodes keys and compares digests by other means, so a mistake there cannot hide itself.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kv::{ReadEnv, ReadOutcome, Store, key_slot};
+use resp::{Encoder, Protocol, ReplyParser, Value};
+use shards::SlotRange;
+
+use crate::judges::shards::queues::is_queue;
+
+/// The keys of a range. A hash has one item for each field, because fields expire by themselves.
+#[derive(Debug, Default)]
+pub(super) struct Contents {
+    items: BTreeMap<(Vec<u8>, Vec<u8>), Item>,
+}
+
+#[derive(Debug, PartialEq)]
+struct Item {
+    value: Value,
+    /// The expiries of the key and of the field.
+    expiries_ms: [Option<u64>; 2],
+}
+
+impl Contents {
+    pub(super) fn read(store: &Store, range: SlotRange) -> Contents {
+        let mut items = BTreeMap::new();
+        for key in keys(store) {
+            // A departure changes queues: it returns the elements that were set aside for waiting clients.
+            if !range.contains(key_slot(&key)) || is_queue(&key) {
+                continue;
+            }
+            let key_ms = expiry_ms(&ask(store, &[b"PEXPIRETIME", &key]));
+            for (field, value, field_ms) in parts(store, &key) {
+                let expiries_ms = [key_ms, field_ms];
+                items.insert((key.clone(), field), Item { value, expiries_ms });
+            }
+        }
+        Contents { items }
+    }
+
+    /// Drops the items that have expired by a time, and those of some keys.
+    pub(super) fn leave_out(&mut self, time_ms: u64, keys: &BTreeSet<Vec<u8>>) {
+        self.items.retain(|(key, _), item| {
+            let mut expiries_ms = item.expiries_ms.iter().flatten();
+            !keys.contains(key) && expiries_ms.all(|at_ms| *at_ms > time_ms)
+        });
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.items.len()
+    }
+
+    /// Describes the first difference from a later state.
+    pub(super) fn difference(&self, later: &Contents) -> Option<String> {
+        let mut names = self.items.keys().chain(later.items.keys());
+        let name = names.find(|name| self.items.get(name) != later.items.get(name))?;
+        let [was, is] = [self, later].map(|it| it.items.get(name).map_or("absent".into(), text));
+        let (key, field) = (name.0.escape_ascii(), name.1.escape_ascii());
+        Some(format!("{key} {field} was {was}, and is {is}"))
+    }
+}
+
+fn text(item: &Item) -> String {
+    let mut bytes = Vec::new();
+    item.value.encode(&mut bytes, Protocol::Resp2);
+    let words = String::from_utf8_lossy(&bytes).replace("\r\n", " ");
+    format!("{words}(expiries {:?})", item.expiries_ms)
+}
+
+pub(super) fn keys(store: &Store) -> Vec<Vec<u8>> {
+    texts(&ask(store, &[b"KEYS", b"*"]))
+}
+
+/// Returns the fields of a hash with their values and expiries. Any other value is one nameless field.
+fn parts(store: &Store, key: &[u8]) -> Vec<(Vec<u8>, Value, Option<u64>)> {
+    let value = match ask(store, &[b"TYPE", key]).as_bytes().unwrap_or_default() {
+        b"hash" => {
+            let fields = texts(&ask(store, &[b"HKEYS", key])).into_iter();
+            let part = |field: Vec<u8>| {
+                let value = ask(store, &[b"HGET", key, &field]);
+                let times = ask(store, &[b"HPEXPIRETIME", key, b"FIELDS", b"1", &field]);
+                let field_ms = times.as_slice().and_then(|times| expiry_ms(times.first()?));
+                (field, value, field_ms)
+            };
+            return fields.map(part).collect();
+        }
+        b"set" => {
+            let mut members = texts(&ask(store, &[b"SMEMBERS", key]));
+            members.sort();
+            Value::Array(members.into_iter().map(Value::Bulk).collect())
+        }
+        b"string" => ask(store, &[b"GET", key]),
+        b"list" => ask(store, &[b"LRANGE", key, b"0", b"-1"]),
+        b"zset" => ask(store, &[b"ZRANGE", key, b"0", b"-1", b"WITHSCORES"]),
+        b"stream" => ask(store, &[b"XINFO", b"STREAM", key, b"FULL", b"COUNT", b"0"]),
+        _ => ask(store, &[b"JSON.GET", key]),
+    };
+    vec![(Vec::new(), value, None)]
+}
+
+fn ask(store: &Store, args: &[&[u8]]) -> Value {
+    let spec = kv::lookup_request(args).expect("the command exists");
+    let env = ReadEnv {
+        wall_ms: store.time_ms(),
+        seed: 0,
+    };
+    let mut bytes = Vec::new();
+    let mut out = Encoder::new(&mut bytes, Protocol::Resp2);
+    let outcome = store.read(spec, 0, args, &env, &mut out);
+    assert_eq!(outcome, ReadOutcome::Done, "{} of a judge", spec.name);
+    match ReplyParser::new().parse(&bytes) {
+        Ok(Some((value, _))) if value.as_error().is_none() => value,
+        _ => panic!("{} of a judge got {}", spec.name, bytes.escape_ascii()),
+    }
+}
+
+fn texts(value: &Value) -> Vec<Vec<u8>> {
+    let items = value.as_slice().unwrap_or_default().iter();
+    items.filter_map(Value::as_bytes).map(Vec::from).collect()
+}
+
+fn expiry_ms(value: &Value) -> Option<u64> {
+    value.as_integer()?.try_into().ok()
+}

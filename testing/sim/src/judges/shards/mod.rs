@@ -1,0 +1,54 @@
+//! The judges of a cluster with several shards.
+//!
+//! Each shard keeps the judges of a single cluster for its Raft and its replicas. The judges here compare
+//! the shards with each other, and the clients' replies with the shards. A *group* is one Raft group of
+//! the run, by its index. A shard that was replaced has had several.
+//!
+//! | module | property | when |
+//! |---|---|---|
+//! | `owners` | one owner, hand-over | every committed entry |
+//! | `keyspace` | whole keyspace, watch | end of the run |
+//! | `queues`, `deliveries`, `users` | the same names | end of the run |
+//! | `follower`, `contents` | none: they replay a shard's committed log, and read its keys | |
+
+mod contents;
+pub mod deliveries;
+mod follower;
+pub mod keyspace;
+mod owners;
+pub mod queues;
+pub mod users;
+
+use crate::history::{History, Operation, Outcome, Reply};
+use crate::judges::Violation;
+use crate::judges::evidence::describe;
+
+pub use self::owners::Owners;
+
+/// The node numbers that each group has in histories and traces.
+pub const NODES_PER_GROUP: usize = 3;
+
+/// Returns the group that an operation was sent to.
+fn group_of(operation: &Operation) -> usize {
+    (operation.node as usize - 1) / NODES_PER_GROUP
+}
+
+/// Returns the operations whose first command has this name, each with its number.
+fn named<'a>(history: &'a History, name: &'a str) -> impl Iterator<Item = (usize, &'a Operation)> {
+    let operations = history.operations.iter().enumerate();
+    operations.filter(move |(_, it)| it.commands[0][0] == name.as_bytes())
+}
+
+/// Returns the last reply of an operation that was executed without an error, and the time of that reply.
+fn success(operation: &Operation) -> Option<(&Reply, u64)> {
+    let Outcome::Done(replies) = &operation.outcome else {
+        return None;
+    };
+    let reply = replies.last().filter(|it| !matches!(it, Reply::Error(_)));
+    reply.zip(operation.completed_us)
+}
+
+fn broken(property: &'static str, what: &str, history: &History, op: usize) -> Violation {
+    let detail = format!("{what}: {}", describe(history, op));
+    Violation { property, detail }
+}

@@ -1,0 +1,98 @@
+//! No element of a queue vanishes or doubles, however its slot moves.
+//!
+//! Clients push each element once. They take those of a key `…q` with `BLPOP`, and move those of `…j` to `…k`
+//! with `BLMOVE`. At the end they read all three lists. Each element must then be in exactly one place. The
+//! exception is the manual's: a `BLPOP` whose node fails may lose its element.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::history::{History, Outcome};
+use crate::judges::Violation;
+use crate::judges::shards::{broken, named, success};
+
+const PROPERTY: &str = "queues";
+
+/// Returns true for the keys of blocking commands.
+pub(super) fn is_queue(key: &[u8]) -> bool {
+    matches!(key.last(), Some(b'q' | b'j' | b'k'))
+}
+
+/// Checks a history that ends with an `LRANGE` of each queue.
+///
+/// `unread` are the elements that nodes sent to clients that had left. `sheltered` are the pops of such
+/// clients whose nodes have not failed: they lose nothing, although their outcome is unknown.
+///
+/// # Errors
+/// If an element is in two places or in none, or if nobody has pushed it.
+pub fn check(
+    history: &History,
+    unread: &[Vec<u8>],
+    sheltered: &BTreeSet<usize>,
+) -> Result<(), Violation> {
+    let mut found: Vec<&[u8]> = unread.iter().map(Vec::as_slice).collect();
+    let mut excuses: BTreeMap<&[u8], usize> = BTreeMap::new();
+    for (op, operation) in named(history, "BLPOP") {
+        found.extend(success(operation).and_then(|(reply, _)| reply.texts().nth(1)));
+        if matches!(operation.outcome, Outcome::Unknown(_)) && !sheltered.contains(&op) {
+            *excuses.entry(&operation.commands[0][1]).or_default() += 1;
+        }
+    }
+    let reads = named(history, "LRANGE")
+        .filter_map(|(_, operation)| Some((&operation.commands[0][1], success(operation)?.0)));
+    let last_reads: BTreeMap<_, _> = reads.collect();
+    found.extend(last_reads.into_values().flat_map(|reply| reply.texts()));
+    // A client repeats a push only after MOVED, so the last one of each element counts.
+    let pushes = named(history, "RPUSH").map(|push| (&push.1.commands[0][2], push));
+    for (op, operation) in BTreeMap::from_iter(pushes).into_values() {
+        let (key, element) = (&operation.commands[0][1][..], &operation.commands[0][2][..]);
+        let before = found.len();
+        found.retain(|it| *it != element);
+        let excuses = excuses.entry(key).or_default();
+        let what = match (before - found.len(), &operation.outcome) {
+            (2.., _) => "the element has doubled",
+            (1, Outcome::Failed(_)) => "a refused push has taken effect",
+            (0, Outcome::Done(_)) if *excuses == 0 => "the element has vanished",
+            (0, Outcome::Done(_)) => {
+                *excuses -= 1;
+                continue;
+            }
+            _ => continue,
+        };
+        return Err(broken(PROPERTY, what, history, op));
+    }
+    found.first().map_or(Ok(()), |element| {
+        Err(Violation {
+            property: PROPERTY,
+            detail: format!("nobody has pushed {}", element.escape_ascii()),
+        })
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::judges::samples::history;
+
+    fn verdict(pop: &str, rest: &str, sheltered: &[usize]) -> Result<(), String> {
+        let lines = [
+            "1 1 2 RPUSH q a => 1".to_owned(),
+            format!("2 3 4 BLPOP q 0 => {pop}"),
+            format!("3 5 6 LRANGE q 0 -1 => {rest}"),
+        ];
+        let history = history(&lines.each_ref().map(String::as_str));
+        let checked = check(&history, &[], &sheltered.iter().copied().collect());
+        checked.map_err(|it| it.detail.split(':').take(1).collect())
+    }
+
+    #[test]
+    fn an_element_is_in_one_place_unless_a_node_has_failed() {
+        assert_eq!(verdict("[q a]", "[]", &[]), Ok(()));
+        assert_eq!(verdict("fail", "[a]", &[]), Ok(()));
+        assert_eq!(verdict("info", "[]", &[]), Ok(()));
+        let vanished = Err("the element has vanished".to_owned());
+        assert_eq!(verdict("info", "[]", &[1]), vanished);
+        assert_eq!(verdict("fail", "[]", &[]), vanished);
+        let doubled = Err("the element has doubled".to_owned());
+        assert_eq!(verdict("[q a]", "[a]", &[]), doubled);
+    }
+}

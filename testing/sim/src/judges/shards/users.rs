@@ -1,0 +1,52 @@
+//! A revoked password is refused on all shards once its change is answered.
+//!
+//! One client gives a user new passwords, each in the place of the last.
+
+use crate::history::History;
+use crate::judges::Violation;
+use crate::judges::shards::{broken, named, success};
+
+/// Checks the logins against the changes `ACL SETUSER … >password`.
+///
+/// # Errors
+/// If a login has succeeded with a password that was replaced before it began.
+pub fn check(history: &History) -> Result<(), Violation> {
+    let changes = named(history, "ACL").filter_map(|(_, operation)| {
+        let password = operation.commands[0].last()?.strip_prefix(b">")?;
+        Some((password, operation.invoked_us, success(operation)?.1))
+    });
+    // A change of unknown outcome may take effect at any later time, so only the answered ones count.
+    let changes: Vec<(&[u8], u64, u64)> = changes.collect();
+    for (op, login) in named(history, "AUTH").filter(|(_, it)| success(it).is_some()) {
+        let Some(&(.., set_us)) = changes.iter().find(|it| it.0 == login.commands[0][2]) else {
+            continue;
+        };
+        let revokes =
+            |&(_, from_us, to_us): &(_, u64, u64)| set_us <= from_us && to_us <= login.invoked_us;
+        if changes.iter().any(revokes) {
+            return Err(broken("users", "the password was revoked", history, op));
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::judges::samples::history;
+
+    #[test]
+    fn an_old_password_works_only_until_the_change_is_answered() {
+        let passes = |change, login| {
+            check(&history(&["1 1 2 ACL SETUSER u >a => OK", change, login])).is_ok()
+        };
+        let change = "1 3 6 ACL SETUSER u >b => OK";
+        assert!(passes(change, "2 5 8 AUTH u a => OK"));
+        assert!(passes(change, "2 7 8 AUTH u b => OK"));
+        assert!(passes(
+            "1 3 6 ACL SETUSER u >b => info",
+            "2 7 8 AUTH u a => OK"
+        ));
+        assert!(!passes(change, "2 7 8 AUTH u a => OK"));
+    }
+}

@@ -1,0 +1,360 @@
+//! Cluster clients. Each has one connection at a time, remembers the owners of slots, and follows `MOVED`.
+//!
+//! An *errand* is a pipeline for one slot. A redirected request has failed, and is sent again as a new
+//! operation. Clients have no timeouts, so a request that hangs is still open at the end of the run.
+
+use std::collections::VecDeque;
+
+use raft::NodeId;
+use resp::{ReplyBuffer, Value, encode_request};
+
+use crate::clients::{Action, PROPERTY};
+use crate::history::{Delivery, History, Outcome, Reply};
+use crate::judges::Violation;
+use crate::report::TraceKind;
+use crate::world::shards::Cluster;
+use crate::world::shards::group::Place;
+use crate::world::shards::requests::{Form, Request};
+use crate::world::watch::operation_text;
+
+/// The redirections after which a client gives an errand up.
+const HOPS_MAX: u32 = 4;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Role {
+    Worker,
+    /// Watches a key, and sends its transaction much later.
+    Watcher,
+    /// Waits for an element, however long it takes.
+    Consumer,
+    /// Asks for an element, and leaves at about the time of the reply.
+    Leaver,
+    Subscriber,
+    /// Changes a password, and tries the old one.
+    Administrator,
+    Operator,
+}
+
+#[derive(Debug)]
+pub(super) struct Client {
+    pub(super) role: Role,
+    pub(super) connection: Option<Connection>,
+    /// The node that it takes for the owner of each tag.
+    pub(super) owners: Vec<Place>,
+    /// The tag of its last errand.
+    pub(super) tag: Option<usize>,
+    /// True if a request of that errand got no result.
+    pub(super) has_failed: bool,
+    hops: u32,
+    /// The requests that wait for a connection, or for the replies behind them.
+    unsent: Vec<Request>,
+}
+
+#[derive(Debug)]
+pub(super) struct Connection {
+    pub(super) place: Place,
+    /// The number of the connection in the history.
+    pub(super) process: u32,
+    /// The value that it read behind its `WATCH`, and the time of that.
+    pub(super) watched: Option<(Reply, u64)>,
+    /// The life of the node's process.
+    life: u32,
+    is_up: bool,
+    buffer: ReplyBuffer,
+    /// Each unanswered request, with its operation and its number of replies.
+    open: VecDeque<(Request, usize, usize)>,
+    /// The replies to the first of them so far.
+    replies: Vec<Value>,
+}
+
+/// All that the clients have seen.
+#[derive(Debug, Default)]
+pub(super) struct Records {
+    /// The operations that must be linearizable, and all others.
+    pub(super) modelled: History,
+    pub(super) others: History,
+    /// The transactions with a watch, each with the time of the reply to `WATCH`.
+    pub(super) watches: Vec<(usize, u64)>,
+    /// The pops whose clients left, each with its node and the life of that node's process.
+    pub(super) abandoned: Vec<(usize, Place, u32)>,
+    /// The elements in replies that nobody read.
+    pub(super) unread: Vec<Vec<u8>>,
+    pub(super) token_count: u64,
+    process_count: u32,
+}
+
+impl Records {
+    pub(super) fn note_unread(&mut self, bytes: &[u8]) {
+        let lines = bytes.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii);
+        self.unread
+            .extend(lines.filter(|it| it.starts_with(b"ev")).map(Vec::from));
+    }
+
+    fn of(&mut self, request: &Request) -> &mut History {
+        match request.is_modelled {
+            true => &mut self.modelled,
+            false => &mut self.others,
+        }
+    }
+}
+
+impl Client {
+    pub(super) fn all(tag_count: usize) -> Vec<Client> {
+        use Role::*;
+        let roles = [
+            Worker,
+            Worker,
+            Worker,
+            Worker,
+            Watcher,
+            Watcher,
+            Consumer,
+            Consumer,
+            Leaver,
+            Leaver,
+            Subscriber,
+            Subscriber,
+            Administrator,
+            Operator,
+        ];
+        let client = |role| Client {
+            role,
+            connection: None,
+            owners: vec![Place { group: 0, node: 0 }; tag_count],
+            tag: None,
+            has_failed: false,
+            hops: 0,
+            unsent: Vec::new(),
+        };
+        roles.map(client).into()
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.unsent.is_empty() && self.connection.as_ref().is_none_or(|it| it.open.is_empty())
+    }
+
+    /// Describes the request that it waits for.
+    pub(super) fn awaited(&self) -> Option<String> {
+        let connection = self.connection.as_ref()?;
+        let request = connection
+            .open
+            .front()
+            .map(|it| &it.0)
+            .or(self.unsent.first())?;
+        let words = request.commands[0].join(&b' ');
+        Some(format!(
+            "{} at {}",
+            words.escape_ascii(),
+            connection.place.lane()
+        ))
+    }
+}
+
+impl Cluster {
+    /// Begins an errand of an idle client.
+    pub(super) fn begin_errand(
+        &mut self,
+        client: usize,
+        place: Place,
+        tag: Option<usize>,
+        requests: Vec<Request>,
+    ) {
+        let of = &mut self.clients[client];
+        (of.tag, of.has_failed, of.hops, of.unsent) = (tag, false, 0, requests);
+        self.go_to(client, place);
+    }
+
+    fn go_to(&mut self, client: usize, place: Place) {
+        let connection = self.clients[client].connection.as_ref();
+        if connection.is_some_and(|it| it.place == place && it.is_up) {
+            return self.send_requests(client);
+        }
+        self.close(client);
+        self.records.process_count += 1;
+        self.clients[client].connection = Some(Connection {
+            place,
+            process: self.records.process_count,
+            watched: None,
+            life: 0,
+            is_up: false,
+            buffer: ReplyBuffer::new(),
+            open: VecDeque::new(),
+            replies: Vec::new(),
+        });
+        let node = NodeId(place.node as u64 + 1);
+        self.carry_out(place, Action::Connect { client, node });
+    }
+
+    fn carry_out(&mut self, place: Place, action: Action) {
+        let world = &mut self.groups[place.group].world;
+        world.now_us = self.now_us;
+        world.carry_out_action(action);
+    }
+
+    pub(super) fn connected(&mut self, client: usize) {
+        if let Some(connection) = &mut self.clients[client].connection {
+            let Place { group, node } = connection.place;
+            (connection.is_up, connection.life) = (true, self.groups[group].world.nodes[node].life);
+            self.send_requests(client);
+        }
+    }
+
+    fn send_requests(&mut self, client: usize) {
+        let Client {
+            connection,
+            unsent,
+            role,
+            ..
+        } = &mut self.clients[client];
+        let connection = connection.as_mut().expect("it is connected");
+        let (place, process, role) = (connection.place, connection.process, *role);
+        let mut bytes = Vec::new();
+        for request in unsent.drain(..) {
+            let wire = request.wire();
+            wire.iter()
+                .for_each(|command| encode_request(&mut bytes, command));
+            let history = self.records.of(&request);
+            let op = history.invoke(
+                self.now_us,
+                process,
+                place.lane().0,
+                request.commands.clone(),
+            );
+            if let Form::Watched { at_us } = request.form {
+                self.records.watches.push((op, at_us));
+            }
+            connection.open.push_back((request, op, wire.len()));
+        }
+        self.carry_out(place, Action::Send { client, bytes });
+        if role == Role::Leaver {
+            self.leave_soon(client, process);
+        }
+    }
+
+    pub(super) fn received(&mut self, client: usize, bytes: &[u8]) {
+        let Some(connection) = &mut self.clients[client].connection else {
+            return;
+        };
+        connection.buffer.feed(bytes);
+        while let Some(connection) = &mut self.clients[client].connection {
+            match connection.buffer.next_value() {
+                Ok(Some(value)) => self.take_value(client, value),
+                Ok(None) => return,
+                Err(error) => return self.misanswered(client, &error.to_string()),
+            }
+        }
+    }
+
+    fn take_value(&mut self, client: usize, value: Value) {
+        let connection = self.clients[client]
+            .connection
+            .as_mut()
+            .expect("it is connected");
+        let Some(&(_, _, count)) = connection.open.front() else {
+            let Some([_, Value::Bulk(channel), Value::Bulk(message)]) = value.as_slice() else {
+                return self.misanswered(client, &format!("{value:?} unasked"));
+            };
+            return self.records.others.deliveries.push(Delivery {
+                time_us: self.now_us,
+                process: connection.process,
+                node: connection.place.lane().0,
+                session: 1,
+                channel: channel.clone(),
+                message: message.clone(),
+            });
+        };
+        connection.replies.push(value);
+        if connection.replies.len() < count {
+            return;
+        }
+        let (request, op, _) = connection.open.pop_front().expect("it was the first");
+        match request.outcome(std::mem::take(&mut connection.replies)) {
+            Ok(outcome) => self.answered(client, request, op, outcome),
+            Err(value) => self.misanswered(client, &format!("{value:?} for {:?}", request.form)),
+        }
+    }
+
+    fn answered(&mut self, client: usize, request: Request, op: usize, outcome: Outcome) {
+        self.complete(client, &request, op, outcome.clone());
+        let of = &mut self.clients[client];
+        let connection = of.connection.as_mut().expect("it is connected");
+        let is_last = connection.open.is_empty();
+        match (&outcome, of.tag) {
+            (Outcome::Done(replies), _) if request.form == Form::Watch => {
+                connection.watched = Some((replies[0].clone(), self.now_us));
+            }
+            (Outcome::Done(_), _) => {}
+            (Outcome::Failed(text), Some(tag)) if text.starts_with("MOVED ") => {
+                let address = text.strip_prefix(&format!("MOVED {} ", self.plan.tags[tag].1));
+                let Some(owner) = address.and_then(Place::of) else {
+                    return self.misanswered(client, text);
+                };
+                self.report.shards.redirects += 1;
+                of.owners[tag] = owner;
+                match of.hops < HOPS_MAX && !matches!(request.form, Form::Watched { .. }) {
+                    true => of.unsent.push(request),
+                    false => of.has_failed = true,
+                }
+            }
+            _ => of.has_failed = true,
+        }
+        // A failure can leave a watch behind, and a write of unknown outcome can be overtaken.
+        if is_last && (of.has_failed || !of.unsent.is_empty()) {
+            self.close(client);
+        }
+        let of = &mut self.clients[client];
+        if let Some(tag) = of.tag.filter(|_| is_last && !of.unsent.is_empty()) {
+            of.hops += 1;
+            let owner = of.owners[tag];
+            self.go_to(client, owner);
+        }
+    }
+
+    fn complete(&mut self, client: usize, request: &Request, op: usize, outcome: Outcome) {
+        self.report.answered += u64::from(matches!(outcome, Outcome::Done(_)));
+        let history = self.records.of(request);
+        history.complete(self.now_us, op, outcome, None);
+        if self.options.trace {
+            let operation = &history.operations[op];
+            let (node, text) = (NodeId(operation.node), operation_text(operation));
+            self.show(|| TraceKind::Client { client, node, text });
+        }
+    }
+
+    /// Closes a client's connection, if it is still this one.
+    pub(super) fn leave(&mut self, client: usize, process: u32) {
+        let connection = self.clients[client].connection.as_ref();
+        if let Some(connection) = connection.filter(|it| it.process == process) {
+            let open = connection.open.iter();
+            let abandoned = open.map(|(_, op, _)| (*op, connection.place, connection.life));
+            self.records.abandoned.extend(abandoned);
+            self.disconnected(client);
+        }
+    }
+
+    /// Ends a client's errand, because its connection was refused or has broken.
+    pub(super) fn disconnected(&mut self, client: usize) {
+        let of = &mut self.clients[client];
+        of.has_failed |= !of.is_idle();
+        of.unsent.clear();
+        self.close(client);
+    }
+
+    pub(super) fn close(&mut self, client: usize) {
+        let Some(connection) = self.clients[client].connection.take() else {
+            return;
+        };
+        self.carry_out(connection.place, Action::Disconnect { client });
+        for (request, op, _) in connection.open {
+            let outcome = Outcome::Unknown("the connection has ended".to_owned());
+            self.complete(client, &request, op, outcome);
+        }
+    }
+
+    fn misanswered(&mut self, client: usize, what: &str) {
+        self.fail(Violation {
+            property: PROPERTY,
+            detail: format!("client {client} got {what}"),
+        });
+    }
+}

@@ -1,0 +1,100 @@
+//! Messages between shards. A link keeps their order unless a fault strikes, and promises nothing.
+
+use std::collections::BTreeMap;
+
+use crate::clients::dice::Dice;
+use crate::report::{FaultClass, TraceKind};
+use crate::tape::{Site, SiteKind};
+use crate::world::shards::group::Place;
+use crate::world::shards::{Cluster, Event};
+
+/// The links by the groups of sender and receiver.
+#[derive(Debug, Default)]
+pub(super) struct Links(BTreeMap<(usize, usize), Link>);
+
+#[derive(Debug, Default)]
+struct Link {
+    /// Messages are lost until this time.
+    cut_until_us: u64,
+    /// No message arrives before this time.
+    last_arrival_us: u64,
+}
+
+impl Links {
+    /// Ends all cuts. Messages that were held back still arrive late.
+    pub(super) fn heal(&mut self) {
+        self.0.values_mut().for_each(|link| link.cut_until_us = 0);
+    }
+}
+
+impl Cluster {
+    pub(super) fn send(&mut self, from: Place, address: &str, bytes: Vec<u8>) {
+        let to = Place::of(address).unwrap_or_else(|| panic!("no node has the address {address}"));
+        let (site, latency_us) = (
+            Site::new(SiteKind::PacketDelay, from.group),
+            self.plan.latency_us,
+        );
+        let at_us = self.now_us + latency_us + self.tape.below(site, latency_us);
+        let link = self.links.0.entry((from.group, to.group)).or_default();
+        link.last_arrival_us = link.last_arrival_us.max(at_us);
+        let mut arrives_us = (link.cut_until_us <= self.now_us).then_some(link.last_arrival_us);
+        if self.strikes(FaultClass::ShardMessageLost).is_some() {
+            self.report.faults.add(FaultClass::ShardMessageLost);
+            arrives_us = None;
+        } else if let Some(mut dice) = self.strikes(FaultClass::ShardMessageLate) {
+            self.report.faults.add(FaultClass::ShardMessageLate);
+            arrives_us = arrives_us.map(|at_us| at_us + delay_us(&mut dice));
+        } else if let Some(mut dice) = self.strikes(FaultClass::ShardMessageDoubled) {
+            self.report.faults.add(FaultClass::ShardMessageDoubled);
+            let bytes = bytes.clone();
+            self.queue
+                .push(at_us + delay_us(&mut dice), Event::Message { to, bytes });
+        }
+        self.show(|| TraceKind::Sent {
+            from: from.lane(),
+            to: to.lane(),
+            arrives_us,
+            text: format!("link message of {} bytes", bytes.len()),
+        });
+        if let Some(at_us) = arrives_us {
+            self.queue.push(at_us, Event::Message { to, bytes });
+        }
+    }
+
+    /// Gives a message to its node. A paused process reads it when it goes on.
+    pub(super) fn deliver(&mut self, to: Place, bytes: Vec<u8>) {
+        let resumes_us = self.groups[to.group].world.nodes[to.node].paused_until_us;
+        if resumes_us > self.now_us {
+            return self.queue.push(resumes_us, Event::Message { to, bytes });
+        }
+        self.with_world(to.group, |world| {
+            world.input(to.node, |replica, now| replica.link_message(now, bytes));
+        });
+    }
+
+    /// Cuts or clogs the links between two groups, one way or both.
+    pub(super) fn cut_apart(&mut self, one: usize, other: usize, dice: &mut Dice) {
+        let lasts_us = dice.between(100_000, 1_500_000);
+        let (is_clog, is_one_way) = (dice.percent(50), dice.percent(50));
+        let until_us = self.now_us + lasts_us;
+        for ends in [(one, other), (other, one)]
+            .into_iter()
+            .take(2 - usize::from(is_one_way))
+        {
+            let link = self.links.0.entry(ends).or_default();
+            match is_clog {
+                true => link.last_arrival_us = link.last_arrival_us.max(until_us),
+                false => link.cut_until_us = until_us,
+            }
+        }
+        self.struck(FaultClass::ShardsCut, || {
+            format!("groups {one} and {other} for {lasts_us} us")
+        });
+    }
+}
+
+/// Returns a delay of about a log round, a move, or an election.
+fn delay_us(dice: &mut Dice) -> u64 {
+    let most_us = dice.pick(&[3_000, 50_000, 1_500_000]);
+    dice.below(most_us)
+}

@@ -1,0 +1,241 @@
+//! A cluster of shards: several [`World`]s on one virtual time.
+//!
+//! Each world is one *group*, and keeps its own network, disks, nemesis and judges. The cluster adds what lies
+//! between and above them. An operator adds and removes shards all the time, so slots never rest.
+//!
+//! | file | what |
+//! |---|---|
+//! | `phases` | healing, what must follow, and the judges of the history |
+//! | `nemesis`, `operator`, `replacement` | faults of whole shards and of moves; shards that come, go and are lost |
+//! | `workload`, `requests`, `clients` | what clients do, send and hear |
+//! | `links` | messages between shards |
+//! | `group` | one world as a shard |
+//! | `plan` | the options of a run |
+
+mod clients;
+mod group;
+mod links;
+mod nemesis;
+mod operator;
+mod phases;
+mod plan;
+mod replacement;
+mod requests;
+mod workload;
+
+use crate::clients::dice::Dice;
+use crate::judges::Violation;
+use crate::judges::shards::{NODES_PER_GROUP, Owners};
+use crate::report::{Failure, FaultClass, RunOptions, RunReport, TraceEvent, TraceKind};
+use crate::tape::{Site, SiteKind, Tape};
+use crate::world::queue::Queue;
+use crate::world::{Decisions, armed, tape_of};
+
+use self::clients::{Client, Records};
+use self::group::{Group, Place};
+use self::links::Links;
+use self::plan::Plan;
+
+pub(super) use self::group::{Outside, ShardOptions};
+pub(super) use self::plan::all_hold;
+
+/// The whole state of a run with shards.
+struct Cluster {
+    options: RunOptions,
+    plan: Plan,
+    tape: Tape,
+    queue: Queue<Event>,
+    now_us: u64,
+    step: u64,
+    /// All groups that the run has had.
+    groups: Vec<Group>,
+    /// The group that is the first shard.
+    first: usize,
+    links: Links,
+    clients: Vec<Client>,
+    records: Records,
+    owners: Owners,
+    report: RunReport,
+    /// Set once faults, the operator and the clients begin nothing new.
+    is_healing: bool,
+}
+
+/// An event outside of all groups.
+#[derive(Debug)]
+enum Event {
+    /// A message of another shard arrives.
+    Message {
+        to: Place,
+        bytes: Vec<u8>,
+    },
+    /// A client acts, if it is idle.
+    Act {
+        client: usize,
+    },
+    /// An idle client acts on the slot of a move.
+    Aim {
+        tag: usize,
+    },
+    /// A client closes a connection without waiting for its replies.
+    Leave {
+        client: usize,
+        process: u32,
+    },
+    Nemesis,
+    /// The leader of a group fails.
+    Strike {
+        group: usize,
+    },
+    /// The nodes of a group that was down start again.
+    Revive {
+        group: usize,
+    },
+}
+
+pub(super) fn run(options: &RunOptions) -> RunReport {
+    let mut tape = tape_of(options);
+    let plan = Plan::draw(&mut tape);
+    let points = plan.points.clone();
+    let mut cluster = Cluster {
+        options: options.clone(),
+        clients: Client::all(plan.tags.len()),
+        plan,
+        tape,
+        queue: Queue::new(),
+        now_us: 0,
+        step: 0,
+        groups: Vec::new(),
+        first: 0,
+        links: Links::default(),
+        records: Records::default(),
+        owners: Owners::default(),
+        report: RunReport::default(),
+        is_healing: false,
+    };
+    let (outcome, decisions) = armed(options, &points, || cluster.live());
+    if let Err(violation) = outcome {
+        cluster.fail(violation);
+    }
+    cluster.finish(decisions)
+}
+
+impl Cluster {
+    fn live(&mut self) {
+        self.start_group(None);
+        self.queue.push(0, Event::Nemesis);
+        for client in 0..self.clients.len() {
+            self.queue.push(0, Event::Act { client });
+        }
+        self.run_until(self.options.duration_us);
+        self.end_safely();
+    }
+
+    /// Handles the events of all groups and of the cluster, until a time or until a property breaks.
+    fn run_until(&mut self, until_us: u64) {
+        while self.report.failure.is_none() {
+            let groups = self.groups.iter().enumerate();
+            let next = groups.filter_map(|(group, it)| Some((it.world.queue.next_us()?, group)));
+            let next = next.min().filter(|(at_us, _)| *at_us <= until_us);
+            if let Some((at_us, event)) = self.queue.pop(next.map_or(until_us, |it| it.0)) {
+                (self.now_us, self.step) = (at_us, self.step + 1);
+                self.handle(event);
+            } else if let Some((at_us, group)) = next {
+                (self.now_us, self.step) = (at_us, self.step + 1);
+                self.with_world(group, |world| {
+                    if let Some((_, event)) = world.queue.pop(at_us) {
+                        world.handle(event);
+                    }
+                });
+            } else {
+                self.now_us = self.now_us.max(until_us);
+                return;
+            }
+        }
+    }
+
+    fn handle(&mut self, event: Event) {
+        match event {
+            Event::Message { to, bytes } => self.deliver(to, bytes),
+            Event::Act { client } => self.act(client),
+            Event::Aim { tag } => self.aim(tag),
+            Event::Leave { client, process } => self.leave(client, process),
+            Event::Nemesis => self.strike(),
+            Event::Strike { group } => self.strike_leader(group),
+            Event::Revive { group } => self.revive(group),
+        }
+    }
+
+    /// Returns the details of one act. `None` is the benign choice: the act is left out.
+    fn dice(&mut self, kind: SiteKind, of: usize) -> Option<Dice> {
+        let choice = self.tape.below(Site::new(kind, of), u64::MAX);
+        (choice != 0).then(|| Dice::new(choice))
+    }
+
+    /// Returns the details of a fault, if it strikes now.
+    fn strikes(&mut self, class: FaultClass) -> Option<Dice> {
+        let site = Site::new(SiteKind::FaultGap, class as usize);
+        let rate = self.plan.rate_ppm(class);
+        let strikes = rate > 0 && !self.is_healing && self.tape.chance(site, rate);
+        strikes.then(|| self.dice(SiteKind::Fault, class as usize))?
+    }
+
+    fn struck(&mut self, class: FaultClass, text: impl FnOnce() -> String) {
+        self.report.faults.add(class);
+        self.show(|| TraceKind::Fault {
+            class,
+            nodes: Vec::new(),
+            text: text(),
+        });
+    }
+
+    fn show(&mut self, kind: impl FnOnce() -> TraceKind) {
+        if self.options.trace {
+            self.report.trace.push(TraceEvent {
+                step: self.step,
+                at_us: self.now_us,
+                kind: kind(),
+            });
+        }
+    }
+
+    /// The first violation ends the run.
+    fn fail(&mut self, violation: Violation) {
+        self.report.failure.get_or_insert(Failure {
+            violation,
+            step: self.step,
+            at_us: self.now_us,
+            nodes: Vec::new(),
+        });
+    }
+
+    fn finish(mut self, decisions: Decisions) -> RunReport {
+        if let Some(mut failure) = self.report.failure.take() {
+            let lines = (0..self.groups.len()).flat_map(|group| self.describe(group));
+            failure.nodes = lines.collect();
+            self.report.failure = Some(failure);
+        }
+        let histories = [&self.records.modelled, &self.records.others];
+        let mut report = RunReport {
+            seed: self.options.seed,
+            nodes: self.groups.len() * NODES_PER_GROUP,
+            events: self.step,
+            simulated_us: self.now_us,
+            operations: histories.map(|it| it.operations.len() as u64).iter().sum(),
+            history: self.options.keep_history.then_some(self.records.modelled),
+            choices: self.tape.into_recorded(),
+            ..self.report
+        };
+        report.shards.merge(self.owners.counts());
+        let mut decisions = Some(decisions);
+        for group in self.groups {
+            let own = group.world.finish(decisions.take().unwrap_or_default());
+            report.faults.merge(&own.faults);
+            report.elections += own.elections;
+            report.transfers += own.transfers;
+            report.installs += own.installs;
+            report.choices.extend(own.choices);
+            report.fingerprint = report.fingerprint.rotate_left(7) ^ own.fingerprint;
+        }
+        report
+    }
+}

@@ -1,0 +1,108 @@
+//! The operator, who keeps between one and four shards, and changes their number without waiting for rest.
+
+use shards::{ShardId, Standing, Status};
+
+use crate::clients::dice::Dice;
+use crate::report::FaultClass;
+use crate::world::shards::Cluster;
+use crate::world::shards::group::{Place, Stage};
+
+/// The most shards that are not removed.
+const SHARDS_MAX: usize = 4;
+
+/// The most groups of a run. A trace has room for their nodes.
+pub(super) const GROUPS_MAX: usize = 20;
+
+impl Cluster {
+    /// Returns the operator's next command, and the group that gets it.
+    pub(super) fn operate(&mut self, dice: &mut Dice) -> Option<(usize, String)> {
+        self.survey();
+        let joining = self
+            .groups
+            .iter()
+            .position(|it| matches!(it.stage, Stage::Joining(_)));
+        if let Some(group) = joining {
+            return Some(self.enrolment(group, dice));
+        }
+        if self.is_healing {
+            return None;
+        }
+        let spare = self.groups.iter().position(|it| it.stage == Stage::Spare);
+        if spare.is_none() && self.groups.len() < GROUPS_MAX {
+            self.start_group(None);
+        }
+        let roster = self.owners.state(self.first).roster();
+        let active = roster
+            .shards()
+            .filter(|(_, it)| it.status == Status::Active);
+        let mut others: Vec<ShardId> = active.map(|(number, _)| number).collect();
+        others.retain(|number| *number != ShardId::FIRST);
+        let may_add = roster.shards().count() < SHARDS_MAX;
+        if let Some(group) = spare.filter(|_| may_add && (others.is_empty() || dice.percent(55))) {
+            self.groups[group].stage = Stage::Joining(None);
+            self.struck(FaultClass::ShardAdded, || format!("group {group}"));
+            return Some(self.enrolment(group, dice));
+        }
+        // A shard that leaves before it has got slots would test little.
+        let has_slots = |number: &ShardId| {
+            let group = self
+                .groups
+                .iter()
+                .position(|it| it.stage == Stage::Listed(*number));
+            group.is_some_and(|group| !self.owners.served(group).is_empty())
+        };
+        let number = (!others.is_empty()).then(|| dice.pick(&others))?;
+        if !has_slots(&number) && dice.percent(90) {
+            return None;
+        }
+        self.struck(FaultClass::ShardRemoved, || format!("shard {number}"));
+        Some((self.first, format!("QUORATE SHARD REMOVE {number}")))
+    }
+
+    fn enrolment(&self, group: usize, dice: &mut Dice) -> (usize, String) {
+        let nodes = &self.groups[group].world.nodes;
+        let address = &nodes[dice.below(nodes.len() as u64) as usize].peer_addr;
+        let command = format!("QUORATE SHARD ADD {address}");
+        match self.groups[group].stage {
+            Stage::Joining(Some(lost)) => {
+                let asked = self.deputy().filter(|_| lost == ShardId::FIRST);
+                (
+                    asked.unwrap_or(self.first),
+                    format!("{command} REPLACE {lost} ACCEPT-LOSS"),
+                )
+            }
+            _ => (self.first, command),
+        }
+    }
+
+    /// Returns an open shard that can enrol a new first shard.
+    pub(super) fn deputy(&self) -> Option<usize> {
+        let is_open = |group: &usize| self.owners.state(*group).standing() == Standing::Open;
+        self.listed()
+            .into_iter()
+            .find(|group| *group != self.first && is_open(group))
+    }
+
+    /// Notes the groups that the first shard has listed, and stops those that have retired.
+    pub(super) fn survey(&mut self) {
+        for group in 0..self.groups.len() {
+            let roster = self.owners.state(self.first).roster();
+            let is_at = |address: &str| Place::of(address).is_some_and(|it| it.group == group);
+            let mut shards = roster.shards();
+            let listed =
+                shards.find(|(_, it)| it.contact.members.iter().any(|it| is_at(&it.peer_address)));
+            let listed = listed.map(|(number, _)| number);
+            drop(shards);
+            let state = self.owners.state(group);
+            match (self.groups[group].stage, listed) {
+                (Stage::Joining(_), Some(number)) if state.cluster() != 0 => {
+                    self.groups[group].stage = Stage::Listed(number);
+                }
+                (Stage::Listed(_), None) if state.standing() == Standing::Retired => {
+                    self.stop_group(group, "its shard was removed");
+                }
+                _ => {}
+            }
+        }
+    }
+}

@@ -1,0 +1,282 @@
+//! The end of a run with shards: all faults end, the cluster must come to rest, and the history is judged.
+
+use std::collections::BTreeSet;
+
+use kv::key_slot;
+use replica::Replica;
+use shards::Status;
+
+use crate::clients::dice::Dice;
+use crate::history::{History, Outcome};
+use crate::judges::linearizable::{self, Limits, Verdict};
+use crate::judges::{Violation, shards as judges};
+use crate::report::TraceKind;
+use crate::world::World;
+use crate::world::shards::Cluster;
+use crate::world::shards::clients::Role;
+use crate::world::shards::group::Stage;
+
+/// The time in which an awaited condition must come about. The balancer takes a declined order as given
+/// for 30 seconds.
+const PATIENCE_US: u64 = 60_000_000;
+
+const LOOK_US: u64 = 5_000;
+
+/// The client that makes the last requests.
+const READER: usize = 0;
+
+/// The requests that show all keys of a tag.
+#[rustfmt::skip]
+const LAST_READS: &[&str] = &[
+    "MGET @r @n", "GET @w", "GET @t", "LRANGE @L 0 -1", "HGETALL @H", "SMEMBERS @S",
+    "ZRANGE @Z 0 -1 WITHSCORES", "LRANGE @q 0 -1", "LRANGE @j 0 -1", "LRANGE @k 0 -1",
+];
+
+impl Cluster {
+    /// Everything after the safety phase.
+    pub(super) fn end_safely(&mut self) {
+        self.heal();
+        self.demand(Cluster::missing_rest);
+        self.release_consumers();
+        self.demand(Cluster::missing_answers);
+        self.demand(Cluster::missing_messages);
+        self.demand(Cluster::missing_quiet);
+        self.demand(Cluster::missing_rest);
+        self.judge_replicas();
+        let sheltered = self.sheltered_pops();
+        for tag in 0..self.plan.tags.len() {
+            self.insist(tag, LAST_READS);
+        }
+        self.demand_service_without_first();
+        if self.report.failure.is_none()
+            && let Err(violation) = self.judge_history(&sheltered)
+        {
+            self.fail(violation);
+        }
+    }
+
+    fn heal(&mut self) {
+        if self.report.failure.is_some() {
+            return;
+        }
+        self.phase("healing");
+        self.is_healing = true;
+        self.links.heal();
+        for group in 0..self.groups.len() {
+            match self.groups[group].stage {
+                Stage::Gone => {}
+                Stage::Spare => self.stop_group(group, "it is not needed"),
+                Stage::Joining(_) | Stage::Listed(_) => self.with_world(group, |world| {
+                    world.heal();
+                    world.start_all();
+                }),
+            }
+        }
+    }
+
+    /// Pushes an element for each client that waits without a timeout. None may go on waiting.
+    fn release_consumers(&mut self) {
+        let until_us = self.now_us + PATIENCE_US;
+        while self.report.failure.is_none() && self.now_us < until_us {
+            let mut consumers = self.clients.iter().filter(|it| it.role == Role::Consumer);
+            let Some(tag) = consumers.find(|it| !it.is_idle()).and_then(|it| it.tag) else {
+                return;
+            };
+            self.insist(tag, &["RPUSH @q e%"]);
+            self.run_until(self.now_us + 100_000);
+        }
+    }
+
+    /// Stops the first shard, and demands that the others serve their slots.
+    fn demand_service_without_first(&mut self) {
+        if self.report.failure.is_some() {
+            return;
+        }
+        self.phase("the first shard stops");
+        self.stop_group(self.first, "the others must do without it");
+        for tag in 0..self.plan.tags.len() {
+            if !self
+                .owners
+                .served(self.first)
+                .contains(self.plan.tags[tag].1)
+            {
+                self.insist(tag, &["INCR @n", "GET @r"]);
+            }
+        }
+    }
+
+    /// Repeats requests until all of them have a result.
+    fn insist(&mut self, tag: usize, templates: &[&str]) {
+        let until_us = self.now_us + PATIENCE_US;
+        let mut dice = Dice::new(self.now_us);
+        self.demand(|cluster| cluster.clients[READER].awaited());
+        while self.report.failure.is_none() {
+            let requests = templates
+                .iter()
+                .map(|it| self.request(it, tag, &mut dice))
+                .collect();
+            self.ask_owner(READER, tag, requests, &mut dice);
+            self.demand(|cluster| cluster.clients[READER].awaited());
+            if !self.clients[READER].has_failed {
+                return;
+            }
+            if self.now_us > until_us {
+                self.stalled(&format!(
+                    "no shard serves the slot {}",
+                    self.plan.tags[tag].1
+                ));
+            }
+            self.run_until(self.now_us + 100_000);
+        }
+    }
+
+    /// Waits until nothing is missing. Fails the run after [`PATIENCE_US`].
+    fn demand(&mut self, missing: impl Fn(&Cluster) -> Option<String>) {
+        let until_us = self.now_us + PATIENCE_US;
+        while self.report.failure.is_none()
+            && let Some(what) = missing(self)
+        {
+            match self.now_us < until_us {
+                true => self.run_until(self.now_us + LOOK_US),
+                false => self.stalled(&what),
+            }
+        }
+    }
+
+    fn stalled(&mut self, what: &str) {
+        self.fail(Violation {
+            property: "liveness",
+            detail: format!("{PATIENCE_US} us after healing, this still holds or waits: {what}"),
+        });
+    }
+
+    /// Describes a shard that joins or leaves, a move, a notice, or work of the balancer.
+    fn missing_rest(&self) -> Option<String> {
+        let roster = self.owners.state(self.first).roster();
+        for (group, of) in self.groups.iter().enumerate() {
+            let state = self.owners.state(group);
+            match of.stage {
+                Stage::Spare | Stage::Gone => {}
+                Stage::Listed(number)
+                    if roster
+                        .get(number)
+                        .is_none_or(|it| it.status == Status::Active) =>
+                {
+                    if state.transfer().is_some() || state.notice_count() > 0 {
+                        return Some(format!("group {group} has a move or a notice"));
+                    }
+                }
+                _ => return Some(format!("group {group} has not finished joining or leaving")),
+            }
+        }
+        let replicas = self.groups[self.first].world.replicas();
+        let leader = replicas.into_iter().find(|it| it.raft().is_leader());
+        let overview = leader.and_then(|leader| leader.shards_overview());
+        let rests =
+            overview.is_some_and(|it| it.is_resting && it.shards.len() == roster.shards().count());
+        (!rests && self.owners.state(self.first).is_sharded())
+            .then(|| "the balancer does not rest".to_owned())
+    }
+
+    fn missing_answers(&self) -> Option<String> {
+        self.clients.iter().find_map(|client| client.awaited())
+    }
+
+    fn missing_messages(&self) -> Option<String> {
+        let mut connections = self.clients.iter().flat_map(|it| &it.connection);
+        connections.find_map(|it| judges::deliveries::missing(&self.records.others, it.process))
+    }
+
+    fn missing_quiet(&self) -> Option<String> {
+        self.listed().into_iter().find_map(|group| {
+            let world = &self.groups[group].world;
+            let all = Vec::from_iter(0..world.nodes.len());
+            let missing = world
+                .missing_calm(&all)
+                .or_else(|| world.missing_equality(&all));
+            let missing = missing.or_else(|| world.missing_quiet(&all))?;
+            Some(format!("group {group}: {missing}"))
+        })
+    }
+
+    /// Gives the verdicts of each group's own judges.
+    fn judge_replicas(&mut self) {
+        self.demand(Cluster::missing_quiet);
+        for group in 0..self.groups.len() {
+            let is_listed = matches!(self.groups[group].stage, Stage::Listed(_));
+            self.with_world(group, |world| {
+                if let Err(violation) = world.verdict(is_listed) {
+                    world.fail(violation);
+                }
+            });
+        }
+    }
+
+    /// Returns the abandoned pops whose nodes had the time to return their elements.
+    fn sheltered_pops(&self) -> BTreeSet<usize> {
+        let abandoned = self.records.abandoned.iter().filter(|(_, place, life)| {
+            let world = &self.groups[place.group].world;
+            world.nodes[place.node].life == *life && world.report.installs == 0
+        });
+        abandoned.map(|(op, ..)| *op).collect()
+    }
+
+    fn judge_history(&mut self, sheltered: &BTreeSet<usize>) -> Result<(), Violation> {
+        let (records, owners) = (&self.records, &self.owners);
+        judges::keyspace::check(&records.others, owners)?;
+        for &(op, watched_us) in &records.watches {
+            judges::keyspace::check_watch(&records.modelled, op, watched_us, owners)?;
+        }
+        judges::deliveries::check(&records.others)?;
+        // A lost shard takes its notices along, and a restored one repeats old ones.
+        if !self.has_lost_shard() {
+            judges::queues::check(&records.others, &records.unread, sheltered)?;
+            judges::users::check(&records.others)?;
+        }
+        match linearizable::check(&self.kept_history(), Limits::default()) {
+            Verdict::Violation { violation, .. } => return Err(violation),
+            Verdict::Inconclusive { partitions, .. } => self.report.inconclusive += partitions,
+            Verdict::Linearizable(_) => {}
+        }
+        Ok(())
+    }
+
+    /// Returns the history without the slots of a lost shard.
+    fn kept_history(&self) -> History {
+        let mut history = self.records.modelled.clone();
+        for operation in &mut history.operations {
+            if self
+                .owners
+                .ever_lost()
+                .contains(key_slot(&operation.commands[0][1]))
+            {
+                operation.outcome = Outcome::Failed("its shard was lost".to_owned());
+            }
+        }
+        history
+    }
+
+    fn phase(&mut self, text: &str) {
+        self.show(|| TraceKind::Phase {
+            text: text.to_owned(),
+        });
+    }
+}
+
+impl World {
+    fn replicas(&self) -> Vec<&Replica> {
+        let processes = self.nodes.iter().filter_map(|node| node.process.as_ref());
+        processes.map(|process| &process.replica).collect()
+    }
+
+    fn verdict(&mut self, is_quiet: bool) -> Result<(), Violation> {
+        self.outcomes.agreed()?;
+        if !is_quiet || !self.is_judged() {
+            return Ok(());
+        }
+        let mut judges = std::mem::take(&mut self.judges);
+        let verdict = judges.finish(&self.replicas(), &self.shadow);
+        self.judges = judges;
+        verdict
+    }
+}

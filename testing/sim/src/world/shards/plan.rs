@@ -1,0 +1,104 @@
+//! The options of a run with shards, drawn from its seed.
+
+use buggify::Point;
+use shards::Limits;
+
+use crate::report::FaultClass;
+use crate::tape::{Site, SiteKind, Tape};
+use crate::world::condition::Condition;
+
+/// The faults of the cluster, each with its possible rates per million occasions.
+const RATES: [(FaultClass, &[u64]); 9] = [
+    // The occasion is a message.
+    (FaultClass::ShardMessageLost, &[0, 0, 3_000, 30_000]),
+    (FaultClass::ShardMessageDoubled, &[0, 20_000, 300_000]),
+    (FaultClass::ShardMessageLate, &[0, 0, 5_000, 40_000]),
+    // A new group.
+    (FaultClass::ShardSkewed, &[0, 0, 700_000]),
+    // A step of a move.
+    (FaultClass::StruckInMove, &[0, 5_000, 15_000, 50_000]),
+    // A round of the nemesis.
+    (FaultClass::ShardsCut, &[0, 0, 30_000, 150_000]),
+    (FaultClass::ShardDown, &[0, 0, 0, 30_000]),
+    (FaultClass::ShardLost, &[0, 0, 0, 0, 0, 0, 0, 50_000]),
+    (FaultClass::ShardRestored, &[0, 0, 0, 0, 0, 50_000]),
+];
+
+#[derive(Clone, Debug)]
+pub(super) struct Plan {
+    /// The hash tags of all keys, each with its slot.
+    pub(super) tags: Vec<(String, u16)>,
+    pub(super) limits: Limits,
+    /// The least time that a packet travels, within a shard or between two.
+    pub(super) latency_us: u64,
+    /// True if each group has a nemesis of its own.
+    pub(super) has_group_faults: bool,
+    /// The chance that a group has a single node, which is cheaper than three.
+    pub(super) single_percent: u64,
+    /// The mean time between two acts of a client, and of the operator.
+    pub(super) client_gap_us: u64,
+    pub(super) operator_gap_us: u64,
+    /// The chance that a step of a move makes a client act on one of its slots.
+    pub(super) aim_percent: u64,
+    /// The points of `buggify` that may fire, in all groups.
+    pub(super) points: Vec<Point>,
+    rates_ppm: [u64; RATES.len()],
+}
+
+impl Plan {
+    pub(super) fn draw(tape: &mut Tape) -> Plan {
+        let mut pick = |index: usize, choices: &[u64]| {
+            let site = Site::new(SiteKind::Shards, index);
+            choices[tape.below(site, choices.len() as u64) as usize]
+        };
+        // The balancer takes the high slots first, so these move most.
+        let tags = (pick(0, &[0, 100, 200, 300, 400, 500, 600])..).map(|number| {
+            let tag = format!("{{{number}}}");
+            let slot = kv::key_slot(tag.as_bytes());
+            (tag, slot)
+        });
+        let tags = tags.filter(|(_, slot)| *slot >= 5_000);
+        let has_points = pick(1, &[0, 0, 1]) == 1;
+        let is_on =
+            |point: &Point| has_points && pick(64 + *point as usize, &[0, 0, 0, 0, 0, 1]) == 1;
+        Plan {
+            points: Point::ALL.iter().copied().filter(is_on).collect(),
+            tags: tags.take(pick(2, &[8, 5, 12]) as usize).collect(),
+            limits: Limits {
+                range_bytes: pick(3, &[1 << 20, 4_000]),
+                range_keys: pick(4, &[12, 4, 24]),
+                piece_bytes: pick(5, &[600, 200, 4_000]) as usize,
+                last_round_bytes: pick(6, &[200, 0, 4_000]) as usize,
+            },
+            latency_us: pick(7, &[500, 100, 2_000]),
+            has_group_faults: pick(8, &[0, 1]) == 1,
+            single_percent: pick(9, &[70, 30, 100]),
+            client_gap_us: pick(10, &[100_000, 200_000]),
+            operator_gap_us: pick(11, &[150_000, 60_000, 400_000]),
+            aim_percent: pick(12, &[60, 90]),
+            rates_ppm: std::array::from_fn(|index| pick(32 + index, RATES[index].1)),
+        }
+    }
+
+    /// Returns true if a fault has the highest of its possible rates.
+    fn is_frequent(&self, class: FaultClass) -> bool {
+        let rates = RATES.iter().find(|(it, _)| *it == class);
+        rates.is_some_and(|(_, rates)| rates.last() == Some(&self.rate_ppm(class)))
+    }
+
+    pub(super) fn rate_ppm(&self, class: FaultClass) -> u64 {
+        let place = RATES.iter().position(|(it, _)| *it == class);
+        place.map_or(0, |place| self.rates_ppm[place])
+    }
+}
+
+/// Returns true if the run of this seed meets all conditions. Those on a single cluster never hold.
+pub(in crate::world) fn all_hold(conditions: &[Condition], seed: u64) -> bool {
+    let plan = Plan::draw(&mut Tape::new(seed));
+    conditions.iter().all(|condition| match *condition {
+        Condition::With(class) => plan.is_frequent(class),
+        Condition::Without(class) => plan.rate_ppm(class) == 0,
+        Condition::CalmShards => !plan.has_group_faults && plan.points.is_empty(),
+        _ => false,
+    })
+}

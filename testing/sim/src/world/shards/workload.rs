@@ -1,0 +1,273 @@
+//! The choices of the clients. Most of their load is aimed at the slots that move just then.
+
+use shards::Transfer;
+
+use crate::clients::dice::Dice;
+use crate::history::Reply;
+use crate::tape::{Site, SiteKind};
+use crate::world::shards::clients::{Client, Role};
+use crate::world::shards::group::Place;
+use crate::world::shards::requests::{FIRST_WRITES, Form, MODELLED, Request, SCRIPTED, UNMODELLED};
+use crate::world::shards::{Cluster, Event};
+
+/// The site of the choices that belong to no client.
+const AIM_SITE: usize = 255;
+
+impl Cluster {
+    /// Lets a client act if it is idle, and plans its next act.
+    pub(super) fn act(&mut self, client: usize) {
+        let role = self.clients[client].role;
+        let mean_us = match role {
+            Role::Operator => self.plan.operator_gap_us,
+            Role::Worker => self.plan.client_gap_us,
+            _ => 3 * self.plan.client_gap_us,
+        };
+        let gap_us = mean_us / 2
+            + self
+                .tape
+                .below(Site::new(SiteKind::ClientGap, client), mean_us);
+        if self.is_healing && role != Role::Operator {
+            return;
+        }
+        self.queue.push(self.now_us + gap_us, Event::Act { client });
+        // The operator must finish its work even in a run whose choices were left out.
+        let dice = self.dice(SiteKind::ClientChoice, client);
+        let dice =
+            dice.or((role == Role::Operator && self.is_healing).then(|| Dice::new(self.now_us)));
+        if let Some(mut dice) = dice.filter(|_| self.clients[client].is_idle()) {
+            let tag = dice.below(self.plan.tags.len() as u64) as usize;
+            self.choose(client, tag, &mut dice);
+        }
+    }
+
+    /// Follows a step of a move. Perhaps plans an act on one of its slots.
+    pub(super) fn aim_at(&mut self, step: Transfer) {
+        let (range, is_decisive) = match step {
+            Transfer::Outgoing(it) => (it.range, it.departed_ms.is_some()),
+            Transfer::Incoming(it) => (it.range, it.is_due),
+        };
+        let tags = 0..self.plan.tags.len();
+        let tags: Vec<usize> = tags
+            .filter(|tag| range.contains(self.plan.tags[*tag].1))
+            .collect();
+        let dice = self.dice(SiteKind::ClientGap, AIM_SITE);
+        let Some(mut dice) = dice.filter(|_| !tags.is_empty()) else {
+            return;
+        };
+        for _ in 0..1 + usize::from(is_decisive) {
+            if dice.percent(self.plan.aim_percent) {
+                let (at_us, tag) = (
+                    self.now_us + dice.below(3 * self.plan.latency_us),
+                    dice.pick(&tags),
+                );
+                self.queue.push(at_us, Event::Aim { tag });
+            }
+        }
+    }
+
+    pub(super) fn aim(&mut self, tag: usize) {
+        let is_fit = |client: &usize| {
+            let client = &self.clients[*client];
+            matches!(client.role, Role::Worker | Role::Leaver | Role::Consumer) && client.is_idle()
+        };
+        let clients: Vec<usize> = (0..self.clients.len()).filter(is_fit).collect();
+        let dice = self.dice(SiteKind::ClientChoice, AIM_SITE);
+        let Some(mut dice) = dice.filter(|_| !clients.is_empty() && !self.is_healing) else {
+            return;
+        };
+        // A client that first had to follow MOVED would miss the moment.
+        let slot = self.plan.tags[tag].1;
+        let is_involved = |group: &usize| {
+            let incoming = self.owners.state(*group).incoming();
+            self.owners.served(*group).contains(slot)
+                || incoming.is_some_and(|it| it.is_due && it.range.contains(slot))
+        };
+        let involved: Vec<usize> = self.listed().into_iter().filter(is_involved).collect();
+        let client = dice.pick(&clients);
+        if !involved.is_empty() {
+            let group = dice.pick(&involved);
+            self.clients[client].owners[tag] = self.node_of(group, &mut dice);
+        }
+        self.clients[client].has_failed = false;
+        let waits = |it: &Client| it.role == Role::Consumer && it.tag == Some(tag) && !it.is_idle();
+        if self.clients[client].role == Role::Worker
+            && self.clients.iter().any(waits)
+            && dice.percent(30)
+        {
+            let request = self.request("RPUSH @q e%", tag, &mut dice);
+            return self.ask_owner(client, tag, vec![request], &mut dice);
+        }
+        self.choose(client, tag, &mut dice);
+    }
+
+    /// Plans the moment at which a client leaves: about a log round after its request.
+    pub(super) fn leave_soon(&mut self, client: usize, process: u32) {
+        let (site, latency_us) = (
+            Site::new(SiteKind::ClientDelay, client),
+            self.plan.latency_us,
+        );
+        let after_us = self.tape.between(site, latency_us, 6 * latency_us);
+        self.queue
+            .push(self.now_us + after_us, Event::Leave { client, process });
+    }
+
+    fn choose(&mut self, client: usize, tag: usize, dice: &mut Dice) {
+        let is_connected = self.clients[client].connection.is_some();
+        match self.clients[client].role {
+            Role::Worker if self.is_empty(tag) => {
+                let requests = FIRST_WRITES
+                    .iter()
+                    .map(|it| self.request(it, tag, dice))
+                    .collect();
+                self.ask_owner(client, tag, requests, dice);
+            }
+            Role::Worker if dice.percent(12) => {
+                let template = dice.pick(&[
+                    "PUBLISH p %",
+                    "PUBLISH p %",
+                    "PUBLISH p %",
+                    "DBSIZE",
+                    "KEYS *",
+                    "SCAN 0 COUNT 999",
+                ]);
+                let group = dice.pick(&self.listed());
+                self.ask_group(client, group, template, dice);
+            }
+            Role::Worker => {
+                let count = dice.pick(&[1, 1, 2, 3, 5]);
+                let requests = (0..count).map(|_| self.work(tag, dice)).collect();
+                self.ask_owner(client, tag, requests, dice);
+            }
+            Role::Watcher => self.watch(client, tag, dice),
+            Role::Consumer | Role::Leaver => {
+                let template = dice.pick(&[
+                    "BLPOP @q 0",
+                    "BLPOP @q 0",
+                    "BLPOP @q 0.3",
+                    "BLMOVE @j @k LEFT RIGHT 1",
+                ]);
+                let request = self.request(template, tag, dice);
+                self.ask_owner(client, tag, vec![request], dice);
+            }
+            Role::Subscriber if is_connected => {}
+            Role::Subscriber => {
+                let group = dice.pick(&self.listed());
+                self.ask_group(client, group, "SUBSCRIBE p", dice);
+            }
+            Role::Administrator => self.administer(client, dice),
+            Role::Operator => {
+                if let Some((group, command)) = self.operate(dice) {
+                    self.ask_group(client, group, &command, dice);
+                }
+            }
+        }
+    }
+
+    /// Returns true if a shard serves a tag that has no keys yet.
+    fn is_empty(&self, tag: usize) -> bool {
+        let slot = self.plan.tags[tag].1;
+        self.listed().into_iter().any(|group| {
+            self.owners.served(group).contains(slot)
+                && self.owners.store(group).count_keys_in_slot(slot) == 0
+        })
+    }
+
+    fn work(&mut self, tag: usize, dice: &mut Dice) -> Request {
+        let (template, form) = match dice.below(100) {
+            0..3 => (SCRIPTED, Form::Script),
+            3..35 => (dice.pick(UNMODELLED), Form::Plain),
+            _ => (dice.pick(MODELLED), Form::Plain),
+        };
+        Request {
+            form,
+            ..self.request(template, tag, dice)
+        }
+    }
+
+    /// Watches a key, or sends the transaction. That waits for the slot to leave and return, or for chance.
+    fn watch(&mut self, client: usize, tag: usize, dice: &mut Dice) {
+        let of = &mut self.clients[client];
+        let connection = of.connection.as_mut().filter(|it| it.watched.is_some());
+        let Some((connection, tag)) = connection.zip(of.tag) else {
+            let request = Request {
+                form: Form::Watch,
+                ..self.request("GET @w", tag, dice)
+            };
+            return self.ask_owner(client, tag, vec![request], dice);
+        };
+        let (place, slot) = (connection.place, self.plan.tags[tag].1);
+        let since_us = connection.watched.as_ref().map_or(0, |(_, at_us)| *at_us);
+        let served = self
+            .owners
+            .served_between(place.group, (since_us, self.now_us));
+        let was_away = served.iter().any(|it| !it.contains(slot));
+        let has_returned = was_away && self.owners.served(place.group).contains(slot);
+        let Some((value, at_us)) = connection
+            .watched
+            .take_if(|_| has_returned || dice.percent(15))
+        else {
+            return;
+        };
+        let mut request = self.request("SET @w %", tag, dice);
+        let mut watch = vec![b"WATCH".to_vec(), request.commands[0][1].clone()];
+        if let Reply::Text(value) = value {
+            watch.push(value);
+        }
+        request.commands.insert(0, watch);
+        request.form = Form::Watched { at_us };
+        self.begin_errand(client, place, Some(tag), vec![request]);
+    }
+
+    /// Changes the user's password, or tries the one before the last.
+    fn administer(&mut self, client: usize, dice: &mut Dice) {
+        let operations = self.records.others.operations.iter().rev();
+        let changes = operations.filter(|it| it.commands[0][0] == b"ACL");
+        let old = changes.filter_map(|it| it.commands[0].last()).nth(1);
+        let old = old.map(|word| String::from_utf8_lossy(&word[1..]).into_owned());
+        self.close(client);
+        match old.filter(|_| dice.percent(70)) {
+            Some(password) => {
+                let group = dice.pick(&self.listed());
+                self.ask_group(client, group, &format!("AUTH u {password}"), dice);
+            }
+            None => self.ask_group(client, self.first, "ACL SETUSER u on resetpass >%", dice),
+        }
+    }
+
+    pub(super) fn request(&mut self, template: &str, tag: usize, dice: &mut Dice) -> Request {
+        Request::new(
+            template,
+            &self.plan.tags[tag].0,
+            dice,
+            &mut self.records.token_count,
+        )
+    }
+
+    /// Sends requests to the supposed owner of a tag. After a failure, the client asks any shard.
+    pub(super) fn ask_owner(
+        &mut self,
+        client: usize,
+        tag: usize,
+        requests: Vec<Request>,
+        dice: &mut Dice,
+    ) {
+        let listed = self.listed();
+        let of = &self.clients[client];
+        if of.has_failed || !listed.contains(&of.owners[tag].group) || dice.percent(10) {
+            let group = dice.pick(&listed);
+            self.clients[client].owners[tag] = self.node_of(group, dice);
+        }
+        let owner = self.clients[client].owners[tag];
+        self.begin_errand(client, owner, Some(tag), requests);
+    }
+
+    fn ask_group(&mut self, client: usize, group: usize, template: &str, dice: &mut Dice) {
+        let (place, request) = (self.node_of(group, dice), self.request(template, 0, dice));
+        self.begin_errand(client, place, None, vec![request]);
+    }
+
+    pub(super) fn node_of(&self, group: usize, dice: &mut Dice) -> Place {
+        let node = dice.below(self.groups[group].world.nodes.len() as u64) as usize;
+        Place { group, node }
+    }
+}

@@ -1,0 +1,45 @@
+//! Runs with shards: slots move, clients follow them, and nothing breaks.
+#![cfg(feature = "world")]
+
+use sim::profile::Profile;
+use sim::report::{RunOptions, ShardCounts};
+use sim::{runner, world};
+
+fn options(seed: u64) -> RunOptions {
+    RunOptions {
+        duration_us: 4_000_000,
+        ..RunOptions::new(seed, Profile::Shards)
+    }
+}
+
+#[test]
+fn ranges_move_with_their_keys_while_clients_follow() {
+    let mut counts = ShardCounts::default();
+    for seed in 1..=20 {
+        let report = world::run(&options(seed));
+        assert_eq!(
+            (report.failure, report.inconclusive),
+            (None, 0),
+            "seed {seed}"
+        );
+        counts.merge(report.shards);
+        if counts.moves >= 20 && counts.items >= 200 && counts.redirects >= 20 {
+            return;
+        }
+    }
+    panic!("too little happened: {counts:?}");
+}
+
+#[test]
+fn a_tape_of_all_choices_repeats_the_run() {
+    let recorded = world::run(&RunOptions {
+        record: true,
+        ..options(1)
+    });
+    let replayed = world::run(&RunOptions {
+        only: Some(recorded.choices.iter().copied().collect()),
+        trace: true,
+        ..options(1)
+    });
+    assert_eq!(runner::difference(&recorded, &replayed), None);
+}
