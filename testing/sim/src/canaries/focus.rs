@@ -39,6 +39,16 @@ const STEADY_MOVES: &[Condition] = &[
     Without(F::ShardSkewed),
 ];
 
+/// Runs with shards in which clients wait at the slots that move, and no node fails.
+const WAITING_CLIENTS: &[Condition] = &[
+    CalmShards,
+    Consumers,
+    Without(F::StruckInMove),
+    Without(F::ShardDown),
+    Without(F::ShardLost),
+    Without(F::ShardRestored),
+];
+
 /// Runs with shards whose leaders often fail in a move.
 const STRUCK_MOVES: &[Condition] = &[
     CalmShards,
@@ -52,6 +62,16 @@ const DOUBLED_MESSAGES: &[Condition] = &[
     CalmShards,
     With(F::ShardMessageDoubled),
     Without(F::ShardsCut),
+    Without(F::ShardLost),
+    Without(F::ShardRestored),
+];
+
+/// The same, with clients that leave elements behind.
+const DOUBLED_NOTICES: &[Condition] = &[
+    CalmShards,
+    Consumers,
+    With(F::ShardMessageDoubled),
+    Without(F::ShardSkewed),
     Without(F::ShardLost),
     Without(F::ShardRestored),
 ];
@@ -279,11 +299,15 @@ impl Focus {
         let (conditions, property): (&[Condition], _) = match canary {
             Canary::AbortAfterDepart | Canary::DueRangeDropped => (STRUCK_MOVES, None),
             Canary::FinishBeforeOpen => (&[CalmShards], Some("one owner")),
-            Canary::ClosedShardOpensItself => (&[With(F::ShardRestored)], Some("one owner")),
+            Canary::ClosedShardOpensItself => (
+                &[CalmShards, With(F::ShardRestored), Without(F::ShardLost)],
+                Some("one owner"),
+            ),
             Canary::RoundMissesDeletion
             | Canary::RoundMissesHiddenChange
             | Canary::ArrivalLosesExpiry => (STEADY_MOVES, Some("hand-over")),
-            Canary::OldPieceCounts | Canary::NoticeAppliedTwice => (DOUBLED_MESSAGES, None),
+            Canary::OldPieceCounts => (DOUBLED_MESSAGES, None),
+            Canary::NoticeAppliedTwice => (DOUBLED_NOTICES, Some("queues")),
             Canary::OpenIgnoresTime | Canary::FinishIgnoresTime => {
                 (&[With(F::ShardSkewed)], Some("log time of a move"))
             }
@@ -292,10 +316,10 @@ impl Focus {
             Canary::WatchSurvivesMove => (STEADY_MOVES, Some("watch")),
             Canary::TransitKeysCounted => (STEADY_MOVES, Some("whole keyspace")),
             Canary::DepartKeepsParcel | Canary::LateReturnStaysBehind => {
-                (STEADY_MOVES, Some("queues"))
+                (WAITING_CLIENTS, Some("queues"))
             }
             Canary::DepartKeepsWaits => (STEADY_MOVES, Some("liveness")),
-            Canary::ListenerResumesLate => (&[With(F::ShardMessageLost)], None),
+            Canary::ListenerResumesLate => (&[CalmShards, With(F::ShardMessageLost)], None),
             Canary::UsersAnsweredEarly => (&[With(F::ShardsCut)], Some("users")),
             Canary::DepartedMoveNotResumed => (STRUCK_MOVES, Some("liveness")),
             _ => return Focus::NONE,

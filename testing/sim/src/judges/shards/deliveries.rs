@@ -15,7 +15,7 @@ use crate::judges::shards::{broken, group_of, named, success};
 ///
 /// # Errors
 /// If a connection has heard a message twice, too late or although it was refused, or has missed one
-/// between two others of the same shard.
+/// before another of the same shard.
 pub fn check(history: &History) -> Result<(), Violation> {
     let published = named(history, "PUBLISH").map(|(op, it)| (&it.commands[0][2], op));
     let published: BTreeMap<&Vec<u8>, usize> = published.collect();
@@ -50,9 +50,10 @@ pub fn check(history: &History) -> Result<(), Violation> {
                 return fail("has heard a message twice or too late", op);
             }
         }
-        let (first, last) = (ops[0], ops[ops.len() - 1]);
+        let (since_us, last) = (subscribed_us(history, process), ops[ops.len() - 1]);
         for &op in published.values() {
-            let is_between = precedes(first, op) && precedes(op, last);
+            let is_owed = since_us.is_some_and(|at_us| at_us < history.operations[op].invoked_us);
+            let is_between = (is_owed || precedes(ops[0], op)) && precedes(op, last);
             if is_between && group_of(&history.operations[op]) == group && !ops.contains(&op) {
                 return fail("has missed a message", op);
             }
@@ -63,8 +64,7 @@ pub fn check(history: &History) -> Result<(), Violation> {
 
 /// Describes a message that was published after a connection's subscription, and that it has not heard yet.
 pub fn missing(history: &History, process: u32) -> Option<String> {
-    let (_, subscription) = named(history, "SUBSCRIBE").find(|(_, it)| it.process == process)?;
-    let (_, since_us) = success(subscription)?;
+    let since_us = subscribed_us(history, process)?;
     let heard = history.deliveries.iter().filter(|it| it.process == process);
     let heard: BTreeSet<&Vec<u8>> = heard.map(|it| &it.message).collect();
     let (op, _) = named(history, "PUBLISH").find(|(_, it)| {
@@ -74,6 +74,11 @@ pub fn missing(history: &History, process: u32) -> Option<String> {
         "process {process} has not heard {}",
         describe(history, op)
     ))
+}
+
+fn subscribed_us(history: &History, process: u32) -> Option<u64> {
+    let (_, subscription) = named(history, "SUBSCRIBE").find(|(_, it)| it.process == process)?;
+    Some(success(subscription)?.1)
 }
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
 //! No element of a queue vanishes or doubles, however its slot moves.
 //!
-//! Clients push each element once. They take those of a key `…q` with `BLPOP`, and move those of `…j` to `…k`
-//! with `BLMOVE`. At the end they read all three lists. Each element must then be in exactly one place. The
-//! exception is the manual's: a `BLPOP` whose node fails may lose its element.
+//! Clients push each element once. They take those of the keys `…q` and `…p` with `BLPOP`, and move those of
+//! `…j` to `…k` with `BLMOVE`. At the end they read all these lists. Each element must then be in exactly one
+//! place. The exception is the manual's: a `BLPOP` whose node fails may lose its element.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,7 @@ const PROPERTY: &str = "queues";
 
 /// Returns true for the keys of blocking commands.
 pub(super) fn is_queue(key: &[u8]) -> bool {
-    matches!(key.last(), Some(b'q' | b'j' | b'k'))
+    matches!(key.last(), Some(b'q' | b'p' | b'j' | b'k'))
 }
 
 /// Checks a history that ends with an `LRANGE` of each queue.

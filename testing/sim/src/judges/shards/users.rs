@@ -1,6 +1,7 @@
 //! A revoked password is refused on all shards once its change is answered.
 //!
-//! One client gives a user new passwords, each in the place of the last.
+//! One client gives a user new passwords, each in the place of the last. A node that lags accepts a login
+//! provisionally. So the client first sends `DBSIZE`, which makes the node catch up with its own shard.
 
 use crate::history::History;
 use crate::judges::Violation;
@@ -9,7 +10,7 @@ use crate::judges::shards::{broken, named, success};
 /// Checks the logins against the changes `ACL SETUSER … >password`.
 ///
 /// # Errors
-/// If a login has succeeded with a password that was replaced before it began.
+/// If a login has succeeded with a password that was replaced before the read in front of it began.
 pub fn check(history: &History) -> Result<(), Violation> {
     let changes = named(history, "ACL").filter_map(|(_, operation)| {
         let password = operation.commands[0].last()?.strip_prefix(b">")?;
@@ -21,8 +22,13 @@ pub fn check(history: &History) -> Result<(), Violation> {
         let Some(&(.., set_us)) = changes.iter().find(|it| it.0 == login.commands[0][2]) else {
             continue;
         };
+        let mut reads = named(history, "DBSIZE").map(|(_, it)| it);
+        let Some(read) = reads.find(|it| it.process == login.process && success(it).is_some())
+        else {
+            continue;
+        };
         let revokes =
-            |&(_, from_us, to_us): &(_, u64, u64)| set_us <= from_us && to_us <= login.invoked_us;
+            |&(_, from_us, to_us): &(_, u64, u64)| set_us <= from_us && to_us <= read.invoked_us;
         if changes.iter().any(revokes) {
             return Err(broken("users", "the password was revoked", history, op));
         }
@@ -37,16 +43,20 @@ mod tests {
 
     #[test]
     fn an_old_password_works_only_until_the_change_is_answered() {
-        let passes = |change, login| {
-            check(&history(&["1 1 2 ACL SETUSER u >a => OK", change, login])).is_ok()
+        let passes = |change, read, login| {
+            check(&history(&[
+                "1 1 2 ACL SETUSER u >a => OK",
+                change,
+                read,
+                login,
+            ]))
+            .is_ok()
         };
-        let change = "1 3 6 ACL SETUSER u >b => OK";
-        assert!(passes(change, "2 5 8 AUTH u a => OK"));
-        assert!(passes(change, "2 7 8 AUTH u b => OK"));
-        assert!(passes(
-            "1 3 6 ACL SETUSER u >b => info",
-            "2 7 8 AUTH u a => OK"
-        ));
-        assert!(!passes(change, "2 7 8 AUTH u a => OK"));
+        let (change, old) = ("1 3 6 ACL SETUSER u >b => OK", "2 9 10 AUTH u a => OK");
+        let (early, late) = ("2 5 8 DBSIZE => 0", "2 7 8 DBSIZE => 0");
+        assert!(passes(change, early, old));
+        assert!(passes(change, late, "2 9 10 AUTH u b => OK"));
+        assert!(passes("1 3 6 ACL SETUSER u >b => info", late, old));
+        assert!(!passes(change, late, old));
     }
 }

@@ -29,6 +29,8 @@ pub(super) enum Role {
     Consumer,
     /// Asks for an element, and leaves at about the time of the reply.
     Leaver,
+    /// Waits at the slot that moves, for an element that comes at the last moment.
+    Catcher,
     Subscriber,
     /// Changes a password, and tries the old one.
     Administrator,
@@ -116,6 +118,7 @@ impl Client {
             Subscriber,
             Administrator,
             Operator,
+            Catcher,
         ];
         let client = |role| Client {
             role,
@@ -278,7 +281,10 @@ impl Cluster {
         self.complete(client, &request, op, outcome.clone());
         let of = &mut self.clients[client];
         let connection = of.connection.as_mut().expect("it is connected");
-        let is_last = connection.open.is_empty();
+        let (is_last, place) = (connection.open.is_empty(), connection.place);
+        if of.role == Role::Administrator && matches!(outcome, Outcome::Done(_)) {
+            return self.administer(client, place, &request.commands[0][0]);
+        }
         match (&outcome, of.tag) {
             (Outcome::Done(replies), _) if request.form == Form::Watch => {
                 connection.watched = Some((replies[0].clone(), self.now_us));

@@ -1,12 +1,15 @@
 //! Messages between shards. A link keeps their order unless a fault strikes, and promises nothing.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use crate::clients::dice::Dice;
 use crate::report::{FaultClass, TraceKind};
 use crate::tape::{Site, SiteKind};
 use crate::world::shards::group::Place;
 use crate::world::shards::{Cluster, Event};
+
+/// The messages that a link remembers, to repeat them.
+const OLD_MAX: usize = 16;
 
 /// The links by the groups of sender and receiver.
 #[derive(Debug, Default)]
@@ -18,6 +21,7 @@ struct Link {
     cut_until_us: u64,
     /// No message arrives before this time.
     last_arrival_us: u64,
+    old: VecDeque<Vec<u8>>,
 }
 
 impl Links {
@@ -37,6 +41,8 @@ impl Cluster {
         let at_us = self.now_us + latency_us + self.tape.below(site, latency_us);
         let link = self.links.0.entry((from.group, to.group)).or_default();
         link.last_arrival_us = link.last_arrival_us.max(at_us);
+        link.old.truncate(OLD_MAX - 1);
+        link.old.push_front(bytes.clone());
         let mut arrives_us = (link.cut_until_us <= self.now_us).then_some(link.last_arrival_us);
         if self.strikes(FaultClass::ShardMessageLost).is_some() {
             self.report.faults.add(FaultClass::ShardMessageLost);
@@ -46,9 +52,13 @@ impl Cluster {
             arrives_us = arrives_us.map(|at_us| at_us + delay_us(&mut dice));
         } else if let Some(mut dice) = self.strikes(FaultClass::ShardMessageDoubled) {
             self.report.faults.add(FaultClass::ShardMessageDoubled);
-            let bytes = bytes.clone();
-            self.queue
-                .push(at_us + delay_us(&mut dice), Event::Message { to, bytes });
+            // An old message does most harm just before a new one.
+            let old = &self.links.0[&(from.group, to.group)].old;
+            let (at_us, bytes) = match dice.percent(70) {
+                true => (at_us, old[dice.below(old.len() as u64) as usize].clone()),
+                false => (at_us + delay_us(&mut dice), bytes.clone()),
+            };
+            self.queue.push(at_us, Event::Message { to, bytes });
         }
         self.show(|| TraceKind::Sent {
             from: from.lane(),

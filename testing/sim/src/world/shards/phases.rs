@@ -29,7 +29,7 @@ const READER: usize = 0;
 #[rustfmt::skip]
 const LAST_READS: &[&str] = &[
     "MGET @r @n", "GET @w", "GET @t", "LRANGE @L 0 -1", "HGETALL @H", "SMEMBERS @S",
-    "ZRANGE @Z 0 -1 WITHSCORES", "LRANGE @q 0 -1", "LRANGE @j 0 -1", "LRANGE @k 0 -1",
+    "ZRANGE @Z 0 -1 WITHSCORES", "LRANGE @q 0 -1", "LRANGE @p 0 -1", "LRANGE @j 0 -1", "LRANGE @k 0 -1",
 ];
 
 impl Cluster {
@@ -212,8 +212,11 @@ impl Cluster {
         }
     }
 
-    /// Returns the abandoned pops whose nodes had the time to return their elements.
+    /// Returns the pops that lose no element, because their nodes had the time to return it.
     fn sheltered_pops(&self) -> BTreeSet<usize> {
+        if self.plan.spares_nodes() {
+            return (0..self.records.others.operations.len()).collect();
+        }
         let abandoned = self.records.abandoned.iter().filter(|(_, place, life)| {
             let world = &self.groups[place.group].world;
             world.nodes[place.node].life == *life && world.report.installs == 0

@@ -40,6 +40,8 @@ pub(super) struct Plan {
     pub(super) operator_gap_us: u64,
     /// The chance that a step of a move makes a client act on one of its slots.
     pub(super) aim_percent: u64,
+    /// True if many of those acts push for a client that waits.
+    pub(super) has_catcher: bool,
     /// The points of `buggify` that may fire, in all groups.
     pub(super) points: Vec<Point>,
     rates_ppm: [u64; RATES.len()],
@@ -76,8 +78,15 @@ impl Plan {
             client_gap_us: pick(10, &[100_000, 200_000]),
             operator_gap_us: pick(11, &[150_000, 60_000, 400_000]),
             aim_percent: pick(12, &[60, 90]),
+            has_catcher: pick(13, &[0, 0, 1]) == 1,
             rates_ppm: std::array::from_fn(|index| pick(32 + index, RATES[index].1)),
         }
+    }
+
+    /// Returns true if no node fails or falls behind, so that none has an excuse for a lost element.
+    pub(super) fn spares_nodes(&self) -> bool {
+        let rates = [FaultClass::StruckInMove, FaultClass::ShardDown].map(|it| self.rate_ppm(it));
+        rates == [0, 0] && !self.has_group_faults && self.points.is_empty()
     }
 
     /// Returns true if a fault has the highest of its possible rates.
@@ -99,6 +108,7 @@ pub(in crate::world) fn all_hold(conditions: &[Condition], seed: u64) -> bool {
         Condition::With(class) => plan.is_frequent(class),
         Condition::Without(class) => plan.rate_ppm(class) == 0,
         Condition::CalmShards => !plan.has_group_faults && plan.points.is_empty(),
+        Condition::Consumers => plan.has_catcher,
         _ => false,
     })
 }

@@ -8,7 +8,7 @@
 //! | `w`, `t` | a watched register, and one that expires | the same |
 //! | `L`, `H`, `S`, `Z`, `J` | a list, a hash, a set, a sorted set, a JSON document | the same |
 //! | `F`, `G` | a hash whose fields expire, and a stream with a consumer group | hand-over alone |
-//! | `q`, `j`, `k` | queues | queues |
+//! | `q`, `p`, `j`, `k` | queues | queues |
 
 use resp::Value;
 

@@ -5,7 +5,7 @@ use shards::Transfer;
 use crate::clients::dice::Dice;
 use crate::history::Reply;
 use crate::tape::{Site, SiteKind};
-use crate::world::shards::clients::{Client, Role};
+use crate::world::shards::clients::Role;
 use crate::world::shards::group::Place;
 use crate::world::shards::requests::{FIRST_WRITES, Form, MODELLED, Request, SCRIPTED, UNMODELLED};
 use crate::world::shards::{Cluster, Event};
@@ -20,6 +20,7 @@ impl Cluster {
         let mean_us = match role {
             Role::Operator => self.plan.operator_gap_us,
             Role::Worker => self.plan.client_gap_us,
+            Role::Administrator => 8 * self.plan.client_gap_us,
             _ => 3 * self.plan.client_gap_us,
         };
         let gap_us = mean_us / 2
@@ -89,15 +90,29 @@ impl Cluster {
             self.clients[client].owners[tag] = self.node_of(group, &mut dice);
         }
         self.clients[client].has_failed = false;
-        let waits = |it: &Client| it.role == Role::Consumer && it.tag == Some(tag) && !it.is_idle();
-        if self.clients[client].role == Role::Worker
-            && self.clients.iter().any(waits)
-            && dice.percent(30)
-        {
-            let request = self.request("RPUSH @q e%", tag, &mut dice);
-            return self.ask_owner(client, tag, vec![request], &mut dice);
+        let is_worker = self.clients[client].role == Role::Worker;
+        if is_worker && self.plan.has_catcher && dice.percent(70) {
+            return self.throw_or_catch(client, tag, &mut dice);
         }
         self.choose(client, tag, &mut dice);
+    }
+
+    /// Lets a worker push an element for the catcher, or first makes that wait at the worker's node.
+    fn throw_or_catch(&mut self, worker: usize, tag: usize, dice: &mut Dice) {
+        let mut roles = self.clients.iter().map(|it| it.role);
+        let catcher = roles
+            .position(|it| it == Role::Catcher)
+            .expect("there is one");
+        let (of, place) = (&self.clients[catcher], self.clients[worker].owners[tag]);
+        if of.tag == Some(tag) && !of.is_idle() {
+            let request = self.request("RPUSH @p e%", tag, dice);
+            return self.begin_errand(worker, place, Some(tag), vec![request]);
+        }
+        if let Some(process) = of.connection.as_ref().map(|it| it.process) {
+            self.leave(catcher, process);
+        }
+        let request = self.request("BLPOP @p 1", tag, dice);
+        self.begin_errand(catcher, place, Some(tag), vec![request]);
     }
 
     /// Plans the moment at which a client leaves: about a log round after its request.
@@ -121,7 +136,7 @@ impl Cluster {
                     .collect();
                 self.ask_owner(client, tag, requests, dice);
             }
-            Role::Worker if dice.percent(12) => {
+            Role::Worker if dice.percent(20) => {
                 let template = dice.pick(&[
                     "PUBLISH p %",
                     "PUBLISH p %",
@@ -149,12 +164,17 @@ impl Cluster {
                 let request = self.request(template, tag, dice);
                 self.ask_owner(client, tag, vec![request], dice);
             }
-            Role::Subscriber if is_connected => {}
+            Role::Subscriber if is_connected && dice.percent(90) => {}
             Role::Subscriber => {
                 let group = dice.pick(&self.listed());
+                self.close(client);
                 self.ask_group(client, group, "SUBSCRIBE p", dice);
             }
-            Role::Administrator => self.administer(client, dice),
+            Role::Administrator => {
+                let group = dice.pick(&self.listed());
+                self.ask_group(client, group, "ACL SETUSER u on resetpass >%", dice);
+            }
+            Role::Catcher => {}
             Role::Operator => {
                 if let Some((group, command)) = self.operate(dice) {
                     self.ask_group(client, group, &command, dice);
@@ -218,19 +238,32 @@ impl Cluster {
         self.begin_errand(client, place, Some(tag), vec![request]);
     }
 
-    /// Changes the user's password, or tries the one before the last.
-    fn administer(&mut self, client: usize, dice: &mut Dice) {
+    /// Follows the administrator's answered command: a change leads to a read at any shard, and that to a
+    /// login with the old password.
+    pub(super) fn administer(&mut self, client: usize, place: Place, answered: &[u8]) {
+        let Some(mut dice) = self.dice(SiteKind::ClientChoice, client) else {
+            return;
+        };
         let operations = self.records.others.operations.iter().rev();
         let changes = operations.filter(|it| it.commands[0][0] == b"ACL");
         let old = changes.filter_map(|it| it.commands[0].last()).nth(1);
         let old = old.map(|word| String::from_utf8_lossy(&word[1..]).into_owned());
-        self.close(client);
-        match old.filter(|_| dice.percent(70)) {
-            Some(password) => {
+        match (answered, old) {
+            (b"ACL", Some(_)) => {
                 let group = dice.pick(&self.listed());
-                self.ask_group(client, group, &format!("AUTH u {password}"), dice);
+                self.close(client);
+                // A removed shard has no keys and gets no changes, but needs a moment to learn that.
+                let roster = self.owners.state(self.first).roster();
+                let number = self.owners.state(group).number();
+                if roster.shards().any(|(listed, _)| Some(listed) == number) {
+                    self.ask_group(client, group, "DBSIZE", &mut dice);
+                }
             }
-            None => self.ask_group(client, self.first, "ACL SETUSER u on resetpass >%", dice),
+            (b"DBSIZE", Some(old)) => {
+                let request = self.request(&format!("AUTH u {old}"), 0, &mut dice);
+                self.begin_errand(client, place, None, vec![request]);
+            }
+            _ => self.close(client),
         }
     }
 
