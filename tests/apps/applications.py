@@ -31,9 +31,11 @@ class Application:
     # The client has the roles `prepare` and `verify`.
     has_data: bool = False
     judge: Callable | None = None
+    # The application uses keys of several slots together, so with shards it needs database 1.
+    spans_slots: bool = False
 
-    def is_drained(self, node):
-        return not self.queue_keys or ask(node, f"EXISTS {self.queue_keys}").startswith(":0")
+    def is_drained(self, node, database=0):
+        return not self.queue_keys or ask(node, f"EXISTS {self.queue_keys}", database).startswith(":0")
 
 
 def one_holder_at_a_time(events, _job_count):
@@ -74,16 +76,19 @@ APPLICATIONS = {
         node("bullmq"),
         [*node("bullmq"), "worker"],
         queue_keys="bull:jobs:wait bull:jobs:prioritized bull:jobs:delayed bull:jobs:active",
+        spans_slots=True,
         redelivers=True,
     ),
-    "same-as-redis": Application(node("same-as-redis")),
+    "same-as-redis": Application(node("same-as-redis"), spans_slots=True),
     "celery": Application(
-        python("celery_jobs"), celery_worker("celery_jobs", "threads"), queue_keys="celery", dies_with_node=True
+        python("celery_jobs"), celery_worker("celery_jobs", "threads"), queue_keys="celery", dies_with_node=True,
+        spans_slots=True,
     ),
     "celery-acks-late": Application(
         python("celery_acks_late"),
         celery_worker("celery_acks_late", "prefork"),
         queue_keys="celery unacked",
+        spans_slots=True,
         dies_with_node=True,
         redelivers=True,
         drops_received_job=True,
@@ -92,16 +97,19 @@ APPLICATIONS = {
         python("rq_jobs"),
         [*python("rq_jobs"), "worker"],
         queue_keys="rq:queue:default rq:queue:default:intermediate rq:wip:default",
+        spans_slots=True,
         dies_with_node=True,
         redelivers=True,
     ),
     "sidekiq": Application(
-        ["ruby", SIDEKIQ], ["sidekiq", "-c", "3", "-r", SIDEKIQ], queue_keys="queue:default", dies_with_node=True
+        ["ruby", SIDEKIQ], ["sidekiq", "-c", "3", "-r", SIDEKIQ], queue_keys="queue:default", dies_with_node=True,
+        spans_slots=True,
     ),
     "dramatiq": Application(
         python("dramatiq_jobs"),
         "env dramatiq_worker_timeout=100 python -m dramatiq dramatiq_jobs -p 1 -t 2".split(),
         queue_keys="dramatiq:default.msgs",
+        spans_slots=True,
         dies_with_node=True,
         is_supervised=True,
         redelivers=True,

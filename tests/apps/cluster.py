@@ -12,10 +12,10 @@ NODES = (7001, 7002, 7003)
 PEER_PORTS = (8001, 8002, 8003)
 
 
-def ask(node, command):
+def ask(node, command, database=0):
     """Returns the reply, or an empty text if the node is down."""
     try:
-        return request(node, *command.split(), seconds=PATIENCE_SECONDS)
+        return request(node, *command.split(), seconds=PATIENCE_SECONDS, database=database)
     except ConnectionError:
         return ""
 
@@ -50,9 +50,19 @@ class Cluster:
             if self.has_sentinel_ports:
                 command += ["--sentinel-bind", f"127.0.0.1:{sentinel_port(node)}"]
             # An overloaded machine must not look like a lost quorum.
-            self.processes[node] = Process([*command, "--request-timeout", "60s"], self.folder / f"node-{node}.log")
+            self.processes[node] = Process([*command, *self.flags(node), "--request-timeout", "60s"], self.folder / f"node-{node}.log")
+        self.join()
         for node in nodes:
             wait_until(f"node {node} to serve", lambda: ask(node, "DBSIZE").startswith(":"))
+
+    def flags(self, node: int) -> list[str]:
+        return []
+
+    def join(self) -> None:
+        """Does what the started nodes need before they serve."""
+
+    def summary(self) -> str:
+        return ""
 
     def kill(self, node):
         self.check()

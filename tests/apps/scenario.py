@@ -8,9 +8,10 @@ import signal
 import subprocess
 import time
 
-from cluster import NODES, Cluster, info
+from cluster import NODES, Cluster, ask, info
 from journal import Journal
 from nodes import Failure, wait_until
+from relayed import RelayingCluster
 
 # Jobs arrive at this pace, so that a kill finds some at every stage.
 JOB_INTERVAL_SECONDS = 0.004
@@ -20,16 +21,17 @@ ERROR_LINE = re.compile(r"(?m)^.*(Error|ERROR|Exception|Traceback).*$")
 class Program:
     """A client or worker process that is connected to one node."""
 
-    def __init__(self, command, node, log):
+    def __init__(self, command, node, log, database=0):
         self.command = command
         self.node = node
         self.log = log
+        self.database = database
         # True once its node was killed under it. Connection errors are expected from then on.
         self.was_cut_off = False
         self.start()
 
     def start(self):
-        environment = os.environ | {"PORT": str(self.node), "REDIS_URL": f"redis://127.0.0.1:{self.node}"}
+        environment = os.environ | {"PORT": str(self.node), "REDIS_URL": f"redis://127.0.0.1:{self.node}/{self.database}"}
         with open(self.log, "ab") as output:
             self.process = subprocess.Popen(
                 self.command, env=environment, stdin=subprocess.PIPE, stdout=output, stderr=output, start_new_session=True
@@ -62,12 +64,13 @@ class Program:
 
 
 class Scenario:
-    def __init__(self, application, folder, kills_busy_workers):
+    def __init__(self, application, folder, kills_busy_workers, is_relayed=False):
         self.application = application
         self.folder = folder
         self.kills_busy_workers = kills_busy_workers
         self.journal = Journal(folder)
-        self.cluster = Cluster(folder)
+        self.cluster = RelayingCluster(folder) if is_relayed else Cluster(folder)
+        self.database = int(is_relayed and application.spans_slots)
         self.clients = []
         self.workers = {}
         # The node that was killed during each job's round.
@@ -86,7 +89,7 @@ class Scenario:
             for program in [self.start("verify", node) for node in NODES]:
                 program.finish()
         self.cluster.check()
-        return self.judge(job_count)
+        return self.judge(job_count) + self.cluster.summary()
 
     def judge(self, job_count):
         repeated = self.journal.repeated()
@@ -167,7 +170,7 @@ class Scenario:
 
     def start(self, role, node):
         command = self.application.worker if role == "worker" else [*self.application.client, role]
-        return Program(command, node, self.folder / f"{role}-{node}-after-{self.cluster.kills}-kills.log")
+        return Program(command, node, self.folder / f"{role}-{node}-after-{self.cluster.kills}-kills.log", self.database)
 
     def start_workers(self):
         missing = [node for node in NODES if self.application.worker and node not in self.workers]
@@ -178,7 +181,7 @@ class Scenario:
     def wait_for_worker(self, node):
         def asks_for_jobs():
             if self.application.polls:
-                return "cmdstat_evalsha" in info(node, "commandstats")
+                return re.search(f"laddr=127.0.0.1:{node} .* cmd=evalsha ", ask(node, "CLIENT LIST"))
             return int(info(node, "clients").get("blocked_clients", 0)) > 0
 
         self.wait(f"the worker of node {node}", asks_for_jobs)
@@ -196,7 +199,7 @@ class Scenario:
             return self.journal.missing(jobs) - excused
 
         try:
-            self.wait("every job to be done", lambda: self.application.is_drained(self.clients[0].node) and not owed())
+            self.wait("every job to be done", lambda: self.application.is_drained(self.clients[0].node, self.database) and not owed())
         except Failure as failure:
             raise Failure(f"{failure}; {len(owed())} jobs are missing: {sorted(owed())[:10]}") from None
 

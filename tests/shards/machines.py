@@ -65,12 +65,12 @@ class Node:
             self.process.end()
         self.process = None
 
-    def ask(self, *words: str) -> str:
+    def ask(self, *words: str, port: int = CLIENT_PORT) -> str:
         """Returns the reply, or an empty text if the node does not answer. Fails if it has exited by itself."""
         if self.process:
             self.process.check(self.name)
         try:
-            return request(CLIENT_PORT, *words, host=self.host)
+            return request(port, *words, host=self.host)
         except OSError:
             return ""
 

@@ -207,7 +207,8 @@ def is_resting(status: dict[str, Any], numbers: set[int]) -> bool:
 def await_write(shard: Shard) -> None:
     """Waits until a shard takes a write to one of its slots. A shard without keys may have none yet."""
     leader, keys = shard.leader(), spread_keys("absent", 256)
-    wait_until(f"shard {shard.number} to write", lambda: leader.ask("DBSIZE") == ":0" or any(leader.ask("DEL", it) == ":0" for it in keys))
+    commands = [("DBSIZE",), *(("DEL", key) for key in keys)]
+    wait_until(f"shard {shard.number} to write", lambda: any(leader.ask(*it, port=DIRECT_PORT) == ":0" for it in commands))
 
 
 if __name__ == "__main__":

@@ -320,6 +320,10 @@ canaries! {
     ListenerResumesLate = 88;
     /// A change of users is answered before all shards have it.
     UsersAnsweredEarly = 88;
+    /// A relay sends a write again after its gateway has died.
+    RelayRepeatsWrite = 88;
+    /// A relay takes the slots that it asked a shard for as covered.
+    RelaySkipsMovingRange = 88;
     /// A new leader does not resume a move whose range has departed.
     DepartedMoveNotResumed = 89;
 }

@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 use group::{Config, Group, Now, PeerMessage};
 use raft::LogIndex;
 
-use crate::client::{AFTER_ENTRY, ClientId, NOBODY, Witness};
+use crate::client::{AFTER_ENTRY, ClientId, ClientPort, NOBODY, Witness};
 use crate::outbox::Outbox;
 use crate::session::Sessions;
 use crate::session::blocked::{Awaited, Blocked, Deadline};
@@ -141,6 +141,11 @@ impl Blocking<'_> {
         let Some(session) = self.sessions.find_mut(client) else {
             return;
         };
+        if reply.starts_with(b"-MOVED") && session.info.port == ClientPort::Data && !is_silent {
+            // The wait is older than the shards. The relay takes its request now.
+            session.repeat_blocking_request();
+            return self.sessions.wake(client);
+        }
         let offset = session.output.written_bytes + session.output.pending().len() as u64;
         let index = LogIndex(self.group.store().applied());
         if reply.starts_with(b"-")

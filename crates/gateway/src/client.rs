@@ -46,6 +46,8 @@ pub enum ClientPort {
     Sentinel,
     /// `direct-bind`: the port of cluster clients.
     Direct,
+    /// No port: a relay has opened the session, for a client of any node.
+    Relayed,
 }
 
 /// The log position of one reply. With it, the simulator replays the log once instead of searching

@@ -18,6 +18,7 @@ mod levels;
 mod limits;
 mod local;
 mod multi;
+mod relay;
 mod routing;
 mod settings;
 mod unblock;
@@ -392,7 +393,10 @@ impl Node<'_> {
         {
             return Some(limits::BEHIND_ON_FULL_DISK.to_owned());
         }
-        if self.gateway.busy_script().is_some() && !commands::allowed_while_busy(spec, args) {
+        if self.gateway.busy_script().is_some() && !commands::allowed_while_busy(spec, args)
+            // The request's own shard decides.
+            && !(self.relays_for(client) && self.session(client).db() == 0 && !spec.key_specs.is_empty())
+        {
             return self.gateway.busy_error().map(str::to_owned);
         }
         None

@@ -25,7 +25,7 @@
 //! | `stats/` | counters, latencies and the slow log |
 //! | `session/` | a connection: its state, its input and its output |
 //! | `outbox/` | writes and reads on their way to the group, with the plans of their replies |
-//! | `sharding` | the agent that deals with the other shards |
+//! | `sharding`, `relaying` | the agent that deals with the other shards; the relay for plain clients |
 //! | `migration` | the requests of MIGRATE for the shell |
 //! | `client`, `errors`, `settings` | plain values |
 //!
@@ -50,6 +50,7 @@ mod metrics;
 mod migration;
 mod node;
 mod outbox;
+mod relaying;
 mod reply;
 mod session;
 mod settings;

@@ -31,7 +31,7 @@ impl Node<'_> {
     pub(crate) fn reset_login(&mut self, client: ClientId) {
         let is_open = self.gateway.config.sentinel.password.is_none();
         match self.session(client).info.port {
-            ClientPort::Data | ClientPort::Direct => {
+            ClientPort::Data | ClientPort::Direct | ClientPort::Relayed => {
                 self.log_in(client, &self.default_user(), None)
             }
             ClientPort::Sentinel => self.session(client).log_in_to_sentinel(is_open),

@@ -19,6 +19,7 @@ use crate::eviction::{VictimWriter, report_reads};
 use crate::migration::{MigrateRequest, Migrations};
 use crate::outbox::Outbox;
 use crate::outbox::reads::Reads;
+use crate::relaying::{FOR_AGENT, Relaying};
 use crate::session::blocked::Deferred;
 use crate::session::output_limits::{OutputLimits, one_reply_bytes_max};
 use crate::session::{Orders, Session, Sessions};
@@ -75,6 +76,7 @@ pub struct Gateway {
     backups: Vec<BackupRequest>,
     pub(crate) migrations: Migrations,
     pub(crate) sharding: Sharding,
+    pub(crate) relaying: Option<Box<Relaying>>,
     /// The number of the last batch that carries the members' free memory.
     room_sequence: u64,
     victim_writer: VictimWriter,
@@ -166,6 +168,7 @@ impl Gateway {
             backups: Vec::new(),
             migrations: Migrations::default(),
             sharding: Sharding::new(&config),
+            relaying: None,
             room_sequence: 0,
             victim_writer: VictimWriter::default(),
             is_stopping: false,
@@ -240,6 +243,13 @@ impl Gateway {
 
     /// Ends a turn.
     pub fn end_turn(&mut self) -> TurnOutput<'_> {
+        let links = &mut self.sharding.links;
+        links
+            .iter_mut()
+            .for_each(|(_, message)| message.push(FOR_AGENT));
+        if let Some(relaying) = &mut self.relaying {
+            links.append(&mut relaying.links);
+        }
         TurnOutput {
             orders: self.sessions.orders(),
             backups: &mut self.backups,

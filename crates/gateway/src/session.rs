@@ -115,6 +115,10 @@ pub(crate) struct Session {
     /// The run in flight must be answered before another may start. Invariant: a run is in flight
     /// or being cut.
     solo: bool,
+    /// True if the run in flight consists of requests at the relay.
+    is_relayed: bool,
+    /// True if the last of those may wait for a key.
+    waits_at_relay: bool,
     /// True if the session is in the list of runnable sessions.
     is_runnable: bool,
     /// True if the session is in the list of sessions with output.
@@ -249,6 +253,30 @@ impl Session {
         self.solo &= self.runs_in_flight > 0;
     }
 
+    /// Returns true if a request may go to the relay. It may follow others there, but no run of this node.
+    pub(crate) fn may_relay(&self) -> bool {
+        self.runs_in_flight == 0 || self.is_relayed
+    }
+
+    /// Counts a request that the relay has taken.
+    pub(crate) fn begin_relayed(&mut self, runs_alone: bool, may_wait: bool) {
+        if !std::mem::replace(&mut self.is_relayed, true) {
+            self.begin_run(false);
+        }
+        (self.solo, self.waits_at_relay) = (runs_alone, may_wait);
+    }
+
+    /// Notes that the relay has answered all requests.
+    pub(crate) fn end_relayed(&mut self) {
+        (self.is_relayed, self.waits_at_relay) = (false, false);
+        self.end_run();
+    }
+
+    /// Returns true if the client waits for keys or streams, here or in another shard.
+    pub(crate) fn waits_anywhere(&self) -> bool {
+        self.waits_for_data() || self.waits_at_relay
+    }
+
     /// Keeps the rest of a run of reads until the output is written.
     pub(crate) fn put_aside(&mut self, rest: Plan) {
         self.put_aside = Some(rest);
@@ -323,7 +351,9 @@ impl Session {
 
     /// Returns true if Redis would count this client as blocked.
     pub(crate) fn is_blocked(&self) -> bool {
-        self.is_paused || !matches!(self.blocked, None | Some(Blocked::Deferred(..)))
+        self.is_paused
+            || self.waits_at_relay
+            || !matches!(self.blocked, None | Some(Blocked::Deferred(..)))
     }
 
     /// Returns true if the client waits for keys or streams. Its run is then in flight.
@@ -353,7 +383,7 @@ impl Session {
     pub(crate) fn is_idle(&self) -> bool {
         let has_ended =
             self.runs_in_flight == 0 && !self.input.has_stalled_request() && !self.is_runnable;
-        (has_ended || self.waits_for_data()) && self.output.pending().is_empty()
+        (has_ended || self.waits_anywhere()) && self.output.pending().is_empty()
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use group::{Config, Group};
+use group::{Config, Group, Now};
 use kv::RangeCopy;
 use shards::common::{Change, Stored};
 use shards::{Agent, Chunk, Contact, Figures, Host, Local, Member, Request, SlotRange, SlotSize};
@@ -130,8 +130,7 @@ impl Host for GroupHost<'_> {
     }
 
     fn address(&self) -> &str {
-        let own = self.0.members().get(&self.0.config().node);
-        own.map_or("", peer_address)
+        own_address(self.0)
     }
 
     fn contact(&self) -> Contact {
@@ -162,6 +161,21 @@ impl Host for GroupHost<'_> {
     fn next_chunk(&self, copy: &mut RangeCopy, range: SlotRange, bytes_max: usize) -> Chunk {
         self.0.store().next_chunk(copy, range, bytes_max)
     }
+}
+
+/// Describes this node to its relay.
+pub(crate) fn place(group: &Group, now: Now) -> relay::Place<'_> {
+    relay::Place {
+        state: group.store().shards(),
+        address: own_address(group),
+        now_us: now.mono_us,
+        timeout_us: group.config().request_timeout_ms * 1_000,
+    }
+}
+
+fn own_address(group: &Group) -> &str {
+    let own = group.members().get(&group.config().node);
+    own.map_or("", peer_address)
 }
 
 /// A member that has moved announces its address before the log has it.

@@ -3,6 +3,7 @@
 mod attached;
 mod broadcast;
 mod common;
+mod relay;
 mod settings;
 mod shards;
 mod shell;
@@ -120,6 +121,7 @@ impl Gateway {
         !self.sessions.runnable().is_empty()
             || self.reads.has_resumable_run()
             || self.attached.has_work(&self.sessions)
+            || self.sessions.has_inner_orders()
     }
 
     /// Returns true during CLIENT PAUSE.
@@ -149,7 +151,7 @@ impl Node<'_> {
         let gateway = &mut *self.gateway;
         match gateway.is_stopping() {
             // These commands were in flight when the stop began.
-            true => gateway.sessions.close_where(Session::waits_for_data),
+            true => gateway.sessions.close_where(Session::waits_anywhere),
             false => gateway
                 .watchers
                 .check_freshness(&mut gateway.reads, gateway.now.mono_us),
@@ -252,7 +254,7 @@ impl Node<'_> {
     pub fn begin_stop(&mut self) {
         self.gateway.stop_input();
         self.blocking().end_copy_waits();
-        self.gateway.sessions.close_where(Session::waits_for_data);
+        self.gateway.sessions.close_where(Session::waits_anywhere);
     }
 
     /// Follows an installed snapshot, which has `skipped` entries and replaced the `old` data. Requests

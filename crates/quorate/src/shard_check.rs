@@ -32,7 +32,7 @@ const SHORT_CHECK: Duration = Duration::from_secs(3);
 #[derive(Debug, Args)]
 #[command(
     after_help = "It runs MONITOR on every node, which slows a busy cluster. Ctrl-C prints the result \
-                  so far. The exit code is 0 if no command would be refused or must be split, and 1 if \
+                  so far. The exit code is 0 if no command would be refused, and 1 if \
                   one would or a node was not watched all the time."
 )]
 pub(crate) struct ShardCheckArguments {

@@ -104,7 +104,6 @@ fn the_check_lists_what_shards_would_refuse_on_any_node() {
             format!("1 sort-pattern {web} SORT: SORT l"),
             format!("2 split {web} MGET: MGET a b ..."),
             format!("1 split {web} MSET: MSET a b"),
-            format!("1 one-shard {web} DBSIZE: DBSIZE"),
         ]
     );
     let totals = ["nodes", "complete", "refused", "split"].map(|name| &report[name]);
@@ -116,7 +115,7 @@ fn the_exit_code_is_zero_only_for_a_clean_and_complete_check() {
     let mut cluster = Cluster::start(&Plan::of(1));
     let mut client = cluster.node(1).connect();
     let mut check = start(&cluster, &[]);
-    send(&mut client, "MSET {t}a 1 {t}b 2; SCAN 0");
+    send(&mut client, "MSET a 1 b 2; SCAN 0");
     assert_eq!(interrupt(&mut check), 0);
     check.wait_for("A sharded cluster would serve all these commands.");
 

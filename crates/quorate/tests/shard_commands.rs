@@ -41,16 +41,15 @@ fn write_keys(shards: &Shards) {
 }
 
 /// Returns the number of keys that still have their values.
-fn count_keys(shards: &Shards) -> i64 {
+fn count_keys(shards: &Shards) -> usize {
     let mut client = shards.client();
     keys()
         .filter(|key| text(&client.call(&["GET", key])) == *key)
-        .count() as i64
+        .count()
 }
 
-fn size(shards: &Shards, group: usize) -> i64 {
-    let size = shards.node((group, 1)).ask(&["DBSIZE"]);
-    size.as_integer().expect("a count")
+fn size(shards: &Shards, group: usize) -> usize {
+    shards.node((group, 1)).own_key_count()
 }
 
 #[test]

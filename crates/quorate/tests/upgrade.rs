@@ -353,7 +353,7 @@ fn a_cluster_becomes_the_first_shard_without_a_stop() {
         text(&client.call(&["GET", "counter"])),
         increments.to_string()
     );
-    assert_ne!(shards.node((second, 1)).ask(&["DBSIZE"]), Value::Integer(0));
+    assert_ne!(shards.node((second, 1)).own_key_count(), 0);
 }
 
 /// A cluster whose nodes change their programs one by one, and the replies that its clients got.

@@ -1,5 +1,5 @@
 //! Scans the source for I/O, clocks, threads and unordered maps, which `replica`, `gateway`, `group`,
-//! `archive` and `shards` must not use.
+//! `archive`, `relay` and `shards` must not use.
 
 use std::path::{Path, PathBuf};
 
@@ -24,6 +24,7 @@ fn source_names_nothing_outside_the_replica() {
         "gateway/src",
         "group/src",
         "archive/src",
+        "relay/src",
         "shards/src",
     ];
     let files = folders.map(|folder| sources(&crates.join(folder))).concat();

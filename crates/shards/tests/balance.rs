@@ -80,13 +80,16 @@ fn a_full_shard_gets_nothing() {
     assert_level(&weights(&model));
 }
 
+/// `QUORATE_TEST_SHARDS` sets another number of shards than twenty.
 #[test]
-fn twenty_shards_rest_after_growth_and_after_shrinking() {
+fn many_shards_rest_after_growth_and_after_shrinking() {
+    let count = std::env::var("QUORATE_TEST_SHARDS").map_or(20, |it| it.parse().expect("a number"));
+    let kept = count * 2 / 5;
     let mut model = Model::new(1, Counters::new());
-    (1..20).for_each(|_| _ = model.add());
+    (1..count).for_each(|_| _ = model.add());
     model.rest();
     assert_level(&weights(&model));
-    for shard in (2..14).map(ShardId) {
+    for shard in (2..2 + count - kept).map(ShardId) {
         model
             .request(0, &Request::Remove(shard))
             .expect("it leaves");
@@ -95,5 +98,6 @@ fn twenty_shards_rest_after_growth_and_after_shrinking() {
     assert_level(&weights(&model));
     let message_count = model.message_count;
     model.run_ms(10_000);
-    assert_eq!(model.message_count - message_count, 10 * 8 * 7);
+    let pair_count = u64::from(kept * (kept - 1));
+    assert_eq!(model.message_count - message_count, 10 * pair_count);
 }

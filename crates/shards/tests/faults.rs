@@ -54,7 +54,8 @@ fn shards_come_and_go_without_losing_a_write_or_a_notice() {
 #[test]
 fn a_move_ends_while_the_first_shard_is_down() {
     let mut model = Model::new(1, spread(64, 100_000));
-    (model.add(), model.add());
+    model.add();
+    model.add();
     model.rest();
     model
         .request(0, &Request::Remove(ShardId(2)))

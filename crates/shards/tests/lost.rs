@@ -36,7 +36,8 @@ fn reopen(model: &mut Model, shard_count: usize) -> Counters {
 /// Makes three shards whose slots are moving. Returns a backup of one, and the model some ticks later.
 fn busy(seed: u64, saved: usize) -> (Model, Disk) {
     let mut model = Model::new(seed, spread(64, 100_000));
-    (model.add(), model.add());
+    model.add();
+    model.add();
     let [before, after] = [(); 2].map(|()| model.draw(80));
     work(&mut model, 10 + before, false);
     let backup = model.groups[saved].disk.restored();

@@ -219,6 +219,13 @@ impl Node {
         reply.unwrap_or_else(|error| panic!("node {}: {command:?}: {error}", self.id))
     }
 
+    /// Counts the keys of the node's own shard. The ordinary port would count those of all shards.
+    pub fn own_key_count(&self) -> usize {
+        let count = Connection::open(self.direct_port()).and_then(|mut it| it.ask(&["DBSIZE"]));
+        let count = count.unwrap_or_else(|error| panic!("node {}: DBSIZE: {error}", self.id));
+        count.as_integer().expect("a count") as usize
+    }
+
     /// Returns true if the node serves reads. A shard without the key's slot only needs a leader.
     pub fn is_ready(&self) -> bool {
         let read = || {

@@ -195,9 +195,18 @@ impl Pops {
         if self.buffered.is_empty() && !self.is_changed {
             return None;
         }
+        self.count_as_sent(client);
+        self.take_receipt()
+    }
+
+    /// Like [`Pops::receipt_for_output`], but leaves the receipt to the end of the turn.
+    pub(crate) fn count_as_sent(&mut self, client: ClientId) {
         for (pop, _) in self.buffered.remove(&client).unwrap_or_default() {
             self.mark_sent(pop);
         }
-        self.take_receipt()
+    }
+
+    pub(crate) fn has_unsent(&self, client: ClientId) -> bool {
+        self.buffered.contains_key(&client)
     }
 }

@@ -146,10 +146,11 @@ fn select(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'
         return out
             .error("ERR value is out of range, value must between -2147483648 and 2147483647");
     }
-    // A shard without a number may still become the first.
+    // A shard without a number may still become the first. The ordinary port relays.
     let store = node.group.store();
     let is_other_shard = store.shards().number().is_some() && !store.shards().is_first();
-    if is_other_shard && (1..kv::DATABASE_COUNT.into()).contains(&index) {
+    let is_direct = node.session(client).is_direct();
+    if is_other_shard && is_direct && (1..kv::DATABASE_COUNT.into()).contains(&index) {
         return out.error(store.first_shard_error());
     }
     match node.session(client).select(index) {

@@ -182,7 +182,7 @@ impl Node<'_> {
     }
 
     /// Returns true if this process has never been up to date, and there is more to apply or no leader had time to say so.
-    fn is_catching_up(&self) -> bool {
+    pub(super) fn is_catching_up(&self) -> bool {
         let consensus = self.group.consensus();
         let has_just_started =
             self.gateway.now.mono_us < self.gateway.started.mono_us + PATIENCE_US;

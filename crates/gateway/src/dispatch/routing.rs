@@ -46,6 +46,12 @@ impl Node<'_> {
         args: &[&[u8]],
     ) -> ControlFlow<Taken> {
         let verdict = match self.group.store().shards().is_sharded() {
+            true if self.relays_for(client) => {
+                match self.offer_to_relay(client, run, spec, args)? {
+                    None => self.judge_on_shard(client, run, spec, args),
+                    refusal => Continue(refusal),
+                }
+            }
             true => self.judge_on_shard(client, run, spec, args),
             false => self.judge_before_sharding(client, run, spec, args),
         };
@@ -113,16 +119,22 @@ impl Node<'_> {
         spec: &CommandSpec,
         args: &[&[u8]],
     ) -> ControlFlow<(), Option<String>> {
-        match unsharded_error(self, client) {
-            Some(error) if self.need(client, spec, args) != Ok(Need::Nothing) => {
-                Continue(self.catch_up(client, run)?.or(Some(error)))
-            }
-            _ => Continue(None),
+        let error = unsharded_error(self, client);
+        // A node that replays its log may find that it must relay the request.
+        let is_in_doubt = error.is_some() || self.is_catching_up();
+        match is_in_doubt && self.need(client, spec, args) != Ok(Need::Nothing) {
+            true => Continue(self.catch_up(client, run)?.or(error)),
+            false => Continue(None),
         }
     }
 
     /// Returns the need of a request. That of EXEC is the need of its whole transaction.
-    fn need(&self, client: ClientId, spec: &CommandSpec, args: &[&[u8]]) -> Result<Need, Refusal> {
+    pub(super) fn need(
+        &self,
+        client: ClientId,
+        spec: &CommandSpec,
+        args: &[&[u8]],
+    ) -> Result<Need, Refusal> {
         let Some(session) = self.gateway.sessions.find(client) else {
             return Ok(Need::Nothing);
         };

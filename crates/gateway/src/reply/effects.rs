@@ -129,10 +129,7 @@ impl Effects for Delivery<'_> {
         }
         if self.notifications.selects(event) {
             for (channel, message) in self.notifications.messages(event, database, key) {
-                // Other shards do not get these.
-                self.watchers
-                    .pubsub
-                    .publish(self.sessions, false, &channel, &message);
+                self.publish(false, &channel, &message);
             }
         }
     }

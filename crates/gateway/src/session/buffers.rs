@@ -77,6 +77,13 @@ impl InputBuffer {
         self.is_stalled = is_stalled;
     }
 
+    /// Puts a whole request before the pending bytes.
+    pub(crate) fn push_front(&mut self, mut request: Vec<u8>) {
+        request.extend_from_slice(self.pending());
+        (self.buffer, self.start) = (request, 0);
+        self.parser = RequestParser::default();
+    }
+
     /// Drops all pending bytes.
     pub(crate) fn discard(&mut self) {
         (self.buffer, self.start) = (Vec::new(), 0);

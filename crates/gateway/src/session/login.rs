@@ -74,6 +74,14 @@ impl Session {
         self.is_subscribed() || self.waits_for_data() || self.login.feed.is_some()
     }
 
+    /// Ends the run of a wait without a reply, and makes its request the next one again.
+    pub(crate) fn repeat_blocking_request(&mut self) {
+        let mut request = Vec::new();
+        resp::encode_request(&mut request, &self.login.blocking_request);
+        self.input.push_front(request);
+        self.end_run();
+    }
+
     /// Returns true if `user` may make all such requests of this client.
     pub(crate) fn may_continue_as(&self, user: &User, commands: &CommandTable) -> bool {
         let request = Vec::from_iter(self.login.blocking_request.iter().map(Vec::as_slice));

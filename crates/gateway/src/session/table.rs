@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use raft::NodeId;
 
-use crate::client::{ClientId, ClientInfo, Witness};
+use crate::client::{ClientId, ClientInfo, ClientPort, Witness};
 
 use super::Session;
 
@@ -33,8 +33,11 @@ pub(crate) struct Sessions {
     runnable: VecDeque<ClientId>,
     /// Clients whose next request waits for time or for room. Each tick wakes them.
     stalled: BTreeSet<ClientId>,
-    /// Invariant: exactly the clients in `flush` have `is_flushing`.
+    /// Invariant: exactly the clients in `flush` and in `inner_orders` have `is_flushing`.
     orders: Orders,
+    /// The sessions of relays that have output or are closing. The shell knows nothing of them.
+    inner_orders: Vec<ClientId>,
+    inner_count: usize,
 }
 
 #[derive(Debug, Default)]
@@ -67,6 +70,7 @@ impl Sessions {
     ) -> ClientId {
         let id = self.id_range * IDS_PER_NODE + (self.first_id + self.total) % IDS_PER_NODE + 1;
         self.total += 1;
+        self.inner_count += usize::from(info.port == ClientPort::Relayed);
         let session = Box::new(Session::new(id, info, now_us, authenticated));
         let slot = self.free.pop().unwrap_or_else(|| {
             self.slots.push(Slot::default());
@@ -92,6 +96,7 @@ impl Sessions {
         self.stalled.remove(&client);
         self.free.push(client.slot);
         self.count -= 1;
+        self.inner_count -= usize::from(session.info.port == ClientPort::Relayed);
         Some(session)
     }
 
@@ -129,8 +134,9 @@ impl Sessions {
         })
     }
 
+    /// Counts the clients that have a socket on this node.
     pub(crate) fn count(&self) -> usize {
-        self.count
+        self.count - self.inner_count
     }
 
     /// Returns the number of sessions since the start.
@@ -144,7 +150,10 @@ impl Sessions {
             && !session.closing
         {
             session.closing = true;
-            self.orders.close.push(client);
+            match session.info.port {
+                ClientPort::Relayed => self.flush(client),
+                _ => self.orders.close.push(client),
+            }
             self.release_output(client, None);
         }
     }
@@ -164,8 +173,27 @@ impl Sessions {
             && !session.is_flushing
         {
             session.is_flushing = true;
-            self.orders.flush.push(client);
+            match session.info.port {
+                ClientPort::Relayed => self.inner_orders.push(client),
+                _ => self.orders.flush.push(client),
+            }
         }
+    }
+
+    #[inline]
+    pub(crate) fn has_inner_orders(&self) -> bool {
+        !self.inner_orders.is_empty()
+    }
+
+    /// Takes the sessions of relays that have output or are closing.
+    pub(crate) fn take_inner_orders(&mut self) -> Vec<ClientId> {
+        let clients = std::mem::take(&mut self.inner_orders);
+        for client in &clients {
+            if let Some(session) = self.find_mut(*client) {
+                session.is_flushing = false;
+            }
+        }
+        clients
     }
 
     /// Lets dispatch try a client's next request in this turn.

@@ -61,7 +61,7 @@ impl Node<'_> {
         let (broadcast, now_us) = (gateway.sharding.agent.broadcast(), gateway.now.mono_us);
         broadcast.serve(state, self.group.is_current(), now_us);
         let deliver = |channel: &[u8], message: &[u8]| {
-            pubsub.publish(sessions, false, channel, message);
+            pubsub.pass_on(sessions, channel, message);
         };
         if !pubsub.has_listeners() {
             broadcast.stop_listening();

@@ -4,11 +4,21 @@ use kv::{CommandId, SHARD_COMMON, SHARD_STEP};
 use shards::{Output, Overview};
 
 use crate::node::{Gateway, Node};
+use crate::relaying::{FOR_AGENT, FOR_RELAY, Relaying};
 
 impl Gateway {
     /// Takes a message of another shard.
-    pub fn link_message(&mut self, bytes: Vec<u8>) {
-        self.sharding.push_message(bytes);
+    pub fn link_message(&mut self, mut bytes: Vec<u8>) {
+        match bytes.pop() {
+            Some(FOR_AGENT) => self.sharding.push_message(bytes),
+            Some(FOR_RELAY) => {
+                let relaying = self
+                    .relaying
+                    .get_or_insert_with(|| Relaying::new(&self.config));
+                relaying.inbox.extend(relay::Packet::decode(&bytes));
+            }
+            _ => {}
+        }
     }
 
     /// Returns the state of all shards, unless this shard's leader has been silent.

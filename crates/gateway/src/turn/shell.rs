@@ -27,6 +27,9 @@ impl Gateway {
         self.watchers.stop_watching(&mut self.sessions, client);
         self.blocked.abandon(&mut self.sessions, client);
         self.attached.remove(client);
+        if let Some(relaying) = &mut self.relaying {
+            relaying.relay.remove(client);
+        }
         if let Some(mut session) = self.sessions.remove(client) {
             self.watchers.pubsub.remove_client(client, &mut session);
             self.blocked.keys.pops.remove_client(client);

@@ -120,6 +120,22 @@ impl PubSub {
         channel: &[u8],
         message: &[u8],
     ) -> i64 {
+        self.publish_to(sessions, sharded, (channel, message), true)
+    }
+
+    /// Delivers a message of another shard. A cluster client subscribes to the keyspace events of each shard itself.
+    pub(crate) fn pass_on(&self, sessions: &mut Sessions, channel: &[u8], message: &[u8]) {
+        let is_event = channel.starts_with(b"__keyspace@") || channel.starts_with(b"__keyevent@");
+        self.publish_to(sessions, false, (channel, message), !is_event);
+    }
+
+    fn publish_to(
+        &self,
+        sessions: &mut Sessions,
+        sharded: bool,
+        (channel, message): (&[u8], &[u8]),
+        reaches_direct: bool,
+    ) -> i64 {
         // No user may send the clients of a Sentinel, with their passwords, to another address.
         if channel == super::sentinel::SWITCH_MASTER.as_bytes() {
             return 0;
@@ -130,13 +146,13 @@ impl PubSub {
         };
         let mut delivered = 0;
         if let Some(clients) = listeners.get(channel) {
-            delivered += deliver(sessions, clients, &[kind, channel, message]);
+            delivered += deliver(sessions, clients, &[kind, channel, message], reaches_direct);
         }
         if !sharded {
             for (pattern, clients) in &self.patterns {
                 if glob::matches(pattern, channel) {
                     let parts = [b"pmessage".as_slice(), pattern, channel, message];
-                    delivered += deliver(sessions, clients, &parts);
+                    delivered += deliver(sessions, clients, &parts, reaches_direct);
                 }
             }
         }
@@ -230,14 +246,19 @@ pub(crate) fn confirm(out: &mut Encoder<'_>, word: &[u8], name: Option<&[u8]>, c
 
 /// Appends a message to the output of each client. It is encoded at most once per protocol, however
 /// many clients get it.
-fn deliver(sessions: &mut Sessions, clients: &BTreeSet<ClientId>, parts: &[&[u8]]) -> i64 {
+fn deliver(
+    sessions: &mut Sessions,
+    clients: &BTreeSet<ClientId>,
+    parts: &[&[u8]],
+    reaches_direct: bool,
+) -> i64 {
     let (mut resp2, mut resp3) = (None, None);
     let mut delivered = 0;
     for &client in clients {
         let Some(session) = sessions.find_mut(client) else {
             continue;
         };
-        if session.is_closing() {
+        if session.is_closing() || (!reaches_direct && session.is_direct()) {
             continue;
         }
         let encoded = match session.protocol {

@@ -61,6 +61,7 @@ pub(crate) use self::feeds::adopt_feeds;
 pub use self::migrate::{MIGRATE_DELETE, MIGRATE_READ};
 pub use self::rows::quorate::SHARD_STEP;
 pub use self::rows::sources::{REPORT, STEP};
+pub use self::scan::cursor;
 pub use self::sources::{LOGIN_SETTINGS, advance_args, is_login};
 
 /// Each family's first number, last number and rows, in ascending order.

@@ -26,6 +26,27 @@ use crate::work::{Rows, steps};
 /// The lowest bits of a short cursor.
 const SHORT_MARK: u64 = 0xA7;
 
+/// The short cursors of SCAN, as a relay joins them across shards.
+pub mod cursor {
+    use super::SHORT_MARK;
+    use crate::data::SLOT_COUNT;
+
+    /// The length of a cursor.
+    pub const BITS: u32 = 46;
+
+    const SLOT_SHIFT: u32 = BITS - SLOT_COUNT.ilog2();
+
+    /// Returns the slot in which a scan continues. Higher bits are ignored.
+    pub fn slot(cursor: u64) -> u16 {
+        (cursor >> SLOT_SHIFT) as u16 % SLOT_COUNT
+    }
+
+    /// Returns the cursor at the start of a slot.
+    pub fn of_slot(slot: u16) -> u64 {
+        u64::from(slot) << SLOT_SHIFT | SHORT_MARK
+    }
+}
+
 /// The number of keys that a call examines without COUNT.
 const COUNT_DEFAULT: usize = 10;
 

@@ -7,6 +7,11 @@ use crate::runtime::{CommandSpec, Kill, KillableScript, PausedCommand, Verdict};
 use crate::system::{digest_of, parse_first_line, tables};
 
 impl Store {
+    /// Returns the source of a stored script.
+    pub fn script_source(&self, digest: &crate::system::Digest) -> Option<Vec<u8>> {
+        tables::SCRIPTS.get(self.state.system(), digest)
+    }
+
     /// Returns the paused script or function, if there is one.
     pub fn paused_command(&self) -> Option<PausedCommand> {
         self.state.paused_script.command()

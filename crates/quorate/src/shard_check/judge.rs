@@ -15,7 +15,7 @@ use super::report::{Finding, Report, Verdict};
 /// The most connections that a judge remembers. MONITOR does not show when one ends.
 const CLIENTS_MAX: usize = 50_000;
 
-/// The commands that cluster clients can send once for each slot.
+/// The commands that the relay runs once for each slot.
 const SPLIT_COMMANDS: [&str; 6] = ["mget", "mset", "del", "unlink", "exists", "touch"];
 
 /// The state of one node's clients, each by its address.
@@ -113,7 +113,7 @@ impl Judge {
             report.count_command(line.database);
         }
         let verdict = match need {
-            Ok(Need::Keyspace | Need::Flush) => Verdict::OneShard,
+            Ok(Need::Keyspace | Need::Flush) => return,
             Ok(need) => return self.begin_script(line, need),
             Err(Refusal::CrossSlot) if SPLIT_COMMANDS.contains(&line.spec.name) => Verdict::Split,
             Err(refusal) => Verdict::Refused(refusal),

@@ -14,10 +14,8 @@ const FINDINGS_MAX: usize = 1_000;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Verdict {
     Refused(Refusal),
-    /// It is refused, but a cluster client can send it once for each slot.
+    /// The relay runs it once for each slot, so it is not atomic.
     Split,
-    /// It runs, but covers only the shard that gets it.
-    OneShard,
 }
 
 /// A kind of command, transaction or script of one client.
@@ -54,7 +52,6 @@ impl Report {
         match finding.verdict {
             Verdict::Refused(_) => self.refused_count += 1,
             Verdict::Split => self.split_count += 1,
-            Verdict::OneShard => {}
         }
         if let Some((count, _)) = self.findings.get_mut(&finding) {
             *count += 1;
@@ -73,9 +70,9 @@ impl Report {
         (self.node_count, self.duration) = (node_count, duration);
     }
 
-    /// Returns true if no command would be refused or must be split.
+    /// Returns true if no command would be refused.
     pub(super) fn is_fit(&self) -> bool {
-        self.refused_count == 0 && self.split_count == 0
+        self.refused_count == 0
     }
 
     pub(super) fn is_complete(&self) -> bool {
@@ -84,7 +81,7 @@ impl Report {
 
     pub(super) fn counts(&self) -> String {
         format!(
-            "{} commands with keys, {} refused, {} to split",
+            "{} commands with keys, {} refused, {} split",
             grouped(self.commands.values().sum()),
             grouped(self.refused_count),
             grouped(self.split_count)
@@ -126,7 +123,7 @@ impl Report {
             "Watched {nodes} {noun} for {seconds} s: {}.",
             self.counts()
         ));
-        lines.extend(self.conclusions().into_iter().flatten().map(str::to_owned));
+        lines.push(self.conclusion().to_owned());
         lines.join("\n")
     }
 
@@ -167,24 +164,14 @@ impl Report {
         findings
     }
 
-    fn conclusions(&self) -> [Option<&'static str>; 3] {
-        let verdict = match (self.is_fit(), self.commands.is_empty()) {
+    fn conclusion(&self) -> &'static str {
+        match (self.is_fit(), self.commands.is_empty()) {
             (false, _) => {
                 "Shards would break these clients. Change them before the first add-shard."
             }
             (true, true) => "The check saw nothing to judge. Run it while your applications work.",
             (true, false) => "A sharded cluster would serve all these commands.",
-        };
-        let uses_spread = self.commands.contains_key(&0);
-        let uses_others = self.commands.keys().any(|database| *database != 0);
-        [
-            Some(verdict),
-            uses_spread.then_some(
-                "Every client of database 0 must be a cluster client, which follows MOVED.",
-            ),
-            uses_others
-                .then_some("Every client of databases 1 to 15 must connect to the first shard."),
-        ]
+        }
     }
 }
 
@@ -227,14 +214,8 @@ impl Verdict {
             ),
             Verdict::Split => (
                 "split",
-                "To be split, because the keys are in several slots",
-                "Use a cluster client that sends these commands once for each slot; they are then not \
-                 atomic. Or give the keys one hash tag. A shard refuses them as they are.",
-            ),
-            Verdict::OneShard => (
-                "one-shard",
-                "Served, but only for the keys of one shard",
-                "Send these commands to every shard. Most cluster clients can do that.",
+                "Served, but not atomically, because the keys are in several slots",
+                "Nothing, unless these commands must be atomic. Then give their keys one hash tag.",
             ),
         }
     }

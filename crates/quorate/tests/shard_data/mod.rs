@@ -59,10 +59,6 @@ fn values(shards: &Shards, group: usize, count: usize) -> BTreeMap<String, usize
     counts
 }
 
-fn key_count(node: &Node) -> usize {
-    node.ask(&["DBSIZE"]).as_integer().expect("a count") as usize
-}
-
 /// Returns the database and the name of each key in an RDB file, in the order of the file.
 fn keys_in(file: &str) -> Vec<(u32, String)> {
     let input = BufReader::new(File::open(file).expect("a file"));

@@ -10,9 +10,7 @@ use std::{
 use harness::{Plan, Shards, wait_until};
 use serde_json::Value;
 
-use super::{
-    assert_closed, fill, key_count, keys_in, path, refuse, replace, restore, run, succeed, values,
-};
+use super::{assert_closed, fill, keys_in, path, refuse, replace, restore, run, succeed, values};
 
 fn all(value: &str, count: usize) -> BTreeMap<String, usize> {
     BTreeMap::from([(value.to_owned(), count)])
@@ -106,7 +104,7 @@ fn a_backup_during_moves_and_writes_is_one_moment_and_restores_to_it() {
     expected.insert("nil".to_owned(), 5);
     assert_eq!(values(&shards, first, count + 5), expected);
     shards.await_rest();
-    let counts = (1..=3).map(|group| key_count(shards.node((group, 1))));
+    let counts = (1..=3).map(|group| shards.node((group, 1)).own_key_count());
     assert_eq!(counts.sum::<usize>(), written.load(SeqCst));
 
     let file = |backup: &str| format!("{backup}/shard-2.backup");
@@ -142,11 +140,11 @@ fn a_lost_shard_returns_from_a_backup_without_the_slots_that_it_gave_away_or_emp
         2,
         "already exists",
     );
-    let (held, third) = (key_count(shards.node((2, 1))), shards.start_group());
+    let (held, third) = (shards.node((2, 1)).own_key_count(), shards.start_group());
     shards.add(third);
     shards.await_rest();
     fill(&shards, 60, "new");
-    let counts = [2, 3].map(|group| key_count(shards.node((group, 1))));
+    let counts = [2, 3].map(|group| shards.node((group, 1)).own_key_count());
     assert!(counts[0] < held);
 
     shards.node_mut((2, 1)).kill();
@@ -159,7 +157,7 @@ fn a_lost_shard_returns_from_a_backup_without_the_slots_that_it_gave_away_or_emp
     assert_eq!(values(&shards, 1, 60), expected);
 
     shards.await_rest();
-    let lost = key_count(shards.node((3, 1)));
+    let lost = shards.node((3, 1)).own_key_count();
     shards.node_mut((3, 1)).kill();
     let empty = shards.start_group();
     let result = replace(&shards, empty, 3, 1, &[]);

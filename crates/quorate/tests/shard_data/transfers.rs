@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, process::Stdio};
 
 use harness::{Cluster, Plan, S3, Shards, output, output_with_input, quorate, text, wait_until};
 
-use super::{key_count, keys_in, path, refuse, succeed};
+use super::{keys_in, path, refuse, succeed};
 
 const LIBRARY: &str = "#!lua name=lib\nredis.register_function('one', function() return 1 end)";
 
@@ -52,7 +52,7 @@ fn an_import_during_moves_and_an_export_keep_every_key() {
     ]);
     let import = import.stdout(Stdio::piped()).spawn().expect("it starts");
     wait_until("the import has begun", || {
-        key_count(shards.node((2, 1))) > 0
+        shards.node((2, 1)).own_key_count() > 0
     });
     shards.add(third);
     let result = harness::Output::from(import.wait_with_output().expect("it ends"));
@@ -103,7 +103,7 @@ fn the_command_line_follows_moved_in_order_and_into_a_transaction() {
         &input,
     );
     assert_eq!((result.code, &result.stdout), (0, &expected), "{result:?}");
-    assert!((1..=2).all(|group| key_count(shards.node((group, 1))) > 0));
+    assert!((1..=2).all(|group| shards.node((group, 1)).own_key_count() > 0));
 }
 
 #[test]

@@ -12,6 +12,13 @@ impl Replica {
         self.gateway.link_message(bytes);
     }
 
+    /// Reports that the link to a peer address has broken. `is_gone` is true if the connection was refused, so that
+    /// no process listens there. Without this call, the relay notices a dead node only by its silence.
+    pub fn link_broken(&mut self, now: Now, address: String, is_gone: bool) {
+        self.set_now(now);
+        self.gateway.link_broken(address, is_gone);
+    }
+
     /// Returns this shard's replicated state.
     #[inline]
     pub fn shards(&self) -> &State {

@@ -23,6 +23,7 @@ impl Replica {
     pub fn shutdown_finished(&self) -> bool {
         !self.group.is_needed()
             && !self.has_waiting_clients()
+            && !self.gateway.is_relaying()
             && !self.gateway.has_savers()
             && !self.group.is_flushing_archive()
     }

@@ -43,7 +43,8 @@ impl Replica {
             let has_steps = !self.is_within_entry() && self.node().run_agent();
             self.run_broadcast();
             let has_reported = self.node().report_subscribers();
-            if !self.node().needs_another_round() && !has_reported && !has_steps {
+            let has_relayed = self.node().run_relay();
+            if !(self.node().needs_another_round() || has_reported || has_steps || has_relayed) {
                 break;
             }
         }

@@ -8,6 +8,7 @@ mod feeds;
 mod large;
 mod moves;
 mod publish;
+mod relay;
 mod routing;
 mod topology;
 mod waits;
@@ -161,10 +162,13 @@ impl Shards {
         reply.expect("there is one")
     }
 
-    /// Sends the words of a line to the ordinary port of a group's leader, and formats the reply.
+    /// Sends the words of a line to a group's leader, and formats the reply. No relay takes it.
     pub fn show(&mut self, group: usize, line: &str) -> String {
         let leader = self.leader(group);
-        let client = self.group(group).client(leader);
+        let client = match self.state(group).is_sharded() {
+            true => self.client(group, leader),
+            false => self.group(group).client(leader),
+        };
         let reply = self.call(group, client, &line.split(' ').collect::<Vec<_>>());
         self.group(group)
             .replica(leader)
@@ -176,8 +180,8 @@ impl Shards {
     pub fn run_ms(&mut self, ms: u64) {
         for _ in 0..ms.div_ceil(TICK_MS) {
             for from in 1..=self.groups.len() {
-                for (_, address, bytes) in std::mem::take(&mut self.group(from).links) {
-                    self.deliver(from, &address, bytes);
+                for (sender, address, bytes) in std::mem::take(&mut self.group(from).links) {
+                    self.deliver((from, sender), address, bytes);
                 }
             }
             self.groups
@@ -196,7 +200,7 @@ impl Shards {
         panic!("a minute passed, and not: {what}");
     }
 
-    fn deliver(&mut self, from: usize, address: &str, bytes: Vec<u8>) {
+    fn deliver(&mut self, (from, sender): (usize, u64), address: String, bytes: Vec<u8>) {
         let place = address
             .strip_prefix("127.0.0.")
             .and_then(|it| it.split_once(":800"));
@@ -206,6 +210,8 @@ impl Shards {
             let now = self.group(to).local_now(id);
             if let Some(replica) = &mut self.group(to).node(id).replica {
                 replica.link_message(now, bytes);
+            } else if let Some(replica) = &mut self.group(from).node(sender).replica {
+                replica.link_broken(now, address, true);
             }
         }
     }

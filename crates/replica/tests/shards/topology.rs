@@ -106,7 +106,8 @@ fn other_shards_list_the_new_leader_and_no_dead_node() {
 fn the_direct_port_is_a_cluster_in_every_redis_mode() {
     let mut shards = Shards::resting(2, 1);
     assert_eq!(shards.show(1, "CONFIG SET redis-mode standalone"), "OK");
-    assert!(shards.show(1, "INFO").contains("cluster_enabled:0"));
+    let plain = shards.group(1).client(1);
+    assert!(show(&shards.call(1, plain, &["INFO"])).contains("cluster_enabled:0"));
     let info = show(&ask(&mut shards, 1, 1, "INFO"));
     assert!(info.contains("cluster_enabled:1") && info.contains("redis_mode:cluster"));
     assert!(show(&ask(&mut shards, 1, 1, "HELLO")).contains("mode cluster"));

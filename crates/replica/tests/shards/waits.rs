@@ -1,6 +1,6 @@
 //! Blocked clients, their elements, caches and shard channels, while their slot moves.
 
-use replica::PeerMessage;
+use replica::{ClientPort, PeerMessage};
 
 use super::Shards;
 use crate::common::{Client, Fate};
@@ -11,7 +11,16 @@ const MOVED: &str = "-MOVED 15495 127.0.0.2:900";
 /// Sends a line to a node of group 1 on a new connection.
 fn begin(shards: &mut Shards, node: u64, line: &str) -> Client {
     let world = shards.group(1);
-    let client = world.client(node);
+    // The direct port serves no keys before the first shard is added.
+    let is_sharded = world.replica(node).shards().is_sharded();
+    let client = world.client_at(
+        node,
+        if is_sharded {
+            ClientPort::Direct
+        } else {
+            ClientPort::Data
+        },
+    );
     world.receive(client, format!("{line}\r\n").as_bytes());
     world.settle();
     client
@@ -43,13 +52,22 @@ fn heal(shards: &mut Shards) {
     shards.run_ms(1_500);
 }
 
+/// Makes two shards. The first keeps all slots until the test mends the link between them.
+fn before_the_move() -> Shards {
+    let mut shards = Shards::new(3, |_| {});
+    shards.add();
+    shards.cut.insert((1, 2));
+    shards.run_ms(100);
+    shards
+}
+
 fn await_move(shards: &mut Shards) {
     shards.run_until("the slot moves", |it| it.owner("{a}") == 2);
 }
 
 #[test]
 fn waits_of_a_departing_slot_are_redirected_and_others_keep_their_turn() {
-    let mut shards = Shards::new(3, |_| {});
+    let mut shards = before_the_move();
     shards.show(1, "XGROUP CREATE {a}s g 0 MKSTREAM");
     let lines = [
         "BLPOP {a}1 {a}2 0",
@@ -62,7 +80,7 @@ fn waits_of_a_departing_slot_are_redirected_and_others_keep_their_turn() {
     let leaving = Vec::from_iter(nodes.zip(lines).map(|(at, it)| begin(&mut shards, at, it)));
     let staying = [3, 1].map(|node| begin(&mut shards, node, "BLPOP {b} 0"));
     let other_database = begin(&mut shards, 2, "SELECT 1\r\nBLPOP {a} {b} 0");
-    shards.add();
+    shards.cut.clear();
     shards.rest();
     for client in leaving {
         assert_moved(&mut shards, client);
@@ -101,13 +119,13 @@ fn sharding_ends_the_waits_over_several_slots() {
 #[test]
 fn unclaimed_elements_move_with_their_key_and_only_once() {
     for is_by_snapshot in [false, true] {
-        let mut shards = Shards::new(3, |_| {});
+        let mut shards = before_the_move();
         let node = shards.group(1).follower();
         let lines = ["BLPOP {a} 0", "BLMOVE {a} {a}taken LEFT LEFT 0"];
         let clients = lines.map(|line| begin(&mut shards, node, line));
         lose_batches(&mut shards, node);
         shards.show(1, "RPUSH {a} 1 2 3");
-        shards.add();
+        shards.cut.clear();
         shards.run_until("the slot is about to depart", |it| {
             let incoming = it.state(2).incoming();
             incoming.is_some_and(|it| it.is_due && it.range.contains(15_495))
@@ -136,11 +154,9 @@ fn unclaimed_elements_move_with_their_key_and_only_once() {
 
 #[test]
 fn a_wait_that_was_dropped_before_the_move_is_redirected() {
-    let mut shards = Shards::new(3, |_| {});
+    let mut shards = before_the_move();
     let node = shards.group(1).follower();
     let client = begin(&mut shards, node, "BLPOP {a} 0");
-    shards.add();
-    shards.cut.insert((1, 2));
     shards.group(1).isolate(node);
     shards.run_ms(1_000);
     assert_eq!(shards.show(1, "RPUSH {a} 1"), "1");

@@ -146,6 +146,8 @@ pub(crate) enum PeerEvent {
     Message(NodeId, PeerMessage),
     /// A message that a link has brought.
     Link(Vec<u8>),
+    /// The link to a peer address has failed. True if the connection was refused.
+    LinkBroken(String, bool),
     /// A connection on which this peer brings a snapshot.
     Snapshot(NodeId, Detached),
     /// A member remembers a newer run of this node than its data directory does. This node must
@@ -432,14 +434,14 @@ impl Peers {
                 }
             }
         }
-        let deliver = |message| self.events.push(PeerEvent::Link(message));
-        self.links.receive(&self.context, now_us, scratch, deliver);
+        self.links
+            .receive(&self.context, now_us, scratch, &mut self.events);
         self.events.drain(..)
     }
 
     /// Dials, pings and closes timed-out connections.
     pub(crate) fn tick(&mut self, now_us: u64) {
-        self.links.tick(&self.context, now_us);
+        self.links.tick(&self.context, now_us, &mut self.events);
         for index in 0..self.peers.len() {
             let outcome = self.peers[index].outbound.tick(&self.context, now_us);
             self.outbound_outcome(index, now_us, outcome);

@@ -106,7 +106,7 @@ pub(super) enum Outcome {
     /// The name of the peer has to be resolved.
     Resolve,
     /// The handshake is done.
-    Up(Hello),
+    Up(Box<Hello>),
     /// This node refuses the peer.
     Refused(Refused),
     /// The peer refuses this node.
@@ -486,7 +486,7 @@ impl Outbound {
                 self.next_resolved = 0;
                 self.last_heard_us = now_us;
                 self.last_ping_us = now_us;
-                Ok(Some(Outcome::Up(hello)))
+                Ok(Some(Outcome::Up(Box::new(hello))))
             }
             Greeting::Refused(refused) => {
                 self.pause(context, now_us);

@@ -330,6 +330,9 @@ impl Reactor {
                     replica.peer_disconnected(now, node, reason);
                 }
                 PeerEvent::Message(node, message) => replica.peer_message(now, node, message),
+                PeerEvent::LinkBroken(address, is_gone) => {
+                    replica.link_broken(now, address, is_gone)
+                }
                 PeerEvent::Link(message) => replica.link_message(now, message),
                 PeerEvent::Snapshot(node, connection) => {
                     let applied = LogIndex(replica.metrics().applied_index);

@@ -105,7 +105,7 @@ pub(super) fn sentinels(node: &Node, client: ClientId) -> Vec<Instance> {
     let describe = |(id, member): (NodeId, &group::Member)| {
         let (host, client_port) = endpoint(node, client, id);
         let port = match kind {
-            ClientPort::Data | ClientPort::Direct => client_port,
+            ClientPort::Data | ClientPort::Direct | ClientPort::Relayed => client_port,
             ClientPort::Sentinel => member.sentinel_port,
         };
         let flags = match serves_clients(node, id) {

@@ -48,7 +48,8 @@ impl Caller {
         bytes
     }
 
-    fn decode(bytes: &[u8]) -> Option<Caller> {
+    /// Returns `None` if the bytes are malformed.
+    pub fn decode(bytes: &[u8]) -> Option<Caller> {
         if bytes.is_empty() {
             return Some(Caller::DEFAULT);
         }

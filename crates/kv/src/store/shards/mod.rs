@@ -103,6 +103,16 @@ impl Store {
         }
     }
 
+    /// Counts the keys of some slots in database 0, as DBSIZE does.
+    pub fn count_keys_in(&self, slots: &shards::SlotSet) -> u64 {
+        let keys = self.state.database(0).keys();
+        let counts = slots.ranges().iter().filter_map(|range| {
+            let end = Position::of_slot(range.last() + 1);
+            Some(keys.count_between(Position::of_slot(range.first())?, end) as u64)
+        });
+        counts.sum()
+    }
+
     /// See [`shards::Host::measure`].
     pub fn measure_slot(&self, slot: u16, bytes_max: u64) -> SlotSize {
         let mut size = SlotSize::default();

@@ -59,7 +59,7 @@ pub(crate) struct Scripts {
 }
 
 /// The SHA-1 of a script's source, in hexadecimal digits: its name.
-pub(crate) type Digest = [u8; DIGEST_LENGTH];
+pub type Digest = [u8; DIGEST_LENGTH];
 
 pub(crate) const DIGEST_LENGTH: usize = 40;
 
@@ -124,13 +124,13 @@ impl fmt::Debug for Scripts {
 }
 
 /// Reads a digest in upper or lower case. A text of another length matches no script.
-pub(crate) fn digest_of(text: &[u8]) -> Digest {
+pub fn digest_of(text: &[u8]) -> Digest {
     let mut digest = Digest::try_from(text).unwrap_or([0; DIGEST_LENGTH]);
     digest.make_ascii_lowercase();
     digest
 }
 
 /// Computes the digest of a source.
-pub(crate) fn digest_of_source(source: &[u8]) -> Digest {
+pub fn digest_of_source(source: &[u8]) -> Digest {
     digest_of(script::sha1_hex(source).as_bytes())
 }

@@ -13,12 +13,12 @@ use crate::net::tls_failures;
 use crate::net::tokens::Source;
 use crate::net::transport::{Transport, server_name};
 use crate::os::descriptors;
-use crate::peer::PeerContext;
 use crate::peer::codec::{self, Greeting};
 use crate::peer::frame::{FRAME_HEADER_BYTES, LARGE_BYTES, frame_header};
 use crate::peer::handshake::{Purpose, judge_protocol};
 use crate::peer::outbound::{invalid_data, next_greeting};
 use crate::peer::stream::{Fill, Stream};
+use crate::peer::{PeerContext, PeerEvent};
 
 use super::lookups::Lookups;
 use super::{IDLE_US, greeting};
@@ -49,6 +49,8 @@ pub(super) struct Dialled {
     /// The time of the first failure since the link was last up.
     failing_since_us: Option<u64>,
     has_complained: bool,
+    /// A failure that the replica has not heard of. It is true if the connection was refused.
+    unreported: Option<bool>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -83,6 +85,7 @@ impl Dialled {
             used_us: 0,
             failing_since_us: None,
             has_complained: false,
+            unreported: None,
         }
     }
 
@@ -149,6 +152,12 @@ impl Dialled {
                 self.fail(context, now_us, error);
                 false
             })
+    }
+
+    /// Returns the last failure once, as an event.
+    pub(super) fn take_failure(&mut self) -> Option<PeerEvent> {
+        let is_gone = self.unreported.take()?;
+        Some(PeerEvent::LinkBroken(self.address.clone(), is_gone))
     }
 
     pub(super) fn stream(&mut self) -> Option<&mut Stream> {
@@ -276,6 +285,7 @@ impl Dialled {
                 Err(next) => error = next,
             }
         }
+        self.unreported = Some(error.kind() == io::ErrorKind::ConnectionRefused);
         let was_up = matches!(self.phase, Phase::Up { .. });
         let since_us = match was_up {
             true => now_us,

@@ -33,10 +33,10 @@ use crate::os::descriptors;
 use self::accepted::Accepted;
 use self::dialled::Dialled;
 use self::lookups::Lookups;
-use super::PeerContext;
 use super::frame::FRAME_BYTES_MAX;
 use super::handshake::{Hello, PROTOCOL_VERSION_LINK, Purpose, TEXT_BYTES_MAX};
 use super::stream::Stream;
+use super::{PeerContext, PeerEvent};
 
 /// The dialler closes a link that has had no message for this long.
 const IDLE_US: u64 = 30_000_000;
@@ -185,13 +185,13 @@ impl ShardLinks {
         }
     }
 
-    /// Reads at most one scratch buffer from each ready link, and passes its messages to `deliver`.
+    /// Reads at most one scratch buffer from each ready link, and adds its messages and failures to `events`.
     pub(super) fn receive(
         &mut self,
         context: &PeerContext,
         now_us: u64,
         scratch: &mut [u8],
-        mut deliver: impl FnMut(Vec<u8>),
+        events: &mut Vec<PeerEvent>,
     ) {
         while let Some((index, answer)) = self.lookups.answer() {
             if let Some(link) = slot(&mut self.dialled, index) {
@@ -203,12 +203,16 @@ impl ShardLinks {
         }
         let bytes_max = self.limits().message_bytes;
         self.ready.retain(|source| match *source {
-            Source::DialledLink(index) => slot(&mut self.dialled, index)
-                .is_some_and(|link| link.drive(context, now_us, scratch)),
+            Source::DialledLink(index) => slot(&mut self.dialled, index).is_some_and(|link| {
+                let has_more = link.drive(context, now_us, scratch);
+                events.extend(link.take_failure());
+                has_more
+            }),
             Source::AcceptedLink(index) => {
                 let Some(link) = slot(&mut self.accepted, index) else {
                     return false;
                 };
+                let mut deliver = |message| events.push(PeerEvent::Link(message));
                 match link.drive(now_us, bytes_max, scratch, &mut deliver) {
                     Ok(has_more) => has_more,
                     Err(error) => {
@@ -223,12 +227,13 @@ impl ShardLinks {
     }
 
     /// Dials again, sends receipts, and closes dead and idle links.
-    pub(super) fn tick(&mut self, context: &PeerContext, now_us: u64) {
+    pub(super) fn tick(&mut self, context: &PeerContext, now_us: u64, events: &mut Vec<PeerEvent>) {
         for place in &mut self.dialled {
             if let Some(link) = place.take_if(|link| link.is_idle(now_us)) {
                 self.indexes.remove(link.address());
             } else if let Some(link) = place {
                 link.advance(context, &mut self.lookups, now_us);
+                events.extend(link.take_failure());
             }
         }
         for place in &mut self.accepted {

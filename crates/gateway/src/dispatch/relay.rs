@@ -1,0 +1,165 @@
+//! Gives the requests of a sharded cluster's plain clients to the [`relay`].
+//!
+//! The requests that a client has at the relay count as one run in flight. So a command without keys waits for
+//! them, and they wait for it.
+
+use std::ops::ControlFlow::{self, Break, Continue};
+
+use bytes::Bytes;
+use group::entry::batch::Watch;
+use group::entry::command::Reader;
+use kv::routing::{Need, Refusal};
+use kv::{CommandFlags, CommandSpec};
+use relay::{Context, Operation, Request};
+use resp::Protocol;
+use shards::Standing;
+
+use crate::client::{ClientId, ClientPort};
+use crate::commands::COMMANDS;
+use crate::commands::kinds::{Kind, kind};
+use crate::node::Node;
+use crate::relaying::Relaying;
+use crate::sharding::place;
+
+use super::multi::leaves_queue;
+use super::{Run, Taken, Target};
+
+const CHANGES_SESSION: &str = "ERR a relayed transaction cannot change the connection, nothing was written; send \
+    SELECT, HELLO and the like outside of MULTI";
+
+impl Node<'_> {
+    /// Returns true if this node relays for a client, instead of redirecting it.
+    pub(super) fn relays_for(&self, client: ClientId) -> bool {
+        let session = self.gateway.sessions.find(client);
+        let standing = self.group.store().shards().standing();
+        matches!(standing, Standing::Open | Standing::Retired)
+            && session.is_some_and(|session| session.info.port == ClientPort::Data)
+    }
+
+    /// Breaks if the request is the relay's, or must wait. Otherwise returns its refusal, if it has one.
+    pub(super) fn offer_to_relay(
+        &mut self,
+        client: ClientId,
+        run: &mut Run,
+        spec: &CommandSpec,
+        args: &[&[u8]],
+    ) -> ControlFlow<Taken, Option<String>> {
+        let state = self.group.store().shards();
+        let holds_databases = state.is_first() && state.standing() == Standing::Open;
+        let session = self.gateway.session(client);
+        let (in_transaction, is_tracking) = (session.multi().is_some(), session.tracker.is_some());
+        let stays_here = holds_databases && session.db() != 0;
+        if spec.name == "ssubscribe" || (begins_tracking(spec, args) && !stays_here) {
+            return Continue(Some(self.direct_port_error()));
+        }
+        let need = match self.need(client, spec, args) {
+            Err(Refusal::CrossSlot) if !in_transaction && relay::is_split(spec, args) => None,
+            Err(refusal) => return Continue(Some(refusal.to_string())),
+            Ok(Need::FirstShard) if holds_databases => return Continue(None),
+            Ok(need @ (Need::Slot(_) | Need::FirstShard)) => Some(need),
+            Ok(need) if !in_transaction && self.spans_shards(client, spec) => Some(need),
+            Ok(_) => return Continue(None),
+        };
+        if is_tracking && !spec.is_write() && need != Some(Need::Nothing) {
+            // No invalidation would reach the client's cache.
+            return Continue(Some(self.direct_port_error()));
+        }
+        if self.is_paused(client, spec, args) {
+            return Break(Taken::No);
+        }
+        let (kind, session) = (kind(spec.id), self.gateway.session(client));
+        session.last_command = COMMANDS.by_id(spec.id);
+        match session.multi() {
+            Some(_) if !leaves_queue(spec, kind) => {
+                Break(self.queue(client, run, spec, kind, args))
+            }
+            Some(multi) if multi.solo => Continue(Some(CHANGES_SESSION.to_owned())),
+            _ if run.target != Target::Undecided || !session.may_relay() => Break(Taken::No),
+            _ => Break(self.start_relayed(client, spec, args, need)),
+        }
+    }
+
+    fn spans_shards(&self, client: ClientId, spec: &CommandSpec) -> bool {
+        let relaying = self.gateway.relaying.as_ref();
+        let has_relayed = || relaying.is_some_and(|it| it.relay.is_connected(client));
+        relay::spans_shards(spec) && (!spec.name.starts_with("wait") || has_relayed())
+    }
+
+    fn start_relayed(
+        &mut self,
+        client: ClientId,
+        spec: &CommandSpec,
+        args: &[&[u8]],
+        need: Option<Need>,
+    ) -> Taken {
+        let context = self.context(client);
+        let (gateway, store) = (&mut *self.gateway, self.group.store());
+        let place = place(self.group, gateway.now);
+        let Some(session) = gateway.sessions.find_mut(client) else {
+            return Taken::No;
+        };
+        let queued = session.multi().map(|multi| {
+            let mut reader = Reader::new(&multi.commands);
+            let commands = std::iter::from_fn(|| reader.command().ok());
+            let commands =
+                commands.filter_map(|it| Some((COMMANDS.by_id(it.id)?, it.args.to_vec())));
+            commands.collect::<Vec<_>>()
+        });
+        let request = Request {
+            operation: match &queued {
+                Some(commands) => Operation::Transaction(commands),
+                None => Operation::Command(spec, args),
+            },
+            need,
+            has_watches: !session.watches().is_empty(),
+            context,
+            source_of: &|digest| store.script_source(digest),
+        };
+        let runs_alone = request.runs_alone();
+        let relaying = gateway
+            .relaying
+            .get_or_insert_with(|| Relaying::new(&gateway.config));
+        if !relaying.relay.start(&place, client, request) {
+            return Taken::No;
+        }
+        session.begin_relayed(runs_alone, spec.flags.contains(CommandFlags::BLOCKING));
+        match kind(spec.id) {
+            Kind::Exec => _ = session.end_transaction(),
+            // The versions are in the far session. This one needs the keys to find the transaction's slot.
+            Kind::Watch => {
+                let (db, version) = (session.db(), 0);
+                let keys = args[1..].iter().map(|key| Bytes::copy_from_slice(key));
+                session.watch(keys.map(|key| Watch { db, key, version }));
+            }
+            _ => {}
+        }
+        Taken::Yes
+    }
+
+    /// Returns a session's context, unless its requests in flight have it already.
+    fn context(&mut self, client: ClientId) -> Option<Context> {
+        if self.session(client).has_run_in_flight() {
+            return None;
+        }
+        let (caller, session) = (self.gateway.caller(client), self.session(client));
+        Some(Context {
+            caller,
+            is_resp3: session.protocol == Protocol::Resp3,
+            database: session.db(),
+            no_touch: session.no_touch,
+            address: session.info.peer_addr.clone(),
+        })
+    }
+
+    fn direct_port_error(&self) -> String {
+        format!(
+            "ERR on a sharded cluster, client-side caching and sharded channels need a cluster client on the \
+             direct port, such as {}; nothing was done",
+            self.gateway.config.direct_addr
+        )
+    }
+}
+
+fn begins_tracking(spec: &CommandSpec, args: &[&[u8]]) -> bool {
+    (spec.container, spec.name) == ("client", "tracking") && args[2].eq_ignore_ascii_case(b"on")
+}

@@ -1,0 +1,211 @@
+//! Runs the node's relay and its endpoint, which use the sessions as a shell does.
+
+use kv::users::{Caller, Proof, UserId};
+use relay::{Activity, Clients, Context, Sessions};
+use resp::Protocol;
+use shards::SlotSet;
+
+use crate::client::{ClientId, ClientInfo, ClientPort};
+use crate::node::{Gateway, Node};
+use crate::relaying::FOR_RELAY;
+use crate::session::login::Round;
+use crate::sharding::place;
+
+/// A node that has this many committed entries left to apply gets no new inner connections.
+const LAG_ENTRIES_MAX: u64 = 1_000;
+
+impl Gateway {
+    /// Notes that the link to a peer address has broken. `is_gone` is true if no process listens there.
+    pub fn link_broken(&mut self, address: String, is_gone: bool) {
+        if let Some(relaying) = &mut self.relaying {
+            relaying.broken.push((address, is_gone));
+        }
+    }
+
+    /// Returns true if a stopping node must stay for a relayed request, of its own clients or of others'.
+    pub fn is_relaying(&self) -> bool {
+        let relaying = self.relaying.as_ref();
+        relaying.is_some_and(|it| it.relay.is_busy() || !it.endpoint.is_drained())
+    }
+}
+
+impl Node<'_> {
+    /// Passes relayed requests and replies on. Returns true if that calls for another round of the turn.
+    #[inline]
+    pub fn run_relay(&mut self) -> bool {
+        self.gateway.relaying.is_some() && self.poll_relay()
+    }
+
+    fn poll_relay(&mut self) -> bool {
+        let Some(mut relaying) = self.gateway.relaying.take() else {
+            return false;
+        };
+        let place = &place(self.group, self.gateway.now);
+        let (relay, endpoint) = (&mut relaying.relay, &mut relaying.endpoint);
+        let mut has_requests = false;
+        for packet in relaying.inbox.drain(..) {
+            has_requests |= packet.is_for_endpoint();
+            match packet.is_for_endpoint() {
+                true => endpoint.receive(place, packet, self),
+                false => relay.receive(place, packet),
+            }
+        }
+        for (address, is_gone) in relaying.broken.drain(..) {
+            relay.link_broken(&address, is_gone, place.now_us);
+            if is_gone {
+                endpoint.node_gone(&address, self);
+            }
+        }
+        let touched = self.gateway.sessions.take_inner_orders();
+        touched.into_iter().for_each(|it| endpoint.touch(it));
+        let packets = [endpoint.poll(place, self), relay.poll(place, self.gateway)];
+        for (address, packet) in packets.into_iter().flatten() {
+            if address == place.address {
+                relaying.inbox.push(packet);
+            } else {
+                let mut message = packet.encode();
+                message.push(FOR_RELAY);
+                relaying.links.push((address, message));
+            }
+        }
+        let has_more = has_requests || !relaying.inbox.is_empty();
+        self.gateway.relaying = Some(relaying);
+        has_more
+    }
+}
+
+impl Clients<ClientId> for Gateway {
+    #[inline]
+    fn deliver(&mut self, client: ClientId, reply: &[u8]) {
+        if let Some(session) = self.sessions.find_mut(client) {
+            session.reply_mode.begin();
+            if !session.reply_mode.is_silent() {
+                session.output.push(reply);
+            }
+            session.reply_mode.end();
+        }
+    }
+
+    fn resume(&mut self, client: ClientId, is_idle: bool) {
+        let Some(session) = self.sessions.find_mut(client) else {
+            return;
+        };
+        if is_idle {
+            session.end_relayed();
+        }
+        if !session.input.pending().is_empty() {
+            self.sessions.wake(client);
+        }
+        self.sessions.flush(client);
+    }
+
+    fn is_behind(&self, client: ClientId) -> bool {
+        let unread_bytes = self
+            .sessions
+            .find(client)
+            .map_or(0, |it| it.output.pending().len());
+        self.output_limits.stops_requests(unread_bytes, true)
+    }
+
+    fn reply_bytes_max(&self) -> usize {
+        Gateway::reply_bytes_max(self)
+    }
+
+    fn close(&mut self, client: ClientId) {
+        self.sessions.close(client);
+    }
+}
+
+impl Sessions for Node<'_> {
+    type Id = ClientId;
+
+    fn open(&mut self, context: &Context) -> ClientId {
+        let info = ClientInfo {
+            peer_addr: context.address.clone(),
+            local_addr: self.gateway.config.client_addr.clone(),
+            tls: false,
+            port: ClientPort::Relayed,
+        };
+        let now_us = self.gateway.now.mono_us;
+        self.gateway.sessions.insert(info, now_us, false)
+    }
+
+    fn set_context(&mut self, client: ClientId, context: &Context) -> bool {
+        let Some(caller) = Caller::decode(&context.caller) else {
+            return false;
+        };
+        let user = match self.group.store().users().by_id(caller.user) {
+            _ if caller.user == UserId::DEFAULT => self.default_user(),
+            Some(user) => user.clone(),
+            None => return false,
+        };
+        match caller.proof {
+            Proof::Password(password) => self.log_in(client, &user, password),
+            Proof::Confirmed => self
+                .session(client)
+                .log_in(&user, None, Some(Round::default())),
+        }
+        let session = self.session(client);
+        session.no_touch = context.no_touch;
+        session.protocol = match context.is_resp3 {
+            true => Protocol::Resp3,
+            false => Protocol::Resp2,
+        };
+        session.select(context.database.into())
+    }
+
+    fn receive(&mut self, client: ClientId, bytes: &[u8]) {
+        Node::receive(self, client, bytes);
+    }
+
+    fn output(&self, client: ClientId) -> &[u8] {
+        self.gateway.client_output(client)
+    }
+
+    fn written(&mut self, client: ClientId, count: usize) {
+        self.gateway.client_written(client, count);
+    }
+
+    fn has_pops(&self, client: ClientId) -> bool {
+        self.gateway.blocked.keys.pops.has_unsent(client)
+    }
+
+    fn release_pops(&mut self, client: ClientId) {
+        self.gateway.blocked.keys.pops.count_as_sent(client);
+    }
+
+    fn activity(&self, client: ClientId) -> Activity {
+        match self.gateway.sessions.find(client) {
+            Some(session) if session.waits_for_data() => Activity::Waiting,
+            Some(session) if session.has_run_in_flight() => Activity::Running,
+            Some(session) if !session.input.pending().is_empty() => Activity::Waiting,
+            _ => Activity::Idle,
+        }
+    }
+
+    fn is_closing(&self, client: ClientId) -> bool {
+        self.gateway
+            .sessions
+            .find(client)
+            .is_none_or(|it| it.is_closing())
+    }
+
+    fn close(&mut self, client: ClientId) {
+        self.gateway.client_disconnected(client);
+    }
+
+    fn count_keys(&self, slots: &SlotSet) -> u64 {
+        self.group.store().count_keys_in(slots)
+    }
+
+    fn is_fit(&self) -> bool {
+        let (raft, applied) = (self.group.raft(), self.group.consensus().applied);
+        raft.leader().is_some()
+            && raft.commit().0 <= applied.0 + LAG_ENTRIES_MAX
+            && !self.group.is_behind_on_full_disk()
+    }
+
+    fn is_stopping(&self) -> bool {
+        self.gateway.is_stopping()
+    }
+}

@@ -1,0 +1,259 @@
+//! One client's jobs, from their start to their replies.
+//!
+//! # Order within a slot
+//!
+//! All parts of a slot that are in flight use one inner connection, so its gateway keeps their order. A client
+//! therefore starts nothing while the routes differ from those of its parts in flight.
+//!
+//! A part *bounces* if it is known not to have run. The client then starts nothing, waits until no part is in
+//! flight, and sends the bounced ones again in order. If a later part of the same slot has run meanwhile, the
+//! slot has left and returned, and the bounced part fails instead.
+//!
+//! `connections` sends the parts, and `outcomes` takes their replies and failures.
+
+mod connections;
+mod outcomes;
+
+use std::collections::{BTreeMap, VecDeque};
+
+use kv::ScriptDigest;
+use kv::routing::Need;
+use resp::Protocol;
+use shards::ShardId;
+
+use crate::channel::{Context, Place};
+use crate::gateways::Gateways;
+use crate::job::{Job, Join, Operation, Setting, Stage};
+use crate::replies;
+use crate::routes::Routes;
+use crate::scripts::Scripts;
+
+use self::connections::Connection;
+
+/// A client starts nothing while it has this many parts, or bytes of requests, that are not answered.
+const PARTS_MAX: usize = 1_024;
+const REQUEST_BYTES_MAX: usize = 1 << 20;
+
+/// The pause before each further attempt that follows one without progress.
+const RETRY_US: u64 = 20_000;
+
+/// The state that all clients of a relay share. `K` names a client.
+#[derive(Debug)]
+pub(crate) struct Shared<K> {
+    pub(crate) gateways: Gateways,
+    pub(crate) routes: Routes,
+    pub(crate) scripts: Scripts,
+    /// The client and the channel of each inner connection.
+    pub(crate) connections: BTreeMap<u64, (K, u64)>,
+    pub(crate) last_connection: u64,
+}
+
+#[derive(Debug)]
+pub(crate) struct Client<K> {
+    key: K,
+    context: Context,
+    jobs: VecDeque<Job>,
+    /// The number of the first job. Connections name their parts by these numbers.
+    first_job: u64,
+    connections: Vec<Connection>,
+    /// The parts of all jobs, those in flight, and those that have bounced.
+    part_count: usize,
+    sent_count: usize,
+    bounced_count: usize,
+    request_bytes: usize,
+    /// The replies that wait for earlier ones.
+    reply_bytes: usize,
+    /// The version of the routes by which the parts in flight were sent.
+    routes_version: u64,
+    /// The time of the first attempt since the last progress, and that of the next one.
+    failing_since_us: Option<u64>,
+    retry_us: u64,
+    /// True if a watch of this client is not in force.
+    has_lost_watch: bool,
+    /// True if a write may still take effect, after any later one. The client is closed after its replies.
+    is_doomed: bool,
+}
+
+impl<K: Copy> Client<K> {
+    pub(crate) fn new(key: K) -> Self {
+        Client {
+            key,
+            context: Context::default(),
+            jobs: VecDeque::new(),
+            first_job: 0,
+            connections: Vec::new(),
+            part_count: 0,
+            sent_count: 0,
+            bounced_count: 0,
+            request_bytes: 0,
+            reply_bytes: 0,
+            routes_version: 0,
+            failing_since_us: None,
+            retry_us: 0,
+            has_lost_watch: false,
+            is_doomed: false,
+        }
+    }
+
+    pub(crate) fn is_idle(&self) -> bool {
+        self.jobs.is_empty()
+    }
+
+    pub(crate) fn is_doomed(&self) -> bool {
+        self.is_doomed
+    }
+
+    /// Returns the bytes of replies that the client has not been given.
+    pub(crate) fn held_bytes(&self) -> usize {
+        let partial = self.connections.iter().map(Connection::partial_bytes);
+        self.reply_bytes + partial.sum::<usize>()
+    }
+
+    /// Returns true if time, or room in the client's output, lets it go on.
+    pub(crate) fn needs_tick(&self) -> bool {
+        self.bounced_count > 0 || self.connections.iter().any(Connection::needs_credit)
+    }
+
+    pub(crate) fn connected_shards(&self) -> Vec<ShardId> {
+        self.connections.iter().map(|it| it.shard).collect()
+    }
+
+    pub(crate) fn may_start(&self, routes: &Routes, runs_alone: bool) -> bool {
+        let has_room = self.part_count < PARTS_MAX && self.request_bytes < REQUEST_BYTES_MAX;
+        let may_follow = self.bounced_count == 0 && self.routes_version == routes.version();
+        !self.is_doomed && (self.is_idle() || (has_room && may_follow && !runs_alone))
+    }
+
+    /// Takes the state of the client's session. It changes only while the client is idle.
+    pub(crate) fn follow_session(
+        &mut self,
+        shared: &mut Shared<K>,
+        context: Context,
+        has_watches: bool,
+    ) {
+        if context != self.context {
+            self.context = context;
+            self.connections.iter_mut().for_each(Connection::outdate);
+        }
+        if !has_watches {
+            self.close_where(shared, |it| it.is_watching);
+            self.has_lost_watch = false;
+        } else if !self.connections.iter().any(|it| it.is_watching) {
+            self.has_lost_watch = true;
+        }
+    }
+
+    pub(crate) fn start(
+        &mut self,
+        (shared, place): (&mut Shared<K>, &Place<'_>),
+        (operation, need): (&Operation<'_>, Option<Need>),
+        has_watches: bool,
+        source_of: &dyn Fn(&ScriptDigest) -> Option<Vec<u8>>,
+    ) {
+        let setting = &mut Setting {
+            routes: &shared.routes,
+            scripts: &mut shared.scripts,
+            source_of,
+            state: place.state,
+            connected: &|| self.connected_shards(),
+            has_watches,
+            now_us: place.now_us,
+        };
+        let job = Job::new(operation, need, setting);
+        let part_count = job.parts.len();
+        self.count_parts(&job);
+        self.jobs.push_back(job);
+        self.routes_version = shared.routes.version();
+        for part in 0..part_count {
+            self.send(shared, place, (self.jobs.len() - 1, part), false);
+        }
+    }
+
+    /// Sends the bounced parts again if that is due, or gives them up. Passes the finished replies to `deliver`.
+    pub(crate) fn advance(
+        &mut self,
+        shared: &mut Shared<K>,
+        place: &Place<'_>,
+        mut deliver: impl FnMut(&[u8]),
+    ) {
+        self.deliver_finished(shared, &mut deliver);
+        if self.bounced_count > 0 && self.sent_count == 0 && place.now_us >= self.retry_us {
+            self.retry(shared, place);
+            self.deliver_finished(shared, &mut deliver);
+        }
+    }
+
+    fn retry(&mut self, shared: &mut Shared<K>, place: &Place<'_>) {
+        let waited_us = place.now_us - *self.failing_since_us.get_or_insert(place.now_us);
+        let gives_up = self.is_doomed || waited_us >= place.timeout_us;
+        (self.retry_us, self.routes_version) = (place.now_us + RETRY_US, shared.routes.version());
+        for job in 0..self.jobs.len() {
+            for part in 0..self.jobs[job].parts.len() {
+                if !matches!(self.jobs[job].parts[part].stage, Stage::Unsent(_)) {
+                    continue;
+                }
+                self.bounced_count -= 1;
+                if !gives_up {
+                    self.send(shared, place, (job, part), true);
+                    continue;
+                }
+                let shard = self.shard_of(&shared.routes, (job, part));
+                let error = replies::error(format_args!(
+                    "CLUSTERDOWN shard {shard} did not take the request within {} ms, nothing was read or \
+                     written; try again, or see \"quorate status\"",
+                    waited_us / 1_000
+                ));
+                self.finish((job, part), error);
+            }
+        }
+    }
+
+    fn deliver_finished(&mut self, shared: &Shared<K>, deliver: &mut impl FnMut(&[u8])) {
+        let protocol = self.protocol();
+        while self.jobs.front().is_some_and(|job| job.open_count == 0)
+            && let Some(mut job) = self.jobs.pop_front()
+        {
+            self.part_count -= job.parts.len();
+            for part in &job.parts {
+                self.request_bytes -= part.request.len();
+                if let Stage::Done(reply) = &part.stage {
+                    self.reply_bytes -= reply.len();
+                }
+            }
+            match (&mut job.join, job.parts.first().map(|part| &part.stage)) {
+                (Join::Only, Some(Stage::Done(reply))) => deliver(reply),
+                (Join::Cover(cover), _) => match cover.end_round(&job.parts, protocol) {
+                    Some(reply) => deliver(&reply),
+                    None => {
+                        job.parts = cover.next_round(&shared.routes);
+                        (job.open_count, self.bounced_count) = (job.parts.len(), job.parts.len());
+                        self.count_parts(&job);
+                        return self.jobs.push_front(job);
+                    }
+                },
+                (join, _) => deliver(&join.reply(&job.parts, job.is_write, protocol)),
+            }
+            self.first_job += 1;
+            (self.failing_since_us, self.retry_us) = (None, 0);
+        }
+    }
+
+    fn count_parts(&mut self, job: &Job) {
+        self.part_count += job.parts.len();
+        self.request_bytes += job.parts.iter().map(|it| it.request.len()).sum::<usize>();
+    }
+
+    /// Gives a part its reply.
+    fn finish(&mut self, (job, part): (usize, usize), reply: Vec<u8>) {
+        self.reply_bytes += reply.len();
+        self.jobs[job].open_count -= 1;
+        self.jobs[job].parts[part].stage = Stage::Done(reply);
+    }
+
+    fn protocol(&self) -> Protocol {
+        match self.context.is_resp3 {
+            true => Protocol::Resp3,
+            false => Protocol::Resp2,
+        }
+    }
+}

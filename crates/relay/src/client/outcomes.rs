@@ -1,0 +1,158 @@
+//! Takes the replies of a client's inner connections, and the news of their ends.
+
+use crate::channel::Place;
+use crate::job::{Kind, Stage, Target};
+use crate::replies::{self, Walk};
+
+use super::{Client, Shared};
+
+const OVERTAKEN: &str = "TRYAGAIN the key's slot has moved away and back during this pipeline, nothing was read \
+    or written; later commands on that slot have run";
+
+/// A blocking command that has waited this long has reached its shard. A later failure gets a new deadline.
+const SETTLED_US: u64 = 1_000_000;
+
+impl<K: Copy> Client<K> {
+    /// Takes bytes of the replies of a connection.
+    pub(crate) fn receive(
+        &mut self,
+        shared: &mut Shared<K>,
+        place: &Place<'_>,
+        id: u64,
+        bytes: &[u8],
+    ) {
+        let Some(index) = self.connections.iter().position(|it| it.id == id) else {
+            return;
+        };
+        let mut inbox = std::mem::take(&mut self.connections[index].inbox);
+        inbox.uncredited += bytes.len() as u64;
+        inbox.bytes.extend_from_slice(bytes);
+        let mut start = 0;
+        while let Some(&(number, part)) = self.connections[index].sent.front() {
+            let job = (number - self.first_job) as usize;
+            let walk = Walk::over(self.jobs[job].parts[part].reply_count);
+            let Some(length) = inbox.walk.get_or_insert(walk).end(&inbox.bytes[start..]) else {
+                break;
+            };
+            let reply = match length == inbox.bytes.len() {
+                true => std::mem::take(&mut inbox.bytes),
+                false => {
+                    start += length;
+                    inbox.bytes[start - length..start].to_vec()
+                }
+            };
+            inbox.walk = None;
+            self.connections[index].sent.pop_front();
+            self.sent_count -= 1;
+            self.take_reply((shared, place), index, (job, part), reply);
+        }
+        inbox.bytes.drain(..start);
+        self.connections[index].inbox = inbox;
+    }
+
+    fn take_reply(
+        &mut self,
+        (shared, place): (&mut Shared<K>, &Place<'_>),
+        index: usize,
+        (job, part): (usize, usize),
+        reply: Vec<u8>,
+    ) {
+        let (kind, target) = (self.jobs[job].kind, self.jobs[job].parts[part].target);
+        let (is_write, connection) = (self.jobs[job].is_write, &mut self.connections[index]);
+        if kind != Kind::Plain || replies::is_error(&reply) {
+            connection.is_watching &= !matches!(kind, Kind::Transaction { .. });
+            connection.is_pinned |= replies::split(&reply).any(replies::is_uncertain);
+            let sent_us = connection.sent_us;
+            if let Target::Slot(slot) = target
+                && let Some(address) = replies::split(&reply).find_map(|it| redirect(it, slot))
+            {
+                shared.routes.redirect(place.state, slot, address);
+                let error = replies::error(OVERTAKEN);
+                return self.bounce((job, part), Some(error), place.now_us - sent_us);
+            }
+        }
+        match kind {
+            Kind::Script { digest, has_source } => {
+                let had_source = has_source || self.jobs[job].parts[part].is_adapted;
+                if !had_source && reply.starts_with(b"-NOSCRIPT") {
+                    shared.scripts.set_loaded(&digest, connection.shard, false);
+                    if shared.scripts.source(&digest).is_some() {
+                        return self.bounce((job, part), Some(reply), 0);
+                    }
+                }
+                // A shard stores no script that only reads.
+                if had_source && is_write && !replies::is_error(&reply) {
+                    shared.scripts.set_loaded(&digest, connection.shard, true);
+                }
+            }
+            Kind::Watch if replies::is_error(&reply) => self.has_lost_watch = true,
+            Kind::Watch => connection.is_watching = true,
+            _ => {}
+        }
+        if self.bounced_count > 0 {
+            self.fail_overtaken(job, target);
+        }
+        self.finish((job, part), reply);
+    }
+
+    /// Notes that a part has not run. `waited_us` is the time since it was sent.
+    fn bounce(&mut self, (job, part): (usize, usize), error: Option<Vec<u8>>, waited_us: u64) {
+        if matches!(self.jobs[job].kind, Kind::Blocking(_)) && waited_us >= SETTLED_US {
+            self.failing_since_us = None;
+        }
+        self.jobs[job].parts[part].stage = Stage::Unsent(error);
+        self.bounced_count += 1;
+    }
+
+    /// Fails the bounced parts for a target in the jobs before `later`, which has run there.
+    fn fail_overtaken(&mut self, later: usize, target: Target) {
+        for job in 0..later {
+            for part in 0..self.jobs[job].parts.len() {
+                let earlier = &mut self.jobs[job].parts[part];
+                if let (true, Stage::Unsent(error)) = (earlier.target == target, &mut earlier.stage)
+                {
+                    let error = error.take().unwrap_or_else(|| replies::error(OVERTAKEN));
+                    self.bounced_count -= 1;
+                    self.finish((job, part), error);
+                }
+            }
+        }
+    }
+
+    /// Takes the end of a connection. If it `is_clean`, none of its unanswered requests has run.
+    pub(crate) fn lose(&mut self, shared: &mut Shared<K>, now_us: u64, id: u64, is_clean: bool) {
+        let Some(connection) = self.connections.iter_mut().find(|it| it.id == id) else {
+            return;
+        };
+        let (shard, waited_us) = (connection.shard, now_us - connection.sent_us);
+        let sent = connection.sent.drain(..);
+        let sent = sent.map(|(number, part)| ((number - self.first_job) as usize, part));
+        let sent: Vec<(usize, usize)> = sent.collect();
+        self.has_lost_watch |= connection.is_watching;
+        self.sent_count -= sent.len();
+        self.close_where(shared, |it| it.id == id);
+        let may_repeat = is_clean || sent.iter().all(|(job, _)| !self.jobs[*job].is_write);
+        self.is_doomed |= !may_repeat;
+        for (job, part) in sent {
+            if may_repeat {
+                self.bounce((job, part), None, waited_us);
+                continue;
+            }
+            let (code, outcome) = match self.jobs[job].is_write {
+                true => ("UNCERTAIN", "the command may or may not take effect"),
+                false => ("CLUSTERDOWN", "nothing was read"),
+            };
+            let error = replies::error(format_args!(
+                "{code} the node that served this request in shard {shard} is gone, and {outcome}; connect again"
+            ));
+            self.finish((job, part), error);
+        }
+    }
+}
+
+/// Returns the address of a `MOVED` for this slot.
+fn redirect(reply: &[u8], slot: u16) -> Option<&str> {
+    let text = str::from_utf8(reply.strip_prefix(b"-MOVED ")?).ok()?;
+    let (number, address) = text.trim_end().split_once(' ')?;
+    (number.parse() == Ok(slot)).then_some(address)
+}

@@ -1,0 +1,340 @@
+//! The far ends of inner connections. Each is an ordinary session of this node, which the endpoint feeds and reads.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use resp::{Encoder, Protocol};
+use shards::{SlotSet, Standing, State};
+
+use crate::channel::{self, CREDIT_BYTES, Channel, Context, Control, Frame, Packet, Place};
+
+/// The time for which a session that the node has closed may still answer its running requests.
+const CLOSING_US: u64 = 1_000_000;
+
+/// The progress of a session's requests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Activity {
+    /// All requests are answered.
+    Idle,
+    /// The unanswered requests have had no effect: they have not started, or wait for a key.
+    Waiting,
+    Running,
+}
+
+/// The node's sessions, as a shell uses them.
+pub trait Sessions {
+    type Id: Copy + Ord;
+
+    fn open(&mut self, context: &Context) -> Self::Id;
+
+    /// Returns false if this node does not know the user yet.
+    fn set_context(&mut self, session: Self::Id, context: &Context) -> bool;
+
+    fn receive(&mut self, session: Self::Id, bytes: &[u8]);
+
+    fn output(&self, session: Self::Id) -> &[u8];
+
+    fn written(&mut self, session: Self::Id, count: usize);
+
+    /// Returns true if the output has popped elements. They go back if the session ends first.
+    fn has_pops(&self, session: Self::Id) -> bool;
+
+    /// Counts those elements as delivered.
+    fn release_pops(&mut self, session: Self::Id);
+
+    fn activity(&self, session: Self::Id) -> Activity;
+
+    /// Returns true if the node wants to end the session, or has ended it.
+    fn is_closing(&self, session: Self::Id) -> bool;
+
+    fn close(&mut self, session: Self::Id);
+
+    /// Counts the keys of some slots in database 0.
+    fn count_keys(&self, slots: &SlotSet) -> u64;
+
+    /// Returns true if the node knows a leader, and is not behind.
+    fn is_fit(&self) -> bool;
+
+    fn is_stopping(&self) -> bool;
+}
+
+/// A channel from a relay.
+#[derive(Debug)]
+struct Inbound<S> {
+    channel: Channel,
+    address: String,
+    token: u64,
+    /// The session of each connection.
+    sessions: BTreeMap<u64, S>,
+    has_said_bye: bool,
+}
+
+/// The far end of one inner connection.
+#[derive(Debug)]
+struct Guest {
+    channel: u64,
+    connection: u64,
+    credit: u64,
+    /// The slots that the running request should cover, and the [`stamp`] before it.
+    cover: Option<(SlotSet, (u64, u16))>,
+    has_asked: bool,
+    closing_since_us: Option<u64>,
+}
+
+/// Serves the relays of all nodes, this one included. `S` names a session.
+#[derive(Debug)]
+pub struct Endpoint<S> {
+    channels: BTreeMap<u64, Inbound<S>>,
+    guests: BTreeMap<S, Guest>,
+    /// The sessions that may have something to send.
+    touched: BTreeSet<S>,
+    last_token: u64,
+    packets: Vec<(String, Packet)>,
+}
+
+impl<S: Copy + Ord> Endpoint<S> {
+    /// `random` must differ between processes.
+    pub fn new(random: u64) -> Self {
+        Endpoint {
+            channels: BTreeMap::new(),
+            guests: BTreeMap::new(),
+            touched: BTreeSet::new(),
+            last_token: random >> 1,
+            packets: Vec::new(),
+        }
+    }
+
+    /// Returns true if a stopping node may exit. All relays know then which of their requests have run.
+    pub fn is_drained(&self) -> bool {
+        let mut channels = self.channels.values();
+        channels.all(|it| it.has_said_bye && it.channel.is_flushed())
+    }
+
+    /// Notes that a session has output, or is closing.
+    pub fn touch(&mut self, session: S) {
+        self.touched.insert(session);
+    }
+
+    /// Takes a relay's packet.
+    pub fn receive(&mut self, place: &Place<'_>, packet: Packet, node: &mut impl Sessions<Id = S>) {
+        let (id, token) = (packet.id, packet.token);
+        let is_welcome = packet.cluster == place.state.cluster()
+            && matches!(place.state.standing(), Standing::Open | Standing::Retired)
+            && !node.is_stopping();
+        if token == 0 && is_welcome && packet.segment.is_some() {
+            self.last_token += 1;
+            let inbound = self.channels.entry(id).or_insert_with(|| Inbound {
+                channel: Channel::new(place.now_us),
+                address: packet.address,
+                token: self.last_token,
+                sessions: BTreeMap::new(),
+                has_said_bye: false,
+            });
+            return inbound.channel.hurry();
+        }
+        let known = self.channels.get_mut(&id).filter(|it| it.token == token);
+        match (known, packet.segment) {
+            (Some(inbound), Some(segment)) => {
+                let frames = inbound.channel.take(segment, place.now_us);
+                for (connection, frame) in channel::frames(&frames) {
+                    self.take_frame(place, (id, connection), frame, node);
+                }
+            }
+            (Some(_), None) => self.end_channel(id, node),
+            (None, Some(_)) => {
+                let reset = Packet::reset(place, false, id, token);
+                self.packets.push((packet.address, reset));
+            }
+            (None, None) => {}
+        }
+    }
+
+    fn take_frame(
+        &mut self,
+        place: &Place<'_>,
+        (id, connection): (u64, u64),
+        frame: Frame<'_>,
+        node: &mut impl Sessions<Id = S>,
+    ) {
+        let Some(inbound) = self.channels.get_mut(&id).filter(|it| !it.has_said_bye) else {
+            return;
+        };
+        if let Frame::Control(Control::Open(context)) = &frame {
+            let entry = inbound.sessions.entry(connection);
+            let session = *entry.or_insert_with(|| node.open(context));
+            self.guests.entry(session).or_insert(Guest {
+                channel: id,
+                connection,
+                credit: CREDIT_BYTES,
+                cover: None,
+                has_asked: false,
+                closing_since_us: None,
+            });
+            if !node.set_context(session, context) {
+                self.end_session(session, Some(true), node);
+            }
+            return;
+        }
+        let session = inbound.sessions.get(&connection).copied();
+        let Some((session, guest)) = session.and_then(|it| Some((it, self.guests.get_mut(&it)?)))
+        else {
+            return;
+        };
+        match frame {
+            Frame::Data(bytes) => return node.receive(session, bytes),
+            Frame::Control(Control::Close) => return self.end_session(session, None, node),
+            Frame::Control(Control::Cover(wanted)) => {
+                guest.cover = Some((wanted, stamp(place.state)));
+                return;
+            }
+            Frame::Control(Control::Credit(bytes)) => {
+                guest.credit = guest.credit.saturating_add(bytes)
+            }
+            Frame::Control(Control::Here) => {
+                guest.has_asked = false;
+                node.release_pops(session);
+            }
+            Frame::Control(_) => {}
+        }
+        self.touched.insert(session);
+    }
+
+    /// Ends the channels of a node whose process is gone. Their waits then take no more elements.
+    pub fn node_gone(&mut self, address: &str, node: &mut impl Sessions<Id = S>) {
+        self.end_channels(node, |inbound| inbound.address == address);
+    }
+
+    /// Sends replies, and ends the sessions that are over. Returns the packets, each with a peer address.
+    pub fn poll(
+        &mut self,
+        place: &Place<'_>,
+        node: &mut impl Sessions<Id = S>,
+    ) -> Vec<(String, Packet)> {
+        self.end_channels(node, |it| {
+            it.channel.silent_us(place.now_us) > place.timeout_us
+        });
+        let is_stopping = node.is_stopping();
+        if is_stopping {
+            self.touched.extend(self.guests.keys());
+        }
+        for session in std::mem::take(&mut self.touched) {
+            self.serve(place, session, node);
+        }
+        let is_fit = node.is_fit() && !is_stopping;
+        for (id, inbound) in &mut self.channels {
+            if is_stopping && inbound.sessions.is_empty() && !inbound.has_said_bye {
+                inbound.channel.push(0, &Control::Bye);
+                inbound.has_said_bye = true;
+            }
+            while let Some(segment) = inbound.channel.next_segment(place.now_us) {
+                let mut packet = Packet::reset(place, false, *id, inbound.token);
+                (packet.is_fit, packet.segment) = (is_fit, Some(segment));
+                self.packets.push((inbound.address.clone(), packet));
+            }
+        }
+        std::mem::take(&mut self.packets)
+    }
+
+    fn serve(&mut self, place: &Place<'_>, session: S, node: &mut impl Sessions<Id = S>) {
+        let guest = self.guests.get_mut(&session);
+        let Some((inbound, guest)) =
+            guest.and_then(|it| Some((self.channels.get_mut(&it.channel)?, it)))
+        else {
+            return;
+        };
+        let channel = &mut inbound.channel;
+        if node.has_pops(session) {
+            // The relay may have died without a trace, and the elements would be lost with it.
+            if !std::mem::replace(&mut guest.has_asked, true) {
+                channel.push(guest.connection, &Control::Ask);
+            }
+            return;
+        }
+        let output = node.output(session);
+        let count = output.len().min(guest.credit as usize);
+        let (is_answered, has_rest) = (count > 0, count < output.len());
+        if is_answered {
+            channel.push_data(guest.connection, &output[..count]);
+            guest.credit -= count as u64;
+            node.written(session, count);
+        }
+        if has_rest {
+            return;
+        }
+        let activity = node.activity(session);
+        if let Some((wanted, before)) = guest
+            .cover
+            .take_if(|_| is_answered && activity == Activity::Idle)
+        {
+            let note = covered(place.state, &wanted, before, node);
+            channel.push_data(guest.connection, &note);
+            guest.credit = guest.credit.saturating_sub(note.len() as u64);
+        }
+        let is_closing = node.is_closing(session);
+        if !is_closing && !node.is_stopping() {
+            return;
+        }
+        let since_us = *guest.closing_since_us.get_or_insert(place.now_us);
+        match activity {
+            Activity::Idle | Activity::Waiting => self.end_session(session, Some(true), node),
+            Activity::Running if is_closing && place.now_us >= since_us + CLOSING_US => {
+                self.end_session(session, Some(false), node);
+            }
+            Activity::Running => _ = self.touched.insert(session),
+        }
+    }
+
+    /// Ends a session. Unless its relay has asked for that, tells it whether the end `is_clean`.
+    fn end_session(
+        &mut self,
+        session: S,
+        is_clean: Option<bool>,
+        node: &mut impl Sessions<Id = S>,
+    ) {
+        node.close(session);
+        if let Some(guest) = self.guests.remove(&session)
+            && let Some(inbound) = self.channels.get_mut(&guest.channel)
+        {
+            inbound.sessions.remove(&guest.connection);
+            if let Some(is_clean) = is_clean {
+                inbound
+                    .channel
+                    .push(guest.connection, &Control::Closed { is_clean });
+            }
+        }
+    }
+
+    fn end_channels(
+        &mut self,
+        node: &mut impl Sessions<Id = S>,
+        selects: impl Fn(&Inbound<S>) -> bool,
+    ) {
+        let selected = self.channels.iter().filter(|(_, it)| selects(it));
+        for id in selected.map(|(id, _)| *id).collect::<Vec<_>>() {
+            self.end_channel(id, node);
+        }
+    }
+
+    fn end_channel(&mut self, id: u64, node: &mut impl Sessions<Id = S>) {
+        let sessions = self.channels.remove(&id).map(|it| it.sessions);
+        for session in sessions.unwrap_or_default().into_values() {
+            self.end_session(session, None, node);
+        }
+    }
+}
+
+/// Returns a value that changes whenever the shard's slots do. Each arrival raises the epoch.
+fn stamp(state: &State) -> (u64, u16) {
+    (state.epoch(), state.slots().count())
+}
+
+/// Encodes the reply that [`Control::Cover`] asks for. A request that has met a move has covered nothing.
+fn covered(state: &State, wanted: &SlotSet, before: (u64, u16), node: &impl Sessions) -> Vec<u8> {
+    let slots = match stamp(state) == before && state.standing() == Standing::Open {
+        true => wanted.within(state.slots()),
+        false => SlotSet::default(),
+    };
+    let note = borsh::to_vec(&(&slots, node.count_keys(&slots))).expect("a vector takes all bytes");
+    let mut reply = Vec::new();
+    Encoder::new(&mut reply, Protocol::Resp2).bulk(&note);
+    reply
+}

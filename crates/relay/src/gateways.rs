@@ -1,0 +1,233 @@
+//! Chooses the node that serves this relay in each shard, and keeps a channel to it.
+//!
+//! Writes in flight become uncertain if that node dies. A node on the relay's own machine is best, because the two
+//! mostly fail together. A follower is next, because a leader's death is then a pause.
+
+use std::collections::BTreeMap;
+
+use shards::{Member, ShardId};
+
+use crate::channel::{Channel, Packet, Place};
+
+/// After this silence, a channel that is opening is given up, and an open one gets no new connections.
+const DOUBT_US: u64 = 1_000_000;
+
+/// The time for which a node that has failed is the last choice.
+const AVOIDED_US: u64 = 2_000_000;
+
+/// The interval at which the choices are made again.
+const CHOICE_US: u64 = 10_000;
+
+/// The time for which a channel outlives its last connection.
+const UNUSED_US: u64 = 10_000_000;
+
+/// A channel to one node.
+#[derive(Debug)]
+pub(crate) struct Outbound {
+    pub(crate) channel: Channel,
+    pub(crate) connection_count: usize,
+    address: String,
+    /// 0 until the endpoint has answered. No frame has left until then.
+    token: u64,
+    /// False if the node has said that it is unfit, or if its link has broken since it was last heard.
+    is_fit: bool,
+    used_us: u64,
+}
+
+/// A channel that has ended.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Ended {
+    pub(crate) id: u64,
+    /// True if none of its unanswered requests has run, or will run.
+    pub(crate) is_clean: bool,
+}
+
+#[derive(Debug)]
+pub(crate) struct Gateways {
+    channels: BTreeMap<u64, Outbound>,
+    /// The peer addresses of nodes that have failed, each with the end of its time.
+    avoided: BTreeMap<String, u64>,
+    chosen: BTreeMap<ShardId, u64>,
+    chosen_us: u64,
+    /// Spreads the relays over the followers.
+    random: u64,
+    last_id: u64,
+}
+
+impl Gateways {
+    pub(crate) fn new(random: u64) -> Self {
+        Gateways {
+            channels: BTreeMap::new(),
+            avoided: BTreeMap::new(),
+            chosen: BTreeMap::new(),
+            chosen_us: 0,
+            random,
+            last_id: random >> 1,
+        }
+    }
+
+    #[inline]
+    pub(crate) fn get(&mut self, id: u64) -> Option<&mut Outbound> {
+        self.channels.get_mut(&id)
+    }
+
+    /// Returns the id of the channel for new connections to a shard, and opens it if needed.
+    pub(crate) fn choose(&mut self, place: &Place<'_>, shard: ShardId) -> Option<u64> {
+        if place.now_us >= self.chosen_us + CHOICE_US {
+            self.chosen.clear();
+            self.avoided.retain(|_, until_us| place.now_us < *until_us);
+            self.chosen_us = place.now_us;
+        }
+        if let Some(id) = self.chosen.get(&shard) {
+            return Some(*id);
+        }
+        let address = self.best_address(place, shard)?;
+        let id = self.find(address).unwrap_or_else(|| {
+            self.last_id += 1;
+            let outbound = Outbound {
+                channel: Channel::new(place.now_us),
+                connection_count: 0,
+                address: address.to_owned(),
+                token: 0,
+                is_fit: true,
+                used_us: place.now_us,
+            };
+            self.channels.insert(self.last_id, outbound);
+            self.last_id
+        });
+        self.chosen.insert(shard, id);
+        Some(id)
+    }
+
+    fn best_address<'a>(&self, place: &Place<'a>, shard: ShardId) -> Option<&'a str> {
+        if place.state.number() == Some(shard) && !self.avoided.contains_key(place.address) {
+            return Some(place.address);
+        }
+        let contact = &place.state.roster().get(shard)?.contact;
+        let host = |address: &'a str| address.rsplit_once(':').map(|(host, _)| host);
+        let drawbacks = |member: &&'a Member| {
+            let address = member.peer_address.as_str();
+            let known = self.find(address).map(|id| &self.channels[&id]);
+            (
+                self.avoided.get(address),
+                member.is_down,
+                known.is_some_and(|it| !it.is_fit || it.channel.silent_us(place.now_us) > DOUBT_US),
+                host(address) != host(place.address),
+                member.id == contact.leader,
+                known.is_none(),
+                (member.id ^ self.random).wrapping_mul(0x9e37_79b9_7f4a_7c15),
+            )
+        };
+        let members = contact.members.iter();
+        let best = members
+            .filter(|it| !it.peer_address.is_empty())
+            .min_by_key(drawbacks)?;
+        Some(&best.peer_address)
+    }
+
+    fn find(&self, address: &str) -> Option<u64> {
+        let mut channels = self.channels.iter();
+        channels
+            .find(|(_, it)| it.address == address)
+            .map(|(id, _)| *id)
+    }
+
+    /// Takes an endpoint's packet. Returns the frames that it completes, or the channel that it ends.
+    pub(crate) fn receive(
+        &mut self,
+        place: &Place<'_>,
+        packet: Packet,
+        out: &mut Vec<(String, Packet)>,
+    ) -> Result<Vec<u8>, Ended> {
+        let known = self.channels.get_mut(&packet.id);
+        let known = known.filter(|it| it.token == 0 || it.token == packet.token);
+        match (known, packet.segment) {
+            (Some(known), Some(segment)) => {
+                if known.token == 0 {
+                    known.channel.hurry();
+                }
+                (known.token, known.is_fit) = (packet.token, packet.is_fit);
+                return Ok(known.channel.take(segment, place.now_us));
+            }
+            (Some(_), None) => return Err(self.end(packet.id, place.now_us)),
+            (None, Some(_)) => {
+                let reset = Packet::reset(place, true, packet.id, packet.token);
+                out.push((packet.address, reset));
+            }
+            (None, None) => {}
+        }
+        Ok(Vec::new())
+    }
+
+    /// Notes that the link to a node has broken. If the node `is_gone`, returns its channel.
+    pub(crate) fn link_broken(
+        &mut self,
+        address: &str,
+        is_gone: bool,
+        now_us: u64,
+    ) -> Option<Ended> {
+        let id = self.find(address)?;
+        if is_gone {
+            return Some(self.end(id, now_us));
+        }
+        let outbound = self.channels.get_mut(&id)?;
+        if std::mem::take(&mut outbound.is_fit) {
+            // The next dial shows whether the process lives.
+            outbound.channel.hurry();
+        }
+        self.chosen.clear();
+        None
+    }
+
+    /// Forgets a channel, and avoids its node.
+    pub(crate) fn end(&mut self, id: u64, now_us: u64) -> Ended {
+        let outbound = self.channels.remove(&id);
+        let is_clean = outbound.as_ref().is_none_or(|it| it.token == 0);
+        self.avoided
+            .extend(outbound.map(|it| (it.address, now_us + AVOIDED_US)));
+        self.chosen.clear();
+        Ended { id, is_clean }
+    }
+
+    /// Ends the channels that are silent or unused, and returns the first kind.
+    pub(crate) fn expire(
+        &mut self,
+        place: &Place<'_>,
+        out: &mut Vec<(String, Packet)>,
+    ) -> Vec<Ended> {
+        let (now_us, mut silent) = (place.now_us, Vec::new());
+        self.channels.retain(|id, outbound| {
+            if outbound.connection_count > 0 {
+                outbound.used_us = now_us;
+            }
+            let patience_us = match outbound.token {
+                0 => DOUBT_US,
+                _ => place.timeout_us.max(DOUBT_US),
+            };
+            let is_unused = now_us >= outbound.used_us + UNUSED_US;
+            if is_unused {
+                let reset = Packet::reset(place, true, *id, outbound.token);
+                out.push((outbound.address.clone(), reset));
+                self.chosen.clear();
+            } else if outbound.channel.silent_us(now_us) > patience_us {
+                silent.push(*id);
+            }
+            !is_unused
+        });
+        silent.into_iter().map(|id| self.end(id, now_us)).collect()
+    }
+
+    /// Adds the packets that are due, each with its peer address.
+    pub(crate) fn transmit(&mut self, place: &Place<'_>, out: &mut Vec<(String, Packet)>) {
+        for (id, outbound) in &mut self.channels {
+            while let Some(segment) = match outbound.token {
+                0 => outbound.channel.next_greeting(place.now_us),
+                _ => outbound.channel.next_segment(place.now_us),
+            } {
+                let mut packet = Packet::reset(place, true, *id, outbound.token);
+                packet.segment = Some(segment);
+                out.push((outbound.address.clone(), packet));
+            }
+        }
+    }
+}

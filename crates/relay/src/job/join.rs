@@ -1,0 +1,133 @@
+//! Makes one reply of the replies to a job's parts.
+
+use std::collections::BTreeSet;
+
+use kv::CommandSpec;
+use resp::{Encoder, Protocol, Value};
+
+use crate::replies::{self, is_error, is_uncertain};
+
+use super::{Cover, Part};
+
+#[derive(Debug)]
+pub(crate) enum Join {
+    /// The job has one part.
+    Only,
+    /// The part has the replies to MULTI, the queued commands and EXEC.
+    Transaction,
+    /// MGET. Holds the part of each key.
+    Values(Vec<usize>),
+    /// Adds the numbers, in arrays too. Other replies are equal.
+    Sum,
+    /// Takes the least of the numbers, in arrays too.
+    Least,
+    /// Lists each element of the arrays once.
+    Union,
+    Cover(Box<Cover>),
+}
+
+impl Join {
+    /// Returns the join of a command that runs once in each shard.
+    pub(super) fn of_shards(spec: &CommandSpec) -> Option<Join> {
+        match (spec.container, spec.name) {
+            ("script", "load" | "flush") => Some(Join::Sum),
+            ("pubsub", "numsub" | "numpat" | "shardnumsub") => Some(Join::Sum),
+            ("script", "exists") | ("", "wait" | "waitaof") => Some(Join::Least),
+            ("pubsub", "channels" | "shardchannels") => Some(Join::Union),
+            _ => None,
+        }
+    }
+
+    /// Joins the replies of parts that are done. [`Join::Only`] and [`Join::Cover`] are the caller's.
+    pub(crate) fn reply(&self, parts: &[Part], is_write: bool, protocol: Protocol) -> Vec<u8> {
+        if let (Join::Transaction, [part]) = (self, parts) {
+            return reply_to_exec(part.reply());
+        }
+        if let Some(error) = failure(parts, is_write, false) {
+            return error;
+        }
+        let mut reply = Vec::new();
+        let out = &mut Encoder::new(&mut reply, protocol);
+        let elements = || parts.iter().map(|part| replies::elements(part.reply()));
+        match self {
+            Join::Values(order) => {
+                let mut values: Vec<_> = elements().collect();
+                out.array(order.len());
+                for part in order {
+                    match values[*part].next() {
+                        Some(value) => out.raw(value),
+                        None => out.null(),
+                    }
+                }
+            }
+            Join::Union => {
+                let all: BTreeSet<&[u8]> = elements().flatten().collect();
+                out.array(all.len());
+                all.into_iter().for_each(|element| out.raw(element));
+            }
+            _ => {
+                let operation = match self {
+                    Join::Least => i64::min,
+                    _ => i64::saturating_add,
+                };
+                let values = parts.iter().filter_map(|it| replies::decode(it.reply()));
+                match values.reduce(|all, value| combine(all, value, operation)) {
+                    Some(value) => value.encode(&mut reply, protocol),
+                    None => out.null(),
+                }
+            }
+        }
+        reply
+    }
+}
+
+/// Returns the reply to a job in which a part has failed. `has_effect` is true if an earlier round has run.
+pub(super) fn failure(parts: &[Part], is_write: bool, has_effect: bool) -> Option<Vec<u8>> {
+    let all = || parts.iter().map(Part::reply);
+    let error = all().find(|reply| is_error(reply))?;
+    let may_have_effect = has_effect || all().any(|it| !is_error(it) || is_uncertain(it));
+    let first = replies::split(error).next().unwrap_or(error);
+    Some(match is_write && may_have_effect {
+        true => replies::error(format_args!(
+            "UNCERTAIN the command runs in parts, and some may have taken effect; one has failed with: {}",
+            replies::text(first)
+        )),
+        false => first.to_vec(),
+    })
+}
+
+/// The client's own session has answered MULTI and the queued commands already.
+fn reply_to_exec(all: &[u8]) -> Vec<u8> {
+    let all: Vec<&[u8]> = replies::split(all).collect();
+    let [multi, queued @ .., exec] = &all[..] else {
+        // The relay has given the transaction up.
+        return all.concat();
+    };
+    let refusal = [multi].into_iter().chain(queued).find(|it| is_error(it));
+    match refusal.map(|it| replies::text(it)) {
+        None => exec.to_vec(),
+        Some(text) if is_error(multi) && !queued.iter().all(|it| is_error(it)) => {
+            replies::error(format_args!(
+                "UNCERTAIN the commands have run outside a transaction, because MULTI got: {text}"
+            ))
+        }
+        Some(text) => replies::error(format_args!(
+            "EXECABORT Transaction discarded because of: {text}"
+        )),
+    }
+}
+
+fn combine(one: Value, other: Value, operation: fn(i64, i64) -> i64) -> Value {
+    match (one, other) {
+        (Value::Integer(one), Value::Integer(other)) => Value::Integer(operation(one, other)),
+        (Value::Array(ones), Value::Array(others)) => {
+            let pairs = ones.into_iter().zip(others);
+            Value::Array(
+                pairs
+                    .map(|(one, other)| combine(one, other, operation))
+                    .collect(),
+            )
+        }
+        (one, _) => one,
+    }
+}

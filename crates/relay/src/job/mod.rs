@@ -1,0 +1,285 @@
+//! A *job* is one request of a client. It has a *part* for each slot or shard that it needs.
+//!
+//! `join` makes one reply of the parts' replies, `cover` runs the commands on all of database 0, and `rewrite`
+//! adapts a request before it is sent.
+
+mod cover;
+mod join;
+pub(crate) mod rewrite;
+
+use std::collections::BTreeMap;
+
+use kv::routing::Need;
+use kv::{CommandFlags, CommandSpec, ScriptDigest, key_slot};
+use resp::encode_request;
+use shards::{ShardId, SlotSet};
+use smallvec::{SmallVec, smallvec};
+
+use crate::routes::Routes;
+use crate::scripts::Scripts;
+
+pub(crate) use self::cover::Cover;
+pub(crate) use self::join::Join;
+
+/// A request that the client's session has checked.
+#[derive(Clone, Copy, Debug)]
+pub enum Operation<'a> {
+    /// A command that has keys, [is split](is_split) or [spans the shards](spans_shards).
+    Command(&'a CommandSpec, &'a [&'a [u8]]),
+    /// EXEC, with the queued commands.
+    Transaction(&'a [(&'a CommandSpec, Vec<&'a [u8]>)]),
+}
+
+/// Returns true if a command runs once for each slot of its keys. It is then not atomic.
+pub fn is_split(spec: &CommandSpec, args: &[&[u8]]) -> bool {
+    match (spec.container, spec.name) {
+        ("", "mget" | "del" | "unlink" | "exists" | "touch") => true,
+        ("", "mset") => args.len() % 2 == 1,
+        _ => false,
+    }
+}
+
+/// Returns true if a command without keys needs more than the node's own shard.
+pub fn spans_shards(spec: &CommandSpec) -> bool {
+    Cover::takes(spec) || Join::of_shards(spec).is_some()
+}
+
+/// The receiver of a part.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Target {
+    /// The owner of a slot.
+    Slot(u16),
+    Shard(ShardId),
+}
+
+#[derive(Debug)]
+pub(crate) enum Stage {
+    /// The part has not run. It holds the reply for the case that a later request on its slot has.
+    Unsent(Option<Vec<u8>>),
+    Sent,
+    Done(Vec<u8>),
+}
+
+#[derive(Debug)]
+pub(crate) struct Part {
+    pub(crate) target: Target,
+    /// One or more encoded requests.
+    pub(crate) request: Vec<u8>,
+    pub(crate) reply_count: u32,
+    /// The slots that the request should cover.
+    pub(crate) wanted: Option<Box<SlotSet>>,
+    /// True if the last attempt has sent the request in another form.
+    pub(crate) is_adapted: bool,
+    pub(crate) stage: Stage,
+}
+
+impl Part {
+    fn new(target: Target, args: &[impl AsRef<[u8]>]) -> Part {
+        let bytes = args.iter().map(|arg| arg.as_ref().len() + 12);
+        let mut request = Vec::with_capacity(8 + bytes.sum::<usize>());
+        encode_request(&mut request, args);
+        Part {
+            target,
+            request,
+            reply_count: 1,
+            wanted: None,
+            is_adapted: false,
+            stage: Stage::Unsent(None),
+        }
+    }
+
+    /// Returns the reply of a part that is done.
+    fn reply(&self) -> &[u8] {
+        match &self.stage {
+            Stage::Done(reply) => reply,
+            Stage::Unsent(_) | Stage::Sent => &[],
+        }
+    }
+}
+
+/// The further treatment that a job needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Plain,
+    /// It may wait for a key. It has arrived at this time.
+    Blocking(u64),
+    /// It runs this script. EVALSHA names only the digest.
+    Script {
+        digest: ScriptDigest,
+        has_source: bool,
+    },
+    Watch,
+    /// EXEC. With watches, it must run where they are.
+    Transaction {
+        has_watches: bool,
+    },
+}
+
+#[derive(Debug)]
+pub(crate) struct Job {
+    pub(crate) kind: Kind,
+    pub(crate) is_write: bool,
+    pub(crate) join: Join,
+    pub(crate) parts: SmallVec<[Part; 1]>,
+    /// The parts that are not done.
+    pub(crate) open_count: usize,
+}
+
+/// The facts that a new job depends on.
+pub(crate) struct Setting<'a> {
+    pub(crate) routes: &'a Routes,
+    pub(crate) scripts: &'a mut Scripts,
+    /// Finds a script in the node's own shard.
+    pub(crate) source_of: &'a dyn Fn(&ScriptDigest) -> Option<Vec<u8>>,
+    pub(crate) state: &'a shards::State,
+    /// The shards to which the client has an inner connection.
+    pub(crate) connected: &'a dyn Fn() -> Vec<ShardId>,
+    pub(crate) has_watches: bool,
+    pub(crate) now_us: u64,
+}
+
+impl Job {
+    /// Returns true if an operation must wait for all earlier requests, and hold the later ones.
+    pub(crate) fn runs_alone(operation: &Operation<'_>, need: Option<Need>) -> bool {
+        match (operation, need) {
+            (Operation::Command(spec, _), Some(Need::Slot(_) | Need::FirstShard)) => {
+                spec.flags.contains(CommandFlags::BLOCKING) || spec.name == "watch"
+            }
+            (Operation::Command(..), None) => false,
+            _ => true,
+        }
+    }
+
+    /// `need` is `None` for a command that is split.
+    pub(crate) fn new(
+        operation: &Operation<'_>,
+        need: Option<Need>,
+        setting: &mut Setting<'_>,
+    ) -> Job {
+        let target = match need {
+            Some(Need::Slot(slot)) => Target::Slot(slot),
+            _ => Target::Shard(ShardId::FIRST),
+        };
+        let (spec, args) = match *operation {
+            Operation::Command(spec, args) => (spec, args),
+            Operation::Transaction(commands) => return Job::transaction(target, commands, setting),
+        };
+        let (kind, (join, parts)) = match need {
+            None => (Kind::Plain, split(spec, args)),
+            Some(Need::Slot(_) | Need::FirstShard) => {
+                let part = Part::new(target, args);
+                (kind_of(spec, args, setting), (Join::Only, smallvec![part]))
+            }
+            Some(_) => (Kind::Plain, spread(spec, args, setting)),
+        };
+        Job {
+            kind,
+            is_write: spec.is_write() || spec.name == "migrate",
+            join,
+            open_count: parts.len(),
+            parts,
+        }
+    }
+
+    fn transaction(
+        target: Target,
+        commands: &[(&CommandSpec, Vec<&[u8]>)],
+        setting: &mut Setting<'_>,
+    ) -> Job {
+        let mut part = Part::new(target, &["MULTI"]);
+        for (spec, args) in commands {
+            let start = part.request.len();
+            encode_request(&mut part.request, args);
+            // NOSCRIPT within a transaction cannot be mended afterwards.
+            if let Kind::Script {
+                digest,
+                has_source: false,
+            } = kind_of(spec, args, setting)
+                && let Some(source) = setting.scripts.source(&digest)
+            {
+                let request = part.request.split_off(start);
+                part.request.extend(rewrite::with_source(&request, source));
+            }
+        }
+        encode_request(&mut part.request, &["EXEC"]);
+        part.reply_count = commands.len() as u32 + 2;
+        let has_watches = setting.has_watches;
+        Job {
+            kind: Kind::Transaction { has_watches },
+            is_write: commands.iter().any(|(spec, _)| spec.is_write()),
+            join: Join::Transaction,
+            parts: smallvec![part],
+            open_count: 1,
+        }
+    }
+}
+
+fn kind_of(spec: &CommandSpec, args: &[&[u8]], setting: &mut Setting<'_>) -> Kind {
+    let (digest, has_source) = match spec.name {
+        _ if spec.flags.contains(CommandFlags::BLOCKING) => return Kind::Blocking(setting.now_us),
+        "watch" => return Kind::Watch,
+        "eval" | "eval_ro" => (kv::digest_of_source(args[1]), true),
+        "evalsha" | "evalsha_ro" => (kv::digest_of(args[1]), false),
+        _ => return Kind::Plain,
+    };
+    setting.scripts.note(digest, || match has_source {
+        true => Some(args[1].to_vec()),
+        false => (setting.source_of)(&digest),
+    });
+    Kind::Script { digest, has_source }
+}
+
+/// Makes one command for each slot of the keys.
+fn split(spec: &CommandSpec, args: &[&[u8]]) -> (Join, SmallVec<[Part; 1]>) {
+    let mut commands: Vec<(u16, Vec<&[u8]>)> = Vec::new();
+    let mut by_slot = BTreeMap::new();
+    let items = args[1..].chunks(1 + usize::from(spec.name == "mset"));
+    let order = items.map(|item| {
+        let slot = key_slot(item[0]);
+        let index = *by_slot.entry(slot).or_insert_with(|| {
+            commands.push((slot, vec![args[0]]));
+            commands.len() - 1
+        });
+        commands[index].1.extend(item);
+        index
+    });
+    let order: Vec<usize> = order.collect();
+    let join = match spec.name {
+        "mget" => Join::Values(order),
+        _ => Join::Sum,
+    };
+    let parts = commands
+        .iter()
+        .map(|(slot, args)| Part::new(Target::Slot(*slot), args));
+    (join, parts.collect())
+}
+
+/// Makes the parts of a command without keys.
+fn spread(
+    spec: &CommandSpec,
+    args: &[&[u8]],
+    setting: &mut Setting<'_>,
+) -> (Join, SmallVec<[Part; 1]>) {
+    let Some(join) = Join::of_shards(spec) else {
+        let cover = Box::new(Cover::new(spec, args, setting.now_us));
+        let parts = cover.next_round(setting.routes);
+        return (Join::Cover(cover), parts);
+    };
+    if (spec.container, spec.name) == ("script", "flush") {
+        *setting.scripts = Scripts::default();
+    }
+    let shards = match spec.container {
+        // WAIT concerns the client's own writes.
+        "" => (setting.connected)(),
+        _ => setting
+            .state
+            .roster()
+            .shards()
+            .map(|(number, _)| number)
+            .collect(),
+    };
+    let parts = shards
+        .into_iter()
+        .map(|shard| Part::new(Target::Shard(shard), args));
+    (join, parts.collect())
+}

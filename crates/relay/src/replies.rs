@@ -1,0 +1,110 @@
+//! Finds the ends of replies without decoding them, so that the relay can pass them on as they are.
+
+use resp::{ReplyParser, Value, parse_i64};
+
+/// Walks over a number of replies. It continues where the bytes have ended, so the work stays linear.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Walk {
+    /// The offset of the next value.
+    at: usize,
+    /// The values that are left, including the elements of the aggregates that have begun.
+    value_count: u64,
+}
+
+impl Walk {
+    pub(crate) fn over(reply_count: u32) -> Self {
+        let value_count = reply_count.into();
+        Walk { at: 0, value_count }
+    }
+
+    /// Returns the length of the replies once `bytes` holds them all. Each call gets the same bytes, or more.
+    #[inline]
+    pub(crate) fn end(&mut self, bytes: &[u8]) -> Option<usize> {
+        while self.value_count > 0 {
+            let rest = bytes.get(self.at..)?;
+            let line = &rest[..rest.iter().position(|byte| *byte == b'\n')?];
+            let count = || {
+                let digits = line.get(1..line.len().saturating_sub(1))?;
+                u32::try_from(parse_i64(digits)?).ok()
+            };
+            self.at += line.len() + 1;
+            self.value_count -= 1;
+            match line.first() {
+                Some(b'$' | b'=' | b'!') => self.at += count().map_or(0, |it| it as usize + 2),
+                Some(b'*' | b'~' | b'>') => self.value_count += u64::from(count().unwrap_or(0)),
+                Some(b'%') => self.value_count += 2 * u64::from(count().unwrap_or(0)),
+                _ => {}
+            }
+        }
+        (self.at <= bytes.len()).then_some(self.at)
+    }
+}
+
+/// Returns the complete replies in `bytes`.
+pub(crate) fn split(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
+    std::iter::from_fn(move || {
+        let (reply, rest) = bytes.split_at(Walk::over(1).end(bytes)?);
+        bytes = rest;
+        Some(reply)
+    })
+}
+
+/// Returns the elements of an array, or the arguments of a request, still encoded.
+pub(crate) fn elements(array: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let header = array.iter().position(|byte| *byte == b'\n');
+    split(header.map_or(&[], |end| &array[end + 1..]))
+}
+
+/// Returns the contents of an encoded bulk string.
+pub(crate) fn contents(bulk: &[u8]) -> &[u8] {
+    let header = bulk.iter().position(|byte| *byte == b'\n');
+    let contents = header.and_then(|end| bulk.get(end + 1..bulk.len() - 2));
+    contents.unwrap_or_default()
+}
+
+pub(crate) fn decode(reply: &[u8]) -> Option<Value> {
+    Some(ReplyParser::new().parse(reply).ok()??.0)
+}
+
+pub(crate) fn is_error(reply: &[u8]) -> bool {
+    reply.starts_with(b"-")
+}
+
+pub(crate) fn is_uncertain(reply: &[u8]) -> bool {
+    reply.starts_with(b"-UNCERTAIN")
+}
+
+pub(crate) fn error(text: impl std::fmt::Display) -> Vec<u8> {
+    format!("-{text}\r\n").into_bytes()
+}
+
+/// Returns the text of an error reply.
+pub(crate) fn text(error: &[u8]) -> std::borrow::Cow<'_, str> {
+    String::from_utf8_lossy(error.get(1..).unwrap_or_default().trim_ascii_end())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_end_of_a_reply_is_found_at_every_split() {
+        let replies: [&[u8]; 8] = [
+            b"+OK\r\n",
+            b"$-1\r\n",
+            b"*-1\r\n",
+            b"*0\r\n",
+            b"$4\r\n\n*9\n\r\n",
+            b"*2\r\n*1\r\n:1\r\n$0\r\n\r\n",
+            b"%1\r\n,1.5\r\n~2\r\n_\r\n#t\r\n",
+            b"=5\r\ntxt:\n\r\n",
+        ];
+        let all = replies.concat();
+        assert!(split(&all).eq(replies));
+        let mut walk = Walk::over(8);
+        for length in 0..all.len() {
+            assert_eq!(walk.end(&all[..length]), None);
+        }
+        assert_eq!(walk.end(&all), Some(all.len()));
+    }
+}
