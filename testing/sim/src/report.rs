@@ -185,6 +185,8 @@ pub struct ShardCounts {
     pub notices: u64,
     /// `MOVED` replies.
     pub redirects: u64,
+    /// Requests on keys that a relay has answered.
+    pub relayed: u64,
 }
 
 impl ShardCounts {
@@ -196,6 +198,7 @@ impl ShardCounts {
         self.items += other.items;
         self.notices += other.notices;
         self.redirects += other.redirects;
+        self.relayed += other.relayed;
     }
 }
 

@@ -321,6 +321,8 @@ impl Focus {
             Canary::DepartKeepsWaits => (STEADY_MOVES, Some("liveness")),
             Canary::ListenerResumesLate => (&[CalmShards, With(F::ShardMessageLost)], None),
             Canary::UsersAnsweredEarly => (&[With(F::ShardsCut)], Some("users")),
+            Canary::RelayRepeatsWrite => (STRUCK_MOVES, None),
+            Canary::RelaySkipsMovingRange => (STEADY_MOVES, Some("whole keyspace")),
             Canary::DepartedMoveNotResumed => (STRUCK_MOVES, Some("liveness")),
             _ => return Focus::NONE,
         };

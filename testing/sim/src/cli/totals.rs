@@ -107,13 +107,14 @@ fn restores(counts: &ArchiveCounts) -> String {
 
 fn shards(counts: &ShardCounts) -> String {
     format!(
-        "{} moves, {} aborted, {} resumed; {} items compared, {} notices, {} redirects",
+        "{} moves, {} aborted, {} resumed; {} items compared, {} notices, {} redirects, {} relayed",
         count(counts.moves),
         count(counts.aborted),
         count(counts.resumed),
         count(counts.items),
         count(counts.notices),
-        count(counts.redirects)
+        count(counts.redirects),
+        count(counts.relayed)
     )
 }
 

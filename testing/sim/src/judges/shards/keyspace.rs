@@ -1,4 +1,7 @@
-//! A shard shows only the keys that it serves, and a watch does not outlast its slot's stay.
+//! A shard shows only the keys that it serves, a relay shows each key once, and a watch does not outlast its slot's stay.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use kv::key_slot;
 
@@ -6,14 +9,19 @@ use crate::history::{History, Reply};
 use crate::judges::Violation;
 use crate::judges::shards::{Owners, broken, group_of, named, success};
 
-/// Checks the replies to `KEYS`, `SCAN` and `DBSIZE`.
+/// Checks the replies to `KEYS`, `SCAN` and `DBSIZE`, except those on the `plain` connections.
 ///
 /// # Errors
 /// If one shows a key that was arriving or had departed during the whole request.
-pub fn check(history: &History, owners: &Owners) -> Result<(), Violation> {
+pub fn check(
+    history: &History,
+    owners: &Owners,
+    plain: &BTreeMap<u32, bool>,
+) -> Result<(), Violation> {
     let requests = ["KEYS", "SCAN", "DBSIZE"].into_iter();
     for (op, operation) in requests.flat_map(|name| named(history, name)) {
-        let Some((reply, completed_us)) = success(operation) else {
+        let result = success(operation).filter(|_| !plain.contains_key(&operation.process));
+        let Some((reply, completed_us)) = result else {
             continue;
         };
         let (group, times_us) = (group_of(operation), (operation.invoked_us, completed_us));
@@ -39,21 +47,56 @@ pub fn check(history: &History, owners: &Owners) -> Result<(), Violation> {
     Ok(())
 }
 
+/// Checks the replies to `KEYS` and `DBSIZE` on the `plain` connections that always relayed. No client deletes a
+/// counter, so those of earlier `writes` must show.
+///
+/// # Errors
+/// If one misses such a key, or shows a key twice.
+pub fn check_relayed(
+    history: &History,
+    writes: &History,
+    plain: &BTreeMap<u32, bool>,
+) -> Result<(), Violation> {
+    let requests = named(history, "KEYS").chain(named(history, "DBSIZE"));
+    for (op, operation) in requests.filter(|(_, it)| plain.get(&it.process) == Some(&true)) {
+        let counters = named(writes, "INCR").filter_map(|(_, write)| {
+            (success(write)?.1 < operation.invoked_us).then_some(&write.commands[0][1][..])
+        });
+        let counters: BTreeSet<&[u8]> = counters.collect();
+        let is_whole = match success(operation) {
+            None => true,
+            Some((Reply::Integer(count), _)) => *count as usize >= counters.len(),
+            Some((keys, _)) => {
+                let distinct: BTreeSet<&[u8]> = keys.texts().collect();
+                distinct.len() == keys.texts().count() && distinct.is_superset(&counters)
+            }
+        };
+        if !is_whole {
+            let what = "the relay has missed or repeated a key";
+            return Err(broken("whole keyspace", what, history, op));
+        }
+    }
+    Ok(())
+}
+
 /// Checks the transaction `op`, whose `WATCH` was answered at `watched_us`.
 ///
 /// # Errors
-/// If it was executed, although its slot was at another shard in between.
+/// If it was executed, although none of the groups has served its slot all the time in between.
 pub fn check_watch(
     history: &History,
     op: usize,
     watched_us: u64,
-    owners: &Owners,
+    (owners, mut groups): (&Owners, Range<usize>),
 ) -> Result<(), Violation> {
     let operation = &history.operations[op];
     let is_executed = success(operation).is_some_and(|(reply, _)| *reply != Reply::Null);
     let slot = key_slot(&operation.commands[0][1]);
-    let served = owners.served_between(group_of(operation), (watched_us, operation.invoked_us));
-    match is_executed && served.iter().any(|it| !it.contains(slot)) {
+    let has_kept = |group| {
+        let served = owners.served_between(group, (watched_us, operation.invoked_us));
+        !served.is_empty() && served.iter().all(|it| it.contains(slot))
+    };
+    match is_executed && !groups.any(has_kept) {
         true => Err(broken(
             "watch",
             "the slot was away after WATCH",

@@ -1,9 +1,10 @@
-//! Cluster clients. Each has one connection at a time, remembers the owners of slots, and follows `MOVED`.
+//! The clients of shards. Each has one connection at a time. Those with even numbers are cluster clients: they use
+//! the direct port, remember the owners of slots, and follow `MOVED`. The others are *plain*, and use the relay.
 //!
 //! An *errand* is a pipeline for one slot. A redirected request has failed, and is sent again as a new
 //! operation. Clients have no timeouts, so a request that hangs is still open at the end of the run.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use raft::NodeId;
 use resp::{ReplyBuffer, Value, encode_request};
@@ -81,6 +82,8 @@ pub(super) struct Records {
     pub(super) abandoned: Vec<(usize, Place, u32)>,
     /// The elements in replies that nobody read.
     pub(super) unread: Vec<Vec<u8>>,
+    /// The connections of plain clients. Each is true if its node was sharded from the start, and so always relayed.
+    pub(super) plain: BTreeMap<u32, bool>,
     pub(super) token_count: u64,
     process_count: u32,
 }
@@ -198,6 +201,13 @@ impl Cluster {
         if let Some(connection) = &mut self.clients[client].connection {
             let Place { group, node } = connection.place;
             (connection.is_up, connection.life) = (true, self.groups[group].world.nodes[node].life);
+            if !client.is_multiple_of(2) {
+                let process = self.groups[group].world.nodes[node].process.as_ref();
+                let is_sharded = process.is_some_and(|it| it.replica.shards().is_sharded());
+                self.records
+                    .plain
+                    .insert(connection.process, is_sharded || group > 0);
+            }
             self.send_requests(client);
         }
     }
@@ -282,6 +292,8 @@ impl Cluster {
         let of = &mut self.clients[client];
         let connection = of.connection.as_mut().expect("it is connected");
         let (is_last, place) = (connection.open.is_empty(), connection.place);
+        let is_relayed = self.records.plain.get(&connection.process) == Some(&true);
+        self.report.shards.relayed += u64::from(is_relayed && of.tag.is_some());
         if of.role == Role::Administrator && matches!(outcome, Outcome::Done(_)) {
             return self.administer(client, place, &request.commands[0][0]);
         }
@@ -290,6 +302,9 @@ impl Cluster {
                 connection.watched = Some((replies[0].clone(), self.now_us));
             }
             (Outcome::Done(_), _) => {}
+            (Outcome::Failed(text), _) if is_relayed && text.starts_with("MOVED ") => {
+                return self.misanswered(client, text);
+            }
             (Outcome::Failed(text), Some(tag)) if text.starts_with("MOVED ") => {
                 let address = text.strip_prefix(&format!("MOVED {} ", self.plan.tags[tag].1));
                 let Some(owner) = address.and_then(Place::of) else {
@@ -333,7 +348,10 @@ impl Cluster {
         if let Some(connection) = connection.filter(|it| it.process == process) {
             let open = connection.open.iter();
             let abandoned = open.map(|(_, op, _)| (*op, connection.place, connection.life));
-            self.records.abandoned.extend(abandoned);
+            // A relay that has confirmed its client loses the element if that client then leaves.
+            if !self.records.plain.contains_key(&process) {
+                self.records.abandoned.extend(abandoned);
+            }
             self.disconnected(client);
         }
     }

@@ -58,7 +58,7 @@ impl Cluster {
                 true => (at_us, old[dice.below(old.len() as u64) as usize].clone()),
                 false => (at_us + delay_us(&mut dice), bytes.clone()),
             };
-            self.queue.push(at_us, Event::Message { to, bytes });
+            self.queue.push(at_us, Event::Message { from, to, bytes });
         }
         self.show(|| TraceKind::Sent {
             from: from.lane(),
@@ -67,19 +67,37 @@ impl Cluster {
             text: format!("link message of {} bytes", bytes.len()),
         });
         if let Some(at_us) = arrives_us {
-            self.queue.push(at_us, Event::Message { to, bytes });
+            self.queue.push(at_us, Event::Message { from, to, bytes });
         }
     }
 
     /// Gives a message to its node. A paused process reads it when it goes on.
-    pub(super) fn deliver(&mut self, to: Place, bytes: Vec<u8>) {
+    pub(super) fn deliver(&mut self, from: Place, to: Place, bytes: Vec<u8>) {
         let resumes_us = self.groups[to.group].world.nodes[to.node].paused_until_us;
         if resumes_us > self.now_us {
-            return self.queue.push(resumes_us, Event::Message { to, bytes });
+            return self
+                .queue
+                .push(resumes_us, Event::Message { from, to, bytes });
+        }
+        let node = &self.groups[to.group].world.nodes[to.node];
+        // A killed process refuses connections. A machine without power is only silent.
+        if node.process.is_none() && node.life % 4 != 3 {
+            let address = node.peer_addr.clone();
+            return self.tell_refused(from, address);
         }
         self.with_world(to.group, |world| {
             world.input(to.node, |replica, now| replica.link_message(now, bytes));
         });
+    }
+
+    fn tell_refused(&mut self, sender: Place, address: String) {
+        if self.groups[sender.group].world.nodes[sender.node].paused_until_us <= self.now_us {
+            self.with_world(sender.group, |world| {
+                world.input(sender.node, |replica, now| {
+                    replica.link_broken(now, address, true)
+                });
+            });
+        }
     }
 
     /// Cuts or clogs the links between two groups, one way or both.

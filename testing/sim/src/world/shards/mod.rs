@@ -65,6 +65,7 @@ struct Cluster {
 enum Event {
     /// A message of another shard arrives.
     Message {
+        from: Place,
         to: Place,
         bytes: Vec<u8>,
     },
@@ -155,7 +156,7 @@ impl Cluster {
 
     fn handle(&mut self, event: Event) {
         match event {
-            Event::Message { to, bytes } => self.deliver(to, bytes),
+            Event::Message { from, to, bytes } => self.deliver(from, to, bytes),
             Event::Act { client } => self.act(client),
             Event::Aim { tag } => self.aim(tag),
             Event::Leave { client, process } => self.leave(client, process),

@@ -226,9 +226,13 @@ impl Cluster {
 
     fn judge_history(&mut self, sheltered: &BTreeSet<usize>) -> Result<(), Violation> {
         let (records, owners) = (&self.records, &self.owners);
-        judges::keyspace::check(&records.others, owners)?;
+        judges::keyspace::check(&records.others, owners, &records.plain)?;
+        if !self.has_lost_shard() {
+            judges::keyspace::check_relayed(&records.others, &records.modelled, &records.plain)?;
+        }
         for &(op, watched_us) in &records.watches {
-            judges::keyspace::check_watch(&records.modelled, op, watched_us, owners)?;
+            let groups = 0..self.groups.len();
+            judges::keyspace::check_watch(&records.modelled, op, watched_us, (owners, groups))?;
         }
         judges::deliveries::check(&records.others)?;
         // A lost shard takes its notices along, and a restored one repeats old ones.

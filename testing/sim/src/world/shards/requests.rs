@@ -132,8 +132,16 @@ impl Request {
                 .filter_map(Value::as_error)
                 .map(String::from_utf8_lossy)
         };
-        let is_elsewhere =
-            |text: &str| text.starts_with("MOVED ") || text.starts_with("CLUSTERDOWN ");
+        let is_elsewhere = |text: &str| {
+            [
+                "MOVED ",
+                "CLUSTERDOWN ",
+                "TRYAGAIN ",
+                "EXECABORT Transaction discarded because of: ",
+            ]
+            .iter()
+            .any(|code| text.starts_with(code))
+        };
         let is_refused = replies.last().is_some_and(|it| it.as_error().is_some());
         let has_failed = is_refused || self.form == Form::Watch;
         if let Some(text) = texts().find(|text| has_failed && is_elsewhere(text)) {
