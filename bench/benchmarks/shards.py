@@ -9,26 +9,22 @@ QUORATE and QUORATE_LOAD name programs that are built already.
 """
 
 import argparse
-import contextlib
 import dataclasses
 import shutil
-import tempfile
 import threading
 import time
-from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
-from comparison import machine, pages, plots, report, works
+from comparison import machine, pages, plots, report
 from comparison.ratios import figure
-from comparison.systems import Quorate, info
-from nodes import Failure, request, serve_command, wait_until
+from comparison.sharded import CONNECTIONS, PAGE, PIPELINE, VALUE_BYTES, Cluster, Shard, started
+from comparison.systems import Quorate
+from nodes import request
 
-PAGE, PLOT = machine.ROOT / "docs/operating/shards.md", machine.ROOT / "docs/reference/bench/shards.svg"
-KEYS, VALUE_BYTES = 2_000_000, 512
-# The connections to each shard, and the pipeline of each.
-CONNECTIONS, PIPELINE = 8, 128
+PLOT = machine.ROOT / "docs/reference/bench/shards.svg"
+KEYS = 2_000_000
 # The busiest of N shards should need at most this many N-ths of one shard's resources.
 TARGET = 1.3
 RESOURCES = {"processor time": "#0072b2", "bytes written to disk": "#e69f00", "memory": "#009e73"}
@@ -43,68 +39,6 @@ class Extent:
     # The keys before the move, and the length of one run of the load generator during it.
     move_keys: int
     turn_seconds: float
-
-
-class Shard(Quorate):
-    def __init__(self, folder: Path, first: "Shard | None") -> None:
-        super().__init__(folder)
-        self.direct_ports = machine.free_ports(len(self.ports))
-        self.flags = ["--shard-of", f"127.0.0.1:{first.peer_ports[0]}"] if first else []
-
-    def start(self) -> None:
-        for node, (port, direct_port) in enumerate(zip(self.ports, self.direct_ports, strict=True), 1):
-            # All nodes share one disk, whose stalls must not look like a lost quorum.
-            flags = ["--direct-bind", f"127.0.0.1:{direct_port}", "--request-timeout", "60s", *self.flags]
-            self.spawn(*serve_command(self.program, node, port, self.peer_ports, self.folder / f"node-{node}", *flags))
-
-    def serves(self, address: str) -> bool:
-        return int(address.rpartition(":")[2]) in self.ports + self.direct_ports
-
-
-class Cluster:
-    def __init__(self, shards: list[Shard], generator: Path) -> None:
-        self.shards, self.generator = shards, generator
-
-    def add(self, count: int) -> None:
-        """Enrols the shards up to number `count`, and waits until no slot has to move."""
-        port = self.shards[0].ports[0]
-        for shard in self.shards[1:count]:
-            reply = request(port, "QUORATE", "SHARD", "ADD", f"127.0.0.1:{shard.peer_ports[0]}", seconds=60)
-            if not reply.startswith(":"):
-                raise Failure(f"a shard was not added: {reply}")
-
-        def is_resting() -> bool:
-            status = info(port, "status")
-            has_slots = all("slots=," not in status.get(f"shard_{number}", "slots=,") for number in range(1, count + 1))
-            return count == 1 or (has_slots and status.get("shards_resting") == "1")
-
-        wait_until("the moves to end", is_resting, seconds=300)
-
-    def load(self, keys: int, *flags: object) -> dict[str, Any]:
-        outcome = works.generate(
-            self.generator, "--cluster", "--target", self.shards[0].leader, "--keys", keys, "--value-bytes", VALUE_BYTES,
-            "--connections", CONNECTIONS, "--pipeline", PIPELINE, "--patience", 60, *flags,
-        )  # fmt: skip
-        if outcome["errors"] or outcome["unanswered"]:
-            raise Failure(f"a write has failed: {outcome['first_error'] or 'it got no reply'}")
-        return outcome
-
-    def wait_until_idle(self) -> None:
-        for shard in self.shards:
-            shard.wait_until_saved()
-
-    def pids(self) -> list[int]:
-        return [process.pid for shard in self.shards for process in shard.processes]
-
-
-@contextlib.contextmanager
-def started(shard_count: int, folder: str, generator: Path) -> Iterator[Cluster]:
-    """Runs the nodes of some shards. Only the first has slots."""
-    with tempfile.TemporaryDirectory(dir=folder) as own, contextlib.ExitStack() as stack:
-        shards: list[Shard] = []
-        for number in range(1, shard_count + 1):
-            shards.append(stack.enter_context(Shard(Path(own) / f"shard-{number}", shards[0] if shards else None)))
-        yield Cluster(shards, generator)
 
 
 def written_bytes(pid: int) -> int:
@@ -153,7 +87,7 @@ def measure_move(cluster: Cluster, extent: Extent) -> list[str]:
             has_ended.set()
         seconds = time.monotonic() - began
         loading.result()
-    moved = int(request(target.ports[0], "DBSIZE")[1:])
+    moved = int(request(target.direct_ports[0], "DBSIZE")[1:])
 
     def longest(outcomes: list[dict[str, Any]], shard: Shard) -> str:
         latencies = (us for it in outcomes for address, us in it["longest_us"].items() if shard.serves(address))

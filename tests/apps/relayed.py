@@ -66,7 +66,7 @@ class RelayingCluster(Cluster):
     def kill(self, node: int) -> None:
         """The first kill also ends the first shard's leader. A later leader may serve relays, whose writes become uncertain."""
         if self.kills == 0:
-            leaders = wait_until("the first shard's leader", lambda: [it for it in FIRST_SHARD if info(it, "raft").get("raft_role") == "leader"])
+            leaders = wait_until("a leader", lambda: [it for it in FIRST_SHARD if info(it, "raft").get("raft_role") == "leader"])
             self.others.pop(leaders[0]).end()
         super().kill(node)
 
