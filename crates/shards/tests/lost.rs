@@ -176,3 +176,24 @@ fn a_recovered_shard_is_judged_only_after_it_has_replayed_its_log() {
     model.groups[group].is_current = true;
     assert_eq!(model.request(0, &request), Ok(ShardId(2)));
 }
+
+#[test]
+fn a_shard_that_may_be_removed_does_not_replace_the_first() {
+    let mut model = Model::new(1, spread(64, 100_000));
+    let second = model.add();
+    model.rest();
+    assert_eq!(model.request(0, &Request::Remove(second)), Ok(second));
+    model.run_until("the shard is drained", |model| {
+        model.groups[1].disk.state.is_drained()
+    });
+    lose(&mut model, 0);
+    let request = Request::Add {
+        address: model.start(Disk::default()).to_string(),
+        replaces: Some(ShardId::FIRST),
+        accepts_loss: true,
+    };
+    let refusal = model
+        .request(1, &request)
+        .expect_err("its roster may be old");
+    assert!(refusal.contains("is being removed"), "{refusal}");
+}

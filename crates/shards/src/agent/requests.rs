@@ -254,6 +254,9 @@ fn check_own(
     if state.is_sharded() && !state.may_enrol(replaces) {
         return Err(match state.is_first() && replaces.is_some() {
             true => "the first shard still runs; it is the one that got this command".to_owned(),
+            false if state.is_drained() => {
+                "this shard is being removed; send the command to another shard".to_owned()
+            }
             false => ask_first(state),
         });
     }

@@ -94,7 +94,14 @@ impl State {
         Some(self.follow_roster())
     }
 
-    /// Only the first shard adds shards. Any open shard can replace the first.
+    /// Returns true if the first shard may have removed this shard already. The news can take a second, or
+    /// never come. Until then, the other shards go on without it, and its roster grows old.
+    pub fn is_drained(&self) -> bool {
+        let status = self.own.number.and_then(|own| self.roster.status(own));
+        status >= Some(Status::Drained)
+    }
+
+    /// Only the first shard adds shards. Any open shard can replace the first, unless it is drained.
     pub(crate) fn may_enrol(&self, replaces: Option<ShardId>) -> bool {
         let is_open = self.own.standing == Standing::Open;
         let Some(lost) = replaces else {
@@ -103,7 +110,7 @@ impl State {
         let exists = self.roster.shards().any(|(number, _)| number == lost);
         match self.is_first() {
             true => exists && !(is_open && lost == ShardId::FIRST),
-            false => is_open && lost == ShardId::FIRST,
+            false => is_open && lost == ShardId::FIRST && !self.is_drained(),
         }
     }
 
