@@ -60,7 +60,7 @@ pub(crate) fn swapdb(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
 /// `PUBLISH channel message`
 pub(crate) fn publish(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let shards = context.state().shards();
-    if shards.is_sharded() && !shards.is_member() {
+    if shards.is_sharded() && (!shards.is_member() || shards.is_drained()) {
         return out.error(
             "CLUSTERDOWN this shard is not part of the cluster, so nothing was published; \
              connect to another shard",
