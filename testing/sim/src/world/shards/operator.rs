@@ -77,7 +77,10 @@ impl Cluster {
 
     /// Returns an open shard that can enrol a new first shard.
     pub(super) fn deputy(&self) -> Option<usize> {
-        let is_open = |group: &usize| self.owners.state(*group).standing() == Standing::Open;
+        let is_open = |group: &usize| {
+            let state = self.owners.state(*group);
+            state.standing() == Standing::Open && !state.is_drained()
+        };
         self.listed()
             .into_iter()
             .find(|group| *group != self.first && is_open(group))
