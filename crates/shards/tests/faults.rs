@@ -94,3 +94,17 @@ fn no_range_moves_between_clocks_that_differ_too_much() {
     model.groups[1].clock_off_ms = 300;
     model.rest();
 }
+
+#[test]
+fn a_move_ends_at_once_when_its_target_begins_to_leave() {
+    let mut model = Model::new(1, spread(64, 100_000));
+    let second = model.add();
+    model.run_until("a move begins", |model| {
+        let outgoing = model.groups[0].disk.state.outgoing();
+        outgoing.is_some_and(|it| it.departed_ms.is_none())
+    });
+    model.groups[1].is_down = true;
+    assert_eq!(model.request(0, &Request::Remove(second)), Ok(second));
+    model.run_ms(100);
+    assert_eq!(model.groups[0].disk.state.outgoing(), None);
+}

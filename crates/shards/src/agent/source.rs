@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use crate::message::{Body, Figures};
+use crate::roster::Status;
 use crate::state::{Attempt, Content, Digest, Outgoing, Piece, Step, Transfer};
 
 use super::Turn;
@@ -107,7 +108,9 @@ impl<C: Default> Source<C> {
             self.note_applied(incoming.next_piece, turn.now_us);
         }
         let is_stuck = turn.now_us >= self.progress_us + ABORT_US;
-        let is_unfit = heard.is_some_and(|it| !can_take(it, &turn.local.figures));
+        // A leaving target refuses the first piece. The timeout alone would not do: each new leader restarts it.
+        let is_unfit = heard.is_some_and(|it| !can_take(it, &turn.local.figures))
+            || turn.state.roster().status(outgoing.to) != Some(Status::Active);
         if !has_departed && (is_stuck || is_unfit) {
             // The copy goes on until the log has decided between this step and an earlier `Depart`.
             turn.propose(&Step::Abort { id });
