@@ -74,10 +74,18 @@ struct Guest {
     channel: u64,
     connection: u64,
     credit: u64,
-    /// The slots that the running request should cover, and the [`stamp`] before it.
-    cover: Option<(SlotSet, (u64, u16))>,
+    cover: Option<Cover>,
     has_asked: bool,
     closing_since_us: Option<u64>,
+}
+
+/// The note that must follow the reply to the running request.
+#[derive(Debug)]
+struct Cover {
+    wanted: SlotSet,
+    /// The [`stamp`] before the request.
+    before: (u64, u16),
+    is_answered: bool,
 }
 
 /// Serves the relays of all nodes, this one included. `S` names a session.
@@ -183,7 +191,11 @@ impl<S: Copy + Ord> Endpoint<S> {
             Frame::Data(bytes) => return node.receive(session, bytes),
             Frame::Control(Control::Close) => return self.end_session(session, None, node),
             Frame::Control(Control::Cover(wanted)) => {
-                guest.cover = Some((wanted, stamp(place.state)));
+                guest.cover = Some(Cover {
+                    wanted,
+                    before: stamp(place.state),
+                    is_answered: false,
+                });
                 return;
             }
             Frame::Control(Control::Credit(bytes)) => {
@@ -251,8 +263,9 @@ impl<S: Copy + Ord> Endpoint<S> {
         }
         let output = node.output(session);
         let count = output.len().min(guest.credit as usize);
-        let (is_answered, has_rest) = (count > 0, count < output.len());
-        if is_answered {
+        let has_rest = count < output.len();
+        if count > 0 {
+            guest.cover.iter_mut().for_each(|it| it.is_answered = true);
             channel.push_data(guest.connection, &output[..count]);
             guest.credit -= count as u64;
             node.written(session, count);
@@ -261,13 +274,16 @@ impl<S: Copy + Ord> Endpoint<S> {
             return;
         }
         let activity = node.activity(session);
-        if let Some((wanted, before)) = guest
+        if let Some(cover) = guest
             .cover
-            .take_if(|_| is_answered && activity == Activity::Idle)
+            .take_if(|it| it.is_answered && activity == Activity::Idle)
         {
-            let note = covered(place.state, &wanted, before, node);
+            let note = covered(place.state, &cover.wanted, cover.before, node);
             channel.push_data(guest.connection, &note);
             guest.credit = guest.credit.saturating_sub(note.len() as u64);
+        } else if guest.cover.as_ref().is_some_and(|it| it.is_answered) {
+            // A run can end after its last output, and nothing announces that.
+            self.touched.insert(session);
         }
         let is_closing = node.is_closing(session);
         if !is_closing && !node.is_stopping() {
