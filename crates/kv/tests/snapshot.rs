@@ -311,8 +311,8 @@ fn what_cannot_be_is_refused() {
     assert_eq!(back.block(&good), Err(out_of_order));
 
     assert_eq!(
-        refused(&block_of(17, &[])),
-        LoadError::Database { database: 17 }
+        refused(&block_of(18, &[])),
+        LoadError::Database { database: 18 }
     );
     assert_eq!(
         refused(&block_of(1, &[(low, Some(0))])),
