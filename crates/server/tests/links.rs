@@ -91,13 +91,14 @@ fn frame(body: &[u8]) -> Vec<u8> {
 fn ask(link: &mut Wire, address: impl ToString, token: u64) {
     let address = address.to_string();
     let length = (address.len() as u32).to_le_bytes();
-    let (sender, kind) = ([0; SENDER_BYTES], [0]);
-    let fields: [&[u8]; 5] = [
+    let (sender, kind, for_agent) = ([0; SENDER_BYTES], [0], [0]);
+    let fields: [&[u8]; 6] = [
         &sender,
         &length,
         address.as_bytes(),
         &kind,
         &token.to_le_bytes(),
+        &for_agent,
     ];
     link.send(&frame(&fields.concat()));
 }
