@@ -87,19 +87,20 @@ struct Run {
     history: History,
 }
 
+fn small(config: &mut Config) {
+    config.request_timeout_ms = REQUEST_TIMEOUT_MS;
+    config.batch_bytes_max = 400;
+    config.unapplied_bytes_max = 4_000;
+    // With a direct port, a restarted node first finds out whether it is a shard. That wait has its own deadline.
+    config.direct_addr.clear();
+}
+
 impl Run {
     fn new(seed: u64) -> Run {
         let mut dice = Dice::new(seed);
         let nodes = if dice.one_in(4) { 5 } else { 3 };
-        let small: fn(&mut Config) = |config| {
-            config.request_timeout_ms = REQUEST_TIMEOUT_MS;
-            config.batch_bytes_max = 400;
-            config.unapplied_bytes_max = 4_000;
-        };
         let with_snapshots: fn(&mut Config) = |config| {
-            config.request_timeout_ms = REQUEST_TIMEOUT_MS;
-            config.batch_bytes_max = 400;
-            config.unapplied_bytes_max = 4_000;
+            small(config);
             config.snapshot_log_bytes_min = 800;
             config.snapshot_log_bytes_max = 2_000;
             config.log_tail_bytes = 300;
