@@ -97,11 +97,14 @@ impl Cluster {
             let listed = listed.map(|(number, _)| number);
             drop(shards);
             let state = self.owners.state(group);
+            // The news of a removal can be lost with the first shard. The operator has it from the new one.
+            let is_done = state.standing() == Standing::Retired
+                || (self.is_healing && self.has_lost_shard() && state.is_drained());
             match (self.groups[group].stage, listed) {
                 (Stage::Joining(_), Some(number)) if state.cluster() != 0 => {
                     self.groups[group].stage = Stage::Listed(number);
                 }
-                (Stage::Listed(_), None) if state.standing() == Standing::Retired => {
+                (Stage::Listed(_), None) if is_done => {
                     self.stop_group(group, "its shard was removed");
                 }
                 _ => {}
