@@ -36,7 +36,8 @@ class RelayingCluster(Cluster):
     def start_other(self, node: int, members: tuple[int, ...]) -> None:
         peers = [member + PEER for member in members]
         command = serve_command(os.environ["QUORATE"], members.index(node) + 1, node, peers, self.folder / f"data-{node}")
-        self.others[node] = Process([*command, *self.flags(node), "--request-timeout", "60s"], self.folder / f"node-{node}.log")
+        command += ["--peer-bind", f"127.0.0.1:{node + PEER}", "--request-timeout", "60s"]
+        self.others[node] = Process([*command, *self.flags(node)], self.folder / f"node-{node}.log")
 
     def change(self, request: str) -> int:
         """Repeats a change of the shards until the first shard has it. Returns the shard's number."""
