@@ -25,7 +25,7 @@ pub struct Survey {
     parcels: BTreeMap<(usize, Vec<u8>), (u8, Parcel)>,
     /// The argument of each [`Survey::begin_part`], until the part's own state replaces a `None`.
     parts: Vec<Option<bool>>,
-    /// That state.
+    /// The shard's state of a part that began with `None`.
     lone_shard: Option<shards::State>,
     field_expiries: Option<Affected>,
     active_times: Option<Affected>,
