@@ -51,7 +51,8 @@ def script_rate(cluster: Cluster, seconds: float) -> float:
     """Runs one generator for each key, at the direct port of the key's shard."""
 
     def rate(key: str) -> float:
-        ports = (shard.direct_ports[0] for shard in cluster.shards)
+        # The direct port serves no keys before the second shard has joined.
+        ports = [shard.direct_ports[0] for shard in cluster.shards] if len(cluster.shards) > 1 else cluster.shards[0].ports
         port = next(port for port in ports if not request(port, "EXISTS", key).startswith("-MOVED"))
         command = f"EVALSHA {request(port, 'SCRIPT', 'LOAD', SCRIPT)} 1 {key}"
         return throughput(cluster, port, seconds, "--command", command, "--connections", CONNECTIONS, "--pipeline", 4)
