@@ -17,7 +17,7 @@ use std::collections::BTreeSet;
 
 use replica::{ClientPort, Config, FeatureLevels};
 use resp::Value;
-use shards::{Route, State};
+use shards::{Route, ShardId, Standing, State, Status};
 
 use crate::common::{Client, TICK_MS, World, show};
 
@@ -77,12 +77,28 @@ impl Shards {
         number
     }
 
+    /// Removes a shard and stops its node. A cut keeps the last news of that from another shard.
+    pub fn remove_unnoticed(&mut self, leaving: usize, other: usize) {
+        self.show(1, &format!("QUORATE SHARD REMOVE {leaving}"));
+        let status = |it: &Shards| it.state(1).roster().status(ShardId(leaving as u32));
+        self.run_until("it is removed", |it| status(it) == Some(Status::Removed));
+        self.cut.insert((1, other));
+        self.run_until("it retires", |it| {
+            it.state(leaving).standing() == Standing::Retired
+        });
+        self.group(leaving).crash(1);
+        assert_eq!(
+            self.state(other).roster().shards().count(),
+            self.groups.len()
+        );
+    }
+
     /// Runs until no slot moves, and all running nodes of open shards have the same map.
     pub fn rest(&mut self) {
         self.run_until("the shards rest", |shards| {
             let nodes = shards.groups.iter().flat_map(|world| &world.nodes);
             let replicas = nodes.filter_map(|node| node.replica.as_ref());
-            let open = replicas.filter(|it| it.shards().standing() == shards::Standing::Open);
+            let open = replicas.filter(|it| it.shards().standing() == Standing::Open);
             let open: Vec<_> = open.collect();
             open.iter().all(|replica| {
                 let (state, first) = (replica.shards(), open[0].shards());
@@ -93,7 +109,7 @@ impl Shards {
                     && state
                         .roster()
                         .shards()
-                        .all(|(_, it)| it.status == shards::Status::Active)
+                        .all(|(_, it)| it.status == Status::Active)
                     && state.transfer().is_none()
                     && state.map().ranges() == first.map().ranges()
             })

@@ -71,13 +71,26 @@ fn a_subscriber_stays_while_shards_come_and_go() {
     shards.run_until("it retires", |it| {
         it.state(2).standing() == Standing::Retired
     });
-    assert_eq!(messages(&mut shards, 1, client, 1_500), ["first", "last"]);
+    // The retired node may stop at once.
+    shards.cut.insert((2, 1));
+    assert_eq!(messages(&mut shards, 1, client, 4_000), ["first", "last"]);
+    assert!(!is_closed(&mut shards, 1, client));
     assert!(is_closed(&mut shards, 2, leaving));
     let reply = shards.show(2, "PUBLISH news unheard");
     assert!(reply.starts_with("-CLUSTERDOWN"), "{reply}");
-    shards.group(2).crash(1);
-    shards.run_ms(4_000);
-    assert!(!is_closed(&mut shards, 1, client));
+}
+
+#[test]
+fn a_subscription_outlives_a_shard_that_was_gone_before_it() {
+    let mut shards = Shards::resting(3, 1);
+    shards.remove_unnoticed(3, 2);
+    let client = shards.group(2).client(1);
+    shards.group(2).send(client, &[&["SUBSCRIBE", "news"]]);
+    shards.cut.clear();
+    assert_eq!(show(&shards.reply(2, client)), "[subscribe news 1]");
+    publish(&mut shards, 1, "heard");
+    assert_eq!(messages(&mut shards, 2, client, 4_000), ["heard"]);
+    assert!(!is_closed(&mut shards, 2, client));
 }
 
 #[test]

@@ -107,8 +107,10 @@ impl Listener {
             }
         }
         let is_removed = |number| roster.status(number) == Some(Status::Removed);
+        // Before the first confirmation, nobody can miss a message.
+        let is_promised = self.is_ready(now_us);
         self.streams
-            .retain(|number, it| !(it.has_ended && is_removed(*number)));
+            .retain(|number, it| !is_removed(*number) || (is_promised && !it.has_ended));
         for (&number, stream) in &mut self.streams {
             let shard = roster.get(number);
             let Some(shard) = shard.filter(|it| it.identity == stream.identity) else {
@@ -119,7 +121,7 @@ impl Listener {
             if is_gone || stream.refused_us.is_some_and(is_refused) {
                 return Some(number);
             }
-            if now_us >= stream.ask_us {
+            if now_us >= stream.ask_us && !stream.has_ended {
                 outbox.push(stream.ask(&shard.contact, self.began_us, now_us));
             }
         }

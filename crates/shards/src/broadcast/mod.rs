@@ -60,7 +60,7 @@ impl Broadcast {
         match (&mut self.backlog, published) {
             _ if state.cluster() == 0 => self.backlog = Some(Backlog::after(index, None)),
             (Some(backlog), Some(published)) => {
-                if !published.0.is_empty() {
+                if !published.0.is_empty() || has_ended(state) {
                     self.answer_us = 0;
                 }
                 backlog.push(index, published, !self.has_caught_up, now_us);
@@ -87,6 +87,7 @@ impl Broadcast {
             let is_due = now_us >= due_us;
             // A node that is cut off stays silent, so that the listener tries another.
             let answer = answer(backlog, state, *question, now_us).filter(|answer| match answer {
+                Answer::Bytes { is_last: true, .. } => true,
                 Answer::Bytes { bytes, .. } if bytes.is_empty() => is_due && is_current,
                 Answer::Start { .. } => is_current,
                 Answer::Bytes { .. } | Answer::Missing(_) => true,
@@ -164,6 +165,12 @@ impl Broadcast {
     }
 }
 
+/// Returns true if the shard publishes nothing more. A leaving shard says so before it retires, because its
+/// nodes may stop at any time after that.
+fn has_ended(state: &State) -> bool {
+    state.is_drained() || state.standing() == Standing::Retired
+}
+
 /// Returns `None` if the listener is ahead of this node.
 fn answer(backlog: &Backlog, state: &State, question: Question, now_us: u64) -> Option<Answer> {
     Some(match question {
@@ -181,7 +188,7 @@ fn answer(backlog: &Backlog, state: &State, question: Question, now_us: u64) -> 
                 from,
                 to,
                 bytes,
-                is_last: state.standing() == Standing::Retired && to == backlog.end(),
+                is_last: has_ended(state) && to == backlog.end(),
             },
             None => Answer::Missing(from),
         },

@@ -49,7 +49,7 @@ pub(crate) enum Answer {
         from: Position,
         to: Position,
         bytes: Vec<u8>,
-        /// True if the shard has retired, and has no further message.
+        /// True if the shard leaves, and has no further message.
         is_last: bool,
     },
     /// The node no longer has all bytes after this position.
