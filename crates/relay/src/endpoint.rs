@@ -26,7 +26,7 @@ pub trait Sessions {
 
     fn open(&mut self, context: &Context) -> Self::Id;
 
-    /// Returns false if this node does not know the user yet.
+    /// Returns false if this node does not know the user yet, or its shard has no users yet.
     fn set_context(&mut self, session: Self::Id, context: &Context) -> bool;
 
     fn receive(&mut self, session: Self::Id, bytes: &[u8]);

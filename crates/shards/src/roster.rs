@@ -174,7 +174,7 @@ impl Roster {
             .is_some_and(|shard| shard.life == life && shard.status != Status::Removed)
     }
 
-    pub(crate) fn status(&self, number: ShardId) -> Option<Status> {
+    pub fn status(&self, number: ShardId) -> Option<Status> {
         self.get(number).map(|shard| shard.status)
     }
 

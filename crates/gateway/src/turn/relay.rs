@@ -10,6 +10,7 @@ use crate::node::{Gateway, Node};
 use crate::relaying::FOR_RELAY;
 use crate::session::login::Round;
 use crate::sharding::place;
+use crate::users::shards::lacks_users;
 
 /// A node that has this many committed entries left to apply gets no new inner connections.
 const LAG_ENTRIES_MAX: u64 = 1_000;
@@ -135,6 +136,7 @@ impl Sessions for Node<'_> {
             return false;
         };
         let user = match self.group.store().users().by_id(caller.user) {
+            _ if lacks_users(self.group) => return false,
             _ if caller.user == UserId::DEFAULT => self.default_user(),
             Some(user) => user.clone(),
             None => return false,

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use resp::Encoder;
-use shards::ShardId;
+use shards::{ShardId, Status};
 
 use crate::channel::{CREDIT_BYTES, Control, Place};
 use crate::job::{Kind, Stage, Target, rewrite};
@@ -74,6 +74,11 @@ impl<K: Copy> Client<K> {
             self.jobs[job].kind,
             self.shard_of(&shared.routes, (job, part)),
         );
+        let is_for_shard = matches!(self.jobs[job].parts[part].target, Target::Shard(_));
+        if is_for_shard && place.state.roster().status(shard) == Some(Status::Removed) {
+            // The shard has left since the job began, so it adds nothing to the reply.
+            return self.finish((job, part), Vec::new());
+        }
         let index = match kind {
             Kind::Transaction { has_watches: true } => match self.watching_connection() {
                 Some(index) => Some(index),

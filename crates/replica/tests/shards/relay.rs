@@ -227,6 +227,42 @@ fn a_script_that_was_sent_once_runs_in_every_shard() {
 }
 
 #[test]
+fn a_command_for_all_shards_works_while_one_joins() {
+    let mut shards = Shards::resting(2, 1);
+    let plain = Plain::new(&mut shards, 2);
+    let new = shards.start_group();
+    // The new shard hears of its enrolment from shard 2, but only the first shard has its users.
+    let asker = shards.client(1, 1);
+    shards
+        .group(1)
+        .send(asker, &[&["QUORATE", "SHARD", "ADD", "127.0.0.3:8001"]]);
+    shards.run_until("it is enrolled", |it| {
+        it.state(1).roster().shards().count() == 3
+    });
+    shards.cut.insert((1, new));
+    shards.run_until("it opens", |it| it.state(new).is_member());
+    plain.send(&mut shards, "SCRIPT LOAD return(1);PUBSUB NUMPAT");
+    shards.run_ms(200);
+    shards.cut.clear();
+    assert_eq!(
+        plain.reply(&mut shards).as_bytes(),
+        kv::digest_of_source(b"return(1)")
+    );
+    assert_eq!(plain.reply(&mut shards), "0");
+}
+
+#[test]
+fn a_command_for_all_shards_leaves_out_one_that_is_gone() {
+    let mut shards = Shards::resting(3, 1);
+    shards.remove_unnoticed(3, 2);
+    let plain = Plain::new(&mut shards, 2);
+    plain.send(&mut shards, "PUBSUB NUMSUB news");
+    shards.run_ms(200);
+    shards.cut.clear();
+    assert_eq!(plain.reply(&mut shards), "[news 0]");
+}
+
+#[test]
 fn a_blocked_client_follows_its_slot_with_the_rest_of_its_timeout() {
     let mut shards = Shards::resting(2, 1);
     let [patient, timed, other] = [(); 3].map(|()| Plain::new(&mut shards, 1));
