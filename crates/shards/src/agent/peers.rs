@@ -182,13 +182,23 @@ impl Peers {
     }
 
     /// Sends the roster to a shard that has another one, or that may not know this shard.
+    ///
+    /// The first shard sends a new roster at once. The others only mend a lasting difference, because
+    /// each change would otherwise cost a roster for each pair of shards.
     fn tell_catalog(&mut self, turn: &mut Turn<'_, impl Host>, number: ShardId) {
-        let hash = turn.state.roster_hash();
+        let (hash, is_first) = (turn.state.roster_hash(), turn.state.is_first());
         let theirs = self.report(turn.state, number).map(|it| it.roster_hash);
         let told = self.told.entry(number).or_default();
+        if !is_first {
+            told.catalog
+                .take_if(|it| it.0 != hash || theirs == Some(hash));
+        }
         // A new leader first waits for the reports, which usually show equal rosters.
         let (sent_hash, at_us) = *told.catalog.get_or_insert((hash, turn.now_us));
-        let interval_us = theirs.map_or(2 * NEWS_US, |_| NEWS_US);
+        let interval_us = match is_first && theirs.is_some() {
+            true => NEWS_US,
+            false => 2 * NEWS_US,
+        };
         if theirs != Some(hash) && (sent_hash != hash || turn.now_us >= at_us + interval_us) {
             told.catalog = Some((hash, turn.now_us));
             self.send(turn, number, Body::Catalog(turn.state.catalog()));
