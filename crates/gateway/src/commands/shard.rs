@@ -1,7 +1,7 @@
 //! QUORATE SHARD, which adds, removes and describes shards. The node's agent carries out the changes.
 
 use group::entry::roster::is_address;
-use shards::{Overview, Request, Shard, ShardId, Standing};
+use shards::{Overview, Request, Shard, ShardId};
 
 use crate::node::Gateway;
 use crate::session::blocked::Awaited;
@@ -103,13 +103,7 @@ fn status(node: &Node, out: &mut Encoder<'_>) {
     let (state, unknown) = (node.group.store().shards(), Overview::default());
     let overview = node.gateway.shards_overview().unwrap_or(&unknown);
     out.map(8);
-    let standing = match state.standing() {
-        Standing::Unsharded => "unsharded",
-        Standing::Closed => "closed",
-        Standing::Open => "open",
-        Standing::Retired => "retired",
-    };
-    text_field(out, "standing", standing);
+    text_field(out, "standing", state.standing().name());
     number(out, "shard", state.number().map_or(0, |number| number.0));
     number(out, "enrolled", state.cluster() != 0);
     number(out, "resting", overview.is_resting);

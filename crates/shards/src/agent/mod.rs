@@ -27,7 +27,7 @@ use crate::broadcast::Broadcast;
 use crate::common::Change;
 use crate::message::{Addressee, Body, Introduction, Message};
 use crate::overview::{Overview, ShardView};
-use crate::roster::{Contact, ShardId};
+use crate::roster::{Contact, ShardId, Status};
 use crate::state::{Standing, State, Step};
 
 use self::common::Common;
@@ -115,6 +115,8 @@ pub struct Agent<C> {
     waiting: BTreeMap<String, u64>,
     /// The version of the state at the last poll. `None` if there has been input since.
     polled_version: Option<u64>,
+    /// The standing and the hash of the roster that the node's log has named last.
+    logged: (Standing, u64),
     poll_us: u64,
     survey_us: u64,
 }
@@ -135,6 +137,7 @@ impl<C: Default> Agent<C> {
             overview: None,
             waiting: BTreeMap::new(),
             polled_version: None,
+            logged: (Standing::Unsharded, 0),
             poll_us: 0,
             survey_us: 0,
         }
@@ -267,6 +270,7 @@ impl<C: Default> Agent<C> {
         }
         self.polled_version = Some(host.state().version());
         self.poll_us = now_us + POLL_US;
+        self.log_changes(host.state());
         let turn = &mut Turn::new(host, now_us, &mut self.outbox);
         if follow_term(&mut self.leader, turn) {
             self.survey_us = now_us;
@@ -300,6 +304,24 @@ impl<C: Default> Agent<C> {
             let (token, about) = (0, introduction(turn, true));
             turn.send([address], Body::Introduction { token, about });
         }
+    }
+
+    fn log_changes(&mut self, state: &State) {
+        let current = (state.standing(), state.roster_hash());
+        let is_new = std::mem::replace(&mut self.logged, current) != current;
+        let Some(own) = state.number().filter(|_| is_new) else {
+            return;
+        };
+        let shards = || state.roster().shards();
+        let changing = shards().filter(|(_, it)| it.status != Status::Active);
+        let changing =
+            changing.map(|(number, it)| format!(", shard {number} is {}", it.status.name()));
+        tracing::info!(
+            "this shard has number {own} and is {}; shards in the cluster: {}{}",
+            state.standing().name(),
+            shards().count(),
+            String::from_iter(changing)
+        );
     }
 }
 

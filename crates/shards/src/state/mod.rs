@@ -34,6 +34,17 @@ pub enum Standing {
     Retired,
 }
 
+impl Standing {
+    pub fn name(self) -> &'static str {
+        match self {
+            Standing::Unsharded => "unsharded",
+            Standing::Closed => "closed",
+            Standing::Open => "open",
+            Standing::Retired => "retired",
+        }
+    }
+}
+
 /// The place at which a slot is served.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Route {

@@ -42,12 +42,7 @@ impl Status {
         let moves = table.iter().flat_map(|table| &table.moves);
         Some(json!({
             "shard": membership.and_then(|it| it.number).map(|number| number.0),
-            "standing": match membership.map(|it| it.standing) {
-                None | Some(Standing::Unsharded) => "unsharded",
-                Some(Standing::Closed) => "closed",
-                Some(Standing::Open) => "open",
-                Some(Standing::Retired) => "retired",
-            },
+            "standing": membership.map_or(Standing::Unsharded, |it| it.standing).name(),
             "balanced": table.is_some_and(ShardTable::is_balanced),
             "shards": shards.map(shard_json).collect::<Value>(),
             "moves": moves.map(move_json).collect::<Value>(),

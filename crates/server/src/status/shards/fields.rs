@@ -26,15 +26,9 @@ impl ShardWatch {
     /// Returns the few fields that also travel with pings.
     pub(in crate::status) fn own_fields(replica: &Replica) -> Vec<Field> {
         let state = replica.shards();
-        let standing = match state.standing() {
-            Standing::Unsharded => None,
-            Standing::Closed => Some("closed"),
-            Standing::Open => Some("open"),
-            Standing::Retired => Some("retired"),
-        };
         let mut fields = Vec::new();
-        if let Some(standing) = standing {
-            fields.push(field("shard_standing", standing));
+        if state.is_sharded() {
+            fields.push(field("shard_standing", state.standing().name()));
             fields.push(field("shard_enrolled", u8::from(state.cluster() != 0)));
             fields.extend(state.number().map(|it| field("shard_number", it)));
         }
