@@ -555,6 +555,7 @@ impl Node<'_> {
 }
 
 /// Looks up a request's command and checks its arity. The error is the reply's text.
+#[inline]
 pub(crate) fn find_command(args: &[&[u8]]) -> Result<&'static CommandSpec, Vec<u8>> {
     let Some(spec) = COMMANDS.lookup(args[0]) else {
         return Err(error_text::unknown_command(args));

@@ -25,6 +25,7 @@ pub(crate) struct StreamWaits {
 
 impl StreamWaits {
     /// Notes a change of a key.
+    #[inline]
     pub(crate) fn note_change(&mut self, database: u8, key: &[u8]) {
         if !self.keys.is_empty()
             && let Some(clients) = self.keys.get(&(database, key.to_vec()))

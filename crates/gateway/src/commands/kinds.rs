@@ -54,6 +54,7 @@ static KINDS: LazyLock<Vec<Kind>> = LazyLock::new(|| {
 });
 
 /// Returns the path of the command with this number.
+#[inline]
 pub(crate) fn kind(id: CommandId) -> Kind {
     KINDS
         .get(usize::from(id.0))

@@ -47,6 +47,7 @@ impl InputBuffer {
     }
 
     /// Puts them back. The requests before `start` have started.
+    #[inline]
     pub(crate) fn put_back(
         &mut self,
         parser: RequestParser,

@@ -1,5 +1,6 @@
 //! Slots and positions, which define the order of keys.
 
+use memchr::memchr;
 use siphasher::sip::SipHasher13;
 
 /// The number of hash slots, as in Redis Cluster.
@@ -10,20 +11,23 @@ const HASH_BITS: u32 = 50;
 
 /// Returns the key's slot: CRC16 modulo 16384. If the key has a non-empty *hash tag* between the
 /// first `{` and the next `}`, only the tag is hashed (Redis Cluster specification, "Hash tags").
+#[inline]
 pub fn key_slot(key: &[u8]) -> u16 {
     crc16_xmodem(hash_tag(key).unwrap_or(key)) % SLOT_COUNT
 }
 
+#[inline]
 fn hash_tag(key: &[u8]) -> Option<&[u8]> {
-    let open = key.iter().position(|byte| *byte == b'{')?;
+    let open = memchr(b'{', key)?;
     let tail = &key[open + 1..];
-    let close = tail.iter().position(|byte| *byte == b'}')?;
+    let close = memchr(b'}', tail)?;
     (close > 0).then(|| &tail[..close])
 }
 
 /// CRC16-CCITT as XMODEM uses it: polynomial 0x1021, start 0, no reflection, no final xor.
 ///
 /// It takes four bytes at a time ("slicing"), because a lookup for each byte would wait for the previous one.
+#[inline]
 fn crc16_xmodem(bytes: &[u8]) -> u16 {
     let look_up = |zeros: usize, byte: u8| CRC16_TABLES[zeros][usize::from(byte)];
     let (words, rest) = bytes.as_chunks();
