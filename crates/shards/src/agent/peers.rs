@@ -3,7 +3,7 @@
 //! Leaders report to each other once a second, and sooner after a change. So clients follow a failover or
 //! a move without the first shard.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::map::Claim;
 use crate::message::{Addressee, Body, Figures, Message, Report};
@@ -12,8 +12,8 @@ use crate::roster::{Shard, ShardId};
 use crate::slots::SlotSet;
 use crate::state::{News, Partner, Standing, State, Step, Transfer};
 
-use super::Turn;
 use super::host::Host;
+use super::{POLL_US, Turn};
 
 const REPORT_US: u64 = 1_000_000;
 
@@ -64,8 +64,10 @@ pub(super) struct Peers {
     told: BTreeMap<ShardId, Told>,
     /// Counts the changes of this shard's report that other shards act on.
     news: u64,
-    /// True if a report has arrived since the map was last compared with the reports.
-    may_learn: bool,
+    /// The version of the state and the time at which reports were last found to be due or not.
+    checked: Option<(u64, u64)>,
+    /// The shards whose last reports may have news for the log.
+    unlearnt: BTreeSet<ShardId>,
     learnt_us: u64,
 }
 
@@ -118,16 +120,24 @@ impl Peers {
             report: *report,
         };
         self.heard.insert(from, heard);
-        self.may_learn = true;
+        self.unlearnt.insert(from);
     }
 
     /// Makes the next report to a shard due at once.
     pub(super) fn repeat_to(&mut self, shard: ShardId) {
         self.told.entry(shard).or_default().report_us = None;
+        self.checked = None;
     }
 
     /// Brings this shard's own report up to date, and sends it to the shards for which it is due.
     pub(super) fn tell(&mut self, turn: &mut Turn<'_, impl Host>, declined_weight: u64) {
+        // Each message brings a poll, so a pass over all shards at each would cost their square.
+        let is_fresh =
+            |(version, at_us)| version == turn.state.version() && turn.now_us < at_us + POLL_US;
+        if self.checked.is_some_and(is_fresh) {
+            return;
+        }
+        self.checked = Some((turn.state.version(), turn.now_us));
         let (state, report) = (turn.state, own_report(turn, declined_weight));
         let Some(own) = state.number() else { return };
         let known = self.report(state, own);
@@ -207,12 +217,12 @@ impl Peers {
 
     /// Writes the slots and nodes of other shards to the log, so that followers and later leaders know them.
     pub(super) fn learn(&mut self, turn: &mut Turn<'_, impl Host>) {
-        if !self.may_learn || turn.now_us < self.learnt_us + LEARN_US {
+        if self.unlearnt.is_empty() || turn.now_us < self.learnt_us + LEARN_US {
             return;
         }
         let state = turn.state;
-        let news = state.roster().shards().filter_map(|(owner, shard)| {
-            let report = self.report(state, owner)?;
+        let news = self.unlearnt.iter().filter_map(|&owner| {
+            let (shard, report) = (state.roster().get(owner)?, self.report(state, owner)?);
             let (epoch, slots) = (report.epoch, &report.slots);
             let has_moved = report.standing == Standing::Open
                 && !state.map().knows(slots, Claim { epoch, owner });
@@ -229,7 +239,7 @@ impl Peers {
             })
         });
         let news: Vec<News> = news.collect();
-        self.may_learn = false;
+        self.unlearnt = news.iter().map(|it| it.shard).collect();
         if !news.is_empty() {
             self.learnt_us = turn.now_us;
             turn.propose(&Step::Learn(news));
