@@ -29,6 +29,8 @@ pub enum Profile {
     Archive,
     /// Several shards that come and go, with faults of their links, networks, processes and disks.
     Shards,
+    /// One shard grows to a hundred and shrinks to forty, without faults.
+    ManyShards,
 }
 
 impl Profile {
@@ -45,6 +47,7 @@ impl Profile {
         Profile::Feeds,
         Profile::Archive,
         Profile::Shards,
+        Profile::ManyShards,
     ];
 
     /// Its name on a command line.
@@ -61,7 +64,13 @@ impl Profile {
             Profile::Feeds => "feeds",
             Profile::Archive => "archive",
             Profile::Shards => "shards",
+            Profile::ManyShards => "many-shards",
         }
+    }
+
+    /// Returns true if its runs have several groups.
+    pub fn has_shards(self) -> bool {
+        matches!(self, Profile::Shards | Profile::ManyShards)
     }
 
     /// Returns the default duration of a run. A second of shards holds many moves.
@@ -88,7 +97,7 @@ impl Profile {
             Profile::Default | Profile::Feeds => !class.is_of_shards(),
             // No removal of members is known to be safe if any number of disks may be lost.
             Profile::Ruin => (!is_members && class <= F::DeadPromoted) || class.is_of_store(),
-            Profile::Calm => false,
+            Profile::Calm | Profile::ManyShards => false,
             Profile::Network => is_network || is_members || class == F::Buggify,
             Profile::Crash => is_process || is_members || class == F::Buggify,
             Profile::Disk => is_disk || is_process || class == F::Buggify,

@@ -25,7 +25,7 @@ pub(crate) fn run(arguments: &ProfilesArguments) -> Exit {
     }
     say!("profiles");
     for profile in Profile::ALL {
-        say!("  {:<10}{}", profile.name(), summary(*profile));
+        say!("  {:<13}{}", profile.name(), summary(*profile));
     }
     say!("\nclasses of faults, and the profiles besides default, feeds and ruin that have them");
     for class in FaultClass::ALL {
@@ -55,5 +55,8 @@ fn summary(profile: Profile) -> &'static str {
         Profile::Feeds => "the faults of default, and change feeds in every run",
         Profile::Archive => "an archive whose store fails; crashes, partitions and full disks",
         Profile::Shards => "shards that come and go, while links, nodes and whole shards fail",
+        Profile::ManyShards => {
+            "a hundred shards come and sixty go, under load; --duration has no effect"
+        }
     }
 }

@@ -59,7 +59,6 @@ use crate::history::History;
 use crate::judges::outcomes::Outcomes;
 use crate::judges::witness::Excuses;
 use crate::judges::{Judges, Shadow, Violation};
-use crate::profile::Profile;
 use crate::report::{Failure, FaultClass, RunOptions, RunReport, TraceEvent};
 use crate::tape::{Site, SiteKind, Tape};
 use crate::world::archive::Archive;
@@ -111,7 +110,7 @@ struct World {
 
 /// Runs a seed. Never panics: a panic of the code under test is a failure of the run.
 pub fn run(options: &RunOptions) -> RunReport {
-    if options.profile == Profile::Shards {
+    if options.profile.has_shards() {
         return shards::run(options);
     }
     let mut tape = tape_of(options);

@@ -26,6 +26,7 @@ mod workload;
 use crate::clients::dice::Dice;
 use crate::judges::Violation;
 use crate::judges::shards::{NODES_PER_GROUP, Owners};
+use crate::profile::Profile;
 use crate::report::{Failure, FaultClass, RunOptions, RunReport, TraceEvent, TraceKind};
 use crate::tape::{Site, SiteKind, Tape};
 use crate::world::queue::Queue;
@@ -56,6 +57,8 @@ struct Cluster {
     records: Records,
     owners: Owners,
     report: RunReport,
+    /// The number of shards that the operator works towards, in a run with many.
+    wanted_count: Option<usize>,
     /// Set once faults, the operator and the clients begin nothing new.
     is_healing: bool,
 }
@@ -95,7 +98,10 @@ enum Event {
 
 pub(super) fn run(options: &RunOptions) -> RunReport {
     let mut tape = tape_of(options);
-    let plan = Plan::draw(&mut tape);
+    let mut plan = Plan::draw(&mut tape);
+    if options.profile == Profile::ManyShards {
+        plan.calm_down();
+    }
     let points = plan.points.clone();
     let mut cluster = Cluster {
         options: options.clone(),
@@ -111,6 +117,7 @@ pub(super) fn run(options: &RunOptions) -> RunReport {
         records: Records::default(),
         owners: Owners::default(),
         report: RunReport::default(),
+        wanted_count: None,
         is_healing: false,
     };
     let (outcome, decisions) = armed(options, &points, || cluster.live());
@@ -127,7 +134,10 @@ impl Cluster {
         for client in 0..self.clients.len() {
             self.queue.push(0, Event::Act { client });
         }
-        self.run_until(self.options.duration_us);
+        match self.options.profile {
+            Profile::ManyShards => self.grow_and_shrink(),
+            _ => self.run_until(self.options.duration_us),
+        }
         self.end_safely();
     }
 

@@ -1,4 +1,5 @@
 //! The operator, who keeps between one and four shards, and changes their number without waiting for rest.
+//! In a run with many shards, the operator works towards one number at a time.
 
 use shards::{ShardId, Standing, Status};
 
@@ -28,7 +29,7 @@ impl Cluster {
             return None;
         }
         let spare = self.groups.iter().position(|it| it.stage == Stage::Spare);
-        if spare.is_none() && self.groups.len() < GROUPS_MAX {
+        if spare.is_none() && self.groups.len() < self.wanted_count.unwrap_or(GROUPS_MAX) {
             self.start_group(None);
         }
         let roster = self.owners.state(self.first).roster();
@@ -37,8 +38,16 @@ impl Cluster {
             .filter(|(_, it)| it.status == Status::Active);
         let mut others: Vec<ShardId> = active.map(|(number, _)| number).collect();
         others.retain(|number| *number != ShardId::FIRST);
-        let may_add = roster.shards().count() < SHARDS_MAX;
-        if let Some(group) = spare.filter(|_| may_add && (others.is_empty() || dice.percent(55))) {
+        let adds = match self.wanted_count {
+            Some(count) if others.len() + 1 == count => return None,
+            Some(count) if others.len() < count => spare.map(|_| true)?,
+            Some(_) => false,
+            None => {
+                let may_add = spare.is_some() && roster.shards().count() < SHARDS_MAX;
+                may_add && (others.is_empty() || dice.percent(55))
+            }
+        };
+        if let Some(group) = spare.filter(|_| adds) {
             self.groups[group].stage = Stage::Joining(None);
             self.struck(FaultClass::ShardAdded, || format!("group {group}"));
             return Some(self.enrolment(group, dice));
@@ -75,15 +84,18 @@ impl Cluster {
         }
     }
 
-    /// Returns an open shard that can enrol a new first shard.
-    pub(super) fn deputy(&self) -> Option<usize> {
-        let is_open = |group: &usize| {
-            let state = self.owners.state(*group);
-            state.standing() == Standing::Open && !state.is_drained()
-        };
-        self.listed()
-            .into_iter()
-            .find(|group| *group != self.first && is_open(group))
+    fn deputy(&self) -> Option<usize> {
+        self.listed().into_iter().find(|it| self.is_deputy(*it))
+    }
+
+    /// Returns true if a group can enrol a new first shard. Without the users, it takes no such command.
+    pub(super) fn is_deputy(&self, group: usize) -> bool {
+        let state = self.owners.state(group);
+        let has_users = self.owners.store(group).common_version() > 0;
+        group != self.first
+            && state.standing() == Standing::Open
+            && !state.is_drained()
+            && has_users
     }
 
     /// Notes the groups that the first shard has listed, and stops those that have retired.

@@ -32,7 +32,27 @@ const LAST_READS: &[&str] = &[
     "ZRANGE @Z 0 -1 WITHSCORES", "LRANGE @q 0 -1", "LRANGE @p 0 -1", "LRANGE @j 0 -1", "LRANGE @k 0 -1",
 ];
 
+/// The numbers of shards at which a run with many must come to rest.
+const MANY_COUNTS: [usize; 2] = [100, 40];
+
 impl Cluster {
+    /// The safety phase of a run with many shards.
+    pub(super) fn grow_and_shrink(&mut self) {
+        let active_count = |cluster: &Cluster| {
+            let shards = cluster.owners.state(cluster.first).roster().shards();
+            shards.filter(|(_, it)| it.status == Status::Active).count()
+        };
+        for count in MANY_COUNTS {
+            self.wanted_count = Some(count);
+            while self.report.failure.is_none() && active_count(self) != count {
+                let before = active_count(self);
+                self.demand(|it| (active_count(it) == before).then(|| "the operator".to_owned()));
+            }
+            self.demand(Cluster::missing_rest);
+            self.phase(&format!("{count} shards rest"));
+        }
+    }
+
     /// Everything after the safety phase.
     pub(super) fn end_safely(&mut self) {
         self.heal();

@@ -83,6 +83,13 @@ impl Plan {
         }
     }
 
+    /// Ends all faults, and gives each group one node.
+    pub(super) fn calm_down(&mut self) {
+        (self.has_group_faults, self.single_percent) = (false, 100);
+        self.points.clear();
+        self.rates_ppm.fill(0);
+    }
+
     /// Returns true if no node fails or falls behind, so that none has an excuse for a lost element.
     pub(super) fn spares_nodes(&self) -> bool {
         let rates = [FaultClass::StruckInMove, FaultClass::ShardDown].map(|it| self.rate_ppm(it));

@@ -59,8 +59,9 @@ impl Cluster {
             .groups
             .iter()
             .any(|it| matches!(it.stage, Stage::Joining(_)));
-        let active_count = (0..self.groups.len()).filter_map(active).count();
-        let can_replace = group != self.first || (active_count > 1 && !is_adding);
+        let has_deputy =
+            (0..self.groups.len()).any(|it| active(it).is_some() && self.is_deputy(it));
+        let can_replace = group != self.first || (has_deputy && !is_adding);
         active(group)
             .filter(|_| can_replace && !self.has_lost_shard() && self.groups.len() < GROUPS_MAX)
     }
