@@ -5,6 +5,7 @@
   bench/run shards-large --mib N      another size
   bench/run shards-large --smoke      seconds
 
+The first rewrites its figures in docs/operating/shards.md.
 Two shards have one node each. The second holds the value, and is removed while clients write to that key as fast as they can.
 QUORATE names a program that is built already.
 """
@@ -22,11 +23,12 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from comparison import machine, report
+from comparison import machine, pages, report
+from comparison.sharded import PAGE
 from comparison.systems import Quorate, info
 from nodes import Failure, request, serve_command, wait_until
 
-ELEMENT_BYTES, CONNECTIONS, PIPELINE = 128, 4, 128
+MIB, ELEMENT_BYTES, CONNECTIONS, PIPELINE = 1_024, 128, 4, 128
 # The elements that one script adds, and the different pipelines of each connection.
 FILL_COUNT, PIPELINE_COUNT = 1_000, 1_000
 PATIENCE_SECONDS = 300
@@ -192,7 +194,7 @@ def measure(first: Shard, second: Shard, name: str, size: int, calm_seconds: flo
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--smoke", action="store_true")
-    parser.add_argument("--mib", type=int, default=1_024)
+    parser.add_argument("--mib", type=int, default=MIB)
     parser.add_argument("--types", nargs="+", choices=list(KINDS), default=list(KINDS))
     parser.add_argument("--dir", help="a directory on a disk, for the data")
     options = parser.parse_args()
@@ -200,6 +202,7 @@ def main() -> None:
     Quorate.program = machine.build_quorate()
     folder, rows = machine.work_folder(options.dir), []
     try:
+        origin = report.origin(machine.describe(folder, [], Quorate.program), "bench/run shards-large")
         for name in options.types:
             machine.say(f"moving a {name}")
             with (
@@ -212,4 +215,8 @@ def main() -> None:
     finally:
         shutil.rmtree(folder, ignore_errors=True)
     head = ["type", "size", "move", "pause at the handover", "slowest pipeline", "before the move", "writes a second", "before the move"]
-    print(*report.table(head, rows), sep="\n")
+    method = f"Two shards had one node each. {CONNECTIONS} connections wrote to the key at full speed, in pipelines of {PIPELINE}."
+    part = [*report.paragraph(" ".join([*origin[:-1], method])), *report.table(head, rows)]
+    print(*part, sep="\n")
+    if size == MIB << 20 and options.types == list(KINDS):
+        pages.replace_parts(PAGE, {"large": part})

@@ -80,11 +80,10 @@ fn a_full_shard_gets_nothing() {
     assert_level(&weights(&model));
 }
 
-/// `QUORATE_TEST_SHARDS` sets another number of shards than twenty.
+/// The simulator's profile `many-shards` does this with a hundred.
 #[test]
 fn many_shards_rest_after_growth_and_after_shrinking() {
-    let count = std::env::var("QUORATE_TEST_SHARDS").map_or(20, |it| it.parse().expect("a number"));
-    let kept = count * 2 / 5;
+    let (count, kept) = (20, 8);
     let mut model = Model::new(1, Counters::new());
     (1..count).for_each(|_| _ = model.add());
     model.rest();
