@@ -25,6 +25,8 @@ from nodes import Failure, request
 SHARDS, SECONDS = 100, 10
 # The messages that clients publish in a second, in the whole cluster.
 PUBLISH_RATE = 50
+# Each node prepares two files of its log.
+SMALL_LOG = ("--max-entry-size", "1MiB", "--wal-segment-size", "2MiB")
 
 
 def processor_row(title: str, cluster: Cluster, work: Callable[[], None]) -> list[str]:
@@ -94,7 +96,7 @@ def main() -> None:
     command = "bench/run shards-many" + (f" --shards {count}" if count != SHARDS else "")
     try:
         origin = report.origin(machine.describe(folder, [], Quorate.program), command)
-        with started(count, folder, generator, nodes=1, flags=["--wal-segment-size", "1MiB"]) as cluster:
+        with started(count, folder, generator, nodes=1, flags=SMALL_LOG) as cluster:
             joining_seconds, rows = measure(cluster, seconds)
     finally:
         shutil.rmtree(folder, ignore_errors=True)

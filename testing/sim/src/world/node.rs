@@ -411,7 +411,7 @@ impl Node {
                 ClusterId(CLUSTER),
                 self.process_id(),
                 members,
-                [self.id.0 as u8 + 4 * (self.host - 1); 16],
+                [(self.id.0 + 4 * u64::from(self.host - 1)) as u8; 16],
             )
         };
         if let Some(shard) = swarm.shard {

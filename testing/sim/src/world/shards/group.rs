@@ -7,6 +7,7 @@ use vfs::Crash;
 
 use crate::judges::Violation;
 use crate::judges::shards::NODES_PER_GROUP;
+use crate::profile::Profile;
 use crate::report::{FaultClass, TraceKind};
 use crate::tape::{Site, SiteKind, Tape};
 use crate::world::node::Down;
@@ -137,6 +138,10 @@ impl Cluster {
         let mut swarm = self
             .plan
             .swarm(Swarm::draw(self.options.profile, &mut tape), &mut tape);
+        if self.options.profile == Profile::ManyShards {
+            // One entry holds the roster and the map.
+            (swarm.segment_bytes, swarm.snapshot_log_bytes) = (256 << 10, (1 << 20, 1 << 20));
+        }
         swarm.shard = Some(ShardOptions {
             host,
             first_host: (group > 0).then_some(self.first as u8 + 1),

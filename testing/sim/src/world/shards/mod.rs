@@ -100,7 +100,7 @@ pub(super) fn run(options: &RunOptions) -> RunReport {
     let mut tape = tape_of(options);
     let mut plan = Plan::draw(&mut tape);
     if options.profile == Profile::ManyShards {
-        plan.calm_down();
+        plan.fit_many_shards();
     }
     let points = plan.points.clone();
     let mut cluster = Cluster {

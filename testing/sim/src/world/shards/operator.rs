@@ -11,7 +11,7 @@ use crate::world::shards::group::{Place, Stage};
 /// The most shards that are not removed.
 const SHARDS_MAX: usize = 4;
 
-/// The most groups of a run. A trace has room for their nodes.
+/// The most groups that the operator starts. A trace has room for their nodes.
 pub(super) const GROUPS_MAX: usize = 20;
 
 impl Cluster {
@@ -29,7 +29,7 @@ impl Cluster {
             return None;
         }
         let spare = self.groups.iter().position(|it| it.stage == Stage::Spare);
-        if spare.is_none() && self.groups.len() < self.wanted_count.unwrap_or(GROUPS_MAX) {
+        if spare.is_none() && self.groups.len() < GROUPS_MAX {
             self.start_group(None);
         }
         let roster = self.owners.state(self.first).roster();
@@ -40,8 +40,7 @@ impl Cluster {
         others.retain(|number| *number != ShardId::FIRST);
         let adds = match self.wanted_count {
             Some(count) if others.len() + 1 == count => return None,
-            Some(count) if others.len() < count => spare.map(|_| true)?,
-            Some(_) => false,
+            Some(count) => others.len() < count,
             None => {
                 let may_add = spare.is_some() && roster.shards().count() < SHARDS_MAX;
                 may_add && (others.is_empty() || dice.percent(55))

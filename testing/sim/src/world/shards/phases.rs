@@ -43,6 +43,9 @@ impl Cluster {
             shards.filter(|(_, it)| it.status == Status::Active).count()
         };
         for count in MANY_COUNTS {
+            while self.groups.len() < count {
+                self.start_group(None);
+            }
             self.wanted_count = Some(count);
             while self.report.failure.is_none() && active_count(self) != count {
                 let before = active_count(self);

@@ -83,9 +83,10 @@ impl Plan {
         }
     }
 
-    /// Ends all faults, and gives each group one node.
-    pub(super) fn calm_down(&mut self) {
+    /// Ends all faults, gives each group one node, and hurries the operator.
+    pub(super) fn fit_many_shards(&mut self) {
         (self.has_group_faults, self.single_percent) = (false, 100);
+        self.operator_gap_us = 20_000;
         self.points.clear();
         self.rates_ppm.fill(0);
     }
