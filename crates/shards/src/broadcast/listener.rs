@@ -76,7 +76,9 @@ impl Listener {
                 to,
                 bytes,
                 is_last,
-            } if stream.position == Some(from) && (to > from || address == stream.address) => {
+            } if stream.position == Some(from)
+                && (to > from || is_last || address == stream.address) =>
+            {
                 stream.undelivered.0.extend(bytes);
                 stream.has_ended = is_last;
                 stream.advance(to, address, now_us);

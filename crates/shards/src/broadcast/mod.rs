@@ -92,7 +92,8 @@ impl Broadcast {
                 Answer::Start { .. } => is_current,
                 Answer::Bytes { .. } | Answer::Missing(_) => true,
             });
-            let stays = answer.is_none() && !is_due;
+            // A busy node is behind for moments. Its question stays until the listener has given it up.
+            let stays = answer.is_none() && now_us < *asked_us + ASK_AGAIN_US;
             if stays {
                 self.answer_us = self.answer_us.min(due_us);
             }
@@ -193,4 +194,23 @@ fn answer(backlog: &Backlog, state: &State, question: Question, now_us: u64) -> 
             None => Answer::Missing(from),
         },
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::wire::Position;
+    use super::*;
+
+    #[test]
+    fn a_question_outlasts_a_moment_in_which_the_node_is_behind() {
+        let (state, mut broadcast) = (State::default(), Broadcast::default());
+        broadcast.end_entry(&state, 1, None, 0);
+        let (identity, question) = (state.identity(), Question::Next(Position::before(2)));
+        let packet = Packet::Question { identity, question };
+        broadcast.receive(&state, (7, "listener:1".to_owned()), packet, 0);
+        broadcast.serve(&state, false, HELD_US_MAX);
+        assert_eq!(broadcast.take_packets(), []);
+        broadcast.serve(&state, true, HELD_US_MAX + 1);
+        assert_eq!(broadcast.take_packets().len(), 1);
+    }
 }
