@@ -109,8 +109,9 @@ impl Cluster {
             drop(shards);
             let state = self.owners.state(group);
             // The news of a removal can be lost with the first shard. The operator has it from the new one.
+            let is_replaced = self.has_lost_shard() && self.owners.state(self.first).is_member();
             let is_done = state.standing() == Standing::Retired
-                || (self.is_healing && self.has_lost_shard() && state.is_drained());
+                || (self.is_healing && is_replaced && state.is_drained());
             match (self.groups[group].stage, listed) {
                 (Stage::Joining(_), Some(number)) if state.cluster() != 0 => {
                     self.groups[group].stage = Stage::Listed(number);
