@@ -7,7 +7,7 @@
 
 The first rewrites its figures in docs/operating/shards.md.
 Two shards have one node each. The second holds the value, and is removed while clients write to that key as fast as they can.
-QUORATE names a program that is built already.
+QUORATE and QUORATE_LOAD name programs that are built already.
 """
 
 import argparse
@@ -16,17 +16,15 @@ import itertools
 import random
 import shutil
 import socket
-import tempfile
 import threading
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
 from comparison import machine, pages, report
-from comparison.sharded import PAGE
-from comparison.systems import Quorate, info
-from nodes import Failure, request, serve_command, wait_until
+from comparison.sharded import PAGE, Cluster, Shard, started
+from comparison.systems import Quorate
+from nodes import Failure, request, wait_until
 
 MIB, ELEMENT_BYTES, CONNECTIONS, PIPELINE = 1_024, 128, 4, 128
 # The elements that one script adds, and the different pipelines of each connection.
@@ -72,21 +70,11 @@ KINDS = {
 }
 
 
-class Shard(Quorate):
-    def __init__(self, folder: Path, first: "Shard | None") -> None:
-        super().__init__(folder, 1)
-        self.port = self.ports[0]
-        self.flags = ["--direct-bind", f"127.0.0.1:{machine.free_ports(1)[0]}", "--peer-bind", f"127.0.0.1:{self.peer_ports[0]}"]
-        self.flags += ["--shard-of", f"127.0.0.1:{first.peer_ports[0]}"] if first else []
-
-    def start(self) -> None:
-        self.spawn(*serve_command(self.program, 1, self.port, self.peer_ports, self.folder / "node", *self.flags))
-
-    def ask(self, *words: object) -> str:
-        reply = request(self.port, *map(str, words), seconds=PATIENCE_SECONDS)
-        if reply.startswith("-"):
-            raise Failure(f"{words[0]} has failed: {reply}")
-        return reply.removeprefix(":")
+def ask(shard: Shard, *words: object) -> str:
+    reply = request(shard.ports[0], *map(str, words), seconds=PATIENCE_SECONDS)
+    if reply.startswith("-"):
+        raise Failure(f"{words[0]} has failed: {reply}")
+    return reply.removeprefix(":")
 
 
 @dataclasses.dataclass(frozen=True)
@@ -134,51 +122,44 @@ def write_until_moved(port: int, pipelines: list[bytes], has_failed: threading.E
     return samples
 
 
-def fill(first: Shard, second: Shard, name: str, count: int) -> str:
-    """Enrols the second shard, and gives it a value. Returns its key."""
-    first.ask("QUORATE", "SHARD", "ADD", f"127.0.0.1:{second.peer_ports[0]}")
-    wait_until(
-        "the slots to rest",
-        lambda: info(first.port, "status"),
-        lambda it: it.get("shards_resting") == "1" and "slots=," not in it.get("shard_2", "slots=,"),
-        seconds=PATIENCE_SECONDS,
-    )
-    key = next(key for key in map(str, range(1_000)) if request(second.port, "EXISTS", key) == ":0")
+def fill(shard: Shard, name: str, count: int) -> str:
+    """Gives a shard a value. Returns its key."""
+    key = next(key for key in map(str, range(1_000)) if request(shard.direct_ports[0], "EXISTS", key) == ":0")
     script = f"""for i = ARGV[1], ARGV[1] + {FILL_COUNT - 1} do
         local element = string.rep('x', {ELEMENT_BYTES} - #tostring(i)) .. i
         redis.call({KINDS[name].add})
     end"""
-    with socket.create_connection(("127.0.0.1", second.port), PATIENCE_SECONDS) as connection:
+    with socket.create_connection(("127.0.0.1", shard.direct_ports[0]), PATIENCE_SECONDS) as connection:
         starts = range(0, count, FILL_COUNT)
         for at in range(0, len(starts), 8):
             send(connection, encode([("EVAL", script, 1, key, start) for start in starts[at : at + 8]]))
     if name == "stream":
-        second.ask("XGROUP", "CREATE", key, "g", "$")
-    second.wait_until_saved()
+        ask(shard, "XGROUP", "CREATE", key, "g", "$")
+    shard.wait_until_saved()
     return key
 
 
-def measure(first: Shard, second: Shard, name: str, size: int, calm_seconds: float) -> list[str]:
+def measure(cluster: Cluster, name: str, size: int, calm_seconds: float) -> list[str]:
     """Returns the row of one type."""
-    kind = KINDS[name]
+    kind, (first, second) = KINDS[name], cluster.shards
     count = max(size // (ELEMENT_BYTES * kind.copies * FILL_COUNT), 1) * FILL_COUNT
-    key = fill(first, second, name, count)
-    mib = int(second.ask("MEMORY", "USAGE", key)) / 2**20
+    key = fill(second, name, count)
+    mib = int(ask(second, "MEMORY", "USAGE", key)) / 2**20
     pipeline_count = min(PIPELINE_COUNT, count // PIPELINE)
     pipelines = [[encode(kind.writes(key, count)) for _ in range(pipeline_count)] for _ in range(CONNECTIONS)]
     has_failed = threading.Event()
     with ThreadPoolExecutor(CONNECTIONS) as pool:
-        writers = [pool.submit(write_until_moved, second.port, own, has_failed) for own in pipelines]
+        writers = [pool.submit(write_until_moved, second.direct_ports[0], own, has_failed) for own in pipelines]
         try:
             time.sleep(calm_seconds)
             began = time.monotonic()
-            first.ask("QUORATE", "SHARD", "REMOVE", 2)
+            ask(first, "QUORATE", "SHARD", "REMOVE", 2)
             wait_until("the value to move", lambda: all(writer.done() for writer in writers), seconds=PATIENCE_SECONDS)
         finally:
             has_failed.set()
         samples = [sample for writer in writers for sample in writer.result()]
     # A redirection may fall between a push and its pop.
-    if not count <= (length := int(first.ask(kind.length, key))) <= count + CONNECTIONS:
+    if not count <= (length := int(ask(first, kind.length, key))) <= count + CONNECTIONS:
         raise Failure(f"the {name} has arrived with {length:,} of {count:,} elements")
     calm, moving = [it for it in samples if it.end < began], [it for it in samples if it.end >= began]
     seconds = max(it.end for it in moving) - began
@@ -199,18 +180,15 @@ def main() -> None:
     parser.add_argument("--dir", help="a directory on a disk, for the data")
     options = parser.parse_args()
     size, calm_seconds = (1 << 20, 0.2) if options.smoke else (options.mib << 20, 3)
-    Quorate.program = machine.build_quorate()
+    Quorate.program, generator = machine.build(False)
     folder, rows = machine.work_folder(options.dir), []
     try:
         origin = report.origin(machine.describe(folder, [], Quorate.program), "bench/run shards-large")
         for name in options.types:
             machine.say(f"moving a {name}")
-            with (
-                tempfile.TemporaryDirectory(dir=folder) as own,
-                Shard(Path(own) / "shard-1", None) as first,
-                Shard(Path(own) / "shard-2", first) as second,
-            ):
-                rows.append(measure(first, second, name, size, calm_seconds))
+            with started(2, folder, generator, nodes=1) as cluster:
+                cluster.add(2)
+                rows.append(measure(cluster, name, size, calm_seconds))
                 machine.say(f"it took {rows[-1][2]}, with a pause of {rows[-1][3]}")
     finally:
         shutil.rmtree(folder, ignore_errors=True)
