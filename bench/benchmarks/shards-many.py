@@ -1,4 +1,4 @@
-"""Measures what the links of many shards cost each node. Each shard has one node.
+"""Measures what the links of many shards cost each node, and how long their backup holds writes. Each shard has one node.
 
   bench/run shards-many              a hundred shards: some minutes; needs 8 GiB of memory
   bench/run shards-many --shards N   another number
@@ -13,6 +13,7 @@ import contextlib
 import shutil
 import socket
 import statistics
+import subprocess
 import time
 from collections.abc import Callable, Iterator
 
@@ -22,7 +23,7 @@ from comparison.sharded import PAGE, Cluster, started
 from comparison.systems import Quorate
 from nodes import Failure, request
 
-SHARDS, SECONDS = 100, 10
+SHARDS, SECONDS, BACKUPS = 100, 10, 10
 # The messages that clients publish in a second, in the whole cluster.
 PUBLISH_RATE = 50
 # Each node prepares two files of its log.
@@ -84,13 +85,27 @@ def measure(cluster: Cluster, seconds: float) -> tuple[float, list[list[str]]]:
     return joining_seconds, rows
 
 
+def back_up(cluster: Cluster, folder: str) -> tuple[float, float]:
+    """Takes a backup while a client writes to the first shard. Returns its seconds, and those of the slowest write."""
+    port, began, slowest = cluster.shards[0].ports[0], time.monotonic(), 0.0
+    command = [Quorate.program, "backup", "--cluster", f"127.0.0.1:{port}", folder]
+    with subprocess.Popen(command, stdout=subprocess.DEVNULL) as backup:
+        while backup.poll() is None:
+            sent = time.monotonic()
+            request(port, "INCR", "counter", seconds=60, database=1)
+            slowest = max(slowest, time.monotonic() - sent)
+    if backup.returncode:
+        raise Failure("the backup has failed")
+    return time.monotonic() - began, slowest
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--smoke", action="store_true")
     parser.add_argument("--shards", type=int, default=SHARDS)
     parser.add_argument("--dir", help="a directory on a disk, for the data")
     options = parser.parse_args()
-    count, seconds = (3, 0.2) if options.smoke else (options.shards, SECONDS)
+    count, seconds, backup_count = (3, 0.2, 1) if options.smoke else (options.shards, SECONDS, BACKUPS)
     Quorate.program, generator = machine.build(False)
     folder = machine.work_folder(options.dir)
     command = "bench/run shards-many" + (f" --shards {count}" if count != SHARDS else "")
@@ -98,11 +113,14 @@ def main() -> None:
         origin = report.origin(machine.describe(folder, [], Quorate.program), command)
         with started(count, folder, generator, nodes=1, flags=SMALL_LOG) as cluster:
             joining_seconds, rows = measure(cluster, seconds)
+            durations, pauses = zip(*(back_up(cluster, folder) for _ in range(backup_count)), strict=True)
     finally:
         shutil.rmtree(folder, ignore_errors=True)
     method = (
         f"{count} empty shards of one node ran on that machine. They joined and came to rest in {figure(joining_seconds)} s. "
-        f"A figure is a node's share of one core, over {seconds} s."
+        f"{backup_count} backups took a median of {figure(statistics.median(durations))} s. The slowest write during each took a median of "
+        f"{statistics.median(pauses) * 1000:.0f} ms, and at most {max(pauses) * 1000:.0f} ms. "
+        f"A figure in the table is a node's share of one core, over {seconds} s."
     )
     part = [*report.paragraph(" ".join([*origin[:-1], method])), *report.table(["load", "median node", "busiest node"], rows)]
     print(*part, sep="\n")
