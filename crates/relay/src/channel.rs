@@ -229,6 +229,10 @@ impl Channel {
         if sendable == 0 && now_us < self.due_us {
             return None;
         }
+        if sendable == 0 {
+            // A busy channel keeps its room, because growing again would copy every byte once more.
+            self.out.shrink_to(2 * self.out.len() + FRAME_BYTES_MAX);
+        }
         if self.sent == self.acked {
             self.resend_at_us = now_us + self.resend_us;
         }
@@ -281,7 +285,6 @@ impl Channel {
         let done = (self.acked - self.base) as usize;
         if 2 * done >= self.out.len() {
             self.out.drain(..done);
-            self.out.shrink_to(2 * self.out.len() + FRAME_BYTES_MAX);
             (self.base, self.open_frame) = (self.acked, None);
         }
     }

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use bytes::BytesMut;
 use resp::Encoder;
 use shards::{ShardId, Status};
 
@@ -18,7 +19,7 @@ const WAITING_BYTES_MAX: usize = 1 << 20;
 #[derive(Debug, Default)]
 pub(super) struct Inbox {
     /// The beginning of the replies to the first part in flight.
-    pub(super) bytes: Vec<u8>,
+    pub(super) bytes: BytesMut,
     pub(super) walk: Option<Walk>,
     /// The bytes that have come since the last credit.
     pub(super) uncredited: u64,

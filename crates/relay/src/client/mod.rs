@@ -16,6 +16,7 @@ mod outcomes;
 
 use std::collections::{BTreeMap, VecDeque};
 
+use bytes::Bytes;
 use kv::ScriptDigest;
 use kv::routing::Need;
 use resp::Protocol;
@@ -244,7 +245,8 @@ impl<K: Copy> Client<K> {
     }
 
     /// Gives a part its reply.
-    fn finish(&mut self, (job, part): (usize, usize), reply: Vec<u8>) {
+    fn finish(&mut self, (job, part): (usize, usize), reply: impl Into<Bytes>) {
+        let reply = reply.into();
         self.reply_bytes += reply.len();
         self.jobs[job].open_count -= 1;
         self.jobs[job].parts[part].stage = Stage::Done(reply);

@@ -1,5 +1,7 @@
 //! Takes the replies of a client's inner connections, and the news of their ends.
 
+use bytes::{Bytes, BytesMut};
+
 use crate::channel::Place;
 use crate::job::{Kind, Stage, Target};
 use crate::replies::{self, Walk};
@@ -27,26 +29,22 @@ impl<K: Copy> Client<K> {
         let mut inbox = std::mem::take(&mut self.connections[index].inbox);
         inbox.uncredited += bytes.len() as u64;
         inbox.bytes.extend_from_slice(bytes);
-        let mut start = 0;
         while let Some(&(number, part)) = self.connections[index].sent.front() {
             let job = (number - self.first_job) as usize;
             let walk = Walk::over(self.jobs[job].parts[part].reply_count);
-            let Some(length) = inbox.walk.get_or_insert(walk).end(&inbox.bytes[start..]) else {
+            let Some(length) = inbox.walk.get_or_insert(walk).end(&inbox.bytes) else {
                 break;
             };
-            let reply = match length == inbox.bytes.len() {
-                true => std::mem::take(&mut inbox.bytes),
-                false => {
-                    start += length;
-                    inbox.bytes[start - length..start].to_vec()
-                }
-            };
+            let reply = inbox.bytes.split_to(length).freeze();
             inbox.walk = None;
             self.connections[index].sent.pop_front();
             self.sent_count -= 1;
             self.take_reply((shared, place), index, (job, part), reply);
         }
-        inbox.bytes.drain(..start);
+        if inbox.bytes.is_empty() {
+            // The replies share this buffer, and an idle connection must not keep it.
+            inbox.bytes = BytesMut::new();
+        }
         self.connections[index].inbox = inbox;
     }
 
@@ -55,7 +53,7 @@ impl<K: Copy> Client<K> {
         (shared, place): (&mut Shared<K>, &Place<'_>),
         index: usize,
         (job, part): (usize, usize),
-        reply: Vec<u8>,
+        reply: Bytes,
     ) {
         let (kind, target) = (self.jobs[job].kind, self.jobs[job].parts[part].target);
         let (is_write, connection) = (self.jobs[job].is_write, &mut self.connections[index]);
@@ -67,7 +65,7 @@ impl<K: Copy> Client<K> {
                 && let Some(address) = replies::split(&reply).find_map(|it| redirect(it, slot))
             {
                 shared.routes.redirect(place.state, slot, address);
-                let error = replies::error(OVERTAKEN);
+                let error = replies::error(OVERTAKEN).into();
                 return self.bounce((job, part), Some(error), place.now_us - sent_us);
             }
         }
@@ -96,7 +94,7 @@ impl<K: Copy> Client<K> {
     }
 
     /// Notes that a part has not run. `waited_us` is the time since it was sent.
-    fn bounce(&mut self, (job, part): (usize, usize), error: Option<Vec<u8>>, waited_us: u64) {
+    fn bounce(&mut self, (job, part): (usize, usize), error: Option<Bytes>, waited_us: u64) {
         if matches!(self.jobs[job].kind, Kind::Blocking(_)) && waited_us >= SETTLED_US {
             self.failing_since_us = None;
         }
@@ -111,7 +109,9 @@ impl<K: Copy> Client<K> {
                 let earlier = &mut self.jobs[job].parts[part];
                 if let (true, Stage::Unsent(error)) = (earlier.target == target, &mut earlier.stage)
                 {
-                    let error = error.take().unwrap_or_else(|| replies::error(OVERTAKEN));
+                    let error = error
+                        .take()
+                        .unwrap_or_else(|| replies::error(OVERTAKEN).into());
                     self.bounced_count -= 1;
                     self.finish((job, part), error);
                 }

@@ -9,6 +9,7 @@ pub(crate) mod rewrite;
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use kv::routing::Need;
 use kv::{CommandFlags, CommandSpec, ScriptDigest, key_slot};
 use resp::encode_request;
@@ -55,9 +56,9 @@ pub(crate) enum Target {
 #[derive(Debug)]
 pub(crate) enum Stage {
     /// The part has not run. It holds the reply for the case that a later request on its slot has.
-    Unsent(Option<Vec<u8>>),
+    Unsent(Option<Bytes>),
     Sent,
-    Done(Vec<u8>),
+    Done(Bytes),
 }
 
 #[derive(Debug)]
@@ -75,8 +76,9 @@ pub(crate) struct Part {
 
 impl Part {
     fn new(target: Target, args: &[impl AsRef<[u8]>]) -> Part {
+        // The encoder wants room for the longest head before each argument.
         let bytes = args.iter().map(|arg| arg.as_ref().len() + 12);
-        let mut request = Vec::with_capacity(8 + bytes.sum::<usize>());
+        let mut request = Vec::with_capacity(32 + bytes.sum::<usize>());
         encode_request(&mut request, args);
         Part {
             target,
