@@ -1,7 +1,7 @@
 """Measures what the links of many shards cost each node, and how long their backup holds writes. Each shard has one node.
 
-  bench/run shards-many              a hundred shards: some minutes; needs 8 GiB of memory
-  bench/run shards-many --shards N   another number
+  bench/run shards-many              thirty shards: about a minute
+  bench/run shards-many --shards N   another number; the figures hold only while the cores have idle time, and forty shards fill two
   bench/run shards-many --smoke      seconds
 
 All but the last rewrite the figures of docs/operating/shards.md.
@@ -23,7 +23,7 @@ from comparison.sharded import PAGE, Cluster, started
 from comparison.systems import Quorate
 from nodes import Failure, request
 
-SHARDS, SECONDS, BACKUPS = 100, 10, 10
+SHARDS, SECONDS, BACKUPS = 30, 10, 10
 # The messages that clients publish in a second, in the whole cluster.
 PUBLISH_RATE = 50
 # Each node prepares two files of its log.
