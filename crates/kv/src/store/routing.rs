@@ -5,11 +5,17 @@
 use shards::{Route, ShardId, Standing};
 
 use super::Store;
+use crate::commands::changes_common_state;
 use crate::runtime::CommandSpec;
-use crate::runtime::routing::{Need, Refusal, need};
+use crate::runtime::routing::{Need, need};
 
 /// Marks the watched version of an absent key. No log position reaches this bit.
 const ABSENT: u64 = 1 << 62;
+
+/// The reply to a change of the common state that was sent before the first `add-shard`. Its node would not
+/// wait for the other shards.
+const SHARDED_MEANWHILE: &str =
+    "TRYAGAIN the cluster has just got its second shard, nothing was changed; repeat the command";
 
 impl Store {
     /// Returns the reply to a command that this shard does not serve. An unsharded cluster serves all.
@@ -89,8 +95,15 @@ impl Store {
             // The command was checked when it began.
             return None;
         }
-        let refused = |refusal: Refusal| Some(refusal.to_string());
-        need(spec, database, args).map_or_else(refused, |need| self.need_error(need))
+        match need(spec, database, args) {
+            Ok(Need::Nothing) if changes_common_state(spec, args) => {
+                // A node's own change names no command, and nobody waits for it.
+                let sent = self.commands().lookup_request(args);
+                sent.map(|_| SHARDED_MEANWHILE.to_owned())
+            }
+            Ok(need) => self.need_error(need),
+            Err(refusal) => Some(refusal.to_string()),
+        }
     }
 
     fn moved(&self, slot: u16, owner: ShardId) -> String {

@@ -122,6 +122,35 @@ fn a_revoked_user_is_refused_everywhere_once_the_change_is_answered() {
 }
 
 #[test]
+fn a_change_that_the_first_add_shard_overtakes_is_refused() {
+    let mut shards = Shards::new(3, |_| {});
+    visit(&mut shards, 1, &[("ACL SETUSER ann on >pw +@all", "OK")]);
+    shards.start_group();
+    let late = shards.leader(1) % 3 + 1;
+    let changes: [&[&str]; 3] = [
+        &["ACL", "DELUSER", "ann"],
+        &["FUNCTION", "LOAD", &library("a")],
+        &["CONFIG", "SET", "maxmemory", "1gb"],
+    ];
+    let clients = changes.map(|_| shards.group(1).client(late));
+    shards.group(1).isolate(late);
+    for (client, change) in clients.into_iter().zip(changes) {
+        shards.group(1).send(client, &[change]);
+    }
+    // The node first waits a moment for current users, and then sends the changes.
+    shards.run_ms(1_200);
+    assert_eq!(shards.show(1, "QUORATE SHARD ADD 127.0.0.2:8001"), "2");
+    shards.group(1).heal();
+    for client in clients {
+        let reply = show(&shards.reply(1, client));
+        assert!(reply.starts_with("-TRYAGAIN"), "{reply}");
+    }
+    assert_eq!(shards.show(1, "AUTH ann pw"), "OK");
+    expect(&mut shards, (1, clients[0]), &[("ACL DELUSER ann", "1")]);
+    assert!(shards.show(2, "AUTH ann pw").starts_with(WRONGPASS));
+}
+
+#[test]
 fn the_late_shard_is_named_and_catches_up() {
     let mut shards = Shards::resting(3, 1);
     visit(&mut shards, 1, &[("ACL SETUSER ann on >pw +@all", "OK")]);
