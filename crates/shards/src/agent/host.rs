@@ -70,7 +70,8 @@ pub struct Chunk {
 pub struct Limits {
     /// The size of a range, unless it is one slot. A new leader sends at most this much again.
     pub range_bytes: u64,
-    /// The keys of a range, unless it is one slot. One entry moves them all between two databases.
+    /// The keys of a range, unless it is one slot. One entry moves them all between two databases, and all
+    /// writes of the shard wait for it: up to 4 µs for each key.
     pub range_keys: u64,
     pub piece_bytes: usize,
     /// A round up to this size is the last before the range departs.
@@ -81,7 +82,7 @@ impl Default for Limits {
     fn default() -> Self {
         Limits {
             range_bytes: 16 << 20,
-            range_keys: 16_384,
+            range_keys: 4_096,
             piece_bytes: 256 << 10,
             last_round_bytes: 1 << 20,
         }
