@@ -1,6 +1,6 @@
 """Measures the relay's cost, and how two shards share heavy scripts. Each shard has one node.
 
-  bench/run relay           about a minute; rewrites its figures in docs/operating/shards.md
+  bench/run relay           about three minutes; rewrites its figures in docs/operating/shards.md
   bench/run relay --smoke   seconds
 
 QUORATE and QUORATE_LOAD name programs that are built already.
@@ -17,7 +17,7 @@ from comparison.sharded import CONNECTIONS, PAGE, PIPELINE, VALUE_BYTES, Cluster
 from comparison.systems import Quorate
 from nodes import request
 
-ROUNDS, TURN_SECONDS, KEYS = 5, 1.5, 100_000
+ROUNDS, TURN_SECONDS, KEYS = 15, 1.5, 100_000
 SCRIPT = "local sum = 0 for i = 1, 100000 do sum = sum + i % 7 end return redis.call('SET', KEYS[1], sum)"
 # Their slots are in different halves.
 SCRIPT_KEYS = ("a", "b")
