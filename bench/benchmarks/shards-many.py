@@ -88,7 +88,7 @@ def measure(cluster: Cluster, seconds: float) -> tuple[float, list[list[str]]]:
 def back_up(cluster: Cluster, folder: str) -> tuple[float, float]:
     """Takes a backup while a client writes to the first shard. Returns its seconds, and those of the slowest write."""
     port, began, slowest = cluster.shards[0].ports[0], time.monotonic(), 0.0
-    command = [Quorate.program, "backup", "--cluster", f"127.0.0.1:{port}", folder]
+    command = [str(Quorate.program), "backup", "--cluster", f"127.0.0.1:{port}", folder]
     with subprocess.Popen(command, stdout=subprocess.DEVNULL) as backup:
         while backup.poll() is None:
             sent = time.monotonic()
