@@ -155,7 +155,9 @@ class Scenario:
             if shard is not self.first:
                 await_write(shard)
         for workload in self.workloads[-len(LIBRARIES):]:
-            workload.await_progress("to write without the first shard", ["incr"])
+            # node-redis waits without a limit for a dead node to which it has not connected yet, and its worker with it.
+            if workload.library != "node-redis":
+                workload.await_progress("to write without the first shard", ["incr"])
         self.first.start()
         return "killed all of shard 1, and the others served"
 
