@@ -71,7 +71,7 @@ pub struct Limits {
     /// The size of a range, unless it is one slot. A new leader sends at most this much again.
     pub range_bytes: u64,
     /// The keys of a range, unless it is one slot. One entry moves them all between two databases, and all
-    /// writes of the shard wait for it: up to 4 µs for each key.
+    /// writes of the shard wait for it: about 4 µs for each key under full load.
     pub range_keys: u64,
     pub piece_bytes: usize,
     /// A round up to this size is the last before the range departs.
