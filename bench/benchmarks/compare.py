@@ -12,8 +12,8 @@ its plots and the README's table. A run of named workloads or systems only print
   bench/run --render           writes the docs again from the stored results
   bench/run --smoke            tests this script in seconds, with the installed systems; writes no docs
 
-The other benchmarks are subcommands, each with its own --help: archive, bulk, compression, cpu, eviction, failover, instructions, large,
-memory, operations, profile, snapshots and start.
+The other benchmarks are subcommands, each with its own --help: archive, cpu, failover, instructions, memory, profile, relay, shards
+and start.
 
 Redis and Valkey come from testing/harness/install-references. etcd and protoc are installed from Debian if they are missing. QUORATE
 and QUORATE_LOAD name programs that are built already; for etcd, the load generator needs its feature `etcd`. Run nothing else on the

@@ -11,12 +11,14 @@ import argparse
 import shutil
 import time
 
-from comparison import growth, machine, report, works
+from comparison import machine, report, works
 from comparison.systems import Quorate, info, request
 
 KEYS = 10_000_000
 # An idle node merges its copies slowly, and the memory becomes free only near the end.
 REST_SECONDS = 75
+# Enough commands in flight to keep the node busy.
+FILL = ("--connections", "64", "--pipeline", "64")
 
 
 class OneNode(Quorate):
@@ -37,7 +39,7 @@ def measure(node, generator, keys, seconds):
 
     def overwrite(seed):
         return works.generate(
-            generator, "--target", node.leader, "--keys", keys, "--value-bytes", works.VALUE_BYTES, *growth.FILL,
+            generator, "--target", node.leader, "--keys", keys, "--value-bytes", works.VALUE_BYTES, *FILL,
             "--warm-up", 0, "--duration", seconds, "--seed", seed,
         )["replies"]  # fmt: skip
 
@@ -49,7 +51,7 @@ def measure(node, generator, keys, seconds):
             rested = 0 if node.is_saving(port) else rested + seconds
         return key_bytes()
 
-    works.write_all(node, generator, keys, growth.FILL)
+    works.write_all(node, generator, keys, FILL)
     before, peak, written = at_rest(), 0, 0
     while written < keys:
         if not node.is_saving(port):

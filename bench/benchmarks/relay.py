@@ -1,6 +1,6 @@
 """Measures the relay's cost, and how two shards share heavy scripts. Each shard has one node.
 
-  bench/run relay           about three minutes; rewrites its figures in docs/operating/shards.md
+  bench/run relay           about three minutes; rewrites its figures in docs/reference/benchmarks.md
   bench/run relay --smoke   seconds
 
 QUORATE and QUORATE_LOAD name programs that are built already.
@@ -82,11 +82,11 @@ def main() -> None:
         f"A script looped 100,000 times. A figure is the median of {rounds} paired rounds, with its quartiles."
     )
     rows = [
-        ["pipelined `SET`: the relay against a cluster client", str(writes), "0.5"],
-        ["pipelined `GET`: the relay against a cluster client", str(reads), "0.5"],
-        ["heavy scripts: two shards against one", str(scripts), "1.7"],
+        ["pipelined `SET`: the relay against a cluster client", str(writes)],
+        ["pipelined `GET`: the relay against a cluster client", str(reads)],
+        ["heavy scripts: two shards against one", str(scripts)],
     ]
-    part = [*report.paragraph(" ".join([*origin[:-1], method])), *report.table(["throughput", "ratio", "target"], rows)]
+    part = [*report.paragraph(" ".join([*origin[:-1], method])), *report.table(["throughput", "ratio"], rows)]
     print(*part, sep="\n")
     if not options.smoke:
         pages.replace_parts(PAGE, {"relay": part})

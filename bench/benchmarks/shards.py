@@ -4,7 +4,7 @@
   bench/run shards --keys N   another number of keys; more keys shrink the share of a node's fixed memory
   bench/run shards --smoke    seconds
 
-All but the last rewrite the figures of docs/operating/shards.md, and their plot.
+All but the last rewrite the figures of docs/reference/benchmarks.md, and their plot.
 QUORATE and QUORATE_LOAD name programs that are built already.
 """
 
@@ -25,8 +25,6 @@ from nodes import request
 
 PLOT = machine.ROOT / "docs/reference/bench/shards.svg"
 KEYS = 2_000_000
-# The busiest of N shards should need at most this many N-ths of one shard's resources.
-TARGET = 1.3
 RESOURCES = {"processor time": "#0072b2", "bytes written to disk": "#e69f00", "memory": "#009e73"}
 # The use of each resource by the node that uses most of it, in seconds or bytes, for each number of shards.
 Uses = dict[int, tuple[float, ...]]
@@ -113,29 +111,25 @@ def table(uses: Uses) -> list[str]:
         seconds, written, resident = uses[count]
         amounts = [f"{figure(seconds)} s", f"{report.number(written / 2**20)} MiB", f"{report.number(resident / 2**20)} MiB"]
         if count == 1:
-            return ["1", *amounts, ""]
+            return ["1", *amounts]
         cells = [f"{amount} ({share:.1%})" for amount, share in zip(amounts, shares(uses, count), strict=True)]
-        return [cell.replace("%", " %") for cell in [str(count), *cells, f"{TARGET / count:.1%}"]]
+        return [cell.replace("%", " %") for cell in [str(count), *cells]]
 
-    return report.table(["shards", *RESOURCES, f"target: {TARGET}/N"], [row(count) for count in uses])
+    return report.table(["shards", *RESOURCES], [row(count) for count in uses])
 
 
 def plot(uses: Uses) -> str:
-    """Draws a group of bars for each number of shards, with a line at its target."""
+    """Draws a group of bars for each number of shards."""
     shapes, y = [], plots.TOP
     for count in uses:
         height = 16 * len(RESOURCES)
         shapes.append(plots.text(plots.LEFT - 10, y + height / 2 + 4, f"{count} shard{'s' * (count > 1)}", "end"))
-        label_at = max(*shares(uses, count), TARGET / count if count > 1 else 0)
         for colour, share in zip(RESOURCES.values(), shares(uses, count), strict=True):
             shapes.append(plots.box(plots.LEFT, y, share * plots.AREA, 14, colour))
-            shapes.append(plots.text(plots.LEFT + label_at * plots.AREA + 8, y + 11, f"{share * 100:.1f} %"))
+            shapes.append(plots.text(plots.LEFT + share * plots.AREA + 8, y + 11, f"{share * 100:.1f} %"))
             y += 16
-        if count > 1:
-            shapes.append(plots.box(plots.LEFT + TARGET / count * plots.AREA, y - height - 4, 2, height + 6, "#222"))
         y += 16
-    legend = RESOURCES | {f"target: {TARGET}/N": "#222"}
-    return plots.picture("The busiest node under the same load, as a share of one shard's", legend, y, shapes)
+    return plots.picture("The busiest node under the same load, as a share of one shard's", RESOURCES, y, shapes)
 
 
 def main() -> None:

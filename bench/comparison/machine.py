@@ -224,18 +224,6 @@ def cpu_seconds(pid):
     return time.clock_gettime(clock.value) + (int(fields[13]) + int(fields[14])) / os.sysconf("SC_CLK_TCK")
 
 
-def processor_shares(before, after):
-    """How busy the machine was between two `processor_ticks`, and how much of the time its host ran something else."""
-    ticks = [late - early for early, late in zip(before, after)]
-    idle = ticks[3] + ticks[4]
-    return {"busy": 1 - idle / sum(ticks), "stolen": ticks[7] / sum(ticks)}
-
-
-def processor_ticks():
-    """The time of all cores so far: user, nice, system, idle, waiting for a disk, interrupts (two), stolen."""
-    return [int(field) for field in pathlib.Path("/proc/stat").read_text().split()[1:9]]
-
-
 def resident_bytes(pid):
     """The memory of a process, without what the kernel keeps for it."""
     return int(pathlib.Path(f"/proc/{pid}/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE")

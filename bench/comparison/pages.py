@@ -96,9 +96,10 @@ def summary(results: Results) -> list[str]:
     worst, name = max((ratio.median, name) for peer in peers for name, ratio in cpu.ratios(times, peer).items())
     pause = statistics.median(trial["pause_ms"] for trial in results["failover"]["kill"]["quorate"])
     sentences = (
-        f"The figures are medians of {results['form']['rounds']} rounds on {results['machine']['cores']} shared cores."
-        f"{trial_note(results['form'])} In brackets is Quorate's rate divided by that system's, or \"equal\" if the rounds show no "
-        f"difference. On one node, Quorate's processor time for a command is {means}. That is the geometric mean of "
+        f"These are medians of {results['form']['rounds']} rounds of Quorate {results['machine']['versions']['Quorate']} on "
+        f"{results['machine']['cores']} shared cores.{trial_note(results['form'])} Each round divides Quorate's rate by the other "
+        "system's. The brackets hold the median of those ratios, or \"equal\" if their quartiles include 1. "
+        f"On one node, Quorate's processor time for a command is {means}. That is the geometric mean of "
         f"{len(cpu.ratios(times, peers[0]))} workloads; the worst ratio is {figure(worst)} ({cpu.TITLES[name]}). "
         f"After `kill -9` of the leader, writes paused for a median of {figure(pause)} ms."
     )

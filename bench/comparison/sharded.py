@@ -2,26 +2,26 @@
 
 import contextlib
 import tempfile
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 from nodes import Failure, request, serve_command, wait_until
 
-from . import machine, works
+from . import machine, pages, works
 from .systems import NODES, Quorate, info
 
-PAGE = machine.ROOT / "docs/operating/shards.md"
+PAGE = machine.ROOT / pages.PAGE
 VALUE_BYTES = 512
 # The connections to each shard, and the pipeline of each.
 CONNECTIONS, PIPELINE = 8, 128
 
 
 class Shard(Quorate):
-    def __init__(self, folder: Path, first: "Shard | None", nodes: int, flags: Sequence[str]) -> None:
+    def __init__(self, folder: Path, first: "Shard | None", nodes: int) -> None:
         super().__init__(folder, nodes)
         self.direct_ports = machine.free_ports(len(self.ports))
-        self.flags = [*flags, *(["--shard-of", f"127.0.0.1:{first.peer_ports[0]}"] if first else [])]
+        self.flags = ["--shard-of", f"127.0.0.1:{first.peer_ports[0]}"] if first else []
 
     def start(self) -> None:
         for node, (port, direct_port) in enumerate(zip(self.ports, self.direct_ports, strict=True), 1):
@@ -71,10 +71,10 @@ class Cluster:
 
 
 @contextlib.contextmanager
-def started(shard_count: int, folder: str, generator: Path, nodes: int = NODES, flags: Sequence[str] = ()) -> Iterator[Cluster]:
+def started(shard_count: int, folder: str, generator: Path, nodes: int = NODES) -> Iterator[Cluster]:
     """Runs the nodes of some shards. Only the first has slots."""
     with tempfile.TemporaryDirectory(dir=folder) as own, contextlib.ExitStack() as stack:
         shards: list[Shard] = []
         for number in range(1, shard_count + 1):
-            shards.append(stack.enter_context(Shard(Path(own) / f"shard-{number}", shards[0] if shards else None, nodes, flags)))
+            shards.append(stack.enter_context(Shard(Path(own) / f"shard-{number}", shards[0] if shards else None, nodes)))
         yield Cluster(shards, generator)
