@@ -70,7 +70,7 @@ class Metrics(Case):
             self.assertEqual(used - (existing - DEPRECATED), set(), file)
         self.assertIn("# TYPE quorate_commands counter", node.get("/metrics", accept="application/openmetrics-text"))
         text = node.get("/metrics")
-        documented = names_in((DOCS / "operating/monitoring.md").read_text())
+        documented = names_in((DOCS / "reference/metrics.md").read_text())
         self.assertLessEqual(DEPRECATED, documented)
         self.assertEqual(documented - names_in(text + sharded), set())
         for lines in (text.splitlines(True), sharded.splitlines(True)):

@@ -60,7 +60,7 @@ fn the_page_of_metrics_is_current() {
     );
     let path = concat!(
         env!("CARGO_MANIFEST_DIR"),
-        "/../../docs/operating/monitoring.md"
+        "/../../docs/reference/metrics.md"
     );
     let page = std::fs::read_to_string(path).expect("the page");
     let (prose, written) = page.split_once(MARK).expect("the mark");
