@@ -1,4 +1,4 @@
-"""Measures how long a client's writes pause when a node is killed. docs/developing/clients.md has the results.
+"""Measures how long a client's writes pause when a node is killed. docs/developing/clients.md has the settings.
 
 A probe is a program that writes in a loop with one client, and prints the wall time of each acknowledged write.
 It gets the nodes' client ports in PORTS and their Sentinel ports in SENTINEL_PORTS. It starts at the first node.
