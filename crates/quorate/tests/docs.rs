@@ -25,17 +25,14 @@ use Elsewhere::{Ci, Needs, Test};
 
 /// Commands that do not run here, by prefix.
 const ELSEWHERE: &[(&str, Elsewhere)] = &[
-    ("cargo build --release", Ci("cargo build --release")),
-    ("cargo test --workspace", Ci("cargo test --workspace")),
+    ("cargo build --profile dist", Ci("cargo build")),
+    ("cargo test", Ci("cargo test")),
     ("cargo run -p sim --release -- run", Ci("simulator run")),
     (
         "testing/sim/mistakes/run canaries",
         Ci("simulator canaries"),
     ),
     ("cargo run -p sim --release -- model", Ci("simulator model")),
-    ("bench/run failover", Ci("bench/run failover --smoke")),
-    ("bench/run large", Ci("bench/run large --smoke")),
-    ("bench/run operations", Ci("bench/run operations --smoke")),
     ("bench/run", Ci("bench/run --smoke")),
     ("tests/apps/run", Ci("tests/apps/run --quick")),
     ("tests/upgrade/run", Ci("tests/upgrade/run\n")),
