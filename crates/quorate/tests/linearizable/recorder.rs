@@ -9,7 +9,7 @@ use std::{
 use harness::{Connection, encode, poll};
 use resp::Value;
 use sim::{
-    clients::replies::{command_outcome, exec_outcome},
+    history::replies::{command_outcome, exec_outcome},
     history::{History, Outcome},
 };
 

@@ -11,8 +11,8 @@ use resp::Value;
 use crate::clients::commands::{Command, Limits, token, words};
 use crate::clients::connection::{Expect, Requests};
 use crate::clients::dice::Dice;
-use crate::clients::replies::command_outcome;
 use crate::clients::script;
+use crate::history::replies::command_outcome;
 use crate::history::{Outcome, Position, Reply};
 
 /// The databases that only followers use. The first holds the feeds.

@@ -39,7 +39,6 @@ mod connection;
 pub(crate) mod dice;
 pub(crate) mod feeds;
 mod optimistic;
-pub mod replies;
 pub(crate) mod script;
 pub(crate) mod workload;
 

@@ -36,6 +36,7 @@
 //! that the key holds another value: it may have been changed before it was read.
 
 mod read;
+pub mod replies;
 #[cfg(test)]
 mod tests;
 mod write;

@@ -4,10 +4,10 @@ use resp::Value;
 
 use crate::clients::client::{Client, Role};
 use crate::clients::connection::{Expect, Pending};
-use crate::clients::replies::{
+use crate::clients::{Scene, Shared};
+use crate::history::replies::{
     ErrorKind, command_outcome, error_kind, exec_outcome, is_out_of_memory, is_stopped,
 };
-use crate::clients::{Scene, Shared};
 use crate::history::{Delivery, Outcome, Reply};
 
 impl Client {

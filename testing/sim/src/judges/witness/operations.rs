@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::clients::replies::{is_out_of_memory, is_stopped};
+use crate::history::replies::{is_out_of_memory, is_stopped};
 use crate::history::{History, Operation, Outcome, Reply};
 use crate::judges::witness::keyspace::{Call, Kind};
 

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use kv::KeyEvent;
 use raft::NodeId;
 
-use crate::clients::replies::is_stopped;
 use crate::history::Reply;
+use crate::history::replies::is_stopped;
 use crate::judges::Violation;
 use crate::judges::model::blocking::Blocking;
 use crate::judges::model::integer;

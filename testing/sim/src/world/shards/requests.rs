@@ -13,7 +13,7 @@
 use resp::Value;
 
 use crate::clients::dice::Dice;
-use crate::clients::replies::{command_outcome, exec_outcome};
+use crate::history::replies::{command_outcome, exec_outcome};
 use crate::history::{Outcome, Reply};
 
 pub(super) type Command = Vec<Vec<u8>>;
