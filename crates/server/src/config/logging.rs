@@ -6,18 +6,19 @@
 use std::panic;
 use std::sync::{Once, OnceLock};
 
+use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::fmt::time::SystemTime;
 use tracing_subscriber::prelude::*;
-use tracing_subscriber::{EnvFilter, Registry, reload};
+use tracing_subscriber::{Registry, reload};
 
 use crate::config::{Config, LogFormat, LogLevel};
 
-static FILTER: OnceLock<reload::Handle<EnvFilter, Registry>> = OnceLock::new();
+static FILTER: OnceLock<reload::Handle<LevelFilter, Registry>> = OnceLock::new();
 
 /// Installs the global subscriber and the panic hook. Keeps a subscriber that an embedding process
 /// has installed.
 pub(crate) fn init(config: &Config) {
-    let (filter, handle) = reload::Layer::new(EnvFilter::new(config.log_level.word()));
+    let (filter, handle) = reload::Layer::new(filter_of(config.log_level));
     let lines = tracing_subscriber::fmt::layer()
         .with_timer(SystemTime)
         .with_target(false)
@@ -40,8 +41,15 @@ pub(crate) fn init(config: &Config) {
 pub(crate) fn set_level(level: LogLevel) {
     if let Some(filter) = FILTER.get() {
         // This fails only when the subscriber is gone.
-        let _ = filter.reload(EnvFilter::new(level.word()));
+        let _ = filter.reload(filter_of(level));
     }
+}
+
+fn filter_of(level: LogLevel) -> LevelFilter {
+    level
+        .word()
+        .parse()
+        .expect("our levels are those of tracing")
 }
 
 /// Makes a panic in any thread end the process. A node that has lost a thread would neither serve

@@ -57,9 +57,12 @@ pub struct Node {
 
 impl Node {
     pub fn start(config: &Config, options: Options) -> Node {
-        // Show the nodes' logs if RUST_LOG is set.
+        // `RUST_LOG=debug` shows the nodes' logs.
+        let level = std::env::var("RUST_LOG")
+            .ok()
+            .and_then(|it| it.parse().ok());
         let _already_set = tracing_subscriber::fmt()
-            .with_env_filter(tracing_subscriber::EnvFilter::from_default_env())
+            .with_max_level(level.unwrap_or(tracing::Level::ERROR))
             .with_test_writer()
             .try_init();
         let server = Server::start(config, options).expect("the node starts");
@@ -109,8 +112,9 @@ pub struct Cluster {
 
 impl Cluster {
     pub fn start(root: &Path, settings: &[(&str, &str)]) -> Cluster {
-        let listeners: Vec<TcpListener> = (0..3)
-            .map(|_| TcpListener::bind("127.0.0.1:0").expect("a free port"))
+        let listeners: Vec<TcpListener> = harness::free_ports(3)
+            .into_iter()
+            .map(|port| TcpListener::bind(("127.0.0.1", port)).expect("a free port"))
             .collect();
         let member = |(index, listener): (usize, &TcpListener)| {
             let port = listener.local_addr().expect("bound").port();
