@@ -115,7 +115,7 @@ def build_program(variable, package, name, *flags):
         if not os.access(program, os.X_OK):
             raise Trouble(f"{variable} is {program}, which is no program")
         return program
-    command = ["cargo", "build", "--release", "--locked", "--quiet", "-p", package, *flags]
+    command = ["cargo", "build", "--profile", "dist", "--locked", "--quiet", "-p", package, *flags]
     say("building: " + " ".join(command))
     try:
         code = subprocess.run(command, cwd=ROOT).returncode
@@ -123,7 +123,7 @@ def build_program(variable, package, name, *flags):
         raise Trouble(f"cargo not found: install Rust, or name the program by {variable}") from None
     if code != 0:
         raise Trouble(f"cargo could not build {package}, see above")
-    return TARGET / "release" / name
+    return TARGET / "dist" / name
 
 
 def file_system(path):

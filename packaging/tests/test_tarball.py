@@ -7,7 +7,7 @@ from support import PACKAGING, QUORATE, Case, check_notices, run
 
 class Tarball(Case):
     def build(self, target, **options):
-        run("install", "-D", "--strip", QUORATE, self.directory / target / "release/quorate")
+        run("install", "-D", "--strip", QUORATE, self.directory / target / "dist/quorate")
         environment = os.environ | {"CARGO": "true", "CARGO_TARGET_DIR": str(self.directory)}
         return run(PACKAGING / "tarball/build", self.directory, target, env=environment, **options)
 

@@ -1,4 +1,4 @@
-//! The budget of commands, transactions and scripts. `work.rs` compares it with the real work.
+//! The budget of commands, transactions and scripts. `quorate-work` in `bench/micro` compares it with the real work.
 
 mod execution;
 mod limits;

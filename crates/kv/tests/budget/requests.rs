@@ -65,7 +65,7 @@ pub(crate) fn generate(
 
 pub(crate) struct Request {
     /// [`Request::new`] makes the same request from this seed.
-    #[allow(dead_code, reason = "only `work.rs` repeats requests")]
+    #[allow(dead_code, reason = "only `quorate-work` repeats requests")]
     pub(crate) seed: u64,
     pub(crate) words: Vec<Vec<u8>>,
 }

@@ -1,19 +1,24 @@
 //! Finds commands whose work is not charged, or that do much work without a pause.
 //!
 //! It runs generated requests of every command under Valgrind, which counts their instructions.
-//! Those of a debug build mean nothing, so it is not among the default tests:
+//! Those of a debug build mean nothing, so it is a program that reuses the release build:
 //!
 //! ```text
-//! cargo test --release -p quorate-kv --test work [-- SEED [COMMAND...]]
+//! cargo build --release -p quorate -p micro
+//! target/release/quorate-work [SEED [COMMAND...]]
 //! ```
 
 #![allow(dead_code, reason = "it uses a part of the budget's tests")]
 
+#[path = "../../../../crates/kv/tests/budget/execution.rs"]
 mod execution;
+#[path = "../../../../crates/kv/tests/budget/requests.rs"]
 mod requests;
-#[path = "../support/mod.rs"]
+#[path = "../../../../crates/kv/tests/support/mod.rs"]
 mod support;
+#[path = "../../../../crates/kv/tests/budget/syntax.rs"]
 mod syntax;
+#[path = "../../../../crates/kv/tests/budget/world.rs"]
 mod world;
 
 use std::collections::BTreeMap;
