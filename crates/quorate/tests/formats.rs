@@ -10,6 +10,10 @@
 //! The same release wrote `fixtures/data-4-replies`. Its log has the commands whose results differ
 //! between Redis 7.0 and 8.8, and scripts that store their replies.
 //!
+//! Release 0.3.0 (295166c) wrote the fixtures with a 5 in their name. `data-5`, `backup-5.snapshot`
+//! and `archive-5` hold one state, with JSON, a feed and idempotent stream entries. `data-5-shards`
+//! and `backup-5-shards` hold two shards after a move.
+//!
 //! `fixtures/data-1` is in the format of release 0.1.0. It holds an identity, a snapshot, and a log
 //! that continues after it. Never rewrite it. When a disk format changes, add a new directory.
 //! `QUORATE_WRITE_FIXTURES=1` creates a missing one.
@@ -21,7 +25,7 @@ use std::{
     process::Command,
 };
 
-use harness::{Cluster, Connection, Plan, alone, poll, text};
+use harness::{Cluster, Connection, Node, Plan, free_ports, output, poll, quorate, text};
 use resp::Value;
 
 /// The year 2100, in milliseconds.
@@ -48,6 +52,16 @@ fn copy(from: &Path, to: &Path) {
             false => drop(fs::copy(&from, &to).expect("copied")),
         }
     }
+}
+
+/// Starts a node on a data directory.
+fn start_on(data: &Path, plan: &Plan) -> Cluster {
+    let mut cluster = Cluster::start(plan);
+    let node = cluster.node_mut(1);
+    node.kill();
+    node.set_data_dir(data);
+    cluster.start_all();
+    cluster
 }
 
 /// Writes the data that goes into the snapshot.
@@ -106,7 +120,6 @@ fn write_fixture() {
 
 #[test]
 fn a_data_directory_of_the_first_release_is_started_on() {
-    let _alone = alone();
     if !fixture().exists() && std::env::var_os("QUORATE_WRITE_FIXTURES").is_some() {
         write_fixture();
     }
@@ -120,12 +133,8 @@ fn a_data_directory_of_the_first_release_is_started_on() {
         .expect("the binary runs");
     assert!(verified.status.success(), "{verified:?}");
 
-    let mut cluster = Cluster::start(&plan());
+    let mut cluster = start_on(&data, &plan());
     let node = cluster.node_mut(1);
-    node.kill();
-    node.set_data_dir(&data);
-    node.start();
-    poll("the node serves reads", || node.is_ready().then_some(()));
     let mut connection = node.connect();
     for ((database, key), value) in expected() {
         connection.call(&["SELECT", database]);
@@ -150,12 +159,8 @@ fn a_data_directory_of_the_first_release_is_started_on() {
 /// Starts on data of an older level and compares with the results of its program: the replies in
 /// `replies`, and then the count for `maxmemory`. The data must also survive a higher feature level.
 fn check_level(level: &str, data: &Path, replies: &str, dataset_bytes: &str) {
-    let mut cluster = Cluster::start(&plan().set("feature-level-max", level));
+    let mut cluster = start_on(data, &plan().set("feature-level-max", level));
     let node = cluster.node_mut(1);
-    node.kill();
-    node.set_data_dir(data);
-    node.start();
-    poll("the node serves reads", || node.is_ready().then_some(()));
     let mut connection = node.connect();
     for line in replies.lines() {
         let (request, expected) = line.split_once(" => ").expect("a request and a reply");
@@ -173,12 +178,13 @@ fn check_level(level: &str, data: &Path, replies: &str, dataset_bytes: &str) {
     assert_eq!(count, Some(dataset_bytes));
 
     let announced = |node: &harness::Node| text(&node.connect().call(&["INFO", "server"]));
-    assert!(announced(node).contains("redis_version:7.2.4"));
+    let version = if level < "5" { "7.2.4" } else { "8.8.0" };
+    assert!(announced(node).contains(&format!("redis_version:{version}")));
 
     let digest = connection.call(&["DEBUG", "DIGEST"]);
     connection.call(&["CONFIG", "SET", "feature-level-max", "0"]);
     poll("the level rises", || {
-        (node.info()?.fields["feature_level"] != level).then_some(())
+        (node.info()?.fields["feature_level"] == kv::FEATURE_LEVEL.to_string()).then_some(())
     });
     connection.call(&["SAVE"]);
     node.kill();
@@ -190,7 +196,6 @@ fn check_level(level: &str, data: &Path, replies: &str, dataset_bytes: &str) {
 
 #[test]
 fn a_data_directory_of_level_2_gives_its_state() {
-    let _alone = alone();
     let directory = tempfile::tempdir().expect("a temporary directory");
     let data = directory.path().join("data");
     copy(&fixture().with_file_name("data-2"), &data);
@@ -199,7 +204,6 @@ fn a_data_directory_of_level_2_gives_its_state() {
 
 #[test]
 fn a_backup_of_level_2_gives_its_state() {
-    let _alone = alone();
     let backup = fixture().with_file_name("backup-2.snapshot");
     let scope = (0x57d8_9c49_4afb_f63e, 1);
     let loaded = snapshot::load::<replica::SnapshotLoader>(
@@ -229,7 +233,6 @@ fn a_backup_of_level_2_gives_its_state() {
 
 #[test]
 fn a_data_directory_of_level_4_replays_by_its_own_rules() {
-    let _alone = alone();
     let directory = tempfile::tempdir().expect("a temporary directory");
     let data = directory.path().join("data");
     copy(&fixture().with_file_name("data-4"), &data);
@@ -238,7 +241,6 @@ fn a_data_directory_of_level_4_replays_by_its_own_rules() {
 
 #[test]
 fn scripts_in_a_log_of_level_4_see_the_replies_of_their_release() {
-    let _alone = alone();
     let directory = tempfile::tempdir().expect("a temporary directory");
     let data = directory.path().join("data");
     copy(&fixture().with_file_name("data-4-replies"), &data);
@@ -248,4 +250,90 @@ fn scripts_in_a_log_of_level_4_see_the_replies_of_their_release() {
         include_str!("fixtures/data-4-replies.txt"),
         "6712",
     );
+}
+
+fn check_level_5(data: &Path) {
+    check_level("5", data, include_str!("fixtures/data-5.txt"), "5134");
+}
+
+#[test]
+fn a_data_directory_of_level_5_gives_its_state() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    copy(&fixture().with_file_name("data-5"), directory.path());
+    check_level_5(directory.path());
+}
+
+#[test]
+fn a_backup_and_an_archive_of_level_5_give_their_state() {
+    for (flags, name) in [(&[][..], "backup-5.snapshot"), (&["--from"], "archive-5")] {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let data = directory.path().join("data");
+        let mut restore = quorate();
+        restore
+            .arg("restore")
+            .args(flags)
+            .arg(fixture().with_file_name(name));
+        let restored = output(restore.arg("--data-dir").arg(&data));
+        assert_eq!(restored.code, 0, "{restored:?}");
+        check_level_5(&data);
+    }
+}
+
+/// The stored shards hold `key:0` to `key:49`.
+const SHARDED_KEY_COUNT: usize = 50;
+
+/// The shards get new ports here, so each one answers from its own state alone.
+#[test]
+fn shards_of_level_5_keep_their_slots_keys_and_users() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let nodes = ["1", "2"].map(|shard| {
+        let data = directory.path().join(shard);
+        copy(
+            &fixture().with_file_name("data-5-shards").join(shard),
+            &data,
+        );
+        let ports = free_ports(3);
+        let plan = plan()
+            .set("peer-bind", &format!("127.0.0.1:{}", ports[1]))
+            .set("direct-bind", &format!("127.0.0.1:{}", ports[2]));
+        let mut node = Node::new(1, ports[0], directory.path(), plan.settings);
+        node.set_data_dir(&data);
+        node.start();
+        poll("the shard has a leader", || node.info()?.leader);
+        node
+    });
+    assert_eq!(nodes.each_ref().map(Node::own_key_count), [26, 24]);
+    let mut readers = nodes.each_ref().map(|node| {
+        let mut connection = Connection::open(node.direct_port()).expect("a direct port");
+        connection.call(&["AUTH", "reader", "any"]);
+        connection
+    });
+    for number in 0..SHARDED_KEY_COUNT {
+        let get = ["GET", &format!("key:{number}")];
+        let mut replies = (readers.each_mut()).map(|it| text(&it.ask(&get).expect("a reply")));
+        replies.sort();
+        assert!(replies[0].starts_with("MOVED "), "{replies:?}");
+        assert_eq!(replies[1], format!("value-{number}"));
+    }
+}
+
+#[test]
+fn a_backup_of_shards_of_level_5_gives_their_keys() {
+    let cluster = Cluster::start(&Plan::of(1));
+    let mut import = quorate();
+    import
+        .arg("import")
+        .arg(fixture().with_file_name("backup-5-shards"));
+    let imported =
+        output(import.args(["--cluster", &format!("127.0.0.1:{}", cluster.node(1).port)]));
+    assert_eq!(imported.code, 0, "{imported:?}");
+    let mut connection = cluster.node(1).connect();
+    assert_eq!(
+        connection.call(&["DBSIZE"]),
+        Value::Integer(SHARDED_KEY_COUNT as i64)
+    );
+    for number in 0..SHARDED_KEY_COUNT {
+        let value = connection.call(&["GET", &format!("key:{number}")]);
+        assert_eq!(text(&value), format!("value-{number}"));
+    }
 }

@@ -15,7 +15,7 @@ use kv::FEATURE_LEVEL;
 use resp::Value;
 
 use harness::{
-    Cluster, Exit, Plan, Shards, SlotClient, alone, free_ports,
+    Cluster, Exit, Plan, Shards, SlotClient, free_ports,
     load::{Load, Seen, Task, check_appended},
     output, poll, quorate, text,
 };
@@ -194,7 +194,6 @@ fn restart_under_load(
 
 #[test]
 fn a_rolling_upgrade_fails_no_command_and_raises_the_level_at_its_end() {
-    let _alone = alone();
     let mut cluster = Cluster::start(&Plan::of(3).set("test-feature-level", "1"));
     await_level(&cluster, &[1, 2, 3], "1");
     let (mut increments, mut appended) = (0, Vec::new());
@@ -261,7 +260,6 @@ fn a_rolling_upgrade_fails_no_command_and_raises_the_level_at_its_end() {
 
 #[test]
 fn a_cluster_walks_to_this_release_back_and_forth_while_its_operator_holds_the_level() {
-    let _alone = alone();
     let mut walk = Walk::begin();
     for id in 1..=3 {
         walk.install(id, make_new);
@@ -303,7 +301,6 @@ fn a_cluster_walks_to_this_release_back_and_forth_while_its_operator_holds_the_l
 
 #[test]
 fn a_cluster_becomes_the_first_shard_without_a_stop() {
-    let _alone = alone();
     let mut shards = Shards::around(Cluster::start(&old_plan(Plan::of(3))), &Plan::of(1));
     let keys: Vec<String> = (0..40).map(|number| format!("key:{number}")).collect();
     for key in &keys {
@@ -354,6 +351,44 @@ fn a_cluster_becomes_the_first_shard_without_a_stop() {
         increments.to_string()
     );
     assert_ne!(shards.node((second, 1)).own_key_count(), 0);
+}
+
+#[test]
+fn a_cluster_of_shards_is_upgraded_while_its_relays_serve_and_its_slots_move() {
+    // Releases before level 5 have no shards, so this one stands in for them.
+    let has_shards = old_level().parse::<u32>().expect("a level") >= 5;
+    let plan = Plan {
+        program: old_program().filter(|_| has_shards),
+        ..Plan::of(3)
+    };
+    let mut shards = Shards::of(2, &plan);
+    let mut rounds = 0;
+    let mut count_through_every_node = |shards: &Shards| {
+        for node in shards.groups.iter().flat_map(|group| &group.nodes) {
+            rounds += 1;
+            let mut connection = node.connect();
+            for number in 0..20 {
+                let count = connection.call(&["INCR", &format!("key:{number}")]);
+                assert_eq!(count, Value::Integer(rounds));
+            }
+        }
+    };
+    for (group, id) in [(2, 1), (1, 1), (2, 2), (2, 3), (1, 2), (1, 3)] {
+        count_through_every_node(&shards);
+        restart(shards.group_mut(group), id, make_new);
+        if (group, id) == (2, 3) {
+            // An old shard joins a new one and a mixed one, and gets slots from both.
+            let third = shards.start_group();
+            shards.add(third);
+            shards.await_rest();
+            assert_ne!(shards.node((third, 1)).own_key_count(), 0);
+        }
+    }
+    count_through_every_node(&shards);
+    shards.remove(3);
+    shards.await_rest();
+    shards.groups.pop();
+    count_through_every_node(&shards);
 }
 
 /// A cluster whose nodes change their programs one by one, and the replies that its clients got.
