@@ -9,7 +9,7 @@ use std::{
 };
 
 use harness::{
-    Cluster, Node, Plan, alone, free_ports,
+    Cluster, Node, Plan, free_ports,
     load::{Load, Task},
     poll, text,
 };
@@ -154,7 +154,6 @@ fn address(node: &Node) -> String {
 
 #[test]
 fn a_backup_under_load_holds_what_was_acknowledged_and_is_restored() {
-    let _alone = alone();
     let cluster = Cluster::of_three();
     let expected = fill(cluster.node(1));
     let place = temporary();
@@ -229,7 +228,6 @@ fn number(node: &Node, key: &str) -> u64 {
 
 #[test]
 fn a_flipped_byte_is_named_and_nothing_is_restored_from_it() {
-    let _alone = alone();
     let cluster = Cluster::start(&Plan::of(1));
     fill(cluster.node(1));
     let place = temporary();
@@ -265,7 +263,6 @@ fn a_flipped_byte_is_named_and_nothing_is_restored_from_it() {
 
 #[test]
 fn what_cannot_be_restored_is_refused_in_one_line() {
-    let _alone = alone();
     let cluster = Cluster::start(&Plan::of(1));
     cluster.node(1).connect().call(&["SET", "k", "v"]);
     let place = temporary();
@@ -295,7 +292,6 @@ fn what_cannot_be_restored_is_refused_in_one_line() {
 
 #[test]
 fn the_old_cluster_and_the_new_refuse_each_other() {
-    let _alone = alone();
     let mut cluster = Cluster::of_three();
     let expected = fill(cluster.node(1));
     let place = temporary();

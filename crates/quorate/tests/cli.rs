@@ -194,10 +194,7 @@ fn the_password_is_given_first() {
 
 #[test]
 fn a_node_that_cannot_be_reached_is_one_line_and_exit_code_1() {
-    // A port that was free a moment ago, and that nothing listens on.
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let port = listener.local_addr().expect("bound").port();
-    drop(listener);
+    let port = harness::free_ports(1)[0];
     let run = output(quorate().args(["cli", "-p", &port.to_string(), "ping"]));
     assert_eq!(run.code, 1);
     let expected = format!(
@@ -385,9 +382,7 @@ fn node(id: u64, role: &'static str, leader: u64, ports: &'static Mutex<Vec<u16>
 fn status_shows_all_nodes_and_tells_by_its_exit_code_whether_they_can_work() {
     static PORTS: Mutex<Vec<u16>> = Mutex::new(Vec::new());
     let (first, second) = (node(1, "leader", 1, &PORTS), node(2, "follower", 1, &PORTS));
-    let closed = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let third = closed.local_addr().expect("bound").port();
-    drop(closed);
+    let third = harness::free_ports(1)[0];
     PORTS
         .lock()
         .expect("not poisoned")
@@ -455,9 +450,7 @@ fn status_of_a_minority_is_exit_code_1() {
 
 #[test]
 fn status_of_nobody_says_how_to_name_a_node() {
-    let closed = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let port = closed.local_addr().expect("bound").port();
-    drop(closed);
+    let port = harness::free_ports(1)[0];
     let run = output(quorate().args(["status", "--cluster", &format!("127.0.0.1:{port}")]));
     assert_eq!(run.code, 1, "{run:?}");
     assert!(

@@ -9,7 +9,7 @@ use fred::{
     },
     types::{Expiration, RespVersion, Value},
 };
-use harness::{Cluster, PATIENCE, alone};
+use harness::{Cluster, PATIENCE};
 
 fn run<T>(test: impl Future<Output = T>) -> T {
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -58,7 +58,6 @@ fn everywhere<F: Future<Output = Result<(), Error>>>(
 
 #[test]
 fn values_written_on_one_node_are_read_on_every_other() {
-    let _alone = alone();
     let cluster = Cluster::of_three();
     everywhere(&cluster, async |client, prefix| {
         let key = format!("{prefix}key");
@@ -83,7 +82,6 @@ fn values_written_on_one_node_are_read_on_every_other() {
 
 #[test]
 fn pipelines_answer_in_order() {
-    let _alone = alone();
     let cluster = Cluster::of_three();
     everywhere(&cluster, async |client, prefix| {
         let key = format!("{prefix}counter");
@@ -99,7 +97,6 @@ fn pipelines_answer_in_order() {
 
 #[test]
 fn commands_of_many_tasks_share_a_connection() {
-    let _alone = alone();
     let cluster = Cluster::of_three();
     everywhere(&cluster, async |client, prefix| {
         let key = format!("{prefix}counter");
@@ -124,7 +121,6 @@ fn commands_of_many_tasks_share_a_connection() {
 
 #[test]
 fn transactions_are_one_step() {
-    let _alone = alone();
     let cluster = Cluster::of_three();
     everywhere(&cluster, async |client, prefix| {
         let transaction = client.multi();
@@ -141,7 +137,6 @@ fn transactions_are_one_step() {
 #[test]
 fn messages_reach_subscribers_on_other_nodes() {
     const MESSAGES: usize = 100;
-    let _alone = alone();
     let cluster = Cluster::of_three();
     for version in [RespVersion::RESP2, RespVersion::RESP3] {
         for node in cluster.ids() {

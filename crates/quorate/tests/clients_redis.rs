@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::mpsc, thread, time::Duration};
 
-use harness::{Cluster, PATIENCE, alone};
+use harness::{Cluster, PATIENCE};
 use redis::{Client, Commands, Connection, ErrorKind, RedisResult, Value};
 
 /// Opens a connection as an application would, by URL.
@@ -31,7 +31,6 @@ fn everywhere(cluster: &Cluster, mut test: impl FnMut(&mut Connection, &str)) {
 
 #[test]
 fn values_written_on_one_node_are_read_on_every_other() {
-    let _alone = alone();
     let cluster = Cluster::of_three();
     let binary: Vec<u8> = (0..=255).cycle().take(100_000).collect();
     everywhere(&cluster, |connection, prefix| {
@@ -66,7 +65,6 @@ fn values_written_on_one_node_are_read_on_every_other() {
 
 #[test]
 fn expiry_is_seen_alike_on_every_node() {
-    let _alone = alone();
     let cluster = Cluster::of_three();
     everywhere(&cluster, |connection, prefix| {
         let (soon, later) = (format!("{prefix}soon"), format!("{prefix}later"));
@@ -93,7 +91,6 @@ fn expiry_is_seen_alike_on_every_node() {
 
 #[test]
 fn pipelines_answer_in_order_and_errors_stay_with_their_commands() {
-    let _alone = alone();
     let cluster = Cluster::of_three();
     everywhere(&cluster, |connection, prefix| {
         let key = format!("{prefix}counter");
@@ -124,7 +121,6 @@ fn pipelines_answer_in_order_and_errors_stay_with_their_commands() {
 
 #[test]
 fn transactions_are_one_step_for_everybody() {
-    let _alone = alone();
     let cluster = Cluster::of_three();
     everywhere(&cluster, |connection, prefix| {
         let (from, to) = (format!("{prefix}from"), format!("{prefix}to"));
@@ -155,7 +151,6 @@ fn transactions_are_one_step_for_everybody() {
 #[test]
 fn watch_on_three_nodes_at_once_loses_no_increment() {
     const INCREMENTS: i64 = 40;
-    let _alone = alone();
     let cluster = Cluster::of_three();
     thread::scope(|scope| {
         for (node, protocol) in [(1, "resp2"), (2, "resp3"), (3, "resp2"), (1, "resp3")] {
@@ -186,7 +181,6 @@ fn watch_on_three_nodes_at_once_loses_no_increment() {
 #[test]
 fn messages_published_on_any_node_reach_subscribers_of_every_node_once_and_in_order() {
     const MESSAGES: usize = 200;
-    let _alone = alone();
     let cluster = Cluster::of_three();
     for publisher in cluster.ids() {
         let channel = format!("news.{publisher}");
@@ -220,7 +214,6 @@ fn messages_published_on_any_node_reach_subscribers_of_every_node_once_and_in_or
 
 #[test]
 fn a_resp3_connection_gets_messages_between_replies() {
-    let _alone = alone();
     let cluster = Cluster::of_three();
     for node in cluster.ids() {
         let mut connection = connect(&cluster, node, "resp3");
@@ -256,7 +249,6 @@ fn a_resp3_connection_gets_messages_between_replies() {
 
 #[test]
 fn a_publisher_is_told_how_many_heard_it_on_any_node() {
-    let _alone = alone();
     let cluster = Cluster::of_three();
     let mut listening = connect(&cluster, 1, "resp2");
     let mut listening = listening.as_pubsub();
@@ -270,7 +262,6 @@ fn a_publisher_is_told_how_many_heard_it_on_any_node() {
 
 #[test]
 fn a_scan_finds_every_key_on_every_node() {
-    let _alone = alone();
     let cluster = Cluster::of_three();
     let names: BTreeSet<String> = (0..3000).map(|number| format!("key:{number}")).collect();
     let mut pipeline = redis::pipe();
@@ -292,7 +283,6 @@ fn a_scan_finds_every_key_on_every_node() {
 
 #[test]
 fn the_cluster_client_works_from_any_seed() {
-    let _alone = alone();
     let cluster = Cluster::of_three();
     for node in cluster.ids() {
         let seed = format!("redis://127.0.0.1:{}", cluster.node(node).port);

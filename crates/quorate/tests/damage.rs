@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use harness::{Cluster, Exit, Plan, alone, output, poll, quorate, text};
+use harness::{Cluster, Exit, Plan, output, poll, quorate, text};
 use resp::Value;
 
 /// Values that are written, and their size: several segments of the log.
@@ -70,7 +70,6 @@ fn refused(cluster: &mut Cluster, node: usize) -> String {
 
 #[test]
 fn one_flipped_bit_in_any_file_is_named_and_never_served() {
-    let _alone = alone();
     let mut cluster = Cluster::start(&small_files());
     let leader = cluster.leader();
     let victim = cluster.others(leader)[0];
@@ -179,7 +178,6 @@ fn flip_in_round(directory: &Path, round: usize) {
 
 #[test]
 fn damage_before_the_snapshot_heals_and_a_lone_node_is_sent_to_its_backup() {
-    let _alone = alone();
     let mut cluster = Cluster::start(&Plan {
         nodes: 1,
         ..small_files()
@@ -282,7 +280,6 @@ impl Drop for FrozenDisk {
 
 #[test]
 fn a_leader_whose_disk_does_not_answer_hands_over() {
-    let _alone = alone();
     let directory = tempfile::tempdir().expect("a temporary directory");
     // Declared first so that the disk thaws before the cluster is dropped. A process blocked on a
     // frozen disk cannot be killed.

@@ -7,26 +7,7 @@ use std::{
     time::Duration,
 };
 
-use harness::{Running, Signal, SlotClient, output, quorate, signal, wait_until};
-
-/// Finds a base port with free ports for three nodes. Concurrent tests search different ranges,
-/// chosen by process id and `test`.
-fn free_base(test: u16) -> u16 {
-    let start =
-        10_000 + u16::try_from(std::process::id() % 400).expect("below 400") * 40 + test * 8;
-    (0..200)
-        .map(|step| start + step * 40)
-        .filter(|base| *base < 32_000)
-        .find(|base| {
-            let ports = [0, 1000, 2000]
-                .into_iter()
-                .flat_map(|stride| (0..3).map(move |n| stride + n));
-            ports
-                .into_iter()
-                .all(|offset| TcpListener::bind(("127.0.0.1", base + offset)).is_ok())
-        })
-        .expect("free ports")
-}
+use harness::{Running, Signal, SlotClient, free_dev_ports, output, quorate, signal, wait_until};
 
 fn dev(base: u16, flags: &[&str]) -> Command {
     let mut command = quorate();
@@ -73,7 +54,7 @@ fn table(running: &Running) -> Vec<(u64, u32, String)> {
 #[test]
 fn a_port_in_use_is_one_line_and_exit_code_2_and_touches_nothing() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let base = free_base(0);
+    let base = free_dev_ports();
     let taken = TcpListener::bind(("127.0.0.1", base + 1)).expect("free a moment ago");
     let run = output(dev(base, &[]).current_dir(directory.path()));
     assert_eq!(run.code, 2, "{run:?}");
@@ -98,7 +79,7 @@ fn a_port_in_use_is_one_line_and_exit_code_2_and_touches_nothing() {
 #[test]
 fn flags_of_nodes_are_checked_before_anything_is_started() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let base = free_base(1);
+    let base = free_dev_ports();
     let cases: &[(&[&str], &str)] = &[
         (
             &["--", "--request-timeout", "soon"],
@@ -127,7 +108,10 @@ fn an_ephemeral_cluster_does_not_remove_what_it_did_not_make() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     std::fs::write(directory.path().join("precious"), "data").expect("written");
     let path = directory.path().to_str().expect("a UTF-8 path");
-    let run = output(&mut dev(free_base(2), &["--ephemeral", "--data-dir", path]));
+    let run = output(&mut dev(
+        free_dev_ports(),
+        &["--ephemeral", "--data-dir", path],
+    ));
     assert_eq!(run.code, 2, "{run:?}");
     assert!(
         run.stderr
@@ -141,7 +125,7 @@ fn an_ephemeral_cluster_does_not_remove_what_it_did_not_make() {
 fn three_nodes_start_serve_and_stop_at_ctrl_c() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let data = directory.path().join("data");
-    let base = free_base(3);
+    let base = free_dev_ports();
     let flags = [
         "--ephemeral",
         "--data-dir",
@@ -179,7 +163,7 @@ fn three_nodes_start_serve_and_stop_at_ctrl_c() {
 fn a_dead_leader_is_reported_followed_and_with_restart_started_again() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let data = directory.path().join("data");
-    let base = free_base(4);
+    let base = free_dev_ports();
     let flags = [
         "--restart",
         "--data-dir",
@@ -222,7 +206,7 @@ fn a_dead_leader_is_reported_followed_and_with_restart_started_again() {
 fn children_do_not_outlive_a_parent_that_is_killed() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let data = directory.path().join("data");
-    let base = free_base(5);
+    let base = free_dev_ports();
     let flags = [
         "--nodes",
         "1",
@@ -243,7 +227,7 @@ fn a_directory_of_other_nodes_or_ports_is_refused_in_one_line() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let data = directory.path().join("data");
     let path = data.to_str().expect("a UTF-8 path");
-    let base = free_base(6);
+    let base = free_dev_ports();
     let mut cluster = Running::start(&mut dev(base, &["--nodes", "1", "--data-dir", path]));
     cluster.wait_for("Ctrl-C stops all nodes");
     signal(cluster.child.id(), Signal::INT);
@@ -261,7 +245,7 @@ fn a_directory_of_other_nodes_or_ports_is_refused_in_one_line() {
 #[test]
 fn two_clusters_run_a_thousand_ports_apart_and_find_their_data_again() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let base = free_base(7);
+    let base = free_dev_ports();
     for expected in [":1\r\n", ":2\r\n"] {
         let clusters = [base, base + 1000].map(|port| {
             let mut command = dev(port, &["--nodes", "2", "--data-dir", &port.to_string()]);
@@ -280,7 +264,7 @@ fn two_clusters_run_a_thousand_ports_apart_and_find_their_data_again() {
 #[test]
 fn shards_are_enrolled_and_find_their_data_again() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let base = free_base(8);
+    let base = free_dev_ports();
     let with_shards = |count: &str| {
         let mut command = dev(base, &["--nodes", "1", "--shards", count]);
         command.current_dir(directory.path());

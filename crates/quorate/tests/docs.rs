@@ -6,7 +6,6 @@
 //! of a node, with `<!-- test: … -->`.
 
 use std::collections::BTreeMap;
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -248,7 +247,7 @@ fn follow(pages: &[String]) {
     let mut terminal = Terminal {
         dir: dir.path(),
         redis: Redis::start(&["--repl-diskless-sync-delay", "0"]),
-        base_port: free_ports(),
+        base_port: harness::free_dev_ports(),
         servers: Vec::new(),
         starting: Vec::new(),
     };
@@ -466,20 +465,6 @@ impl Terminal<'_> {
         };
         command.split_inclusive(is_separator).map(replace).collect()
     }
-}
-
-/// Returns the first of six free ports. The ports 1,000 and 2,000 above them are free too.
-///
-/// All lie below the ephemeral range, where closed connections hold their ports for a minute.
-fn free_ports() -> u16 {
-    const PORTS: std::ops::Range<u16> = 12_000..30_000;
-    let begin = PORTS.start + (std::process::id() % 17_000) as u16;
-    let is_free = |port| TcpListener::bind(("127.0.0.1", port)).is_ok();
-    (begin..PORTS.end)
-        .chain(PORTS.start..begin)
-        .step_by(6)
-        .find(|base| (0..6).all(|node| (0..3).all(|above| is_free(base + node + above * 1000))))
-        .expect("free ports")
 }
 
 fn is_installed(tool: &str) -> bool {

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use harness::{
-    Cluster, Plan, SmallDisk, alone, encode,
+    Cluster, Plan, SmallDisk, encode,
     load::{Load, Seen, Task, check_appended},
     poll, text,
 };
@@ -48,7 +48,6 @@ fn assert_no_errors(seen: &[Seen]) {
 
 #[test]
 fn twenty_kills_of_the_leader_are_pauses_for_clients_of_the_others() {
-    let _alone = alone();
     let mut cluster = Cluster::of_three();
     let mut increments = 0;
     let mut transactions = 0;
@@ -107,7 +106,6 @@ fn twenty_kills_of_the_leader_are_pauses_for_clients_of_the_others() {
 
 #[test]
 fn clients_of_the_killed_node_know_what_they_do_not_know() {
-    let _alone = alone();
     let mut cluster = Cluster::of_three();
     let leader = cluster.leader();
     let mut load = Load::new();
@@ -133,7 +131,6 @@ fn clients_of_the_killed_node_know_what_they_do_not_know() {
 #[test]
 fn all_three_killed_at_once_keep_everything_acknowledged() {
     const ROUNDS: usize = 3;
-    let _alone = alone();
     let mut cluster = Cluster::of_three();
     let mut created: Vec<String> = Vec::new();
     let (mut sure, mut unknown) = (0, 0);
@@ -248,7 +245,6 @@ fn assert_minority_is_honest(cluster: &Cluster, cut_off: usize, timeout: Duratio
 
 fn cut_off_and_heal(chooses_leader: bool) {
     let timeout = Duration::from_millis(1500);
-    let _alone = alone();
     let cluster = Cluster::start(&Plan::of(3).proxied().set("request-timeout", "1500ms"));
     let leader = cluster.leader();
     let cut_off = if chooses_leader {
@@ -333,7 +329,6 @@ fn a_leader_cut_off_is_replaced_and_never_serves_what_is_out_of_date() {
 
 #[test]
 fn a_leader_that_hears_nobody_is_replaced() {
-    let _alone = alone();
     let cluster = Cluster::start(&Plan::of(3).proxied());
     let leader = cluster.leader();
     let others = cluster.others(leader);
@@ -360,7 +355,6 @@ fn a_leader_that_hears_nobody_is_replaced() {
 #[test]
 fn a_frozen_leader_comes_back_without_stale_reads_or_lost_writes() {
     const FROZEN: Duration = Duration::from_secs(3);
-    let _alone = alone();
     let cluster = Cluster::of_three();
     let leader = cluster.leader();
     let others = cluster.others(leader);
@@ -424,7 +418,6 @@ fn a_frozen_leader_comes_back_without_stale_reads_or_lost_writes() {
 
 #[test]
 fn a_cluster_that_loses_two_nodes_serves_again_when_one_is_back() {
-    let _alone = alone();
     let mut cluster = Cluster::start(&Plan::of(3).set("request-timeout", "1s"));
     let leader = cluster.leader();
     let survivor = cluster.others(leader)[0];
@@ -449,7 +442,6 @@ fn a_cluster_that_loses_two_nodes_serves_again_when_one_is_back() {
 
 #[test]
 fn the_directory_of_another_node_or_cluster_is_refused_and_left_alone() {
-    let _alone = alone();
     let mut cluster = Cluster::of_three();
     cluster.node(1).connect().call(&["SET", "key", "value"]);
     cluster.node_mut(3).kill();
@@ -477,7 +469,6 @@ fn the_directory_of_another_node_or_cluster_is_refused_and_left_alone() {
 
 #[test]
 fn an_orderly_stop_of_the_leader_hands_over_and_loses_nothing() {
-    let _alone = alone();
     let mut cluster = Cluster::of_three();
     let leader = cluster.leader();
     let mut load = Load::new();
@@ -519,7 +510,6 @@ fn write_until_full(connection: &mut harness::Connection) -> usize {
 
 #[test]
 fn a_full_disk_refuses_writes_serves_reads_and_recovers() {
-    let _alone = alone();
     let directory = tempfile::tempdir().expect("a temporary directory");
     let Some(disk) = SmallDisk::mount(&directory.path().join("disk"), "16m") else {
         harness::skip("a small file system can be mounted by root only");

@@ -22,7 +22,7 @@ fn large() -> String {
 }
 
 fn filled_cluster() -> Cluster {
-    let cluster = Cluster::start(&Plan::of(1));
+    let cluster = Cluster::start(&Plan::of(1).for_large_writes());
     let mut client = cluster.node(1).connect();
     client.call(&["JSON.SET", "small", "$", SMALL]);
     client.call(&["JSON.SET", "large", "$", &large()]);
@@ -143,7 +143,7 @@ fn a_replica_that_may_lack_the_module_is_told_so_and_keeps_its_data() {
     let Some(redis) = Redis::start(&[]) else {
         return;
     };
-    let cluster = Cluster::start(&Plan::of(1));
+    let cluster = Cluster::start(&Plan::of(1).for_large_writes());
     let (node, mut replica) = (cluster.node(1), redis.connect());
     node.ask(&["SET", "plain", "1"]);
     replica.call(&["REPLICAOF", "127.0.0.1", &node.port.to_string()]);

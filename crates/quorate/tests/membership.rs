@@ -7,7 +7,7 @@ use std::{
 };
 
 use harness::{
-    Cluster, Exit, Plan, alone, free_ports,
+    Cluster, Exit, Plan, free_ports,
     load::{Load, Seen, Task, check_appended},
     poll, text,
 };
@@ -114,7 +114,6 @@ fn check_load(cluster: &Cluster, node: usize, load: Load) -> Vec<Seen> {
 
 #[test]
 fn a_cluster_grows_from_one_to_five_and_shrinks_to_three_and_no_command_fails() {
-    let _alone = alone();
     let mut cluster = single();
     let load = load_on(&cluster, 1);
     for (id, voters) in [(2, "1,2"), (3, "1,2,3"), (4, "1,2,3,4"), (5, "1,2,3,4,5")] {
@@ -153,7 +152,6 @@ fn a_cluster_grows_from_one_to_five_and_shrinks_to_three_and_no_command_fails() 
 
 #[test]
 fn a_node_that_died_with_its_disk_is_replaced_by_one_command() {
-    let _alone = alone();
     let mut cluster = Cluster::of_three();
     let leader = cluster.leader();
     let dead = cluster.others(leader)[0];
@@ -182,7 +180,6 @@ fn a_node_that_died_with_its_disk_is_replaced_by_one_command() {
 
 #[test]
 fn a_node_is_replaced_at_the_addresses_of_the_one_that_died_with_its_disk() {
-    let _alone = alone();
     let mut cluster = Cluster::of_three();
     let leader = cluster.leader();
     let dead = cluster.others(leader)[0];
@@ -225,7 +222,6 @@ fn a_node_is_replaced_at_the_addresses_of_the_one_that_died_with_its_disk() {
 
 #[test]
 fn a_leader_is_removed_and_clients_of_others_do_not_notice() {
-    let _alone = alone();
     let mut cluster = Cluster::of_three();
     let leader = cluster.leader();
     cluster.join(leader, &[]);
@@ -240,7 +236,6 @@ fn a_leader_is_removed_and_clients_of_others_do_not_notice() {
 
 #[test]
 fn a_node_that_was_away_when_it_was_removed_is_told_when_it_comes_back() {
-    let _alone = alone();
     let mut cluster = Cluster::of_three();
     let leader = cluster.leader();
     let away = cluster.others(leader)[0];
@@ -266,7 +261,6 @@ fn a_node_that_was_away_when_it_was_removed_is_told_when_it_comes_back() {
 
 #[test]
 fn what_would_harm_is_refused_in_one_line() {
-    let _alone = alone();
     let mut cluster = Cluster::of_three();
     let leader = cluster.leader();
     let follower = cluster.others(leader)[0];
@@ -318,7 +312,6 @@ fn what_would_harm_is_refused_in_one_line() {
 
 #[test]
 fn a_change_waits_for_an_election_but_not_for_a_lost_majority() {
-    let _alone = alone();
     let mut cluster = Cluster::of_three();
     let leader = cluster.leader();
     let others = cluster.others(leader);
@@ -336,7 +329,6 @@ fn a_change_waits_for_an_election_but_not_for_a_lost_majority() {
 
 #[test]
 fn a_join_that_is_interrupted_is_repeated_and_gets_the_same_id() {
-    let _alone = alone();
     // The node starts without a peer address and gets one before the cluster grows.
     let mut cluster = Cluster::start(&Plan::of(1));
     cluster.node(1).ask(&["SET", "key", "value"]);
@@ -392,7 +384,6 @@ fn bytes_below(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 
 #[test]
 fn what_one_node_has_of_a_lost_cluster_is_made_a_new_one() {
-    let _alone = alone();
     let plan = Plan::of(3)
         .set("snapshot-log-size-min", "256KiB")
         .set("snapshot-log-percent", "10")
@@ -458,7 +449,6 @@ fn what_one_node_has_of_a_lost_cluster_is_made_a_new_one() {
 
 #[test]
 fn a_node_joins_by_a_snapshot_when_the_log_was_cut_and_a_grown_node_keeps_its_port() {
-    let _alone = alone();
     let peer = format!("127.0.0.1:{}", free_ports(1)[0]);
     let plan = Plan::of(1)
         .set("peer-bind", &peer)

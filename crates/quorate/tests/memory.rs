@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::os::unix::fs::PermissionsExt as _;
 use std::thread;
 
-use harness::{Cluster, Node, Plan, alone, encode, output, poll, program, quorate, text};
+use harness::{Cluster, Node, Plan, encode, output, poll, program, quorate, text};
 use resp::Value;
 
 const LIMIT_KIB: usize = 400 << 10;
@@ -54,7 +54,6 @@ fn fill(gateway: &Node, numbers: Range<usize>) {
 
 #[test]
 fn the_cluster_refuses_the_data_that_its_smallest_node_cannot_hold() {
-    let _alone = alone();
     let mut cluster = Cluster::of_three();
     let small = cluster.others(cluster.leader())[0];
     restart_limited(&mut cluster, small);
@@ -90,8 +89,11 @@ fn the_cluster_refuses_the_data_that_its_smallest_node_cannot_hold() {
 
 #[test]
 fn a_small_node_loads_the_copies_and_zeros_that_it_held() {
-    let _alone = alone();
-    let mut cluster = Cluster::start(&Plan::of(1).set("snapshot-bytes-per-second", "4GiB"));
+    let mut cluster = Cluster::start(
+        &Plan::of(1)
+            .for_large_writes()
+            .set("snapshot-bytes-per-second", "4GiB"),
+    );
     restart_limited(&mut cluster, 1);
     let node = cluster.node(1);
     let write = |request: &[&str]| {

@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::process::Command;
 
-use harness::{Cluster, Plan, alone, free_ports, poll, text};
+use harness::{Cluster, Plan, free_ports, poll, text};
 
 /// Copies a directory recursively.
 fn copy_all(from: &Path, to: &Path) {
@@ -67,7 +67,6 @@ fn grown() -> (Cluster, std::path::PathBuf) {
 
 #[test]
 fn the_first_node_of_a_grown_cluster_founds_no_second_one() {
-    let _alone = alone();
     let (mut cluster, copy) = grown();
     // Its directory is empty, as if the disk was not mounted.
     cluster.node_mut(1).kill();
@@ -95,7 +94,6 @@ fn the_first_node_of_a_grown_cluster_founds_no_second_one() {
 
 #[test]
 fn founders_without_data_wait_for_the_one_that_has_it() {
-    let _alone = alone();
     let mut cluster = Cluster::of_three();
     cluster.node(1).ask(&["SET", "key", "value"]);
     for id in 1..=3 {
@@ -132,7 +130,6 @@ fn founders_without_data_wait_for_the_one_that_has_it() {
 
 #[test]
 fn a_lost_volume_comes_back_by_one_act_and_the_same_command() {
-    let _alone = alone();
     let mut cluster = Cluster::of_three();
     cluster.node(1).ask(&["SET", "key", "value"]);
     let seed = format!("127.0.0.1:{}", cluster.node(1).port);
@@ -155,7 +152,6 @@ fn a_lost_volume_comes_back_by_one_act_and_the_same_command() {
 
 #[test]
 fn members_that_moved_all_at_once_find_each_other_with_their_data() {
-    let _alone = alone();
     let mut cluster = Cluster::of_three();
     cluster.node(1).ask(&["SET", "key", "value"]);
     for id in 1..=3 {
@@ -186,7 +182,6 @@ fn members_that_moved_all_at_once_find_each_other_with_their_data() {
 
 #[test]
 fn status_names_two_clusters_and_fails() {
-    let _alone = alone();
     let (one, other) = (Cluster::start(&Plan::of(1)), Cluster::start(&Plan::of(1)));
     let both = format!(
         "127.0.0.1:{},127.0.0.1:{}",
@@ -206,7 +201,6 @@ fn status_names_two_clusters_and_fails() {
 /// A snapshot of a running machine has the right number of starts. Only its log shows that it is old.
 #[test]
 fn a_copy_from_the_middle_of_the_last_run_is_found_out() {
-    let _alone = alone();
     let mut cluster = Cluster::start(&Plan::of(3).set("election-timeout", "2s"));
     let leader = cluster.leader();
     let id = cluster.others(leader)[0];
@@ -227,7 +221,6 @@ fn a_copy_from_the_middle_of_the_last_run_is_found_out() {
 
 #[test]
 fn an_added_node_that_lists_all_members_enters_their_cluster() {
-    let _alone = alone();
     let ports = free_ports(3);
     let [first, second] = [0, 1].map(|at| format!("127.0.0.1:{}", ports[at]));
     let cluster = Cluster::start(&Plan::of(1).set("peer-bind", &first));

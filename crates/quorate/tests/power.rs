@@ -4,7 +4,7 @@
 //! writes in their own memory, so killing them all simulates a power loss.
 
 use harness::{
-    Cluster, Plan, alone,
+    Cluster, Plan,
     load::{Load, Task},
     poll, text,
 };
@@ -95,7 +95,6 @@ fn cut_power(disk: &str) -> Result<usize, String> {
 
 #[test]
 fn a_loss_of_power_in_all_nodes_loses_no_acknowledged_write() {
-    let _alone = alone();
     let kept = cut_power("lossy").expect("nothing is lost");
     assert!(kept as u64 >= REPLIES, "{kept} writes were acknowledged");
     println!("{kept} acknowledged writes survived");
@@ -103,7 +102,6 @@ fn a_loss_of_power_in_all_nodes_loses_no_acknowledged_write() {
 
 #[test]
 fn without_the_sync_the_same_loss_of_power_is_noticed() {
-    let _alone = alone();
     let lost = cut_power("lossy-nosync").expect_err("a server that does not sync loses writes");
     println!("{lost}");
 }

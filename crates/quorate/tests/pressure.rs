@@ -3,7 +3,7 @@
 use std::hash::{BuildHasher, RandomState};
 use std::net::TcpStream;
 
-use harness::{Cluster, Connection, Node, Plan, SmallDisk, alone, output, poll, quorate, text};
+use harness::{Cluster, Connection, Node, Plan, SmallDisk, output, poll, quorate, text};
 use resp::Value;
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 
@@ -135,7 +135,6 @@ fn full_disks_are_survived_and_left_by_flushall(mut small: OnSmallDisks) {
 
 #[test]
 fn three_full_disks_allow_a_restart_reads_and_deletions() {
-    let _alone = alone();
     if let Some(small) = on_small_disks(3, tmpfs) {
         full_disks_are_survived_and_left_by_flushall(small);
     }
@@ -143,7 +142,6 @@ fn three_full_disks_allow_a_restart_reads_and_deletions() {
 
 #[test]
 fn a_full_btrfs_allows_a_restart_reads_and_deletions() {
-    let _alone = alone();
     if let Some(small) = on_small_disks(1, SmallDisk::mount_btrfs) {
         full_disks_are_survived_and_left_by_flushall(small);
     }
@@ -163,7 +161,6 @@ fn take_all_space(small: &mut OnSmallDisks) {
 
 #[test]
 fn restarts_need_neither_free_space_nor_the_reserve() {
-    let _alone = alone();
     let Some(mut small) = on_small_disks(2, tmpfs) else {
         return;
     };
@@ -177,7 +174,6 @@ fn restarts_need_neither_free_space_nor_the_reserve() {
 
 #[test]
 fn a_start_on_a_full_btrfs_without_a_reserve_does_not_end() {
-    let _alone = alone();
     let Some(mut small) = on_small_disks(1, SmallDisk::mount_btrfs) else {
         return;
     };
@@ -196,7 +192,6 @@ fn a_start_on_a_full_btrfs_without_a_reserve_does_not_end() {
 
 #[test]
 fn a_leader_with_a_full_disk_hands_over_and_later_says_that_it_is_behind() {
-    let _alone = alone();
     let Some(small) = on_small_disks(3, tmpfs) else {
         return;
     };
@@ -247,7 +242,6 @@ fn limit_descriptors(node: &Node, count: u64) {
 
 #[test]
 fn idle_connections_leave_the_log_its_descriptors() {
-    let _alone = alone();
     let ports = harness::free_ports(2);
     let plan = small_segments(1)
         .set("peer-bind", &format!("127.0.0.1:{}", ports[0]))
@@ -277,7 +271,6 @@ fn idle_connections_leave_the_log_its_descriptors() {
 
 #[test]
 fn a_log_without_descriptors_waits_for_them() {
-    let _alone = alone();
     let cluster = Cluster::start(&small_segments(1).set("request-timeout", "30s"));
     let node = cluster.node(1);
     let mut connection = node.connect();
@@ -297,7 +290,6 @@ fn a_log_without_descriptors_waits_for_them() {
 #[test]
 fn a_value_above_the_usual_limit_reaches_all_nodes() {
     const BYTES: usize = 65 << 20;
-    let _alone = alone();
     let plan = Plan::of(2)
         .set("max-entry-size", "66MiB")
         .set("election-timeout", "3s")
@@ -319,7 +311,6 @@ fn a_value_above_the_usual_limit_reaches_all_nodes() {
 
 #[test]
 fn a_request_is_refused_by_its_announced_length() {
-    let _alone = alone();
     let cluster = Cluster::start(&Plan::of(1));
     let mut connection = cluster.node(1).connect();
     let head = b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$400000000\r\n";
@@ -339,7 +330,6 @@ fn process_status(node: &Node, name: &str) -> u64 {
 
 #[test]
 fn an_idle_node_returns_the_memory_of_a_large_reply() {
-    let _alone = alone();
     let cluster = Cluster::start(&Plan::of(1));
     let node = cluster.node(1);
     node.ask(&["SETRANGE", "k", "64000000", "x"]);
@@ -351,7 +341,6 @@ fn an_idle_node_returns_the_memory_of_a_large_reply() {
 
 #[test]
 fn a_memory_limit_refuses_writes_on_every_node_and_allows_deletions() {
-    let _alone = alone();
     let cluster = Cluster::start(&Plan::of(2));
     let mut connection = cluster.node(1).connect();
     assert!(grow(&mut connection, "k"));

@@ -9,7 +9,7 @@ use std::{
 
 use archive::{Catalog, Kind, Name, Object, Position, Span};
 use bucket::{Address, Bucket, Retries};
-use harness::{Cluster, Node, Output, Plan, alone, free_ports, output, poll, quorate, text};
+use harness::{Cluster, Node, Output, Plan, free_ports, output, poll, quorate, text};
 use raft::EntryId;
 use resp::Value;
 use server::inspect::time_text;
@@ -159,7 +159,6 @@ fn assert_refused(output: &Output, code: i32, texts: &[&str]) {
 
 #[test]
 fn nodes_that_reach_one_entry_in_different_ways_form_one_cluster() {
-    let _alone = alone();
     let old = Archived::start();
     old.write("SET a 1; RPUSH list x y; SELECT 3; HSET hash f v; SET late v EX 100000");
     let newer = old.add_snapshot();
@@ -212,7 +211,6 @@ fn nodes_that_reach_one_entry_in_different_ways_form_one_cluster() {
 
 #[test]
 fn each_point_has_its_own_cluster_id_and_a_point_outside_is_refused() {
-    let _alone = alone();
     let old = Archived::start();
     // The leader follows a change of users with an empty entry, so that change must not come last.
     let first = old.write("ACL SETUSER anna on nopass; SET k first");
@@ -265,7 +263,6 @@ fn each_point_has_its_own_cluster_id_and_a_point_outside_is_refused() {
 
 #[test]
 fn a_damaged_or_missing_segment_is_named_with_the_last_point_before_it() {
-    let _alone = alone();
     let old = Archived::start();
     let kept = old.write("SET k kept");
     let lost = old.write("SET k lost");
@@ -299,7 +296,6 @@ fn a_damaged_or_missing_segment_is_named_with_the_last_point_before_it() {
 
 #[test]
 fn among_two_clusters_in_a_bucket_the_user_chooses() {
-    let _alone = alone();
     let Some(s3) = harness::S3::start() else {
         return;
     };
@@ -360,7 +356,6 @@ fn among_two_clusters_in_a_bucket_the_user_chooses() {
 
 #[test]
 fn an_address_without_an_archive_gives_its_newest_backup() {
-    let _alone = alone();
     let old = Archived::start();
     let backups = old.path("backups");
     fs::create_dir(&backups).expect("a directory");
@@ -391,7 +386,6 @@ fn an_address_without_an_archive_gives_its_newest_backup() {
 
 #[test]
 fn a_backup_that_is_newer_than_the_archive_is_mentioned() {
-    let _alone = alone();
     let mut old = Archived::start();
     let archived = old.write("SET k archived");
     let node = old.cluster.node_mut(1);

@@ -18,8 +18,7 @@ use std::{
 use harness::{Output, Running, output, quorate, wait_until};
 
 fn free_port() -> u16 {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    listener.local_addr().expect("bound").port()
+    harness::free_ports(1)[0]
 }
 
 fn serve(directory: &Path, port: u16, flags: &[&str]) -> Command {

@@ -39,7 +39,7 @@ fn findings(report: &Value) -> Vec<String> {
 
 #[test]
 fn the_check_lists_what_shards_would_refuse_on_any_node() {
-    let cluster = Cluster::of_three();
+    let cluster = Cluster::start(&Plan::of(3).for_large_writes());
     let [mut web, mut jobs, mut good] = [1, 2, 3].map(|id| cluster.node(id).connect());
     send(&mut web, "CLIENT SETNAME web");
     let mut check = start(&cluster, &["--json"]);

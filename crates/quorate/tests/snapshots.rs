@@ -12,7 +12,7 @@ use std::{
 };
 
 use harness::{
-    Cluster, Plan, SmallDisk, alone, encode,
+    Cluster, Plan, SmallDisk, encode,
     load::{Load, Seen, Task, check_appended},
     poll, text,
 };
@@ -60,7 +60,6 @@ enum Moment {
 
 #[test]
 fn kills_in_the_midst_of_snapshots_lose_nothing() {
-    let _alone = alone();
     let (rounds, seed) = (
         setting("QUORATE_SNAPSHOT_KILLS").unwrap_or(ROUNDS),
         setting("QUORATE_SNAPSHOT_SEED").unwrap_or_else(|| u64::from(std::process::id())),
@@ -196,7 +195,6 @@ fn check(cluster: &Cluster, increments: u64, appended: &[Seen]) {
 
 #[test]
 fn a_transfer_that_is_cut_off_goes_on_where_it_was() {
-    let _alone = alone();
     let mut cluster = Cluster::start(&small(Plan::of(3)).proxied());
     fill(&cluster, 1, 0);
     let leader = cluster.leader();
@@ -230,7 +228,6 @@ fn a_transfer_that_is_cut_off_goes_on_where_it_was() {
 
 #[test]
 fn a_load_of_many_times_the_disk_is_taken_and_a_full_disk_is_left_again() {
-    let _alone = alone();
     let directory = tempfile::tempdir().expect("a temporary directory");
     let Some(disk) = SmallDisk::mount(&directory.path().join("disk"), "32m") else {
         harness::skip("a small file system can be mounted by root only");

@@ -3,7 +3,6 @@
 use std::{
     fs,
     io::Write as _,
-    net::TcpListener,
     path::{Path, PathBuf},
 };
 
@@ -44,9 +43,7 @@ impl Pki {
 fn the_tools_speak_tls_and_trust_only_the_authority_they_are_given() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let pki = Pki::new(directory.path(), "node");
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let address = listener.local_addr().expect("bound").to_string();
-    drop(listener);
+    let address = format!("127.0.0.1:{}", harness::free_ports(1)[0]);
     let mut serve = quorate();
     serve
         .current_dir(directory.path())
@@ -129,9 +126,7 @@ fn the_tools_speak_tls_and_trust_only_the_authority_they_are_given() {
 fn a_node_that_wants_a_password_or_no_tls_is_said_to() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let pki = Pki::new(directory.path(), "node");
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let address = listener.local_addr().expect("bound").to_string();
-    drop(listener);
+    let address = format!("127.0.0.1:{}", harness::free_ports(1)[0]);
     let mut serve = quorate();
     serve.current_dir(directory.path()).args([
         "serve",
@@ -198,9 +193,7 @@ fn ping(address: &str, ca: &Path) -> String {
 fn a_certificate_that_is_its_own_authority_works_and_is_renewed_while_clients_stay() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let (cert, key) = self_signed(directory.path());
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let address = listener.local_addr().expect("bound").to_string();
-    drop(listener);
+    let address = format!("127.0.0.1:{}", harness::free_ports(1)[0]);
     let mut serve = quorate();
     serve
         .current_dir(directory.path())

@@ -43,6 +43,12 @@ impl Plan {
         self
     }
 
+    /// Gives the nodes the product's limit on the size of a write, instead of a small log.
+    pub fn for_large_writes(self) -> Plan {
+        self.set("max-entry-size", "16MiB")
+            .set("wal-segment-size", "18MiB")
+    }
+
     pub fn set(mut self, key: &'static str, value: &str) -> Plan {
         self.settings.retain(|(other, _)| *other != key);
         self.settings.push((key, value.to_owned()));

@@ -32,7 +32,7 @@ pub use self::{
     disk::SmallDisk,
     fake_server::{FakeServer, Reply},
     node::{Exit, Info, Node},
-    ports::free_ports,
+    ports::{free_dev_ports, free_ports},
     process::{
         Output, Running, built, in_own_process, output, output_with_input, program, quorate, signal,
     },
@@ -42,6 +42,6 @@ pub use self::{
     shards::Shards,
     skip::skip,
     slot_client::SlotClient,
-    wait::{PATIENCE, alone, poll, wait_until},
+    wait::{PATIENCE, poll, wait_until},
 };
 pub use rustix::process::Signal;

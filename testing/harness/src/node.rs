@@ -23,6 +23,9 @@ const INFO_PATIENCE: Duration = Duration::from_millis(500);
 /// The timeout for one readiness check.
 const READ_PATIENCE: Duration = Duration::from_secs(2);
 
+/// Applies unless a test sets one of these. With the defaults, each new node writes 128 MiB of zeros.
+const SMALL_LOG: [(&str, &str); 2] = [("max-entry-size", "2MiB"), ("wal-segment-size", "4MiB")];
+
 /// A node, running or not.
 pub struct Node {
     pub id: usize,
@@ -89,6 +92,10 @@ impl Node {
         command.args(["--bind", &format!("127.0.0.1:{}", self.port)]);
         for (key, value) in &self.settings {
             command.arg(format!("--{key}")).arg(value);
+        }
+        let is_set = |key| self.settings.iter().any(|(other, _)| *other == key);
+        if !SMALL_LOG.iter().any(|(key, _)| is_set(*key)) {
+            command.args(SMALL_LOG.map(|(key, value)| format!("--{key}={value}")));
         }
         let command = command
             .envs(self.variables.iter().cloned())

@@ -73,6 +73,8 @@ pub(crate) fn without_settings(program: &Path) -> Command {
             command.env_remove(name);
         }
     }
+    // The kernel zeroes a whole huge page at its first use, which is most of a short run.
+    command.env("MIMALLOC_ALLOW_THP", "0");
     command.stdin(Stdio::null());
     command
 }

@@ -1,7 +1,6 @@
 //! Waits for conditions, with a timeout.
 
 use std::{
-    sync::{Mutex, MutexGuard, PoisonError},
     thread,
     time::{Duration, Instant},
 };
@@ -10,12 +9,7 @@ use std::{
 pub const PATIENCE: Duration = Duration::from_secs(30);
 
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(5);
-
-/// Runs the tests that call it one at a time, because they are sensitive to CPU contention.
-pub fn alone() -> MutexGuard<'static, ()> {
-    static ALONE: Mutex<()> = Mutex::new(());
-    ALONE.lock().unwrap_or_else(PoisonError::into_inner)
-}
+const POLL_INTERVAL_MAX: Duration = Duration::from_millis(50);
 
 /// Calls `check` until it returns true. Panics on timeout.
 #[track_caller]
@@ -40,6 +34,7 @@ pub(crate) fn try_poll<T>(mut check: impl FnMut() -> Option<T>) -> Option<T> {
         if value.is_some() || started.elapsed() > PATIENCE {
             return value;
         }
-        thread::sleep(POLL_INTERVAL);
+        // Frequent checks of a slow condition would take the processor from other tests.
+        thread::sleep((started.elapsed() / 8).clamp(POLL_INTERVAL, POLL_INTERVAL_MAX));
     }
 }

@@ -3,14 +3,13 @@
 use std::collections::BTreeSet;
 use std::fs;
 
-use harness::{Cluster, Node, alone, poll};
+use harness::{Cluster, Node, poll};
 
 use super::writers::{Contents, Writers, journal};
 use super::{Store, json, status};
 
 #[test]
 fn a_flushall_is_undone_and_a_lost_cluster_returns_from_the_bucket() {
-    let _alone = alone();
     let Some(store) = Store::start() else { return };
     let mut cluster = Cluster::start(&store.default_plan(3));
     store.await_archived(&cluster);

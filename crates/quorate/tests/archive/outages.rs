@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use harness::{Cluster, alone, output, quorate, wait_until};
+use harness::{Cluster, output, quorate, wait_until};
 use serde_json::json;
 
 use super::writers::{Contents, Writers};
@@ -16,7 +16,6 @@ fn await_state(cluster: &Cluster, state: &str) {
 
 #[test]
 fn writes_go_on_while_the_store_is_slow_absent_full_and_restarted() {
-    let _alone = alone();
     let Some(mut store) = Store::start() else {
         return;
     };
@@ -78,7 +77,6 @@ fn writes_go_on_while_the_store_is_slow_absent_full_and_restarted() {
 
 #[test]
 fn past_the_bound_the_log_is_dropped_and_the_gap_is_reported_and_refused() {
-    let _alone = alone();
     let Some(mut store) = Store::start() else {
         return;
     };

@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use harness::{Cluster, alone, poll, text, wait_until};
+use harness::{Cluster, poll, text, wait_until};
 
 use super::writers::{Contents, Writers};
 use super::{Store, files, leader_info};
@@ -12,7 +12,6 @@ const KEEP_MS: u64 = 1000;
 
 #[test]
 fn two_clusters_share_a_prefix_and_each_deletes_only_its_own_old_objects() {
-    let _alone = alone();
     let Some(store) = Store::start() else { return };
     // Both have the same settings, and so the same cluster id.
     let plan = store.plan(1).set("archive-keep", &format!("{KEEP_MS}ms"));
@@ -62,7 +61,6 @@ fn two_clusters_share_a_prefix_and_each_deletes_only_its_own_old_objects() {
 
 #[test]
 fn an_idle_cluster_uploads_nothing_and_keeps_its_last_state() {
-    let _alone = alone();
     let Some(store) = Store::start() else { return };
     let cluster = Cluster::start(&store.plan(1).set("archive-keep", &format!("{KEEP_MS}ms")));
     cluster.node(1).ask(&["SET", "key", "value"]);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use harness::{alone, text};
+use harness::text;
 use resp::Value;
 
 use super::generator::command;
@@ -53,7 +53,6 @@ fn words(lines: &[&'static str]) -> impl Iterator<Item = &'static str> {
 
 #[test]
 fn only_the_listed_commands_are_absent_or_added() {
-    let _alone = alone();
     let (Some(redis), Some(valkey)) = (Servers::start(), Servers::with_valkey()) else {
         return;
     };
@@ -82,7 +81,6 @@ fn only_the_listed_commands_are_absent_or_added() {
 
 #[test]
 fn only_the_listed_options_are_absent() {
-    let _alone = alone();
     let (Some(redis), Some(valkey)) = (Servers::start(), Servers::with_valkey()) else {
         return;
     };

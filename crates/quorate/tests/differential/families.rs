@@ -1,7 +1,5 @@
 //! Compares one family of commands at a time. A difference in one family then hides none in another.
 
-use harness::alone;
-
 use super::generator::{Command, Generator, command};
 use super::pair::Servers;
 use super::{PIPELINE_MAX, Report, Tracked, count, seed};
@@ -10,7 +8,6 @@ use super::{PIPELINE_MAX, Report, Tracked, count, seed};
 fn compare(start: fn() -> Option<Servers>, generate: fn(&mut Generator) -> Command) {
     /// The servers start empty this often, so that commands also meet small and absent values.
     const COMMANDS_PER_ROUND: usize = 1000;
-    let _alone = alone();
     let Some(servers) = start() else {
         return;
     };

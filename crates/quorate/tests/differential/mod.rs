@@ -25,7 +25,6 @@ use std::time::Duration;
 use compare::{Mode, are_equal, mode, show, show_command, sorted};
 use differences::Differences;
 use generator::{Command, Generator, Random, command};
-use harness::alone;
 use kv::CommandSpec;
 use pair::{PairConnection, Servers};
 use resp::Value;
@@ -202,7 +201,6 @@ impl Tracked {
 
 #[test]
 fn generated_commands_get_equal_replies() {
-    let _alone = alone();
     let Some(servers) = Servers::start() else {
         return;
     };
@@ -360,7 +358,6 @@ fn compare_rows(mut compare: impl FnMut(&Servers, &CommandSpec, &mut Report)) {
 #[test]
 fn every_command_of_the_table_answers_alike_to_any_number_of_arguments() {
     const ARGUMENTS: [&[u8]; 4] = [b"key", b"abc", b"1000000", b"-1"];
-    let _alone = alone();
     let mut random = Random::new(seed());
     compare_rows(|servers, spec, report| {
         let full_name = spec.full_name();
@@ -393,7 +390,6 @@ fn every_command_of_the_table_answers_alike_to_any_number_of_arguments() {
 
 #[test]
 fn the_table_describes_commands_as_redis_does() {
-    let _alone = alone();
     compare_rows(|servers, spec, report| {
         let request = [command!["COMMAND", "INFO", spec.full_name().as_bytes()]];
         for name in ["RESP2", "RESP3"] {
@@ -405,7 +401,6 @@ fn the_table_describes_commands_as_redis_does() {
 #[test]
 fn subscribers_get_equal_messages() {
     const STEPS: usize = 1500;
-    let _alone = alone();
     let Some(servers) = Servers::start() else {
         return;
     };
@@ -590,7 +585,6 @@ const RAW: &[&[u8]] = &[
 fn raw_bytes_get_equal_answers_and_ends() {
     const COMMANDS_PER_MUTATION: usize = 100;
     const LONG: usize = 70_000;
-    let _alone = alone();
     let Some(servers) = Servers::start() else {
         return;
     };
@@ -696,7 +690,6 @@ fn counts_too_many(input: &[u8], quorate: &[u8]) -> bool {
 
 #[test]
 fn keys_expire_on_both() {
-    let _alone = alone();
     let Some(servers) = Servers::start() else {
         return;
     };
@@ -741,7 +734,6 @@ fn keys_expire_on_both() {
 
 #[test]
 fn parameters_have_the_second_names_of_redis() {
-    let _alone = alone();
     let Some(servers) = Servers::start() else {
         return;
     };
@@ -766,7 +758,6 @@ fn parameters_have_the_second_names_of_redis() {
 
 #[test]
 fn every_listed_difference_is_still_one() {
-    let _alone = alone();
     let Some(servers) = Servers::start() else {
         return;
     };

@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::Instant;
 
-use harness::{Cluster, Connection, PATIENCE, Redis, alone, encode, text, wait_until};
+use harness::{Cluster, Connection, PATIENCE, Redis, encode, text, wait_until};
 use resp::Value;
 
 use self::generator::{Generator, words};
@@ -33,7 +33,6 @@ const PIPELINE_LENGTH: usize = 10;
 
 #[test]
 fn replicas_of_redis_have_the_data_of_a_cluster_whose_leaders_die() {
-    let _alone = alone();
     let start = |_| Redis::start(&["--logfile", "log"]);
     let replicas: Option<Vec<Redis>> = (0..3).map(start).collect();
     let Some(replicas) = replicas else { return };

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use harness::{Cluster, Connection, Redis, alone, poll, text};
+use harness::{Cluster, Connection, Redis, poll, text};
 use resp::Value;
 
 /// Fields of INFO whose meaning differs, or that only one of the two has, and why.
@@ -51,7 +51,6 @@ fn compare(redis: &mut Connection, quorate: &mut Connection, commands: &[&str]) 
 
 #[test]
 fn wait_counts_replicas_as_redis_does() {
-    let _alone = alone();
     let Some(mut redis) = Replicated::start() else {
         return;
     };
@@ -101,7 +100,6 @@ fn wait_counts_replicas_as_redis_does() {
 /// WAITAOF came with Redis 7.2: compared with its documentation.
 #[test]
 fn waitaof_counts_this_disk_and_the_others() {
-    let _alone = alone();
     let cluster = Cluster::of_three();
     for node in cluster.ids() {
         let mut client = cluster.node(node).connect();
@@ -143,7 +141,6 @@ fn kind(name: &str, value: &str) -> String {
 
 #[test]
 fn info_replication_and_role_read_as_those_of_redis() {
-    let _alone = alone();
     let Some(redis) = Replicated::start() else {
         return;
     };

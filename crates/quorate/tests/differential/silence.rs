@@ -3,7 +3,6 @@
 use super::generator::Random;
 use super::pair::Servers;
 use super::{Report, seed, without_version};
-use harness::alone;
 
 /// Commands that may follow CLIENT REPLY OFF and SKIP.
 const BEHIND: &[&str] = &[
@@ -50,7 +49,6 @@ const INSIDE: &[&str] = &[
 
 #[test]
 fn client_reply_silences_what_it_does_in_redis_and_no_confirmation() {
-    let _alone = alone();
     let Some(servers) = Servers::start() else {
         return;
     };

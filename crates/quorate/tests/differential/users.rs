@@ -6,7 +6,6 @@ use super::compare::{show, show_command};
 use super::generator::{Command, Random};
 use super::pair::Servers;
 use super::seed;
-use harness::alone;
 
 const RULES: &str = "on,off,nopass,resetpass,>a,>b,#0,reset,clearselectors,skip-sanitize-payload,~a*,~b,%R~b,%W~?,%rw~c,\
     allkeys,resetkeys,resetkeys,&a*,&b,allchannels,resetchannels,+@all,+@all,-@all,+@read,+@write,-@write,-@fast,\
@@ -39,7 +38,6 @@ fn without_differences(value: &mut Value) {
 
 #[test]
 fn users_have_the_rights_that_they_have_in_redis() {
-    let _alone = alone();
     let Some(servers) = Servers::start() else {
         return;
     };
@@ -75,7 +73,6 @@ fn users_have_the_rights_that_they_have_in_redis() {
 
 #[test]
 fn refusals_have_the_words_of_redis() {
-    let _alone = alone();
     let Some(servers) = Servers::start() else {
         return;
     };

@@ -409,7 +409,7 @@ fn a_running_redis() {
     source.call(&["SETRANGE", "large", "3000000", "end"]);
     let expected = contents_of(&mut source, 16);
 
-    let cluster = Cluster::start(&Plan::of(1));
+    let cluster = Cluster::start(&Plan::of(1).for_large_writes());
     let url = |login: &str, rest: &str| format!("redis://{login}127.0.0.1:{}{rest}", redis.port);
     let output = import(&["--from", &url("", "")], &cluster);
     assert_eq!(output.code, 2, "{}", output.stderr);

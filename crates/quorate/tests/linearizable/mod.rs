@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use harness::{Cluster, Plan, alone, quota::Quota};
+use harness::{Cluster, Plan, quota::Quota};
 use recorder::{Command, RecordedClient, Recorder};
 use sim::{
     check::{Checked, check_file},
@@ -164,7 +164,6 @@ fn count(history: &History, is_meant: impl Fn(&Outcome) -> bool) -> usize {
 
 #[test]
 fn what_clients_see_of_killed_and_frozen_nodes_is_linearizable() {
-    let _alone = alone();
     let mut cluster = Cluster::of_three();
     let history = record(&mut cluster, |cluster, quota| {
         for _ in 0..KILLS {
@@ -226,13 +225,11 @@ fn record_power_cut(disk: &str) -> History {
 
 #[test]
 fn what_clients_see_of_a_loss_of_power_is_linearizable() {
-    let _alone = alone();
     judge(&record_power_cut("lossy"), "power-cut.jsonl");
 }
 
 #[test]
 fn without_the_sync_the_same_history_is_not_linearizable() {
-    let _alone = alone();
     let history = record_power_cut("lossy-nosync");
     match check(&history, Limits::default()) {
         Verdict::Violation { violation, .. } => println!("{violation}"),

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use harness::{Cluster, Node, Output, Plan, Redis, alone, encode, output, quorate, text};
+use harness::{Cluster, Node, Output, Plan, Redis, encode, output, quorate, text};
 use resp::Value;
 
 use super::{Archived, assert_refused, damage, good, just_after, path};
@@ -51,7 +51,6 @@ fn has_libraries(node: &Node) -> bool {
 
 #[test]
 fn deleted_keys_return_from_the_archive_into_the_running_cluster() {
-    let _alone = alone();
     let live = Archived::start();
     let (node, archive) = (live.node(), live.path("archive"));
     node.ask(&["FUNCTION", "LOAD", LIBRARY]);
@@ -77,7 +76,6 @@ fn deleted_keys_return_from_the_archive_into_the_running_cluster() {
 
 #[test]
 fn a_feed_shows_the_returning_keys_and_is_not_replaced() {
-    let _alone = alone();
     let live = Archived::start();
     let (node, archive) = (live.node(), live.path("archive"));
     let (_, noon) = just_after(live.write("QUORATE FEED CREATE changes; SET k v"));
@@ -95,7 +93,6 @@ fn a_feed_shows_the_returning_keys_and_is_not_replaced() {
 
 #[test]
 fn a_backup_is_imported_unless_it_is_damaged() {
-    let _alone = alone();
     let (old, new) = (Archived::start(), Cluster::start(&Plan::of(1)));
     let (node, backups) = (new.node(1), old.path("backups"));
     // This list is uploaded in pieces, and fills more than a pipe.
@@ -129,7 +126,6 @@ fn a_backup_is_imported_unless_it_is_damaged() {
 
 #[test]
 fn match_selects_from_the_files_of_redis() {
-    let _alone = alone();
     let cluster = Cluster::start(&Plan::of(1));
     let (node, file) = (cluster.node(1), cluster.directory().join("appendonly.aof"));
     node.ask(&["MSET", "user:base", "v", "base", "v", "moved", "v"]);
@@ -157,7 +153,6 @@ fn match_selects_from_the_files_of_redis() {
 
 #[test]
 fn match_selects_from_a_running_redis_unless_the_cluster_follows_it() {
-    let _alone = alone();
     let Some(redis) = Redis::start(&[]) else {
         return;
     };

@@ -3,7 +3,7 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-use harness::{Cluster, Running, alone, free_ports, output, poll, quorate, text, wait_until};
+use harness::{Cluster, Running, free_ports, output, poll, quorate, text, wait_until};
 
 use super::{plan, start_endless_script};
 
@@ -12,7 +12,6 @@ const NAME: &str = "script 694a5fe1ddb97a4c6a1bf299d9537c7d3d0f84e7";
 
 #[test]
 fn the_status_names_a_long_script_and_a_backup_waits_for_it() {
-    let _alone = alone();
     let admin = format!("127.0.0.1:{}", free_ports(1)[0]);
     let cluster = Cluster::start(&plan(1).set("admin-bind", &admin));
     let node = cluster.node(1);

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use harness::{Cluster, Node, Signal, alone, encode, poll, signal, wait_until};
+use harness::{Cluster, Node, Signal, encode, poll, signal, wait_until};
 
 use super::{find, plan, start_endless_script};
 
@@ -29,7 +29,6 @@ fn restart_into(node: &mut Node, index: u64) -> String {
 
 #[test]
 fn two_deaths_in_one_entry_are_reported_and_stops_are_not() {
-    let _alone = alone();
     let mut cluster = Cluster::start(&plan(1).set("shutdown-timeout", "100ms"));
     let node = cluster.node_mut(1);
     let _client = start_endless_script(node);
@@ -82,7 +81,6 @@ fn two_deaths_in_one_entry_are_reported_and_stops_are_not() {
 
 #[test]
 fn kills_of_a_busy_node_are_not_reported() {
-    let _alone = alone();
     let mut cluster = Cluster::start(&plan(1));
     let node = cluster.node_mut(1);
     let script = "for i = 1, 1000 do redis.call('incr', 'n') end";

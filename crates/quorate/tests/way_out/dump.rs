@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use harness::{Cluster, alone, encode, wait_until};
+use harness::{Cluster, encode, wait_until};
 use serde_json::{Value, json};
 
 use super::{dump, find, plan};
@@ -18,7 +18,6 @@ fn writes(dir: &Path, flags: &[&str]) -> Vec<String> {
 
 #[test]
 fn writes_are_found_by_command_key_user_and_time() {
-    let _alone = alone();
     let mut cluster = Cluster::start(&plan(1).set("log-tail-size", "0"));
     let mut admin = cluster.node(1).connect();
     admin.call(&["ACL", "SETUSER", "ann", "on", ">secret", "~*", "+@all"]);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use harness::{Cluster, Node, Output, alone, encode, output, poll, quorate, text, wait_until};
+use harness::{Cluster, Node, Output, encode, output, poll, quorate, text, wait_until};
 use resp::Value;
 
 use super::{find, plan};
@@ -47,7 +47,6 @@ fn image(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 
 #[test]
 fn a_mistaken_flushall_is_undone() {
-    let _alone = alone();
     let mut cluster = Cluster::start(&plan(3).set("log-tail-size", "0"));
     let mut client = cluster.node(1).connect();
     client.call(&["SET", "in the snapshot", "1"]);
@@ -115,7 +114,6 @@ fn a_mistaken_flushall_is_undone() {
 
 #[test]
 fn a_whole_log_or_a_backup_reaches_behind_the_newest_snapshot() {
-    let _alone = alone();
     for is_log_cut in [false, true] {
         let mut cluster = Cluster::start(&plan(1).set("log-tail-size", "1MiB"));
         let mut client = cluster.node(1).connect();
@@ -164,7 +162,6 @@ fn a_whole_log_or_a_backup_reaches_behind_the_newest_snapshot() {
 
 #[test]
 fn a_stop_keeps_the_way_back() {
-    let _alone = alone();
     let plan = plan(1).set("log-tail-size", "0");
     let mut cluster = Cluster::start(&plan.set("snapshot-log-size-min", "2MiB"));
     let mut client = cluster.node(1).connect();
@@ -187,7 +184,6 @@ fn a_stop_keeps_the_way_back() {
 
 #[test]
 fn a_killed_script_stays_killed_although_its_verdict_is_cut_off() {
-    let _alone = alone();
     let mut cluster = Cluster::start(&plan(1).set("max-batch-size", "1KiB"));
     let mut client = cluster.node(1).connect();
     client.call(&["CONFIG", "SET", "script-steps-max", "30000000000"]);
@@ -214,7 +210,6 @@ fn a_killed_script_stays_killed_although_its_verdict_is_cut_off() {
 
 #[test]
 fn a_log_of_level_4_is_rescued_from_its_sort() {
-    let _alone = alone();
     let mut cluster = Cluster::start(&plan(1));
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/data-4");
     let to = cluster.directory().join("new");
@@ -234,7 +229,6 @@ fn a_log_of_level_4_is_rescued_from_its_sort() {
 
 #[test]
 fn a_data_directory_is_never_taken_for_an_unfinished_attempt() {
-    let _alone = alone();
     let mut cluster = Cluster::start(&plan(1));
     cluster.node(1).ask(&["FLUSHALL"]);
     cluster.node_mut(1).kill();
