@@ -269,7 +269,7 @@ settings! {
     /// Rate limit for sending a snapshot to each node, and to the archive.
     "snapshot-send-bytes-per-second" snapshot_send_bytes_per_second: ByteSize, "SIZE", "64MiB";
 
-    /// Compress snapshots, and so backups and transfers. Takes effect from feature level 3 on.
+    /// Compress snapshots, and so backups and transfers.
     "snapshot-compression" snapshot_compression: bool, "yes|no", "yes";
 
     /// Compress batches sent to other nodes. `auto`: only to a node on another machine whose shortest
