@@ -4,8 +4,7 @@
 //! no hidden retries and no pool.
 
 use std::{
-    io::{self, Read, Write},
-    net::{SocketAddr, TcpStream},
+    io::{self, ErrorKind, Read},
     os::{fd::OwnedFd, unix::net::UnixStream},
     sync::{
         Once,
@@ -15,9 +14,9 @@ use std::{
 };
 
 use resp::{ReplyBuffer, ReplyLimits, Value, encode_request};
-use server::config::Address;
+use server::{BlockingStream, ClientTlsNames, config::Address};
 
-use crate::{login::Login, transport::Transport};
+use crate::login::Login;
 
 /// The interval at which a wait checks for Ctrl-C.
 const INTERRUPT_POLL: Duration = Duration::from_millis(100);
@@ -83,7 +82,8 @@ impl ClientError {
 /// A connection to one node.
 pub(crate) struct Connection {
     address: Address,
-    stream: Transport,
+    stream: BlockingStream,
+    tls_flags: &'static ClientTlsNames,
     replies: ReplyBuffer,
     /// True once the node has sent anything.
     has_heard: bool,
@@ -98,23 +98,15 @@ impl Connection {
         login: &Login,
         timeout: Duration,
     ) -> Result<Self, ClientError> {
-        let unreachable = |error: io::Error| ClientError::Unreachable {
-            address: address.clone(),
-            reason: plain_reason(&error),
-        };
-        let stream = connect(address, login, timeout).map_err(unreachable)?;
-        stream
-            .set_write_timeout(Some(timeout))
-            .map_err(unreachable)?;
-        // For the handshake of TLS, which comes with the first request.
-        stream
-            .set_read_timeout(Some(timeout))
-            .map_err(unreachable)?;
-        let name = login.tls_name.as_ref().unwrap_or(&address.host);
-        let stream = Transport::new(stream, login.tls.as_ref(), name).map_err(unreachable)?;
+        let stream =
+            connect(address, login, timeout).map_err(|error| ClientError::Unreachable {
+                address: address.clone(),
+                reason: plain_reason(&error),
+            })?;
         let mut connection = Self {
             address: address.clone(),
             stream,
+            tls_flags: login.tls_flags(),
             replies: ReplyBuffer::default(),
             has_heard: false,
             send_timeout: timeout,
@@ -133,7 +125,7 @@ impl Connection {
     /// Sets the time for which the node may leave a request unread.
     pub(crate) fn set_send_timeout(&mut self, timeout: Duration) -> Result<(), ClientError> {
         self.send_timeout = timeout;
-        let set = self.stream.socket().set_write_timeout(Some(timeout));
+        let set = self.stream.set_write_timeout(timeout);
         set.map_err(|error| self.lost(&error))
     }
 
@@ -147,10 +139,21 @@ impl Connection {
 
     /// Sends requests that [`encode_request`] wrote.
     pub(crate) fn send(&mut self, requests: &[u8]) -> Result<(), ClientError> {
-        self.stream
-            .write_all(requests)
-            .and_then(|()| self.stream.flush())
-            .map_err(|error| self.broken(&error))
+        let Err(mut error) = self.stream.send(requests) else {
+            return Ok(());
+        };
+        // A server that refuses our certificate closes at once. Its alert gives the reason.
+        let is_closed = matches!(
+            error.kind(),
+            ErrorKind::BrokenPipe | ErrorKind::ConnectionReset
+        );
+        if is_closed && !self.has_heard && self.stream.is_tls() {
+            let alert = self.stream.read(&mut [0]).err();
+            error = alert
+                .filter(|it| it.kind() == ErrorKind::InvalidData)
+                .unwrap_or(error);
+        }
+        Err(self.broken(&error))
     }
 
     /// Waits for the next reply or push. Without a `timeout` it waits until there is one.
@@ -178,12 +181,10 @@ impl Connection {
                 });
             }
             let wait = left.map_or(INTERRUPT_POLL, |left| left.min(INTERRUPT_POLL));
-            self.stream
-                .socket()
-                .set_read_timeout(Some(wait))
-                .map_err(|error| self.lost(&error))?;
+            let set = self.stream.set_read_timeout(wait);
+            set.map_err(|error| self.lost(&error))?;
             match self.stream.read(&mut chunk) {
-                Ok(0) => return Err(self.broken(&io::ErrorKind::UnexpectedEof.into())),
+                Ok(0) => return Err(self.broken(&ErrorKind::UnexpectedEof.into())),
                 Ok(_) if self.is_told_to_speak_tls(chunk[0]) => {
                     return Err(ClientError::NeedsTls {
                         address: self.address.clone(),
@@ -193,7 +194,7 @@ impl Connection {
                     self.has_heard = true;
                     self.replies.feed(&chunk[..count]);
                 }
-                Err(error) if is_retryable(&error) => {}
+                Err(error) if error.kind() == ErrorKind::TimedOut => {}
                 Err(error) => return Err(self.broken(&error)),
             }
         }
@@ -219,16 +220,7 @@ impl Connection {
     /// Returns true if the node has closed this idle connection. Checking first avoids losing a
     /// request.
     pub(crate) fn is_closed(&self) -> bool {
-        let mut byte = [0];
-        if self.stream.socket().set_nonblocking(true).is_err() {
-            return true;
-        }
-        let peeked = self.stream.socket().peek(&mut byte);
-        let is_open = match peeked {
-            Ok(count) => count > 0,
-            Err(error) => is_retryable(&error),
-        };
-        self.stream.socket().set_nonblocking(false).is_err() || !is_open
+        self.stream.is_closed()
     }
 
     /// The node's address, as it was given.
@@ -292,7 +284,7 @@ impl Connection {
 
     /// Converts an I/O error. During the TLS handshake, the likely cause is a node without TLS.
     fn broken(&self, error: &io::Error) -> ClientError {
-        if is_retryable(error) {
+        if error.kind() == ErrorKind::TimedOut {
             return ClientError::TimedOut {
                 address: self.address.clone(),
                 within: self.send_timeout,
@@ -300,12 +292,12 @@ impl Connection {
         }
         let is_end = matches!(
             error.kind(),
-            io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset
+            ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset
         );
         let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
         let reason = match (error.kind(), cause) {
-            (io::ErrorKind::UnexpectedEof, _) => "closed by the node".to_owned(),
-            (_, Some(cause)) => crate::transport::handshake_failure(cause),
+            (ErrorKind::UnexpectedEof, _) => "closed by the node".to_owned(),
+            (_, Some(cause)) => self.tls_flags.explain(cause),
             (_, None) => plain_reason(error),
         };
         let is_noise = matches!(cause, Some(rustls::Error::InvalidMessage(_)));
@@ -330,29 +322,23 @@ impl Connection {
 }
 
 /// Tries each socket address behind a name, sharing the time between them. A path is a unix socket.
-fn connect(address: &Address, login: &Login, timeout: Duration) -> io::Result<TcpStream> {
+fn connect(address: &Address, login: &Login, timeout: Duration) -> io::Result<BlockingStream> {
+    let (tls, name) = (
+        login.tls.as_ref(),
+        login.tls_name.as_ref().unwrap_or(&address.host),
+    );
     if address.host.starts_with('/') {
         // Reads, writes, peeks and time-outs are the same calls for both kinds of socket.
-        return Ok(OwnedFd::from(UnixStream::connect(&address.host)?).into());
+        let socket = OwnedFd::from(UnixStream::connect(&address.host)?);
+        return BlockingStream::of_socket(socket.into(), tls, name, timeout);
     }
-    let mut candidates: Vec<SocketAddr> = address.resolve()?;
+    let mut candidates = address.resolve()?;
     candidates.sort_by_key(|candidate| login.prefers_ipv6 != Some(candidate.is_ipv6()));
     let share = timeout / u32::try_from(candidates.len().max(1)).unwrap_or(1);
-    let mut failure = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
-    for candidate in candidates {
-        match TcpStream::connect_timeout(&candidate, share.max(Duration::from_millis(1))) {
-            Ok(stream) => return stream.set_nodelay(true).map(|()| stream),
-            Err(error) => failure = error,
-        }
-    }
-    Err(failure)
-}
-
-fn is_retryable(error: &io::Error) -> bool {
-    matches!(
-        error.kind(),
-        io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut | io::ErrorKind::Interrupted
-    )
+    let stream = BlockingStream::dial(&candidates, tls, name, share.max(Duration::from_millis(1)))?;
+    stream.set_read_timeout(timeout)?;
+    stream.set_write_timeout(timeout)?;
+    Ok(stream)
 }
 
 /// Formats an error without its error number.

@@ -2,14 +2,13 @@
 
 use std::{
     io::{self, Read, Write},
-    net::TcpStream,
     path::PathBuf,
     process::ExitCode,
     time::Duration,
 };
 
 use clap::Args;
-use server::config::Address;
+use server::{BlockingStream, config::Address};
 
 use crate::{failure::Failure, local};
 
@@ -71,21 +70,9 @@ pub(crate) fn run(arguments: &HealthArguments) -> Result<ExitCode, Failure> {
 /// Returns true for status 200, and the first line of the body.
 pub(crate) fn get(address: &Address, path: &str) -> io::Result<(bool, String)> {
     // Linux connects a wildcard address to the loopback interface.
-    let mut stream = Err(io::ErrorKind::AddrNotAvailable.into());
-    for candidate in address.resolve()? {
-        stream = stream.or_else(|_: io::Error| TcpStream::connect_timeout(&candidate, TIMEOUT));
-    }
-    let mut stream = stream?;
-    stream.set_read_timeout(Some(TIMEOUT))?;
-    stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes())?;
-    let mut response = String::new();
-    let read = stream
-        .take(RESPONSE_BYTES_MAX)
-        .read_to_string(&mut response);
-    read.map_err(|error| match error.kind() {
-        io::ErrorKind::WouldBlock => io::ErrorKind::TimedOut.into(),
-        _ => error,
-    })?;
+    let mut stream = BlockingStream::dial(&address.resolve()?, None, &address.host, TIMEOUT)?;
+    stream.send(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes())?;
+    let response = io::read_to_string(stream.take(RESPONSE_BYTES_MAX))?;
     let (head, body) = response
         .split_once("\r\n\r\n")
         .ok_or_else(|| io::Error::other("it does not speak HTTP"))?;

@@ -11,7 +11,6 @@ use server::config::{Address, Config, TlsClientAuth};
 use crate::{
     failure::Failure,
     login::{Login, LoginArguments},
-    transport,
 };
 
 /// The configuration file of the Debian package.
@@ -75,7 +74,7 @@ pub(crate) fn node(file: Option<&Path>, login: &mut Login) -> Result<Address, Fa
         let authority = authorities.find(|file| server::vouches_for(file, cert));
         let identity = Some(cert).zip(config.tls_key.as_deref());
         let identity = identity.filter(|_| config.tls_client_auth == TlsClientAuth::Required);
-        login.tls = Some(transport::client_tls(authority.unwrap_or(cert), identity)?);
+        login.load_tls(authority.or(Some(cert)), identity)?;
     }
     if login.password.is_none() && login.user.is_none() {
         let password = config.requirepass.as_ref();

@@ -7,9 +7,16 @@ use std::{
 
 use clap::Args;
 use rustls::ClientConfig;
+use server::ClientTlsNames;
 use server::config::text_file::{self, MARK};
 
-use crate::{failure::Failure, transport};
+use crate::failure::Failure;
+
+const TLS_FLAGS: ClientTlsNames = ClientTlsNames {
+    ca: "--cacert",
+    cert: "--cert",
+    key: "--key",
+};
 
 /// The credentials and session state that each new connection must set up.
 #[derive(Debug, Clone, Default)]
@@ -18,6 +25,8 @@ pub(crate) struct Login {
     pub(crate) tls: Option<Arc<ClientConfig>>,
     /// The name in the nodes' certificates, if it is not their host.
     pub(crate) tls_name: Option<String>,
+    /// The flags that errors about TLS name, if they are not those of [`LoginArguments`].
+    pub(crate) tls_flags: Option<&'static ClientTlsNames>,
     /// True to try a name's IPv6 addresses first, false for IPv4. `None` keeps the resolver's order.
     pub(crate) prefers_ipv6: Option<bool>,
     /// User, if not the default one.
@@ -39,6 +48,21 @@ impl Login {
         let password = line.strip_prefix(MARK.as_bytes());
         self.had_mark = password.is_some();
         self.password = Some(password.unwrap_or(line).to_vec());
+    }
+
+    /// Turns TLS on. Without `ca`, it trusts the system's authorities.
+    pub(crate) fn load_tls(
+        &mut self,
+        ca: Option<&Path>,
+        identity: Option<(&Path, &Path)>,
+    ) -> Result<(), Failure> {
+        let loaded = self.tls_flags().load(ca, identity);
+        self.tls = Some(loaded.map_err(Failure::usage)?);
+        Ok(())
+    }
+
+    pub(crate) fn tls_flags(&self) -> &'static ClientTlsNames {
+        self.tls_flags.unwrap_or(&TLS_FLAGS)
     }
 
     /// Returns this login with the byte order mark back in its password, if it had one.
@@ -81,13 +105,6 @@ pub(crate) struct LoginArguments {
     key: Option<PathBuf>,
 }
 
-/// The places where Debian, Red Hat and Alpine keep the authorities that they trust.
-const SYSTEM_AUTHORITIES: [&str; 3] = [
-    "/etc/ssl/certs/ca-certificates.crt",
-    "/etc/pki/tls/certs/ca-bundle.crt",
-    "/etc/ssl/cert.pem",
-];
-
 impl LoginArguments {
     /// The login that the flags and the environment give.
     pub(crate) fn login(&self) -> Result<Login, Failure> {
@@ -104,33 +121,20 @@ impl LoginArguments {
         let of_file = self.pass_file.as_deref().map(read_password).transpose()?;
         let of_flag = self.pass.clone().map(String::into_bytes);
         let of_flag = of_flag.filter(|password| self.user.is_some() || !password.is_empty());
-        let wants_tls = is_tls || self.tls || self.cacert.is_some();
         let mut login = Login {
-            tls: wants_tls.then(|| self.client_tls()).transpose()?,
             tls_name: self.sni.clone(),
             user: self.user.clone().map(String::into_bytes),
             password: of_flag.or(password).or_else(of_environment),
             ..Login::default()
         };
+        if is_tls || self.tls || self.cacert.is_some() {
+            let identity = self.cert.as_deref().zip(self.key.as_deref());
+            login.load_tls(self.cacert.as_deref(), identity)?;
+        }
         if let Some(line) = of_file {
             login.set_password_line(line.as_bytes());
         }
         Ok(login)
-    }
-
-    fn client_tls(&self) -> Result<Arc<ClientConfig>, Failure> {
-        let of_system = || {
-            SYSTEM_AUTHORITIES
-                .iter()
-                .map(PathBuf::from)
-                .find(|path| path.exists())
-        };
-        let Some(cacert) = self.cacert.clone().or_else(of_system) else {
-            return Err(Failure::usage(
-                "no CA certificates were found on this system: add --cacert FILE",
-            ));
-        };
-        transport::client_tls(&cacert, self.cert.as_deref().zip(self.key.as_deref()))
     }
 }
 

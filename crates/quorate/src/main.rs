@@ -42,7 +42,6 @@ mod serve;
 mod shard_check;
 mod sharding;
 mod status;
-mod transport;
 mod wal_tools;
 
 use std::process::ExitCode;

@@ -19,7 +19,7 @@
 //! | `disk`, `snapshots` | the threads that write the log and the snapshots |
 //! | `migrate` | the threads that send the keys of MIGRATE |
 //! | [`peer`] | connections to other nodes and shards, and their protocol |
-//! | `net` | streams over TCP or TLS, and poll tokens |
+//! | `net` | streams over TCP or TLS, blocking or not, and poll tokens |
 //! | [`config`], `os`, `release` | settings, their reload, and logging; clocks, signals and memory; the version |
 //!
 //! # Threads
@@ -73,8 +73,11 @@ pub use disaster_recovery::{Kept, RecoverError, SurvivingData};
 pub use disk::{DiskError, OnFailure};
 pub use error::ServeError;
 pub use founding::{Start, StartOptions, found, has_data, prepare};
+pub use net::blocking::BlockingStream;
 pub use net::tls_failures::tls_error_in_words;
-pub use ports::tls::{chain_end, pem_item, pem_items, server_verifier, vouches_for};
+pub use ports::tls::{
+    ClientTlsNames, chain_end, pem_item, pem_items, server_verifier, vouches_for,
+};
 pub use reactor::Stopper;
 pub use release::set_commit;
 pub use server::{Options, Server, check, check_certificate_files, is_running};

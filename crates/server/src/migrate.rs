@@ -4,7 +4,6 @@
 //! The gateway limits the number of requests at a time.
 
 use std::io::{self, BufRead as _, BufReader, BufWriter, Read as _, Write as _};
-use std::net::{TcpStream, ToSocketAddrs as _};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread;
@@ -13,7 +12,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use mio::Waker;
 use replica::{ClientId, MigrateAnswer, MigrateError, MigrateRequest, Now, Replica};
-use socket2::SockRef;
+
+use crate::config::Address;
+use crate::net::blocking::BlockingStream;
 
 /// The commands that are sent before their replies are read. Those replies fit into a socket's buffer.
 const PIPELINED_MAX: usize = 256;
@@ -80,43 +81,35 @@ fn run(request: &MigrateRequest) -> MigrateAnswer {
 }
 
 fn transfer(request: &MigrateRequest, answer: &mut MigrateAnswer) -> Result<(), MigrateError> {
-    let stream = connect(request).map_err(|error| MigrateError::Connect(reason(&error)))?;
-    let mut replies = BufReader::new(&stream);
-    send(&stream, &request.preparations)?;
+    let stream = connect(request).map_err(|error| MigrateError::Connect(error.to_string()))?;
+    let mut stream = BufReader::new(stream);
+    send(stream.get_mut(), &request.preparations)?;
     for _ in &request.preparations {
-        if let Some(error) = read_reply(&mut replies)? {
+        if let Some(error) = read_reply(&mut stream)? {
             return Err(MigrateError::Refused(error));
         }
     }
     for commands in request.restores.chunks(PIPELINED_MAX) {
-        send(&stream, commands)?;
+        send(stream.get_mut(), commands)?;
         for _ in commands {
-            let error = read_reply(&mut replies)?.map(MigrateError::Refused);
+            let error = read_reply(&mut stream)?.map(MigrateError::Refused);
             answer.restored.push(error.is_none());
             answer.error = answer.error.take().or(error);
         }
     }
     // All is answered. A reset frees the local port at once, for clients that move keys one by one.
-    let _ = SockRef::from(&stream).set_linger(Some(Duration::ZERO));
+    let _ = stream.get_ref().socket().set_linger(Some(Duration::ZERO));
     Ok(())
 }
 
-/// Connects to the first of the host's addresses that answers.
-fn connect(request: &MigrateRequest) -> io::Result<TcpStream> {
+fn connect(request: &MigrateRequest) -> io::Result<BlockingStream> {
     // Sockets refuse absurdly long timeouts.
     let timeout = Duration::from_millis(request.timeout_ms.min(i32::MAX as u64));
-    let mut connected = Err(io::Error::other("the host has no address"));
-    for address in (request.host.as_str(), request.port).to_socket_addrs()? {
-        connected = connected.or_else(|_| TcpStream::connect_timeout(&address, timeout));
-    }
-    let stream = connected?;
-    stream.set_nodelay(true)?;
-    stream.set_read_timeout(Some(timeout))?;
-    stream.set_write_timeout(Some(timeout))?;
-    Ok(stream)
+    let addresses = Address::new(&request.host, request.port).resolve()?;
+    BlockingStream::dial(&addresses, None, &request.host, timeout)
 }
 
-fn send(stream: &TcpStream, commands: &[Vec<Bytes>]) -> Result<(), MigrateError> {
+fn send(stream: &mut BlockingStream, commands: &[Vec<Bytes>]) -> Result<(), MigrateError> {
     let mut out = BufWriter::new(stream);
     let written = commands.iter().try_for_each(|command| -> io::Result<()> {
         write!(out, "*{}\r\n", command.len())?;
@@ -130,26 +123,19 @@ fn send(stream: &TcpStream, commands: &[Vec<Bytes>]) -> Result<(), MigrateError>
     let written = written.and_then(|()| out.flush());
     // Dropping the writer would try a failed write again.
     let _ = out.into_parts();
-    written.map_err(|error| MigrateError::Write(reason(&error)))
+    written.map_err(|error| MigrateError::Write(error.to_string()))
 }
 
 /// Reads OK, or returns the text of an error. Any other bytes are not shown to the client.
-fn read_reply(replies: &mut BufReader<&TcpStream>) -> Result<Option<String>, MigrateError> {
+fn read_reply(replies: &mut BufReader<BlockingStream>) -> Result<Option<String>, MigrateError> {
     let mut line = Vec::new();
     let mut limited = replies.by_ref().take(REPLY_BYTES_MAX);
     let read = limited.read_until(b'\n', &mut line);
-    read.map_err(|error| MigrateError::Read(reason(&error)))?;
+    read.map_err(|error| MigrateError::Read(error.to_string()))?;
     match &line[..] {
         b"+OK\r\n" => Ok(None),
         [b'-', error @ .., b'\r', b'\n'] => Ok(Some(String::from_utf8_lossy(error).into_owned())),
         [] => Err(MigrateError::Read("it closed the connection".into())),
         _ => Err(MigrateError::Read("it does not answer like Redis".into())),
-    }
-}
-
-fn reason(error: &io::Error) -> String {
-    match error.kind() {
-        io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => "timed out".to_owned(),
-        _ => error.to_string(),
     }
 }

@@ -1,16 +1,22 @@
 //! A blocking connection to a source, with or without TLS.
 
-use std::io::{self, BufRead, ErrorKind, Read, Write};
-use std::net::TcpStream;
+use std::io::{self, BufRead, ErrorKind, Read};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use rustls::{ClientConfig, ClientConnection, StreamOwned};
+use rustls::ClientConfig;
 
 use super::steps::{End, Steps};
 use crate::config::Address;
-use crate::net::tls_failures::tls_error_in_words;
-use crate::net::transport::server_name;
+use crate::net::blocking::BlockingStream;
+use crate::ports::tls::ClientTlsNames;
+
+/// As in Redis, a link trusts `tls-ca` and shows the certificate of the client port.
+pub(super) const TLS_SETTINGS: ClientTlsNames = ClientTlsNames {
+    ca: "tls-ca",
+    cert: "tls-cert",
+    key: "tls-key",
+};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -26,13 +32,9 @@ const READ_BYTES: usize = 256 << 10;
 /// The longest reply of the handshake.
 const REPLY_BYTES_MAX: usize = 64 << 10;
 
-trait Stream: Read + Write {}
-
-impl<T: Read + Write> Stream for T {}
-
 /// A connection, and the bytes that have arrived but are not consumed.
 pub(super) struct Connection<'a> {
-    stream: Box<dyn Stream>,
+    stream: BlockingStream,
     steps: &'a Steps,
     scratch: Vec<u8>,
     buffer: Vec<u8>,
@@ -66,8 +68,7 @@ impl<'a> Connection<'a> {
     pub(super) fn send(&mut self, args: &[&[u8]]) -> Result<(), End> {
         let mut request = Vec::new();
         resp::encode_request(&mut request, args);
-        let sent = self.stream.write_all(&request);
-        sent.and_then(|()| self.stream.flush()).map_err(lost)
+        self.stream.send(&request).map_err(lost)
     }
 
     /// Sends a command, and returns the first line of its reply.
@@ -117,7 +118,7 @@ impl<'a> Connection<'a> {
                 self.silent_since = None;
                 Ok(true)
             }
-            Err(error) if is_timeout(&error) => {
+            Err(error) if error.kind() == ErrorKind::TimedOut => {
                 match self.silent_since.get_or_insert_with(Instant::now).elapsed() < SILENCE_MAX {
                     true => Ok(false),
                     false => Err(End::Down("the source has sent nothing for 60 s".to_owned())),
@@ -161,26 +162,13 @@ impl BufRead for Connection<'_> {
     }
 }
 
-fn connect(address: &Address, tls: Option<Arc<ClientConfig>>) -> io::Result<Box<dyn Stream>> {
-    let mut socket = Err(io::Error::other("the name has no address"));
-    for candidate in address.resolve()? {
-        socket = socket.or_else(|_| TcpStream::connect_timeout(&candidate, CONNECT_TIMEOUT));
-    }
-    let mut socket = socket?;
-    socket.set_nodelay(true)?;
-    socket.set_write_timeout(Some(SILENCE_MAX))?;
-    let Some(tls) = tls else {
-        socket.set_read_timeout(Some(POLL_INTERVAL))?;
-        return Ok(Box::new(socket));
-    };
-    let name = server_name(&address.to_string())?;
-    let mut session = ClientConnection::new(tls, name).map_err(io::Error::other)?;
-    socket.set_read_timeout(Some(CONNECT_TIMEOUT))?;
-    while session.is_handshaking() {
-        session.complete_io(&mut socket)?;
-    }
-    socket.set_read_timeout(Some(POLL_INTERVAL))?;
-    Ok(Box::new(StreamOwned::new(session, socket)))
+fn connect(address: &Address, tls: Option<Arc<ClientConfig>>) -> io::Result<BlockingStream> {
+    let (addresses, host) = (address.resolve()?, &address.host);
+    let mut stream = BlockingStream::dial(&addresses, tls.as_ref(), host, CONNECT_TIMEOUT)?;
+    stream.handshake()?;
+    stream.set_read_timeout(POLL_INTERVAL)?;
+    stream.set_write_timeout(SILENCE_MAX)?;
+    Ok(stream)
 }
 
 pub(super) fn not_redis() -> End {
@@ -191,15 +179,11 @@ fn lost(error: io::Error) -> End {
     End::Down(format!("connection lost: {}", words(&error)))
 }
 
-fn is_timeout(error: &io::Error) -> bool {
-    matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted)
-}
-
 fn words(error: &io::Error) -> String {
     match error.get_ref().and_then(|cause| cause.downcast_ref()) {
-        Some(cause) => tls_error_in_words(cause),
+        Some(cause) => TLS_SETTINGS.explain(cause),
         None if error.kind() == ErrorKind::UnexpectedEof => "closed by the source".to_owned(),
-        None if is_timeout(error) => "no answer in time".to_owned(),
+        None if error.kind() == ErrorKind::TimedOut => "no answer in time".to_owned(),
         None => error.to_string(),
     }
 }

@@ -9,11 +9,10 @@ use std::path::PathBuf;
 use replica::following::{Link, Phase, Source, StreamPosition};
 use tracing::{error, info, warn};
 
-use super::connection::{Connection, not_redis};
+use super::connection::{Connection, TLS_SETTINGS, not_redis};
 use super::steps::{End, Steps};
 use super::{copy, stream};
 use crate::config::Address;
-use crate::ports::tls;
 
 /// The most characters of a failure that the log keeps.
 const REASON_CHARS_MAX: usize = 400;
@@ -32,7 +31,9 @@ pub(super) struct Login {
     pub(super) tls: Option<TlsFiles>,
 }
 
-/// This node's `tls-ca`, and its `tls-cert` with its `tls-key`.
+/// This node's `tls-ca`, and its `tls-cert` with its `tls-key`. Without `tls-ca`, the link trusts the
+/// system's authorities.
+#[derive(Debug, Clone)]
 pub(super) struct TlsFiles {
     pub(super) ca: Option<PathBuf>,
     pub(super) identity: Option<(PathBuf, PathBuf)>,
@@ -109,15 +110,12 @@ fn follow(source: &Source, login: &Login, steps: &Steps) -> Result<Infallible, E
 /// Connects and logs in.
 fn connect<'a>(source: &Source, login: &Login, steps: &'a Steps) -> Result<Connection<'a>, End> {
     let tls = login.tls.as_ref().map(|files| {
-        let ca = files.ca.as_ref();
-        let ca =
-            ca.ok_or_else(|| "tls-replication needs the setting tls-ca on every node".to_owned())?;
         let identity = files.identity.as_ref();
         let identity = identity.map(|(cert, key)| (cert.as_path(), key.as_path()));
-        tls::source_link(ca, identity).map_err(|error| error.to_string())
+        TLS_SETTINGS.load(files.ca.as_deref(), identity)
     });
-    let address = Address::new(&source.host, source.port);
-    let mut connection = Connection::open(&address, tls.transpose().map_err(End::Down)?, steps)?;
+    let tls = tls.transpose().map_err(|it| End::Down(it.to_string()))?;
+    let mut connection = Connection::open(&Address::new(&source.host, source.port), tls, steps)?;
     if let Some(password) = &login.password {
         let mut auth = vec![&b"AUTH"[..]];
         auth.extend(login.user.as_deref());

@@ -21,7 +21,6 @@ mod steps;
 mod stream;
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, TryRecvError, channel};
 
@@ -42,8 +41,7 @@ pub(crate) struct Links {
     /// The links by the index of their source.
     running: BTreeMap<usize, Running>,
     waker: Arc<Waker>,
-    tls_ca: Option<PathBuf>,
-    tls_identity: Option<(PathBuf, PathBuf)>,
+    tls: TlsFiles,
     /// The first token of the last link. It starts at random, so that tokens differ between processes.
     last_token: u64,
 }
@@ -65,8 +63,10 @@ impl Links {
         Links {
             running: BTreeMap::new(),
             waker,
-            tls_ca: config.tls_ca.clone(),
-            tls_identity: config.tls_cert.clone().zip(config.tls_key.clone()),
+            tls: TlsFiles {
+                ca: config.tls_ca.clone(),
+                identity: config.tls_cert.clone().zip(config.tls_key.clone()),
+            },
             last_token: seed,
         }
     }
@@ -124,10 +124,9 @@ impl Links {
         let login = Login {
             user: replica.source_login("masteruser"),
             password: replica.source_login("masterauth"),
-            tls: replica.source_login("tls-replication").map(|_| TlsFiles {
-                ca: self.tls_ca.clone(),
-                identity: self.tls_identity.clone(),
-            }),
+            tls: replica
+                .source_login("tls-replication")
+                .map(|_| self.tls.clone()),
         };
         let (token, source) = (source.progress.token, source.clone());
         let thread = std::thread::Builder::new().name("link".to_owned());

@@ -1,5 +1,6 @@
 //! The parts that client and peer connections share.
 
+pub(crate) mod blocking;
 pub(crate) mod tls_failures;
 pub(crate) mod tokens;
 pub(crate) mod transport;

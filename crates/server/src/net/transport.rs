@@ -57,17 +57,33 @@ impl Transport {
         Transport::Tls(Box::new(TlsStream { socket, session }))
     }
 
-    /// Wraps a dialled socket: TLS when a client configuration and the name to verify are given.
+    /// Wraps a dialled socket. With `tls`, the server's certificate must name `host`.
     pub(crate) fn dial(
         socket: TcpStream,
-        tls: Option<(&Arc<rustls::ClientConfig>, ServerName<'static>)>,
+        tls: Option<&Arc<rustls::ClientConfig>>,
+        host: &str,
     ) -> io::Result<Transport> {
-        let Some((config, name)) = tls else {
+        let Some(config) = tls else {
             return Ok(Transport::Plain(socket));
         };
-        let session =
-            rustls::ClientConnection::new(Arc::clone(config), name).map_err(io::Error::other)?;
-        Ok(Transport::tls(socket, session.into()))
+        let session = rustls::ClientConnection::new(Arc::clone(config), server_name(host)?);
+        Ok(Transport::tls(
+            socket,
+            session.map_err(io::Error::other)?.into(),
+        ))
+    }
+
+    /// Continues the TLS handshake until it is complete. Reads do that too, but writes do not.
+    pub(super) fn handshake(&mut self) -> io::Result<()> {
+        while let Transport::Tls(stream) = self
+            && stream.session.is_handshaking()
+        {
+            stream.flush()?;
+            if !stream.receive()? {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
+        }
+        Ok(())
     }
 
     /// Reads plaintext. `Ok(0)` is the end of the stream; `WouldBlock` means that nothing is left
@@ -130,6 +146,10 @@ impl Transport {
         }
     }
 
+    pub(super) fn is_handshaking(&self) -> bool {
+        matches!(self, Transport::Tls(stream) if stream.session.is_handshaking())
+    }
+
     /// The socket underneath.
     pub(crate) fn socket(&self) -> &TcpStream {
         match self {
@@ -157,17 +177,25 @@ impl TlsStream {
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(0),
                 Err(error) => return Err(error),
             }
-            let TlsStream { socket, session } = self;
-            if retry_interrupted(|| session.read_tls(socket))? == 0 {
+            if !self.receive()? {
                 return Ok(0);
             }
-            let processed = self.session.process_new_packets();
-            // Handshake answers, and the alert that explains a failure, leave before anything else.
-            match self.flush() {
-                Err(error) if error.kind() != io::ErrorKind::WouldBlock => return Err(error),
-                _ => {}
-            }
-            processed.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
+        }
+    }
+
+    /// Reads and processes records. Returns false at the end of the stream.
+    fn receive(&mut self) -> io::Result<bool> {
+        let TlsStream { socket, session } = self;
+        if retry_interrupted(|| session.read_tls(socket))? == 0 {
+            return Ok(false);
+        }
+        let processed = self.session.process_new_packets();
+        // Handshake answers, and the alert that explains a failure, leave before anything else.
+        let flushed = self.flush();
+        processed.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
+        match flushed {
+            Err(error) if error.kind() != io::ErrorKind::WouldBlock => Err(error),
+            _ => Ok(true),
         }
     }
 
@@ -213,9 +241,12 @@ pub(crate) struct PeerTls {
     pub(crate) client: Arc<rustls::ClientConfig>,
 }
 
-/// Returns the name that a peer's certificate must show: the host of the dialled address.
-pub(crate) fn server_name(address: &str) -> io::Result<ServerName<'static>> {
+/// Returns the host of `host:port`. A peer's certificate must name it.
+pub(crate) fn host_of(address: &str) -> &str {
     let host = address.rsplit_once(':').map_or("", |(host, _)| host);
-    let host = host.trim_start_matches('[').trim_end_matches(']');
+    host.trim_start_matches('[').trim_end_matches(']')
+}
+
+pub(crate) fn server_name(host: &str) -> io::Result<ServerName<'static>> {
     ServerName::try_from(host.to_owned()).map_err(io::Error::other)
 }

@@ -18,8 +18,7 @@ use super::handshake::{
     Denial, HANDSHAKE_BYTES_MAX, Hello, LivePeer, Purpose, Refused, judge_hello,
 };
 use super::history::remember;
-use super::outbound::{invalid_data, next_greeting};
-use super::stream::{Detached, Fill, Stream};
+use super::stream::{Detached, Fill, Stream, invalid_data, next_greeting};
 use super::transfer::TRANSFER_FRAME_BYTES_MAX;
 
 /// The timeout for the dialler's greeting.
@@ -143,16 +142,11 @@ impl Inbound {
         let fill = self.stream.fill(scratch)?;
         let mut outcome = Outcome::Quiet;
         match self.phase {
-            Phase::Greeting { .. } => {
-                if let Some(body) = next_greeting(&mut self.stream)? {
-                    outcome = match codec::decode_greeting(body).map_err(invalid_data)? {
-                        Greeting::Hello(hello) => Outcome::Hello(Box::new(hello)),
-                        Greeting::Welcome(_) | Greeting::Refused(_) | Greeting::Answer(_) => {
-                            return Err(invalid_data("an unexpected greeting"));
-                        }
-                    };
-                }
-            }
+            Phase::Greeting { .. } => match next_greeting(&mut self.stream.reader)? {
+                Some(Greeting::Hello(hello)) => outcome = Outcome::Hello(Box::new(hello)),
+                Some(_) => return Err(invalid_data("an unexpected greeting")),
+                None => {}
+            },
             Phase::Up { node, is_newer, .. } => {
                 outcome = self.receive(context, now_us, (node, is_newer), deliver)?;
             }

@@ -67,7 +67,7 @@ use self::outbound::Outbound;
 use self::resolver::Resolver;
 use self::stream::{Stream, is_reset};
 
-pub(crate) use self::stream::Detached;
+pub(crate) use self::stream::{Detached, next_greeting};
 
 /// The minimum interval between log lines for the same refusal.
 const REFUSAL_LOG_INTERVAL_US: u64 = 30_000_000;

@@ -18,15 +18,15 @@ use wal::KnownPeers;
 
 use crate::net::tls_failures::TlsFailures;
 use crate::net::tokens::Source;
-use crate::net::transport::{Transport, server_name};
+use crate::net::transport::{Transport, host_of};
 
 use super::PeerContext;
 use super::codec::{self, Greeting, Incoming};
 use super::compression::{BatchCompressor, LinkPolicy};
 use super::frame::FRAME_BYTES_MAX;
-use super::handshake::{Denial, Hello, MAGIC, Refused, judge_welcome};
+use super::handshake::{Denial, Hello, Refused, judge_welcome};
 use super::history::remember;
-use super::stream::{Fill, Stream, is_reset};
+use super::stream::{Fill, Stream, invalid_data, is_reset, next_greeting};
 
 const ADDRESSES_MAX: usize = 4;
 
@@ -386,11 +386,8 @@ impl Outbound {
 
     fn open(&self, context: &PeerContext, address: SocketAddr) -> io::Result<Stream> {
         let socket = TcpStream::connect(address)?;
-        let tls = match &context.tls {
-            None => None,
-            Some(tls) => Some((&tls.client, server_name(self.address())?)),
-        };
-        let mut transport = Transport::dial(socket, tls)?;
+        let tls = context.tls.as_ref().map(|tls| &tls.client);
+        let mut transport = Transport::dial(socket, tls, host_of(self.address()))?;
         transport.register(context.registry(), Source::Outbound(self.index).token())?;
         Ok(Stream::new(transport))
     }
@@ -458,10 +455,10 @@ impl Outbound {
         let Some(stream) = &mut self.stream else {
             return Ok(None);
         };
-        let Some(body) = next_greeting(stream)? else {
+        let Some(greeting) = next_greeting(&mut stream.reader)? else {
             return Ok(None);
         };
-        match codec::decode_greeting(body).map_err(invalid_data)? {
+        match greeting {
             Greeting::Welcome(hello) => {
                 let (ours, run) = (&context.hello, known.run(hello.node.0));
                 let verdict = judge_welcome(ours, &context.members, run, self.node, &hello)
@@ -565,23 +562,4 @@ impl Outbound {
             let _ = stream.transport.deregister(registry);
         }
     }
-}
-
-/// Reads the peer's greeting and the magic before it. Each side sends exactly one greeting.
-pub(super) fn next_greeting(stream: &mut Stream) -> io::Result<Option<bytes::Bytes>> {
-    if !stream.reader.is_prefix_taken() {
-        let Some(magic) = stream.reader.take_prefix::<{ MAGIC.len() }>() else {
-            return Ok(None);
-        };
-        if magic != MAGIC {
-            return Err(invalid_data("not the peer protocol"));
-        }
-    }
-    stream.reader.next_body().map_err(invalid_data)
-}
-
-pub(super) fn invalid_data(
-    error: impl Into<Box<dyn std::error::Error + Send + Sync>>,
-) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, error)
 }

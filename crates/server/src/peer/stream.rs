@@ -8,8 +8,9 @@ use mio::Registry;
 
 use crate::net::transport::Transport;
 
+use super::codec::{self, Greeting};
 use super::frame::FrameReader;
-use super::handshake::HANDSHAKE_BYTES_MAX;
+use super::handshake::{HANDSHAKE_BYTES_MAX, MAGIC};
 
 /// A send buffer that grew beyond this in a burst shrinks once it is empty.
 const IDLE_CAPACITY_MAX: usize = 1024 * 1024;
@@ -187,6 +188,26 @@ impl Stream {
         }
         self.transport.flush()
     }
+}
+
+/// Reads the peer's greeting and the magic before it. Each side sends exactly one greeting.
+pub(crate) fn next_greeting(reader: &mut FrameReader) -> io::Result<Option<Greeting>> {
+    if !reader.is_prefix_taken() {
+        match reader.take_prefix::<{ MAGIC.len() }>() {
+            Some(magic) if magic == MAGIC => {}
+            Some(_) => return Err(invalid_data("not the peer protocol")),
+            None => return Ok(None),
+        }
+    }
+    let body = reader.next_body().map_err(invalid_data)?;
+    let greeting = body.map(codec::decode_greeting).transpose();
+    greeting.map_err(invalid_data)
+}
+
+pub(super) fn invalid_data(
+    error: impl Into<Box<dyn std::error::Error + Send + Sync>>,
+) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, error)
 }
 
 /// Returns true if the error suggests that the peer's process died, rather than the network.

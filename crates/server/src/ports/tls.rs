@@ -4,6 +4,7 @@
 //! the data.
 
 mod chain;
+mod client;
 mod expiry;
 mod metrics;
 mod pem_file;
@@ -27,10 +28,17 @@ use crate::net::tls_failures::tls_error_in_words;
 use crate::net::transport::{PeerTls, server_name};
 
 pub use self::chain::{chain_end, vouches_for};
+pub use self::client::ClientTlsNames;
 pub(crate) use self::metrics::CertificateMetrics;
 pub use self::pem_file::{pem_item, pem_items};
 pub use self::pinned::server_verifier;
 pub(crate) use self::renewal::{NodeTls, Renewal};
+
+const PEER_NAMES: ClientTlsNames = ClientTlsNames {
+    ca: "peer-tls-ca",
+    cert: "peer-tls-cert",
+    key: "peer-tls-key",
+};
 
 /// TLS of the client port, if it is configured.
 pub(crate) fn client_port(
@@ -62,49 +70,12 @@ pub(crate) fn peer_port(config: &Config) -> Result<Option<PeerTls>, ServeError> 
     let chain = certificates("peer-tls-cert", cert)?;
     let private = private_key("peer-tls-key", key)?;
     let verifier = verifier("peer-tls-ca", ca, false)?;
-    let server = server_config(chain.clone(), private.clone_key(), Some(verifier))
+    let server = server_config(chain, private, Some(verifier))
         .map_err(misfit(("peer-tls-cert", cert), ("peer-tls-key", key)))?;
-    let client = rustls::ClientConfig::builder_with_provider(provider())
-        .with_safe_default_protocol_versions()
-        .map_err(|error| refuse("peer-tls-cert", cert, &error))?
-        .dangerous()
-        .with_custom_certificate_verifier(peer_verifier(ca)?)
-        .with_client_auth_cert(chain, private)
-        .map_err(|error| refuse("peer-tls-key", key, &error))?;
     Ok(Some(PeerTls {
         server: Arc::new(server),
-        client: Arc::new(client),
+        client: PEER_NAMES.load(Some(ca), Some((cert, key)))?,
     }))
-}
-
-/// TLS of a link to a server that the cluster follows. As in Redis, the link trusts `tls-ca` and
-/// shows the certificate of the client port.
-pub(crate) fn source_link(
-    ca: &Path,
-    identity: Option<(&Path, &Path)>,
-) -> Result<Arc<rustls::ClientConfig>, ServeError> {
-    let verifier = server_verifier(
-        certificates("tls-ca", ca)?,
-        roots("tls-ca", ca)?,
-        provider(),
-    )
-    .map_err(|error| refuse("tls-ca", ca, &error))?;
-    let builder = rustls::ClientConfig::builder_with_provider(provider())
-        .with_safe_default_protocol_versions()
-        .map_err(|error| refuse("tls-ca", ca, &error))?
-        .dangerous()
-        .with_custom_certificate_verifier(verifier);
-    let Some((cert, key)) = identity else {
-        return Ok(Arc::new(builder.with_no_client_auth()));
-    };
-    let (chain, private) = (
-        certificates("tls-cert", cert)?,
-        private_key("tls-key", key)?,
-    );
-    let client = builder.with_client_auth_cert(chain, private);
-    client
-        .map(Arc::new)
-        .map_err(misfit(("tls-cert", cert), ("tls-key", key)))
 }
 
 /// Judges this node's peer certificate as other nodes with the same `peer-tls-ca` would: by
@@ -119,10 +90,11 @@ pub(crate) fn verify_peer_certificate(config: &Config) -> Result<(), ServeError>
     };
     let chain = certificates("peer-tls-cert", cert)?;
     let (own, rest, now) = (&chain[0], &chain[1..], UnixTime::now());
-    let host = server_name(&config.reached_at().to_string())
+    let host = server_name(&config.reached_at().host)
         .map_err(|error| refuse("peer-tls-cert", cert, &error))?;
     let as_client = verifier("peer-tls-ca", ca, false)?.verify_client_cert(own, rest, now);
-    let as_server = peer_verifier(ca)?.verify_server_cert(own, rest, &host, &[], now);
+    let as_server =
+        verifier_of_servers("peer-tls-ca", ca)?.verify_server_cert(own, rest, &host, &[], now);
     let reason = match as_server.and(as_client) {
         Ok(_) => return Ok(()),
         Err(rustls::Error::InvalidCertificate(UnknownIssuer | BadSignature)) => format!(
@@ -143,10 +115,12 @@ pub(crate) fn verify_client_port_certificate(config: &Config) -> Result<(), Serv
         .map_err(|error| refuse("tls-cert", cert, &tls_error_in_words(&error)))
 }
 
-fn peer_verifier(ca: &Path) -> Result<Arc<dyn ServerCertVerifier>, ServeError> {
-    let trusted = certificates("peer-tls-ca", ca)?;
-    server_verifier(trusted, roots("peer-tls-ca", ca)?, provider())
-        .map_err(|error| refuse("peer-tls-ca", ca, &error))
+fn verifier_of_servers(
+    setting: &'static str,
+    ca: &Path,
+) -> Result<Arc<dyn ServerCertVerifier>, ServeError> {
+    server_verifier(certificates(setting, ca)?, roots(setting, ca)?, provider())
+        .map_err(|error| refuse(setting, ca, &error))
 }
 
 fn server_config(

@@ -3,18 +3,17 @@
 //! Socket calls time out every [`POLL`], so that the thread can notice a stop request or a silent
 //! peer.
 
-use std::io;
-use std::net::{TcpStream as StdStream, ToSocketAddrs as _};
+use std::io::{self, Read as _, Write as _};
+use std::net::ToSocketAddrs as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use mio::net::TcpStream;
 use raft::NodeId;
-use socket2::SockRef;
 use thiserror::Error;
 
-use crate::net::transport::{Transport, server_name};
+use crate::net::blocking::BlockingStream;
+use crate::net::transport::host_of;
 use crate::peer::codec::{self, DecodeError, Greeting, Scope};
 use crate::peer::frame::{FrameError, FrameReader};
 use crate::peer::handshake::{HANDSHAKE_BYTES_MAX, MAGIC, Refused, judge_welcome};
@@ -119,7 +118,7 @@ impl TransferError {
 
 /// A connection, after or in its handshake.
 pub(super) struct Channel {
-    transport: Transport,
+    stream: BlockingStream,
     reader: FrameReader,
     scope: Scope,
     out: Vec<u8>,
@@ -135,12 +134,8 @@ impl Channel {
         scope: Scope,
         stop: Stop,
     ) -> Result<Channel, TransferError> {
-        let socket = SockRef::from(detached.transport.socket());
-        socket.set_nonblocking(false)?;
-        socket.set_read_timeout(Some(POLL))?;
-        socket.set_write_timeout(Some(POLL))?;
         let mut channel = Channel {
-            transport: detached.transport,
+            stream: BlockingStream::new(detached.transport, POLL)?,
             reader: detached.reader,
             scope,
             out: detached.unsent,
@@ -154,30 +149,16 @@ impl Channel {
 
     /// Dials a peer and greets it.
     pub(super) fn dial(target: &SnapshotTarget, stop: Stop) -> Result<Channel, TransferError> {
-        let mut failure = io::Error::from(io::ErrorKind::AddrNotAvailable);
-        let mut socket = None;
-        for address in target.address.to_socket_addrs()? {
-            if stop.is_raised() {
-                return Err(TransferError::Stopped);
-            }
-            match StdStream::connect_timeout(&address, CONNECT_TIMEOUT) {
-                Ok(connected) => {
-                    socket = Some(connected);
-                    break;
-                }
-                Err(error) => failure = error,
-            }
+        let addresses = Vec::from_iter(target.address.to_socket_addrs()?);
+        if stop.is_raised() {
+            return Err(TransferError::Stopped);
         }
-        let socket = socket.ok_or(failure)?;
-        socket.set_nodelay(true)?;
-        socket.set_read_timeout(Some(POLL))?;
-        socket.set_write_timeout(Some(POLL))?;
-        let tls = match &target.tls {
-            Some(config) => Some((config, server_name(&target.address)?)),
-            None => None,
-        };
+        let (tls, host) = (target.tls.as_ref(), host_of(&target.address));
+        let stream = BlockingStream::dial(&addresses, tls, host, CONNECT_TIMEOUT)?;
+        stream.set_read_timeout(POLL)?;
+        stream.set_write_timeout(POLL)?;
         let mut channel = Channel {
-            transport: Transport::dial(TcpStream::from_std(socket), tls)?,
+            stream,
             reader: FrameReader::new(HANDSHAKE_BYTES_MAX),
             scope: target.scope,
             out: Vec::new(),
@@ -215,7 +196,7 @@ impl Channel {
 
     /// Ends the connection.
     pub(super) fn close(mut self) {
-        self.transport.close();
+        self.stream.close();
     }
 
     fn greet(&mut self, target: &SnapshotTarget) -> Result<(), TransferError> {
@@ -265,13 +246,13 @@ impl Channel {
             if self.stop.is_raised() {
                 return Err(TransferError::Stopped);
             }
-            match self.transport.read(&mut self.scratch) {
+            match self.stream.read(&mut self.scratch) {
                 Ok(0) => return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into()),
                 Ok(count) => {
                     self.reader.extend(&self.scratch[..count]);
                     return Ok(());
                 }
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+                Err(error) if error.kind() == io::ErrorKind::TimedOut => {}
                 Err(error) => return Err(error.into()),
             }
             if since.elapsed() > self.patience {
@@ -286,8 +267,8 @@ impl Channel {
         let mut since = Instant::now();
         loop {
             let step = match sent < self.out.len() {
-                true => self.transport.write(&self.out[sent..]),
-                false => self.transport.flush().map(|()| 0),
+                true => self.stream.write(&self.out[sent..]),
+                false => self.stream.flush().map(|()| 0),
             };
             match step {
                 Ok(0) if sent < self.out.len() => {
@@ -298,7 +279,7 @@ impl Channel {
                     sent += count;
                     since = Instant::now();
                 }
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+                Err(error) if error.kind() == io::ErrorKind::TimedOut => {}
                 Err(error) => return Err(error.into()),
             }
             if self.stop.is_raised() {

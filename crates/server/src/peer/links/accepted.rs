@@ -10,8 +10,7 @@ use crate::peer::PeerContext;
 use crate::peer::codec::{self, Greeting};
 use crate::peer::frame::{FrameError, begin_frame, finish_frame};
 use crate::peer::handshake::{Hello, judge_protocol};
-use crate::peer::outbound::invalid_data;
-use crate::peer::stream::{Fill, Stream};
+use crate::peer::stream::{Fill, Stream, invalid_data};
 
 use super::{IDLE_US, greeting};
 

@@ -11,13 +11,12 @@ use tracing::{debug, info, warn};
 
 use crate::net::tls_failures;
 use crate::net::tokens::Source;
-use crate::net::transport::{Transport, server_name};
+use crate::net::transport::{Transport, host_of};
 use crate::os::descriptors;
 use crate::peer::codec::{self, Greeting};
 use crate::peer::frame::{FRAME_HEADER_BYTES, LARGE_BYTES, frame_header};
 use crate::peer::handshake::{Purpose, judge_protocol};
-use crate::peer::outbound::{invalid_data, next_greeting};
-use crate::peer::stream::{Fill, Stream};
+use crate::peer::stream::{Fill, Stream, invalid_data, next_greeting};
 use crate::peer::{PeerContext, PeerEvent};
 
 use super::lookups::Lookups;
@@ -202,11 +201,8 @@ impl Dialled {
             return Err(io::Error::other("this node has too many open files"));
         }
         socket.set_nodelay(true)?;
-        let tls = match &context.tls {
-            None => None,
-            Some(tls) => Some((&tls.client, server_name(&self.address)?)),
-        };
-        let mut transport = Transport::dial(socket, tls)?;
+        let tls = context.tls.as_ref().map(|tls| &tls.client);
+        let mut transport = Transport::dial(socket, tls, host_of(&self.address))?;
         transport.register(context.registry(), Source::DialledLink(self.index).token())?;
         self.stream = Some(Stream::new(transport));
         let until_us = now_us + DIAL_TIMEOUT_US;
@@ -239,8 +235,8 @@ impl Dialled {
                 self.used_us = now_us;
                 *owed_since_us = (stream.queued_bytes() > 0).then_some(now_us);
             }
-        } else if let Some(body) = next_greeting(stream)? {
-            check_answer(context, codec::decode_greeting(body).map_err(invalid_data)?)?;
+        } else if let Some(answer) = next_greeting(&mut stream.reader)? {
+            check_answer(context, answer)?;
             self.begin(now_us);
         }
         if fill == Fill::End {
