@@ -32,8 +32,7 @@
 //! - The **crash marker** (`crash_marker`) records which entry the replica is applying.
 //! - A **link thread** (`follow`) runs on the leader for each server that the cluster follows.
 //! - An **archive thread** (`archive`) runs on the leader for each upload, listing or deletion.
-//! - **Resolver threads** run if peers or other shards have host names, and a **certificate thread** if TLS is
-//!   on.
+//! - A **resolver thread** runs for each lookup of a host name, and a **certificate thread** if TLS is on.
 //!
 //! # Guarantees
 //! - Frame sizes, reads per turn, unread client output and peer queues are all bounded.

@@ -26,6 +26,7 @@ pub mod handshake;
 pub mod transfer;
 
 mod compression;
+mod dialler;
 mod history;
 mod inbound;
 mod large;
@@ -111,6 +112,7 @@ struct PeerContext {
     /// This node's status report, which its pings carry.
     report: bytes::Bytes,
     seed: u64,
+    resolver: Resolver,
     registry: Registry,
 }
 
@@ -240,7 +242,6 @@ pub(crate) struct Peers {
     peers: Vec<Peer>,
     inbound: Vec<Option<Inbound>>,
     links: ShardLinks,
-    resolver: Resolver,
     compressor: BatchCompressor,
     events: Vec<PeerEvent>,
     /// Outbound connections with unsent messages of this turn.
@@ -276,13 +277,13 @@ impl Peers {
                 ping_interval_us: settings.idle_timeout_us / 4,
                 report: bytes::Bytes::new(),
                 seed: settings.seed,
+                resolver: Resolver::new(waker),
                 registry,
             },
             known: settings.known,
             peers,
             inbound: Vec::new(),
-            links: ShardLinks::new(settings.entry_bytes_max, Arc::clone(&waker)),
-            resolver: Resolver::new(waker),
+            links: ShardLinks::new(settings.entry_bytes_max),
             compressor: BatchCompressor::default(),
             events: Vec::new(),
             unflushed: Vec::new(),
@@ -340,7 +341,7 @@ impl Peers {
     fn end_peer(&mut self, index: usize) {
         let peer = &mut self.peers[index];
         let node = peer.outbound.node;
-        peer.outbound.end(&self.context);
+        peer.outbound.dialler.end(&self.context);
         self.down(
             index,
             Disconnect::Lost,
@@ -391,8 +392,9 @@ impl Peers {
         let (readable, writable) = (event.is_readable(), event.is_writable());
         match source {
             Source::Outbound(index) => {
-                if let Some(peer) = self.peers.get_mut(index) {
-                    peer.outbound.set_ready(readable, writable, closed);
+                let peer = self.peers.get_mut(index);
+                if let Some(stream) = peer.and_then(|it| it.outbound.dialler.stream.as_mut()) {
+                    stream.set_ready(readable, writable, closed);
                 }
             }
             Source::Inbound(index) => {
@@ -410,16 +412,23 @@ impl Peers {
         now_us: u64,
         scratch: &mut [u8],
     ) -> std::vec::Drain<'_, PeerEvent> {
-        while let Some((index, answer)) = self.resolver.answer() {
-            let outcome = self.peers[index]
-                .outbound
-                .resolved(&self.context, now_us, answer);
-            self.outbound_outcome(index, now_us, outcome);
+        while let Some((source, lookup)) = self.context.resolver.answer() {
+            match source {
+                Source::Outbound(index) => {
+                    let dialler = &mut self.peers[index].outbound.dialler;
+                    if let Err(error) = dialler.resolved(&self.context, now_us, lookup) {
+                        self.fail(index, now_us, &error);
+                    }
+                }
+                _ => self.links.resolved(&self.context, now_us, source, lookup),
+            }
         }
         for index in 0..self.peers.len() {
             let outbound = &mut self.peers[index].outbound;
-            let outcome = outbound.drive(&self.context, &mut self.known, now_us, scratch);
-            self.outbound_outcome(index, now_us, outcome);
+            match outbound.drive(&self.context, &mut self.known, now_us, scratch) {
+                Ok(outcome) => self.outbound_outcome(index, now_us, outcome),
+                Err(error) => self.fail(index, now_us, &error),
+            }
         }
         // Read admitted peers first. A restarted peer's old connection is then seen as closed
         // before its new one is judged.
@@ -443,9 +452,9 @@ impl Peers {
     pub(crate) fn tick(&mut self, now_us: u64) {
         self.links.tick(&self.context, now_us, &mut self.events);
         for index in 0..self.peers.len() {
-            let outcome = self.peers[index].outbound.tick(&self.context, now_us);
-            self.outbound_outcome(index, now_us, outcome);
-            self.flush_one(index, now_us);
+            if let Err(error) = self.peers[index].outbound.tick(&self.context, now_us) {
+                self.fail(index, now_us, &error);
+            }
         }
         for index in 0..self.inbound.len() {
             let is_overdue = self.inbound[index]
@@ -470,7 +479,7 @@ impl Peers {
             if !self.unflushed.contains(&index) {
                 self.unflushed.push(index);
             }
-        } else if peer.outbound.is_up() && matches!(message, PeerMessage::Forward(_)) {
+        } else if peer.outbound.dialler.is_up() && matches!(message, PeerMessage::Forward(_)) {
             // Disconnect, so the gateway learns that its batch was dropped.
             peer.outbound.drop_connection(&self.context, now_us);
             self.down(index, Disconnect::Lost, "its queue is full");
@@ -490,7 +499,9 @@ impl Peers {
     /// Sends this turn's messages, with one system call per peer.
     pub(crate) fn flush(&mut self, now_us: u64) {
         while let Some(index) = self.unflushed.pop() {
-            self.flush_one(index, now_us);
+            if let Err(error) = self.peers[index].outbound.dialler.flush() {
+                self.fail(index, now_us, &error);
+            }
         }
         self.links.flush(&self.context, now_us);
     }
@@ -515,12 +526,12 @@ impl Peers {
     /// Returns the target for a snapshot transfer, or `None` if the peer is not connected.
     pub(crate) fn snapshot_target(&self, node: NodeId) -> Option<SnapshotTarget> {
         let peer = &self.peers[self.place(node)?];
-        if !peer.outbound.is_up() {
+        if !peer.outbound.dialler.is_up() {
             return None;
         }
         Some(SnapshotTarget {
             node,
-            address: peer.outbound.address().to_owned(),
+            address: peer.outbound.dialler.address().to_owned(),
             run: self.known.run(node.0)?,
             hello: Hello {
                 target: node,
@@ -542,13 +553,13 @@ impl Peers {
                 let all = self.inbound.iter().flatten();
                 all.filter(move |inbound| inbound.node() == Some(node))
             };
-            let statistics = &peer.outbound.statistics;
+            let (statistics, dialler) = (&peer.outbound.statistics, &peer.outbound.dialler);
             PeerStatistics {
                 node: node.0,
                 is_connected: peer.reported == Reported::Connected,
-                queued_bytes: peer.outbound.queued_bytes() as u64,
-                sent_bytes: peer.outbound.bytes_sent(),
-                sent_uncompressed_bytes: peer.outbound.bytes_sent() + statistics.saved_bytes,
+                queued_bytes: dialler.queued_bytes() as u64,
+                sent_bytes: dialler.sent_bytes(),
+                sent_uncompressed_bytes: dialler.sent_bytes() + statistics.saved_bytes,
                 received_bytes: peer.received_bytes_before
                     + inbound().map(Inbound::bytes_received).sum::<u64>(),
                 messages_sent: statistics.messages_sent,
@@ -584,22 +595,17 @@ impl Peers {
         Ok(Stream::new(transport))
     }
 
-    fn flush_one(&mut self, index: usize, now_us: u64) {
-        let outcome = self.peers[index].outbound.flush(&self.context, now_us);
-        self.outbound_outcome(index, now_us, outcome);
+    /// Ends a dialled connection, or the attempt at one.
+    fn fail(&mut self, index: usize, now_us: u64, error: &io::Error) {
+        let outbound = &mut self.peers[index].outbound;
+        let (disconnect, reason) = outbound.fail(&self.context, now_us, error);
+        self.down(index, disconnect, &reason);
     }
 
     fn outbound_outcome(&mut self, index: usize, now_us: u64, outcome: outbound::Outcome) {
         let peer = &mut self.peers[index];
         match outcome {
             outbound::Outcome::Quiet => {}
-            outbound::Outcome::Resolve => {
-                let address = peer.outbound.address().to_owned();
-                if let Err(error) = self.resolver.ask(index, &address) {
-                    let outcome = peer.outbound.resolved(&self.context, now_us, Err(error));
-                    self.outbound_outcome(index, now_us, outcome);
-                }
-            }
             outbound::Outcome::Up(hello) => {
                 peer.info = peer_info(&hello);
                 peer.logged = None;
@@ -614,13 +620,12 @@ impl Peers {
                 self.refused(index, now_us, &refused);
                 self.events.push(PeerEvent::Outdated(refused));
             }
-            outbound::Outcome::Down(disconnect, reason) => self.down(index, disconnect, &reason),
         }
     }
 
     fn refused(&mut self, index: usize, now_us: u64, refused: &Refused) {
         let peer = &mut self.peers[index];
-        let address = peer.outbound.address().to_owned();
+        let address = peer.outbound.dialler.address().to_owned();
         log_refusal(&mut peer.logged, now_us, refused, &address);
         self.down(index, Disconnect::Lost, "refused");
     }
@@ -728,12 +733,12 @@ impl Peers {
         if let Some(index) = self.place(hello.node) {
             let peer = &mut self.peers[index];
             peer.info = peer_info(hello);
-            if peer.outbound.is_up() {
+            if peer.outbound.dialler.is_up() {
                 self.up(index);
             } else {
                 // The peer is alive, so skip the backoff.
                 peer.outbound.moved_to(&hello.peer_addr);
-                peer.outbound.dial_soon();
+                peer.outbound.dialler.dial_soon();
             }
         }
     }
@@ -779,7 +784,7 @@ impl Peers {
         let node = peer.outbound.node;
         info!(
             peer = node.0,
-            address = peer.outbound.address(),
+            address = peer.outbound.dialler.address(),
             version = %peer.info.version,
             incarnation = peer.info.incarnation,
             "peer connected"

@@ -1,6 +1,7 @@
-//! Resolves host names on a background thread, because the system's resolver can block for seconds.
-//! Numeric addresses bypass it.
+//! Resolves host names. Each lookup has its own thread, because the system's resolver can block for
+//! seconds. So a slow name delays neither the reactor nor another name.
 
+use std::cell::Cell;
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::sync::Arc;
@@ -9,60 +10,58 @@ use std::thread;
 
 use mio::Waker;
 
-/// A request's index and the resolved addresses.
-pub(super) type Answer = (usize, io::Result<Vec<SocketAddr>>);
+use crate::net::tokens::Source;
 
-/// A resolver thread, which starts at the first request and ends when this is dropped.
+/// The number of running lookups at which links must wait, because strangers can name their
+/// addresses. Members never wait, and each has at most one lookup.
+const LOOKUPS_MAX: usize = 16;
+
+/// The socket addresses of a host.
+pub(super) type Lookup = io::Result<Vec<SocketAddr>>;
+
 #[derive(Debug)]
 pub(super) struct Resolver {
     waker: Arc<Waker>,
-    questions: Option<Sender<(usize, String)>>,
-    answers: Receiver<Answer>,
-    answer_sender: Sender<Answer>,
+    sender: Sender<(Source, Lookup)>,
+    answers: Receiver<(Source, Lookup)>,
+    running_count: Cell<usize>,
 }
 
 impl Resolver {
     pub(super) fn new(waker: Arc<Waker>) -> Resolver {
-        let (answer_sender, answers) = channel();
+        let (sender, answers) = channel();
         Resolver {
             waker,
-            questions: None,
+            sender,
             answers,
-            answer_sender,
+            running_count: Cell::new(0),
         }
     }
 
-    /// Starts resolving `host:port`. Each `index` has at most one pending request, which bounds the
-    /// queue.
-    pub(super) fn ask(&mut self, index: usize, address: &str) -> io::Result<()> {
-        if self.questions.is_none() {
-            self.questions = Some(self.spawn()?);
+    /// Starts resolving `host:port` for a connection. Returns false if it must ask again later.
+    pub(super) fn ask(&self, source: Source, address: &str) -> io::Result<bool> {
+        if self.running_count.get() >= LOOKUPS_MAX && !matches!(source, Source::Outbound(_)) {
+            return Ok(false);
         }
-        let questions = self.questions.as_ref().expect("set above");
-        questions
-            .send((index, address.to_owned()))
-            .map_err(|_| io::Error::other("the resolver thread has ended"))
+        let (address, sender, waker) =
+            (address.to_owned(), self.sender.clone(), self.waker.clone());
+        let thread = thread::Builder::new().name("resolver".into());
+        thread.spawn(move || {
+            // Both fail only if the node has stopped.
+            let _ = sender.send((source, address.to_socket_addrs().map(Iterator::collect)));
+            let _ = waker.wake();
+        })?;
+        self.running_count.update(|count| count + 1);
+        Ok(true)
     }
 
-    /// The next answer, if there is one.
-    pub(super) fn answer(&mut self) -> Option<Answer> {
-        self.answers.try_recv().ok()
-    }
-
-    fn spawn(&self) -> io::Result<Sender<(usize, String)>> {
-        let (sender, receiver) = channel::<(usize, String)>();
-        let answers = self.answer_sender.clone();
-        let waker = Arc::clone(&self.waker);
-        thread::Builder::new()
-            .name("resolver".into())
-            .spawn(move || {
-                while let Ok((index, address)) = receiver.recv() {
-                    let resolved = address.to_socket_addrs().map(Iterator::collect);
-                    if answers.send((index, resolved)).is_err() || waker.wake().is_err() {
-                        return;
-                    }
-                }
-            })?;
-        Ok(sender)
+    /// Returns the next answer, with the connection that has asked for it.
+    pub(super) fn answer(&self) -> Option<(Source, Lookup)> {
+        if self.running_count.get() == 0 {
+            return None;
+        }
+        let answer = self.answers.try_recv().ok()?;
+        self.running_count.update(|count| count - 1);
+        Some(answer)
     }
 }

@@ -16,13 +16,10 @@
 
 mod accepted;
 mod dialled;
-mod lookups;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::Arc;
 
-use mio::Waker;
 use raft::NodeId;
 use tracing::{debug, warn};
 
@@ -32,9 +29,9 @@ use crate::os::descriptors;
 
 use self::accepted::Accepted;
 use self::dialled::Dialled;
-use self::lookups::Lookups;
 use super::frame::FRAME_BYTES_MAX;
 use super::handshake::{Hello, PROTOCOL_VERSION_LINK, Purpose, TEXT_BYTES_MAX};
+use super::resolver::Lookup;
 use super::stream::Stream;
 use super::{PeerContext, PeerEvent};
 
@@ -91,11 +88,10 @@ pub(super) struct ShardLinks {
     ready: Vec<Source>,
     /// The dialled links with messages of this turn.
     unflushed: Vec<usize>,
-    lookups: Lookups,
 }
 
 impl ShardLinks {
-    pub(super) fn new(entry_bytes_max: usize, waker: Arc<Waker>) -> ShardLinks {
+    pub(super) fn new(entry_bytes_max: usize) -> ShardLinks {
         ShardLinks {
             entry_bytes_max,
             is_sharded: false,
@@ -104,7 +100,6 @@ impl ShardLinks {
             accepted: Vec::new(),
             ready: Vec::new(),
             unflushed: Vec::new(),
-            lookups: Lookups::new(waker),
         }
     }
 
@@ -136,7 +131,7 @@ impl ShardLinks {
     pub(super) fn flush(&mut self, context: &PeerContext, now_us: u64) {
         while let Some(index) = self.unflushed.pop() {
             if let Some(link) = &mut self.dialled[index] {
-                link.advance(context, &mut self.lookups, now_us);
+                link.advance(context, now_us);
             }
         }
     }
@@ -173,7 +168,9 @@ impl ShardLinks {
         closed: bool,
     ) {
         let stream = match source {
-            Source::DialledLink(index) => slot(&mut self.dialled, index).and_then(Dialled::stream),
+            Source::DialledLink(index) => {
+                slot(&mut self.dialled, index).and_then(|it| it.dialler.stream.as_mut())
+            }
             Source::AcceptedLink(index) => slot(&mut self.accepted, index).map(Accepted::stream),
             _ => None,
         };
@@ -185,6 +182,22 @@ impl ShardLinks {
         }
     }
 
+    /// Takes the resolver's answer for a dialled link.
+    pub(super) fn resolved(
+        &mut self,
+        context: &PeerContext,
+        now_us: u64,
+        source: Source,
+        lookup: Lookup,
+    ) {
+        if let Source::DialledLink(index) = source
+            && let Some(link) = slot(&mut self.dialled, index)
+            && let Err(error) = link.dialler.resolved(context, now_us, lookup)
+        {
+            link.fail(context, now_us, error);
+        }
+    }
+
     /// Reads at most one scratch buffer from each ready link, and adds its messages and failures to `events`.
     pub(super) fn receive(
         &mut self,
@@ -193,11 +206,6 @@ impl ShardLinks {
         scratch: &mut [u8],
         events: &mut Vec<PeerEvent>,
     ) {
-        while let Some((index, answer)) = self.lookups.answer() {
-            if let Some(link) = slot(&mut self.dialled, index) {
-                link.resolved(context, now_us, answer);
-            }
-        }
         if self.ready.is_empty() {
             return;
         }
@@ -230,9 +238,9 @@ impl ShardLinks {
     pub(super) fn tick(&mut self, context: &PeerContext, now_us: u64, events: &mut Vec<PeerEvent>) {
         for place in &mut self.dialled {
             if let Some(link) = place.take_if(|link| link.is_idle(now_us)) {
-                self.indexes.remove(link.address());
+                self.indexes.remove(link.dialler.address());
             } else if let Some(link) = place {
-                link.advance(context, &mut self.lookups, now_us);
+                link.advance(context, now_us);
                 events.extend(link.take_failure());
             }
         }
