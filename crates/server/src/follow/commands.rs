@@ -14,9 +14,6 @@ pub(super) fn push(writes: &mut SourceWrites, selected: u32, args: &[&[u8]]) -> 
     match spec {
         // PFCOUNT stores its estimate in Redis, and only reads here.
         Some(spec) if spec.name == "pfcount" => {}
-        Some(spec) if spec.is_data_write() && matches!(spec.name, "xadd" | "xtrim") => {
-            writes.push(spec, database(selected)?, &without_limit(args));
-        }
         Some(spec) if spec.is_data_write() => writes.push(spec, database(selected)?, args),
         _ => {
             let words: Vec<String> = args.iter().take(2).map(|word| shown(word)).collect();
@@ -36,24 +33,6 @@ pub(super) fn database(number: u32) -> Result<u8, End> {
             "the source uses database {number}, and Quorate has {DATABASE_COUNT}"
         ))
     })
-}
-
-/// Drops the LIMIT of an XADD or XTRIM. Redis turns an approximate trim into an exact one for its
-/// replicas, and leaves that option in although it is then an error.
-fn without_limit<'a>(args: &[&'a [u8]]) -> Vec<&'a [u8]> {
-    let is = |at: usize, word: &str| args.get(at).is_some_and(|arg| is(arg, word));
-    let mut at = 2;
-    while at + 1 < args.len() && !is(at, "limit") {
-        at += match () {
-            () if is(at, "maxlen") || is(at, "minid") => 2 + usize::from(is(at + 1, "=")),
-            () if is(at, "nomkstream") => 1,
-            () => return args.to_vec(),
-        };
-    }
-    match at + 1 < args.len() {
-        true => [&args[..at], &args[at + 2..]].concat(),
-        false => args.to_vec(),
-    }
 }
 
 /// Makes a FUNCTION LOAD or RESTORE replace its libraries. Other subcommands stay as they are.
@@ -86,21 +65,6 @@ mod tests {
 
     fn words(line: &str) -> Vec<&[u8]> {
         line.split(' ').map(str::as_bytes).collect()
-    }
-
-    #[test]
-    fn only_the_option_limit_is_dropped() {
-        for (sent, applied) in [
-            ("XTRIM k MAXLEN = 5 LIMIT 9", "XTRIM k MAXLEN = 5"),
-            (
-                "XADD k NOMKSTREAM MINID = 5 LIMIT 9 7-0 f v",
-                "XADD k NOMKSTREAM MINID = 5 7-0 f v",
-            ),
-            ("XADD k MAXLEN 5 7-0 LIMIT 9", "XADD k MAXLEN 5 7-0 LIMIT 9"),
-            ("XTRIM k MAXLEN 5", "XTRIM k MAXLEN 5"),
-        ] {
-            assert_eq!(without_limit(&words(sent)), words(applied));
-        }
     }
 
     #[test]
