@@ -58,15 +58,15 @@ pub(crate) struct Source {
     knows_dump: bool,
 }
 
-/// Why a step with the source failed.
-enum StepError {
-    /// The connection broke. The step only reads, so it can be retried.
+/// The reason why a read at the source failed.
+enum ReadError {
+    /// The connection broke. A read changes nothing, so it can be retried.
     Broken(ClientError),
     /// A permanent error.
     Refused(String),
 }
 
-impl From<ClientError> for StepError {
+impl From<ClientError> for ReadError {
     fn from(error: ClientError) -> Self {
         Self::Broken(error)
     }
@@ -74,7 +74,7 @@ impl From<ClientError> for StepError {
 
 /// The result of one SCAN step.
 #[derive(Default)]
-struct Step {
+struct ScanPage {
     next_cursor: Vec<u8>,
     /// Keys that are read several at once.
     small: Vec<Found>,
@@ -99,7 +99,7 @@ struct Found {
 #[derive(Default)]
 struct Read {
     records: Vec<Record>,
-    /// See [`Step::changed`].
+    /// See [`ScanPage::changed`].
     changed: Vec<&'static str>,
 }
 
@@ -170,15 +170,15 @@ impl Source {
         self.select(database)?;
         let mut cursor = b"0".to_vec();
         loop {
-            let step = self.insist(database, |source| source.scan(&cursor, selection))?;
+            let page = self.insist(database, |source| source.scan(&cursor, selection))?;
             show(target);
-            for kind in step.skipped {
+            for kind in page.skipped {
                 target.tally.skip_type(&kind);
             }
-            for reason in step.changed {
+            for reason in page.changed {
                 target.tally.skip_for(reason);
             }
-            for keys in portions(step.small) {
+            for keys in portions(page.small) {
                 let now_ms = target.now_ms();
                 let read = self.insist(database, |source| source.read(database, &keys, now_ms))?;
                 for reason in read.changed {
@@ -189,11 +189,11 @@ impl Source {
                     show(target);
                 }
             }
-            for found in step.large {
+            for found in page.large {
                 self.copy_large(database, found, target)?;
                 show(target);
             }
-            cursor = step.next_cursor;
+            cursor = page.next_cursor;
             if cursor == b"0" {
                 return Ok(());
             }
@@ -210,14 +210,14 @@ impl Source {
     fn insist<T>(
         &mut self,
         database: u32,
-        attempt: impl Fn(&mut Self) -> Result<T, StepError>,
+        attempt: impl Fn(&mut Self) -> Result<T, ReadError>,
     ) -> Result<T, Failure> {
         let started = Instant::now();
         loop {
             let error = match attempt(self) {
                 Ok(read) => return Ok(read),
-                Err(StepError::Refused(text)) => return Err(Failure::running(text)),
-                Err(StepError::Broken(error)) => error,
+                Err(ReadError::Refused(text)) => return Err(Failure::running(text)),
+                Err(ReadError::Broken(error)) => error,
             };
             if error.is_of_the_login() || started.elapsed() >= self.patience {
                 return Err(Failure::running(format!(
@@ -232,27 +232,27 @@ impl Source {
     }
 
     /// One step of the scan: no value is read.
-    fn scan(&mut self, cursor: &[u8], selection: &Selection) -> Result<Step, StepError> {
+    fn scan(&mut self, cursor: &[u8], selection: &Selection) -> Result<ScanPage, ReadError> {
         let scan: [&[u8]; 4] = [b"SCAN", cursor, b"COUNT", SCAN_COUNT.as_bytes()];
         let reply = self.connection.call(&scan, REPLY_TIMEOUT)?;
         let (next_cursor, mut keys) = scanned(reply)
-            .ok_or_else(|| StepError::Refused(format!("{} refused SCAN", self.url.address)))?;
+            .ok_or_else(|| ReadError::Refused(format!("{} refused SCAN", self.url.address)))?;
         keys.retain(|key| selection.includes(key));
-        let mut step = Step {
+        let mut page = ScanPage {
             next_cursor,
-            ..Step::default()
+            ..ScanPage::default()
         };
-        let collections = self.sort_out(keys, &mut step)?;
-        self.weigh(collections, &mut step)?;
-        Ok(step)
+        let collections = self.sort_out(keys, &mut page)?;
+        self.weigh(collections, &mut page)?;
+        Ok(page)
     }
 
     /// Fetches each key's type and each string's length. Returns the collections.
     fn sort_out(
         &mut self,
         keys: Vec<Vec<u8>>,
-        step: &mut Step,
-    ) -> Result<Vec<(Vec<u8>, Kind)>, StepError> {
+        page: &mut ScanPage,
+    ) -> Result<Vec<(Vec<u8>, Kind)>, ReadError> {
         let mut requests = Vec::new();
         for key in &keys {
             encode_request(&mut requests, &[b"TYPE".as_slice(), key]);
@@ -265,19 +265,19 @@ impl Source {
             let length = self.receive()?;
             let Value::Simple(name) = &kind else {
                 let (address, text) = (&self.url.address, error_text(&kind));
-                return Err(StepError::Refused(format!(
+                return Err(ReadError::Refused(format!(
                     "{address} refused TYPE: {text}"
                 )));
             };
             let length = length.as_integer().and_then(|it| u64::try_from(it).ok());
             match (kind_of(name), length) {
                 (Some(kind @ Kind::String), Some(bytes)) => {
-                    step.small.push(Found { key, kind, bytes });
+                    page.small.push(Found { key, kind, bytes });
                 }
-                (Some(Kind::String), None) => step.changed.push(CHANGED_TYPE),
+                (Some(Kind::String), None) => page.changed.push(CHANGED_TYPE),
                 (Some(kind), _) => collections.push((key, kind)),
-                (None, _) if name == b"none" => step.changed.push(GONE),
-                (None, _) => step
+                (None, _) if name == b"none" => page.changed.push(GONE),
+                (None, _) => page
                     .skipped
                     .push(String::from_utf8_lossy(name).into_owned()),
             }
@@ -289,8 +289,8 @@ impl Source {
     fn weigh(
         &mut self,
         collections: Vec<(Vec<u8>, Kind)>,
-        step: &mut Step,
-    ) -> Result<(), StepError> {
+        page: &mut ScanPage,
+    ) -> Result<(), ReadError> {
         let mut requests = Vec::new();
         for (key, _) in &collections {
             encode_request(&mut requests, &[b"MEMORY".as_slice(), b"USAGE", key]);
@@ -301,7 +301,7 @@ impl Source {
         for (key, kind) in collections {
             let bytes = match self.receive()? {
                 Value::Null => {
-                    step.changed.push(GONE);
+                    page.changed.push(GONE);
                     continue;
                 }
                 reply => reply.as_integer().and_then(|it| u64::try_from(it).ok()),
@@ -313,8 +313,8 @@ impl Source {
                 bytes: bytes.unwrap_or(LARGE_BYTES),
             };
             match is_small {
-                true => step.small.push(found),
-                false => step.large.push(found),
+                true => page.small.push(found),
+                false => page.large.push(found),
             }
         }
         Ok(())
@@ -322,7 +322,7 @@ impl Source {
 
     /// Reads each key's value and expiry atomically. Each key has its own transaction, because
     /// Redis Cluster allows none across slots. `now_ms` is the target's time.
-    fn read(&mut self, database: u32, keys: &[Found], now_ms: i64) -> Result<Read, StepError> {
+    fn read(&mut self, database: u32, keys: &[Found], now_ms: i64) -> Result<Read, ReadError> {
         let expiry: &[u8] = match self.knows_expiry_time {
             true => b"PEXPIRETIME",
             false => b"PTTL",
@@ -348,7 +348,7 @@ impl Source {
             let reply = self.receive()?;
             let refused = || {
                 let (address, text) = (&self.url.address, error_text(&reply));
-                StepError::Refused(format!("{address} refused EXEC: {text}"))
+                ReadError::Refused(format!("{address} refused EXEC: {text}"))
             };
             let Value::Array(replies) = &reply else {
                 return Err(refused());

@@ -47,7 +47,7 @@ struct Scrub {
 
 /// The result of a step.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Step {
+pub(super) enum SpareOutcome {
     Done,
     /// Nothing can be prepared, because the disk is full, and nothing can be removed.
     NoSpace,
@@ -121,7 +121,7 @@ impl SpareTime {
         wal: &mut Wal,
         metrics: &DiskMetrics,
         now: Instant,
-    ) -> Result<Step, WalError> {
+    ) -> Result<SpareOutcome, WalError> {
         // Removing a segment takes many steps, and must not keep the next one from being prepared.
         if self.should_prepare && !self.is_late(now) {
             return self.prepare(wal);
@@ -131,7 +131,7 @@ impl SpareTime {
         } else {
             self.scrub(wal, metrics, now)?;
         }
-        Ok(Step::Done)
+        Ok(SpareOutcome::Done)
     }
 
     /// Does the overdue steps.
@@ -173,21 +173,21 @@ impl SpareTime {
         Ok(())
     }
 
-    fn prepare(&mut self, wal: &mut Wal) -> Result<Step, WalError> {
+    fn prepare(&mut self, wal: &mut Wal) -> Result<SpareOutcome, WalError> {
         match wal.prepare_next()? {
-            Preparation::More => Ok(Step::Done),
+            Preparation::More => Ok(SpareOutcome::Done),
             Preparation::Done => {
                 self.should_prepare = false;
-                Ok(Step::Done)
+                Ok(SpareOutcome::Done)
             }
             // Free space first, then try again.
             Preparation::NoSpace if self.should_remove => {
                 self.must_remove();
-                Ok(Step::Done)
+                Ok(SpareOutcome::Done)
             }
             Preparation::NoSpace => {
                 self.should_prepare = false;
-                Ok(Step::NoSpace)
+                Ok(SpareOutcome::NoSpace)
             }
         }
     }
@@ -344,8 +344,8 @@ mod tests {
         let mut spare = SpareTime::new(0, now);
         let mut is_told = false;
         while spare.wait(now) == Some(Duration::ZERO) {
-            is_told |=
-                spare.step(&mut wal, &metrics, now).expect("it is no fault") == Step::NoSpace;
+            is_told |= spare.step(&mut wal, &metrics, now).expect("it is no fault")
+                == SpareOutcome::NoSpace;
         }
         assert!(is_told);
     }

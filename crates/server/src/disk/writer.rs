@@ -15,7 +15,7 @@ use wal::{Record, RecordKind, Space, Wal, WalError};
 use super::DiskMetrics;
 use super::bulk_reader::BulkReader;
 use super::read_ahead::ReadAhead;
-use super::spare::{SpareTime, Step};
+use super::spare::{SpareOutcome, SpareTime};
 use super::{Completion, DiskError, Log, OnFailure, SPACE_POLL, Shared, lock};
 
 /// Syncs slower than this are logged.
@@ -257,7 +257,7 @@ impl Writer {
         let step = self
             .spare
             .step(&mut self.wal, &self.metrics, Instant::now());
-        if step.map_err(|source| self.wal_error(source))? == Step::NoSpace {
+        if step.map_err(|source| self.wal_error(source))? == SpareOutcome::NoSpace {
             self.report_space(true);
         }
         self.publish_size();

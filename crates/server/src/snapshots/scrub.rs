@@ -40,7 +40,7 @@ pub(super) struct Scrub {
 
 /// The result of a step.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Step {
+pub(super) struct Scrubbed {
     /// Bytes that were read and are good.
     pub(super) bytes: u64,
     /// A file was found damaged.
@@ -85,7 +85,7 @@ impl Scrub {
     }
 
     /// Verifies the next block, and logs any problem.
-    pub(super) fn step(&mut self, now: Instant) -> Step {
+    pub(super) fn step(&mut self, now: Instant) -> Scrubbed {
         let read = match self.reader.take() {
             Some((path, reader)) => self.read_on(path, reader, now),
             None => self.open_next(now),
@@ -98,7 +98,7 @@ impl Scrub {
         path: PathBuf,
         mut reader: Reader,
         now: Instant,
-    ) -> Result<Step, FileFailure> {
+    ) -> Result<Scrubbed, FileFailure> {
         let before = reader.offset();
         let read = reader.next_block();
         let read = read.and_then(|block| reader.forget_cached(before).map(|()| block));
@@ -111,32 +111,32 @@ impl Scrub {
                     Some(_) => self.reader = Some((path, reader)),
                     None => self.unread = self.unread.take().filter(|unread| *unread != path),
                 }
-                let read = Step {
+                let read = Scrubbed {
                     bytes,
-                    ..Step::default()
+                    ..Scrubbed::default()
                 };
                 Ok(read)
             }
         }
     }
 
-    fn open_next(&mut self, now: Instant) -> Result<Step, FileFailure> {
+    fn open_next(&mut self, now: Instant) -> Result<Scrubbed, FileFailure> {
         let Some(path) = self.left.pop() else {
             return self.begin_pass(now);
         };
         match Reader::open(self.directory.vfs().as_ref(), &path) {
             Ok((_, reader)) => {
                 self.reader = Some((path, reader));
-                Ok(Step::default())
+                Ok(Scrubbed::default())
             }
             Err(error) => Err((path, error)),
         }
     }
 
-    fn begin_pass(&mut self, now: Instant) -> Result<Step, FileFailure> {
+    fn begin_pass(&mut self, now: Instant) -> Result<Scrubbed, FileFailure> {
         self.due = self.pass_began + PASS_PERIOD;
         if self.due > now {
-            return Ok(Step::default());
+            return Ok(Scrubbed::default());
         }
         self.pass_began = now;
         self.due = now;
@@ -145,7 +145,7 @@ impl Scrub {
         self.left = files.into_iter().map(|(_, _, path)| path).collect();
         if !self.left.is_empty() {
             self.lost = None;
-            return Ok(Step::default());
+            return Ok(Scrubbed::default());
         }
         self.due = now + PASS_PERIOD;
         // The last attempt to write one may have failed, for example on a full disk.
@@ -153,13 +153,13 @@ impl Scrub {
         if is_lost {
             self.lost = Some(now);
         }
-        Ok(Step {
+        Ok(Scrubbed {
             is_lost,
-            ..Step::default()
+            ..Scrubbed::default()
         })
     }
 
-    fn judge(&mut self, path: PathBuf, error: &SnapshotError) -> Step {
+    fn judge(&mut self, path: PathBuf, error: &SnapshotError) -> Scrubbed {
         if error.is_damage() {
             return self.set_aside(path, error);
         }
@@ -168,7 +168,7 @@ impl Scrub {
             SnapshotError::Io { source, .. } if source.kind() == io::ErrorKind::NotFound
         );
         if is_gone {
-            return Step::default();
+            return Scrubbed::default();
         }
         let is_again = self.unread.as_ref() == Some(&path);
         match is_again {
@@ -176,13 +176,13 @@ impl Scrub {
             true => error!("{error}; writing a new snapshot from memory"),
         }
         self.unread = (!is_again).then_some(path);
-        Step {
+        Scrubbed {
             is_lost: is_again,
-            ..Step::default()
+            ..Scrubbed::default()
         }
     }
 
-    fn set_aside(&mut self, path: PathBuf, error: &SnapshotError) -> Step {
+    fn set_aside(&mut self, path: PathBuf, error: &SnapshotError) -> Scrubbed {
         match self.directory.set_aside(&path) {
             Ok(kept_as) => error!(
                 kept_as = %kept_as.display(),
@@ -191,7 +191,7 @@ impl Scrub {
             Err(failure) => error!("{error}; it cannot be set aside: {failure}"),
         }
         self.lost = Some(self.pass_began);
-        Step {
+        Scrubbed {
             bytes: 0,
             is_damage: true,
             is_lost: true,

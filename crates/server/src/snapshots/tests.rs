@@ -20,7 +20,7 @@ use wal::{GroupLog, PeerRun};
 use super::channel::{Channel, Stop, TransferError};
 use super::deliver::Delivery;
 use super::receive::{Arrival, Receiving};
-use super::scrub::{Scrub, Step};
+use super::scrub::{Scrub, Scrubbed};
 use super::send::Sending;
 use super::{Completion, Outbox, SnapshotSettings, Snapshots};
 use crate::net::transport::Transport;
@@ -505,7 +505,7 @@ fn a_start_does_not_pass_over_a_snapshot_that_cannot_be_read_now() {
 }
 
 /// Runs up to `count` scrub steps, and returns the first that finds a problem.
-fn found_within(scrub: &mut Scrub, now: &mut Instant, count: usize) -> Option<Step> {
+fn found_within(scrub: &mut Scrub, now: &mut Instant, count: usize) -> Option<Scrubbed> {
     (0..count).find_map(|_| {
         *now += Duration::from_secs(2);
         let step = scrub.step(*now);

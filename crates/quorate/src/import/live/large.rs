@@ -3,7 +3,7 @@
 use rdb::{Completeness, Decoder, Element, Kind, json, payload};
 use resp::Value;
 
-use super::{CHANGED_TYPE, Found, GONE, REPLY_TIMEOUT, Source, StepError};
+use super::{CHANGED_TYPE, Found, GONE, REPLY_TIMEOUT, ReadError, Source};
 use crate::{
     failure::Failure,
     import::{target::Target, upload::Upload},
@@ -228,7 +228,7 @@ impl Source {
     fn ask(&mut self, database: u32, words: &[&[u8]]) -> Result<Value, Failure> {
         self.insist(database, |source| {
             let reply = source.connection.call(words, REPLY_TIMEOUT);
-            reply.map_err(StepError::Broken)
+            reply.map_err(ReadError::Broken)
         })
     }
 }
