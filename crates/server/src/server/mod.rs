@@ -10,18 +10,21 @@
 mod check;
 mod recover;
 
+use std::mem;
 use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use bucket::Bucket;
 use mio::{Interest, Poll, Waker};
-use raft::{ClusterId, ConfState, NodeId};
+use raft::{ClusterId, ConfState, EntryId, NodeId};
 use replica::founding::{LISTEN_US, must_listen};
 use replica::{ClientPort, NodeInfo, OutputLimits, Replica};
+use snapshot::Directory;
 use tracing::{error, info, warn};
 use vfs::Vfs;
-use wal::{DataDir, KnownPeers};
+use wal::DataDir;
 
 use crate::admin::Admin;
 use crate::admin::metrics;
@@ -33,7 +36,7 @@ use crate::data_dir::crash_marker::CrashMarker;
 use crate::data_dir::identity::Identity;
 use crate::data_dir::ownership;
 use crate::data_dir::receipt::Receipts;
-use crate::disk::{Disk, DiskMetrics, GuardedVfs, OnFailure};
+use crate::disk::{Disk, DiskMetrics, GuardedVfs, Log, OnFailure};
 use crate::error::ServeError;
 use crate::follow::Links;
 use crate::migrate::Migrations;
@@ -140,6 +143,36 @@ struct Bound {
     tls: NodeTls,
 }
 
+/// The figures that the admin port serves.
+struct Figures {
+    published: Arc<Published>,
+    disk: DiskMetrics,
+    certificates: CertificateMetrics,
+}
+
+/// The locked data directory, and the facts that identify this run of the node.
+struct Run {
+    identity: Identity,
+    data_dir: DataDir,
+    directory_id: u64,
+    drawn: Drawn,
+    has_real_files: bool,
+    /// True if the node listens for other members before it serves clients.
+    listens: bool,
+}
+
+/// A replica with its recovered data, before any thread works for it.
+struct Restored {
+    replica: Replica,
+    clock: Clock,
+    log: Log,
+    snapshots: Directory,
+    /// The last entry and the size of the snapshot that was loaded.
+    loaded: Option<(EntryId, u64)>,
+    receipts: Receipts,
+    peers: PeerSettings,
+}
+
 /// Random values drawn at startup.
 struct Drawn {
     seed: u64,
@@ -163,212 +196,47 @@ impl Server {
         let bucket = open_bucket(config)?;
         let bound = Bound::new(config, &mut options)?;
         // Start the admin port first, so liveness probes succeed while a long log is read.
-        let disk_metrics = DiskMetrics::new();
-        let published = Published::new("the log is being read");
-        let certificate_metrics = CertificateMetrics::default();
+        let figures = Figures {
+            published: Published::new("the log is being read"),
+            disk: DiskMetrics::new(),
+            certificates: CertificateMetrics::default(),
+        };
         let admin = start_admin(
             &bound.admin,
-            &published,
-            &disk_metrics,
-            &certificate_metrics,
+            &figures.published,
+            &figures.disk,
+            &figures.certificates,
         )?;
         let client_addrs = addresses(&bound.clients)?;
-        let sentinel = config.sentinel(&addresses(&bound.sentinel)?);
         let direct_addrs = addresses(&bound.direct)?;
         let admin_addrs = addresses(&bound.admin)?;
-        let has_real_files = options.vfs.is_none();
-        let vfs = options
-            .vfs
-            .take()
-            .unwrap_or_else(|| choose_vfs(config.test_vfs));
-        let report_wait = progress::space_reporter(&published, &config.data_dir);
-        let vfs = GuardedVfs::new(vfs, &config.data_dir, report_wait);
-        let identity = Identity::of(config, &vfs)?;
-        let cluster = ClusterId(identity.cluster);
-        let mut data_dir = DataDir::open(
-            Arc::new(vfs.clone()),
-            &config.data_dir,
-            cluster.0,
-            identity.node,
-        )?;
-        let drawn = Drawn::new()?;
-        let directory = data_dir.directory_id(drawn.directory)?;
-        let known = data_dir
-            .take_known_peers()
-            .expect("the directory was opened here, and its memory is taken once");
-        let Storage {
-            snapshots,
-            log,
-            recovered,
-            places,
-            addresses,
-            feature_level,
-            founders,
-            is_new,
-            is_healed,
-        } = open_storage(config, cluster, &vfs, &mut data_dir, &published)?;
-        if is_healed {
-            disk_metrics.count_damage();
-        }
 
-        identity.prove(config, founders)?;
-        if identity.is_unwritten {
-            identity.charter().write(&vfs, &config.data_dir)?;
-        }
-        if has_real_files {
-            ownership::make_private(&config.data_dir);
-        }
-        let conf = conf_found(&identity, &recovered, &snapshots);
-        check_peer_port(config, &identity, &conf)?;
-        if is_new && !identity.is_joined {
-            info!(
-                "new, empty cluster founded in {}",
-                config.data_dir.display()
-            );
-        }
-        let listens = !is_new && must_listen(&conf, NodeId(identity.node), config.serves_peers());
-
-        let clock = Clock::new();
-        let replica_config = replica_config(config, &identity, &data_dir, &drawn, &client_addrs);
-        let replica_config = replica::Config {
-            addresses,
-            feature_level_found: feature_level,
-            sentinel,
-            direct_addr: config.direct_address(&direct_addrs),
-            shard_of: config.shard_of.as_ref().map(Address::to_string),
-            ..replica_config
-        };
-        let hello = hello(
-            config,
-            &identity,
-            &data_dir,
-            &drawn,
-            &replica_config,
-            directory,
-        );
-        let loaded = snapshots.choice.state.as_ref();
-        let loaded = loaded.map(|state| (state.meta.last, state.bytes));
-        let mut replica = Replica::new(
-            replica_config,
-            recovered,
-            snapshots.choice.state,
-            clock.now(),
-        )?;
-        replica.configure_cluster(config.cluster_settings());
-        replica.configure_node(output_limits(config), config.parameters.checked());
-        replica.log_recovered(&places);
-        let receipts = match has_real_files {
-            true => Receipts::open(&config.data_dir, directory, &mut replica),
-            false => Receipts::default(),
-        };
-        let crash_marker = has_real_files.then(|| {
+        let (mut run, storage) = Run::open(config, options.vfs.take(), &figures)?;
+        let restored = run.restore(config, storage, &bound)?;
+        let crash_marker = run.has_real_files.then(|| {
+            let replica = &restored.replica;
             let (position, applied) = (replica.apply_position(), replica.metrics().applied_index);
             CrashMarker::start(&config.data_dir, position, applied, options.has_signals)
         });
-
-        let poll = Poll::new().map_err(ServeError::system("create an event queue"))?;
-        let waker = Waker::new(poll.registry(), Source::Waker.token())
-            .map_err(ServeError::system("create an event queue"))?;
-        let waker = Arc::new(waker);
-        let disk = Disk::start(log, Arc::clone(&waker), options.on_failure, disk_metrics)
-            .map_err(ServeError::system("start the disk thread"))?;
-        let snapshots = Snapshots::start(
-            snapshot_settings(config, cluster),
-            snapshots.directory,
-            loaded,
-            disk.syncs(),
-            Arc::clone(&waker),
-        )
-        .map_err(ServeError::system("start the thread for snapshots"))?;
-        let stopper = Stopper::new(Arc::clone(&waker));
-        let copies = Copies::new(Arc::clone(&waker));
-        let migrations = Migrations::new(Arc::clone(&waker));
-        let archive = bucket.map(|bucket| Archive::new(bucket, Arc::clone(&waker)));
-        let signals = match options.has_signals {
-            true => Some(install_signals(&poll)?),
-            false => None,
-        };
+        let mut parts = restored.start_threads(config, options, bound, figures, bucket)?;
         drop(exit_on_stop);
-        let registry = poll
-            .registry()
-            .try_clone()
-            .map_err(ServeError::system("share the event queue"))?;
-        let links = Links::new(config, Arc::clone(&waker), drawn.process);
-        let peers = Peers::new(
-            peer_settings(
-                config,
-                &identity,
-                hello,
-                bound.tls.peers.clone(),
-                drawn.seed,
-                known,
-            ),
-            registry,
-            waker,
-        );
+        let identity = &run.identity;
         info!(
             version = VERSION, commit = crate::release::commit(),
             node = identity.node, cluster = %identity.cluster_name,
-            cluster_id = %format_args!("{:016x}", cluster.0), members = identity.members.len(),
-            clients = ?client_addrs, admin = ?admin_addrs, incarnation = data_dir.incarnation(),
+            cluster_id = %format_args!("{:016x}", identity.cluster), members = identity.members.len(),
+            clients = ?client_addrs, admin = ?admin_addrs, incarnation = run.data_dir.incarnation(),
             data_dir = %config.data_dir.display(), process = std::process::id(),
             took_ms = started.elapsed().as_millis() as u64, "started"
         );
-        let mut serves_clients_from_us = 0;
-        if listens {
+        if run.listens {
             info!(
                 "this node is the only voter: it listens for other members before it serves clients"
             );
-            serves_clients_from_us = clock.now().mono_us + LISTEN_US;
+            parts.serves_clients_from_us = parts.clock.now().mono_us + LISTEN_US;
         }
-        let mut client_listeners = register(&poll, bound.clients, Source::ClientListener)?;
-        if let Some(local) = bound.local {
-            let source = Source::ClientListener(client_listeners.len());
-            let listener = Listener::register_local(local, poll.registry(), source)
-                .map_err(ServeError::system("watch a listening socket"))?;
-            client_listeners.push(listener);
-        }
-        for (sockets, port) in [
-            (bound.sentinel, ClientPort::Sentinel),
-            (bound.direct, ClientPort::Direct),
-        ] {
-            let first = client_listeners.len();
-            let listeners = register(&poll, sockets, |it| Source::ClientListener(first + it))?;
-            client_listeners.extend(listeners.into_iter().map(|it| it.for_port(port)));
-        }
-        let reactor = Reactor::new(Parts {
-            user_files: UserFiles::start(config, &mut replica)
-                .map_err(ServeError::system("start the thread for users"))?,
-            observer: Observer::new(config, &admin_addrs, &certificate_metrics),
-            clock,
-            serves_clients_from_us,
-            replica,
-            clients: Clients::new(bound.tls.clients.clone(), receipts),
-            client_listeners,
-            peers,
-            peer_listeners: register(&poll, bound.peers, |_| Source::PeerListener)?,
-            links,
-            disk,
-            snapshots,
-            archive,
-            copies,
-            renewal: Renewal::start(config, certificate_metrics)
-                .map_err(ServeError::system("start the thread for certificates"))?,
-            reload: options
-                .loader
-                .map(|loader| Reload::start(config.clone(), loader))
-                .transpose()
-                .map_err(ServeError::system("start the thread for settings"))?,
-            migrations,
-            signals,
-            stopper: stopper.clone(),
-            published,
-            on_failure: options.on_failure,
-            tick: config.tick,
-            shutdown_timeout: config.shutdown_timeout,
-            memory_reserve_bytes: config.memory_reserve.map(|size| size.0),
-            poll,
-        });
+        let stopper = parts.stopper.clone();
+        let reactor = Reactor::new(parts);
         drop(loading);
         supervisor::ready("serving");
         Ok(Server {
@@ -378,7 +246,7 @@ impl Server {
             direct_addrs,
             admin_addrs,
             _crash_marker: crash_marker.flatten(),
-            data_dir,
+            data_dir: run.data_dir,
             _admin: admin,
         })
     }
@@ -419,6 +287,151 @@ impl Server {
     }
 }
 
+impl Run {
+    /// Locks and checks the data directory, and recovers the snapshot and the log.
+    fn open(
+        config: &Config,
+        vfs: Option<Arc<dyn Vfs>>,
+        figures: &Figures,
+    ) -> Result<(Run, Storage), ServeError> {
+        let (has_real_files, path) = (vfs.is_none(), &config.data_dir);
+        let vfs = vfs.unwrap_or_else(|| choose_vfs(config.test_vfs));
+        let vfs = GuardedVfs::new(
+            vfs,
+            path,
+            progress::space_reporter(&figures.published, path),
+        );
+        let identity = Identity::of(config, &vfs)?;
+        let (cluster, node) = (ClusterId(identity.cluster), NodeId(identity.node));
+        let mut data_dir = DataDir::open(Arc::new(vfs.clone()), path, cluster.0, node.0)?;
+        let drawn = Drawn::new()?;
+        let directory_id = data_dir.directory_id(drawn.directory)?;
+        let mut storage = open_storage(config, cluster, &vfs, &mut data_dir, &figures.published)?;
+        if storage.is_healed {
+            figures.disk.count_damage();
+        }
+        identity.prove(config, storage.founders.take())?;
+        if identity.is_unwritten {
+            identity.charter().write(&vfs, path)?;
+        }
+        if has_real_files {
+            ownership::make_private(path);
+        }
+        let conf = conf_found(&identity, &storage);
+        // A node that has peers needs a peer port.
+        if conf.members().iter().any(|id| *id != node) && !config.serves_peers() {
+            return Err(ServeError::NoPeerPort { node: node.0 });
+        }
+        if storage.is_new && !identity.is_joined {
+            info!("new, empty cluster founded in {}", path.display());
+        }
+        let run = Run {
+            identity,
+            data_dir,
+            directory_id,
+            drawn,
+            has_real_files,
+            listens: !storage.is_new && must_listen(&conf, node, config.serves_peers()),
+        };
+        Ok((run, storage))
+    }
+
+    /// Builds the replica from the recovered data.
+    fn restore(
+        &mut self,
+        config: &Config,
+        storage: Storage,
+        bound: &Bound,
+    ) -> Result<Restored, ServeError> {
+        let clock = Clock::new();
+        let replica_config = replica::Config {
+            addresses: storage.addresses,
+            feature_level_found: storage.feature_level,
+            sentinel: config.sentinel(&addresses(&bound.sentinel)?),
+            direct_addr: config.direct_address(&addresses(&bound.direct)?),
+            shard_of: config.shard_of.as_ref().map(Address::to_string),
+            ..replica_config(config, self, &addresses(&bound.clients)?)
+        };
+        let hello = hello(config, self, &replica_config);
+        let state = storage.snapshots.choice.state;
+        let loaded = state.as_ref().map(|state| (state.meta.last, state.bytes));
+        let mut replica = Replica::new(replica_config, storage.recovered, state, clock.now())?;
+        replica.configure_cluster(config.cluster_settings());
+        replica.configure_node(output_limits(config), config.parameters.checked());
+        replica.log_recovered(&storage.places);
+        let receipts = match self.has_real_files {
+            true => Receipts::open(&config.data_dir, self.directory_id, &mut replica),
+            false => Receipts::default(),
+        };
+        Ok(Restored {
+            replica,
+            clock,
+            log: storage.log,
+            snapshots: storage.snapshots.directory,
+            loaded,
+            receipts,
+            peers: peer_settings(config, self, hello, bound.tls.peers.clone()),
+        })
+    }
+}
+
+impl Restored {
+    /// Starts the threads, and registers the signals and the listeners with a new poll.
+    fn start_threads(
+        mut self,
+        config: &Config,
+        options: Options,
+        mut bound: Bound,
+        figures: Figures,
+        bucket: Option<Bucket>,
+    ) -> Result<Parts, ServeError> {
+        let poll = Poll::new().map_err(ServeError::system("create an event queue"))?;
+        let waker = Waker::new(poll.registry(), Source::Waker.token());
+        let waker = Arc::new(waker.map_err(ServeError::system("create an event queue"))?);
+        let registry = poll.registry().try_clone();
+        let registry = registry.map_err(ServeError::system("share the event queue"))?;
+        let disk = Disk::start(self.log, waker.clone(), options.on_failure, figures.disk)
+            .map_err(ServeError::system("start the disk thread"))?;
+        let (settings, syncs) = (snapshot_settings(config, self.peers.scope), disk.syncs());
+        let snapshots =
+            Snapshots::start(settings, self.snapshots, self.loaded, syncs, waker.clone())
+                .map_err(ServeError::system("start the thread for snapshots"))?;
+        let signals = options.has_signals.then(|| install_signals(&poll));
+        let reload = options.loader.map(|it| Reload::start(config.clone(), it));
+        Ok(Parts {
+            signals: signals.transpose()?,
+            reload: reload
+                .transpose()
+                .map_err(ServeError::system("start the thread for settings"))?,
+            user_files: UserFiles::start(config, &mut self.replica)
+                .map_err(ServeError::system("start the thread for users"))?,
+            observer: Observer::new(config, &addresses(&bound.admin)?, &figures.certificates),
+            renewal: Renewal::start(config, figures.certificates)
+                .map_err(ServeError::system("start the thread for certificates"))?,
+            client_listeners: bound.register_clients(&poll)?,
+            peer_listeners: register(&poll, bound.peers, |_| Source::PeerListener)?,
+            clients: Clients::new(bound.tls.clients, self.receipts),
+            links: Links::new(config, waker.clone(), self.peers.hello.process),
+            archive: bucket.map(|bucket| Archive::new(bucket, waker.clone())),
+            copies: Copies::new(waker.clone()),
+            migrations: Migrations::new(waker.clone()),
+            stopper: Stopper::new(waker.clone()),
+            peers: Peers::new(self.peers, registry, waker),
+            clock: self.clock,
+            replica: self.replica,
+            published: figures.published,
+            on_failure: options.on_failure,
+            tick: config.tick,
+            shutdown_timeout: config.shutdown_timeout,
+            memory_reserve_bytes: config.memory_reserve.map(|size| size.0),
+            serves_clients_from_us: 0,
+            disk,
+            snapshots,
+            poll,
+        })
+    }
+}
+
 impl Bound {
     fn new(config: &Config, options: &mut Options) -> Result<Bound, ServeError> {
         Bound::with_tls(config, options, NodeTls::load(config)?)
@@ -447,6 +460,25 @@ impl Bound {
             admin: bind_admin(config)?,
             tls,
         })
+    }
+
+    /// Takes the sockets of all client ports, and registers each with its index as its token.
+    fn register_clients(&mut self, poll: &Poll) -> Result<Vec<Listener>, ServeError> {
+        let mut listeners = register(poll, mem::take(&mut self.clients), Source::ClientListener)?;
+        if let Some(local) = self.local.take() {
+            let source = Source::ClientListener(listeners.len());
+            let listener = Listener::register_local(local, poll.registry(), source);
+            listeners.push(listener.map_err(ServeError::system("watch a listening socket"))?);
+        }
+        for (sockets, port) in [
+            (mem::take(&mut self.sentinel), ClientPort::Sentinel),
+            (mem::take(&mut self.direct), ClientPort::Direct),
+        ] {
+            let first = listeners.len();
+            let added = register(poll, sockets, |it| Source::ClientListener(first + it))?;
+            listeners.extend(added.into_iter().map(|it| it.for_port(port)));
+        }
+        Ok(listeners)
     }
 }
 
@@ -559,13 +591,8 @@ fn install_signals(poll: &Poll) -> Result<Signals, ServeError> {
     install().map_err(ServeError::system("handle signals"))
 }
 
-fn replica_config(
-    config: &Config,
-    identity: &Identity,
-    data_dir: &DataDir,
-    drawn: &Drawn,
-    client_addrs: &[SocketAddr],
-) -> replica::Config {
+fn replica_config(config: &Config, run: &Run, client_addrs: &[SocketAddr]) -> replica::Config {
+    let (identity, drawn) = (&run.identity, &run.drawn);
     let announced = announced_address(config, client_addrs);
     let entry_bytes = config.max_entry_size.bytes();
     let clients_max = config.max_clients as usize;
@@ -580,7 +607,7 @@ fn replica_config(
     let members = identity.members.clone();
     replica::Config {
         group: GROUP,
-        incarnation: data_dir.incarnation(),
+        incarnation: run.data_dir.incarnation(),
         feature_levels: config.feature_levels(),
         feature_level_max: config.feature_level_max,
         is_joined: identity.is_joined,
@@ -673,14 +700,8 @@ fn announced_address(config: &Config, client_addrs: &[SocketAddr]) -> Address {
     announced
 }
 
-fn hello(
-    config: &Config,
-    identity: &Identity,
-    data_dir: &DataDir,
-    drawn: &Drawn,
-    replica_config: &replica::Config,
-    directory: u64,
-) -> Hello {
+fn hello(config: &Config, run: &Run, replica_config: &replica::Config) -> Hello {
+    let identity = &run.identity;
     Hello {
         protocol_version: PROTOCOL_VERSION,
         protocol_version_min: PROTOCOL_VERSION_MIN,
@@ -689,9 +710,9 @@ fn hello(
         node: NodeId(identity.node),
         target: NodeId(0),
         purpose: Purpose::Messages,
-        incarnation: data_dir.incarnation(),
-        process: drawn.process,
-        directory,
+        incarnation: run.data_dir.incarnation(),
+        process: run.drawn.process,
+        directory: run.directory_id,
         client_addr: replica_config.client_addr.clone(),
         sentinel_port: replica_config.sentinel.port,
         direct_addr: replica_config.direct_addr.clone(),
@@ -708,12 +729,11 @@ fn hello(
 
 fn peer_settings(
     config: &Config,
-    identity: &Identity,
+    run: &mut Run,
     hello: Hello,
     tls: Option<PeerTls>,
-    seed: u64,
-    known: KnownPeers,
 ) -> PeerSettings {
+    let known = run.data_dir.take_known_peers();
     let idle = (config.election_timeout * PEER_IDLE_ELECTIONS).max(PEER_IDLE_MIN);
     PeerSettings {
         scope: Scope {
@@ -721,7 +741,7 @@ fn peer_settings(
             group: GROUP,
         },
         hello,
-        members: identity.members.clone(),
+        members: run.identity.members.clone(),
         hints: config
             .cluster
             .iter()
@@ -731,17 +751,14 @@ fn peer_settings(
         compression: config.peer_compression,
         idle_timeout_us: micros(idle),
         entry_bytes_max: config.max_entry_size.bytes(),
-        seed,
-        known,
+        seed: run.drawn.seed,
+        known: known.expect("the directory was opened here, and its memory is taken once"),
     }
 }
 
-fn snapshot_settings(config: &Config, cluster: ClusterId) -> SnapshotSettings {
+fn snapshot_settings(config: &Config, scope: Scope) -> SnapshotSettings {
     SnapshotSettings {
-        scope: Scope {
-            cluster,
-            group: GROUP,
-        },
+        scope,
         compresses: config.snapshot_compression,
         bytes_per_second: config.snapshot_bytes_per_second.0,
         log_percent: config.snapshot_log_percent.into(),
@@ -755,13 +772,9 @@ fn snapshot_settings(config: &Config, cluster: ClusterId) -> SnapshotSettings {
 
 /// Finds the membership in the log, the snapshot or the list of founders, in that order. It is
 /// empty for a node that has joined and has no log yet.
-fn conf_found(
-    identity: &Identity,
-    recovered: &raft::Recovered,
-    snapshots: &crate::snapshots::Start,
-) -> ConfState {
-    let of_log = recovered.confs.last().map(|(_, conf)| conf);
-    let loaded = snapshots.choice.state.as_ref();
+fn conf_found(identity: &Identity, storage: &Storage) -> ConfState {
+    let of_log = storage.recovered.confs.last().map(|(_, conf)| conf);
+    let loaded = storage.snapshots.choice.state.as_ref();
     match of_log.or(loaded.map(|loaded| &loaded.meta.conf)) {
         Some(conf) => conf.clone(),
         None if identity.is_joined => ConfState::default(),
@@ -772,22 +785,6 @@ fn conf_found(
 /// Binds and releases the node's ports, to report a conflict before anything is changed.
 pub(crate) fn check_ports(config: &Config) -> Result<(), ServeError> {
     Bound::new(config, &mut Options::default()).map(drop)
-}
-
-/// Refuses a node that has peers but no peer port.
-fn check_peer_port(
-    config: &Config,
-    identity: &Identity,
-    conf: &ConfState,
-) -> Result<(), ServeError> {
-    let node = NodeId(identity.node);
-    let has_peers = conf.members().iter().any(|id| *id != node);
-    if has_peers && !config.serves_peers() {
-        return Err(ServeError::NoPeerPort {
-            node: identity.node,
-        });
-    }
-    Ok(())
 }
 
 fn output_limits(config: &Config) -> OutputLimits {
