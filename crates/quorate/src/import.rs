@@ -8,6 +8,7 @@ mod definitions;
 mod files;
 mod follow;
 mod live;
+mod origin;
 mod record;
 mod requests;
 mod routes;
@@ -31,6 +32,7 @@ use clap::Args;
 use self::{
     files::Files,
     live::Masters,
+    origin::{Origin, TlsArguments},
     selection::Selection,
     tally::Tally,
     target::{Existing, Target, run_id},
@@ -65,10 +67,12 @@ pub(crate) struct ImportArguments {
     /// backup or an archive of Quorate: a file, a directory or `s3://BUCKET/PREFIX`.
     #[arg(value_name = "PATH", required_unless_present = "from")]
     file: Option<PathBuf>,
-    /// A running Redis: `redis://[[USER]:PASSWORD@]HOST[:PORT][/DB]`. Without /DB, all databases
-    /// are imported. The password can also come from QUORATE_FROM_PASSWORD.
+    /// A running Redis: `redis://[[USER]:PASSWORD@]HOST[:PORT][/DB]`, or `rediss://` for TLS. Without
+    /// /DB, all databases are imported. The password can also come from QUORATE_FROM_PASSWORD.
     #[arg(long, value_name = "URL", conflicts_with = "file")]
     from: Option<RedisUrl>,
+    #[command(flatten)]
+    tls: TlsArguments,
     #[command(flatten)]
     point: PointArguments,
     /// Import only keys that match this pattern, as in SCAN, and no function libraries. Repeat it for
@@ -111,8 +115,9 @@ pub(crate) struct ImportArguments {
 
 pub(crate) fn run(arguments: &ImportArguments) -> Result<ExitCode, Failure> {
     check_flags(arguments)?;
-    if let (true, Some(url)) = (arguments.follow, &arguments.from) {
-        return follow::run(arguments, url);
+    let origin = Origin::new(arguments.from.as_ref(), &arguments.tls)?;
+    if let (true, Some(origin)) = (arguments.follow, &origin) {
+        return follow::run(arguments, origin);
     }
     let existing = match (arguments.replace, arguments.keep) {
         (true, _) => Existing::Replace,
@@ -124,9 +129,11 @@ pub(crate) fn run(arguments: &ImportArguments) -> Result<ExitCode, Failure> {
     let cluster = Cluster::new(addresses, login);
     let mut target = Target::new(cluster, existing, patience, arguments.rate);
     let selection = Selection::new(&arguments.patterns);
-    let started = match (&arguments.file, &arguments.from) {
+    let started = match (&arguments.file, &origin) {
         (Some(path), _) => from_path(path, arguments, &selection, &mut target)?,
-        (None, Some(url)) => from_redis(url, patience, arguments.users, &selection, &mut target)?,
+        (None, Some(origin)) => {
+            from_redis(origin, patience, arguments.users, &selection, &mut target)?
+        }
         (None, None) => return Err(Failure::usage("name a file, or give --from URL")),
     };
     if !selection.is_everything() && target.tally.all() == 0 {
@@ -144,6 +151,8 @@ fn check_flags(arguments: &ImportArguments) -> Result<(), Failure> {
     let has_patterns = !arguments.patterns.is_empty();
     let reason = if has_patterns && arguments.follow {
         "--match cannot limit --follow, because a replica takes all writes of its source"
+    } else if arguments.tls.from_sni.is_some() && arguments.follow {
+        "--from-sni cannot work with --follow, because the leader verifies the host: put the certificate's name into --from"
     } else if has_patterns && arguments.users {
         "--match brings only keys, so copy the users in another import"
     } else if arguments.point.shard().is_some() && arguments.from.is_some() {
@@ -214,13 +223,13 @@ fn verdict(tally: &Tally, arguments: &ImportArguments) -> Result<ExitCode, Failu
 }
 
 fn from_redis(
-    url: &RedisUrl,
+    origin: &Origin,
     patience: Duration,
     copies_users: bool,
     selection: &Selection,
     target: &mut Target,
 ) -> Result<Instant, Failure> {
-    let mut masters = Masters::open(url, patience)?;
+    let mut masters = Masters::open(origin, patience)?;
     target.check_is_quorate()?;
     let mut activities = Vec::new();
     let target_id = target.run_id()?;

@@ -103,7 +103,7 @@ enum Command {
     /// Create a certificate authority and certificates for the nodes.
     Cert(cert::CertArguments),
     /// Import keys from Redis or its files, or from a backup or archive.
-    Import(import::ImportArguments),
+    Import(Box<import::ImportArguments>),
     /// Translate a redis.conf into settings and users.
     ConvertConfig(convert_config::ConvertArguments),
     /// Write the data of a cluster or a backup as an RDB file, for Redis or Valkey.

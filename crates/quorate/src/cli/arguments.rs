@@ -263,17 +263,11 @@ impl CliArguments {
 
     /// The cluster and the login. An option wins over the same part of the URI.
     pub(super) fn cluster(&self) -> Result<Cluster, Failure> {
-        let uri = self.uri.as_deref();
-        let secure = uri.and_then(|uri| uri.strip_prefix("rediss://"));
-        let plain = secure.map(|rest| format!("redis://{rest}"));
         // Parsed here because clap's error would repeat the password.
-        let uri = plain
-            .as_deref()
-            .or(uri)
-            .map(str::parse::<RedisUrl>)
-            .transpose();
+        let uri = self.uri.as_deref().map(str::parse::<RedisUrl>).transpose();
         let uri = uri.map_err(|error| Failure::usage(format!("-u: {error}")))?;
         let uri = uri.as_ref();
+        let is_tls = uri.is_some_and(|uri| uri.is_tls);
         let mut login = Login {
             prefers_ipv6: (self.ipv4 || self.ipv6).then_some(self.ipv6),
             is_password_optional: true,
@@ -281,7 +275,7 @@ impl CliArguments {
             database: self.database.or_else(|| uri?.database).unwrap_or(0),
             ..self
                 .login
-                .login_with(secure.is_some(), uri.and_then(|uri| uri.password.clone()))?
+                .login_with(is_tls, uri.and_then(|uri| uri.password.clone()))?
         };
         login.user = login.user.or_else(|| uri?.user.clone());
         if self.askpass {

@@ -19,22 +19,22 @@ use self::{
 use super::{
     ImportArguments, definitions,
     live::Masters,
+    origin::Origin,
     target::{Existing, Target},
-    url::RedisUrl,
     users_to_copy,
 };
 use crate::{
     cluster::Cluster,
     failure::Failure,
-    login::password_variable,
+    login::Login,
     progress::{bytes_text, grouped},
 };
 
 /// A smaller backlog is unlikely to outlast a change of the leader under load.
 const BACKLOG_BYTES_MIN: u64 = 16 << 20;
 
-pub(super) fn run(arguments: &ImportArguments, url: &RedisUrl) -> Result<ExitCode, Failure> {
-    if url.database.is_some() {
+pub(super) fn run(arguments: &ImportArguments, origin: &Origin) -> Result<ExitCode, Failure> {
+    if origin.database.is_some() {
         return Err(Failure::usage(
             "--follow copies all databases: remove /DB from the URL",
         ));
@@ -47,7 +47,7 @@ pub(super) fn run(arguments: &ImportArguments, url: &RedisUrl) -> Result<ExitCod
         false => Existing::Keep,
     };
     let mut target = Target::new(cluster(), existing, patience, None);
-    let mut masters = Masters::open(url, patience)?;
+    let mut masters = Masters::open(origin, patience)?;
     target.check_is_quorate()?;
     if target.is_sharded() {
         return Err(Failure::usage(
@@ -66,7 +66,7 @@ pub(super) fn run(arguments: &ImportArguments, url: &RedisUrl) -> Result<ExitCod
     if arguments.cutover {
         cutover::check(&mut sides)?;
     }
-    start(&mut sides, url, arguments.replace)?;
+    start(&mut sides, &origin.login, arguments.replace)?;
     links::catch_up(&mut sides)?;
     definitions::send_users(&mut target, &users)?;
     if target.tally.has_skipped() && !arguments.allow_skipped {
@@ -87,7 +87,7 @@ pub(super) fn run(arguments: &ImportArguments, url: &RedisUrl) -> Result<ExitCod
 }
 
 /// Makes the cluster follow the masters, unless that would erase data that the user has not given up.
-fn start(sides: &mut Sides, url: &RedisUrl, replaces: bool) -> Result<(), Failure> {
+fn start(sides: &mut Sides, login: &Login, replaces: bool) -> Result<(), Failure> {
     let links = links::list(&mut sides.quorate)?;
     let mut follows_them = links.len() == sides.masters.len();
     for master in &mut sides.masters {
@@ -114,15 +114,7 @@ fn start(sides: &mut Sides, url: &RedisUrl, replaces: bool) -> Result<(), Failur
     if !follows_them && !replaces {
         refuse_to_erase(&mut sides.quorate, &links)?;
     }
-    let of_environment = || password_variable("QUORATE_FROM_PASSWORD", url.user.is_some());
-    let password = url
-        .password
-        .clone()
-        .or_else(of_environment)
-        .unwrap_or_default();
-    sides
-        .quorate
-        .set_login(url.user.as_deref().unwrap_or_default(), &password)?;
+    sides.quorate.set_login(login)?;
     let mut words = vec!["QUORATE".to_owned(), "FOLLOW".to_owned()];
     for master in &sides.masters {
         let address = master.address();

@@ -21,16 +21,15 @@ use resp::{Value, encode_request};
 
 pub(crate) use self::masters::Masters;
 use super::{
+    origin::Origin,
     record::{self, Record},
     selection::Selection,
     tally::{CHANGED_TYPE, GONE},
     target::{Target, error_text},
-    url::RedisUrl,
 };
 use crate::{
     client::{ClientError, Connection},
     failure::Failure,
-    login::{Login, password_variable},
 };
 
 /// Keys that one step of SCAN looks at.
@@ -41,13 +40,12 @@ const READ_BYTES_MAX: u64 = 1 << 20;
 const LARGE_BYTES: u64 = 1 << 20;
 /// How long a reply of the source may take.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long to wait before the source is tried again.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// A running Redis.
 pub(crate) struct Source {
-    url: RedisUrl,
+    origin: Origin,
     patience: Duration,
     connection: Connection,
     /// The source supports PEXPIRETIME (Redis 7.0).
@@ -105,19 +103,19 @@ struct Read {
 
 impl Source {
     /// Connects, and logs in.
-    pub(crate) fn open(url: RedisUrl, patience: Duration) -> Result<Self, Failure> {
-        let mut connection = open(&url, 0).map_err(Failure::usage)?;
+    pub(crate) fn open(origin: Origin, patience: Duration) -> Result<Self, Failure> {
+        let unusable = |error| Failure::usage(origin.explain(&error));
+        let mut connection = origin.connect(0).map_err(unusable)?;
         let probe = ["PEXPIRETIME", "quorate:no-such-key"];
-        let reply = connection
-            .call(&probe, REPLY_TIMEOUT)
-            .map_err(Failure::running)?;
+        let reply = connection.call(&probe, REPLY_TIMEOUT).map_err(unusable)?;
         if let Some(text) = reply.as_error()
             && text.starts_with(b"NOAUTH")
         {
             return Err(Failure::usage(format!(
-                "{} wants a password: write --from redis://:PASSWORD@HOST:PORT, or give it in \
+                "{} wants a password: write --from {}://:PASSWORD@HOST:PORT, or give it in \
                  QUORATE_FROM_PASSWORD",
-                url.address
+                origin.address,
+                if origin.is_tls() { "rediss" } else { "redis" }
             )));
         }
         let mut knows = |words: &[&str]| {
@@ -130,7 +128,7 @@ impl Source {
             knows_expiry_time: reply.as_integer().is_some(),
             knows_field_times: knows(&["HPEXPIRETIME", probe[1], "FIELDS", "1", "f"])?,
             knows_dump: knows(&["DUMP", probe[1]])?,
-            url,
+            origin,
             patience,
             connection,
         })
@@ -143,16 +141,8 @@ impl Source {
 
     /// The databases to read, with their numbers of keys.
     pub(crate) fn databases(&mut self) -> Result<BTreeMap<u32, u64>, Failure> {
-        let info = self
-            .connection
-            .call(&["INFO", "keyspace"], REPLY_TIMEOUT)
-            .map_err(Failure::running)?;
-        let Some(text) = info.as_bytes() else {
-            let (address, text) = (&self.url.address, error_text(&info));
-            return Err(Failure::running(format!("{address} refused INFO: {text}")));
-        };
-        let mut databases = keyspace(&String::from_utf8_lossy(text));
-        if let Some(only) = self.url.database {
+        let mut databases = keyspace(&self.text(&["INFO", "keyspace"])?);
+        if let Some(only) = self.origin.database {
             databases.retain(|database, _| *database == only);
             databases.entry(only).or_default();
         }
@@ -200,8 +190,20 @@ impl Source {
         }
     }
 
+    /// Returns a reply that is a text. An error reply is a failure.
+    fn text(&mut self, words: &[&str]) -> Result<String, Failure> {
+        let reply = self.connection.call(words, REPLY_TIMEOUT);
+        let reply = reply.map_err(Failure::running)?;
+        let Some(text) = reply.as_bytes() else {
+            let (address, command) = (&self.origin.address, words.join(" "));
+            let line = format!("{address} refused {command}: {}", error_text(&reply));
+            return Err(Failure::running(line));
+        };
+        Ok(String::from_utf8_lossy(text).into_owned())
+    }
+
     fn select(&mut self, database: u32) -> Result<(), Failure> {
-        self.connection = open(&self.url, database).map_err(Failure::running)?;
+        self.connection = self.origin.connect(database).map_err(Failure::running)?;
         Ok(())
     }
 
@@ -225,7 +227,7 @@ impl Source {
                 )));
             }
             std::thread::sleep(RETRY_PAUSE);
-            if let Ok(connection) = open(&self.url, database) {
+            if let Ok(connection) = self.origin.connect(database) {
                 self.connection = connection;
             }
         }
@@ -236,7 +238,7 @@ impl Source {
         let scan: [&[u8]; 4] = [b"SCAN", cursor, b"COUNT", SCAN_COUNT.as_bytes()];
         let reply = self.connection.call(&scan, REPLY_TIMEOUT)?;
         let (next_cursor, mut keys) = scanned(reply)
-            .ok_or_else(|| ReadError::Refused(format!("{} refused SCAN", self.url.address)))?;
+            .ok_or_else(|| ReadError::Refused(format!("{} refused SCAN", self.origin.address)))?;
         keys.retain(|key| selection.includes(key));
         let mut page = ScanPage {
             next_cursor,
@@ -264,7 +266,7 @@ impl Source {
             let kind = self.receive()?;
             let length = self.receive()?;
             let Value::Simple(name) = &kind else {
-                let (address, text) = (&self.url.address, error_text(&kind));
+                let (address, text) = (&self.origin.address, error_text(&kind));
                 return Err(ReadError::Refused(format!(
                     "{address} refused TYPE: {text}"
                 )));
@@ -347,7 +349,7 @@ impl Source {
             }
             let reply = self.receive()?;
             let refused = || {
-                let (address, text) = (&self.url.address, error_text(&reply));
+                let (address, text) = (&self.origin.address, error_text(&reply));
                 ReadError::Refused(format!("{address} refused EXEC: {text}"))
             };
             let Value::Array(replies) = &reply else {
@@ -406,18 +408,6 @@ fn portions(found: Vec<Found>) -> impl Iterator<Item = Vec<Found>> {
         }
         (!keys.is_empty()).then_some(keys)
     })
-}
-
-fn open(url: &RedisUrl, database: u32) -> Result<Connection, ClientError> {
-    let of_environment = || password_variable("QUORATE_FROM_PASSWORD", url.user.is_some());
-    let password = url.password.clone().or_else(of_environment);
-    let login = Login {
-        user: url.user.clone(),
-        password,
-        database,
-        ..Login::default()
-    };
-    Connection::open(&url.address, &login, CONNECT_TIMEOUT)
 }
 
 /// A reply of SCAN: the next cursor and the keys.

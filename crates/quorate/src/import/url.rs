@@ -1,4 +1,4 @@
-//! Parses a source URL: `redis://[[USER]:PASSWORD@]HOST[:PORT][/DB]`.
+//! Parses a source URL: `redis://[[USER]:PASSWORD@]HOST[:PORT][/DB]`. `rediss://` means TLS.
 
 use std::str::FromStr;
 
@@ -11,6 +11,7 @@ const DEFAULT_PORT: u16 = 6379;
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct RedisUrl {
     pub(crate) address: Address,
+    pub(crate) is_tls: bool,
     pub(crate) user: Option<Vec<u8>>,
     pub(crate) password: Option<Vec<u8>>,
     /// The only database that is read, if one is named.
@@ -20,7 +21,8 @@ pub(crate) struct RedisUrl {
 /// Without the password.
 impl std::fmt::Debug for RedisUrl {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(formatter, "redis://{}", self.address)
+        let scheme = if self.is_tls { "rediss" } else { "redis" };
+        write!(formatter, "{scheme}://{}", self.address)
     }
 }
 
@@ -28,18 +30,16 @@ impl FromStr for RedisUrl {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        if text.starts_with("rediss://") {
-            return Err(
-                "TLS to the source is not supported: save an RDB file there \
-                        (redis-cli --rdb dump.rdb) and import that"
-                    .to_owned(),
-            );
-        }
         if text.starts_with("s3://") {
             return Err("--from names a Redis: give an archive or a backup without it".to_owned());
         }
-        let expected = || "write redis://[:PASSWORD@]HOST:PORT[/DB]".to_owned();
-        let rest = text.strip_prefix("redis://").ok_or_else(expected)?;
+        let expected =
+            || "write redis://[:PASSWORD@]HOST:PORT[/DB], or rediss:// for TLS".to_owned();
+        let (is_tls, rest) = match text.split_once("://") {
+            Some(("redis", rest)) => (false, rest),
+            Some(("rediss", rest)) => (true, rest),
+            _ => return Err(expected()),
+        };
         let (login, place) = match rest.rsplit_once('@') {
             Some((login, place)) => (Some(login), place),
             None => (None, rest),
@@ -66,6 +66,7 @@ impl FromStr for RedisUrl {
         let decoded = |part: Option<&str>| part.filter(|part| !part.is_empty()).map(decode);
         Ok(Self {
             address: host.parse()?,
+            is_tls,
             user: decoded(user).transpose()?,
             password: decoded(password).transpose()?,
             database,
@@ -108,6 +109,9 @@ mod tests {
         assert_eq!(url.database, Some(3));
         assert_eq!(format!("{url:?}"), "redis://[::1]:7000");
 
+        let url: RedisUrl = "rediss://:secret@host:6380".parse().unwrap();
+        assert_eq!(format!("{url:?}"), "rediss://host:6380");
+
         let url: RedisUrl = "redis://:secret@host/".parse().unwrap();
         assert_eq!((url.user, url.database), (None, None));
         assert_eq!(url.password.as_deref(), Some(b"secret".as_slice()));
@@ -120,7 +124,7 @@ mod tests {
     fn others_are_refused() {
         for wrong in [
             "127.0.0.1:6379",
-            "rediss://host:6380",
+            "https://host:6380",
             "redis://host:1/x",
             "redis://host:port",
             "redis://:a%2@host",

@@ -3,6 +3,7 @@
 //! Needs `redis-server` in the PATH; each test says that it was skipped otherwise.
 
 mod complete;
+mod tls;
 
 use std::{
     collections::BTreeMap,

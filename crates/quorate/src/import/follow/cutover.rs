@@ -10,7 +10,7 @@ use super::{
     links,
     sides::{Master, Sides, text},
 };
-use crate::{failure::Failure, import::live::Masters};
+use crate::{failure::Failure, import::live::Masters, login::Login};
 
 const REPLICAS: &str = "min-replicas-to-write";
 /// Redis ignores [`REPLICAS`] while this setting is 0.
@@ -77,7 +77,7 @@ pub(super) fn run(
         eprintln!("note: the source still refuses writes; QUORATE SOURCES shows if the cluster still follows");
     })?;
     let pause = started.elapsed();
-    if sides.quorate.set_login(b"", b"").is_err() {
+    if sides.quorate.set_login(&Login::default()).is_err() {
         eprintln!(
             "note: the cluster still has the source's password; remove it with CONFIG SET masterauth \"\""
         );

@@ -115,8 +115,14 @@ impl Breaks {
         let has_copied = links.iter().any(|link| link.phase != "waiting");
         if !has_copied && time >= FIRST_PATIENCE.min(patience) {
             quorate.call(&["REPLICAOF", "NO", "ONE"])?;
+            let note = match error.contains("tls-ca") {
+                true => {
+                    " (in the settings of every node, because the leader cannot read this command's files)"
+                }
+                false => "",
+            };
             return Err(Failure::usage(format!(
-                "the cluster's leader cannot follow {address}: {error}; nothing was imported"
+                "the cluster's leader cannot follow {address}: {error}{note}; nothing was imported"
             )));
         }
         let advice = match self.count {

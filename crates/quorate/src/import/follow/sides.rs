@@ -14,6 +14,7 @@ use crate::{
     cluster::Cluster,
     failure::Failure,
     import::target::error_text,
+    login::Login,
 };
 
 const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -176,15 +177,17 @@ impl Quorate {
         )
     }
 
-    /// Sets the user and the password of the links. Empty ones remove them.
-    pub(super) fn set_login(&mut self, user: &[u8], password: &[u8]) -> Result<(), Failure> {
-        let words: [&[u8]; 6] = [
+    /// Sets the user and the password of the links, and turns their TLS on or off.
+    pub(super) fn set_login(&mut self, login: &Login) -> Result<(), Failure> {
+        let words: [&[u8]; 8] = [
             b"CONFIG",
             b"SET",
             b"masteruser",
-            user,
+            login.user.as_deref().unwrap_or_default(),
             b"masterauth",
-            password,
+            login.password.as_deref().unwrap_or_default(),
+            b"tls-replication",
+            if login.tls.is_some() { b"yes" } else { b"no" },
         ];
         self.call(&words).map(drop)
     }

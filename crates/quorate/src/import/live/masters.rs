@@ -4,8 +4,8 @@ use std::{collections::BTreeMap, ops::RangeInclusive, time::Duration};
 
 use server::config::Address;
 
-use super::{REPLY_TIMEOUT, Source};
-use crate::{client::Connection, failure::Failure, import::url::RedisUrl};
+use super::Source;
+use crate::{client::Connection, failure::Failure, import::origin::Origin};
 
 const SLOT_COUNT: usize = 16_384;
 
@@ -32,8 +32,8 @@ type Map = BTreeMap<String, Master>;
 
 impl Masters {
     /// Connects to all masters. Fails if some keys could not be read, or are on their way from one to another.
-    pub(crate) fn open(url: &RedisUrl, patience: Duration) -> Result<Self, Failure> {
-        let mut first = Source::open(url.clone(), patience)?;
+    pub(crate) fn open(origin: &Origin, patience: Duration) -> Result<Self, Failure> {
+        let mut first = Source::open(origin.clone(), patience)?;
         let Some(map) = first.cluster()? else {
             return Ok(Self {
                 sources: vec![first],
@@ -43,7 +43,7 @@ impl Masters {
         let refuse = |reason: String| {
             Failure::usage(format!(
                 "{} belongs to a Redis Cluster, {reason}; nothing was imported",
-                url.address
+                origin.address
             ))
         };
         if let Some(slot) = first_missing_slot(&map) {
@@ -54,17 +54,15 @@ impl Masters {
             let Some(address) = &master.address else {
                 continue;
             };
-            let url = RedisUrl {
-                address: address.clone(),
-                ..url.clone()
-            };
-            let source = Source::open(url, patience);
-            sources.push(source.map_err(|failure| match failure {
-                Failure::Usage(why) | Failure::Running(why) => {
-                    refuse(format!("and one of its masters cannot be read: {why}"))
-                }
-                other => other,
-            })?);
+            let open = |origin| Source::open(origin, patience);
+            let source = open(origin.at(address)).or_else(|failure| {
+                let shared = origin
+                    .with_shared_name(address)
+                    .and_then(|it| open(it).ok());
+                shared.ok_or_else(|| failure.into_line())
+            });
+            let unreadable = |why| refuse(format!("and one of its masters cannot be read: {why}"));
+            sources.push(source.map_err(unreadable)?);
         }
         if map.values().any(|master| master.address.is_none()) {
             sources.push(first);
@@ -90,10 +88,7 @@ impl Masters {
             let named = masters().find(|it| it.address.as_ref() == Some(source.address()));
             let master = named.or_else(|| masters().find(|it| it.address.is_none()));
             let slots = master.map_or_else(|| vec![0..=SLOT_COUNT - 1], |it| it.slots.clone());
-            Ok((
-                super::open(&source.url, 0).map_err(Failure::running)?,
-                slots,
-            ))
+            Ok((source.origin.connect(0).map_err(Failure::running)?, slots))
         };
         let mut all: Vec<_> = self
             .sources
@@ -143,7 +138,7 @@ impl Masters {
 
 impl Source {
     fn address(&self) -> &Address {
-        &self.url.address
+        &self.origin.address
     }
 
     /// The masters of the cluster to which the source belongs; `None` if it belongs to none.
@@ -152,7 +147,8 @@ impl Source {
         if !info.lines().any(|line| line == "cluster_enabled:1") {
             return Ok(None);
         }
-        Ok(Some(masters(&self.text(&["CLUSTER", "NODES"])?)))
+        let nodes = self.text(&["CLUSTER", "NODES"])?;
+        Ok(Some(masters(&nodes, self.origin.verifies_host())))
     }
 
     /// Returns true if slots are on their way to or from this master: only it tells.
@@ -161,25 +157,11 @@ impl Source {
         let mut words = nodes.split_whitespace();
         Ok(words.any(|word| word.starts_with('[') && word.contains('-')))
     }
-
-    fn text(&mut self, words: &[&str]) -> Result<String, Failure> {
-        let reply = self.connection.call(words, REPLY_TIMEOUT);
-        let reply = reply.map_err(Failure::running)?;
-        match reply.as_bytes() {
-            Some(text) => Ok(String::from_utf8_lossy(text).into_owned()),
-            None => Err(Failure::running(format!(
-                "{} refused {}: {}",
-                self.url.address,
-                words.join(" "),
-                super::error_text(&reply)
-            ))),
-        }
-    }
 }
 
 /// The masters with slots in a reply of CLUSTER NODES, whose lines are `id host:port@peer-port[,name] flags master
-/// ping-sent pong-received epoch link slots...`.
-fn masters(nodes: &str) -> Map {
+/// ping-sent pong-received epoch link slots...`. With `prefers_names`, a name replaces the host.
+fn masters(nodes: &str, prefers_names: bool) -> Map {
     let lines = nodes.lines().filter_map(|line| {
         let words: Vec<&str> = line.split(' ').collect();
         let (id, address, flags) = (words.first()?, words.get(1)?, words.get(2)?);
@@ -192,7 +174,12 @@ fn masters(nodes: &str) -> Map {
         if !has("master") || slots.is_empty() {
             return None;
         }
-        let address = address.split(['@', ',']).next()?.parse().ok();
+        let name = address
+            .split(',')
+            .nth(1)
+            .filter(|it| prefers_names && !it.is_empty());
+        let address = address.split(['@', ',']).next()?.parse::<Address>().ok();
+        let address = address.map(|it| Address::new(name.unwrap_or(&it.host), it.port));
         let master = Master {
             is_gone: !has("myself") && (has("fail") || address.is_none()),
             address: address.filter(|_| !has("myself")),
@@ -225,15 +212,17 @@ mod tests {
 
     #[test]
     fn masters_with_slots_are_found() {
-        let map = masters(NODES);
+        let map = masters(NODES, false);
         assert_eq!(map.keys().collect::<Vec<_>>(), ["a1", "a2"]);
         assert_eq!(map["a1"].address, None);
         assert_eq!(map["a1"].slots, [0..=8000, 8002..=8002]);
         assert_eq!(map["a2"].address, Some(Address::new("127.0.0.1", 7002)));
+        let named = masters(NODES, true);
+        assert_eq!(named["a2"].address, Some(Address::new("name", 7002)));
         assert_eq!(first_missing_slot(&map), None);
         let without = NODES.replace(" 8001\n", "\n");
-        assert_eq!(first_missing_slot(&masters(&without)), Some(8001));
+        assert_eq!(first_missing_slot(&masters(&without, false)), Some(8001));
         let failed = NODES.replace("name master", "name master,fail");
-        assert_eq!(first_missing_slot(&masters(&failed)), Some(8001));
+        assert_eq!(first_missing_slot(&masters(&failed, false)), Some(8001));
     }
 }

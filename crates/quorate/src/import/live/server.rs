@@ -30,7 +30,7 @@ impl Source {
                 Some(_) => error_text(&dump),
                 None => "their format is unknown".to_owned(),
             };
-            let address = &self.url.address;
+            let address = &self.origin.address;
             tally.omit(format!("the function libraries of {address}: {reason}"));
         }
         Ok(Vec::new())
@@ -40,7 +40,7 @@ impl Source {
     pub(crate) fn users(&mut self) -> Result<Result<Vec<Vec<u8>>, String>, Failure> {
         let reply = self.ask_server(&["ACL", "LIST"])?;
         let Some(lines) = reply.as_slice() else {
-            let (address, text) = (&self.url.address, error_text(&reply));
+            let (address, text) = (&self.origin.address, error_text(&reply));
             return Ok(Err(format!("{address} refused ACL LIST: {text}")));
         };
         let lines = lines.iter().filter_map(Value::as_bytes);
@@ -58,7 +58,7 @@ impl Source {
         tally: &mut Tally,
     ) -> Result<(), Failure> {
         let now = self.activity()?;
-        let address = &self.url.address;
+        let address = &self.origin.address;
         if now.0.get("run_id") != before.0.get("run_id") {
             tally.note_writes(format!("{address} restarted during the import"));
             return Ok(());
