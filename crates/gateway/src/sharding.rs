@@ -185,3 +185,36 @@ fn peer_address(member: &group::Member) -> &str {
         false => &member.announced_addr,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use kv::{CommandId, ShardRule};
+
+    use crate::commands::COMMANDS;
+
+    /// The command numbers of release 295166c. A row among them that has neither keys nor a rule runs
+    /// in the client's own shard. Never add a number here.
+    const RELEASED: &str = "100-124 200-233 300-326 400-480 499-514 600-604 700-731 750-760 770-771 \
+        780-787 790-791 794-794 800-822 900-921 1000-1027 1100-1116 1200-1231 1240-1242 1300-1324 \
+        1400-1406 1500-1504 1600-1609 1700-1714 1800-1826 1850-1854 1870-1876";
+
+    #[test]
+    fn a_new_row_without_keys_says_how_shards_treat_it() {
+        let number = |text: &str| text.parse::<u16>().expect("a number");
+        let ranges = RELEASED.split(' ').filter_map(|it| it.split_once('-'));
+        let released = Vec::from_iter(ranges.flat_map(|it| number(it.0)..=number(it.1)));
+        for id in 0..CommandId::LIMIT {
+            let Some(spec) = COMMANDS.by_id(CommandId(id)) else {
+                assert!(!released.contains(&id), "a new row could take number {id}");
+                continue;
+            };
+            let is_container = !spec.subcommands.is_empty() && spec.session.is_none();
+            let has_rule = !spec.key_specs.is_empty() || spec.shard_rule() != ShardRule::Keys;
+            assert!(
+                has_rule || is_container || released.contains(&id),
+                "{} has no keys, so its row needs .shards(ShardRule::...)",
+                spec.full_name()
+            );
+        }
+    }
+}

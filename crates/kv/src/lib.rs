@@ -5,7 +5,7 @@
 //! serves reads between entries.
 //!
 //! A [`CommandSpec`] is a row of the command table. It is the only source of a command's name,
-//! number on disk, arity, keys, flags, help text and [`Handler`].
+//! number on disk, arity, keys, flags, help text, [`ShardRule`] and [`Handler`].
 //!
 //! # Layout
 //! A folder imports only the folders below it.
@@ -79,9 +79,9 @@ pub use runtime::{
     CommandSpec, CommandTable, Deprecation, EVICT_PER_ENTRY_MAX, EXPIRE_PER_ENTRY_MAX, Effects,
     Estimate, FEATURE_LEVEL, FEED_REFUSAL, Footprint, Group, Handler, KeysError, Kill,
     KillableScript, OUT_OF_MEMORY, OUT_OF_ROOM, PausedCommand, Pop, PopId, Propagation,
-    ReadContext, ReadEnv, ReadHandler, ReadOutcome, ReadWait, Trace, Verdict, VictimChooser,
-    WAIT_NOTE, WaitEvent, WaitingClient, WriteContext, WriteHandler, WriteOutcome, command_keys,
-    command_keys_and_flags,
+    ReadContext, ReadEnv, ReadHandler, ReadOutcome, ReadWait, ShardRule, Trace, Verdict,
+    VictimChooser, WAIT_NOTE, WaitEvent, WaitingClient, WriteContext, WriteHandler, WriteOutcome,
+    command_keys, command_keys_and_flags,
 };
 pub use runtime::{error_text, routing, users};
 pub use store::{

@@ -117,6 +117,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
                 .session(&in_place(setname)),
             client_row(325, "tracking", -3, "6.0.0")
                 .docs("Turns invalidation messages on or off.", "O(1)", "<ON | OFF> [REDIRECT client-id] [PREFIX prefix [PREFIX prefix ...]] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]")
+                .shards(kv::ShardRule::Tracking)
                 .session(&in_place(tracking::tracking)),
             client_row(326, "trackinginfo", 2, "6.2.0")
                 .docs("Describes the tracking options of this connection.", "O(1)", "")

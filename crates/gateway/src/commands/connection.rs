@@ -64,6 +64,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
     row(306, "select", 2, "1.0.0")
         .flags(&[LOADING, STALE, FAST])
         .docs("Picks the database that commands work on.", "O(1)", "index")
+        .shards(kv::ShardRule::Select)
         .session(&alone(select)),
 ];
 

@@ -43,6 +43,7 @@ pub(super) static ROWS: &[CommandSpec] = &[command(229, "migrate", -6)
          [AUTH2 username password] [KEYS key [key ...]]",
     )
     .newer_arguments(level_of)
+    .shards(kv::ShardRule::Migrate)
     .session(&deferred(begin))];
 
 /// The result of a step: the next one, or the reply. A simple string is `Ok`.

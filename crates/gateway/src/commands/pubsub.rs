@@ -59,6 +59,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
             "O(N), N being the number of channels",
             "shardchannel [shardchannel ...]",
         )
+        .shards(kv::ShardRule::Direct)
         .session(&push(read_alone(ssubscribe))),
     row(505, "sunsubscribe", -1, "7.0.0")
         .keys(&[keys(1, -1, 1, access::CHANNEL)])
@@ -67,6 +68,8 @@ pub(super) static ROWS: &[CommandSpec] = &[
             "O(N), N being the number of channels",
             "[shardchannel [shardchannel ...]]",
         )
+        // A subscription must be able to end wherever it is.
+        .shards(kv::ShardRule::Local)
         .session(&push(alone(sunsubscribe))),
     command(508, "pubsub", -2)
         .in_group(Group::PubSub, "2.8.0")
@@ -78,10 +81,12 @@ pub(super) static ROWS: &[CommandSpec] = &[
                     "O(N), N being the number of channels",
                     "[pattern]",
                 )
+                .shards(kv::ShardRule::EachUnion)
                 .session(&in_place(count_here).deferring(count_everywhere)),
             help_row(510, "pubsub", Group::PubSub, "6.2.0"),
             pubsub_row(511, "numpat", 2, "2.8.0")
                 .docs("Counts the subscribed patterns.", "O(1)", "")
+                .shards(kv::ShardRule::EachSum)
                 .session(&in_place(count_here).deferring(count_everywhere)),
             pubsub_row(512, "numsub", -2, "2.8.0")
                 .docs(
@@ -89,6 +94,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
                     "O(N), N being the number of channels asked for",
                     "[channel [channel ...]]",
                 )
+                .shards(kv::ShardRule::EachSum)
                 .session(&in_place(count_here).deferring(count_everywhere)),
             pubsub_row(513, "shardchannels", -2, "7.0.0")
                 .docs(
@@ -96,6 +102,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
                     "O(N), N being the number of channels",
                     "[pattern]",
                 )
+                .shards(kv::ShardRule::EachUnion)
                 .session(&in_place(count_here).deferring(count_everywhere)),
             pubsub_row(514, "shardnumsub", -2, "7.0.0")
                 .docs(
@@ -103,6 +110,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
                     "O(N), N being the number of channels asked for",
                     "[shardchannel [shardchannel ...]]",
                 )
+                .shards(kv::ShardRule::EachSum)
                 .session(&in_place(count_here).deferring(count_everywhere)),
         ]),
 ];

@@ -65,6 +65,7 @@ pub(super) static ROWS: &[CommandSpec] = &[data_row("", "quorate").subcommands(&
             "O(N), N being the number of nodes",
             "",
         )
+        .shards(kv::ShardRule::Status)
         .session(&in_place(members)),
     deferred_row(756, "promote", 3, "7.0.0")
         .docs(

@@ -16,6 +16,7 @@ pub(super) const SHARD: CommandSpec = subcommand(787, "quorate", "shard", -3)
         "O(N), N being the number of shards",
         "<ADD peer-address [REPLACE shard] [ACCEPT-LOSS] | REMOVE shard | STATUS>",
     )
+    .shards(kv::ShardRule::Status)
     .session(&deferred(begin));
 
 const FOLLOWS: &str = "ERR a cluster that follows another server cannot add a shard, nothing was changed; \

@@ -48,6 +48,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(N), N being the number of keys",
             "key [key ...]",
         )
+        .shards(kv::ShardRule::Watch)
         .session(&Kind::Watch),
     row(604, "unwatch", 1, "2.2.0")
         .flags(&[NOSCRIPT, LOADING, STALE, FAST, ALLOW_BUSY])

@@ -16,6 +16,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
             "O(1)",
             "numreplicas timeout",
         )
+        .shards(kv::ShardRule::EachWritten)
         .session(&after_copies(wait)),
     command(228, "waitaof", 4)
         .in_group(Group::Generic, "7.2.0")
@@ -27,6 +28,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
             "O(1)",
             "numlocal numreplicas timeout",
         )
+        .shards(kv::ShardRule::EachWritten)
         .session(&after_copies(waitaof)),
 ];
 

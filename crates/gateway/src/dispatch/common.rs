@@ -2,7 +2,7 @@
 
 use group::entry::command::encoded_length;
 use kv::users::CHANGE;
-use kv::{CommandFlags, CommandSpec, Handler};
+use kv::{CommandFlags, CommandSpec, Handler, ShardRule};
 use shards::Standing;
 use shards::common::Change;
 
@@ -100,12 +100,9 @@ impl Node<'_> {
 
 /// Returns true if a request only concerns its connection, or shows how far the shard is.
 fn is_harmless(spec: &CommandSpec, args: &[&[u8]]) -> bool {
-    match (spec.container, spec.name) {
-        ("quorate", "members") => true,
-        ("quorate", "shard") => args[2].eq_ignore_ascii_case(b"status"),
-        _ => {
-            let flags = CommandFlags::ADMIN | CommandFlags::PUBSUB;
-            matches!(spec.handler, Handler::Session) && !spec.flags.intersects(flags)
-        }
+    let flags = CommandFlags::ADMIN | CommandFlags::PUBSUB;
+    match spec.shard_rule() {
+        ShardRule::Status => args.len() == 2 || args[2].eq_ignore_ascii_case(b"status"),
+        _ => matches!(spec.handler, Handler::Session) && !spec.flags.intersects(flags),
     }
 }

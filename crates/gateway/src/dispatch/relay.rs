@@ -9,7 +9,7 @@ use bytes::Bytes;
 use group::entry::batch::Watch;
 use group::entry::command::Reader;
 use kv::routing::{Need, Refusal};
-use kv::{CommandFlags, CommandSpec};
+use kv::{CommandFlags, CommandSpec, ShardRule};
 use relay::{Context, Operation, Request};
 use resp::Protocol;
 use shards::Standing;
@@ -49,7 +49,9 @@ impl Node<'_> {
         let session = self.gateway.session(client);
         let (in_transaction, is_tracking) = (session.multi().is_some(), session.tracker.is_some());
         let stays_here = holds_databases && session.db() != 0;
-        if spec.name == "ssubscribe" || (begins_tracking(spec, args) && !stays_here) {
+        let rule = spec.shard_rule();
+        let begins_tracking = rule == ShardRule::Tracking && args[2].eq_ignore_ascii_case(b"on");
+        if rule == ShardRule::Direct || (begins_tracking && !stays_here) {
             return Continue(Some(self.direct_port_error()));
         }
         let need = match self.need(client, spec, args) {
@@ -82,7 +84,7 @@ impl Node<'_> {
     fn spans_shards(&self, client: ClientId, spec: &CommandSpec) -> bool {
         let relaying = self.gateway.relaying.as_ref();
         let has_relayed = || relaying.is_some_and(|it| it.relay.is_connected(client));
-        relay::spans_shards(spec) && (!spec.name.starts_with("wait") || has_relayed())
+        relay::spans_shards(spec) && (spec.shard_rule() != ShardRule::EachWritten || has_relayed())
     }
 
     fn start_relayed(
@@ -158,8 +160,4 @@ impl Node<'_> {
             self.gateway.config.direct_addr
         )
     }
-}
-
-fn begins_tracking(spec: &CommandSpec, args: &[&[u8]]) -> bool {
-    (spec.container, spec.name) == ("client", "tracking") && args[2].eq_ignore_ascii_case(b"on")
 }

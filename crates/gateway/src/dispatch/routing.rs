@@ -9,8 +9,8 @@
 use std::ops::ControlFlow::{self, Break, Continue};
 
 use group::entry::command::Reader;
-use kv::CommandSpec;
 use kv::routing::{self, Need, Refusal};
+use kv::{CommandSpec, ShardRule};
 use shards::SlotRange;
 
 use crate::client::ClientId;
@@ -82,8 +82,7 @@ impl Node<'_> {
         args: &[&[u8]],
     ) -> ControlFlow<(), Option<String>> {
         let need = match self.need(client, spec, args) {
-            // Only an open shard passes messages on to the others.
-            Ok(Need::Nothing) if spec.name == "publish" => Need::Keyspace,
+            Ok(Need::Nothing) if spec.shard_rule() == ShardRule::Broadcast => Need::Keyspace,
             Ok(Need::Nothing) => return Continue(None),
             Ok(need) => need,
             Err(refusal) => return Continue(Some(refusal.to_string())),

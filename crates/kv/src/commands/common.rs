@@ -6,8 +6,10 @@ use shards::common::{Change, Entry, Outcome, Ticket};
 use super::sources::is_login;
 use crate::runtime::row::flag::{ADMIN, NOSCRIPT, SKIP_MONITOR, WRITE};
 use crate::runtime::row::subcommand;
-use crate::runtime::users::{CHANGE, Context};
-use crate::runtime::{Bound, CommandId, CommandSpec, Handler, State, WriteContext, error_text};
+use crate::runtime::users::Context;
+use crate::runtime::{
+    Bound, CommandId, CommandSpec, Handler, ShardRule, State, WriteContext, error_text,
+};
 use crate::syntax::errors;
 use crate::system::tables;
 
@@ -23,10 +25,9 @@ const ERROR_BYTES_MAX: usize = 1 << 10;
 
 /// Returns true if a write changes users, function libraries or settings of the whole cluster.
 pub fn changes_common_state(spec: &CommandSpec, args: &[&[u8]]) -> bool {
-    match (spec.container, spec.name) {
-        ("function", "load" | "delete" | "flush" | "restore") => true,
-        ("quorate", "set") => args.get(2..).is_some_and(|pairs| !is_login(pairs)),
-        _ => spec.id == CHANGE.id,
+    match spec.shard_rule() {
+        ShardRule::CommonSettings => args.get(2..).is_some_and(|pairs| !is_login(pairs)),
+        rule => matches!(rule, ShardRule::Common | ShardRule::CommonRemoval),
     }
 }
 
@@ -68,7 +69,7 @@ fn apply_change(context: &mut WriteContext<'_>, ticket: Ticket, change: &Change)
     if let Ok(spec) = admitted
         && outcome.is_error()
         && let Some(earlier) = ledger.repeated(change, time_ms)
-        && (earlier.version == version || spec.name == "delete")
+        && (earlier.version == version || spec.shard_rule() == ShardRule::CommonRemoval)
     {
         outcome.reply.clone_from(&earlier.reply);
     }

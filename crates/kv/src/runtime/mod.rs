@@ -45,8 +45,8 @@ pub use self::changes::{CHANGES_BYTES_MAX, ChangesLost};
 pub(crate) use self::command::row;
 pub use self::command::{
     AclCategories, ArgumentsLevel, Bound, CommandFlags, CommandId, CommandSpec, CommandTable,
-    Deprecation, Footprint, Group, Handler, KeysError, Propagation, ReadHandler, WriteHandler,
-    command_keys, command_keys_and_flags, error_text,
+    Deprecation, Footprint, Group, Handler, KeysError, Propagation, ReadHandler, ShardRule,
+    WriteHandler, command_keys, command_keys_and_flags, error_text,
 };
 pub use self::context::{Effects, ReadContext, ReadEnv, ReadOutcome, WriteContext, WriteOutcome};
 pub(crate) use self::context::{Replied, typed};

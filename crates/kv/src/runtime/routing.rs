@@ -5,7 +5,7 @@
 
 use thiserror::Error;
 
-use super::command::CommandSpec;
+use super::command::{CommandSpec, ShardRule as Rule};
 use crate::data::key_slot;
 use crate::syntax::{KeyFlags, StreamRequest, parse_integer};
 use crate::system::DATABASE_COUNT;
@@ -74,26 +74,25 @@ pub fn need(spec: &CommandSpec, database: u8, args: &[&[u8]]) -> Result<Need, Re
             Need::FirstShard
         })
     };
-    match (spec.container, spec.name) {
-        ("", "dbsize" | "keys" | "scan" | "randomkey") => whole(Need::Keyspace),
-        ("cluster", "countkeysinslot" | "getkeysinslot") => Ok(Need::Keyspace),
-        // Each shard has its own stream of a feed.
-        ("quorate", "feed") => whole(Need::Keyspace),
-        ("", "flushdb") => whole(Need::Flush),
-        ("", "flushall") => Ok(Need::Flush),
-        ("", "swapdb") => match database_of(args[1]).zip(database_of(args[2])) {
+    match spec.shard_rule() {
+        Rule::KeyCount | Rule::KeyList | Rule::KeyScan | Rule::RandomKey | Rule::OwnDatabase => {
+            whole(Need::Keyspace)
+        }
+        Rule::OwnSlots => Ok(Need::Keyspace),
+        Rule::FlushDatabase => whole(Need::Flush),
+        Rule::FlushAll => Ok(Need::Flush),
+        Rule::SwapDatabases => match database_of(args[1]).zip(database_of(args[2])) {
             None | Some((0, 0)) => Ok(Need::Nothing),
             Some((0, _) | (_, 0)) => Err(Refusal::TwoDatabases),
             Some(_) => Ok(Need::FirstShard),
         },
-        ("", "move") if crosses(database, args[2]) => Err(Refusal::TwoDatabases),
-        ("", "copy") if values_of(&args[3..], &["db"]).any(|it| crosses(database, it)) => {
+        Rule::MoveToDatabase if crosses(database, args[2]) => Err(Refusal::TwoDatabases),
+        Rule::CopyToDatabase if values_of(&args[3..], &["db"]).any(|it| crosses(database, it)) => {
             Err(Refusal::TwoDatabases)
         }
-        ("", "replicaof" | "slaveof") if !(is(1, "no") && is(2, "one")) => Err(Refusal::Following),
-        ("quorate", "follow") if !is(2, "abort") => Err(Refusal::Following),
-        // A subscription must be able to end wherever it is.
-        ("", "sunsubscribe") => Ok(Need::Nothing),
+        Rule::ReplicaOf if !(is(1, "no") && is(2, "one")) => Err(Refusal::Following),
+        Rule::Follow if !is(2, "abort") => Err(Refusal::Following),
+        Rule::Local => Ok(Need::Nothing),
         _ if spec.key_specs.is_empty() => Ok(Need::Nothing),
         _ if database != 0 && !spec.key_specs[0].flags.contains(KeyFlags::NOT_KEY) => {
             Ok(Need::FirstShard)
@@ -161,9 +160,10 @@ impl Need {
 
 /// Returns the need of a command within a script or transaction.
 fn need_of_part(spec: &CommandSpec, database: u8, args: &[&[u8]]) -> Result<Need, Refusal> {
+    let is_select = spec.shard_rule() == Rule::Select;
     match need(spec, database, args)? {
         Need::Keyspace | Need::Flush => Err(Refusal::WholeKeyspace),
-        _ if spec.name == "select" && crosses(database, args[1]) => Err(Refusal::TwoDatabases),
+        _ if is_select && crosses(database, args[1]) => Err(Refusal::TwoDatabases),
         need => Ok(need),
     }
 }
@@ -171,21 +171,19 @@ fn need_of_part(spec: &CommandSpec, database: u8, args: &[&[u8]]) -> Result<Need
 /// Finds the one slot of a command's keys. The key specifications of some commands miss keys, or
 /// take other arguments for keys. A command with malformed arguments fails before it uses any key.
 fn slot_of_keys(spec: &CommandSpec, args: &[&[u8]]) -> Result<Need, Refusal> {
-    let with_destination = |options: usize| {
-        let destination = values_of(&args[options..], &["store", "storedist"]).last();
-        one_slot([args[1]].into_iter().chain(destination))
-    };
-    match spec.name {
-        "sort" | "sort_ro" => slot_of_sort(args),
-        "georadius" => with_destination(6),
-        "georadiusbymember" => with_destination(5),
-        "xreadgroup" => {
+    match spec.shard_rule() {
+        Rule::Sort => slot_of_sort(args),
+        Rule::LastStore => {
+            let options = &args[spec.arity.unsigned_abs() as usize..];
+            let destination = values_of(options, &["store", "storedist"]).last();
+            one_slot([args[1]].into_iter().chain(destination))
+        }
+        Rule::GroupRead => {
             let keys = StreamRequest::parse_of_group(args).map_or(&[][..], |(it, _)| it.keys);
             one_slot(keys.iter().copied())
         }
-        _ => {
-            // MIGRATE has an empty key if a list of keys follows.
-            let skipped = usize::from(spec.name == "migrate" && args[3].is_empty());
+        rule => {
+            let skipped = usize::from(rule == Rule::Migrate && args[3].is_empty());
             let places = spec.key_specs[skipped..].iter();
             let places = places.filter_map(|it| it.places(args)).flatten();
             one_slot(places.map(|place| args[place]))

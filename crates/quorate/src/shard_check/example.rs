@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use kv::{CommandSpec, command_keys, key_slot};
+use kv::{Bound, CommandSpec, ShardRule, command_keys, key_slot};
 
 /// The most characters of a key or a name that are shown.
 const SHOWN_MAX: usize = 80;
@@ -47,10 +47,10 @@ impl fmt::Display for Step {
 /// Returns "script DIGEST" or "function NAME" if the command runs one.
 pub(super) fn script_name(spec: &CommandSpec, args: &[&[u8]]) -> Option<String> {
     let body = args.get(1)?;
-    match spec.name {
-        "eval" | "eval_ro" => Some(format!("script {}", script::sha1_hex(body))),
-        "evalsha" | "evalsha_ro" => Some(format!("script {}", shown(body).to_lowercase())),
-        "fcall" | "fcall_ro" => Some(format!("function {}", shown(body))),
+    match (spec.shard_rule(), spec.bound) {
+        (ShardRule::ScriptSource, _) => Some(format!("script {}", script::sha1_hex(body))),
+        (ShardRule::ScriptDigest, _) => Some(format!("script {}", shown(body).to_lowercase())),
+        (_, Bound::Script) => Some(format!("function {}", shown(body))),
         _ => None,
     }
 }

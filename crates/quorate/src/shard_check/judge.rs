@@ -5,8 +5,8 @@
 
 use std::collections::HashMap;
 
-use kv::CommandSpec;
 use kv::routing::{self, Need, Refusal};
+use kv::{CommandSpec, ShardRule};
 use replica::COMMANDS;
 
 use super::example::{self, Step};
@@ -14,9 +14,6 @@ use super::report::{Finding, Report, Verdict};
 
 /// The most connections that a judge remembers. MONITOR does not show when one ends.
 const CLIENTS_MAX: usize = 50_000;
-
-/// The commands that the relay runs once for each slot.
-const SPLIT_COMMANDS: [&str; 6] = ["mget", "mset", "del", "unlink", "exists", "touch"];
 
 /// The state of one node's clients, each by its address.
 #[derive(Default)]
@@ -112,10 +109,12 @@ impl Judge {
         if need != Ok(Need::Nothing) {
             report.count_command(line.database);
         }
+        let rule = line.spec.shard_rule();
+        let is_split = matches!(rule, ShardRule::SplitSum | ShardRule::SplitValues);
         let verdict = match need {
             Ok(Need::Keyspace | Need::Flush) => return,
             Ok(need) => return self.begin_script(line, need),
-            Err(Refusal::CrossSlot) if SPLIT_COMMANDS.contains(&line.spec.name) => Verdict::Split,
+            Err(Refusal::CrossSlot) if is_split => Verdict::Split,
             Err(refusal) => Verdict::Refused(refusal),
         };
         let step = Step::new(line.spec, line.args);
@@ -133,10 +132,9 @@ impl Judge {
     fn take_step(&mut self, line: &Line<'_>, report: &mut Report) {
         let (spec, args, transaction) = (line.spec, line.args, self.transaction(line.caller));
         let before = std::mem::replace(&mut transaction.database, line.database);
-        let database = if spec.name == "select" {
-            before
-        } else {
-            line.database
+        let database = match spec.shard_rule() {
+            ShardRule::Select => before,
+            _ => line.database,
         };
         let own = routing::need(spec, database, args);
         if own != Ok(Need::Nothing) {
@@ -146,8 +144,10 @@ impl Judge {
             return;
         }
         let mut keys = args.iter().skip(1);
-        let need = match spec.name {
-            "watch" => keys.try_fold(transaction.need, |need, key| need.with_key(database, key)),
+        let need = match spec.shard_rule() {
+            ShardRule::Watch => {
+                keys.try_fold(transaction.need, |it, key| it.with_key(database, key))
+            }
             _ => transaction.need.with(spec, database, args),
         };
         let refusal = match need {

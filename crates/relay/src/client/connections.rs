@@ -97,6 +97,7 @@ impl<K: Copy> Client<K> {
             self.bounced_count += 1;
             return;
         };
+        let is_write = self.jobs[job].is_write;
         let (channel, sent) = (&mut outbound.channel, &mut self.jobs[job].parts[part]);
         if !std::mem::replace(&mut connection.has_context, true) {
             channel.push(connection.id, &Control::Open(self.context.clone()));
@@ -105,15 +106,15 @@ impl<K: Copy> Client<K> {
             channel.push(connection.id, &Control::Cover((**wanted).clone()));
         }
         let adapted = match kind {
-            Kind::Blocking(since_us) if is_repeated => {
-                rewrite::with_less_time(&sent.request, (place.now_us - since_us) / 1_000)
+            Kind::Blocking(since_us, rule) if is_repeated => {
+                rewrite::with_less_time(&sent.request, rule, (place.now_us - since_us) / 1_000)
             }
             Kind::Script {
                 digest,
                 has_source: false,
             } => {
                 let source = shared.scripts.source_for(&digest, shard);
-                source.map(|source| rewrite::with_source(&sent.request, source))
+                source.map(|source| rewrite::with_source(&sent.request, source, is_write))
             }
             _ => None,
         };

@@ -95,7 +95,7 @@ impl<K: Copy> Client<K> {
 
     /// Notes that a part has not run. `waited_us` is the time since it was sent.
     fn bounce(&mut self, (job, part): (usize, usize), error: Option<Bytes>, waited_us: u64) {
-        if matches!(self.jobs[job].kind, Kind::Blocking(_)) && waited_us >= SETTLED_US {
+        if matches!(self.jobs[job].kind, Kind::Blocking(..)) && waited_us >= SETTLED_US {
             self.failing_since_us = None;
         }
         self.jobs[job].parts[part].stage = Stage::Unsent(error);

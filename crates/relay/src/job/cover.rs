@@ -6,7 +6,7 @@
 //! Each shard orders the keys of a slot by a secret of its own. So a cursor of SCAN names the shard that made it,
 //! above that shard's own cursor. If the slot has moved since, its scan starts again, and may repeat keys.
 
-use kv::{CommandSpec, key_slot};
+use kv::{CommandSpec, ShardRule as Rule, key_slot};
 use resp::{Encoder, Protocol, parse_i64};
 use shards::{SLOT_COUNT, ShardId, SlotRange, SlotSet};
 use smallvec::SmallVec;
@@ -44,18 +44,20 @@ pub(crate) struct Cover {
 
 impl Cover {
     pub(super) fn takes(spec: &CommandSpec) -> bool {
-        let names = ["dbsize", "keys", "randomkey", "flushdb", "flushall", "scan"];
-        spec.container.is_empty() && names.contains(&spec.name)
+        let rule = spec.shard_rule();
+        matches!(rule, Rule::KeyCount | Rule::KeyList | Rule::KeyScan)
+            || matches!(rule, Rule::RandomKey | Rule::FlushDatabase | Rule::FlushAll)
     }
 
     pub(super) fn new(spec: &CommandSpec, args: &[&[u8]], random: u64) -> Cover {
-        let command = match spec.name {
-            "dbsize" => Command::Count,
-            "keys" => Command::Keys,
-            "randomkey" => Command::Random,
-            "scan" => Command::Scan(str::from_utf8(args[1]).ok().and_then(|it| it.parse().ok())),
-            name => Command::Flush {
-                all: name == "flushall",
+        let cursor = || str::from_utf8(args[1]).ok()?.parse().ok();
+        let command = match spec.shard_rule() {
+            Rule::KeyCount => Command::Count,
+            Rule::KeyList => Command::Keys,
+            Rule::RandomKey => Command::Random,
+            Rule::KeyScan => Command::Scan(cursor()),
+            rule => Command::Flush {
+                all: rule == Rule::FlushAll,
             },
         };
         Cover {

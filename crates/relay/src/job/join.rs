@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use kv::CommandSpec;
+use kv::{CommandSpec, ShardRule as Rule};
 use resp::{Encoder, Protocol, Value};
 
 use crate::replies::{self, is_error, is_uncertain};
@@ -29,11 +29,10 @@ pub(crate) enum Join {
 impl Join {
     /// Returns the join of a command that runs once in each shard.
     pub(super) fn of_shards(spec: &CommandSpec) -> Option<Join> {
-        match (spec.container, spec.name) {
-            ("script", "load" | "flush") => Some(Join::Sum),
-            ("pubsub", "numsub" | "numpat" | "shardnumsub") => Some(Join::Sum),
-            ("script", "exists") | ("", "wait" | "waitaof") => Some(Join::Least),
-            ("pubsub", "channels" | "shardchannels") => Some(Join::Union),
+        match spec.shard_rule() {
+            Rule::EachSum | Rule::FlushScripts => Some(Join::Sum),
+            Rule::EachLeast | Rule::EachWritten => Some(Join::Least),
+            Rule::EachUnion => Some(Join::Union),
             _ => None,
         }
     }

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use kv::routing::Need;
-use kv::{CommandFlags, CommandSpec, ScriptDigest, key_slot};
+use kv::{CommandFlags, CommandSpec, ScriptDigest, ShardRule as Rule, key_slot};
 use resp::encode_request;
 use shards::{ShardId, SlotSet};
 use smallvec::{SmallVec, smallvec};
@@ -33,11 +33,8 @@ pub enum Operation<'a> {
 
 /// Returns true if a command runs once for each slot of its keys. It is then not atomic.
 pub fn is_split(spec: &CommandSpec, args: &[&[u8]]) -> bool {
-    match (spec.container, spec.name) {
-        ("", "mget" | "del" | "unlink" | "exists" | "touch") => true,
-        ("", "mset") => args.len() % 2 == 1,
-        _ => false,
-    }
+    matches!(spec.shard_rule(), Rule::SplitSum | Rule::SplitValues)
+        && args[1..].len().is_multiple_of(spec.key_step as usize)
 }
 
 /// Returns true if a command without keys needs more than the node's own shard.
@@ -103,8 +100,8 @@ impl Part {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     Plain,
-    /// It may wait for a key. It has arrived at this time.
-    Blocking(u64),
+    /// It may wait for a key. It has arrived at this time, and its rule tells where its timeout is.
+    Blocking(u64, Rule),
     /// It runs this script. EVALSHA names only the digest.
     Script {
         digest: ScriptDigest,
@@ -145,7 +142,7 @@ impl Job {
     pub(crate) fn runs_alone(operation: &Operation<'_>, need: Option<Need>) -> bool {
         match (operation, need) {
             (Operation::Command(spec, _), Some(Need::Slot(_) | Need::FirstShard)) => {
-                spec.flags.contains(CommandFlags::BLOCKING) || spec.name == "watch"
+                spec.flags.contains(CommandFlags::BLOCKING) || spec.shard_rule() == Rule::Watch
             }
             (Operation::Command(..), None) => false,
             _ => true,
@@ -176,7 +173,7 @@ impl Job {
         };
         Job {
             kind,
-            is_write: spec.is_write() || spec.name == "migrate",
+            is_write: spec.is_write() || spec.shard_rule() == Rule::Migrate,
             join,
             open_count: parts.len(),
             parts,
@@ -200,7 +197,8 @@ impl Job {
                 && let Some(source) = setting.scripts.source(&digest)
             {
                 let request = part.request.split_off(start);
-                part.request.extend(rewrite::with_source(&request, source));
+                let request = rewrite::with_source(&request, source, spec.is_write());
+                part.request.extend(request);
             }
         }
         encode_request(&mut part.request, &["EXEC"]);
@@ -217,11 +215,13 @@ impl Job {
 }
 
 fn kind_of(spec: &CommandSpec, args: &[&[u8]], setting: &mut Setting<'_>) -> Kind {
-    let (digest, has_source) = match spec.name {
-        _ if spec.flags.contains(CommandFlags::BLOCKING) => return Kind::Blocking(setting.now_us),
-        "watch" => return Kind::Watch,
-        "eval" | "eval_ro" => (kv::digest_of_source(args[1]), true),
-        "evalsha" | "evalsha_ro" => (kv::digest_of(args[1]), false),
+    let (digest, has_source) = match spec.shard_rule() {
+        rule if spec.flags.contains(CommandFlags::BLOCKING) => {
+            return Kind::Blocking(setting.now_us, rule);
+        }
+        Rule::Watch => return Kind::Watch,
+        Rule::ScriptSource => (kv::digest_of_source(args[1]), true),
+        Rule::ScriptDigest => (kv::digest_of(args[1]), false),
         _ => return Kind::Plain,
     };
     setting.scripts.note(digest, || match has_source {
@@ -235,7 +235,7 @@ fn kind_of(spec: &CommandSpec, args: &[&[u8]], setting: &mut Setting<'_>) -> Kin
 fn split(spec: &CommandSpec, args: &[&[u8]]) -> (Join, SmallVec<[Part; 1]>) {
     let mut commands: Vec<(u16, Vec<&[u8]>)> = Vec::new();
     let mut by_slot = BTreeMap::new();
-    let items = args[1..].chunks(1 + usize::from(spec.name == "mset"));
+    let items = args[1..].chunks(spec.key_step as usize);
     let order = items.map(|item| {
         let slot = key_slot(item[0]);
         let index = *by_slot.entry(slot).or_insert_with(|| {
@@ -246,8 +246,8 @@ fn split(spec: &CommandSpec, args: &[&[u8]]) -> (Join, SmallVec<[Part; 1]>) {
         index
     });
     let order: Vec<usize> = order.collect();
-    let join = match spec.name {
-        "mget" => Join::Values(order),
+    let join = match spec.shard_rule() {
+        Rule::SplitValues => Join::Values(order),
         _ => Join::Sum,
     };
     let parts = commands
@@ -267,18 +267,13 @@ fn spread(
         let parts = cover.next_round(setting.routes);
         return (Join::Cover(cover), parts);
     };
-    if (spec.container, spec.name) == ("script", "flush") {
+    if spec.shard_rule() == Rule::FlushScripts {
         *setting.scripts = Scripts::default();
     }
-    let shards = match spec.container {
-        // WAIT concerns the client's own writes.
-        "" => (setting.connected)(),
-        _ => setting
-            .state
-            .roster()
-            .shards()
-            .map(|(number, _)| number)
-            .collect(),
+    let all = setting.state.roster().shards();
+    let shards = match spec.shard_rule() {
+        Rule::EachWritten => (setting.connected)(),
+        _ => all.map(|(number, _)| number).collect(),
     };
     let parts = shards
         .into_iter()

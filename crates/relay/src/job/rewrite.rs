@@ -1,30 +1,28 @@
 //! Adapts an encoded request for another attempt.
 
+use kv::ShardRule;
 use resp::encode_request;
 
 use crate::replies::{contents, elements};
 
 /// Turns EVALSHA into EVAL, or EVALSHA_RO into EVAL_RO.
-pub(crate) fn with_source(request: &[u8], source: &[u8]) -> Vec<u8> {
+pub(crate) fn with_source(request: &[u8], source: &[u8], is_write: bool) -> Vec<u8> {
     let mut args: Vec<&[u8]> = elements(request).map(contents).collect();
     if let [name, script, ..] = &mut args[..] {
-        *name = match name.eq_ignore_ascii_case(b"evalsha") {
-            true => b"EVAL",
-            false => b"EVAL_RO",
-        };
+        *name = if is_write { b"EVAL" } else { b"EVAL_RO" };
         *script = source;
     }
     encoded(&args)
 }
 
 /// Takes the time that a blocking command has waited off its timeout. Returns `None` if it has no timeout.
-pub(crate) fn with_less_time(request: &[u8], waited_ms: u64) -> Option<Vec<u8>> {
+pub(crate) fn with_less_time(request: &[u8], rule: ShardRule, waited_ms: u64) -> Option<Vec<u8>> {
     let mut args: Vec<&[u8]> = elements(request).map(contents).collect();
-    let (at, ms_each) = match &args.first()?.to_ascii_lowercase()[..] {
-        b"xread" => (place_of_block(&args, 1)?, 1.0),
-        b"xreadgroup" => (place_of_block(&args, 4)?, 1.0),
-        b"blmpop" | b"bzmpop" => (1, 1_000.0),
-        _ => (args.len() - 1, 1_000.0),
+    let (at, ms_each) = match rule {
+        ShardRule::StreamRead => (place_of_block(&args, 1)?, 1.0),
+        ShardRule::GroupRead => (place_of_block(&args, 4)?, 1.0),
+        ShardRule::TimeoutFirst => (1, 1_000.0),
+        _ => (args.len().checked_sub(1)?, 1_000.0),
     };
     let timeout: f64 = str::from_utf8(args.get(at)?).ok()?.parse().ok()?;
     // A timeout of 0 never ends.
@@ -72,11 +70,13 @@ mod tests {
             ("BLPOP a soon", None),
         ];
         for (line, rest) in cases {
-            assert_eq!(
-                with_less_time(&request(line), 1_500),
-                rest.map(request),
-                "{line}"
-            );
+            let spec = line
+                .split(' ')
+                .next()
+                .and_then(|it| kv::lookup(it.as_bytes()));
+            let rule = spec.expect("a command").shard_rule();
+            let shortened = with_less_time(&request(line), rule, 1_500);
+            assert_eq!(shortened, rest.map(request), "{line}");
         }
     }
 }

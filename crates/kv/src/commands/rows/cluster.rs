@@ -3,13 +3,12 @@
 use crate::commands::slots;
 use crate::runtime::row::flag::STALE;
 use crate::runtime::row::{command, subcommand};
-use crate::runtime::{CommandSpec, Group};
+use crate::runtime::{CommandSpec, Group, ShardRule};
 
 /// Begins the row of a subcommand of CLUSTER.
 const fn cluster_row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
     subcommand(id, "cluster", name, arity)
         .in_group(Group::Cluster, since)
-        .flags(&[STALE])
         .flags(&[STALE])
 }
 
@@ -24,6 +23,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[command(700, "cluster", -2)
                 "O(log N), N being the number of keys",
                 "slot",
             )
+            .shards(ShardRule::OwnSlots)
             .reads(slots::countkeysinslot),
         cluster_row(711, "getkeysinslot", 4, "3.0.0")
             .tips(&["nondeterministic_output"])
@@ -32,5 +32,6 @@ pub(crate) static ROWS: &[CommandSpec] = &[command(700, "cluster", -2)
                 "O(log N + M), M being the number of keys replied",
                 "slot count",
             )
+            .shards(ShardRule::OwnSlots)
             .reads(slots::getkeysinslot),
     ])];

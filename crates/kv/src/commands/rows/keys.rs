@@ -5,7 +5,7 @@ use crate::runtime::row::flag::{DENYOOM, FAST, MOVABLEKEYS, READONLY, WRITE};
 use crate::runtime::row::{
     access, category, command, help_row, keys, noted, subcommand, unknown_keys,
 };
-use crate::runtime::{AclCategories, Bound, CommandSpec, Group, Propagation};
+use crate::runtime::{AclCategories, Bound, CommandSpec, Group, Propagation, ShardRule};
 use crate::syntax::KeySpec;
 
 /// Begins the row of a command on keys of any type.
@@ -37,6 +37,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Arguments)
         .propagates(Propagation::Request)
+        .shards(ShardRule::SplitSum)
         .writes(keys::del),
     row(201, "unlink", -2, "4.0.0")
         .flags(&[WRITE, FAST])
@@ -49,6 +50,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Arguments)
         .propagates(Propagation::Request)
+        .shards(ShardRule::SplitSum)
         .writes(keys::unlink),
     row(202, "exists", -2, "1.0.0")
         .flags(&[READONLY, FAST])
@@ -59,6 +61,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(N), N being the number of keys",
             "key [key ...]",
         )
+        .shards(ShardRule::SplitSum)
         .reads(keys::exists),
     row(203, "type", 2, "1.0.0")
         .flags(&[READONLY, FAST])
@@ -102,6 +105,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "source destination [DB destination-db] [REPLACE]",
         )
         .propagates(Propagation::Request)
+        .shards(ShardRule::CopyToDatabase)
         .writes(keys::copy),
     row(207, "move", 3, "1.0.0")
         .flags(&[WRITE, FAST])
@@ -113,6 +117,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Arguments)
         .propagates(Propagation::Request)
+        .shards(ShardRule::MoveToDatabase)
         .writes(keys::move_),
     row(208, "touch", -2, "3.2.1")
         .flags(&[READONLY, FAST])
@@ -123,6 +128,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(N), N being the number of keys",
             "key [key ...]",
         )
+        .shards(ShardRule::SplitSum)
         .reads(keys::touch),
     command(209, "keys", 2)
         .in_group(Group::Generic, "1.0.0")
@@ -134,6 +140,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(N), N being the number of keys in the database",
             "pattern",
         )
+        .shards(ShardRule::KeyList)
         .reads(scan::keys),
     row(210, "scan", -2, "2.8.0")
         .flags(&[READONLY])
@@ -144,11 +151,13 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(1) a call, O(N) for all N keys",
             "cursor [MATCH pattern] [COUNT count] [TYPE type]",
         )
+        .shards(ShardRule::KeyScan)
         .reads(scan::scan),
     row(211, "randomkey", 1, "1.0.0")
         .flags(&[READONLY])
         .tips(&["request_policy:all_shards", "response_policy:special", "nondeterministic_output"])
         .docs("Returns a key picked at random.", "O(1)", "")
+        .shards(ShardRule::RandomKey)
         .reads(keys::randomkey),
     row(212, "expire", -3, "1.0.0")
         .flags(&[WRITE, FAST])
@@ -309,6 +318,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key [BY pattern] [LIMIT offset count] [GET pattern [GET pattern ...]] [ASC | DESC] \
              [ALPHA] [STORE destination]",
         )
+        .shards(ShardRule::Sort)
         .writes(sort::sort),
     command(233, "sort_ro", -2)
         .level(2)
@@ -322,6 +332,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key [BY pattern] [LIMIT offset count] [GET pattern [GET pattern ...]] [ASC | DESC] \
              [ALPHA]",
         )
+        .shards(ShardRule::Sort)
         .reads(sort::sort_read_only),
 ];
 

@@ -3,7 +3,7 @@
 use crate::commands::server_data;
 use crate::runtime::row::flag::{FAST, LOADING, PUBSUB, STALE};
 use crate::runtime::row::{access, command, keys};
-use crate::runtime::{Bound, CommandSpec, Group};
+use crate::runtime::{Bound, CommandSpec, Group, ShardRule};
 
 /// The rows of this family, numbers 500 to 599.
 pub(crate) static ROWS: &[CommandSpec] = &[
@@ -16,6 +16,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "channel message",
         )
         .bound(Bound::Arguments)
+        .shards(ShardRule::Broadcast)
         .writes(server_data::publish),
     command(507, "spublish", 3)
         .in_group(Group::PubSub, "7.0.0")

@@ -5,7 +5,7 @@ use crate::runtime::row::flag::{
     ADMIN, DENYOOM, NO_MANDATORY_KEYS, NO_MULTI, NOSCRIPT, STALE, WRITE,
 };
 use crate::runtime::row::{access, category, command, keys, subcommand};
-use crate::runtime::{Bound, CommandSpec, FEED_COMMAND, Group, Propagation};
+use crate::runtime::{Bound, CommandSpec, FEED_COMMAND, Group, Propagation, ShardRule};
 
 /// Applies the encoded [`shards::Step`] in its last argument. No client can send it, because it has only a
 /// number. It has no handler, because it needs the whole [`Store`](crate::Store).
@@ -33,6 +33,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[command(750, "quorate", -2)
             )
             .level(2)
             .bound(Bound::Exempt)
+            .shards(ShardRule::CommonSettings)
             .writes(settings::set),
         subcommand(771, "quorate", "upload", 5)
             .level(2)
@@ -59,6 +60,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[command(750, "quorate", -2)
                 "<CREATE key [MATCH pattern [MATCH pattern ...]] [EVENTS letters] [MAXLEN count] [MAXAGE seconds] [MAXBYTES size] [VALUES size] [REPLACE] | DELETE key | LIST | HELP>",
             )
             .bound(Bound::Exempt)
+            // Each shard has its own stream of a feed.
+            .shards(ShardRule::OwnDatabase)
             .writes(feeds::feed),
         super::sources::FOLLOW,
         super::sources::SOURCES,

@@ -5,7 +5,7 @@ use crate::runtime::row::flag::{
     DENYOOM, MOVABLEKEYS, NO_MANDATORY_KEYS, NOSCRIPT, READONLY, SKIP_MONITOR, STALE, WRITE,
 };
 use crate::runtime::row::{access, category, command, counted_keys, noted, subcommand};
-use crate::runtime::{Bound, CommandFlags, CommandSpec, Group, Propagation};
+use crate::runtime::{Bound, CommandFlags, CommandSpec, Group, Propagation, ShardRule};
 
 /// Begins the row of a subcommand of FUNCTION.
 const fn function_row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
@@ -41,6 +41,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                     "[ASYNC | SYNC]",
                 )
                 .counted_from(2)
+                .shards(ShardRule::Common)
                 .writes(functions::flush),
             function_row(803, "list", -2, "7.0.0")
                 .flags(&[NOSCRIPT])
@@ -60,6 +61,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                     "[REPLACE] function-code",
                 )
                 .level(2)
+                .shards(ShardRule::Common)
                 .writes(functions::load),
             function_row(818, "delete", 3, "7.0.0")
                 .flags(&[WRITE, NOSCRIPT])
@@ -70,6 +72,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                     "library-name",
                 )
                 .level(2)
+                .shards(ShardRule::CommonRemoval)
                 .writes(functions::delete),
             function_row(820, "dump", 2, "7.0.0")
                 .flags(&[NOSCRIPT])
@@ -90,6 +93,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                 )
                 .level(2)
                 .propagates(Propagation::Stated)
+                .shards(ShardRule::Common)
                 .writes(functions::restore),
         ]),
     command(805, "script", -2)
@@ -109,6 +113,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                     "O(N), N being the number of digests",
                     "sha1 [sha1 ...]",
                 )
+                .shards(ShardRule::EachLeast)
                 .reads(scripts::exists),
             subcommand(822, "script", "show", 3)
                 .in_group(Group::Scripting, "8.0.0")
@@ -128,6 +133,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                     "[ASYNC | SYNC]",
                 )
                 .counted_from(2)
+                .shards(ShardRule::FlushScripts)
                 .writes(scripts::flush),
             subcommand(813, "script", "load", 3)
                 .in_group(Group::Scripting, "2.6.0")
@@ -140,6 +146,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                     "script",
                 )
                 .level(2)
+                .shards(ShardRule::EachSum)
                 .writes(scripts::load),
         ]),
     row(809, "eval", -3, "2.6.0")
@@ -151,6 +158,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "script numkeys [key [key ...]] [arg [arg ...]]",
         )
         .bound(Bound::Script)
+        .shards(ShardRule::ScriptSource)
         .writes(scripts::eval),
     row(810, "evalsha", -3, "2.6.0")
         .flags(SCRIPT)
@@ -161,6 +169,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "sha1 numkeys [key [key ...]] [arg [arg ...]]",
         )
         .bound(Bound::Script)
+        .shards(ShardRule::ScriptDigest)
         .writes(scripts::evalsha),
     row(811, "eval_ro", -3, "7.0.0")
         .flags(SCRIPT)
@@ -172,6 +181,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "script numkeys [key [key ...]] [arg [arg ...]]",
         )
         .bound(Bound::Script)
+        .shards(ShardRule::ScriptSource)
         .reads(scripts::eval_read_only),
     row(812, "evalsha_ro", -3, "7.0.0")
         .flags(SCRIPT)
@@ -183,6 +193,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "sha1 numkeys [key [key ...]] [arg [arg ...]]",
         )
         .bound(Bound::Script)
+        .shards(ShardRule::ScriptDigest)
         .reads(scripts::evalsha_read_only),
     row(815, "fcall", -3, "7.0.0")
         .flags(SCRIPT)

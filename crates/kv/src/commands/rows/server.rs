@@ -3,7 +3,7 @@
 use crate::commands::server_data;
 use crate::runtime::row::flag::{ADMIN, FAST, LOADING, NOSCRIPT, READONLY, STALE, WRITE};
 use crate::runtime::row::{access, category, command, keys, subcommand};
-use crate::runtime::{Bound, CommandSpec, Group, Propagation};
+use crate::runtime::{Bound, CommandSpec, Group, Propagation, ShardRule};
 
 /// Numbers 400 to 499.
 pub(crate) static ROWS: &[CommandSpec] = &[
@@ -13,6 +13,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .categories(&[category::KEYSPACE])
         .tips(&["request_policy:all_shards", "response_policy:agg_sum"])
         .docs("Counts the keys of the database.", "O(1)", "")
+        .shards(ShardRule::KeyCount)
         .reads(server_data::dbsize),
     command(416, "flushdb", -1)
         .in_group(Group::Server, "1.0.0")
@@ -25,6 +26,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "[ASYNC | SYNC]",
         )
         .bound(Bound::Arguments)
+        .shards(ShardRule::FlushDatabase)
         .writes(server_data::flushdb),
     command(417, "flushall", -1)
         .in_group(Group::Server, "1.0.0")
@@ -38,6 +40,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Arguments)
         .propagates(Propagation::Request)
+        .shards(ShardRule::FlushAll)
         .writes(server_data::flushall),
     command(421, "memory", -2)
         .in_group(Group::Server, "4.0.0")
@@ -101,5 +104,6 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(1)",
             "index1 index2",
         )
+        .shards(ShardRule::SwapDatabases)
         .writes(server_data::swapdb),
 ];

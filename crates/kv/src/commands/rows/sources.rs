@@ -3,7 +3,7 @@
 use crate::commands::sources::{self, LEVEL};
 use crate::runtime::row::flag::{ADMIN, LOADING, NO_ASYNC_LOADING, NOSCRIPT, STALE, WRITE};
 use crate::runtime::row::{command, subcommand};
-use crate::runtime::{Bound, CommandSpec, Group};
+use crate::runtime::{Bound, CommandSpec, Group, ShardRule};
 
 /// Rows of the server's family.
 pub(crate) static ROWS: &[CommandSpec] = &[
@@ -21,6 +21,7 @@ pub(super) const FOLLOW: CommandSpec = subcommand(781, "quorate", "follow", -3)
     )
     .level(LEVEL)
     .bound(Bound::Exempt)
+    .shards(ShardRule::Follow)
     .writes(sources::follow);
 
 pub(super) const SOURCES: CommandSpec = subcommand(782, "quorate", "sources", 2)
@@ -65,5 +66,6 @@ const fn replicaof(id: u16, name: &'static str, since: &'static str) -> CommandS
         )
         .level(LEVEL)
         .bound(Bound::Exempt)
+        .shards(ShardRule::ReplicaOf)
         .writes(sources::replicaof)
 }

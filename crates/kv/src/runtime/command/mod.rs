@@ -4,12 +4,14 @@ pub mod error_text;
 mod footprint;
 mod request_keys;
 pub(crate) mod row;
+mod shard_rule;
 mod spec;
 mod table;
 
 pub use self::footprint::Footprint;
 pub(crate) use self::footprint::possible_keys;
 pub use self::request_keys::{KeysError, command_keys, command_keys_and_flags};
+pub use self::shard_rule::ShardRule;
 pub use self::spec::{
     AclCategories, ArgumentsLevel, Bound, CommandFlags, CommandId, CommandSpec, Deprecation, Group,
     Handler, Propagation, ReadHandler, WriteHandler,

@@ -2,6 +2,7 @@
 
 use std::any::Any;
 
+use super::shard_rule::ShardRule;
 use super::spec::{
     AclCategories, ArgumentsLevel, Bound, CommandFlags, CommandId, CommandSpec, Deprecation, Group,
     Handler, Propagation, ReadHandler, WriteHandler,
@@ -65,6 +66,7 @@ pub const fn help_row(
         .in_group(group, since)
         .flags(&[flag::LOADING, flag::STALE])
         .docs("Describes the subcommands.", "O(1)", "")
+        .shards(ShardRule::Local)
         .session(&GeneratedHelp)
 }
 

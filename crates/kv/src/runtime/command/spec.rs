@@ -311,7 +311,7 @@ pub struct CommandSpec {
     pub id: CommandId,
     /// The number of arguments, including the name. A negative value gives the minimum.
     pub arity: i32,
-    /// The command's flags.
+    /// The command's flags. Unnamed bits hold its [rule for shards](CommandSpec::shard_rule).
     pub flags: CommandFlags,
     /// The positions of the keys, and the command's access to them.
     pub key_specs: &'static [KeySpec],

@@ -18,7 +18,7 @@ use super::user::{RuleError, User, join_selectors, level_of};
 use super::{DEFAULT_NAME, UserId, Users, digests_of, is_one_word};
 use crate::runtime::row::flag::{ADMIN, NOSCRIPT, SKIP_MONITOR, WRITE};
 use crate::runtime::row::subcommand;
-use crate::runtime::{Bound, CommandSpec, CommandTable, State, WriteContext};
+use crate::runtime::{Bound, CommandSpec, CommandTable, ShardRule, State, WriteContext};
 use crate::syntax::errors;
 use crate::system::{Table, TableValue, tables};
 
@@ -27,6 +27,7 @@ pub static CHANGE: CommandSpec = subcommand(780, "acl", "setuser", -3)
     .flags(&[WRITE, ADMIN, NOSCRIPT, SKIP_MONITOR])
     .level(2)
     .bound(Bound::Exempt)
+    .shards(ShardRule::Common)
     .writes(apply);
 
 /// The number of files, and of resets, that the log remembers.

@@ -3,7 +3,7 @@
 use super::{commands, request, search};
 use crate::runtime::row::flag::{DENYOOM, MOVABLEKEYS, WRITE};
 use crate::runtime::row::{access, category, command, keys, keys_after};
-use crate::runtime::{Bound, CommandSpec, Group, Propagation};
+use crate::runtime::{Bound, CommandSpec, Group, Propagation, ShardRule};
 use crate::syntax::KeySpec;
 
 const fn row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
@@ -86,6 +86,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
              [ASC|DESC] [STORE key | STOREDIST key]",
         )
         .deprecated("6.2.0", "`GEOSEARCH` and `GEOSEARCHSTORE` with the `BYRADIUS` argument")
+        .shards(ShardRule::LastStore)
         .writes(search::georadius),
     row(1607, "georadius_ro", -6, "3.2.10")
         .docs(
@@ -106,6 +107,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
              [STORE key | STOREDIST key]",
         )
         .deprecated("6.2.0", "`GEOSEARCH` and `GEOSEARCHSTORE` with the `BYRADIUS` and `FROMMEMBER` arguments")
+        .shards(ShardRule::LastStore)
         .writes(search::georadiusbymember),
     row(1609, "georadiusbymember_ro", -5, "3.2.10")
         .docs(

@@ -3,7 +3,7 @@
 use super::{blocking, commands, moves, search};
 use crate::runtime::row::flag::{BLOCKING, DENYOOM, FAST, MOVABLEKEYS, READONLY, WRITE};
 use crate::runtime::row::{access, category, command, counted_keys, keys};
-use crate::runtime::{Bound, CommandSpec, Group, Propagation};
+use crate::runtime::{Bound, CommandSpec, Group, Propagation, ShardRule};
 
 /// Begins the row of a command on lists.
 const fn row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
@@ -236,5 +236,6 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Values)
         .propagates(Propagation::Stated)
+        .shards(ShardRule::TimeoutFirst)
         .writes(blocking::blmpop),
 ];

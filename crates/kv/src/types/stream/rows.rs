@@ -7,7 +7,7 @@ use super::{
 use crate::data::values::stream::REDIS_8_LEVEL;
 use crate::runtime::row::flag::{BLOCKING, DENYOOM, FAST, MOVABLEKEYS, READONLY, WRITE};
 use crate::runtime::row::{access, category, command, help_row, keys, noted, subcommand};
-use crate::runtime::{Bound, CommandSpec, Group, Propagation};
+use crate::runtime::{Bound, CommandSpec, Group, Propagation, ShardRule};
 use crate::syntax::{BeginSearch, FindKeys, KeyFlags, KeySpec, read_level};
 
 /// Begins the row of a command on streams.
@@ -115,6 +115,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]",
         )
         .newer_arguments(read_level)
+        .shards(ShardRule::StreamRead)
         .reads(read::xread),
     command(1308, "xgroup", -2)
         .level(2)
@@ -180,6 +181,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .newer_arguments(read_level)
         .bound(Bound::Values)
         .propagates(Propagation::Stated)
+        .shards(ShardRule::GroupRead)
         .writes(read_group::xreadgroup),
     row(1316, "xack", -4, "5.0.0")
         .flags(&[WRITE, FAST])

@@ -3,7 +3,7 @@
 use super::{commands, counters, digest, increx, lcs, ranges};
 use crate::runtime::row::flag::{DENYOOM, FAST, MOVABLEKEYS, READONLY, WRITE};
 use crate::runtime::row::{access, category, command, counted_keys, keys, noted};
-use crate::runtime::{Bound, CommandSpec, Group, Propagation};
+use crate::runtime::{Bound, CommandSpec, Group, Propagation, ShardRule};
 
 /// Begins the row of a command on strings.
 const fn row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
@@ -109,6 +109,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(N), N being the number of keys",
             "key [key ...]",
         )
+        .shards(ShardRule::SplitValues)
         .reads(commands::mget),
     row(109, "mset", -3, "1.0.1")
         .flags(&[WRITE, DENYOOM])
@@ -124,6 +125,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Arguments)
         .propagates(Propagation::Request)
+        .shards(ShardRule::SplitSum)
         .writes(commands::mset),
     row(110, "msetnx", -3, "1.0.1")
         .flags(&[WRITE, DENYOOM])

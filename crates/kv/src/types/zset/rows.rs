@@ -3,7 +3,7 @@
 use super::{algebra, blocking, commands, pop, range, walk};
 use crate::runtime::row::flag::{BLOCKING, DENYOOM, FAST, MOVABLEKEYS, READONLY, WRITE};
 use crate::runtime::row::{access, category, command, counted_keys, keys};
-use crate::runtime::{Bound, CommandSpec, Group, Propagation};
+use crate::runtime::{Bound, CommandSpec, Group, Propagation, ShardRule};
 
 const fn row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
     command(id, name, arity)
@@ -276,5 +276,6 @@ row(1231, "zdiffstore", -4, "6.2.0").flags(&[WRITE, DENYOOM, MOVABLEKEYS]).keys(
         )
         .bound(Bound::Values)
         .propagates(Propagation::Stated)
+        .shards(ShardRule::TimeoutFirst)
         .writes(blocking::bzmpop),
 ];

@@ -1,0 +1,136 @@
+//! The part of a row that says how a sharded cluster routes a command, and joins its replies.
+//!
+//! [`crate::routing`], the relay and the gateway read the rule, and never a command's name.
+
+use super::spec::{CommandFlags, CommandSpec};
+
+/// The rule is stored in the top byte of the flags, where Redis has none. [`CommandSpec`] cannot gain
+/// a field, because other crates may construct it.
+const SHIFT: u32 = 24;
+const _: () = assert!(CommandFlags::all().bits() >> SHIFT == 0);
+
+/// Declares the enum, and the list that turns a number back into a variant.
+macro_rules! shard_rules {
+    ($($(#[$doc:meta])* $rule:ident,)*) => {
+        /// The treatment of a command in a sharded cluster. The numbers are never stored or sent.
+        #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+        #[non_exhaustive]
+        pub enum ShardRule { $($(#[$doc])* $rule,)* }
+
+        const RULES: &[ShardRule] = &[$(ShardRule::$rule,)*];
+    };
+}
+
+shard_rules! {
+    /// The default: runs in the one slot of its keys. A new row without keys needs another rule.
+    Keys,
+    /// Runs in the client's own shard, whatever its arguments name.
+    Local,
+
+    // The relay runs these once for each slot of their keys.
+    /// Its reply is the sum of the parts' numbers, or their common status.
+    SplitSum,
+    /// Its reply has one value for each key, in the order of the request.
+    SplitValues,
+
+    // These run in one slot too, but their key specifications do not tell enough.
+    /// Its BY and GET patterns and its STORE key must stay in the slot.
+    Sort,
+    /// Only the last STORE or STOREDIST after its required arguments names a key.
+    LastStore,
+    /// Its key is empty if a list of keys follows. It deletes them, although it is a session command.
+    Migrate,
+    /// Binds the client's next transaction to the shard of its keys.
+    Watch,
+    /// Has a script's source, which the relay keeps for other shards.
+    ScriptSource,
+    /// Has a script's digest. The relay sends the source to a shard that may lack it.
+    ScriptDigest,
+
+    // The relay shortens the timeout of a command that it repeats: by default, the last argument.
+    /// Its timeout is its first argument.
+    TimeoutFirst,
+    /// Its timeout follows the option BLOCK.
+    StreamRead,
+    /// As [`ShardRule::StreamRead`], after a group and a consumer whose names may look like options.
+    GroupRead,
+
+    // No operation may use both database 0 and another.
+    /// Its first argument names the database of later commands.
+    Select,
+    /// Its two arguments name databases.
+    SwapDatabases,
+    /// Its second argument names the target database.
+    MoveToDatabase,
+    /// Its option DB names the target database.
+    CopyToDatabase,
+
+    // Each shard answers these for its own slots. The relay asks until it has covered all slots.
+    /// Counts the keys.
+    KeyCount,
+    /// Lists keys.
+    KeyList,
+    /// Lists keys from a cursor on.
+    KeyScan,
+    /// Picks one key.
+    RandomKey,
+    /// Empties the selected database.
+    FlushDatabase,
+    /// Empties all databases.
+    FlushAll,
+
+    // Each shard answers these for its own slots too, but the relay asks no other shard.
+    /// Concerns database 0, whichever is selected.
+    OwnSlots,
+    /// Concerns the selected database.
+    OwnDatabase,
+
+    // The relay runs these once in each shard.
+    /// Its reply has the sums of the shards' numbers, or their common answer.
+    EachSum,
+    /// Its reply has the least of the shards' numbers.
+    EachLeast,
+    /// Its reply lists each of the shards' elements once.
+    EachUnion,
+    /// As [`ShardRule::EachSum`]. The relay also forgets its scripts.
+    FlushScripts,
+    /// As [`ShardRule::EachLeast`], but only in the shards to which the client may have written.
+    EachWritten,
+
+    // These change the state that all shards share, so they run in the first shard.
+    /// Always changes it.
+    Common,
+    /// Deletes a part of it. A repetition succeeds although that part is gone.
+    CommonRemoval,
+    /// Changes it, unless it only sets the login for following.
+    CommonSettings,
+
+    // These run in the client's own shard, on a condition.
+    /// Needs an open shard, which passes the message on to the others.
+    Broadcast,
+    /// Needs the direct port, because the relay carries no pushes.
+    Direct,
+    /// Needs the direct port with the argument ON, unless the client's database is in this shard.
+    Tracking,
+    /// Is refused, unless its arguments are NO ONE.
+    ReplicaOf,
+    /// Is refused, unless its argument is ABORT.
+    Follow,
+    /// Is served even before the shard has its users, if it has no argument or STATUS.
+    Status,
+}
+
+impl CommandSpec {
+    /// Says how a sharded cluster treats the command.
+    pub const fn shards(mut self, rule: ShardRule) -> Self {
+        let others = self.flags.bits() & ((1 << SHIFT) - 1);
+        self.flags = CommandFlags::from_bits_retain(others | (rule as u32) << SHIFT);
+        self
+    }
+
+    #[inline]
+    pub fn shard_rule(&self) -> ShardRule {
+        let rule = RULES.get((self.flags.bits() >> SHIFT) as usize);
+        rule.copied().unwrap_or(ShardRule::Keys)
+    }
+}
