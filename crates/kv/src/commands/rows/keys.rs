@@ -3,7 +3,7 @@
 use crate::commands::{dump, expire, keys, scan, server_data, sort};
 use crate::runtime::row::flag::{DENYOOM, FAST, MOVABLEKEYS, READONLY, WRITE};
 use crate::runtime::row::{
-    access, category, command, help_row, keys, noted, subcommand, unknown_keys,
+    access, category, command, help_row, key, keys, noted, subcommand, unknown_keys,
 };
 use crate::runtime::{AclCategories, Bound, CommandSpec, Group, Propagation, ShardRule};
 use crate::syntax::KeySpec;
@@ -17,7 +17,9 @@ const fn row(id: u16, name: &'static str, arity: i32, since: &'static str) -> Co
 
 /// Begins the row of a subcommand of OBJECT.
 const fn object_row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
+    const KEY: &[KeySpec] = &[keys(2, 0, 1, access::INSPECT)];
     subcommand(id, "object", name, arity)
+        .keys(KEY)
         .in_group(Group::Generic, since)
         .flags(&[READONLY])
         .categories(&[category::KEYSPACE])
@@ -64,10 +66,9 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .shards(ShardRule::SplitSum)
         .reads(keys::exists),
     row(203, "type", 2, "1.0.0")
-        .flags(&[READONLY, FAST])
-        .keys(&[keys(1, 0, 1, access::INSPECT)])
+        .flags(&[FAST])
         .docs("Returns the type of the value at a key.", "O(1)", "key")
-        .reads(keys::type_),
+        .inspects_key(keys::type_),
     row(204, "rename", 3, "1.0.0")
         .flags(&[WRITE])
         .keys(&[
@@ -108,17 +109,15 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .shards(ShardRule::CopyToDatabase)
         .writes(keys::copy),
     row(207, "move", 3, "1.0.0")
-        .flags(&[WRITE, FAST])
-        .keys(&[keys(1, 0, 1, access::MODIFY)])
+        .flags(&[FAST])
         .docs(
             "Moves a key to another database unless it exists there.",
             "O(1)",
             "key db",
         )
         .bound(Bound::Arguments)
-        .propagates(Propagation::Request)
         .shards(ShardRule::MoveToDatabase)
-        .writes(keys::move_),
+        .writes_key(key::MODIFY, Propagation::Request, keys::move_),
     row(208, "touch", -2, "3.2.1")
         .flags(&[READONLY, FAST])
         .keys(&[keys(1, -1, 1, access::INSPECT)])
@@ -160,45 +159,41 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .shards(ShardRule::RandomKey)
         .reads(keys::randomkey),
     row(212, "expire", -3, "1.0.0")
-        .flags(&[WRITE, FAST])
-        .keys(&[keys(1, 0, 1, access::ALTER)])
+        .flags(&[FAST])
         .docs(
             "Makes a key expire after some seconds.",
             "O(1)",
             "key seconds [NX | XX | GT | LT]",
         )
         .bound(Bound::Arguments)
-        .writes(expire::expire),
+        .writes_key(key::ALTER, Propagation::Results, expire::expire),
     row(213, "pexpire", -3, "2.6.0")
-        .flags(&[WRITE, FAST])
-        .keys(&[keys(1, 0, 1, access::ALTER)])
+        .flags(&[FAST])
         .docs(
             "Makes a key expire after some milliseconds.",
             "O(1)",
             "key milliseconds [NX | XX | GT | LT]",
         )
         .bound(Bound::Arguments)
-        .writes(expire::pexpire),
+        .writes_key(key::ALTER, Propagation::Results, expire::pexpire),
     row(214, "expireat", -3, "1.2.0")
-        .flags(&[WRITE, FAST])
-        .keys(&[keys(1, 0, 1, access::ALTER)])
+        .flags(&[FAST])
         .docs(
             "Makes a key expire at a Unix time in seconds.",
             "O(1)",
             "key unix-time-seconds [NX | XX | GT | LT]",
         )
         .bound(Bound::Arguments)
-        .writes(expire::expireat),
+        .writes_key(key::ALTER, Propagation::Results, expire::expireat),
     row(215, "pexpireat", -3, "2.6.0")
-        .flags(&[WRITE, FAST])
-        .keys(&[keys(1, 0, 1, access::ALTER)])
+        .flags(&[FAST])
         .docs(
             "Makes a key expire at a Unix time in milliseconds.",
             "O(1)",
             "key unix-time-milliseconds [NX | XX | GT | LT]",
         )
         .bound(Bound::Arguments)
-        .writes(expire::pexpireat),
+        .writes_key(key::ALTER, Propagation::Results, expire::pexpireat),
     row(216, "ttl", 2, "1.0.0")
         .flags(&[FAST])
         .tips(&["nondeterministic_output"])
@@ -230,11 +225,10 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .reads_key(expire::pexpiretime),
     row(220, "persist", 2, "2.2.0")
-        .flags(&[WRITE, FAST])
-        .keys(&[keys(1, 0, 1, access::ALTER)])
+        .flags(&[FAST])
         .docs("Takes the expiry off a key.", "O(1)", "key")
         .bound(Bound::Arguments)
-        .writes(expire::persist),
+        .writes_key(key::ALTER, Propagation::Results, expire::persist),
     command(221, "object", -2)
         .in_group(Group::Generic, "2.2.3")
         .docs(
@@ -244,7 +238,6 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .subcommands(&[
             object_row(222, "encoding", 3, "2.2.3")
-                .keys(&[keys(2, 0, 1, access::INSPECT)])
                 .docs(
                     "Returns the name of the internal representation of a value.",
                     "O(1)",
@@ -252,7 +245,6 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                 )
                 .reads(server_data::object_encoding),
             object_row(223, "freq", 3, "4.0.0")
-                .keys(&[keys(2, 0, 1, access::INSPECT)])
                 .docs(
                     "Returns how often a key is used, under an LFU eviction policy.",
                     "O(1)",
@@ -261,7 +253,6 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                 .reads(server_data::object_freq),
             help_row(224, "object", Group::Generic, "6.2.0").categories(&[category::KEYSPACE]),
             object_row(225, "idletime", 3, "2.2.3")
-                .keys(&[keys(2, 0, 1, access::INSPECT)])
                 .docs(
                     "Returns the seconds since a key was last used.",
                     "O(1)",
@@ -269,7 +260,6 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                 )
                 .reads(server_data::object_idletime),
             object_row(226, "refcount", 3, "2.2.3")
-                .keys(&[keys(2, 0, 1, access::INSPECT)])
                 .docs(
                     "Returns the number of references to a value.",
                     "O(1)",
@@ -289,15 +279,14 @@ pub(crate) static ROWS: &[CommandSpec] = &[
     command(231, "restore", -4)
         .level(2)
         .in_group(Group::Generic, "2.6.0")
-        .flags(&[WRITE, DENYOOM])
+        .flags(&[DENYOOM])
         .categories(&[category::DANGEROUS, category::KEYSPACE])
-        .keys(&[keys(1, 0, 1, access::OVERWRITE)])
         .docs(
             "Creates a key from a DUMP payload of Quorate or Redis.",
             "O(N), N being the size of the value, and O(N*log(N)) for sorted sets",
             "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]",
         )
-        .writes(dump::restore),
+        .writes_key(key::OVERWRITE, Propagation::Results, dump::restore),
     command(232, "sort", -2)
         .level(2)
         .in_group(Group::Generic, "1.0.0")

@@ -5,7 +5,7 @@ use crate::runtime::row::flag::{
     DENYOOM, MOVABLEKEYS, NO_MANDATORY_KEYS, NOSCRIPT, READONLY, SKIP_MONITOR, STALE, WRITE,
 };
 use crate::runtime::row::{access, category, command, counted_keys, noted, subcommand};
-use crate::runtime::{Bound, CommandFlags, CommandSpec, Group, Propagation, ShardRule};
+use crate::runtime::{Bound, CommandSpec, Group, Propagation, ShardRule};
 
 /// Begins the row of a subcommand of FUNCTION.
 const fn function_row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
@@ -14,11 +14,21 @@ const fn function_row(id: u16, name: &'static str, arity: i32, since: &'static s
         .categories(&[category::SCRIPTING])
 }
 
-/// Begins the row of a command of this file.
+/// Begins the row of a subcommand of SCRIPT.
+const fn script_row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
+    subcommand(id, "script", name, arity)
+        .in_group(Group::Scripting, since)
+        .categories(&[category::SCRIPTING])
+}
+
+/// Begins the row of a command that runs a script or function.
 const fn row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
     command(id, name, arity)
         .in_group(Group::Scripting, since)
         .categories(&[category::SCRIPTING])
+        .flags(&[NOSCRIPT, STALE, SKIP_MONITOR])
+        .flags(&[NO_MANDATORY_KEYS, MOVABLEKEYS])
+        .bound(Bound::Script)
         .level(2)
 }
 
@@ -100,10 +110,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .in_group(Group::Scripting, "2.6.0")
         .docs("Manages stored scripts.", "Depends on the subcommand", "")
         .subcommands(&[
-            subcommand(806, "script", "exists", -3)
-                .in_group(Group::Scripting, "2.6.0")
+            script_row(806, "exists", -3, "2.6.0")
                 .flags(&[NOSCRIPT])
-                .categories(&[category::SCRIPTING])
                 .tips(&[
                     "request_policy:all_shards",
                     "response_policy:agg_logical_and",
@@ -115,17 +123,13 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                 )
                 .shards(ShardRule::EachLeast)
                 .reads(scripts::exists),
-            subcommand(822, "script", "show", 3)
-                .in_group(Group::Scripting, "8.0.0")
+            script_row(822, "show", 3, "8.0.0")
                 .level(5)
                 .flags(&[NOSCRIPT, STALE])
-                .categories(&[category::SCRIPTING])
                 .docs("Returns the source of a stored script.", "O(1)", "sha1")
                 .reads(scripts::show),
-            subcommand(807, "script", "flush", -2)
-                .in_group(Group::Scripting, "2.6.0")
+            script_row(807, "flush", -2, "2.6.0")
                 .flags(&[NOSCRIPT])
-                .categories(&[category::SCRIPTING])
                 .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
                 .docs(
                     "Removes all scripts.",
@@ -135,10 +139,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                 .counted_from(2)
                 .shards(ShardRule::FlushScripts)
                 .writes(scripts::flush),
-            subcommand(813, "script", "load", 3)
-                .in_group(Group::Scripting, "2.6.0")
+            script_row(813, "load", 3, "2.6.0")
                 .flags(&[NOSCRIPT, STALE])
-                .categories(&[category::SCRIPTING])
                 .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
                 .docs(
                     "Stores a script without running it.",
@@ -150,29 +152,24 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                 .writes(scripts::load),
         ]),
     row(809, "eval", -3, "2.6.0")
-        .flags(SCRIPT)
         .keys(&[noted(counted_keys(2, 1, access::MODIFY), ANY_WRITE)])
         .docs(
             "Runs a Lua script.",
             COMPLEXITY,
             "script numkeys [key [key ...]] [arg [arg ...]]",
         )
-        .bound(Bound::Script)
         .shards(ShardRule::ScriptSource)
         .writes(scripts::eval),
     row(810, "evalsha", -3, "2.6.0")
-        .flags(SCRIPT)
         .keys(&[counted_keys(2, 1, access::MODIFY)])
         .docs(
             "Runs a stored Lua script.",
             COMPLEXITY,
             "sha1 numkeys [key [key ...]] [arg [arg ...]]",
         )
-        .bound(Bound::Script)
         .shards(ShardRule::ScriptDigest)
         .writes(scripts::evalsha),
     row(811, "eval_ro", -3, "7.0.0")
-        .flags(SCRIPT)
         .flags(&[READONLY])
         .keys(&[noted(counted_keys(2, 1, access::READ), ANY_READ)])
         .docs(
@@ -180,11 +177,9 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             COMPLEXITY,
             "script numkeys [key [key ...]] [arg [arg ...]]",
         )
-        .bound(Bound::Script)
         .shards(ShardRule::ScriptSource)
         .reads(scripts::eval_read_only),
     row(812, "evalsha_ro", -3, "7.0.0")
-        .flags(SCRIPT)
         .flags(&[READONLY])
         .keys(&[counted_keys(2, 1, access::READ)])
         .docs(
@@ -192,21 +187,17 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             COMPLEXITY,
             "sha1 numkeys [key [key ...]] [arg [arg ...]]",
         )
-        .bound(Bound::Script)
         .shards(ShardRule::ScriptDigest)
         .reads(scripts::evalsha_read_only),
     row(815, "fcall", -3, "7.0.0")
-        .flags(SCRIPT)
         .keys(&[noted(counted_keys(2, 1, access::MODIFY), ANY_WRITE)])
         .docs(
             "Calls a function.",
             "Depends on the function",
             "function numkeys [key [key ...]] [arg [arg ...]]",
         )
-        .bound(Bound::Script)
         .writes(functions::call),
     row(816, "fcall_ro", -3, "7.0.0")
-        .flags(SCRIPT)
         .flags(&[READONLY])
         .keys(&[noted(counted_keys(2, 1, access::READ), ANY_READ)])
         .docs(
@@ -214,17 +205,9 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "Depends on the function",
             "function numkeys [key [key ...]] [arg [arg ...]]",
         )
-        .bound(Bound::Script)
         .reads(functions::call_read_only),
 ];
 
-const SCRIPT: &[CommandFlags] = &[
-    NOSCRIPT,
-    STALE,
-    SKIP_MONITOR,
-    NO_MANDATORY_KEYS,
-    MOVABLEKEYS,
-];
 const COMPLEXITY: &str = "Depends on the script";
 const ANY_WRITE: &str =
     "We cannot tell how the keys will be used so we assume the worst, RW and UPDATE";

@@ -92,27 +92,20 @@ pub const fn noted(mut key_spec: KeySpec, notes: &'static str) -> KeySpec {
 /// Keys that no specification can find.
 pub const fn unknown_keys(flags: KeyFlags) -> KeySpec {
     KeySpec {
-        flags,
-        notes: None,
         begin: BeginSearch::Unknown,
-        find: FindKeys::Range {
-            last_key: 0,
-            key_step: 1,
-        },
+        ..keys(0, 0, 1, flags)
     }
 }
 
 /// Keys that follow their count, which is at index `count_at`.
 pub const fn counted_keys(count_at: i32, step: i32, flags: KeyFlags) -> KeySpec {
     KeySpec {
-        flags,
-        notes: None,
-        begin: BeginSearch::Index(count_at),
         find: FindKeys::Count {
             count_at: 0,
             first_key: 1,
             key_step: step,
         },
+        ..keys(count_at, 0, step, flags)
     }
 }
 
@@ -125,16 +118,11 @@ pub const fn keys_after(
     flags: KeyFlags,
 ) -> KeySpec {
     KeySpec {
-        flags,
-        notes: None,
         begin: BeginSearch::Keyword {
             keyword,
             start_from,
         },
-        find: FindKeys::Range {
-            last_key: last,
-            key_step: step,
-        },
+        ..keys(0, last, step, flags)
     }
 }
 
@@ -222,6 +210,21 @@ pub mod access {
     pub const TAKE_SOME: KeyFlags = TAKE.union(KeyFlags::INCOMPLETE);
     /// Is a shard channel, routed like a key.
     pub const CHANNEL: KeyFlags = KeyFlags::NOT_KEY;
+}
+
+/// The one key at the first argument, for each kind of [`access`].
+pub(crate) mod key {
+    use super::{KeySpec, access, keys};
+
+    pub(crate) const INSPECT: &[KeySpec] = &[keys(1, 0, 1, access::INSPECT)];
+    pub(crate) const READ: &[KeySpec] = &[keys(1, 0, 1, access::READ)];
+    pub(crate) const ALTER: &[KeySpec] = &[keys(1, 0, 1, access::ALTER)];
+    pub(crate) const CUT: &[KeySpec] = &[keys(1, 0, 1, access::CUT)];
+    pub(crate) const EXTEND: &[KeySpec] = &[keys(1, 0, 1, access::EXTEND)];
+    pub(crate) const MODIFY: &[KeySpec] = &[keys(1, 0, 1, access::MODIFY)];
+    pub(crate) const OVERWRITE: &[KeySpec] = &[keys(1, 0, 1, access::OVERWRITE)];
+    pub(crate) const REDUCE: &[KeySpec] = &[keys(1, 0, 1, access::REDUCE)];
+    pub(crate) const TAKE: &[KeySpec] = &[keys(1, 0, 1, access::TAKE)];
 }
 
 impl CommandSpec {
@@ -315,8 +318,23 @@ impl CommandSpec {
 
     /// Makes a read-only command that shows the data of the key at its first argument.
     pub(crate) const fn reads_key(self, handler: ReadHandler) -> Self {
-        const KEY: &[KeySpec] = &[keys(1, 0, 1, access::READ)];
-        self.flags(&[flag::READONLY]).keys(KEY).reads(handler)
+        self.flags(&[flag::READONLY]).keys(key::READ).reads(handler)
+    }
+
+    /// Like [`Self::reads_key`], for a command that shows none of the data.
+    pub(crate) const fn inspects_key(self, handler: ReadHandler) -> Self {
+        self.reads_key(handler).keys(key::INSPECT)
+    }
+
+    /// Makes a write of one [`key`].
+    pub(crate) const fn writes_key(
+        self,
+        key: &'static [KeySpec],
+        propagation: Propagation,
+        handler: WriteHandler,
+    ) -> Self {
+        let row = self.flags(&[flag::WRITE]).keys(key);
+        row.propagates(propagation).writes(handler)
     }
 
     pub const fn writes(mut self, handler: WriteHandler) -> Self {

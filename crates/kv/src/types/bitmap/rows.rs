@@ -2,7 +2,7 @@
 
 use super::{combine, commands, field};
 use crate::runtime::row::flag::{DENYOOM, FAST, WRITE};
-use crate::runtime::row::{access, category, keys, noted};
+use crate::runtime::row::{access, category, key, keys, noted};
 use crate::runtime::{Bound, CommandSpec, Group, Propagation};
 
 /// Begins the row of a command on bitmaps, which came with level 2.
@@ -16,16 +16,14 @@ const fn command(id: u16, name: &'static str, arity: i32, since: &'static str) -
 /// The rows of this family.
 pub(crate) static ROWS: &[CommandSpec] = &[
     command(1400, "setbit", 4, "2.2.0")
-        .flags(&[WRITE, DENYOOM])
-        .keys(&[keys(1, 0, 1, access::MODIFY)])
+        .flags(&[DENYOOM])
         .docs(
             "Sets or clears a bit of the string at a key, and replies what it was.",
             "O(1)",
             "key offset value",
         )
         .bound(Bound::Length(commands::setbit_length))
-        .propagates(Propagation::Request)
-        .writes(commands::setbit),
+        .writes_key(key::MODIFY, Propagation::Request, commands::setbit),
     command(1401, "getbit", 3, "2.2.0")
         .flags(&[FAST])
         .docs(

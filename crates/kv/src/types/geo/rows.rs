@@ -2,7 +2,7 @@
 
 use super::{commands, request, search};
 use crate::runtime::row::flag::{DENYOOM, MOVABLEKEYS, WRITE};
-use crate::runtime::row::{access, category, command, keys, keys_after};
+use crate::runtime::row::{access, category, command, key, keys, keys_after};
 use crate::runtime::{Bound, CommandSpec, Group, Propagation, ShardRule};
 use crate::syntax::KeySpec;
 
@@ -23,16 +23,14 @@ const fn stored(keyword: &'static str, start_from: i32) -> KeySpec {
 /// The rows of this family.
 pub(crate) static ROWS: &[CommandSpec] = &[
     row(1600, "geoadd", -5, "3.2.0")
-        .flags(&[WRITE, DENYOOM])
-        .keys(&[keys(1, 0, 1, access::ALTER)])
+        .flags(&[DENYOOM])
         .docs(
             "Adds members at positions, or moves them.",
             "O(log N) for each member",
             "key [NX|XX] [CH] longitude latitude member [longitude latitude member ...]",
         )
         .bound(Bound::Arguments)
-        .propagates(Propagation::Stated)
-        .writes(commands::geoadd),
+        .writes_key(key::ALTER, Propagation::Stated, commands::geoadd),
     row(1601, "geopos", -2, "3.2.0")
         .docs(
             "Replies the positions of members.",

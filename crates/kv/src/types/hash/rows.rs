@@ -2,7 +2,7 @@
 
 use super::{commands, counters, expire, get_set_expire, random};
 use crate::runtime::row::flag::{DENYOOM, FAST, READONLY, WRITE};
-use crate::runtime::row::{access, category, command, keys, noted};
+use crate::runtime::row::{access, category, command, key, keys, noted};
 use crate::runtime::{Bound, CommandSpec, Group, Propagation};
 
 /// A command on the hash at the first argument.
@@ -16,38 +16,32 @@ const fn row(id: u16, name: &'static str, arity: i32, since: &'static str) -> Co
 /// The rows of this family.
 pub(crate) static ROWS: &[CommandSpec] = &[
     row(1000, "hset", -4, "2.0.0")
-        .flags(&[WRITE, DENYOOM, FAST])
-        .keys(&[keys(1, 0, 1, access::ALTER)])
+        .flags(&[DENYOOM, FAST])
         .docs(
             "Sets fields of a hash.",
             "O(log N) for each field",
             "key field value [field value ...]",
         )
         .bound(Bound::Arguments)
-        .propagates(Propagation::Request)
-        .writes(commands::hset),
+        .writes_key(key::ALTER, Propagation::Request, commands::hset),
     row(1001, "hsetnx", 4, "2.0.0")
-        .flags(&[WRITE, DENYOOM, FAST])
-        .keys(&[keys(1, 0, 1, access::EXTEND)])
+        .flags(&[DENYOOM, FAST])
         .docs(
             "Sets a field of a hash unless it exists.",
             "O(log N)",
             "key field value",
         )
         .bound(Bound::Arguments)
-        .propagates(Propagation::Stated)
-        .writes(commands::hsetnx),
+        .writes_key(key::EXTEND, Propagation::Stated, commands::hsetnx),
     row(1002, "hmset", -4, "2.0.0")
-        .flags(&[WRITE, DENYOOM, FAST])
-        .keys(&[keys(1, 0, 1, access::ALTER)])
+        .flags(&[DENYOOM, FAST])
         .docs(
             "Sets fields of a hash.",
             "O(log N) for each field",
             "key field value [field value ...]",
         )
         .bound(Bound::Arguments)
-        .propagates(Propagation::Request)
-        .writes(commands::hmset)
+        .writes_key(key::ALTER, Propagation::Request, commands::hmset)
     .deprecated("4.0.0", "`HSET` with multiple field-value pairs"),
     row(1003, "hget", 3, "2.0.0")
         .flags(&[FAST])
@@ -68,16 +62,14 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .reads_key(commands::hgetall)
     .tips(&["nondeterministic_output_order"]),
     row(1006, "hdel", -3, "2.0.0")
-        .flags(&[WRITE, FAST])
-        .keys(&[keys(1, 0, 1, access::REDUCE)])
+        .flags(&[FAST])
         .docs(
             "Deletes fields of a hash.",
             "O(log N) for each field",
             "key field [field ...]",
         )
         .bound(Bound::Arguments)
-        .propagates(Propagation::Stated)
-        .writes(commands::hdel),
+        .writes_key(key::REDUCE, Propagation::Stated, commands::hdel),
     row(1007, "hlen", 2, "2.0.0")
         .flags(&[READONLY, FAST])
         .keys(&[keys(1, 0, 1, access::READ)])
@@ -113,27 +105,23 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .reads_key(commands::hvals)
     .tips(&["nondeterministic_output_order"]),
     row(1012, "hincrby", 4, "2.0.0")
-        .flags(&[WRITE, DENYOOM, FAST])
-        .keys(&[keys(1, 0, 1, access::MODIFY)])
+        .flags(&[DENYOOM, FAST])
         .docs(
             "Adds to an integer in a field.",
             "O(log N)",
             "key field increment",
         )
         .bound(Bound::Arguments)
-        .propagates(Propagation::Stated)
-        .writes(counters::hincrby),
+        .writes_key(key::MODIFY, Propagation::Stated, counters::hincrby),
     row(1013, "hincrbyfloat", 4, "2.6.0")
-        .flags(&[WRITE, DENYOOM, FAST])
-        .keys(&[keys(1, 0, 1, access::MODIFY)])
+        .flags(&[DENYOOM, FAST])
         .docs(
             "Adds to a number in a field.",
             "O(log N)",
             "key field increment",
         )
         .bound(Bound::Values)
-        .propagates(Propagation::Stated)
-        .writes(counters::hincrbyfloat),
+        .writes_key(key::MODIFY, Propagation::Stated, counters::hincrbyfloat),
     row(1014, "hrandfield", -2, "6.2.0")
         .docs(
             "Replies random fields of a hash.",
@@ -151,60 +139,50 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .reads_key(commands::hscan)
     .tips(&["nondeterministic_output"]),
     row(1016, "hgetdel", -5, "8.0.0")
-        .flags(&[WRITE, FAST])
-        .keys(&[keys(1, 0, 1, access::TAKE)])
+        .flags(&[FAST])
         .docs(
             "Replies fields of a hash and deletes them.",
             "O(log N) for each field",
             "key FIELDS numfields field [field ...]",
         )
         .bound(Bound::Arguments)
-        .propagates(Propagation::Stated)
-        .writes(commands::hgetdel),
+        .writes_key(key::TAKE, Propagation::Stated, commands::hgetdel),
     row(1017, "hexpire", -6, "7.4.0")
-        .flags(&[WRITE, FAST])
-        .keys(&[keys(1, 0, 1, access::ALTER)])
+        .flags(&[FAST])
         .docs(
             "Makes fields of a hash expire in seconds from now.",
             "O(log N) for each field",
             "key seconds [NX | XX | GT | LT] FIELDS numfields field [field ...]",
         )
         .bound(Bound::Arguments)
-        .propagates(Propagation::Stated)
-        .writes(expire::hexpire),
+        .writes_key(key::ALTER, Propagation::Stated, expire::hexpire),
     row(1018, "hpexpire", -6, "7.4.0")
-        .flags(&[WRITE, FAST])
-        .keys(&[keys(1, 0, 1, access::ALTER)])
+        .flags(&[FAST])
         .docs(
             "Makes fields of a hash expire in milliseconds from now.",
             "O(log N) for each field",
             "key milliseconds [NX | XX | GT | LT] FIELDS numfields field [field ...]",
         )
         .bound(Bound::Arguments)
-        .propagates(Propagation::Stated)
-        .writes(expire::hpexpire),
+        .writes_key(key::ALTER, Propagation::Stated, expire::hpexpire),
     row(1019, "hexpireat", -6, "7.4.0")
-        .flags(&[WRITE, FAST])
-        .keys(&[keys(1, 0, 1, access::ALTER)])
+        .flags(&[FAST])
         .docs(
             "Makes fields of a hash expire at a Unix time in seconds.",
             "O(log N) for each field",
             "key unix-time-seconds [NX | XX | GT | LT] FIELDS numfields field [field ...]",
         )
         .bound(Bound::Arguments)
-        .propagates(Propagation::Stated)
-        .writes(expire::hexpireat),
+        .writes_key(key::ALTER, Propagation::Stated, expire::hexpireat),
     row(1020, "hpexpireat", -6, "7.4.0")
-        .flags(&[WRITE, FAST])
-        .keys(&[keys(1, 0, 1, access::ALTER)])
+        .flags(&[FAST])
         .docs(
             "Makes fields of a hash expire at a Unix time in milliseconds.",
             "O(log N) for each field",
             "key unix-time-milliseconds [NX | XX | GT | LT] FIELDS numfields field [field ...]",
         )
         .bound(Bound::Arguments)
-        .propagates(Propagation::Stated)
-        .writes(expire::hpexpireat),
+        .writes_key(key::ALTER, Propagation::Stated, expire::hpexpireat),
     row(1021, "httl", -5, "7.4.0")
         .flags(&[FAST])
         .docs(
@@ -240,16 +218,14 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .reads_key(expire::hpexpiretime),
     row(1025, "hpersist", -5, "7.4.0")
-        .flags(&[WRITE, FAST])
-        .keys(&[keys(1, 0, 1, access::ALTER)])
+        .flags(&[FAST])
         .docs(
             "Keeps fields of a hash from expiring.",
             "O(log N) for each field",
             "key FIELDS numfields field [field ...]",
         )
         .bound(Bound::Arguments)
-        .propagates(Propagation::Stated)
-        .writes(expire::hpersist),
+        .writes_key(key::ALTER, Propagation::Stated, expire::hpersist),
     row(1026, "hgetex", -5, "8.0.0")
         .flags(&[WRITE, FAST])
         .keys(&[noted(keys(1, 0, 1, access::MODIFY), "RW and UPDATE because it changes the TTL")])
@@ -262,15 +238,13 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .propagates(Propagation::Stated)
         .writes(get_set_expire::hgetex),
     row(1027, "hsetex", -6, "8.0.0")
-        .flags(&[WRITE, DENYOOM, FAST])
-        .keys(&[keys(1, 0, 1, access::ALTER)])
+        .flags(&[DENYOOM, FAST])
         .docs(
             "Sets fields of a hash, and may make them expire.",
             "O(log N) for each field",
             "key [NX | XX] [FNX | FXX] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL] FIELDS numfields field value [field value ...]",
         )
         .bound(Bound::Arguments)
-        .propagates(Propagation::Stated)
         .newer_arguments(get_set_expire::hsetex_level)
-        .writes(get_set_expire::hsetex),
+        .writes_key(key::ALTER, Propagation::Stated, get_set_expire::hsetex),
 ];

@@ -2,7 +2,7 @@
 
 use super::{commands, debug};
 use crate::runtime::row::flag::{ADMIN, DENYOOM, FAST, READONLY, WRITE};
-use crate::runtime::row::{access, category, keys, noted};
+use crate::runtime::row::{access, category, key, keys, noted};
 use crate::runtime::{CommandSpec, Group, Propagation};
 
 /// Begins the row of a command on HyperLogLogs, which came with level 2.
@@ -16,15 +16,13 @@ const fn command(id: u16, name: &'static str, arity: i32) -> CommandSpec {
 /// The rows of this family.
 pub(crate) static ROWS: &[CommandSpec] = &[
     command(1500, "pfadd", -2)
-        .flags(&[WRITE, DENYOOM, FAST])
-        .keys(&[keys(1, 0, 1, access::EXTEND)])
+        .flags(&[DENYOOM, FAST])
         .docs(
             "Adds elements to a HyperLogLog.",
             "O(1) for each element",
             "key [element [element ...]]",
         )
-        .propagates(Propagation::Request)
-        .writes(commands::pfadd),
+        .writes_key(key::EXTEND, Propagation::Request, commands::pfadd),
     command(1501, "pfcount", -2)
         .flags(&[READONLY])
         .keys(&[noted(

@@ -2,8 +2,8 @@
 
 use super::{arrays, get, read, scalars, set};
 use crate::runtime::row::flag::{DENYOOM, READONLY, WRITE};
-use crate::runtime::row::{access, category, command, help_row, keys, subcommand};
-use crate::runtime::{CommandSpec, Group, Propagation, WriteHandler};
+use crate::runtime::row::{access, category, command, help_row, key, keys, subcommand};
+use crate::runtime::{CommandSpec, Group, Propagation};
 
 const LEVEL: u32 = 5;
 
@@ -22,26 +22,16 @@ const fn of_family(row: CommandSpec) -> CommandSpec {
         .level(LEVEL)
 }
 
-impl CommandSpec {
-    /// The write has no `Bound`, because a short path can have any number of matches.
-    const fn writes_json(self, handler: WriteHandler) -> Self {
-        self.flags(&[WRITE])
-            .propagates(Propagation::Request)
-            .writes(handler)
-    }
-}
-
-/// The rows of this family.
+/// The rows of this family. No write has a `Bound`, because a short path can have any number of matches.
 pub(crate) static ROWS: &[CommandSpec] = &[
     row(1800, "json.set", -4)
         .flags(&[DENYOOM])
-        .keys(&[keys(1, 0, 1, access::ALTER)])
         .docs(
             "Sets the JSON values at a path.",
             "O(M + P), M being the size of the value and P the cost of the path",
             "key path value [NX | XX] [FPHA <FP16 | BF16 | FP32 | FP64>]",
         )
-        .writes_json(set::set),
+        .writes_key(key::ALTER, Propagation::Request, set::set),
     row(1801, "json.get", -2)
         .docs(
             "Returns the JSON values at paths.",
@@ -59,43 +49,40 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .reads(get::mget),
     row(1803, "json.mset", -4)
-        .flags(&[DENYOOM])
+        .flags(&[WRITE, DENYOOM])
         .keys(&[keys(1, -1, 3, access::ALTER)])
         .docs(
             "Sets JSON values in several keys at once.",
             "O(M + P) for each value, M being its size and P the cost of its path",
             "key path value [key path value ...]",
         )
-        .writes_json(set::mset),
+        .propagates(Propagation::Request)
+        .writes(set::mset),
     row(1804, "json.merge", -4)
         .flags(&[DENYOOM])
-        .keys(&[keys(1, 0, 1, access::ALTER)])
         .docs(
             "Applies a merge patch to the JSON values at a path.",
             "O(M * P), M being the size of the patch and P the cost of the path",
             "key path value",
         )
-        .writes_json(set::merge),
+        .writes_key(key::ALTER, Propagation::Request, set::merge),
     row(1805, "json.del", -2)
-        .keys(&[keys(1, 0, 1, access::CUT)])
         .docs("Deletes the JSON values at a path.", PATH, "key [path]")
-        .writes_json(set::del),
+        .writes_key(key::CUT, Propagation::Request, set::del),
     row(1806, "json.forget", -2)
-        .keys(&[keys(1, 0, 1, access::CUT)])
         .docs(
             "Deletes the JSON values at a path, as JSON.DEL does.",
             PATH,
             "key [path]",
         )
-        .writes_json(set::del),
+        .writes_key(key::CUT, Propagation::Request, set::del),
     row(1807, "json.clear", -2)
-        .keys(&[keys(1, 0, 1, access::ALTER)])
         .docs(
             "Empties the arrays and objects at a path, and sets numbers to 0.",
             PATH,
             "key [path]",
         )
-        .writes_json(set::clear),
+        .writes_key(key::ALTER, Propagation::Request, set::clear),
     row(1808, "json.type", -2)
         .docs(
             "Returns the types of the JSON values at a path.",
@@ -104,34 +91,29 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .reads_key(read::type_name),
     row(1809, "json.toggle", 3)
-        .keys(&[keys(1, 0, 1, access::MODIFY)])
         .docs("Inverts the booleans at a path.", PATH, "key path")
-        .writes_json(scalars::toggle),
+        .writes_key(key::MODIFY, Propagation::Request, scalars::toggle),
     row(1810, "json.numincrby", 4)
-        .keys(&[keys(1, 0, 1, access::MODIFY)])
         .docs("Adds to the numbers at a path.", PATH, "key path number")
-        .writes_json(scalars::numincrby),
+        .writes_key(key::MODIFY, Propagation::Request, scalars::numincrby),
     row(1811, "json.nummultby", 4)
-        .keys(&[keys(1, 0, 1, access::MODIFY)])
         .docs("Multiplies the numbers at a path.", PATH, "key path number")
-        .writes_json(scalars::nummultby),
+        .writes_key(key::MODIFY, Propagation::Request, scalars::nummultby),
     row(1812, "json.numpowby", 4)
-        .keys(&[keys(1, 0, 1, access::MODIFY)])
         .docs(
             "Raises the numbers at a path to a power.",
             PATH,
             "key path number",
         )
-        .writes_json(scalars::numpowby),
+        .writes_key(key::MODIFY, Propagation::Request, scalars::numpowby),
     row(1813, "json.strappend", -3)
         .flags(&[DENYOOM])
-        .keys(&[keys(1, 0, 1, access::MODIFY)])
         .docs(
             "Appends to the strings at a path.",
             "O(M + P), M being the length of the strings and P the cost of the path",
             "key [path] json-string",
         )
-        .writes_json(scalars::strappend),
+        .writes_key(key::MODIFY, Propagation::Request, scalars::strappend),
     row(1814, "json.strlen", -2)
         .docs(
             "Returns the lengths of the strings at a path.",
@@ -141,13 +123,12 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .reads_key(read::strlen),
     row(1815, "json.arrappend", -3)
         .flags(&[DENYOOM])
-        .keys(&[keys(1, 0, 1, access::MODIFY)])
         .docs(
             "Appends values to the arrays at a path.",
             "O(M + P) for each value, M being its size and P the cost of the path",
             "key path value [value ...]",
         )
-        .writes_json(arrays::arrappend),
+        .writes_key(key::MODIFY, Propagation::Request, arrays::arrappend),
     row(1816, "json.arrindex", -4)
         .docs(
             "Finds a value in the arrays at a path.",
@@ -157,13 +138,12 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .reads_key(read::arrindex),
     row(1817, "json.arrinsert", -5)
         .flags(&[DENYOOM])
-        .keys(&[keys(1, 0, 1, access::MODIFY)])
         .docs(
             "Inserts values into the arrays at a path.",
             "O(M + P) for each value, M being its size and P the cost of the path",
             "key path index value [value ...]",
         )
-        .writes_json(arrays::arrinsert),
+        .writes_key(key::MODIFY, Propagation::Request, arrays::arrinsert),
     row(1818, "json.arrlen", -2)
         .docs(
             "Returns the lengths of the arrays at a path.",
@@ -172,21 +152,19 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .reads_key(read::arrlen),
     row(1819, "json.arrpop", -2)
-        .keys(&[keys(1, 0, 1, access::TAKE)])
         .docs(
             "Removes and returns an element of each array at a path.",
             "O(M + P), M being the size of the reply and P the cost of the path",
             "key [path [index]]",
         )
-        .writes_json(arrays::arrpop),
+        .writes_key(key::TAKE, Propagation::Request, arrays::arrpop),
     row(1820, "json.arrtrim", 5)
-        .keys(&[keys(1, 0, 1, access::MODIFY)])
         .docs(
             "Keeps only a range of each array at a path.",
             PATH,
             "key path start stop",
         )
-        .writes_json(arrays::arrtrim),
+        .writes_key(key::MODIFY, Propagation::Request, arrays::arrtrim),
     row(1821, "json.objkeys", -2)
         .docs(
             "Returns the names in the objects at a path.",

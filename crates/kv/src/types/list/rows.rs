@@ -1,8 +1,8 @@
 //! The rows of the command table for lists.
 
 use super::{blocking, commands, moves, search};
-use crate::runtime::row::flag::{BLOCKING, DENYOOM, FAST, MOVABLEKEYS, READONLY, WRITE};
-use crate::runtime::row::{access, category, command, counted_keys, keys};
+use crate::runtime::row::flag::{BLOCKING, DENYOOM, FAST, MOVABLEKEYS, WRITE};
+use crate::runtime::row::{access, category, command, counted_keys, key, keys};
 use crate::runtime::{Bound, CommandSpec, Group, Propagation, ShardRule};
 
 /// Begins the row of a command on lists.
@@ -16,90 +16,75 @@ const fn row(id: u16, name: &'static str, arity: i32, since: &'static str) -> Co
 /// The rows of this family.
 pub(crate) static ROWS: &[CommandSpec] = &[
     row(900, "lpush", -3, "1.0.0")
-        .flags(&[WRITE, DENYOOM, FAST])
-        .keys(&[keys(1, 0, 1, access::EXTEND)])
+        .flags(&[DENYOOM, FAST])
         .docs(
             "Adds elements to the left end of a list, creating it if need be.",
             "O(M log N), M being the number of elements added",
             "key element [element ...]",
         )
         .bound(Bound::Arguments)
-        .propagates(Propagation::Request)
-        .writes(commands::lpush),
+        .writes_key(key::EXTEND, Propagation::Request, commands::lpush),
     row(901, "rpush", -3, "1.0.0")
-        .flags(&[WRITE, DENYOOM, FAST])
-        .keys(&[keys(1, 0, 1, access::EXTEND)])
+        .flags(&[DENYOOM, FAST])
         .docs(
             "Adds elements to the right end of a list, creating it if need be.",
             "O(M log N), M being the number of elements added",
             "key element [element ...]",
         )
         .bound(Bound::Arguments)
-        .propagates(Propagation::Request)
-        .writes(commands::rpush),
+        .writes_key(key::EXTEND, Propagation::Request, commands::rpush),
     row(902, "lpushx", -3, "2.2.0")
-        .flags(&[WRITE, DENYOOM, FAST])
-        .keys(&[keys(1, 0, 1, access::EXTEND)])
+        .flags(&[DENYOOM, FAST])
         .docs(
             "Adds elements to the left end of a list if the list exists.",
             "O(M log N), M being the number of elements added",
             "key element [element ...]",
         )
         .bound(Bound::Arguments)
-        .propagates(Propagation::Request)
-        .writes(commands::lpushx),
+        .writes_key(key::EXTEND, Propagation::Request, commands::lpushx),
     row(903, "rpushx", -3, "2.2.0")
-        .flags(&[WRITE, DENYOOM, FAST])
-        .keys(&[keys(1, 0, 1, access::EXTEND)])
+        .flags(&[DENYOOM, FAST])
         .docs(
             "Adds elements to the right end of a list if the list exists.",
             "O(M log N), M being the number of elements added",
             "key element [element ...]",
         )
         .bound(Bound::Arguments)
-        .propagates(Propagation::Request)
-        .writes(commands::rpushx),
+        .writes_key(key::EXTEND, Propagation::Request, commands::rpushx),
     row(904, "lpop", -2, "1.0.0")
-        .flags(&[WRITE, FAST])
-        .keys(&[keys(1, 0, 1, access::TAKE)])
+        .flags(&[FAST])
         .docs(
             "Removes and replies the first elements of a list.",
             "O(log N + M), M being the number of elements replied",
             "key [count]",
         )
         .bound(Bound::Count)
-        .propagates(Propagation::Request)
-        .writes(commands::lpop),
+        .writes_key(key::TAKE, Propagation::Request, commands::lpop),
     row(905, "rpop", -2, "1.0.0")
-        .flags(&[WRITE, FAST])
-        .keys(&[keys(1, 0, 1, access::TAKE)])
+        .flags(&[FAST])
         .docs(
             "Removes and replies the last elements of a list.",
             "O(log N + M), M being the number of elements replied",
             "key [count]",
         )
         .bound(Bound::Count)
-        .propagates(Propagation::Request)
-        .writes(commands::rpop),
+        .writes_key(key::TAKE, Propagation::Request, commands::rpop),
     row(906, "llen", 2, "1.0.0")
-        .flags(&[READONLY, FAST])
-        .keys(&[keys(1, 0, 1, access::INSPECT)])
+        .flags(&[FAST])
         .docs("Replies the length of a list.", "O(1)", "key")
-        .reads(commands::llen),
+        .inspects_key(commands::llen),
     row(907, "lindex", 3, "1.0.0")
         .docs("Replies the element at an index.", "O(log N)", "key index")
         .reads_key(commands::lindex),
     row(908, "lset", 4, "1.0.0")
-        .flags(&[WRITE, DENYOOM])
-        .keys(&[keys(1, 0, 1, access::ALTER)])
+        .flags(&[DENYOOM])
         .docs(
             "Replaces the element at an index.",
             "O(log N)",
             "key index element",
         )
         .bound(Bound::Arguments)
-        .propagates(Propagation::Request)
-        .writes(commands::lset),
+        .writes_key(key::ALTER, Propagation::Request, commands::lset),
     row(909, "lrange", 4, "1.0.0")
         .docs(
             "Replies a range of elements.",
@@ -108,38 +93,30 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .reads_key(commands::lrange),
     row(910, "ltrim", 4, "1.0.0")
-        .flags(&[WRITE])
-        .keys(&[keys(1, 0, 1, access::CUT)])
         .docs(
             "Removes all elements outside of a range.",
             "O(log N)",
             "key start stop",
         )
         .bound(Bound::Arguments)
-        .propagates(Propagation::Request)
-        .writes(commands::ltrim),
+        .writes_key(key::CUT, Propagation::Request, commands::ltrim),
     row(911, "lrem", 4, "1.0.0")
-        .flags(&[WRITE])
-        .keys(&[keys(1, 0, 1, access::CUT)])
         .docs(
             "Removes elements that are equal to one.",
             "O(N)",
             "key count element",
         )
         .bound(Bound::Values)
-        .propagates(Propagation::Request)
-        .writes(search::lrem),
+        .writes_key(key::CUT, Propagation::Request, search::lrem),
     row(912, "linsert", 5, "2.2.0")
-        .flags(&[WRITE, DENYOOM])
-        .keys(&[keys(1, 0, 1, access::EXTEND)])
+        .flags(&[DENYOOM])
         .docs(
             "Inserts an element before or after another.",
             "O(N), N being the number of elements before the other",
             "key <BEFORE | AFTER> pivot element",
         )
         .bound(Bound::Values)
-        .propagates(Propagation::Request)
-        .writes(search::linsert),
+        .writes_key(key::EXTEND, Propagation::Request, search::linsert),
     row(913, "lpos", -3, "6.0.6")
         .docs(
             "Replies the indexes of elements that are equal to one.",

@@ -2,8 +2,9 @@
 
 use super::{algebra, commands, random};
 use crate::runtime::row::flag::{DENYOOM, FAST, MOVABLEKEYS, READONLY, WRITE};
-use crate::runtime::row::{access, category, command, counted_keys, keys};
+use crate::runtime::row::{access, category, command, counted_keys, key, keys};
 use crate::runtime::{Bound, CommandSpec, Group, Propagation};
+use crate::syntax::KeySpec;
 
 const fn row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
     command(id, name, arity)
@@ -12,33 +13,34 @@ const fn row(id: u16, name: &'static str, arity: i32, since: &'static str) -> Co
         .level(2)
 }
 
+/// A destination, and then its sources.
+const STORED: &[KeySpec] = &[
+    keys(1, 0, 1, access::OVERWRITE),
+    keys(2, -1, 1, access::READ),
+];
 const ANY_ORDER: &[&str] = &["nondeterministic_output_order"];
 const RANDOM: &[&str] = &["nondeterministic_output"];
 
 /// The rows of this family.
 pub(crate) static ROWS: &[CommandSpec] = &[
     row(1100, "sadd", -3, "1.0.0")
-        .flags(&[WRITE, DENYOOM, FAST])
-        .keys(&[keys(1, 0, 1, access::EXTEND)])
+        .flags(&[DENYOOM, FAST])
         .docs(
             "Adds members to a set.",
             "O(log N) for each member",
             "key member [member ...]",
         )
         .bound(Bound::Arguments)
-        .propagates(Propagation::Request)
-        .writes(commands::sadd),
+        .writes_key(key::EXTEND, Propagation::Request, commands::sadd),
     row(1101, "srem", -3, "1.0.0")
-        .flags(&[WRITE, FAST])
-        .keys(&[keys(1, 0, 1, access::REDUCE)])
+        .flags(&[FAST])
         .docs(
             "Removes members from a set.",
             "O(log N) for each member",
             "key member [member ...]",
         )
         .bound(Bound::Arguments)
-        .propagates(Propagation::Request)
-        .writes(commands::srem),
+        .writes_key(key::REDUCE, Propagation::Request, commands::srem),
     row(1102, "smove", 4, "1.0.0")
         .flags(&[WRITE, FAST])
         .keys(&[keys(1, 0, 1, access::TAKE), keys(2, 0, 1, access::EXTEND)])
@@ -51,19 +53,17 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .propagates(Propagation::Request)
         .writes(commands::smove),
     row(1103, "scard", 2, "1.0.0")
-        .flags(&[READONLY, FAST])
-        .keys(&[keys(1, 0, 1, access::INSPECT)])
+        .flags(&[FAST])
         .docs("Counts the members of a set.", "O(1)", "key")
-        .reads(commands::scard),
+        .inspects_key(commands::scard),
     row(1104, "sismember", 3, "1.0.0")
-        .flags(&[READONLY, FAST])
-        .keys(&[keys(1, 0, 1, access::INSPECT)])
+        .flags(&[FAST])
         .docs(
             "Tells whether a set has a member.",
             "O(log N)",
             "key member",
         )
-        .reads(commands::sismember),
+        .inspects_key(commands::sismember),
     row(1105, "smismember", -3, "6.2.0")
         .flags(&[FAST])
         .docs(
@@ -85,8 +85,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .reads_key(commands::sscan),
     row(1108, "spop", -2, "1.0.0")
-        .flags(&[WRITE, FAST])
-        .keys(&[keys(1, 0, 1, access::TAKE)])
+        .flags(&[FAST])
         .tips(RANDOM)
         .docs(
             "Takes random members out of a set.",
@@ -94,8 +93,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key [count]",
         )
         .bound(Bound::Count)
-        .propagates(Propagation::Stated)
-        .writes(random::spop),
+        .writes_key(key::TAKE, Propagation::Stated, random::spop),
     row(1109, "srandmember", -2, "1.0.0")
         .tips(RANDOM)
         .docs(
@@ -116,10 +114,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .reads(algebra::sinter),
     row(1111, "sinterstore", -3, "1.0.0")
         .flags(&[WRITE, DENYOOM])
-        .keys(&[
-            keys(1, 0, 1, access::OVERWRITE),
-            keys(2, -1, 1, access::READ),
-        ])
+        .keys(STORED)
         .docs(
             "Stores the members that all sets have.",
             "O(N) of the smallest set, for each set",
@@ -148,10 +143,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .reads(algebra::sunion),
     row(1114, "sunionstore", -3, "1.0.0")
         .flags(&[WRITE, DENYOOM])
-        .keys(&[
-            keys(1, 0, 1, access::OVERWRITE),
-            keys(2, -1, 1, access::READ),
-        ])
+        .keys(STORED)
         .docs(
             "Stores the members of all sets.",
             "O(N) of all sets",
@@ -171,10 +163,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .reads(algebra::sdiff),
     row(1116, "sdiffstore", -3, "1.0.0")
         .flags(&[WRITE, DENYOOM])
-        .keys(&[
-            keys(1, 0, 1, access::OVERWRITE),
-            keys(2, -1, 1, access::READ),
-        ])
+        .keys(STORED)
         .docs(
             "Stores the members that only the first set has.",
             "O(N) of all sets",

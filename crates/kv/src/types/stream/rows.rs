@@ -6,9 +6,11 @@ use super::{
 };
 use crate::data::values::stream::REDIS_8_LEVEL;
 use crate::runtime::row::flag::{BLOCKING, DENYOOM, FAST, MOVABLEKEYS, READONLY, WRITE};
-use crate::runtime::row::{access, category, command, help_row, keys, noted, subcommand};
+use crate::runtime::row::{
+    access, category, command, help_row, key, keys, keys_after, noted, subcommand,
+};
 use crate::runtime::{Bound, CommandSpec, Group, Propagation, ShardRule};
-use crate::syntax::{BeginSearch, FindKeys, KeyFlags, KeySpec, read_level};
+use crate::syntax::{FindKeys, KeyFlags, KeySpec, read_level};
 
 /// Begins the row of a command on streams.
 const fn row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
@@ -54,10 +56,9 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .propagates(Propagation::Stated)
         .writes(commands::xadd),
     row(1301, "xlen", 2, "5.0.0")
-        .flags(&[READONLY, FAST])
-        .keys(&[keys(1, 0, 1, access::INSPECT)])
+        .flags(&[FAST])
         .docs("Replies the number of entries in a stream.", "O(1)", "key")
-        .reads(ranges::xlen),
+        .inspects_key(ranges::xlen),
     row(1302, "xrange", -4, "5.0.0")
         .docs(
             "Replies the entries with ids in a range.",
@@ -73,20 +74,16 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .reads_key(ranges::xrevrange),
     row(1304, "xdel", -3, "5.0.0")
-        .flags(&[WRITE, FAST])
-        .keys(&[keys(1, 0, 1, access::CUT)])
+        .flags(&[FAST])
         .docs(
             "Removes entries from a stream.",
             "O(M log N), M being the number of ids",
             "key id [id ...]",
         )
         .bound(Bound::Arguments)
-        .propagates(Propagation::Request)
-        .writes(commands::xdel),
+        .writes_key(key::CUT, Propagation::Request, commands::xdel),
     row(1305, "xtrim", -4, "5.0.0")
-        .flags(&[WRITE])
         .tips(&["nondeterministic_output"])
-        .keys(&[keys(1, 0, 1, access::CUT)])
         .docs(
             "Removes the oldest entries of a stream.",
             "O(log N), and with DELREF or ACKED O(G log N) for each entry visited, G being the number of groups",
@@ -94,18 +91,15 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .newer_arguments(trim::level)
         .bound(Bound::ArgumentsIf(trim::is_bounded))
-        .propagates(Propagation::Stated)
-        .writes(commands::xtrim),
+        .writes_key(key::CUT, Propagation::Stated, commands::xtrim),
     row(1306, "xsetid", -3, "5.0.0")
-        .flags(&[WRITE, DENYOOM, FAST])
-        .keys(&[keys(1, 0, 1, access::ALTER)])
+        .flags(&[DENYOOM, FAST])
         .docs(
             "Sets the last id of a stream. For tools that copy streams.",
             "O(log N)",
             "key last-id [ENTRIESADDED entries-added] [MAXDELETEDID max-deleted-id]",
         )
-        .propagates(Propagation::Stated)
-        .writes(commands::xsetid),
+        .writes_key(key::ALTER, Propagation::Stated, commands::xsetid),
     row(1307, "xread", -4, "5.0.0")
         .flags(&[READONLY, BLOCKING, MOVABLEKEYS])
         .keys(&[streams(1)])
@@ -184,16 +178,14 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .shards(ShardRule::GroupRead)
         .writes(read_group::xreadgroup),
     row(1316, "xack", -4, "5.0.0")
-        .flags(&[WRITE, FAST])
-        .keys(&[keys(1, 0, 1, access::ALTER)])
+        .flags(&[FAST])
         .docs(
             "Acknowledges entries, so that they are not pending any more.",
             "O(M log N), M being the number of ids",
             "key group id [id ...]",
         )
         .bound(Bound::Arguments)
-        .propagates(Propagation::Request)
-        .writes(pending::xack),
+        .writes_key(key::ALTER, Propagation::Request, pending::xack),
     row(1317, "xpending", -3, "5.0.0")
         .tips(&["nondeterministic_output"])
         .docs(
@@ -203,27 +195,23 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .reads_key(pending::xpending),
     row(1318, "xclaim", -6, "5.0.0")
-        .flags(&[WRITE, FAST])
+        .flags(&[FAST])
         .tips(&["nondeterministic_output"])
-        .keys(&[keys(1, 0, 1, access::ALTER)])
         .docs(
             "Gives pending entries to another consumer.",
             "O(M log N), M being the number of ids",
             "key group consumer min-idle-time id [id ...] [IDLE ms] [TIME unix-time-milliseconds] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID lastid]",
         )
-        .propagates(Propagation::Stated)
-        .writes(claims::xclaim),
+        .writes_key(key::ALTER, Propagation::Stated, claims::xclaim),
     row(1319, "xautoclaim", -6, "6.2.0")
-        .flags(&[WRITE, FAST])
+        .flags(&[FAST])
         .tips(&["nondeterministic_output"])
-        .keys(&[keys(1, 0, 1, access::CUT)])
         .docs(
             "Gives those pending entries to another consumer that are pending for long.",
             "O(M log N), M being the number of entries looked at, ten times COUNT at most",
             "key group consumer min-idle-time start [COUNT count] [JUSTID]",
         )
-        .propagates(Propagation::Stated)
-        .writes(claims::xautoclaim),
+        .writes_key(key::CUT, Propagation::Stated, claims::xautoclaim),
     command(1320, "xinfo", -2)
         .level(2)
         .in_group(Group::Stream, "5.0.0")
@@ -266,16 +254,14 @@ pub(crate) static ROWS: &[CommandSpec] = &[
 pub(crate) static REDIS_8_ROWS: &[CommandSpec] = &[
     row(1850, "xdelex", -5, "8.2.0")
         .level(REDIS_8_LEVEL)
-        .flags(&[WRITE, FAST])
-        .keys(&[keys(1, 0, 1, access::CUT)])
+        .flags(&[FAST])
         .docs(
             "Removes entries from a stream, with regard to its consumer groups.",
             "O(M log N), M being the number of ids, with DELREF or ACKED times that of groups",
             "key [KEEPREF | DELREF | ACKED] IDS numids id [id ...]",
         )
         .bound(Bound::ArgumentsIf(delete::is_bounded))
-        .propagates(Propagation::Stated)
-        .writes(delete::xdelex),
+        .writes_key(key::CUT, Propagation::Stated, delete::xdelex),
     row(1851, "xackdel", -6, "8.2.0")
         .level(REDIS_8_LEVEL)
         .flags(&[WRITE, FAST])
@@ -290,49 +276,38 @@ pub(crate) static REDIS_8_ROWS: &[CommandSpec] = &[
         .writes(delete::xackdel),
     row(1852, "xnack", -7, "8.8.0")
         .level(REDIS_8_LEVEL)
-        .flags(&[WRITE, FAST])
-        .keys(&[keys(1, 0, 1, access::ALTER)])
+        .flags(&[FAST])
         .docs(
             "Gives pending entries back to their group, so that any consumer can claim them at once.",
             "O(M log N), M being the number of ids",
             "key group <SILENT | FAIL | FATAL> IDS numids id [id ...] [RETRYCOUNT count] [FORCE]",
         )
-        .propagates(Propagation::Stated)
-        .writes(release::xnack),
+        .writes_key(key::ALTER, Propagation::Stated, release::xnack),
     row(1853, "xcfgset", -2, "8.6.0")
         .level(REDIS_8_LEVEL)
-        .flags(&[WRITE, FAST])
-        .keys(&[keys(1, 0, 1, access::ALTER)])
+        .flags(&[FAST])
         .docs(
             "Sets how long a stream remembers the ids of XADD IDMP, and how many of each producer.",
             "O(1)",
             "key [IDMP-DURATION idmp-duration] [IDMP-MAXSIZE idmp-maxsize]",
         )
         .bound(Bound::Arguments)
-        .propagates(Propagation::Stated)
-        .writes(idempotence::xcfgset),
+        .writes_key(key::ALTER, Propagation::Stated, idempotence::xcfgset),
     row(1854, "xidmprecord", 5, "8.6.2")
         .level(REDIS_8_LEVEL)
-        .flags(&[WRITE, DENYOOM, FAST])
-        .keys(&[keys(1, 0, 1, access::ALTER)])
+        .flags(&[DENYOOM, FAST])
         .docs(
             "Remembers an id of XADD IDMP for an existing entry. For tools that copy streams.",
             "O(log N)",
             "key pid iid stream-id",
         )
-        .propagates(Propagation::Stated)
-        .writes(idempotence::xidmprecord),
+        .writes_key(key::ALTER, Propagation::Stated, idempotence::xidmprecord),
 ];
 
 /// The keys after STREAMS, which are followed by one id each.
 const fn streams(start_from: i32) -> KeySpec {
     KeySpec {
-        flags: access::READ,
-        notes: None,
-        begin: BeginSearch::Keyword {
-            keyword: "STREAMS",
-            start_from,
-        },
         find: FindKeys::Half,
+        ..keys_after("STREAMS", start_from, 0, 1, access::READ)
     }
 }

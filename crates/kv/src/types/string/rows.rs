@@ -2,7 +2,7 @@
 
 use super::{commands, counters, digest, increx, lcs, ranges};
 use crate::runtime::row::flag::{DENYOOM, FAST, MOVABLEKEYS, READONLY, WRITE};
-use crate::runtime::row::{access, category, command, counted_keys, keys, noted};
+use crate::runtime::row::{access, category, command, counted_keys, key, keys, noted};
 use crate::runtime::{Bound, CommandSpec, Group, Propagation, ShardRule};
 
 /// Begins the row of a command on strings.
@@ -46,28 +46,25 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .bound(Bound::Arguments)
         .writes(commands::setnx),
     row(103, "setex", 4, "2.0.0")
-        .flags(&[WRITE, DENYOOM])
-        .keys(&[keys(1, 0, 1, access::OVERWRITE)])
+        .flags(&[DENYOOM])
         .docs(
             "Sets a key to a string that expires after some seconds.",
             "O(1)",
             "key seconds value",
         )
         .bound(Bound::Arguments)
-        .writes(commands::setex),
+        .writes_key(key::OVERWRITE, Propagation::Results, commands::setex),
     row(104, "psetex", 4, "2.6.0")
-        .flags(&[WRITE, DENYOOM])
-        .keys(&[keys(1, 0, 1, access::OVERWRITE)])
+        .flags(&[DENYOOM])
         .docs(
             "Sets a key to a string that expires after some milliseconds.",
             "O(1)",
             "key milliseconds value",
         )
         .bound(Bound::Arguments)
-        .writes(commands::psetex),
+        .writes_key(key::OVERWRITE, Propagation::Results, commands::psetex),
     row(105, "getset", 3, "1.0.0")
-        .flags(&[WRITE, DENYOOM, FAST])
-        .keys(&[keys(1, 0, 1, access::MODIFY)])
+        .flags(&[DENYOOM, FAST])
         .deprecated("6.2.0", "SET with the GET argument")
         .docs(
             "Sets a key to a string and replies the string it held before.",
@@ -75,17 +72,16 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key value",
         )
         .bound(Bound::Arguments)
-        .writes(commands::getset),
+        .writes_key(key::MODIFY, Propagation::Results, commands::getset),
     row(106, "getdel", 2, "6.2.0")
-        .flags(&[WRITE, FAST])
-        .keys(&[keys(1, 0, 1, access::TAKE)])
+        .flags(&[FAST])
         .docs(
             "Replies the string at a key and deletes the key.",
             "O(1)",
             "key",
         )
         .bound(Bound::Arguments)
-        .writes(commands::getdel),
+        .writes_key(key::TAKE, Propagation::Results, commands::getdel),
     row(107, "getex", -2, "6.2.0")
         .flags(&[WRITE, FAST])
         .keys(&[noted(
@@ -139,21 +135,18 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .propagates(Propagation::Request)
         .writes(commands::msetnx),
     row(111, "append", 3, "2.0.0")
-        .flags(&[WRITE, DENYOOM, FAST])
-        .keys(&[keys(1, 0, 1, access::EXTEND)])
+        .flags(&[DENYOOM, FAST])
         .docs(
             "Adds bytes to the end of the string at a key, creating it if need be.",
             "O(M), M being the length of what is added",
             "key value",
         )
         .bound(Bound::Arguments)
-        .propagates(Propagation::Request)
-        .writes(ranges::append),
+        .writes_key(key::EXTEND, Propagation::Request, ranges::append),
     row(112, "strlen", 2, "2.2.0")
-        .flags(&[READONLY, FAST])
-        .keys(&[keys(1, 0, 1, access::INSPECT)])
+        .flags(&[FAST])
         .docs("Replies the length of the string at a key.", "O(1)", "key")
-        .reads(commands::strlen),
+        .inspects_key(commands::strlen),
     row(113, "getrange", 4, "2.4.0")
         .docs(
             "Replies a part of the string at a key.",
@@ -170,8 +163,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .reads_key(ranges::substr),
     row(115, "setrange", 4, "2.2.0")
-        .flags(&[WRITE, DENYOOM])
-        .keys(&[keys(1, 0, 1, access::ALTER)])
+        .flags(&[DENYOOM])
         .docs(
             "Overwrites a part of the string at a key, padding with zero bytes up \
              to it.",
@@ -179,54 +171,44 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key offset value",
         )
         .bound(Bound::Length(ranges::setrange_length))
-        .propagates(Propagation::Request)
-        .writes(ranges::setrange),
+        .writes_key(key::ALTER, Propagation::Request, ranges::setrange),
     row(116, "incr", 2, "1.0.0")
-        .flags(&[WRITE, DENYOOM, FAST])
-        .keys(&[keys(1, 0, 1, access::MODIFY)])
+        .flags(&[DENYOOM, FAST])
         .docs("Adds one to the integer at a key.", "O(1)", "key")
         .bound(Bound::Arguments)
-        .propagates(Propagation::Request)
-        .writes(counters::incr),
+        .writes_key(key::MODIFY, Propagation::Request, counters::incr),
     row(117, "decr", 2, "1.0.0")
-        .flags(&[WRITE, DENYOOM, FAST])
-        .keys(&[keys(1, 0, 1, access::MODIFY)])
+        .flags(&[DENYOOM, FAST])
         .docs("Takes one from the integer at a key.", "O(1)", "key")
         .bound(Bound::Arguments)
-        .propagates(Propagation::Request)
-        .writes(counters::decr),
+        .writes_key(key::MODIFY, Propagation::Request, counters::decr),
     row(118, "incrby", 3, "1.0.0")
-        .flags(&[WRITE, DENYOOM, FAST])
-        .keys(&[keys(1, 0, 1, access::MODIFY)])
+        .flags(&[DENYOOM, FAST])
         .docs(
             "Adds a number to the integer at a key.",
             "O(1)",
             "key increment",
         )
         .bound(Bound::Arguments)
-        .propagates(Propagation::Request)
-        .writes(counters::incrby),
+        .writes_key(key::MODIFY, Propagation::Request, counters::incrby),
     row(119, "decrby", 3, "1.0.0")
-        .flags(&[WRITE, DENYOOM, FAST])
-        .keys(&[keys(1, 0, 1, access::MODIFY)])
+        .flags(&[DENYOOM, FAST])
         .docs(
             "Takes a number from the integer at a key.",
             "O(1)",
             "key decrement",
         )
         .bound(Bound::Arguments)
-        .propagates(Propagation::Request)
-        .writes(counters::decrby),
+        .writes_key(key::MODIFY, Propagation::Request, counters::decrby),
     row(120, "incrbyfloat", 3, "2.6.0")
-        .flags(&[WRITE, DENYOOM, FAST])
-        .keys(&[keys(1, 0, 1, access::MODIFY)])
+        .flags(&[DENYOOM, FAST])
         .docs(
             "Adds a decimal fraction to the number at a key.",
             "O(1)",
             "key increment",
         )
         .bound(Bound::Values)
-        .writes(counters::incrbyfloat),
+        .writes_key(key::MODIFY, Propagation::Results, counters::incrbyfloat),
     row(121, "lcs", -3, "7.0.0")
         .flags(&[READONLY])
         .keys(&[keys(1, 1, 1, access::READ)])
@@ -266,8 +248,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .writes(commands::msetex),
     row(124, "increx", -2, "8.8.0")
         .level(2)
-        .flags(&[WRITE, DENYOOM, FAST])
-        .keys(&[keys(1, 0, 1, access::MODIFY)])
+        .flags(&[DENYOOM, FAST])
         .docs(
             "Adds to the number at a key within bounds, and may make the key expire.",
             "O(1)",
@@ -276,7 +257,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
              unix-time-milliseconds | PERSIST] [ENX]",
         )
         .bound(Bound::Values)
-        .writes(increx::increx),
+        .writes_key(key::MODIFY, Propagation::Results, increx::increx),
 ];
 
 /// The rows of the commands on digests.

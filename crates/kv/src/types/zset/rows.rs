@@ -2,7 +2,7 @@
 
 use super::{algebra, blocking, commands, pop, range, walk};
 use crate::runtime::row::flag::{BLOCKING, DENYOOM, FAST, MOVABLEKEYS, READONLY, WRITE};
-use crate::runtime::row::{access, category, command, counted_keys, keys};
+use crate::runtime::row::{access, category, command, counted_keys, key, keys};
 use crate::runtime::{Bound, CommandSpec, Group, Propagation, ShardRule};
 
 const fn row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
@@ -15,43 +15,36 @@ const fn row(id: u16, name: &'static str, arity: i32, since: &'static str) -> Co
 /// The rows of this family.
 pub(crate) static ROWS: &[CommandSpec] = &[
     row(1200, "zadd", -4, "1.2.0")
-        .flags(&[WRITE, DENYOOM, FAST])
-        .keys(&[keys(1, 0, 1, access::ALTER)])
+        .flags(&[DENYOOM, FAST])
         .docs(
             "Adds members to a sorted set, or changes their scores.",
             "O(log N) for each member",
             "key [NX|XX] [GT|LT] [CH] [INCR] score member [score member ...]",
         )
         .bound(Bound::Arguments)
-        .propagates(Propagation::Request)
-        .writes(commands::zadd),
+        .writes_key(key::ALTER, Propagation::Request, commands::zadd),
     row(1201, "zincrby", 4, "1.2.0")
-        .flags(&[WRITE, DENYOOM, FAST])
-        .keys(&[keys(1, 0, 1, access::MODIFY)])
+        .flags(&[DENYOOM, FAST])
         .docs(
             "Adds to the score of a member.",
             "O(log N)",
             "key increment member",
         )
         .bound(Bound::Arguments)
-        .propagates(Propagation::Request)
-        .writes(commands::zincrby),
+        .writes_key(key::MODIFY, Propagation::Request, commands::zincrby),
     row(1202, "zrem", -3, "1.2.0")
-        .flags(&[WRITE, FAST])
-        .keys(&[keys(1, 0, 1, access::REDUCE)])
+        .flags(&[FAST])
         .docs(
             "Removes members from a sorted set.",
             "O(log N) for each member",
             "key member [member ...]",
         )
         .bound(Bound::Arguments)
-        .propagates(Propagation::Request)
-        .writes(commands::zrem),
+        .writes_key(key::REDUCE, Propagation::Request, commands::zrem),
     row(1203, "zcard", 2, "1.2.0")
-        .flags(&[READONLY, FAST])
-        .keys(&[keys(1, 0, 1, access::INSPECT)])
+        .flags(&[FAST])
         .docs("Counts the members of a sorted set.", "O(1)", "key")
-        .reads(commands::zcard),
+        .inspects_key(commands::zcard),
     row(1204, "zscore", 3, "1.2.0")
         .flags(&[FAST])
         .docs("Replies the score of a member.", "O(log N)", "key member")
@@ -156,60 +149,47 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .deprecated("6.2.0", "`ZRANGE` with the `REV` and `BYLEX` arguments")
         .reads_key(range::zrevrangebylex),
     row(1217, "zremrangebyrank", 4, "2.0.0")
-        .flags(&[WRITE])
-        .keys(&[keys(1, 0, 1, access::REDUCE)])
         .docs(
             "Removes the members in a range of ranks.",
             "O(log N) for each member removed",
             "key start stop",
         )
         .bound(Bound::Values)
-        .propagates(Propagation::Request)
-        .writes(range::zremrangebyrank),
+        .writes_key(key::REDUCE, Propagation::Request, range::zremrangebyrank),
     row(1218, "zremrangebyscore", 4, "1.2.0")
-        .flags(&[WRITE])
-        .keys(&[keys(1, 0, 1, access::REDUCE)])
         .docs(
             "Removes the members in a range of scores.",
             "O(log N) for each member removed",
             "key min max",
         )
         .bound(Bound::Values)
-        .propagates(Propagation::Request)
-        .writes(range::zremrangebyscore),
+        .writes_key(key::REDUCE, Propagation::Request, range::zremrangebyscore),
     row(1219, "zremrangebylex", 4, "2.8.9")
-        .flags(&[WRITE])
-        .keys(&[keys(1, 0, 1, access::REDUCE)])
         .docs(
             "Removes the members in a range of names.",
             "O(log N) for each member removed",
             "key min max",
         )
         .bound(Bound::Values)
-        .propagates(Propagation::Stated)
-        .writes(range::zremrangebylex),
+        .writes_key(key::REDUCE, Propagation::Stated, range::zremrangebylex),
     row(1220, "zpopmin", -2, "5.0.0")
-        .flags(&[WRITE, FAST])
-        .keys(&[keys(1, 0, 1, access::TAKE)])
+        .flags(&[FAST])
         .docs(
             "Takes out the members with the least scores.",
             "O(log N) for each member",
             "key [count]",
         )
         .bound(Bound::Count)
-        .propagates(Propagation::Request)
-        .writes(pop::zpopmin),
+        .writes_key(key::TAKE, Propagation::Request, pop::zpopmin),
     row(1221, "zpopmax", -2, "5.0.0")
-        .flags(&[WRITE, FAST])
-        .keys(&[keys(1, 0, 1, access::TAKE)])
+        .flags(&[FAST])
         .docs(
             "Takes out the members with the greatest scores.",
             "O(log N) for each member",
             "key [count]",
         )
         .bound(Bound::Count)
-        .propagates(Propagation::Request)
-        .writes(pop::zpopmax),
+        .writes_key(key::TAKE, Propagation::Request, pop::zpopmax),
     row(1222, "zmpop", -4, "7.0.0")
         .flags(&[WRITE, MOVABLEKEYS])
         .keys(&[counted_keys(1, 1, access::TAKE)])
