@@ -1,6 +1,7 @@
 //! The commands that choose the cluster's sources, and the commands of their links.
 
 use resp::Encoder;
+use shards::{SlotRange, SlotSet};
 
 use super::{dump, functions};
 use crate::data::{Key, KeyEvent, Position};
@@ -33,10 +34,11 @@ type Named = (String, u16, Slots);
 /// `REPLICAOF <host port | NO ONE>`
 pub(crate) fn replicaof(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let is_end = args[1].eq_ignore_ascii_case(b"no") && args[2].eq_ignore_ascii_case(b"one");
+    let all = Slots(SlotRange::ALL.into());
     let named = match is_end {
         true if context.state().is_loading() => return out.error(INCOMPLETE),
         true => Vec::new(),
-        false => vec![or_reply!(out, parse(args[1], args[2], Slots::all()))],
+        false => vec![or_reply!(out, parse(args[1], args[2], all))],
     };
     replace_sources(context, named);
     out.ok();
@@ -61,16 +63,15 @@ fn parse_masters(words: &[&[u8]]) -> Result<Vec<Named>, &'static str> {
     if triples.len() > SOURCES_MAX {
         return Err("ERR a cluster follows at most 1000 sources");
     }
-    let (mut named, mut served) = (Vec::new(), Vec::new());
+    let (mut named, mut served) = (Vec::new(), Slots(SlotSet::default()));
     for [host, port, slots] in triples {
         let slots = Slots::parse(slots).ok_or(SLOTS)?;
-        served.extend_from_slice(slots.ranges());
-        served = Slots::of_ranges(served).ok_or(SLOTS)?.ranges().to_vec();
+        for range in slots.0.ranges() {
+            served.add(*range).ok_or(SLOTS)?;
+        }
         named.push(parse(host, port, slots)?);
     }
-    (served == Slots::all().ranges())
-        .then_some(named)
-        .ok_or(SLOTS)
+    served.is_all().then_some(named).ok_or(SLOTS)
 }
 
 fn parse(host: &[u8], port: &[u8], slots: Slots) -> Result<Named, &'static str> {
@@ -285,9 +286,9 @@ fn first_keys(state: &State, slots: &Slots) -> Vec<(u8, Key)> {
     let mut found = Vec::new();
     for (number, database) in (0..).zip(state.numbered()) {
         let keys = database.keys();
-        for range in slots.ranges().iter().filter(|_| keys.key_count() > 0) {
-            let first = Position::of_slot(*range.start()).expect("a slot of a source");
-            let end = Position::of_slot(range.end() + 1);
+        for range in slots.0.ranges().iter().filter(|_| keys.key_count() > 0) {
+            let first = Position::of_slot(range.first()).expect("a slot of a source");
+            let end = Position::of_slot(range.last() + 1);
             let entries = keys.entries_from(first);
             let entries = entries.take_while(|(position, _)| end.is_none_or(|end| *position < end));
             let entries = entries.filter(|(_, entry)| !state.feeds().is_stream(number, &entry.key));

@@ -77,7 +77,7 @@ impl Store {
         if is_master_of_cluster && !self.is_paused() {
             let keys = command_keys(spec, args).unwrap_or_default();
             let mut used = keys.into_iter().map(|place| key_slot(args[place]));
-            if let Some(slot) = used.find(|slot| !slots.contains(*slot)) {
+            if let Some(slot) = used.find(|slot| !slots.0.contains(*slot)) {
                 return self.stop_step(format!("slot {slot} has moved to this master"));
             }
         }

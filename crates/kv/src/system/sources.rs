@@ -1,7 +1,6 @@
 //! The records of the servers that the cluster follows: see [`crate::following`].
 
-use std::fmt::Write as _;
-use std::ops::RangeInclusive;
+use shards::{SlotRange, SlotSet};
 
 use super::fields::{Fields, push_bytes};
 use super::table::TableValue;
@@ -64,9 +63,9 @@ pub enum Link {
     Stopped(String),
 }
 
-/// A set of slots. Invariant: the ranges ascend, and neither overlap nor touch.
+/// The slots of a source, with the text form that commands and its record use.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Slots(Vec<RangeInclusive<u16>>);
+pub struct Slots(pub(crate) SlotSet);
 
 impl Source {
     /// Returns `HOST:PORT`.
@@ -216,58 +215,34 @@ impl Link {
 }
 
 impl Slots {
-    pub(crate) fn all() -> Slots {
-        Slots(vec![0..=SLOT_COUNT - 1])
-    }
-
     /// Parses ranges in any order, such as `0-99,200`. Returns `None` if they overlap.
     pub(crate) fn parse(text: &[u8]) -> Option<Slots> {
-        let ranges = std::str::from_utf8(text).ok()?.split(',').map(|range| {
+        let mut slots = Slots(SlotSet::default());
+        for range in std::str::from_utf8(text).ok()?.split(',') {
             let (first, last) = range.split_once('-').unwrap_or((range, range));
             let (first, last) = (first.parse().ok()?, last.parse().ok()?);
-            (first <= last && last < SLOT_COUNT).then_some(first..=last)
-        });
-        let ranges = ranges.take(usize::from(SLOT_COUNT) + 1);
-        Slots::of_ranges(ranges.collect::<Option<_>>()?)
+            slots
+                .add((first <= last && last < SLOT_COUNT).then(|| SlotRange::new(first, last))?)?;
+        }
+        Some(slots)
     }
 
-    /// Joins ranges. Returns `None` if they overlap.
-    pub(crate) fn of_ranges(mut ranges: Vec<RangeInclusive<u16>>) -> Option<Slots> {
-        ranges.sort_by_key(|range| *range.start());
-        let mut joined: Vec<RangeInclusive<u16>> = Vec::new();
-        for range in ranges {
-            match joined.last_mut() {
-                Some(last) if last.end() >= range.start() => return None,
-                Some(last) if last.end() + 1 == *range.start() => {
-                    *last = *last.start()..=*range.end();
-                }
-                _ => joined.push(range),
-            }
-        }
-        Some(Slots(joined))
+    /// Adds a range. Returns `None`, and changes nothing, if one of its slots is there already.
+    pub(crate) fn add(&mut self, range: SlotRange) -> Option<()> {
+        let ranges = self.0.ranges();
+        let next = ranges.get(ranges.partition_point(|it| it.last() < range.first()));
+        let is_new = next.is_none_or(|it| it.first() > range.last());
+        is_new.then(|| self.0.insert(range))
     }
 
     pub fn is_all(&self) -> bool {
-        matches!(&self.0[..], [only] if *only == (0..=SLOT_COUNT - 1))
-    }
-
-    pub(crate) fn contains(&self, slot: u16) -> bool {
-        let first = self.0.partition_point(|range| *range.end() < slot);
-        self.0.get(first).is_some_and(|range| range.contains(&slot))
-    }
-
-    pub(crate) fn ranges(&self) -> &[RangeInclusive<u16>] {
-        &self.0
+        self.0.covers(SlotRange::ALL)
     }
 
     /// Returns the ranges as QUORATE FOLLOW takes them.
     pub fn text(&self) -> String {
-        let mut text = String::new();
-        for range in &self.0 {
-            let comma = if text.is_empty() { "" } else { "," };
-            let _ = write!(text, "{comma}{}-{}", range.start(), range.end());
-        }
-        text
+        let text = |range: &SlotRange| format!("{}-{}", range.first(), range.last());
+        Vec::from_iter(self.0.ranges().iter().map(text)).join(",")
     }
 }
 

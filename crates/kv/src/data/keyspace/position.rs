@@ -4,7 +4,7 @@ use memchr::memchr;
 use siphasher::sip::SipHasher13;
 
 /// The number of hash slots, as in Redis Cluster.
-pub const SLOT_COUNT: u16 = 16_384;
+pub const SLOT_COUNT: u16 = shards::SLOT_COUNT;
 
 /// The bits of a position below its slot.
 const HASH_BITS: u32 = 50;
