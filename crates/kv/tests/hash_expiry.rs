@@ -250,7 +250,7 @@ fn the_expiry_of_fields_is_told_and_that_of_a_key_only_if_it_goes() {
 }
 
 #[derive(Clone, Debug)]
-enum Step {
+enum Operation {
     Set(u8),
     Count(u8),
     Delete(u8),
@@ -261,17 +261,17 @@ enum Step {
     Reload,
 }
 
-fn steps() -> impl Strategy<Value = Vec<Step>> {
+fn steps() -> impl Strategy<Value = Vec<Operation>> {
     let field = || any::<u8>();
     let step = prop_oneof![
-        4 => field().prop_map(Step::Set),
-        1 => field().prop_map(Step::Count),
-        2 => field().prop_map(Step::Delete),
-        4 => (field(), 0..90_u64).prop_map(|(field, time)| Step::Expire(field, time)),
-        4 => (field(), 0..90_u64).prop_map(|(field, time)| Step::SetWithTime(field, time)),
-        1 => field().prop_map(Step::Persist),
-        3 => (0..20_u64).prop_map(Step::Pass),
-        1 => Just(Step::Reload),
+        4 => field().prop_map(Operation::Set),
+        1 => field().prop_map(Operation::Count),
+        2 => field().prop_map(Operation::Delete),
+        4 => (field(), 0..90_u64).prop_map(|(field, time)| Operation::Expire(field, time)),
+        4 => (field(), 0..90_u64).prop_map(|(field, time)| Operation::SetWithTime(field, time)),
+        1 => field().prop_map(Operation::Persist),
+        3 => (0..20_u64).prop_map(Operation::Pass),
+        1 => Just(Operation::Reload),
     ];
     prop::collection::vec(step, 1..200)
 }
@@ -288,34 +288,34 @@ proptest! {
         let mut model: BTreeMap<String, (i64, Option<u64>)> = BTreeMap::new();
         for step in steps {
             match step {
-                Step::Set(field) => {
+                Operation::Set(field) => {
                     replica.run(&format!("HSET h {} 1", name(field)));
                     model.insert(name(field), (1, None));
                 }
-                Step::Count(field) => {
+                Operation::Count(field) => {
                     replica.run(&format!("HINCRBY h {} 1", name(field)));
                     model.entry(name(field)).or_insert((0, None)).0 += 1;
                 }
-                Step::Delete(field) => {
+                Operation::Delete(field) => {
                     let reply = replica.run(&format!("HDEL h {}", name(field)));
                     let removed = model.remove(&name(field));
                     prop_assert_eq!(reply, format!(":{}|", u8::from(removed.is_some())));
                 }
-                Step::Expire(field, time) => {
+                Operation::Expire(field, time) => {
                     replica.run(&format!("HPEXPIRE h {time} FIELDS 1 {}", name(field)));
                     let expire_at = replica.time_ms + time;
                     model.entry(name(field)).and_modify(|it| it.1 = Some(expire_at));
                 }
-                Step::SetWithTime(field, time) => {
+                Operation::SetWithTime(field, time) => {
                     replica.run(&format!("HSETEX h PX {time} FIELDS 1 {} 7", name(field)));
                     model.insert(name(field), (7, Some(replica.time_ms + time)));
                 }
-                Step::Persist(field) => {
+                Operation::Persist(field) => {
                     replica.run(&format!("HPERSIST h FIELDS 1 {}", name(field)));
                     model.entry(name(field)).and_modify(|it| it.1 = None);
                 }
-                Step::Pass(time) => replica.advance(time),
-                Step::Reload => replica.store = reloaded(&replica.store),
+                Operation::Pass(time) => replica.advance(time),
+                Operation::Reload => replica.store = reloaded(&replica.store),
             }
             let now = replica.time_ms;
             model.retain(|_, (_, time)| time.is_none_or(|time| time > now));

@@ -8,21 +8,21 @@ use kv::{Bound, CommandSpec, ShardRule, command_keys, key_slot};
 const SHOWN_MAX: usize = 80;
 
 /// A command with its first key, and the first of another slot.
-pub(super) struct Step {
+pub(super) struct Excerpt {
     name: String,
     keys: Vec<String>,
     has_more_keys: bool,
 }
 
-impl Step {
-    pub(super) fn new(spec: &CommandSpec, args: &[&[u8]]) -> Step {
+impl Excerpt {
+    pub(super) fn new(spec: &CommandSpec, args: &[&[u8]]) -> Excerpt {
         let places = command_keys(spec, args).unwrap_or_default();
         let mut keys = places.iter().filter_map(|place| args.get(*place));
         let first = keys.next();
         let other = keys.find(|key| first.is_some_and(|first| key_slot(first) != key_slot(key)));
         let keys = Vec::from_iter(first.into_iter().chain(other).map(|key| masked(key)));
         let name = format!("{} {}", spec.container, spec.name);
-        Step {
+        Excerpt {
             name: name.trim_start().to_uppercase(),
             has_more_keys: places.len() > keys.len(),
             keys,
@@ -34,7 +34,7 @@ impl Step {
     }
 }
 
-impl fmt::Display for Step {
+impl fmt::Display for Excerpt {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(&self.name)?;
         for key in &self.keys {

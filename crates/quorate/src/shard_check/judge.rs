@@ -9,7 +9,7 @@ use kv::routing::{self, Need, Refusal};
 use kv::{CommandSpec, ShardRule};
 use replica::COMMANDS;
 
-use super::example::{self, Step};
+use super::example::{self, Excerpt};
 use super::report::{Finding, Report, Verdict};
 
 /// The most connections that a judge remembers. MONITOR does not show when one ends.
@@ -29,7 +29,7 @@ pub(super) struct Judge {
 struct Transaction {
     need: Need,
     /// The step that chose the slot or the database.
-    anchor: Option<Step>,
+    anchor: Option<Excerpt>,
     /// The database after the last step. MONITOR shows a SELECT with its new database.
     database: u8,
     has_begun: bool,
@@ -40,7 +40,7 @@ struct Script {
     client: String,
     database: u8,
     subject: String,
-    call: Step,
+    call: Excerpt,
     need: Need,
 }
 
@@ -117,7 +117,7 @@ impl Judge {
             Err(Refusal::CrossSlot) if is_split => Verdict::Split,
             Err(refusal) => Verdict::Refused(refusal),
         };
-        let step = Step::new(line.spec, line.args);
+        let step = Excerpt::new(line.spec, line.args);
         let subject = example::script_name(line.spec, line.args);
         let finding = Finding {
             verdict,
@@ -154,22 +154,22 @@ impl Judge {
             Err(refusal) => refusal,
             Ok(need) => {
                 if need != transaction.need {
-                    (transaction.need, transaction.anchor) = (need, Some(Step::new(spec, args)));
+                    (transaction.need, transaction.anchor) = (need, Some(Excerpt::new(spec, args)));
                 }
                 return self.begin_script(line, own.unwrap_or_default());
             }
         };
         transaction.is_refused = true;
         let anchor = transaction.anchor.take().filter(|_| own.is_ok());
-        let steps = Vec::from_iter(anchor.into_iter().chain([Step::new(spec, args)]));
-        let names = Vec::from_iter(steps.iter().map(Step::name));
+        let steps = Vec::from_iter(anchor.into_iter().chain([Excerpt::new(spec, args)]));
+        let names = Vec::from_iter(steps.iter().map(Excerpt::name));
         let finding = Finding {
             verdict: Verdict::Refused(refusal),
             client: self.label(line.caller),
             database,
             subject: format!("transaction with {}", names.join(" and ")),
         };
-        let texts = steps.iter().map(Step::to_string);
+        let texts = steps.iter().map(Excerpt::to_string);
         report.add(finding, || Vec::from_iter(texts).join("; "));
     }
 
@@ -178,7 +178,7 @@ impl Judge {
             client: self.label(line.caller),
             database: line.database,
             subject,
-            call: Step::new(line.spec, line.args),
+            call: Excerpt::new(line.spec, line.args),
             need,
         });
     }
@@ -198,7 +198,7 @@ impl Judge {
                 database: script.database,
                 subject: script.subject,
             };
-            let inner = Step::new(line.spec, line.args);
+            let inner = Excerpt::new(line.spec, line.args);
             report.add(finding, || format!("{}, which calls {inner}", script.call));
         }
     }

@@ -233,7 +233,7 @@ fn random_entries_are_spread_evenly() {
 }
 
 #[derive(Clone, Debug)]
-enum Step {
+enum Operation {
     Put(Vec<u8>),
     Delete(Vec<u8>),
     /// Many keys at once, with one hash tag or with none.
@@ -246,20 +246,20 @@ enum Step {
     Thaw,
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn step() -> impl Strategy<Value = Operation> {
     let key = prop_oneof![
         prop::collection::vec(any::<u8>(), 0..4),
         "[ab]{1,3}".prop_map(String::into_bytes),
         "\\{[ab]\\}[0-9a-f]{0,30}".prop_map(String::into_bytes),
     ];
     prop_oneof![
-        40 => key.clone().prop_map(Step::Put),
-        20 => key.prop_map(Step::Delete),
-        4 => (0..3_000u16, any::<bool>()).prop_map(|(count, tagged)| Step::PutMany(count, tagged)),
-        4 => (0..3_000u16, any::<bool>()).prop_map(|(count, tagged)| Step::DeleteMany(count, tagged)),
-        1 => Just(Step::Take),
-        6 => Just(Step::Freeze),
-        3 => Just(Step::Thaw),
+        40 => key.clone().prop_map(Operation::Put),
+        20 => key.prop_map(Operation::Delete),
+        4 => (0..3_000u16, any::<bool>()).prop_map(|(count, tagged)| Operation::PutMany(count, tagged)),
+        4 => (0..3_000u16, any::<bool>()).prop_map(|(count, tagged)| Operation::DeleteMany(count, tagged)),
+        1 => Just(Operation::Take),
+        6 => Just(Operation::Freeze),
+        3 => Just(Operation::Thaw),
     ]
 }
 
@@ -278,31 +278,31 @@ proptest! {
         let mut frozen: Option<(FrozenKeyspace, BTreeMap<Vec<u8>, u64>)> = None;
         for (version, step) in (1u64..).zip(steps) {
             match step {
-                Step::Put(key) => {
+                Operation::Put(key) => {
                     put(&mut keyspace, &key, version);
                     model.insert(key, version);
                 }
-                Step::Delete(key) => {
+                Operation::Delete(key) => {
                     prop_assert_eq!(delete(&mut keyspace, &key), model.remove(&key));
                 }
-                Step::PutMany(count, tagged) => {
+                Operation::PutMany(count, tagged) => {
                     for number in 0..count {
                         put(&mut keyspace, &numbered(number, tagged), version);
                         model.insert(numbered(number, tagged), version);
                     }
                 }
-                Step::DeleteMany(count, tagged) => {
+                Operation::DeleteMany(count, tagged) => {
                     for number in 0..count {
                         let removed = delete(&mut keyspace, &numbered(number, tagged));
                         prop_assert_eq!(removed, model.remove(&numbered(number, tagged)));
                     }
                 }
-                Step::Take => {
+                Operation::Take => {
                     keyspace.take_all().for_each(drop);
                     model.clear();
                 }
-                Step::Freeze => frozen = Some((keyspace.freeze(), model.clone())),
-                Step::Thaw => frozen = None,
+                Operation::Freeze => frozen = Some((keyspace.freeze(), model.clone())),
+                Operation::Thaw => frozen = None,
             }
             if let Some((view, model)) = &frozen {
                 let seen = view.entries().map(|entry| (entry.key.to_vec(), entry.version));

@@ -53,7 +53,7 @@ impl<L: Layout> Child<L> {
 
 /// A step by place. Places are parts of 2^16 of the length.
 #[derive(Clone, Debug)]
-enum Step {
+enum Operation {
     Insert(u16, Bytes),
     PushFront(usize, Bytes),
     PushBack(usize, Bytes),
@@ -83,17 +83,17 @@ fn bytes() -> impl Strategy<Value = Bytes> {
     (length, any::<u8>()).prop_map(|(length, byte)| Bytes { byte, length })
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn step() -> impl Strategy<Value = Operation> {
     let place = any::<u16>;
     prop_oneof![
-        4 => (place(), bytes()).prop_map(|(at, bytes)| Step::Insert(at, bytes)),
-        2 => (1..200usize, bytes()).prop_map(|(count, bytes)| Step::PushFront(count, bytes)),
-        2 => (1..200usize, bytes()).prop_map(|(count, bytes)| Step::PushBack(count, bytes)),
-        4 => (place(), bytes()).prop_map(|(at, bytes)| Step::Replace(at, bytes)),
-        4 => place().prop_map(Step::Remove),
-        2 => (place(), place()).prop_map(|(from, to)| Step::RemoveRange(from.min(to), from.max(to))),
-        1 => any::<(u8, u8)>().prop_map(|(front, back)| Step::Trim(front, back)),
-        2 => Just(Step::Snapshot),
+        4 => (place(), bytes()).prop_map(|(at, bytes)| Operation::Insert(at, bytes)),
+        2 => (1..200usize, bytes()).prop_map(|(count, bytes)| Operation::PushFront(count, bytes)),
+        2 => (1..200usize, bytes()).prop_map(|(count, bytes)| Operation::PushBack(count, bytes)),
+        4 => (place(), bytes()).prop_map(|(at, bytes)| Operation::Replace(at, bytes)),
+        4 => place().prop_map(Operation::Remove),
+        2 => (place(), place()).prop_map(|(from, to)| Operation::RemoveRange(from.min(to), from.max(to))),
+        1 => any::<(u8, u8)>().prop_map(|(front, back)| Operation::Trim(front, back)),
+        2 => Just(Operation::Snapshot),
     ]
 }
 
@@ -127,40 +127,40 @@ proptest! {
         for step in steps {
             let length = model.len();
             match step {
-                Step::Insert(at, bytes) => {
+                Operation::Insert(at, bytes) => {
                     let bytes = bytes.to_vec();
                     let at = scaled(at, length + 1);
                     tree.insert_at(at, &bytes);
                     model.insert(at, bytes);
                 }
-                Step::PushFront(count, bytes) => {
+                Operation::PushFront(count, bytes) => {
                     let bytes = bytes.to_vec();
                     (0..count).for_each(|_| tree.push_front(&bytes));
                     model.splice(0..0, vec![bytes; count]);
                 }
-                Step::PushBack(count, bytes) => {
+                Operation::PushBack(count, bytes) => {
                     let bytes = bytes.to_vec();
                     (0..count).for_each(|_| tree.push_back(&bytes));
                     model.extend(vec![bytes; count]);
                 }
-                Step::Replace(at, bytes) if length > 0 => {
+                Operation::Replace(at, bytes) if length > 0 => {
                     let bytes = bytes.to_vec();
                     let at = scaled(at, length);
                     tree.replace_at(at, &bytes);
                     model[at] = bytes;
                 }
-                Step::Remove(at) if length > 0 => {
+                Operation::Remove(at) if length > 0 => {
                     let at = scaled(at, length);
                     tree.remove_at(at);
                     prop_assert_eq!(tree.at(at), model.get(at + 1).map(|bytes| &bytes[..]));
                     model.remove(at);
                 }
-                Step::RemoveRange(from, to) => {
+                Operation::RemoveRange(from, to) => {
                     let range = scaled(from, length + 1)..scaled(to, length + 1);
                     free(tree.remove_range(range.clone()));
                     model.drain(range);
                 }
-                Step::Trim(front, back) => {
+                Operation::Trim(front, back) => {
                     let front = usize::from(front).min(length);
                     let back = length - usize::from(back).min(length - front);
                     free(tree.remove_range(back..length));
@@ -168,8 +168,8 @@ proptest! {
                     model.truncate(back);
                     model.drain(..front);
                 }
-                Step::Snapshot => snapshots.push((tree.clone(), tree.hash(), model.clone())),
-                Step::Replace(..) | Step::Remove(_) => {}
+                Operation::Snapshot => snapshots.push((tree.clone(), tree.hash(), model.clone())),
+                Operation::Replace(..) | Operation::Remove(_) => {}
             }
             tree.check();
             prop_assert_eq!(tree.len(), model.len());
@@ -194,29 +194,29 @@ proptest! {
         for step in steps {
             let length = model.len();
             match step {
-                Step::Insert(at, bytes) => {
+                Operation::Insert(at, bytes) => {
                     let bytes = bytes.to_vec();
                     let at = scaled(at, length + 1);
                     strip.insert_at(at, &bytes);
                     model.insert(at, bytes);
                 }
-                Step::PushBack(_, bytes) => {
+                Operation::PushBack(_, bytes) => {
                     let bytes = bytes.to_vec();
                     strip.push(&bytes);
                     model.push(bytes);
                 }
-                Step::Replace(at, bytes) if length > 0 => {
+                Operation::Replace(at, bytes) if length > 0 => {
                     let bytes = bytes.to_vec();
                     let at = scaled(at, length);
                     strip.replace_at(at, &bytes);
                     model[at] = bytes;
                 }
-                Step::RemoveRange(from, to) => {
+                Operation::RemoveRange(from, to) => {
                     let range = scaled(from, length + 1)..scaled(to, length + 1);
                     strip.remove_range(range.clone());
                     model.drain(range);
                 }
-                Step::Snapshot => snapshots.push((strip.clone(), model.clone())),
+                Operation::Snapshot => snapshots.push((strip.clone(), model.clone())),
                 _ => {}
             }
             prop_assert!(strip.iter().eq(&model));

@@ -9,7 +9,7 @@ use super::job::{self, Document, NO_KEY, Values};
 use super::path::{Path, Search, Segment};
 use super::reply::{Part, Reply};
 use crate::data::values::json::{
-    DEPTH_MAX, DOCUMENT_BYTES_MAX, Format, Json, Place, Step, Stop, TOO_LARGE,
+    ChildKey, DEPTH_MAX, DOCUMENT_BYTES_MAX, Format, Json, Place, Stop, TOO_LARGE,
 };
 use crate::runtime::WriteContext;
 use crate::work::{Quantum, meter};
@@ -67,7 +67,7 @@ impl Edit {
         root: &mut Json,
         targets: Targets<'_>,
         quantum: &Quantum,
-        mut change: impl FnMut(&mut Json, &[Step], usize) -> Result<Progress, Stop>,
+        mut change: impl FnMut(&mut Json, &[ChildKey], usize) -> Result<Progress, Stop>,
     ) -> Result<(), Stop> {
         self.search.run_with_places(root, targets.path, quantum)?;
         self.plan(targets, quantum)?;
@@ -134,10 +134,10 @@ impl Edit {
     }
 }
 
-fn charge_sorting(place: &[Step], place_count: usize) {
+fn charge_sorting(place: &[ChildKey], place_count: usize) {
     let steps = place.iter().map(|step| match step {
-        Step::Index(_) => 1,
-        Step::Name(Reverse(name)) => 1 + name.len() / meter::READ_BYTES_PER_STEP,
+        ChildKey::Index(_) => 1,
+        ChildKey::Name(Reverse(name)) => 1 + name.len() / meter::READ_BYTES_PER_STEP,
     });
     meter::charge((1 + steps.sum::<usize>()) * (2 + place_count.ilog2() as usize));
 }

@@ -9,7 +9,7 @@ use super::job::{self, Document, NO_KEY, Values, or_stop};
 use super::path::{Path, Segment};
 use super::reply::Part;
 use crate::data::KeyEvent;
-use crate::data::values::json::{Array, Children, Json, Object, Place, Step, Stop};
+use crate::data::values::json::{Array, ChildKey, Children, Json, Object, Place, Stop};
 use crate::runtime::WriteContext;
 use crate::syntax::errors;
 use crate::work::{Quantum, meter};
@@ -143,7 +143,7 @@ impl Put {
 /// Does one step of a merge patch (RFC 7396). `start` is the target and the patch of the first step.
 fn merge_next(
     root: &mut Json,
-    start: Option<(&[Step], &Json)>,
+    start: Option<(&[ChildKey], &Json)>,
     patches: &mut Vec<(Place, Children)>,
 ) -> Progress {
     let mut entered = start.map(|(place, patch)| (Place::from(place), patch.clone()));
@@ -152,14 +152,14 @@ fn merge_next(
             Some((name, patch)) => {
                 root.update(place, |target| match (patch, &*target) {
                     (Json::Null, _) => {
-                        target.remove(&Step::name(name));
+                        target.remove(&ChildKey::name(name));
                     }
                     (Json::Object(_), Json::Object(object)) if object.get(name).is_some() => {}
                     (Json::Object(_), _) => target.insert(name, Json::Null),
                     _ => target.insert(name, patch.clone()),
                 });
                 if let Json::Object(_) = patch {
-                    let place = place.iter().cloned().chain([Step::name(name)]);
+                    let place = place.iter().cloned().chain([ChildKey::name(name)]);
                     entered = Some((place.collect(), patch.clone()));
                 }
             }

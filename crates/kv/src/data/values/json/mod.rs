@@ -24,7 +24,7 @@ use std::borrow::Cow;
 
 use crate::work::Quantum;
 
-pub(crate) use self::node::{Array, Json, Place, Step};
+pub(crate) use self::node::{Array, ChildKey, Json, Place};
 pub(crate) use self::object::{Object, ObjectBuilder};
 pub(crate) use self::parse::Parser;
 pub(crate) use self::print::{Format, Printer};

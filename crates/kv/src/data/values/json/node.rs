@@ -43,18 +43,18 @@ pub(crate) enum Json {
 }
 
 /// The way from the root to a value.
-pub(crate) type Place = SmallVec<[Step; 3]>;
+pub(crate) type Place = SmallVec<[ChildKey; 3]>;
 
-/// The way to a child. The descending order of places is RedisJSON's order of changes.
+/// The index or name of a child. The descending order of places is RedisJSON's order of changes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Step {
+pub(crate) enum ChildKey {
     Index(usize),
     Name(Reverse<Text>),
 }
 
-impl Step {
-    pub(crate) fn name(name: &Text) -> Step {
-        Step::Name(Reverse(name.clone()))
+impl ChildKey {
+    pub(crate) fn name(name: &Text) -> ChildKey {
+        ChildKey::Name(Reverse(name.clone()))
     }
 }
 
@@ -66,7 +66,7 @@ impl Json {
     /// Calls `change` on the value at a place. Returns `None` if there is no such value.
     pub(crate) fn update<R>(
         &mut self,
-        place: &[Step],
+        place: &[ChildKey],
         change: impl FnOnce(&mut Json) -> R,
     ) -> Option<R> {
         let (mut change, mut result) = (Some(change), None);
@@ -86,11 +86,11 @@ impl Json {
     }
 
     /// Removes a child. Returns true if it existed.
-    pub(crate) fn remove(&mut self, step: &Step) -> bool {
+    pub(crate) fn remove(&mut self, step: &ChildKey) -> bool {
         self.charge_change();
         match (self, step) {
-            (Json::Object(object), Step::Name(Reverse(name))) => object.remove(name),
-            (Json::Array(array), &Step::Index(index)) if index < array.len() => {
+            (Json::Object(object), ChildKey::Name(Reverse(name))) => object.remove(name),
+            (Json::Array(array), &ChildKey::Index(index)) if index < array.len() => {
                 array.remove(index..index + 1);
                 true
             }
@@ -196,15 +196,17 @@ impl Json {
         }
     }
 
-    fn update_below(&mut self, place: &[Step], change: &mut dyn FnMut(&mut Json)) {
+    fn update_below(&mut self, place: &[ChildKey], change: &mut dyn FnMut(&mut Json)) {
         let Some((step, rest)) = place.split_first() else {
             return change(self);
         };
         self.charge_change();
         let mut below = |child: &mut Json| child.update_below(rest, change);
         match (self, step) {
-            (Json::Object(object), Step::Name(Reverse(name))) => object.update(name, &mut below),
-            (Json::Array(array), &Step::Index(index)) if index < array.len() => {
+            (Json::Object(object), ChildKey::Name(Reverse(name))) => {
+                object.update(name, &mut below)
+            }
+            (Json::Array(array), &ChildKey::Index(index)) if index < array.len() => {
                 array.update(index, &mut below);
             }
             _ => {}

@@ -1,6 +1,6 @@
 //! Visits the values of a document in the order of its text, without recursion.
 
-use super::node::{Json, Step};
+use super::node::{ChildKey, Json};
 use super::object::Member;
 use super::sequence::Cursor;
 use super::text::Text;
@@ -22,8 +22,9 @@ pub(crate) struct Child<'a> {
 }
 
 impl Child<'_> {
-    pub(crate) fn step(&self) -> Step {
-        self.name.map_or(Step::Index(self.index), Step::name)
+    pub(crate) fn step(&self) -> ChildKey {
+        self.name
+            .map_or(ChildKey::Index(self.index), ChildKey::name)
     }
 }
 

@@ -3,7 +3,7 @@
 use smallvec::SmallVec;
 
 use super::{Segment, clamp_index};
-use crate::data::values::json::{Children, Json, Place, Step, Stop};
+use crate::data::values::json::{ChildKey, Children, Json, Place, Stop};
 use crate::work::{Quantum, meter};
 
 /// The bytes counted for a match, and for the command's notes about it.
@@ -118,12 +118,12 @@ impl Search {
             meter::charge(1);
             let child = match (segment, value) {
                 (Segment::Names(names), Json::Object(object)) if names.len() == 1 => {
-                    self.descend(|| Step::name(&names[0]));
+                    self.descend(|| ChildKey::name(&names[0]));
                     object.get(&names[0])
                 }
                 (Segment::Indexes(indexes), Json::Array(array)) if indexes.len() == 1 => {
                     let index = clamp_index(indexes[0], array.len());
-                    self.descend(|| Step::Index(index));
+                    self.descend(|| ChildKey::Index(index));
                     meter::charge_search(array.len());
                     array.at(index)
                 }
@@ -151,7 +151,7 @@ impl Search {
         }
     }
 
-    fn descend(&mut self, step: impl FnOnce() -> Step) {
+    fn descend(&mut self, step: impl FnOnce() -> ChildKey) {
         if self.keeps_places {
             self.place.push(step());
         }
@@ -160,7 +160,7 @@ impl Search {
 
 impl Frame {
     /// Returns the next place that the segment names, with its value if it has one.
-    fn next_child(&mut self, segment: &Segment) -> Option<(Step, Option<Json>)> {
+    fn next_child(&mut self, segment: &Segment) -> Option<(ChildKey, Option<Json>)> {
         let round = self.round - 1;
         let (array, index) = match (segment, &self.value) {
             (Segment::All | Segment::Descend | Segment::Filter(_), _) => {
@@ -169,7 +169,7 @@ impl Frame {
             }
             (Segment::Names(names), Json::Object(object)) => {
                 let name = names.get(round)?;
-                return Some((Step::name(name), object.get(name).cloned()));
+                return Some((ChildKey::name(name), object.get(name).cloned()));
             }
             (Segment::Indexes(indexes), Json::Array(array)) => {
                 (array, clamp_index(*indexes.get(round)?, array.len()))
@@ -182,6 +182,6 @@ impl Frame {
             _ => return None,
         };
         meter::charge_search(array.len());
-        Some((Step::Index(index), array.at(index).cloned()))
+        Some((ChildKey::Index(index), array.at(index).cloned()))
     }
 }
