@@ -84,6 +84,8 @@ pub use runtime::{
     command_keys, command_keys_and_flags,
 };
 pub use runtime::{error_text, routing, users};
+#[allow(deprecated)]
+pub use store::BulkWrite;
 pub use store::{
     BLOCK_BYTES_TARGET, Blocks, DecodedBlock, Frozen, LoadError, PARTS_KEPT_MS, Prefetch,
     RangeCopy, SnapshotLoader, Stats, Store, Suspended, UnblockReply, WaitNote,

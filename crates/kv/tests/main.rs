@@ -3,6 +3,7 @@
 mod allocations;
 mod bitmaps;
 mod budget;
+mod bulk;
 mod changes;
 mod determinism;
 mod dump;

@@ -2,6 +2,7 @@
 //!
 //! `execute` runs a command, and `unit` ends it. `waits` then serves the waiting clients.
 
+mod bulk;
 mod changes;
 mod common;
 mod eviction;
@@ -35,6 +36,8 @@ use crate::data::{Database, Key, KeyEvent, rolling, state_hash};
 use crate::runtime::{CommandTable, State, empty_databases};
 use crate::system::TRANSIT_DATABASE;
 
+#[allow(deprecated)]
+pub use self::bulk::BulkWrite;
 pub use self::execute::Suspended;
 pub use self::export::{Affected, Contents, Export, Survey};
 pub use self::parts::PARTS_KEPT_MS;

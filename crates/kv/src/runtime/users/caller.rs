@@ -95,8 +95,14 @@ impl State {
 
     #[inline]
     pub(crate) fn begin_record(&mut self, caller: &[u8]) {
+        self.acting.writer = self.user_of(caller);
+    }
+
+    /// Returns the user of an encoded [`Caller`] whose login is valid.
+    #[inline(always)]
+    pub(crate) fn user_of(&self, caller: &[u8]) -> Option<UserId> {
         let caller = Caller::decode(caller).filter(|caller| caller.is_accepted(&self.users));
-        self.acting.writer = caller.map(|caller| caller.user);
+        caller.map(|caller| caller.user)
     }
 
     #[inline]
