@@ -2,7 +2,7 @@
 
 use crate::commands::slots;
 use crate::runtime::row::flag::STALE;
-use crate::runtime::row::{command, subcommand};
+use crate::runtime::row::{container, subcommand};
 use crate::runtime::{CommandSpec, Group, ShardRule};
 
 /// Begins the row of a subcommand of CLUSTER.
@@ -13,9 +13,8 @@ const fn cluster_row(id: u16, name: &'static str, arity: i32, since: &'static st
 }
 
 /// The rows of this family, numbers 700 to 749.
-pub(crate) static ROWS: &[CommandSpec] = &[command(700, "cluster", -2)
+pub(crate) static ROWS: &[CommandSpec] = &[container(700, "cluster", "Inspects the cluster.")
     .in_group(Group::Cluster, "3.0.0")
-    .docs("Inspects the cluster.", "Depends on the subcommand", "")
     .subcommands(&[
         cluster_row(705, "countkeysinslot", 3, "3.0.0")
             .docs(

@@ -3,7 +3,7 @@
 use crate::commands::{dump, expire, keys, scan, server_data, sort};
 use crate::runtime::row::flag::{DENYOOM, FAST, MOVABLEKEYS, READONLY, WRITE};
 use crate::runtime::row::{
-    access, category, command, help_row, key, keys, noted, subcommand, unknown_keys,
+    access, category, command, container, help_row, key, keys, noted, subcommand, unknown_keys,
 };
 use crate::runtime::{AclCategories, Bound, CommandSpec, Group, Propagation, ShardRule};
 use crate::syntax::KeySpec;
@@ -115,9 +115,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(1)",
             "key db",
         )
-        .bound(Bound::Arguments)
         .shards(ShardRule::MoveToDatabase)
-        .writes_key(key::MODIFY, Propagation::Request, keys::move_),
+        .writes_key_bounded(key::MODIFY, Propagation::Request, keys::move_),
     row(208, "touch", -2, "3.2.1")
         .flags(&[READONLY, FAST])
         .keys(&[keys(1, -1, 1, access::INSPECT)])
@@ -165,8 +164,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(1)",
             "key seconds [NX | XX | GT | LT]",
         )
-        .bound(Bound::Arguments)
-        .writes_key(key::ALTER, Propagation::Results, expire::expire),
+        .writes_key_bounded(key::ALTER, Propagation::Results, expire::expire),
     row(213, "pexpire", -3, "2.6.0")
         .flags(&[FAST])
         .docs(
@@ -174,8 +172,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(1)",
             "key milliseconds [NX | XX | GT | LT]",
         )
-        .bound(Bound::Arguments)
-        .writes_key(key::ALTER, Propagation::Results, expire::pexpire),
+        .writes_key_bounded(key::ALTER, Propagation::Results, expire::pexpire),
     row(214, "expireat", -3, "1.2.0")
         .flags(&[FAST])
         .docs(
@@ -183,8 +180,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(1)",
             "key unix-time-seconds [NX | XX | GT | LT]",
         )
-        .bound(Bound::Arguments)
-        .writes_key(key::ALTER, Propagation::Results, expire::expireat),
+        .writes_key_bounded(key::ALTER, Propagation::Results, expire::expireat),
     row(215, "pexpireat", -3, "2.6.0")
         .flags(&[FAST])
         .docs(
@@ -192,8 +188,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(1)",
             "key unix-time-milliseconds [NX | XX | GT | LT]",
         )
-        .bound(Bound::Arguments)
-        .writes_key(key::ALTER, Propagation::Results, expire::pexpireat),
+        .writes_key_bounded(key::ALTER, Propagation::Results, expire::pexpireat),
     row(216, "ttl", 2, "1.0.0")
         .flags(&[FAST])
         .tips(&["nondeterministic_output"])
@@ -227,15 +222,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
     row(220, "persist", 2, "2.2.0")
         .flags(&[FAST])
         .docs("Takes the expiry off a key.", "O(1)", "key")
-        .bound(Bound::Arguments)
-        .writes_key(key::ALTER, Propagation::Results, expire::persist),
-    command(221, "object", -2)
-        .in_group(Group::Generic, "2.2.3")
-        .docs(
-            "Inspects the representation of a value.",
-            "Depends on the subcommand",
-            "",
-        )
+        .writes_key_bounded(key::ALTER, Propagation::Results, expire::persist),
+    container(221, "object", "Inspects the representation of a value.").in_group(Group::Generic, "2.2.3")
         .subcommands(&[
             object_row(222, "encoding", 3, "2.2.3")
                 .docs(

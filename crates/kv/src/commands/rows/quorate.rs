@@ -4,7 +4,7 @@ use crate::commands::{dump, feeds, settings};
 use crate::runtime::row::flag::{
     ADMIN, DENYOOM, NO_MANDATORY_KEYS, NO_MULTI, NOSCRIPT, STALE, WRITE,
 };
-use crate::runtime::row::{access, category, command, keys, subcommand};
+use crate::runtime::row::{access, category, container, keys, subcommand};
 use crate::runtime::{Bound, CommandSpec, FEED_COMMAND, Group, Propagation, ShardRule};
 
 /// Applies the encoded [`shards::Step`] in its last argument. No client can send it, because it has only a
@@ -15,13 +15,7 @@ pub static SHARD_STEP: CommandSpec = subcommand(786, "shard", "step", 2)
     .bound(Bound::Exempt);
 
 /// The rows of this family, numbers 750 to 799.
-pub(crate) static ROWS: &[CommandSpec] = &[command(750, "quorate", -2)
-    .in_group(Group::Cluster, "7.0.0")
-    .docs(
-        "Inspects and changes the members of the cluster.",
-        "Depends on the subcommand",
-        "",
-    )
+pub(crate) static ROWS: &[CommandSpec] = &[container(750, "quorate", "Inspects and changes the members of the cluster.").in_group(Group::Cluster, "7.0.0")
     .subcommands(&[
         subcommand(760, "quorate", "set", -4)
             .in_group(Group::Cluster, "7.0.0")

@@ -4,7 +4,7 @@ use crate::commands::{functions, scripts};
 use crate::runtime::row::flag::{
     DENYOOM, MOVABLEKEYS, NO_MANDATORY_KEYS, NOSCRIPT, READONLY, SKIP_MONITOR, STALE, WRITE,
 };
-use crate::runtime::row::{access, category, command, counted_keys, noted, subcommand};
+use crate::runtime::row::{access, category, command, container, counted_keys, noted, subcommand};
 use crate::runtime::{Bound, CommandSpec, Group, Propagation, ShardRule};
 
 /// Begins the row of a subcommand of FUNCTION.
@@ -34,13 +34,8 @@ const fn row(id: u16, name: &'static str, arity: i32, since: &'static str) -> Co
 
 /// The rows of this family, numbers 800 to 899.
 pub(crate) static ROWS: &[CommandSpec] = &[
-    command(800, "function", -2)
+    container(800, "function", "Loads and manages libraries of functions.")
         .in_group(Group::Scripting, "7.0.0")
-        .docs(
-            "Loads and manages libraries of functions.",
-            "Depends on the subcommand",
-            "",
-        )
         .subcommands(&[
             function_row(801, "flush", -2, "7.0.0")
                 .flags(&[WRITE, NOSCRIPT])
@@ -106,9 +101,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                 .shards(ShardRule::Common)
                 .writes(functions::restore),
         ]),
-    command(805, "script", -2)
+    container(805, "script", "Manages stored scripts.")
         .in_group(Group::Scripting, "2.6.0")
-        .docs("Manages stored scripts.", "Depends on the subcommand", "")
         .subcommands(&[
             script_row(806, "exists", -3, "2.6.0")
                 .flags(&[NOSCRIPT])

@@ -2,7 +2,7 @@
 
 use crate::commands::server_data;
 use crate::runtime::row::flag::{ADMIN, FAST, LOADING, NOSCRIPT, READONLY, STALE, WRITE};
-use crate::runtime::row::{access, category, command, keys, subcommand};
+use crate::runtime::row::{access, category, command, container, keys, subcommand};
 use crate::runtime::{Bound, CommandSpec, Group, Propagation, ShardRule};
 
 /// Numbers 400 to 499.
@@ -42,13 +42,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .propagates(Propagation::Request)
         .shards(ShardRule::FlushAll)
         .writes(server_data::flushall),
-    command(421, "memory", -2)
+    container(421, "memory", "Inspects the use of memory.")
         .in_group(Group::Server, "4.0.0")
-        .docs(
-            "Inspects the use of memory.",
-            "Depends on the subcommand",
-            "",
-        )
         .subcommands(&[subcommand(427, "memory", "usage", -3)
             .in_group(Group::Server, "4.0.0")
             .flags(&[READONLY])

@@ -55,6 +55,11 @@ pub const fn subcommand(
     }
 }
 
+/// Begins the row of a command that only holds subcommands.
+pub(crate) const fn container(id: u16, name: &'static str, summary: &'static str) -> CommandSpec {
+    command(id, name, -2).docs(summary, "Depends on the subcommand", "")
+}
+
 /// Returns the row of a container's HELP.
 pub const fn help_row(
     id: u16,
@@ -335,6 +340,17 @@ impl CommandSpec {
     ) -> Self {
         let row = self.flags(&[flag::WRITE]).keys(key);
         row.propagates(propagation).writes(handler)
+    }
+
+    /// Like [`Self::writes_key`], with the promise of most such writes: [`Bound::Arguments`].
+    pub(crate) const fn writes_key_bounded(
+        self,
+        key: &'static [KeySpec],
+        propagation: Propagation,
+        handler: WriteHandler,
+    ) -> Self {
+        let row = self.bound(Bound::Arguments);
+        row.writes_key(key, propagation, handler)
     }
 
     pub const fn writes(mut self, handler: WriteHandler) -> Self {

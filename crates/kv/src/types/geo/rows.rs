@@ -3,7 +3,7 @@
 use super::{commands, request, search};
 use crate::runtime::row::flag::{DENYOOM, MOVABLEKEYS, WRITE};
 use crate::runtime::row::{access, category, command, key, keys, keys_after};
-use crate::runtime::{Bound, CommandSpec, Group, Propagation, ShardRule};
+use crate::runtime::{CommandSpec, Group, Propagation, ShardRule};
 use crate::syntax::KeySpec;
 
 const fn row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
@@ -29,8 +29,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N) for each member",
             "key [NX|XX] [CH] longitude latitude member [longitude latitude member ...]",
         )
-        .bound(Bound::Arguments)
-        .writes_key(key::ALTER, Propagation::Stated, commands::geoadd),
+        .writes_key_bounded(key::ALTER, Propagation::Stated, commands::geoadd),
     row(1601, "geopos", -2, "3.2.0")
         .docs(
             "Replies the positions of members.",

@@ -22,8 +22,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N) for each field",
             "key field value [field value ...]",
         )
-        .bound(Bound::Arguments)
-        .writes_key(key::ALTER, Propagation::Request, commands::hset),
+        .writes_key_bounded(key::ALTER, Propagation::Request, commands::hset),
     row(1001, "hsetnx", 4, "2.0.0")
         .flags(&[DENYOOM, FAST])
         .docs(
@@ -31,8 +30,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N)",
             "key field value",
         )
-        .bound(Bound::Arguments)
-        .writes_key(key::EXTEND, Propagation::Stated, commands::hsetnx),
+        .writes_key_bounded(key::EXTEND, Propagation::Stated, commands::hsetnx),
     row(1002, "hmset", -4, "2.0.0")
         .flags(&[DENYOOM, FAST])
         .docs(
@@ -40,8 +38,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N) for each field",
             "key field value [field value ...]",
         )
-        .bound(Bound::Arguments)
-        .writes_key(key::ALTER, Propagation::Request, commands::hmset)
+        .writes_key_bounded(key::ALTER, Propagation::Request, commands::hmset)
     .deprecated("4.0.0", "`HSET` with multiple field-value pairs"),
     row(1003, "hget", 3, "2.0.0")
         .flags(&[FAST])
@@ -68,8 +65,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N) for each field",
             "key field [field ...]",
         )
-        .bound(Bound::Arguments)
-        .writes_key(key::REDUCE, Propagation::Stated, commands::hdel),
+        .writes_key_bounded(key::REDUCE, Propagation::Stated, commands::hdel),
     row(1007, "hlen", 2, "2.0.0")
         .flags(&[READONLY, FAST])
         .keys(&[keys(1, 0, 1, access::READ)])
@@ -111,8 +107,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N)",
             "key field increment",
         )
-        .bound(Bound::Arguments)
-        .writes_key(key::MODIFY, Propagation::Stated, counters::hincrby),
+        .writes_key_bounded(key::MODIFY, Propagation::Stated, counters::hincrby),
     row(1013, "hincrbyfloat", 4, "2.6.0")
         .flags(&[DENYOOM, FAST])
         .docs(
@@ -145,8 +140,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N) for each field",
             "key FIELDS numfields field [field ...]",
         )
-        .bound(Bound::Arguments)
-        .writes_key(key::TAKE, Propagation::Stated, commands::hgetdel),
+        .writes_key_bounded(key::TAKE, Propagation::Stated, commands::hgetdel),
     row(1017, "hexpire", -6, "7.4.0")
         .flags(&[FAST])
         .docs(
@@ -154,8 +148,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N) for each field",
             "key seconds [NX | XX | GT | LT] FIELDS numfields field [field ...]",
         )
-        .bound(Bound::Arguments)
-        .writes_key(key::ALTER, Propagation::Stated, expire::hexpire),
+        .writes_key_bounded(key::ALTER, Propagation::Stated, expire::hexpire),
     row(1018, "hpexpire", -6, "7.4.0")
         .flags(&[FAST])
         .docs(
@@ -163,8 +156,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N) for each field",
             "key milliseconds [NX | XX | GT | LT] FIELDS numfields field [field ...]",
         )
-        .bound(Bound::Arguments)
-        .writes_key(key::ALTER, Propagation::Stated, expire::hpexpire),
+        .writes_key_bounded(key::ALTER, Propagation::Stated, expire::hpexpire),
     row(1019, "hexpireat", -6, "7.4.0")
         .flags(&[FAST])
         .docs(
@@ -172,8 +164,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N) for each field",
             "key unix-time-seconds [NX | XX | GT | LT] FIELDS numfields field [field ...]",
         )
-        .bound(Bound::Arguments)
-        .writes_key(key::ALTER, Propagation::Stated, expire::hexpireat),
+        .writes_key_bounded(key::ALTER, Propagation::Stated, expire::hexpireat),
     row(1020, "hpexpireat", -6, "7.4.0")
         .flags(&[FAST])
         .docs(
@@ -181,8 +172,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N) for each field",
             "key unix-time-milliseconds [NX | XX | GT | LT] FIELDS numfields field [field ...]",
         )
-        .bound(Bound::Arguments)
-        .writes_key(key::ALTER, Propagation::Stated, expire::hpexpireat),
+        .writes_key_bounded(key::ALTER, Propagation::Stated, expire::hpexpireat),
     row(1021, "httl", -5, "7.4.0")
         .flags(&[FAST])
         .docs(
@@ -224,8 +214,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N) for each field",
             "key FIELDS numfields field [field ...]",
         )
-        .bound(Bound::Arguments)
-        .writes_key(key::ALTER, Propagation::Stated, expire::hpersist),
+        .writes_key_bounded(key::ALTER, Propagation::Stated, expire::hpersist),
     row(1026, "hgetex", -5, "8.0.0")
         .flags(&[WRITE, FAST])
         .keys(&[noted(keys(1, 0, 1, access::MODIFY), "RW and UPDATE because it changes the TTL")])
@@ -244,7 +233,6 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N) for each field",
             "key [NX | XX] [FNX | FXX] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL] FIELDS numfields field value [field value ...]",
         )
-        .bound(Bound::Arguments)
         .newer_arguments(get_set_expire::hsetex_level)
-        .writes_key(key::ALTER, Propagation::Stated, get_set_expire::hsetex),
+        .writes_key_bounded(key::ALTER, Propagation::Stated, get_set_expire::hsetex),
 ];

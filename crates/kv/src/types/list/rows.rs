@@ -22,8 +22,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(M log N), M being the number of elements added",
             "key element [element ...]",
         )
-        .bound(Bound::Arguments)
-        .writes_key(key::EXTEND, Propagation::Request, commands::lpush),
+        .writes_key_bounded(key::EXTEND, Propagation::Request, commands::lpush),
     row(901, "rpush", -3, "1.0.0")
         .flags(&[DENYOOM, FAST])
         .docs(
@@ -31,8 +30,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(M log N), M being the number of elements added",
             "key element [element ...]",
         )
-        .bound(Bound::Arguments)
-        .writes_key(key::EXTEND, Propagation::Request, commands::rpush),
+        .writes_key_bounded(key::EXTEND, Propagation::Request, commands::rpush),
     row(902, "lpushx", -3, "2.2.0")
         .flags(&[DENYOOM, FAST])
         .docs(
@@ -40,8 +38,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(M log N), M being the number of elements added",
             "key element [element ...]",
         )
-        .bound(Bound::Arguments)
-        .writes_key(key::EXTEND, Propagation::Request, commands::lpushx),
+        .writes_key_bounded(key::EXTEND, Propagation::Request, commands::lpushx),
     row(903, "rpushx", -3, "2.2.0")
         .flags(&[DENYOOM, FAST])
         .docs(
@@ -49,8 +46,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(M log N), M being the number of elements added",
             "key element [element ...]",
         )
-        .bound(Bound::Arguments)
-        .writes_key(key::EXTEND, Propagation::Request, commands::rpushx),
+        .writes_key_bounded(key::EXTEND, Propagation::Request, commands::rpushx),
     row(904, "lpop", -2, "1.0.0")
         .flags(&[FAST])
         .docs(
@@ -83,8 +79,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N)",
             "key index element",
         )
-        .bound(Bound::Arguments)
-        .writes_key(key::ALTER, Propagation::Request, commands::lset),
+        .writes_key_bounded(key::ALTER, Propagation::Request, commands::lset),
     row(909, "lrange", 4, "1.0.0")
         .docs(
             "Replies a range of elements.",
@@ -98,8 +93,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N)",
             "key start stop",
         )
-        .bound(Bound::Arguments)
-        .writes_key(key::CUT, Propagation::Request, commands::ltrim),
+        .writes_key_bounded(key::CUT, Propagation::Request, commands::ltrim),
     row(911, "lrem", 4, "1.0.0")
         .docs(
             "Removes elements that are equal to one.",

@@ -30,8 +30,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N) for each member",
             "key member [member ...]",
         )
-        .bound(Bound::Arguments)
-        .writes_key(key::EXTEND, Propagation::Request, commands::sadd),
+        .writes_key_bounded(key::EXTEND, Propagation::Request, commands::sadd),
     row(1101, "srem", -3, "1.0.0")
         .flags(&[FAST])
         .docs(
@@ -39,8 +38,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N) for each member",
             "key member [member ...]",
         )
-        .bound(Bound::Arguments)
-        .writes_key(key::REDUCE, Propagation::Request, commands::srem),
+        .writes_key_bounded(key::REDUCE, Propagation::Request, commands::srem),
     row(1102, "smove", 4, "1.0.0")
         .flags(&[WRITE, FAST])
         .keys(&[keys(1, 0, 1, access::TAKE), keys(2, 0, 1, access::EXTEND)])

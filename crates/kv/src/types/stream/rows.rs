@@ -7,7 +7,7 @@ use super::{
 use crate::data::values::stream::REDIS_8_LEVEL;
 use crate::runtime::row::flag::{BLOCKING, DENYOOM, FAST, MOVABLEKEYS, READONLY, WRITE};
 use crate::runtime::row::{
-    access, category, command, help_row, key, keys, keys_after, noted, subcommand,
+    access, category, command, container, help_row, key, keys, keys_after, noted, subcommand,
 };
 use crate::runtime::{Bound, CommandSpec, Group, Propagation, ShardRule};
 use crate::syntax::{FindKeys, KeyFlags, KeySpec, read_level};
@@ -80,8 +80,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(M log N), M being the number of ids",
             "key id [id ...]",
         )
-        .bound(Bound::Arguments)
-        .writes_key(key::CUT, Propagation::Request, commands::xdel),
+        .writes_key_bounded(key::CUT, Propagation::Request, commands::xdel),
     row(1305, "xtrim", -4, "5.0.0")
         .tips(&["nondeterministic_output"])
         .docs(
@@ -111,10 +110,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .newer_arguments(read_level)
         .shards(ShardRule::StreamRead)
         .reads(read::xread),
-    command(1308, "xgroup", -2)
-        .level(2)
-        .in_group(Group::Stream, "5.0.0")
-        .docs("Manages consumer groups.", "Depends on the subcommand", "")
+    container(1308, "xgroup", "Manages consumer groups.")
+        .level(2).in_group(Group::Stream, "5.0.0")
         .subcommands(&[
             xgroup_row(1309, "create", -5, "5.0.0")
                 .flags(&[WRITE, DENYOOM])
@@ -184,8 +181,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(M log N), M being the number of ids",
             "key group id [id ...]",
         )
-        .bound(Bound::Arguments)
-        .writes_key(key::ALTER, Propagation::Request, pending::xack),
+        .writes_key_bounded(key::ALTER, Propagation::Request, pending::xack),
     row(1317, "xpending", -3, "5.0.0")
         .tips(&["nondeterministic_output"])
         .docs(
@@ -212,14 +208,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key group consumer min-idle-time start [COUNT count] [JUSTID]",
         )
         .writes_key(key::CUT, Propagation::Stated, claims::xautoclaim),
-    command(1320, "xinfo", -2)
-        .level(2)
-        .in_group(Group::Stream, "5.0.0")
-        .docs(
-            "Describes streams and their consumer groups.",
-            "Depends on the subcommand",
-            "",
-        )
+    container(1320, "xinfo", "Describes streams and their consumer groups.")
+        .level(2).in_group(Group::Stream, "5.0.0")
         .subcommands(&[
             xinfo_row(1321, "consumers", 4, "5.0.0")
                 .tips(&["nondeterministic_output"])
@@ -291,8 +281,7 @@ pub(crate) static REDIS_8_ROWS: &[CommandSpec] = &[
             "O(1)",
             "key [IDMP-DURATION idmp-duration] [IDMP-MAXSIZE idmp-maxsize]",
         )
-        .bound(Bound::Arguments)
-        .writes_key(key::ALTER, Propagation::Stated, idempotence::xcfgset),
+        .writes_key_bounded(key::ALTER, Propagation::Stated, idempotence::xcfgset),
     row(1854, "xidmprecord", 5, "8.6.2")
         .level(REDIS_8_LEVEL)
         .flags(&[DENYOOM, FAST])

@@ -52,8 +52,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(1)",
             "key seconds value",
         )
-        .bound(Bound::Arguments)
-        .writes_key(key::OVERWRITE, Propagation::Results, commands::setex),
+        .writes_key_bounded(key::OVERWRITE, Propagation::Results, commands::setex),
     row(104, "psetex", 4, "2.6.0")
         .flags(&[DENYOOM])
         .docs(
@@ -61,8 +60,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(1)",
             "key milliseconds value",
         )
-        .bound(Bound::Arguments)
-        .writes_key(key::OVERWRITE, Propagation::Results, commands::psetex),
+        .writes_key_bounded(key::OVERWRITE, Propagation::Results, commands::psetex),
     row(105, "getset", 3, "1.0.0")
         .flags(&[DENYOOM, FAST])
         .deprecated("6.2.0", "SET with the GET argument")
@@ -71,8 +69,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(1)",
             "key value",
         )
-        .bound(Bound::Arguments)
-        .writes_key(key::MODIFY, Propagation::Results, commands::getset),
+        .writes_key_bounded(key::MODIFY, Propagation::Results, commands::getset),
     row(106, "getdel", 2, "6.2.0")
         .flags(&[FAST])
         .docs(
@@ -80,8 +77,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(1)",
             "key",
         )
-        .bound(Bound::Arguments)
-        .writes_key(key::TAKE, Propagation::Results, commands::getdel),
+        .writes_key_bounded(key::TAKE, Propagation::Results, commands::getdel),
     row(107, "getex", -2, "6.2.0")
         .flags(&[WRITE, FAST])
         .keys(&[noted(
@@ -141,8 +137,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(M), M being the length of what is added",
             "key value",
         )
-        .bound(Bound::Arguments)
-        .writes_key(key::EXTEND, Propagation::Request, ranges::append),
+        .writes_key_bounded(key::EXTEND, Propagation::Request, ranges::append),
     row(112, "strlen", 2, "2.2.0")
         .flags(&[FAST])
         .docs("Replies the length of the string at a key.", "O(1)", "key")
@@ -175,13 +170,11 @@ pub(crate) static ROWS: &[CommandSpec] = &[
     row(116, "incr", 2, "1.0.0")
         .flags(&[DENYOOM, FAST])
         .docs("Adds one to the integer at a key.", "O(1)", "key")
-        .bound(Bound::Arguments)
-        .writes_key(key::MODIFY, Propagation::Request, counters::incr),
+        .writes_key_bounded(key::MODIFY, Propagation::Request, counters::incr),
     row(117, "decr", 2, "1.0.0")
         .flags(&[DENYOOM, FAST])
         .docs("Takes one from the integer at a key.", "O(1)", "key")
-        .bound(Bound::Arguments)
-        .writes_key(key::MODIFY, Propagation::Request, counters::decr),
+        .writes_key_bounded(key::MODIFY, Propagation::Request, counters::decr),
     row(118, "incrby", 3, "1.0.0")
         .flags(&[DENYOOM, FAST])
         .docs(
@@ -189,8 +182,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(1)",
             "key increment",
         )
-        .bound(Bound::Arguments)
-        .writes_key(key::MODIFY, Propagation::Request, counters::incrby),
+        .writes_key_bounded(key::MODIFY, Propagation::Request, counters::incrby),
     row(119, "decrby", 3, "1.0.0")
         .flags(&[DENYOOM, FAST])
         .docs(
@@ -198,8 +190,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(1)",
             "key decrement",
         )
-        .bound(Bound::Arguments)
-        .writes_key(key::MODIFY, Propagation::Request, counters::decrby),
+        .writes_key_bounded(key::MODIFY, Propagation::Request, counters::decrby),
     row(120, "incrbyfloat", 3, "2.6.0")
         .flags(&[DENYOOM, FAST])
         .docs(

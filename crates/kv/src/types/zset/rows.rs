@@ -21,8 +21,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N) for each member",
             "key [NX|XX] [GT|LT] [CH] [INCR] score member [score member ...]",
         )
-        .bound(Bound::Arguments)
-        .writes_key(key::ALTER, Propagation::Request, commands::zadd),
+        .writes_key_bounded(key::ALTER, Propagation::Request, commands::zadd),
     row(1201, "zincrby", 4, "1.2.0")
         .flags(&[DENYOOM, FAST])
         .docs(
@@ -30,8 +29,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N)",
             "key increment member",
         )
-        .bound(Bound::Arguments)
-        .writes_key(key::MODIFY, Propagation::Request, commands::zincrby),
+        .writes_key_bounded(key::MODIFY, Propagation::Request, commands::zincrby),
     row(1202, "zrem", -3, "1.2.0")
         .flags(&[FAST])
         .docs(
@@ -39,8 +37,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N) for each member",
             "key member [member ...]",
         )
-        .bound(Bound::Arguments)
-        .writes_key(key::REDUCE, Propagation::Request, commands::zrem),
+        .writes_key_bounded(key::REDUCE, Propagation::Request, commands::zrem),
     row(1203, "zcard", 2, "1.2.0")
         .flags(&[FAST])
         .docs("Counts the members of a sorted set.", "O(1)", "key")
