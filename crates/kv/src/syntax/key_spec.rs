@@ -45,25 +45,19 @@ bitflags! {
 impl KeyFlags {
     /// The names that COMMAND INFO replies, in the order in which Redis lists them.
     pub fn redis_names(self) -> impl Iterator<Item = &'static str> {
-        const NAMES: [&str; 11] = [
-            "RO",
-            "RW",
-            "OW",
-            "RM",
-            "access",
-            "update",
-            "insert",
-            "delete",
-            "not_key",
-            "incomplete",
-            "variable_flags",
-        ];
-        NAMES
-            .into_iter()
-            .enumerate()
-            .filter(move |(bit, _)| self.bits() & (1 << bit) != 0)
-            .map(|(_, name)| name)
+        const NAMES: &str =
+            "RO RW OW RM access update insert delete not_key incomplete variable_flags";
+        names_of_bits(self.bits().into(), NAMES.split(' '))
     }
+}
+
+/// Returns the names of the bits that are set. `names` begins with that of the lowest bit.
+pub(crate) fn names_of_bits(
+    bits: u32,
+    names: impl IntoIterator<Item = &'static str>,
+) -> impl Iterator<Item = &'static str> {
+    let names = names.into_iter().enumerate();
+    names.filter_map(move |(bit, name)| (bits & (1 << bit) != 0).then_some(name))
 }
 
 /// The rule that finds the first key of a specification.

@@ -34,13 +34,8 @@ pub(crate) fn evalsha(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut 
     let digest = digest_of(args[1]);
     let value = or_reply!(out, sources::use_source(context, &digest).ok_or(NO_SCRIPT));
     let call = Call::of_write(context, args, DataType::length(&value));
-    if let Some(run) = prepare(
-        context.state(),
-        call,
-        &digest,
-        || value.with_bytes(<[u8]>::to_vec),
-        out,
-    ) {
+    let source = || value.with_bytes(<[u8]>::to_vec);
+    if let Some(run) = prepare(context.state(), call, &digest, source, out) {
         run.begin(context, out);
     }
 }
@@ -211,32 +206,24 @@ struct Call<'a> {
 
 impl<'a> Call<'a> {
     fn of_write(context: &WriteContext<'_>, args: &'a [&'a [u8]], source_bytes: usize) -> Call<'a> {
+        let (state, database) = (context.state(), context.database_number());
         Call {
             args,
-            database: context.database_number(),
+            database,
             seed: context.seed(0),
             only_reads: false,
-            limits: Limits::new(
-                context.state(),
-                context.budget(),
-                (context.database_number(), args),
-                source_bytes,
-            ),
+            limits: Limits::new(state, context.budget(), (database, args), source_bytes),
         }
     }
 
     fn of_read(context: &ReadContext<'_>, args: &'a [&'a [u8]], source_bytes: usize) -> Call<'a> {
+        let (state, database) = (context.state(), context.database_number());
         Call {
             args,
-            database: context.database_number(),
+            database,
             seed: context.seed(),
             only_reads: true,
-            limits: Limits::new(
-                context.state(),
-                context.budget(),
-                (context.database_number(), args),
-                source_bytes,
-            ),
+            limits: Limits::new(state, context.budget(), (database, args), source_bytes),
         }
     }
 }

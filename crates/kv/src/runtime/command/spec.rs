@@ -12,7 +12,7 @@ use bitflags::bitflags;
 use resp::Encoder;
 
 use crate::runtime::{ReadContext, WriteContext};
-use crate::syntax::{KeySpec, waits_for_entries};
+use crate::syntax::{KeySpec, names_of_bits, waits_for_entries};
 use crate::system::NEWER_OPTIONS_LEVEL;
 
 /// A command's number in the log and between nodes.
@@ -83,32 +83,10 @@ bitflags! {
 impl CommandFlags {
     /// The names that COMMAND INFO replies, in the order in which Redis lists them.
     pub fn redis_names(self) -> impl Iterator<Item = &'static str> {
-        const NAMES: [(CommandFlags, &str); 20] = [
-            (CommandFlags::WRITE, "write"),
-            (CommandFlags::READONLY, "readonly"),
-            (CommandFlags::DENYOOM, "denyoom"),
-            (CommandFlags::ADMIN, "admin"),
-            (CommandFlags::PUBSUB, "pubsub"),
-            (CommandFlags::NOSCRIPT, "noscript"),
-            (CommandFlags::BLOCKING, "blocking"),
-            (CommandFlags::LOADING, "loading"),
-            (CommandFlags::STALE, "stale"),
-            (CommandFlags::SKIP_MONITOR, "skip_monitor"),
-            (CommandFlags::SKIP_SLOWLOG, "skip_slowlog"),
-            (CommandFlags::ASKING, "asking"),
-            (CommandFlags::FAST, "fast"),
-            (CommandFlags::NO_AUTH, "no_auth"),
-            (CommandFlags::MAY_REPLICATE, "may_replicate"),
-            (CommandFlags::NO_MANDATORY_KEYS, "no_mandatory_keys"),
-            (CommandFlags::NO_ASYNC_LOADING, "no_async_loading"),
-            (CommandFlags::NO_MULTI, "no_multi"),
-            (CommandFlags::MOVABLEKEYS, "movablekeys"),
-            (CommandFlags::ALLOW_BUSY, "allow_busy"),
-        ];
-        NAMES
-            .into_iter()
-            .filter(move |(flag, _)| self.contains(*flag))
-            .map(|(_, name)| name)
+        const NAMES: &str = "write readonly denyoom admin pubsub noscript blocking loading stale \
+            skip_monitor skip_slowlog asking fast no_auth may_replicate no_mandatory_keys \
+            no_async_loading no_multi movablekeys allow_busy";
+        names_of_bits(self.bits(), NAMES.split(' '))
     }
 }
 
@@ -170,11 +148,7 @@ impl AclCategories {
 
     /// The names of the categories in this set, without the `@`.
     pub fn redis_names(self) -> impl Iterator<Item = &'static str> {
-        Self::NAMES
-            .into_iter()
-            .enumerate()
-            .filter(move |(bit, _)| self.bits() & (1 << bit) != 0)
-            .map(|(_, name)| name)
+        names_of_bits(self.bits(), Self::NAMES)
     }
 
     /// The category of a name without the `@`, in any case.

@@ -30,11 +30,11 @@ fn write_stream(file: &mut FileWriter<'_>, key: KeyHead<'_>, stream: &Stream) {
     let (counters, groups) = (stream.counters(), stream.groups());
     let entries = || {
         let entries = stream.range(0..stream.len());
-        entries.map(|(id, fields)| (to_rdb(id), fields.iter().collect()))
+        entries.map(|(id, fields)| (id.to_rdb(), fields.iter().collect()))
     };
     let state = StreamState {
-        last_id: to_rdb(counters.last_id),
-        max_deleted_id: to_rdb(counters.last_deleted),
+        last_id: counters.last_id.to_rdb(),
+        max_deleted_id: counters.last_deleted.to_rdb(),
         entries_added: counters.entries_added,
     };
     file.stream(key, entries, state, groups.len());
@@ -47,13 +47,13 @@ fn write_group(file: &mut FileWriter<'_>, groups: &Groups, name: &[u8], group: G
     let consumers = groups.consumers(groups.consumer_places(group.number));
     let head = GroupHead {
         name,
-        last_id: to_rdb(group.last_id),
+        last_id: group.last_id.to_rdb(),
         entries_read: group.entries_read,
         consumer_count: consumers.len(),
     };
     let pending = groups.pending(groups.pending_places(group.number, StreamId::MIN, StreamId::MAX));
     let pending = pending.map(|(_, id, delivery)| PendingEntry {
-        id: to_rdb(id),
+        id: id.to_rdb(),
         delivered_ms: delivery.time_ms,
         deliveries: delivery.count,
     });
@@ -65,13 +65,6 @@ fn write_group(file: &mut FileWriter<'_>, groups: &Groups, name: &[u8], group: G
             active_ms: consumer.active_ms,
         };
         let owned = groups.owned_places(group.number, consumer.number, StreamId::MIN);
-        file.consumer(head, groups.owned(owned).map(to_rdb));
-    }
-}
-
-fn to_rdb(id: StreamId) -> rdb::StreamId {
-    rdb::StreamId {
-        ms: id.time_ms(),
-        sequence: id.sequence(),
+        file.consumer(head, groups.owned(owned).map(StreamId::to_rdb));
     }
 }

@@ -21,16 +21,6 @@ pub(crate) struct ListDecoder {
     elements: Option<Builder<Items>>,
 }
 
-impl ListDecoder {
-    fn add(&mut self, mut piece: &[u8]) -> Result<(), MalformedPiece> {
-        let elements = self.elements.get_or_insert_default();
-        while !piece.is_empty() {
-            elements.push_back(piece::take_bytes(&mut piece)?);
-        }
-        Ok(())
-    }
-}
-
 impl Decoder for ListDecoder {
     type Value = List;
 
@@ -38,8 +28,12 @@ impl Decoder for ListDecoder {
         (form == 0).then_some(ListDecoder { elements: None })
     }
 
-    fn piece(&mut self, piece: &[u8]) -> Result<(), MalformedPiece> {
-        self.add(piece)
+    fn piece(&mut self, mut piece: &[u8]) -> Result<(), MalformedPiece> {
+        let elements = self.elements.get_or_insert_default();
+        while !piece.is_empty() {
+            elements.push_back(piece::take_bytes(&mut piece)?);
+        }
+        Ok(())
     }
 
     fn share(&mut self, pool: &mut Pool) {
@@ -55,7 +49,7 @@ impl Decoder for ListDecoder {
                 list.push(End::Right, piece::take_bytes(&mut last)?);
             }
         } else {
-            self.add(last)?;
+            self.piece(last)?;
             let elements = self.elements.unwrap_or_default();
             list = List::Large(Arc::new(elements.finish_shared(pool)));
         }

@@ -24,7 +24,7 @@ pub(super) fn dump(stream: &Stream, task: &mut Task, writer: &mut Writer) {
                 .flat_map(|(name, value)| [name, value])
                 .collect();
             writer.push(Element::Entry {
-                id: to_rdb(id),
+                id: id.to_rdb(),
                 fields: &fields,
             });
         }
@@ -41,7 +41,7 @@ fn dump_producers(producers: &Producers, task: &mut Task, writer: &mut Writer) {
             writer.push(Element::Receipt {
                 producer: receipt.producer,
                 own_id: receipt.own_id,
-                id: to_rdb(receipt.id),
+                id: receipt.id.to_rdb(),
             });
         }
     });
@@ -60,8 +60,8 @@ fn dump_groups(stream: &Stream, task: &mut Task, writer: &mut Writer) {
     let counters = stream.counters();
     task.once(|| {
         writer.push(Element::Stream(StreamState {
-            last_id: to_rdb(counters.last_id),
-            max_deleted_id: to_rdb(counters.last_deleted),
+            last_id: counters.last_id.to_rdb(),
+            max_deleted_id: counters.last_deleted.to_rdb(),
             entries_added: counters.entries_added,
         }));
     });
@@ -70,7 +70,7 @@ fn dump_groups(stream: &Stream, task: &mut Task, writer: &mut Writer) {
         task.once(|| {
             writer.push(Element::Group {
                 name,
-                last_id: to_rdb(group.last_id),
+                last_id: group.last_id.to_rdb(),
                 entries_read: group.entries_read,
             });
         });
@@ -82,7 +82,7 @@ fn dump_groups(stream: &Stream, task: &mut Task, writer: &mut Writer) {
             for (id, delivery) in groups.released(group.number) {
                 writer.push(Element::Released {
                     group: name,
-                    id: to_rdb(id),
+                    id: id.to_rdb(),
                     deliveries: delivery.count,
                 });
             }
@@ -120,7 +120,7 @@ fn dump_consumers(
                     writer.push(Element::Pending {
                         group,
                         consumer: name,
-                        id: to_rdb(id),
+                        id: id.to_rdb(),
                         delivered_ms: delivery.time_ms,
                         deliveries: delivery.count,
                     });
@@ -244,13 +244,6 @@ fn restore_into(groups: &mut Groups, group: u64, element: Element<'_>) -> bool {
             true
         }
         _ => false,
-    }
-}
-
-fn to_rdb(id: StreamId) -> rdb::StreamId {
-    rdb::StreamId {
-        ms: id.time_ms(),
-        sequence: id.sequence(),
     }
 }
 

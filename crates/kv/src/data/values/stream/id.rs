@@ -31,6 +31,11 @@ impl StreamId {
         self.0 as u64
     }
 
+    pub(crate) fn to_rdb(self) -> rdb::StreamId {
+        let (ms, sequence) = (self.time_ms(), self.sequence());
+        rdb::StreamId { ms, sequence }
+    }
+
     /// The least id that is greater.
     pub(crate) fn next(self) -> Option<Self> {
         self.0.checked_add(1).map(StreamId)
