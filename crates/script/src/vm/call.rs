@@ -581,45 +581,31 @@ impl Vm {
     ) -> Result<Flow, Uncaught> {
         let mut value = self.error_value(frame, raise)?;
         loop {
-            match self.thread.frames.pop() {
+            let resumed = match self.thread.frames.pop() {
                 Some(Frame::Protected { at, handler, then }) => {
                     self.close(at);
                     self.results.clear();
                     if handler.is_nil() {
                         self.results.push(Value::False);
                         self.push_caught(value)?;
-                        match self.return_to(host, frame, then) {
-                            Ok(flow) => return Ok(flow),
-                            Err(raise) => value = self.error_value(frame, raise)?,
-                        }
-                        continue;
-                    }
-                    if !matches!(handler, Value::Function(_) | Value::Native(_)) {
+                        self.return_to(host, frame, then)
+                    } else if !matches!(handler, Value::Function(_) | Value::Native(_)) {
                         let message = self.heap.string(b"error in error handling")?;
                         self.results.extend([Value::False, message]);
-                        match self.return_to(host, frame, then) {
-                            Ok(flow) => return Ok(flow),
-                            Err(raise) => value = self.error_value(frame, raise)?,
-                        }
-                        continue;
-                    }
-                    self.thread.frames.push(Frame::Handling { then });
-                    self.results.extend([handler, value]);
-                    self.put_results(at)?;
-                    let call = Call::new(at, 1, Then::all_results(at), false);
-                    match self.call_from(host, frame, call) {
-                        Ok(flow) => return Ok(flow),
-                        Err(raise) => value = self.error_value(frame, raise)?,
+                        self.return_to(host, frame, then)
+                    } else {
+                        self.thread.frames.push(Frame::Handling { then });
+                        self.results.extend([handler, value]);
+                        self.put_results(at)?;
+                        let call = Call::new(at, 1, Then::all_results(at), false);
+                        self.call_from(host, frame, call)
                     }
                 }
                 Some(Frame::Handling { then }) => {
                     // The error handler itself failed.
                     self.results.clear();
                     self.results.extend([Value::False, value]);
-                    match self.return_to(host, frame, then) {
-                        Ok(flow) => return Ok(flow),
-                        Err(raise) => value = self.error_value(frame, raise)?,
-                    }
+                    self.return_to(host, frame, then)
                 }
                 Some(Frame::Resuming {
                     resumer,
@@ -634,13 +620,14 @@ impl Vm {
                     }
                     self.results.clear();
                     self.results.extend([Value::False, value]);
-                    match self.return_to(host, frame, then) {
-                        Ok(flow) => return Ok(flow),
-                        Err(raise) => value = self.error_value(frame, raise)?,
-                    }
+                    self.return_to(host, frame, then)
                 }
-                Some(Frame::Lua(_) | Frame::Yielding { .. }) => {}
+                Some(Frame::Lua(_) | Frame::Yielding { .. }) => continue,
                 None => return Err(Uncaught::Error(value)),
+            };
+            match resumed {
+                Ok(flow) => return Ok(flow),
+                Err(raise) => value = self.error_value(frame, raise)?,
             }
         }
     }
