@@ -69,14 +69,10 @@ impl Bootstrap {
             .take(16)?
             .try_into()
             .expect("sixteen bytes were taken");
-        let count = reader.u32()?;
         let mut members = Vec::new();
-        for _ in 0..count {
-            let node = NodeId(reader.u64()?);
-            members.push((
-                node,
-                String::from_utf8_lossy(reader.prefixed()?).into_owned(),
-            ));
+        for _ in 0..reader.u32()? {
+            let (node, address) = (NodeId(reader.u64()?), reader.prefixed()?);
+            members.push((node, String::from_utf8_lossy(address).into_owned()));
         }
         Ok(Bootstrap {
             feature_level,

@@ -86,6 +86,12 @@ impl<'a> Reader<'a> {
         self.at == self.bytes.len()
     }
 
+    /// Refuses bytes after the last field.
+    pub(crate) fn finish(&self) -> Result<(), MalformedCommand> {
+        let error = MalformedCommand { at: self.at };
+        self.is_at_end().then_some(()).ok_or(error)
+    }
+
     pub fn take(&mut self, count: usize) -> Result<&'a [u8], MalformedCommand> {
         let error = MalformedCommand { at: self.at };
         let end = self.at.checked_add(count).ok_or(error)?;

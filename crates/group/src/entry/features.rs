@@ -117,12 +117,8 @@ pub(crate) fn decode(payload: &[u8]) -> Result<u32, FeatureLevelError> {
         newer => return Err(FeatureLevelError::Encoding(newer)),
     }
     let level = reader.u32()?;
-    match reader.is_at_end() {
-        true => Ok(level),
-        false => Err(FeatureLevelError::Malformed {
-            at: reader.position(),
-        }),
-    }
+    reader.finish()?;
+    Ok(level)
 }
 
 /// Returns the highest level that all members support, if it is above `level`. A member's `None`

@@ -179,12 +179,7 @@ impl Roster {
             };
             members.insert(id, enrolled);
         }
-        if !reader.is_at_end() {
-            return Err(MalformedCommand {
-                at: reader.position(),
-            }
-            .into());
-        }
+        reader.finish()?;
         Ok(Roster { members, next_id })
     }
 }

@@ -142,11 +142,7 @@ impl Head {
             VERSION_NEVER_RAISED => bootstrap.feature_level,
             _ => reader.u32()?,
         };
-        if !reader.is_at_end() {
-            return Err(HeadError::Malformed {
-                at: reader.position(),
-            });
-        }
+        reader.finish()?;
         Ok(Head {
             meta: SnapshotMeta {
                 last,
