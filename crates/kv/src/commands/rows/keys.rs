@@ -223,7 +223,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .flags(&[FAST])
         .docs("Takes the expiry off a key.", "O(1)", "key")
         .writes_key_bounded(key::ALTER, Propagation::Results, expire::persist),
-    container(221, "object", "Inspects the representation of a value.").in_group(Group::Generic, "2.2.3")
+    container(221, "object", "Inspects the representation of a value.")
+        .in_group(Group::Generic, "2.2.3")
         .subcommands(&[
             object_row(222, "encoding", 3, "2.2.3")
                 .docs(

@@ -14,8 +14,11 @@ pub static SHARD_STEP: CommandSpec = subcommand(786, "shard", "step", 2)
     .level(shards::LEVEL)
     .bound(Bound::Exempt);
 
+const SUMMARY: &str = "Inspects and changes the members of the cluster.";
+
 /// The rows of this family, numbers 750 to 799.
-pub(crate) static ROWS: &[CommandSpec] = &[container(750, "quorate", "Inspects and changes the members of the cluster.").in_group(Group::Cluster, "7.0.0")
+pub(crate) static ROWS: &[CommandSpec] = &[container(750, "quorate", SUMMARY)
+    .in_group(Group::Cluster, "7.0.0")
     .subcommands(&[
         subcommand(760, "quorate", "set", -4)
             .in_group(Group::Cluster, "7.0.0")

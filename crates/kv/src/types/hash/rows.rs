@@ -1,7 +1,7 @@
 //! The rows of the command table for hashes.
 
 use super::{commands, counters, expire, get_set_expire, random};
-use crate::runtime::row::flag::{DENYOOM, FAST, READONLY, WRITE};
+use crate::runtime::row::flag::{DENYOOM, FAST, WRITE};
 use crate::runtime::row::{access, category, command, key, keys, noted};
 use crate::runtime::{Bound, CommandSpec, Group, Propagation};
 
@@ -39,11 +39,10 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key field value [field value ...]",
         )
         .writes_key_bounded(key::ALTER, Propagation::Request, commands::hmset)
-    .deprecated("4.0.0", "`HSET` with multiple field-value pairs"),
+        .deprecated("4.0.0", "`HSET` with multiple field-value pairs"),
     row(1003, "hget", 3, "2.0.0")
         .flags(&[FAST])
-        .docs("Replies a field of a hash.", "O(log N)", "key field"
-        )
+        .docs("Replies a field of a hash.", "O(log N)", "key field")
         .reads_key(commands::hget),
     row(1004, "hmget", -3, "2.0.0")
         .flags(&[FAST])
@@ -54,10 +53,9 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .reads_key(commands::hmget),
     row(1005, "hgetall", 2, "2.0.0")
-        .docs("Replies all fields and values of a hash.", "O(N)", "key"
-        )
+        .docs("Replies all fields and values of a hash.", "O(N)", "key")
         .reads_key(commands::hgetall)
-    .tips(&["nondeterministic_output_order"]),
+        .tips(&["nondeterministic_output_order"]),
     row(1006, "hdel", -3, "2.0.0")
         .flags(&[FAST])
         .docs(
@@ -67,39 +65,29 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .writes_key_bounded(key::REDUCE, Propagation::Stated, commands::hdel),
     row(1007, "hlen", 2, "2.0.0")
-        .flags(&[READONLY, FAST])
-        .keys(&[keys(1, 0, 1, access::READ)])
-        .docs("Counts the fields of a hash.", "O(1)", "key"
-        )
-        .reads(commands::hlen)
-    .keys(&[keys(1, 0, 1, access::INSPECT)]),
+        .flags(&[FAST])
+        .docs("Counts the fields of a hash.", "O(1)", "key")
+        .inspects_key(commands::hlen),
     row(1008, "hstrlen", 3, "3.2.0")
-        .flags(&[READONLY, FAST])
-        .keys(&[keys(1, 0, 1, access::READ)])
+        .flags(&[FAST])
         .docs(
             "Replies the length of a field's value.",
             "O(log N)",
             "key field",
         )
-        .reads(commands::hstrlen)
-    .keys(&[keys(1, 0, 1, access::INSPECT)]),
+        .inspects_key(commands::hstrlen),
     row(1009, "hexists", 3, "2.0.0")
-        .flags(&[READONLY, FAST])
-        .keys(&[keys(1, 0, 1, access::READ)])
-        .docs("Tells whether a hash has a field.", "O(log N)", "key field"
-        )
-        .reads(commands::hexists)
-    .keys(&[keys(1, 0, 1, access::INSPECT)]),
+        .flags(&[FAST])
+        .docs("Tells whether a hash has a field.", "O(log N)", "key field")
+        .inspects_key(commands::hexists),
     row(1010, "hkeys", 2, "2.0.0")
-        .docs("Replies all fields of a hash.", "O(N)", "key"
-        )
+        .docs("Replies all fields of a hash.", "O(N)", "key")
         .reads_key(commands::hkeys)
-    .tips(&["nondeterministic_output_order"]),
+        .tips(&["nondeterministic_output_order"]),
     row(1011, "hvals", 2, "2.0.0")
-        .docs("Replies all values of a hash.", "O(N)", "key"
-        )
+        .docs("Replies all values of a hash.", "O(N)", "key")
         .reads_key(commands::hvals)
-    .tips(&["nondeterministic_output_order"]),
+        .tips(&["nondeterministic_output_order"]),
     row(1012, "hincrby", 4, "2.0.0")
         .flags(&[DENYOOM, FAST])
         .docs(
@@ -124,7 +112,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key [count [WITHVALUES]]",
         )
         .reads_key(random::hrandfield)
-    .tips(&["nondeterministic_output"]),
+        .tips(&["nondeterministic_output"]),
     row(1015, "hscan", -3, "2.8.0")
         .docs(
             "Walks the fields of a hash.",
@@ -132,7 +120,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key cursor [MATCH pattern] [COUNT count] [NOVALUES]",
         )
         .reads_key(commands::hscan)
-    .tips(&["nondeterministic_output"]),
+        .tips(&["nondeterministic_output"]),
     row(1016, "hgetdel", -5, "8.0.0")
         .flags(&[FAST])
         .docs(
@@ -181,7 +169,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key FIELDS numfields field [field ...]",
         )
         .reads_key(expire::httl)
-    .tips(&["nondeterministic_output"]),
+        .tips(&["nondeterministic_output"]),
     row(1022, "hpttl", -5, "7.4.0")
         .flags(&[FAST])
         .docs(
@@ -190,7 +178,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key FIELDS numfields field [field ...]",
         )
         .reads_key(expire::hpttl)
-    .tips(&["nondeterministic_output"]),
+        .tips(&["nondeterministic_output"]),
     row(1023, "hexpiretime", -5, "7.4.0")
         .flags(&[FAST])
         .docs(

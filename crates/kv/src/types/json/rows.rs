@@ -22,7 +22,7 @@ const fn of_family(row: CommandSpec) -> CommandSpec {
         .level(LEVEL)
 }
 
-/// The rows of this family. No write has a `Bound`, because a short path can have any number of matches.
+/// The rows of this family. No write has a `Bound`: a short path can have any number of matches.
 pub(crate) static ROWS: &[CommandSpec] = &[
     row(1800, "json.set", -4)
         .flags(&[DENYOOM])

@@ -30,7 +30,9 @@ const fn xgroup_row(id: u16, name: &'static str, arity: i32, since: &'static str
 
 /// Begins the row of a subcommand of XINFO.
 const fn xinfo_row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
+    const KEY: &[KeySpec] = &[keys(2, 0, 1, access::READ)];
     subcommand(id, "xinfo", name, arity)
+        .keys(KEY)
         .in_group(Group::Stream, since)
         .flags(&[READONLY])
         .categories(&[category::STREAM])
@@ -111,7 +113,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .shards(ShardRule::StreamRead)
         .reads(read::xread),
     container(1308, "xgroup", "Manages consumer groups.")
-        .level(2).in_group(Group::Stream, "5.0.0")
+        .level(2)
+        .in_group(Group::Stream, "5.0.0")
         .subcommands(&[
             xgroup_row(1309, "create", -5, "5.0.0")
                 .flags(&[WRITE, DENYOOM])
@@ -209,11 +212,11 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .writes_key(key::CUT, Propagation::Stated, claims::xautoclaim),
     container(1320, "xinfo", "Describes streams and their consumer groups.")
-        .level(2).in_group(Group::Stream, "5.0.0")
+        .level(2)
+        .in_group(Group::Stream, "5.0.0")
         .subcommands(&[
             xinfo_row(1321, "consumers", 4, "5.0.0")
                 .tips(&["nondeterministic_output"])
-                .keys(&[keys(2, 0, 1, access::READ)])
                 .docs(
                     "Describes the consumers of a group.",
                     "O(M log N), M being the number of consumers",
@@ -221,7 +224,6 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                 )
                 .reads(info::consumers),
             xinfo_row(1322, "groups", 3, "5.0.0")
-                .keys(&[keys(2, 0, 1, access::READ)])
                 .docs(
                     "Describes the consumer groups of a stream.",
                     "O(M log N), M being the number of groups",
@@ -230,7 +232,6 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                 .reads(info::groups),
             help_row(1323, "xinfo", Group::Stream, "5.0.0").level(2).categories(&[category::STREAM]),
             xinfo_row(1324, "stream", -3, "5.0.0")
-                .keys(&[keys(2, 0, 1, access::READ)])
                 .docs(
                     "Describes a stream, with FULL also its entries and groups.",
                     "O(log N), with FULL O(M log N), M being the number of entries, groups and consumers replied",
