@@ -65,10 +65,7 @@ impl Bootstrap {
             newer => return Err(BootstrapError::Newer(newer)),
         }
         let feature_level = reader.u32()?;
-        let secret = reader
-            .take(16)?
-            .try_into()
-            .expect("sixteen bytes were taken");
+        let secret = reader.array()?;
         let mut members = Vec::new();
         for _ in 0..reader.u32()? {
             let (node, address) = (NodeId(reader.u64()?), reader.prefixed()?);

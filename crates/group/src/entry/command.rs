@@ -115,10 +115,11 @@ impl<'a> Reader<'a> {
     }
 
     pub(crate) fn u64(&mut self) -> Result<u64, MalformedCommand> {
-        let bytes = self.take(8)?;
-        Ok(u64::from_le_bytes(
-            bytes.try_into().expect("eight bytes were taken"),
-        ))
+        self.array().map(u64::from_le_bytes)
+    }
+
+    pub(crate) fn array<const N: usize>(&mut self) -> Result<[u8; N], MalformedCommand> {
+        Ok(self.take(N)?.try_into().expect("N bytes were taken"))
     }
 
     /// Reads length-prefixed bytes.

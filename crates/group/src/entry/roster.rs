@@ -79,16 +79,11 @@ pub(crate) enum RosterError {
 impl Roster {
     /// The roster of a cluster's first members.
     pub(crate) fn of_first(members: impl IntoIterator<Item = (NodeId, String)>) -> Roster {
-        let members: BTreeMap<NodeId, RosterEntry> = members
-            .into_iter()
-            .map(|(id, peer_addr)| {
-                let enrolled = RosterEntry {
-                    peer_addr,
-                    ..RosterEntry::default()
-                };
-                (id, enrolled)
-            })
-            .collect();
+        let entry = |peer_addr| RosterEntry {
+            peer_addr,
+            ..RosterEntry::default()
+        };
+        let members = BTreeMap::from_iter(members.into_iter().map(|(id, it)| (id, entry(it))));
         let next_id = members.keys().next_back().map_or(1, |id| id.0 + 1);
         Roster { members, next_id }
     }

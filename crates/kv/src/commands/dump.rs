@@ -156,9 +156,7 @@ pub(super) fn extend(
         return;
     }
     meter::charge(payload.len() / 16);
-    let Some(payload) = payload::open(payload) else {
-        return out.error(WRONG_FOOTER);
-    };
+    let payload = or_reply!(out, payload::open(payload).ok_or(WRONG_FOOTER));
     context.state_mut().begin_changes(Propagation::Stated);
     let mut value = context.take(KeyEvent::Hidden, key).map(|entry| entry.value);
     let count = value.as_ref().map_or(0, Value::element_count);

@@ -155,10 +155,8 @@ pub(crate) fn randomkey(context: &ReadContext<'_>, _args: &[&[u8]], out: &mut En
             break;
         }
     }
-    match chosen.or_else(|| keys.entries().find(|entry| context.shows(entry))) {
-        Some(entry) => out.bulk(&entry.key),
-        None => out.null(),
-    }
+    let entry = chosen.or_else(|| keys.entries().find(|entry| context.shows(entry)));
+    out.bulk_or_null(entry.map(|entry| &entry.key[..]));
 }
 
 /// Reads the number of a database, with the errors that MOVE and COPY give.

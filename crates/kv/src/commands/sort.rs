@@ -247,10 +247,7 @@ impl<'a> Sort<'a> {
 
     fn reply(&self, task: &mut Task, rows: &Rows, lookup: Lookup<'_, '_>, out: &mut Encoder<'_>) {
         task.once(|| out.array(self.selected(rows).len() * self.gets.len().max(1)));
-        self.visit_results(task, rows, lookup, |result| match result {
-            Some(bytes) => out.bulk(bytes),
-            None => out.null(),
-        });
+        self.visit_results(task, rows, lookup, |result| out.bulk_or_null(result));
     }
 }
 

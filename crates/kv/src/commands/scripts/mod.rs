@@ -58,9 +58,8 @@ pub(crate) fn evalsha_read_only(context: &ReadContext<'_>, args: &[&[u8]], out: 
         return run.serve(context, out);
     }
     let digest = digest_of(args[1]);
-    let Some(entry) = tables::SCRIPTS.entry(context.state().system(), &digest) else {
-        return out.error(NO_SCRIPT);
-    };
+    let entry = tables::SCRIPTS.entry(context.state().system(), &digest);
+    let entry = or_reply!(out, entry.ok_or(NO_SCRIPT));
     let call = Call::of_read(context, args, entry.value.length());
     let source = || tables::SCRIPTS.decode(entry).unwrap_or_default();
     if let Some(run) = prepare(context.state(), call, &digest, source, out) {

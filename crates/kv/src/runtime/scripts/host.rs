@@ -429,10 +429,8 @@ fn random_key(state: &State, database: u8, seed: u64, out: &mut Encoder<'_>) {
     let mut found = behind
         .flat_map(|first| keys.entries_from(first).map(|(_, entry)| entry))
         .chain(keys.entries());
-    match found.find(|entry| !entry.is_expired(state.time_ms())) {
-        Some(entry) => out.bulk(&entry.key),
-        None => out.null(),
-    }
+    let entry = found.find(|entry| !entry.is_expired(state.time_ms()));
+    out.bulk_or_null(entry.map(|entry| &entry.key[..]));
 }
 
 /// A script that only reads, at one node.

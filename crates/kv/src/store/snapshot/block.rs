@@ -96,11 +96,7 @@ impl BlockWriter {
 
     fn begin_entry(&mut self, entry: &Entry) {
         let expire_at = entry.expire_at();
-        let flags = if expire_at.is_some() {
-            ENTRY_EXPIRES
-        } else {
-            0
-        };
+        let flags = expire_at.map_or(0, |_| ENTRY_EXPIRES);
         self.bytes.extend([entry.value.kind(), flags]);
         self.bytes.extend(entry.version.to_le_bytes());
         if let Some(expire_at) = expire_at {
@@ -318,11 +314,8 @@ impl<'a> BlockReader<'a> {
         loop {
             let length = if is_bare { 8 } else { self.take_u32()? };
             let follows = !self.is_first_encoding && length & MORE_FOLLOWS != 0;
-            let piece = self.take_bytes(if follows {
-                length ^ MORE_FOLLOWS
-            } else {
-                length
-            })?;
+            let more = if follows { MORE_FOLLOWS } else { 0 };
+            let piece = self.take_bytes(length ^ more)?;
             if !follows {
                 return Ok(Some(Entry {
                     key: entry.key,

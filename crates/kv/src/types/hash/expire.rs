@@ -6,7 +6,7 @@ use super::any_order;
 use super::commands::{HDEL, NOT_A_FIELD_COUNT, look_up, named_fields, update_fields};
 use crate::data::values::hash::TIME_MAX;
 use crate::data::{HashValue, KeyEvent};
-use crate::runtime::{ReadContext, Replied, WriteContext};
+use crate::runtime::{ReadContext, WriteContext};
 use crate::syntax::{errors, or_reply, or_return, parse_integer};
 
 pub(super) const HEXPIRE: KeyEvent = KeyEvent::Hash("hexpire");
@@ -94,9 +94,7 @@ pub(crate) fn hpexpiretime(context: &ReadContext<'_>, args: &[&[u8]], out: &mut 
 
 /// `HPERSIST key FIELDS numfields field [field ...]`
 pub(crate) fn hpersist(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    if let Err(Replied) = context.lookup::<HashValue>(args[1], out) {
-        return;
-    }
+    or_return!(context.lookup::<HashValue>(args[1], out));
     let fields = or_reply!(out, named_fields(&args[2..]));
     let now_ms = context.expired_by_ms();
     update_fields(
@@ -129,9 +127,7 @@ fn expire(
     (unit, base_ms): (Unit, u64),
     out: &mut Encoder<'_>,
 ) {
-    if let Err(Replied) = context.lookup::<HashValue>(args[1], out) {
-        return;
-    }
+    or_return!(context.lookup::<HashValue>(args[1], out));
     let time = or_reply!(out, parse_time(command, args[2], unit, base_ms));
     let options = match context.state().answers_as_redis_8() {
         true => any_order::parse_expire(&args[3..]),

@@ -9,7 +9,7 @@ use super::commands::{HDEL, HSET, named_fields, reply, update_fields};
 use super::expire::{HEXPIRE, HPERSIST, Unit, expire_field, parse_time};
 use crate::data::HashValue;
 use crate::runtime::{Replied, WriteContext};
-use crate::syntax::{errors, or_reply, parse_integer};
+use crate::syntax::{errors, or_reply, or_return, parse_integer};
 use crate::system::NEWER_OPTIONS_LEVEL;
 use crate::work::steps;
 
@@ -39,9 +39,7 @@ pub(super) fn unit_of(option: &[u8], now_ms: u64) -> Option<(Unit, u64)> {
 /// `HGETEX key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST]
 /// FIELDS numfields field [field ...]`
 pub(crate) fn hgetex(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    if let Err(Replied) = context.lookup::<HashValue>(args[1], out) {
-        return;
-    }
+    or_return!(context.lookup::<HashValue>(args[1], out));
     let now_ms = context.expired_by_ms();
     let options = match context.state().answers_as_redis_8() {
         true => any_order::parse_get(&args[2..], context.now_ms()),

@@ -6,7 +6,7 @@ use super::commands::{at_end, remove, reply_popped};
 use crate::data::List;
 use crate::data::values::list::End;
 use crate::runtime::{Replied, WriteContext};
-use crate::syntax::{errors, or_reply, parse_mpop};
+use crate::syntax::{errors, or_reply, or_return, parse_mpop};
 
 /// `LMOVE source destination LEFT | RIGHT LEFT | RIGHT`
 pub(super) fn lmove(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
@@ -44,9 +44,7 @@ pub(super) fn move_element(
             list.push(to, &element);
             (garbage, Some(to.pushed()))
         });
-        let Ok(garbage) = moved else {
-            return;
-        };
+        let garbage = or_return!(moved);
         context.discard(garbage);
         context.notify(from.popped(), source);
     } else {

@@ -76,10 +76,8 @@ pub(crate) fn srandmember(context: &ReadContext<'_>, args: &[&[u8]], out: &mut E
     };
     let set = or_return!(context.lookup::<SetValue>(args[1], out));
     let Some(count) = count else {
-        return match set.and_then(|set| set.at(random.below(set.len()))) {
-            Some(member) => out.bulk(&member),
-            None => out.null(),
-        };
+        let member = set.and_then(|set| set.at(random.below(set.len())));
+        return out.bulk_or_null(member.as_deref());
     };
     let Some(set) = set.filter(|_| count != 0) else {
         return out.array(0);

@@ -23,11 +23,10 @@ pub(crate) fn zscan(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder
     let width = if scan.no_values { 1 } else { 2 };
     let reply = |member: &[u8], score: f64, out: &mut Encoder<'_>| {
         out.bulk(member);
-        if scan.no_values {
-            return;
+        if !scan.no_values {
+            // ZSCAN replies with scores as text in both protocols.
+            out.bulk_double(score);
         }
-        // ZSCAN replies with scores as text in both protocols.
-        out.bulk_double(score);
     };
     let Some(tree) = zset.by_member() else {
         // A small collection is one page.
