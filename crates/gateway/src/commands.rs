@@ -9,6 +9,7 @@
 
 mod acl;
 mod admission;
+mod answers;
 mod backup;
 mod client;
 mod client_filter;
@@ -20,6 +21,7 @@ mod config;
 mod connection;
 mod debug;
 mod deferred;
+mod facts;
 mod following;
 mod info;
 pub(crate) mod kinds;
@@ -37,6 +39,7 @@ mod pubsub;
 mod quorate;
 mod replication;
 mod reply;
+mod role;
 mod scripting;
 mod sentinel;
 mod server;
@@ -67,8 +70,8 @@ pub(crate) use config::{apply_local_config, check_config};
 pub(crate) use password::{is_wrong_login, log_denial};
 
 pub(crate) use sentinel::access::{excludes_users, refusal as sentinel_refusal};
-pub(crate) use sentinel::awaits_master;
 pub(crate) use sentinel::events::{announce_switch, note_master};
+pub(crate) use sentinel::view::awaits_master;
 
 pub(crate) use wait::waits_for_copies;
 

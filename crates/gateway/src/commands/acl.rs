@@ -5,7 +5,7 @@ use std::sync::Arc;
 use kv::AclCategories;
 use kv::users::{DEFAULT_NAME, User};
 
-use super::password::hex_digest;
+use super::facts::hex_digest;
 use super::prelude::*;
 
 /// Begins the row of a subcommand of ACL that only administrators use.

@@ -9,7 +9,7 @@ use raft::NodeId;
 use shards::SlotRange;
 
 use self::topology::{Listed, Shard};
-use super::password::hex_digest;
+use super::facts::{peers, slot_owner};
 use super::prelude::*;
 
 pub(crate) use self::topology::unsharded_error;
@@ -230,65 +230,6 @@ pub(super) static ROWS: &[CommandSpec] = &[
         .session(&NO_EFFECT),
 ];
 
-/// The length of a node's name.
-const NAME_DIGITS: usize = 40;
-
-/// The name of a node of this group: the same on all its nodes, and for as long as it lives.
-pub(super) fn node_name(node: &Node, id: NodeId) -> String {
-    name(b"node", node.gateway.config.cluster.0, id.0)
-}
-
-/// The name of this group.
-pub(super) fn shard_name(node: &Node) -> String {
-    name(
-        b"shard",
-        node.gateway.config.cluster.0,
-        node.gateway.config.group.0,
-    )
-}
-
-fn name(kind: &[u8], cluster: u64, id: u64) -> String {
-    let mut digits = hex_digest(&[kind, &cluster.to_le_bytes(), &id.to_le_bytes()]);
-    digits.truncate(NAME_DIGITS);
-    digits
-}
-
-/// Returns the node shown as the owner of all slots: the current or last leader, or this node if
-/// their address is unknown.
-pub(super) fn slot_owner(node: &Node) -> NodeId {
-    let has_address = |id: &NodeId| !client_addr(node, *id).is_empty();
-    node.group
-        .consensus()
-        .leader
-        .filter(has_address)
-        .or(node.group.last_leader().filter(has_address))
-        .unwrap_or(node.gateway.config.node)
-}
-
-fn client_addr<'a>(node: &'a Node, id: NodeId) -> &'a str {
-    if id == node.gateway.config.node {
-        return &node.gateway.config.client_addr;
-    }
-    node.group
-        .members()
-        .get(&id)
-        .map_or("", |member| member.client_addr.as_str())
-}
-
-/// Returns true if `redis-mode` makes every node report that it is a standalone primary. The direct
-/// port ignores that setting, because it exists for cluster clients.
-pub(super) fn is_standalone(node: &Node, is_direct: bool) -> bool {
-    !is_direct && node.group.store().setting(&kv::REDIS_MODE) != kv::REDIS_MODE.default
-}
-
-/// Returns the mode that INFO and HELLO report.
-pub(super) fn mode(node: &Node, is_direct: bool) -> &'static str {
-    match is_standalone(node, is_direct) {
-        true => "standalone",
-        false => "cluster",
-    }
-}
-
 /// `READONLY`: affects only PUBSUB. The node's role counts as of now, because a cluster client is
 /// never redirected within a shard, and so keeps its map when the leader changes.
 fn readonly(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
@@ -323,23 +264,6 @@ fn info(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_
         own.map_or(epoch_max, |it| it.epoch),
     );
     text(out, lines.as_bytes());
-}
-
-/// Returns the host and port at which `client` reaches a member. A node that does not know its own host names
-/// the address that the client dialled, as Redis does.
-pub(super) fn endpoint<'a>(node: &'a Node<'_>, client: ClientId, id: NodeId) -> (&'a str, u16) {
-    let config = &node.gateway.config;
-    let (host, port) = host_and_port(client_addr(node, id));
-    let is_guess = config.info.lacks_client_host && host == host_and_port(&config.client_addr).0;
-    let session = node.gateway.sessions.find(client).filter(|_| is_guess);
-    let dialled = session.map(|session| host_and_port(&session.info.local_addr));
-    // A unix socket has no port.
-    (
-        dialled
-            .filter(|(_, port)| *port != 0)
-            .map_or(host, |(host, _)| host),
-        port,
-    )
 }
 
 /// `CLUSTER NODES`
@@ -483,7 +407,7 @@ fn replicas(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder
 /// `CLUSTER LINKS`: both directions for each connected peer, since Redis's tools expect pairs. The
 /// queued bytes stand for both the used and the allocated send buffer.
 fn links(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    let linked: Vec<NodeId> = super::server::peers(node)
+    let linked: Vec<NodeId> = peers(node)
         .filter(|(_, member)| member.connected)
         .map(|(id, _)| id)
         .collect();

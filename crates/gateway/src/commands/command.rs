@@ -13,6 +13,7 @@ mod tests;
 use kv::{AclCategories, command_keys_and_flags, error_text, glob};
 
 use self::help::help_reply;
+use self::info::reply_names;
 use super::prelude::*;
 
 /// Begins the row of a subcommand of COMMAND.
@@ -177,18 +178,4 @@ fn reply_keys(args: &[&[u8]], with_flags: bool, out: &mut Encoder<'_>) {
             out.error(format!("ERR {error}"));
         }
     }
-}
-
-/// Writes flag names as a set of simple strings.
-fn reply_names(names: impl Iterator<Item = impl AsRef<str>>, out: &mut Encoder<'_>) {
-    let names: Vec<_> = names.collect();
-    out.set(names.len());
-    for name in &names {
-        out.simple(name.as_ref());
-    }
-}
-
-/// The commands and subcommands of these full names, `None` for those that do not exist.
-fn find<'a>(names: &'a [&'a [u8]]) -> impl Iterator<Item = Option<&'static CommandSpec>> + 'a {
-    names.iter().map(|name| COMMANDS.lookup_full_name(name))
 }

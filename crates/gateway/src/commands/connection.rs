@@ -5,11 +5,10 @@ use resp::Protocol;
 use crate::session::Label;
 
 use super::client::BAD_NAME;
-use super::cluster::{is_standalone, mode};
+use super::facts::{is_leader, is_standalone, mode, redis_version};
 use super::password::{WRONGPASS, authenticate};
 use super::prelude::*;
-use super::server::{is_leader, redis_version};
-use super::{excludes_users, sentinel};
+use super::sentinel::{self, access::excludes_users};
 
 /// Begins the row of a command of this file.
 const fn row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {

@@ -9,7 +9,7 @@ use crate::client::ClientId;
 use crate::node::{Gateway, Node};
 use crate::session::blocked::{Awaited, Blocked, Deadline, Deferred};
 
-use super::{backup, member_changes, migrate, other_nodes, persistence, replication, scripting};
+use super::{answers, backup, member_changes, migrate, persistence, replication, scripting};
 
 impl Gateway {
     /// Makes an idle connection wait for the answer to a command.
@@ -146,7 +146,7 @@ impl Node<'_> {
             Awaited::Kill(script) => scripting::poll_kill(self, script, overdue_ms, out),
             Awaited::Drain(drain) => replication::poll_drain(self, client, drain, is_overdue, out),
             Awaited::Migration(_) => return migrate::poll(self, client),
-            Awaited::Nodes(_) => return other_nodes::poll(self, client, is_overdue),
+            Awaited::Nodes(_) => return answers::poll(self, client, is_overdue),
         }
         if !reply.is_empty() {
             self.gateway.answer_blocked(client, |out| out.raw(&reply));

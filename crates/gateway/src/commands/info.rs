@@ -3,21 +3,15 @@
 //! Every value is real. Fields for missing features, such as forks and AOF rewrites, appear only if
 //! tools require them.
 
-use std::fmt::{Display, Write as _};
-
-use group::Member;
-use raft::Role;
-
 use crate::session::blocked::Blocked;
 use crate::watch::pubsub::Topic;
 
-use super::cluster::{is_standalone, mode, shard_name};
+use super::facts::{is_standalone, peers};
 use super::memory::{client_bytes, percentage};
 use super::persistence;
 use super::prelude::*;
-use super::replication;
 use super::sentinel::reports;
-use super::server::{connected_followers, is_leader, peers, redis_version, replica_offset};
+use super::{role, status};
 
 pub(super) static ROWS: &[CommandSpec] = &[command(408, "info", -1)
     .in_group(Group::Server, "1.0.0")
@@ -41,12 +35,12 @@ struct Section {
 
 /// All sections in the order of Redis, ours before the keyspace.
 static SECTIONS: &[Section] = &[
-    section("server", "Server", true, server),
+    section("server", "Server", true, status::server),
     section("clients", "Clients", true, clients),
     section("memory", "Memory", true, memory),
     section("persistence", "Persistence", true, persistence::info),
     section("stats", "Stats", true, stats),
-    section("replication", "Replication", true, replication),
+    section("replication", "Replication", true, role::info),
     section("cpu", "CPU", true, cpu),
     section("modules", "Modules", true, |node, fields| {
         if let Some(module) = super::modules::info(node) {
@@ -62,8 +56,8 @@ static SECTIONS: &[Section] = &[
             u8::from(!is_standalone(node, fields.is_direct)),
         )
     }),
-    section("raft", "Raft", true, raft),
-    section("status", "Status", false, super::status::section),
+    section("raft", "Raft", true, status::raft),
+    section("status", "Status", false, status::section),
     section("keyspace", "Keyspace", true, keyspace),
 ];
 
@@ -84,33 +78,6 @@ const fn section(
         heading,
         by_default,
         write,
-    }
-}
-
-/// Lines of `name:value`.
-#[derive(Default)]
-pub(super) struct Fields {
-    pub(super) lines: String,
-    /// True if the client uses the direct port.
-    is_direct: bool,
-}
-
-impl Fields {
-    pub(super) fn add(&mut self, name: impl Display, value: impl Display) {
-        let _ = write!(self.lines, "{name}:{value}\r\n");
-    }
-
-    /// Adds a byte count and its `_human` form.
-    fn add_bytes(&mut self, name: &str, bytes: u64) {
-        self.add(name, bytes);
-        self.add(format_args!("{name}_human"), human_bytes(bytes));
-    }
-
-    fn heading(&mut self, heading: &str) {
-        if !self.lines.is_empty() {
-            self.lines.push_str("\r\n");
-        }
-        let _ = write!(self.lines, "# {heading}\r\n");
     }
 }
 
@@ -137,59 +104,9 @@ fn info(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>
     text(out, fields.lines.as_bytes());
 }
 
-/// As Redis prints a number of bytes for people.
-fn human_bytes(bytes: u64) -> String {
-    const UNITS: [char; 5] = ['K', 'M', 'G', 'T', 'P'];
-    if bytes < 1_024 {
-        return format!("{bytes}B");
-    }
-    let mut value = bytes as f64 / 1_024.0;
-    let mut unit = 0;
-    while value >= 1_024.0 && unit + 1 < UNITS.len() {
-        value /= 1_024.0;
-        unit += 1;
-    }
-    format!("{value:.2}{}", UNITS[unit])
-}
-
 /// Bytes per second in the unit of `instantaneous_input_kbps`.
 fn kilobytes(bytes: u64) -> String {
     format!("{:.2}", bytes as f64 / 1_024.0)
-}
-
-pub(super) fn server(node: &Node, fields: &mut Fields) {
-    let gateway = &node.gateway;
-    let info = &gateway.config.info;
-    let uptime_seconds = gateway.now.since_us(gateway.started.mono_us) / 1_000_000;
-    let hz = 1_000 / gateway.config.tick_ms.max(1);
-    fields.add("redis_version", redis_version(node));
-    fields.add("server_name", "quorate");
-    fields.add("quorate_version", &info.version);
-    fields.add("quorate_commit", &info.commit);
-    fields.add("redis_git_sha1", "00000000");
-    fields.add("redis_git_dirty", 0);
-    fields.add("redis_build_id", 0);
-    fields.add("redis_mode", mode(node, fields.is_direct));
-    fields.add("os", &info.os);
-    fields.add("arch_bits", usize::BITS);
-    fields.add("process_id", info.process_id);
-    fields.add("process_supervised", "no");
-    fields.add("run_id", &info.run_id);
-    fields.add("tcp_port", info.tcp_port);
-    fields.add(
-        "server_time_usec",
-        gateway.now.wall_ms.saturating_mul(1_000),
-    );
-    fields.add("uptime_in_seconds", uptime_seconds);
-    fields.add("uptime_in_days", uptime_seconds / 86_400);
-    fields.add("hz", hz);
-    fields.add("configured_hz", hz);
-    fields.add("executable", &info.executable);
-    fields.add("config_file", &info.config_file);
-    let hints: Vec<&str> = gateway.settings.hints.keys().copied().collect();
-    fields.add("config_without_effect", hints.join(","));
-    fields.add("data_dir", &info.data_dir);
-    fields.add("io_threads_active", 0);
 }
 
 fn clients(node: &Node, fields: &mut Fields) {
@@ -319,84 +236,6 @@ fn stats(node: &Node, fields: &mut Fields) {
     fields.add("total_error_replies", stats.error_replies);
 }
 
-/// The leader is a master, the others are slaves that accept writes. Offsets are log indexes, and the
-/// backlog is the log.
-fn replication(node: &Node, fields: &mut Fields) {
-    let consensus = node.group.consensus();
-    match is_leader(node) {
-        _ if super::following::replication(node, fields) => {}
-        _ if is_standalone(node, fields.is_direct) => {
-            fields.add("role", "master");
-            fields.add("connected_slaves", replication::replica_count(node));
-            replication::info_replicas(node, 0, fields);
-        }
-        true => followers(node, fields),
-        false => link_to_leader(node, fields),
-    }
-    fields.add("master_failover_state", "no-failover");
-    fields.add("master_replid", shard_name(node));
-    fields.add("master_replid2", "0".repeat(40));
-    fields.add("master_repl_offset", consensus.commit.0);
-    fields.add("second_repl_offset", -1);
-    let entries = consensus.last.next().0 - consensus.first.0;
-    fields.add("repl_backlog_active", 1);
-    fields.add("repl_backlog_size", entries);
-    fields.add("repl_backlog_first_byte_offset", consensus.first.0);
-    fields.add("repl_backlog_histlen", entries);
-}
-
-fn followers(node: &Node, fields: &mut Fields) {
-    let followers = connected_followers(node);
-    let is_good = |member: &&&Member| member.is_alive && !member.needs_snapshot;
-    fields.add("role", "master");
-    fields.add(
-        "connected_slaves",
-        followers.len() + replication::replica_count(node),
-    );
-    fields.add(
-        "min_slaves_good_slaves",
-        followers.iter().filter(is_good).count(),
-    );
-    for (place, member) in followers.iter().enumerate() {
-        let (host, port) = host_and_port(&member.client_addr);
-        let state = match member.needs_snapshot {
-            true => "send_bulk",
-            false => "online",
-        };
-        let (offset, lag) = (replica_offset(node, member), member.quiet_ms / 1_000);
-        fields.add(
-            format_args!("slave{place}"),
-            format_args!("ip={host},port={port},state={state},offset={offset},lag={lag}"),
-        );
-    }
-    replication::info_replicas(node, followers.len(), fields);
-}
-
-fn link_to_leader(node: &Node, fields: &mut Fields) {
-    let consensus = node.group.consensus();
-    let (host, port) = host_and_port(node.group.last_leader_addr());
-    let is_up = consensus.leader.is_some();
-    fields.add("role", "slave");
-    fields.add("master_host", host);
-    fields.add("master_port", port);
-    fields.add("master_link_status", if is_up { "up" } else { "down" });
-    fields.add("master_last_io_seconds_ago", if is_up { 0 } else { -1 });
-    fields.add("master_sync_in_progress", 0);
-    fields.add("slave_read_repl_offset", consensus.last.0);
-    fields.add("slave_repl_offset", consensus.applied.0);
-    if !is_up {
-        let since_us = node.gateway.now.since_us(node.group.last_leader_us());
-        let seconds = node.group.last_leader().map(|_| since_us / 1_000_000);
-        let seconds = seconds.map_or(-1, |seconds| seconds as i64);
-        fields.add("master_link_down_since_seconds", seconds);
-    }
-    fields.add("slave_priority", 100);
-    fields.add("slave_read_only", 0);
-    fields.add("replica_announced", 1);
-    fields.add("connected_slaves", replication::replica_count(node));
-    replication::info_replicas(node, 0, fields);
-}
-
 fn cpu(node: &Node, fields: &mut Fields) {
     let seconds = |us: u64| format!("{}.{:06}", us / 1_000_000, us % 1_000_000);
     fields.add("used_cpu_sys", seconds(node.gateway.host().cpu_sys_us));
@@ -448,56 +287,6 @@ fn latencystats(node: &Node, fields: &mut Fields) {
     }
 }
 
-pub(super) fn raft(node: &Node, fields: &mut Fields) {
-    let group = node.group;
-    let config = &node.gateway.config;
-    let consensus = group.consensus();
-    let list = |votes| {
-        let ids: Vec<String> = group.ids(votes).map(|id| id.0.to_string()).collect();
-        ids.join(",")
-    };
-    fields.add("raft_node_id", config.node.0);
-    fields.add(
-        "raft_role",
-        match consensus.role {
-            Role::Leader => "leader",
-            Role::Follower if !group.is_voter() => "learner",
-            Role::Follower => "follower",
-            Role::PreCandidate | Role::Candidate => "candidate",
-        },
-    );
-    fields.add(
-        "raft_leader_id",
-        consensus.leader.map_or(0, |leader| leader.0),
-    );
-    fields.add("raft_leader_addr", group.leader_addr().unwrap_or_default());
-    fields.add("raft_term", consensus.term.0);
-    fields.add("raft_commit_index", consensus.commit.0);
-    fields.add("raft_applied_index", consensus.applied.0);
-    fields.add("raft_first_index", consensus.first.0);
-    fields.add("raft_last_index", consensus.last.0);
-    fields.add("raft_voters", list(true));
-    fields.add("raft_learners", list(false));
-    let history = group.machine().history();
-    fields.add("cluster_history", format!("{history:016x}"));
-    fields.add("feature_level", group.machine().feature_level());
-    fields.add("feature_level_known", config.feature_levels.newest);
-    fields.add("feature_level_max", node.gateway.settings.feature_level_max);
-    let voters = group.ids(true).collect();
-    if let Some(off_ms) = group.log_clock().off_ms(config.node, &voters) {
-        fields.add("clock_off_ms", off_ms);
-    }
-    let differing = group.consistency().differing();
-    let differing = differing
-        .iter()
-        .map(|(id, index)| format!("{}@{index}", id.0));
-    fields.add("state_agreed_index", group.consistency().agreed().0);
-    fields.add(
-        "state_differing_nodes",
-        differing.collect::<Vec<_>>().join(","),
-    );
-}
-
 /// `avg_ttl` is 0: it is not kept.
 fn keyspace(node: &Node, fields: &mut Fields) {
     let store = node.group.store();
@@ -509,18 +298,5 @@ fn keyspace(node: &Node, fields: &mut Fields) {
                 format_args!("keys={keys},expires={expires},avg_ttl=0"),
             );
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn bytes_for_people_are_printed_as_redis_does() {
-        assert_eq!(human_bytes(0), "0B");
-        assert_eq!(human_bytes(1_023), "1023B");
-        assert_eq!(human_bytes(1_360_648), "1.30M");
-        assert_eq!(human_bytes(25_276_510_208), "23.54G");
     }
 }

@@ -1,4 +1,4 @@
-//! Passes PUBSUB, CLIENT LIST and CLIENT KILL on to the other nodes, and collects their answers.
+//! Passes PUBSUB, CLIENT LIST and CLIENT KILL on to the other nodes.
 //!
 //! Connections are not in the log. The client's node sends the request as a peer message, and the
 //! command's own module makes the reply from the answers. The messages are named after PUBSUB.
@@ -6,20 +6,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use group::entry::command::{Reader, encoded_length, push_command};
-use group::{AskSubscribers, PeerMessage, Subscribers};
+use group::entry::command::{encoded_length, push_command};
+use group::{AskSubscribers, PeerMessage};
 use raft::NodeId;
 
 use crate::session::blocked::{Awaited, Blocked, Inquiry};
 
 use super::prelude::*;
-use super::{client_kill, client_list, subscriber_counts};
 
 /// A node that has not answered after this time is left out.
 const ANSWER_MS_MAX: u64 = 1_000;
 
 /// The largest request or answer. They share a connection with Raft's heartbeats.
-const MESSAGE_BYTES_MAX: usize = 8 << 20;
+pub(super) const MESSAGE_BYTES_MAX: usize = 8 << 20;
 
 /// Returns true if a request is small enough for [`ask`].
 pub(super) fn fits(args: &[&[u8]]) -> bool {
@@ -77,59 +76,6 @@ pub(super) fn wait(node: &mut Node, request: Deferred, inquiry: Inquiry) {
     let timeout_ms = request.waited_ms(node.gateway.now.mono_us) + ANSWER_MS_MAX;
     node.gateway
         .wait_for(request, Awaited::Nodes(inquiry), Some(timeout_ms * 1000));
-}
-
-/// Continues a client's request if all connected nodes have answered, or if it is overdue.
-pub(super) fn poll(node: &mut Node, client: ClientId, is_overdue: bool) {
-    let (gateway, members) = (&mut *node.gateway, node.group.members());
-    let is_connected = |peer: &NodeId| members.get(peer).is_some_and(|it| it.connected);
-    if let Some(Awaited::Nodes(inquiry)) = gateway.awaited(client)
-        && (is_overdue || !inquiry.unanswered.iter().any(is_connected))
-        && let Some(Blocked::Deferred(request, Awaited::Nodes(inquiry))) =
-            gateway.blocked.release(&mut gateway.sessions, client)
-    {
-        match request.spec.name {
-            "list" => client_list::finish(node, *request, &inquiry),
-            "kill" => client_kill::finish(node, *request, &inquiry),
-            _ => subscriber_counts::finish(node, *request, &inquiry),
-        }
-    }
-}
-
-impl Node<'_> {
-    /// Answers another node's request.
-    pub fn on_ask_subscribers(&mut self, from: NodeId, ask: &AskSubscribers) {
-        let Ok(command) = Reader::new(&ask.command).command() else {
-            return;
-        };
-        let args = &command.args[..];
-        let spec = COMMANDS.by_id(command.id);
-        let spec = spec.filter(|spec| spec.accepts_argument_count(args.len()));
-        let answer = match spec.map(|spec| (spec.container, spec.name)) {
-            Some(("client", "list")) => client_list::answer_peer(self, args),
-            Some(("client", "kill")) => client_kill::answer_peer(self, args),
-            Some(("pubsub", _)) => subscriber_counts::answer_peer(self, args),
-            _ => return,
-        };
-        let answer = Subscribers {
-            id: ask.id,
-            counts: (answer.len() <= MESSAGE_BYTES_MAX).then(|| answer.into()),
-        };
-        self.gateway
-            .send_to_peer(from, PeerMessage::Subscribers(answer));
-    }
-
-    /// Adds another node's answer to the requests that wait for it.
-    pub fn on_subscribers(&mut self, from: NodeId, answer: &Subscribers) {
-        for client in self.gateway.blocked.polled().clone() {
-            if let Some(Awaited::Nodes(inquiry)) = self.gateway.awaited(client)
-                && inquiry.id == answer.id
-                && inquiry.unanswered.remove(&from)
-            {
-                inquiry.answers.insert(from, answer.counts.clone());
-            }
-        }
-    }
 }
 
 fn encode(spec: &CommandSpec, args: &[&[u8]]) -> Bytes {

@@ -15,7 +15,7 @@ use kv::{SCRIPT_STEPS_MAX, Setting};
 use crate::node::Node;
 use crate::settings::{Settings, password};
 
-use super::cluster::is_standalone;
+use super::facts::is_standalone;
 use super::following;
 use super::reply::{host_and_port, integer};
 

@@ -9,7 +9,7 @@ use crate::stats::AclLogEntry;
 
 use super::client_list;
 use super::reply::is;
-use super::{excludes_users, sentinel};
+use super::sentinel::{self, access::excludes_users};
 
 /// The reply to a wrong name or password.
 pub(super) const WRONGPASS: &str = "WRONGPASS invalid username-password pair or user is disabled.";
@@ -96,9 +96,4 @@ fn log_entry(
         .stats
         .acl_log
         .record(entry, gateway.settings.acl_log_entries_max);
-}
-
-/// The SHA-256 of the joined parts, in hexadecimal digits.
-pub(super) fn hex_digest(parts: &[&[u8]]) -> String {
-    Sha256::of(&parts.concat()).to_string()
 }

@@ -6,7 +6,6 @@
 use crate::node::{Gateway, GroupRequest};
 use crate::session::blocked::Awaited;
 
-use super::info::Fields;
 use super::prelude::*;
 
 pub(super) static ROWS: &[CommandSpec] = &[

@@ -11,6 +11,6 @@ pub(super) use crate::session::blocked::Deferred;
 
 pub(super) use super::reply::*;
 pub(super) use super::{
-    COMMANDS, EACH_NODE_TIPS, EACH_SHARD_TIPS, NO_EFFECT, after_copies, alone, deferred, in_place,
-    push, read_alone,
+    COMMANDS, EACH_NODE_TIPS, EACH_SHARD_TIPS, NO_EFFECT, after_copies, after_election, alone,
+    deferred, in_place, push, read_alone,
 };

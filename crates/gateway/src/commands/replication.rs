@@ -3,7 +3,6 @@
 
 use crate::session::blocked::{Awaited, Drain};
 
-use super::info::Fields;
 use super::prelude::*;
 
 pub(super) static ROWS: &[CommandSpec] = &[
@@ -152,34 +151,5 @@ fn unsettled(node: &Node, sequence: u64) -> Option<&'static str> {
         Some("an element is set aside for a blocked client, and may go back to its key")
     } else {
         None
-    }
-}
-
-/// Returns the number of Redis replicas that follow this node.
-pub(super) fn replica_count(node: &Node) -> usize {
-    node.gateway.attached.reports(node.gateway.now).count()
-}
-
-/// Adds the Redis replicas to INFO, behind the `listed` followers. Their offsets are indexes of the
-/// log too. `pending` is the number of bytes that a replica has not acknowledged.
-pub(super) fn info_replicas(node: &Node, listed: usize, fields: &mut Fields) {
-    for (place, it) in (listed..).zip(node.gateway.attached.reports(node.gateway.now)) {
-        fields.add(
-            format_args!("slave{place}"),
-            format_args!(
-                "ip={},port={},state={},offset={},lag={},pending={}",
-                it.host, it.port, it.state, it.index, it.lag_seconds, it.pending_bytes
-            ),
-        );
-    }
-}
-
-/// Writes the [`replica_count`] elements that ROLE has for the Redis replicas.
-pub(super) fn role_replicas(node: &Node, out: &mut Encoder<'_>) {
-    for replica in node.gateway.attached.reports(node.gateway.now) {
-        out.array(3);
-        out.bulk(replica.host.as_bytes());
-        out.bulk_i64(replica.port.into());
-        out.bulk_i64(replica.index as i64);
     }
 }

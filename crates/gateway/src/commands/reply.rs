@@ -1,5 +1,7 @@
 //! Helpers for parsing arguments and writing replies as Redis does.
 
+use std::fmt::{Display, Write as _};
+
 pub(super) use kv::number::parse_integer as integer;
 use resp::Encoder;
 
@@ -8,6 +10,48 @@ pub(super) const SYNTAX: &str = "ERR syntax error";
 
 /// A number that is not a signed 64-bit integer.
 pub(super) const NOT_AN_INTEGER: &str = "ERR value is not an integer or out of range";
+
+/// The text of INFO: lines of `name:value`.
+#[derive(Default)]
+pub(super) struct Fields {
+    pub(super) lines: String,
+    /// True if the client uses the direct port.
+    pub(super) is_direct: bool,
+}
+
+impl Fields {
+    pub(super) fn add(&mut self, name: impl Display, value: impl Display) {
+        let _ = write!(self.lines, "{name}:{value}\r\n");
+    }
+
+    /// Adds a byte count and its `_human` form.
+    pub(super) fn add_bytes(&mut self, name: &str, bytes: u64) {
+        self.add(name, bytes);
+        self.add(format_args!("{name}_human"), human_bytes(bytes));
+    }
+
+    pub(super) fn heading(&mut self, heading: &str) {
+        if !self.lines.is_empty() {
+            self.lines.push_str("\r\n");
+        }
+        let _ = write!(self.lines, "# {heading}\r\n");
+    }
+}
+
+/// As Redis prints a number of bytes for people.
+fn human_bytes(bytes: u64) -> String {
+    const UNITS: [char; 5] = ['K', 'M', 'G', 'T', 'P'];
+    if bytes < 1_024 {
+        return format!("{bytes}B");
+    }
+    let mut value = bytes as f64 / 1_024.0;
+    let mut unit = 0;
+    while value >= 1_024.0 && unit + 1 < UNITS.len() {
+        value /= 1_024.0;
+        unit += 1;
+    }
+    format!("{value:.2}{}", UNITS[unit])
+}
 
 /// Compares an argument with `word`, ignoring case.
 pub(super) fn is(arg: &[u8], word: &str) -> bool {
@@ -67,6 +111,14 @@ pub(super) fn text_field(out: &mut Encoder<'_>, name: &str, value: impl AsRef<[u
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn bytes_for_people_are_printed_as_redis_does() {
+        assert_eq!(human_bytes(0), "0B");
+        assert_eq!(human_bytes(1_023), "1023B");
+        assert_eq!(human_bytes(1_360_648), "1.30M");
+        assert_eq!(human_bytes(25_276_510_208), "23.54G");
+    }
 
     #[test]
     fn addresses_are_split_at_the_last_colon() {

@@ -9,22 +9,18 @@
 pub(super) mod access;
 pub(super) mod events;
 pub(super) mod reports;
+pub(super) mod view;
 
-use group::{Member, MemberChange};
-use raft::NodeId;
+use group::MemberChange;
 
 use crate::node::GroupRequest;
 
-use super::after_election;
-use super::cluster::{endpoint, node_name};
+use self::view::{current_master, majority, master_name, serves_clients};
+use super::facts::{endpoint, is_leader, node_name, peers};
 use super::prelude::*;
-use super::server::{is_leader, peers};
 
 /// A script or an ACL rule can name the command, and earlier releases do not know it.
 const LEVEL: u32 = 5;
-
-/// A question about the master waits this many election timeouts for a new one.
-const ELECTIONS_AWAITED: u64 = 3;
 
 const NO_SUCH_MASTER: &str = "ERR No such master with that name";
 
@@ -96,42 +92,9 @@ pub(super) static ROWS: &[CommandSpec] = &[command(1700, "sentinel", -2)
             .session(&after_election(replicas)),
     ])];
 
-/// Returns true if a question about the master must wait, because an election is probably under
-/// way. Many clients sleep for a second after an answer without a master.
-pub(crate) fn awaits_master(node: &Node) -> bool {
-    let gateway = &node.gateway;
-    let since_us = gateway.watchers.masters.known_us();
-    let patience_us = ELECTIONS_AWAITED * gateway.config.election_timeout_ms * 1_000;
-    current_master(node).is_none()
-        && gateway.now.since_us(since_us.max(gateway.started.mono_us)) < patience_us
-}
-
-/// Returns the leader, unless it is gone or about to stop.
-fn current_master(node: &Node) -> Option<NodeId> {
-    let leader = node.group.consensus().leader;
-    leader.filter(|id| serves_clients(node, *id))
-}
-
-/// Returns true if a member takes clients, as far as this node knows.
-fn serves_clients(node: &Node, id: NodeId) -> bool {
-    if id == node.gateway.config.node {
-        return !node.gateway.is_stopping();
-    }
-    let serves = |it: &Member| it.connected && it.is_alive && it.stopping.is_none();
-    node.group.members().get(&id).is_some_and(serves)
-}
-
-fn master_name<'a>(node: &'a Node) -> &'a str {
-    &node.gateway.config.sentinel.master_name
-}
-
 /// Returns true if a request names this cluster.
 fn is_watched(node: &Node, args: &[&[u8]]) -> bool {
     args[2] == master_name(node).as_bytes()
-}
-
-fn majority(node: &Node) -> usize {
-    node.group.ids(true).count() / 2 + 1
 }
 
 /// `SENTINEL GET-MASTER-ADDR-BY-NAME name`

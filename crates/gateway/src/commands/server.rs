@@ -1,15 +1,11 @@
-//! TIME, ROLE, SHUTDOWN, LOLWUT, MODULE, and facts that several commands
-//! report.
+//! TIME, SHUTDOWN, LOLWUT and MONITOR, and the rows of ROLE and MODULE.
 
 use std::fmt::Write as _;
-
-use group::Member;
-use raft::{NodeId, Role};
 
 use crate::client::Shutdown;
 
 use super::prelude::*;
-use super::replication;
+use super::{modules, role};
 
 /// Begins the row of a command of this file.
 const fn row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
@@ -26,7 +22,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
         .flags(&[NOSCRIPT, LOADING, STALE, FAST])
         .categories(&[category::ADMIN, category::DANGEROUS])
         .docs("Returns the role of the node in its cluster.", "O(1)", "")
-        .session(&in_place(role)),
+        .session(&in_place(role::role)),
     command(441, "module", -2)
         .in_group(Group::Server, "4.0.0")
         .docs(
@@ -41,7 +37,7 @@ pub(super) static ROWS: &[CommandSpec] = &[
                 .flags(&[ADMIN, NOSCRIPT])
                 .tips(&["nondeterministic_output_order"])
                 .docs("Lists the loaded modules.", "O(1)", "")
-                .session(&in_place(module_list)),
+                .session(&in_place(|node, _, _, out| modules::list(node, out))),
             subcommand(444, "module", "load", -3)
                 .in_group(Group::Server, "4.0.0")
                 .flags(&[ADMIN, NOSCRIPT, NO_ASYNC_LOADING])
@@ -96,96 +92,12 @@ pub(super) static ROWS: &[CommandSpec] = &[
         .session(&in_place(lolwut)),
 ];
 
-/// Returns the Redis version whose commands the cluster has. Clients choose their commands by it, so
-/// it rises only with the feature level that brings those of Redis 8.8.
-pub(super) fn redis_version(node: &Node) -> &'static str {
-    match node.group.machine().feature_level() {
-        ..5 => "7.2.4",
-        _ => "8.8.0",
-    }
-}
-
-/// Returns true on the leader. It owns all hash slots, so Redis clients see it as the master.
-pub(super) fn is_leader(node: &Node) -> bool {
-    node.group.consensus().role == Role::Leader
-}
-
-/// The members that are not this node, in order.
-pub(super) fn peers<'a>(node: &'a Node) -> impl Iterator<Item = (NodeId, &'a Member)> {
-    let own = node.gateway.config.node;
-    node.group
-        .members()
-        .iter()
-        .map(|(id, member)| (*id, member))
-        .filter(move |(id, _)| *id != own)
-}
-
-/// Returns the connected members whose client address is known, other than this node.
-pub(super) fn connected_followers<'a>(node: &'a Node) -> Vec<&'a Member> {
-    let members = peers(node).map(|(_, member)| member);
-    members
-        .filter(|it| it.connected && !it.client_addr.is_empty())
-        .collect()
-}
-
-/// Returns a follower's replication offset, capped at the commit index like the leader's.
-pub(super) fn replica_offset(node: &Node, member: &Member) -> u64 {
-    member.matched.min(node.group.consensus().commit.0)
-}
-
-/// `MODULE LIST`
-fn module_list(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    super::modules::list(node, out);
-}
-
 /// `TIME`: seconds and microseconds of this node's clock, which is read in milliseconds.
 fn time(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
     let wall_ms = node.gateway.now.wall_ms;
     out.array(2);
     out.bulk_i64((wall_ms / 1_000) as i64);
     out.bulk_i64((wall_ms % 1_000 * 1_000) as i64);
-}
-
-/// `ROLE`, in Redis's words: the leader is a master, the others are its slaves, and offsets are
-/// indexes of the log.
-fn role(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    if node.session(client).is_sentinel_client() {
-        return super::sentinel::reports::role(node, out);
-    }
-    if super::following::role(node, out) {
-        return;
-    }
-    if is_leader(node) {
-        let replicas = connected_followers(node);
-        out.array(3);
-        out.bulk(b"master");
-        out.integer(node.group.consensus().commit.0 as i64);
-        out.array(replicas.len() + replication::replica_count(node));
-        for member in replicas {
-            let (host, port) = host_and_port(&member.client_addr);
-            out.array(3);
-            out.bulk(host.as_bytes());
-            out.bulk_i64(i64::from(port));
-            out.bulk_i64(replica_offset(node, member) as i64);
-        }
-        replication::role_replicas(node, out);
-        return;
-    }
-    let is_connected = node.group.consensus().leader.is_some();
-    let (host, port) = host_and_port(node.group.last_leader_addr());
-    out.array(5);
-    out.bulk(b"slave");
-    out.bulk(host.as_bytes());
-    out.integer(i64::from(port));
-    out.bulk(if is_connected {
-        b"connected"
-    } else {
-        b"connect"
-    });
-    out.integer(match is_connected {
-        true => node.group.consensus().applied.0 as i64,
-        false => -1,
-    });
 }
 
 /// `SHUTDOWN [NOSAVE | SAVE] [NOW] [FORCE] [ABORT]`. There is nothing to save, so NOSAVE, NOW and

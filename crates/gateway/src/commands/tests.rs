@@ -514,7 +514,7 @@ fn the_cluster_is_one_shard_that_the_leader_owns() {
     let mut node = TestNode::of(3);
     let client = node.connect();
     let names: Vec<String> = (1..=3)
-        .map(|id| cluster::node_name(&node.view(), raft::NodeId(id)))
+        .map(|id| facts::node_name(&node.view(), raft::NodeId(id)))
         .collect();
     assert_eq!(
         node.reply(client, "CLUSTER MYID"),
@@ -557,7 +557,7 @@ fn links_come_in_pairs_of_directions() {
     let mut node = TestNode::of(3);
     let client = node.connect();
     let mut link = |direction: &str, id: u64| {
-        let name = cluster::node_name(&node.view(), raft::NodeId(id));
+        let name = facts::node_name(&node.view(), raft::NodeId(id));
         format!(
             "*12\\r\\n$9\\r\\ndirection\\r\\n${}\\r\\n{direction}\\r\\n$4\\r\\nnode\\r\\n\
              $40\\r\\n{name}\\r\\n$11\\r\\ncreate-time\\r\\n:0\\r\\n$6\\r\\nevents\\r\\n$2\\r\\nrw\\r\\n\

@@ -8,10 +8,9 @@ use raft::NodeId;
 use shards::{Contact, ShardId, SlotRange, Standing};
 
 use crate::client::ClientId;
+use crate::commands::facts::{endpoint, name, node_name, shard_name, slot_owner};
 use crate::commands::reply::host_and_port;
 use crate::node::Node;
-
-use super::{endpoint, name, node_name, shard_name, slot_owner};
 
 const NOT_SHARDED: &str = "CLUSTERDOWN the direct port serves keys only in a sharded cluster, nothing was read or \
      written; use the ordinary port, or run \"quorate add-shard\"";

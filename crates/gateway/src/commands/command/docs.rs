@@ -5,8 +5,8 @@ use resp::Encoder;
 
 use crate::commands::COMMANDS;
 
+use super::info::{find, reply_names};
 use super::syntax::{Argument, ArgumentKind, parse_syntax};
-use super::{find, reply_names};
 
 /// `COMMAND DOCS [command-name ...]`: names that do not exist are left out.
 pub(super) fn reply(names: &[&[u8]], out: &mut Encoder<'_>) {

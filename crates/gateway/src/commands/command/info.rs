@@ -5,8 +5,6 @@ use resp::Encoder;
 
 use crate::commands::COMMANDS;
 
-use super::{find, reply_names};
-
 /// `COMMAND` and `COMMAND INFO` without names.
 pub(super) fn reply_all(out: &mut Encoder<'_>) {
     out.array(COMMANDS.all().len());
@@ -122,4 +120,20 @@ fn reply_search(kind: &str, field_count: usize, out: &mut Encoder<'_>) {
 fn reply_number(name: &str, number: i32, out: &mut Encoder<'_>) {
     out.bulk(name.as_bytes());
     out.integer(i64::from(number));
+}
+
+/// Writes flag names as a set of simple strings.
+pub(super) fn reply_names(names: impl Iterator<Item = impl AsRef<str>>, out: &mut Encoder<'_>) {
+    let names: Vec<_> = names.collect();
+    out.set(names.len());
+    for name in &names {
+        out.simple(name.as_ref());
+    }
+}
+
+/// The commands and subcommands of these full names, `None` for those that do not exist.
+pub(super) fn find<'a>(
+    names: &'a [&'a [u8]],
+) -> impl Iterator<Item = Option<&'static CommandSpec>> + 'a {
+    names.iter().map(|name| COMMANDS.lookup_full_name(name))
 }

@@ -6,12 +6,12 @@
 use group::Group;
 use raft::NodeId;
 
-use crate::commands::cluster::endpoint;
+use crate::commands::facts::endpoint;
 use crate::commands::reply::host_and_port;
 use crate::node::Node;
 use crate::watch::sentinel::{SWITCH_MASTER, send_event};
 
-use super::{current_master, master_name, serves_clients};
+use super::view::{current_master, master_name, serves_clients};
 
 /// Remembers the current master, because clients may be sent to it from now on.
 pub(crate) fn note_master(node: &mut Node) {

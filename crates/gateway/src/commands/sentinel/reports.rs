@@ -5,12 +5,10 @@ use std::fmt::Display;
 use raft::NodeId;
 
 use crate::client::ClientPort;
-use crate::commands::cluster::{endpoint, node_name, slot_owner};
-use crate::commands::info::Fields;
+use crate::commands::facts::{endpoint, node_name, peers, redis_version, slot_owner};
 use crate::commands::prelude::*;
-use crate::commands::server::{peers, redis_version};
 
-use super::{current_master, majority, master_name, serves_clients};
+use super::view::{current_master, majority, master_name, serves_clients};
 
 /// The fields of a master, a replica or a Sentinel. All values are texts.
 pub(super) struct Instance(Vec<(&'static str, String)>);

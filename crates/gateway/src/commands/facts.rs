@@ -1,0 +1,112 @@
+//! Facts about the node and its group, in Redis's terms, that several commands report.
+
+use group::Member;
+use kv::users::Sha256;
+use raft::{NodeId, Role};
+
+use super::prelude::*;
+
+/// The length of a node's name.
+const NAME_DIGITS: usize = 40;
+
+/// Returns the Redis version whose commands the cluster has. Clients choose their commands by it, so
+/// it rises only with the feature level that brings those of Redis 8.8.
+pub(super) fn redis_version(node: &Node) -> &'static str {
+    match node.group.machine().feature_level() {
+        ..5 => "7.2.4",
+        _ => "8.8.0",
+    }
+}
+
+/// Returns true on the leader. It owns all hash slots, so Redis clients see it as the master.
+pub(super) fn is_leader(node: &Node) -> bool {
+    node.group.consensus().role == Role::Leader
+}
+
+/// The members that are not this node, in order.
+pub(super) fn peers<'a>(node: &'a Node) -> impl Iterator<Item = (NodeId, &'a Member)> {
+    let own = node.gateway.config.node;
+    node.group
+        .members()
+        .iter()
+        .map(|(id, member)| (*id, member))
+        .filter(move |(id, _)| *id != own)
+}
+
+/// The name of a node of this group: the same on all its nodes, and for as long as it lives.
+pub(super) fn node_name(node: &Node, id: NodeId) -> String {
+    name(b"node", node.gateway.config.cluster.0, id.0)
+}
+
+/// The name of this group.
+pub(super) fn shard_name(node: &Node) -> String {
+    name(
+        b"shard",
+        node.gateway.config.cluster.0,
+        node.gateway.config.group.0,
+    )
+}
+
+pub(super) fn name(kind: &[u8], cluster: u64, id: u64) -> String {
+    let mut digits = hex_digest(&[kind, &cluster.to_le_bytes(), &id.to_le_bytes()]);
+    digits.truncate(NAME_DIGITS);
+    digits
+}
+
+/// Returns the node shown as the owner of all slots: the current or last leader, or this node if
+/// their address is unknown.
+pub(super) fn slot_owner(node: &Node) -> NodeId {
+    let has_address = |id: &NodeId| !client_addr(node, *id).is_empty();
+    node.group
+        .consensus()
+        .leader
+        .filter(has_address)
+        .or(node.group.last_leader().filter(has_address))
+        .unwrap_or(node.gateway.config.node)
+}
+
+fn client_addr<'a>(node: &'a Node, id: NodeId) -> &'a str {
+    if id == node.gateway.config.node {
+        return &node.gateway.config.client_addr;
+    }
+    node.group
+        .members()
+        .get(&id)
+        .map_or("", |member| member.client_addr.as_str())
+}
+
+/// Returns the host and port at which `client` reaches a member. A node that does not know its own host names
+/// the address that the client dialled, as Redis does.
+pub(super) fn endpoint<'a>(node: &'a Node<'_>, client: ClientId, id: NodeId) -> (&'a str, u16) {
+    let config = &node.gateway.config;
+    let (host, port) = host_and_port(client_addr(node, id));
+    let is_guess = config.info.lacks_client_host && host == host_and_port(&config.client_addr).0;
+    let session = node.gateway.sessions.find(client).filter(|_| is_guess);
+    let dialled = session.map(|session| host_and_port(&session.info.local_addr));
+    // A unix socket has no port.
+    (
+        dialled
+            .filter(|(_, port)| *port != 0)
+            .map_or(host, |(host, _)| host),
+        port,
+    )
+}
+
+/// Returns true if `redis-mode` makes every node report that it is a standalone primary. The direct
+/// port ignores that setting, because it exists for cluster clients.
+pub(super) fn is_standalone(node: &Node, is_direct: bool) -> bool {
+    !is_direct && node.group.store().setting(&kv::REDIS_MODE) != kv::REDIS_MODE.default
+}
+
+/// Returns the mode that INFO and HELLO report.
+pub(super) fn mode(node: &Node, is_direct: bool) -> &'static str {
+    match is_standalone(node, is_direct) {
+        true => "standalone",
+        false => "cluster",
+    }
+}
+
+/// The SHA-256 of the joined parts, in hexadecimal digits.
+pub(super) fn hex_digest(parts: &[&[u8]]) -> String {
+    Sha256::of(&parts.concat()).to_string()
+}

@@ -1,0 +1,42 @@
+//! A Sentinel's view of the cluster: the master, and the nodes that serve.
+
+use group::Member;
+use raft::NodeId;
+
+use crate::node::Node;
+
+/// A question about the master waits this many election timeouts for a new one.
+const ELECTIONS_AWAITED: u64 = 3;
+
+/// Returns true if a question about the master must wait, because an election is probably under
+/// way. Many clients sleep for a second after an answer without a master.
+pub(crate) fn awaits_master(node: &Node) -> bool {
+    let gateway = &node.gateway;
+    let since_us = gateway.watchers.masters.known_us();
+    let patience_us = ELECTIONS_AWAITED * gateway.config.election_timeout_ms * 1_000;
+    current_master(node).is_none()
+        && gateway.now.since_us(since_us.max(gateway.started.mono_us)) < patience_us
+}
+
+/// Returns the leader, unless it is gone or about to stop.
+pub(super) fn current_master(node: &Node) -> Option<NodeId> {
+    let leader = node.group.consensus().leader;
+    leader.filter(|id| serves_clients(node, *id))
+}
+
+/// Returns true if a member takes clients, as far as this node knows.
+pub(super) fn serves_clients(node: &Node, id: NodeId) -> bool {
+    if id == node.gateway.config.node {
+        return !node.gateway.is_stopping();
+    }
+    let serves = |it: &Member| it.connected && it.is_alive && it.stopping.is_none();
+    node.group.members().get(&id).is_some_and(serves)
+}
+
+pub(super) fn master_name<'a>(node: &'a Node) -> &'a str {
+    &node.gateway.config.sentinel.master_name
+}
+
+pub(super) fn majority(node: &Node) -> usize {
+    node.group.ids(true).count() / 2 + 1
+}
