@@ -22,7 +22,6 @@ mod connection;
 mod debug;
 mod deferred;
 mod facts;
-mod following;
 mod info;
 pub(crate) mod kinds;
 mod latency;
@@ -72,6 +71,8 @@ pub(crate) use password::{is_wrong_login, log_denial};
 pub(crate) use sentinel::access::{excludes_users, refusal as sentinel_refusal};
 pub(crate) use sentinel::events::{announce_switch, note_master};
 pub(crate) use sentinel::view::awaits_master;
+
+pub use status::{MemberReport, RaftReport, ScriptReport, ServerReport, StatusReport};
 
 pub(crate) use wait::waits_for_copies;
 

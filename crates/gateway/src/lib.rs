@@ -27,6 +27,7 @@
 //! | `outbox/` | writes and reads on their way to the group, with the plans of their replies |
 //! | `sharding`, `relaying` | the agent that deals with the other shards; the relay for plain clients |
 //! | `migration` | the requests of MIGRATE for the shell |
+//! | [`report`] | records of a node's state, and their text in INFO |
 //! | `client`, `errors`, `settings` | plain values |
 //!
 //! **To add a session command**, put its row and its handler into a file of `commands/`. A command that
@@ -37,6 +38,8 @@
 //! An error says whether the command took effect. `NOQUORUM`: it did not; it was never handed to a
 //! leader. `UNCERTAIN`: it may have; it was handed over, and the deadline passed. `DISKFULL`: it did
 //! not; the leader refused the only copy.
+
+pub mod report;
 
 mod attached;
 mod blocked;
@@ -67,6 +70,7 @@ pub use client::{
     ClientInfo, ClientPort, HostStats, Shutdown, Witness,
 };
 pub use commands::{COMMANDS, NodeParameter};
+pub use commands::{MemberReport, RaftReport, ScriptReport, ServerReport, StatusReport};
 pub use errors::Failure;
 pub use metrics::Metrics;
 pub use migration::{MigrateAnswer, MigrateError, MigrateRequest};

@@ -21,7 +21,8 @@ use std::{
 use bucket::Address;
 use clap::{Args, Subcommand};
 use jiff::Timestamp;
-use replica::BACKUP_PIECE_BYTES_MAX;
+use replica::report::{Field, lines};
+use replica::{BACKUP_PIECE_BYTES_MAX, RaftReport};
 use resp::Value;
 use serde_json::json;
 use snapshot::{Report, format::finished_name, verify};
@@ -447,10 +448,8 @@ fn obtain(connection: &mut Connection) -> Result<Obtained, Failure> {
     let info = connection.call(&["INFO", "raft"], PATIENCE);
     let info = accepted(connection, "INFO", info)?;
     let info = String::from_utf8_lossy(info.as_bytes().unwrap_or_default()).into_owned();
-    let applied = info
-        .lines()
-        .find_map(|line| line.trim_end().strip_prefix("raft_applied_index:"))
-        .and_then(|index| index.parse::<u64>().ok())
+    let applied = RaftReport::read("", &lines(&info))
+        .map(|raft| raft.applied)
         .ok_or_else(|| {
             Failure::running(format!("{} is not a Quorate node", connection.address()))
         })?;

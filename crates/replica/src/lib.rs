@@ -43,8 +43,10 @@ pub use gateway::{
     Latencies, Metrics, NodeParameter, OutputLimits, RECEIPT_BYTES_MAX, Shutdown, Traffic,
     UserNews, Witness,
 };
+pub use gateway::{MemberReport, RaftReport, ScriptReport, ServerReport, StatusReport};
 pub use gateway::{MigrateAnswer, MigrateError, MigrateRequest};
 pub use gateway::{SentStep, SourceWrites, Step, StepOutcome};
+pub use gateway::{record, report, values};
 pub use group::entry::features::{FeatureLevelError, FeatureLevels};
 pub use group::storage::StorageError;
 pub use group::{

@@ -4,6 +4,8 @@ use group::Member;
 use kv::users::Sha256;
 use raft::{NodeId, Role};
 
+use crate::node::Gateway;
+
 use super::prelude::*;
 
 /// The length of a node's name.
@@ -16,6 +18,10 @@ pub(super) fn redis_version(node: &Node) -> &'static str {
         ..5 => "7.2.4",
         _ => "8.8.0",
     }
+}
+
+pub(super) fn uptime_seconds(gateway: &Gateway) -> u64 {
+    gateway.now.since_us(gateway.started.mono_us) / 1_000_000
 }
 
 /// Returns true on the leader. It owns all hash slots, so Redis clients see it as the master.
@@ -65,7 +71,8 @@ pub(super) fn slot_owner(node: &Node) -> NodeId {
         .unwrap_or(node.gateway.config.node)
 }
 
-fn client_addr<'a>(node: &'a Node, id: NodeId) -> &'a str {
+/// Returns a member's client address, which is empty if unknown.
+pub(super) fn client_addr<'a>(node: &'a Node, id: NodeId) -> &'a str {
     if id == node.gateway.config.node {
         return &node.gateway.config.client_addr;
     }

@@ -16,7 +16,6 @@ use crate::node::Node;
 use crate::settings::{Settings, password};
 
 use super::facts::is_standalone;
-use super::following;
 use super::reply::{host_and_port, integer};
 
 pub(super) struct Parameter {
@@ -205,6 +204,21 @@ fn announced_port(node: &Node) -> Vec<u8> {
     number(host_and_port(&node.gateway.config.client_addr).1)
 }
 
+fn replicaof(node: &Node) -> Vec<u8> {
+    let first = node.group.store().sources().first();
+    first.map_or_else(Vec::new, |it| format!("{} {}", it.host, it.port).into())
+}
+
+fn masteruser(node: &Node) -> Vec<u8> {
+    let user = node.group.store().source_login("masteruser");
+    user.unwrap_or_default()
+}
+
+fn tls_replication(node: &Node) -> Vec<u8> {
+    let value = node.group.store().source_login("tls-replication");
+    value.unwrap_or_else(|| b"no".into())
+}
+
 /// A number as text.
 fn number(value: impl ToString) -> Vec<u8> {
     value.to_string().into_bytes()
@@ -349,7 +363,7 @@ pub(super) static PARAMETERS: &[Parameter] = &[
     ),
     // Dispatch sends the login of links to the log. Its password is never shown.
     fixed("masterauth", |_| Vec::new()),
-    fixed("masteruser", following::masteruser),
+    fixed("masteruser", masteruser),
     settable(
         "maxclients",
         |node| number(node.gateway.settings.clients_max),
@@ -409,7 +423,7 @@ pub(super) static PARAMETERS: &[Parameter] = &[
     fixed("replica-priority", |_| number(100)),
     fixed("replica-read-only", |_| b"no".to_vec()),
     fixed("replica-serve-stale-data", |_| b"no".to_vec()),
-    fixed("replicaof", following::replicaof),
+    fixed("replicaof", replicaof),
     fixed("request-timeout", |node| {
         number(node.gateway.config.request_timeout_ms)
     }),
@@ -439,7 +453,7 @@ pub(super) static PARAMETERS: &[Parameter] = &[
     configured("tls-ca-cert-file", ""),
     configured("tls-cert-file", ""),
     configured("tls-key-file", ""),
-    fixed("tls-replication", following::tls_replication),
+    fixed("tls-replication", tls_replication),
     numeric!("tracking-table-max-keys", tracked_keys_max, 0, i64::MAX),
     configured("unixsocket", ""),
     configured("unixsocketperm", "0"),

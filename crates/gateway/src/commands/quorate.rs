@@ -1,13 +1,14 @@
 //! Parses the QUORATE command and formats its replies. The group carries out membership changes.
 
 use group::entry::features::FeatureLevels;
-use group::entry::roster::{ADDRESS_BYTES_MAX, Intent, is_address};
+use group::entry::roster::{ADDRESS_BYTES_MAX, is_address};
 use group::{Member, MemberChange};
 use raft::NodeId;
 
 use crate::node::GroupRequest;
 
 use super::prelude::*;
+use super::status::{MemberReport, RaftReport};
 
 /// Begins the row of a subcommand of QUORATE that is answered later.
 const fn deferred_row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
@@ -253,70 +254,35 @@ fn address(arg: &[u8]) -> Result<String, String> {
 
 /// `QUORATE MEMBERS`: this node's view. The leader's is the most complete.
 fn members(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    let consensus = node.group.consensus();
+    let raft = RaftReport::of(node.gateway, node.group);
+    let is_changing = node.group.consensus().is_changing;
     out.map(7);
-    number(out, "node", node.gateway.config.node.0);
-    number(out, "leader", consensus.leader.map_or(0, |leader| leader.0));
-    number(out, "term", consensus.term.0);
-    number(out, "commit", consensus.commit.0);
-    text_field(
-        out,
-        "change",
-        if consensus.is_changing {
-            "under way"
-        } else {
-            ""
-        },
-    );
+    number(out, "node", raft.id);
+    number(out, "leader", raft.leader);
+    number(out, "term", raft.term);
+    number(out, "commit", raft.commit);
+    text_field(out, "change", if is_changing { "under way" } else { "" });
     key(out, "members");
     out.array(node.group.members().len());
     for (id, member) in node.group.members() {
         write_member(node, *id, member, out);
     }
-    number(
-        out,
-        "feature-level",
-        node.group.machine().feature_level().into(),
-    );
+    number(out, "feature-level", raft.level);
 }
 
 fn write_member(node: &Node, id: NodeId, member: &Member, out: &mut Encoder<'_>) {
     let is_self = id == node.gateway.config.node;
-    let client_addr = match is_self {
-        true => &node.gateway.config.client_addr,
-        false => &member.client_addr,
-    };
-    let matched = match is_self {
-        true => node.group.consensus().last.0,
-        false => member.matched,
-    };
+    let report = MemberReport::of(node, id, member);
+    let is_alive = is_self || (member.connected && member.is_alive);
     out.map(8);
     number(out, "id", id.0);
-    text_field(out, "peer-address", &member.peer_addr);
-    text_field(out, "client-address", client_addr);
+    text_field(out, "peer-address", report.peer_addr);
+    text_field(out, "client-address", report.client_addr);
     text_field(out, "role", if member.votes { "voter" } else { "learner" });
-    text_field(
-        out,
-        "alive",
-        if is_self || (member.connected && member.is_alive) {
-            "yes"
-        } else {
-            "no"
-        },
-    );
-    number(out, "matched", matched);
+    text_field(out, "alive", if is_alive { "yes" } else { "no" });
+    number(out, "matched", report.matched);
     number(out, "feature-level", member.feature_level.into());
-    text_field(out, "intent", describe_intent(member.intent));
-}
-
-/// Describes the pending change of a member.
-pub(super) fn describe_intent(intent: Intent) -> String {
-    match intent {
-        Intent::Stay => String::new(),
-        Intent::Vote => "votes when it has caught up".to_owned(),
-        Intent::Replace(old) => format!("replaces node {} when it has caught up", old.0),
-        Intent::Leave => "is being removed".to_owned(),
-    }
+    text_field(out, "intent", report.intent);
 }
 
 fn number(out: &mut Encoder<'_>, name: &str, value: u64) {
@@ -325,6 +291,8 @@ fn number(out: &mut Encoder<'_>, name: &str, value: u64) {
 
 #[cfg(test)]
 mod tests {
+    use group::entry::roster::Intent;
+
     use super::*;
     use crate::commands::testing::TestNode;
 

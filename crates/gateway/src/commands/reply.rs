@@ -24,6 +24,10 @@ impl Fields {
         let _ = write!(self.lines, "{name}:{value}\r\n");
     }
 
+    pub(super) fn extend(&mut self, pairs: &[(String, String)]) {
+        pairs.iter().for_each(|(name, value)| self.add(name, value));
+    }
+
     /// Adds a byte count and its `_human` form.
     pub(super) fn add_bytes(&mut self, name: &str, bytes: u64) {
         self.add(name, bytes);

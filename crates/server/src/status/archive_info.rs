@@ -1,7 +1,9 @@
-//! A node's view of the archive, as fields of INFO and parsed from them.
+//! A node's view of the archive.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
+
+use replica::report::numbers;
+use replica::{record, values};
 
 use crate::config::Config;
 
@@ -16,32 +18,35 @@ pub(super) struct ArchiveSettings {
     log_bytes_max: u64,
 }
 
-/// The archive as one node sees it. A follower repeats the leader's last report.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct ArchiveInfo {
-    pub(super) address: String,
+record! {
+    /// The archive as one node sees it. A follower repeats the leader's last report.
+    pub(crate) struct ArchiveInfo;
+    pub(super) fn of(settings: &ArchiveSettings, status: &archive::Status);
+    "archive_address" pub(super) address: String = settings.address.clone();
     /// One of starting, running, failing and no-uploader.
-    pub(super) state: String,
-    pub(crate) uploader: Option<u64>,
-    pub(super) timeline: Option<String>,
+    "archive_state" pub(super) state: String = status.state.as_str().into();
+    "archive_timeline" pub(super) timeline: Option<String> = status.timeline.map(|id| id.to_string());
     /// The ranges that can be restored, oldest first.
-    pub(crate) ranges: Vec<TimeRange>,
-    /// The age of the oldest applied entry that the archive lacks.
-    pub(crate) lag_ms: u64,
-    /// The setting `archive-lag`.
-    pub(crate) lag_target_ms: u64,
-    /// Bytes of log that the node holds back for the archive.
-    pub(crate) held_bytes: u64,
-    /// The setting `archive-log-max`.
-    pub(super) held_bytes_max: u64,
+    "archive_restorable_ms" pub(crate) ranges: Vec<TimeRange> =
+        status.spans.iter().map(|it| TimeRange { from_ms: it.from.time_ms, to_ms: it.to.time_ms }).collect();
     /// The newest range that cannot be restored.
-    pub(crate) gap: Option<TimeRange>,
-    /// The time and text of the last error. It stays after a recovery.
-    pub(super) error: Option<(u64, String)>,
-    pub(crate) upload_count: u64,
-    pub(crate) uploaded_bytes: u64,
-    pub(crate) deleted_count: u64,
-    pub(crate) failure_count: u64,
+    "archive_gap_ms" pub(crate) gap: Option<TimeRange> =
+        status.gap.as_ref().map(|it| TimeRange { from_ms: it.from_ms, to_ms: it.to_ms });
+    "archive_last_error" error_text: Option<String> = status.error.as_ref().map(|it| one_line(&it.text));
+    "archive_last_error_ms" error_ms: Option<u64> = status.error.as_ref().map(|it| it.time_ms);
+    "archive_uploader" pub(crate) uploader: Option<u64> = status.uploader.map(|node| node.0);
+    /// The age of the oldest applied entry that the archive lacks.
+    "archive_lag_ms" pub(crate) lag_ms: u64 = status.lag_ms;
+    /// The setting `archive-lag`.
+    "archive_lag_target_ms" pub(crate) lag_target_ms: u64 = settings.lag_target.as_millis() as u64;
+    /// Bytes of log that the node holds back for the archive.
+    "archive_held_bytes" pub(crate) held_bytes: u64 = status.held_bytes;
+    /// The setting `archive-log-max`.
+    "archive_held_bytes_max" pub(super) held_bytes_max: u64 = settings.log_bytes_max;
+    "archive_uploads" pub(crate) upload_count: u64 = status.counters.segments + status.counters.snapshots;
+    "archive_uploaded_bytes" pub(crate) uploaded_bytes: u64 = status.counters.bytes;
+    "archive_deleted_objects" pub(crate) deleted_count: u64 = status.counters.deleted;
+    "archive_failures" pub(crate) failure_count: u64 = status.counters.failures;
 }
 
 /// A range of the log's time, in milliseconds since 1970.
@@ -60,67 +65,12 @@ impl ArchiveSettings {
             log_bytes_max: config.archive_log_max.0,
         })
     }
-
-    /// Returns the fields of INFO that [`ArchiveInfo::parse`] reads.
-    pub(super) fn fields(&self, status: &archive::Status) -> Vec<(String, String)> {
-        let (error, counters) = (status.error.as_ref(), &status.counters);
-        let ranges = status.spans.iter();
-        let ranges = ranges.map(|span| format!("{}-{}", span.from.time_ms, span.to.time_ms));
-        let gap = status.gap.as_ref();
-        let texts = [
-            ("address", Some(self.address.clone())),
-            ("state", Some(status.state.as_str().to_owned())),
-            ("timeline", status.timeline.map(|id| id.to_string())),
-            ("restorable_ms", Some(Vec::from_iter(ranges).join(","))),
-            (
-                "gap_ms",
-                gap.map(|it| format!("{}-{}", it.from_ms, it.to_ms)),
-            ),
-            ("last_error", error.map(|error| one_line(&error.text))),
-        ];
-        let numbers = [
-            ("last_error_ms", error.map(|error| error.time_ms)),
-            ("uploader", status.uploader.map(|node| node.0)),
-            ("lag_ms", Some(status.lag_ms)),
-            ("lag_target_ms", Some(self.lag_target.as_millis() as u64)),
-            ("held_bytes", Some(status.held_bytes)),
-            ("held_bytes_max", Some(self.log_bytes_max)),
-            ("uploads", Some(counters.segments + counters.snapshots)),
-            ("uploaded_bytes", Some(counters.bytes)),
-            ("deleted_objects", Some(counters.deleted)),
-            ("failures", Some(counters.failures)),
-        ];
-        let numbers = numbers.map(|(name, value)| (name, value.map(|it| it.to_string())));
-        let all = texts.into_iter().chain(numbers);
-        all.filter_map(|(name, value)| Some((format!("archive_{name}"), value?)))
-            .collect()
-    }
 }
 
 impl ArchiveInfo {
-    /// Returns `None` if the node has no archive.
-    pub(super) fn parse(fields: &BTreeMap<&str, &str>) -> Option<ArchiveInfo> {
-        let text = |name: &str| fields.get(format!("archive_{name}").as_str()).copied();
-        let number = |name: &str| text(name)?.parse::<u64>().ok();
-        let count = |name: &str| number(name).unwrap_or(0);
-        let ranges = text("restorable_ms")?.split(',');
-        Some(ArchiveInfo {
-            address: text("address")?.to_owned(),
-            state: text("state")?.to_owned(),
-            uploader: number("uploader"),
-            timeline: text("timeline").map(str::to_owned),
-            ranges: ranges.filter_map(TimeRange::parse).collect(),
-            lag_ms: count("lag_ms"),
-            lag_target_ms: count("lag_target_ms"),
-            held_bytes: count("held_bytes"),
-            held_bytes_max: count("held_bytes_max"),
-            gap: text("gap_ms").and_then(TimeRange::parse),
-            error: number("last_error_ms").zip(text("last_error").map(str::to_owned)),
-            upload_count: count("uploads"),
-            uploaded_bytes: count("uploaded_bytes"),
-            deleted_count: count("deleted_objects"),
-            failure_count: count("failures"),
-        })
+    /// Returns the time and text of the last error. It stays after a recovery.
+    pub(super) fn error(&self) -> Option<(u64, &str)> {
+        self.error_ms.zip(self.error_text.as_deref())
     }
 
     /// Returns true while the last request of some kind has failed.
@@ -129,15 +79,9 @@ impl ArchiveInfo {
     }
 }
 
-impl TimeRange {
-    /// Parses `FROM-TO`.
-    fn parse(text: &str) -> Option<TimeRange> {
-        let (from, to) = text.split_once('-')?;
-        Some(TimeRange {
-            from_ms: from.parse().ok()?,
-            to_ms: to.parse().ok()?,
-        })
-    }
+values! {
+    TimeRange: |it| format!("{}-{}", it.from_ms, it.to_ms),
+        |text| numbers(text, '-').map(|(from_ms, to_ms)| TimeRange { from_ms, to_ms });
 }
 
 /// Makes a text from a store or a peer fit for one line of INFO.

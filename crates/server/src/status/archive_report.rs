@@ -32,7 +32,7 @@ pub(super) struct Reminder {
 impl Reminder {
     /// Returns the line that this node should log now, if any.
     pub(super) fn due(&mut self, now_us: u64, own: &NodeInfo) -> Option<String> {
-        let archive = own.archive.as_ref().filter(|_| own.is_leader())?;
+        let archive = own.shell.archive.as_ref().filter(|_| own.is_leader())?;
         if now_us < self.next_us || excess_lag_ms(archive) <= LAG_WARNING_MS {
             return None;
         }
@@ -44,9 +44,9 @@ impl Reminder {
 impl Status {
     /// Returns the uploader's view of the archive, or else that of the most current node.
     fn archive(&self) -> Option<&ArchiveInfo> {
-        let nodes = self.nodes().filter(|node| node.archive.is_some());
-        let best = nodes.max_by_key(|node| (node.term, node.is_leader(), node.applied));
-        best?.archive.as_ref()
+        let nodes = self.nodes().filter(|node| node.shell.archive.is_some());
+        let best = nodes.max_by_key(|node| (node.term, node.is_leader(), node.raft.applied));
+        best?.shell.archive.as_ref()
     }
 
     /// Returns the lines that describe the archive, if there is one.
@@ -67,9 +67,9 @@ impl Status {
                 start_text(oldest)
             ));
         }
-        if let Some((time_ms, text)) = &archive.error
+        if let Some((time_ms, text)) = archive.error()
             && !archive.is_failing()
-            && self.now_ms.saturating_sub(*time_ms) < ERROR_SHOWN_MS
+            && self.now_ms.saturating_sub(time_ms) < ERROR_SHOWN_MS
         {
             let time = date_text(time_ms / 1_000);
             notes.push(format!("the archive's last error was at {time}: {text}"));
@@ -101,7 +101,7 @@ impl Status {
     pub(super) fn archive_json(&self) -> Option<Value> {
         let archive = self.archive()?;
         let range = |it: &TimeRange| json!({"from_ms": it.from_ms, "to_ms": it.to_ms});
-        let error = archive.error.as_ref();
+        let error = archive.error();
         Some(json!({
             "address": archive.address,
             "state": archive.state,
@@ -119,7 +119,7 @@ impl Status {
     fn different_archives(&self) -> Option<Problem> {
         let mut users: BTreeMap<Option<&str>, Vec<u64>> = BTreeMap::new();
         for node in self.nodes() {
-            let address = node.archive.as_ref().map(|it| it.address.as_str());
+            let address = node.shell.archive.as_ref().map(|it| it.address.as_str());
             users.entry(address).or_default().push(node.id);
         }
         let sides = users.iter().rev().filter_map(|(address, ids)| {
@@ -160,7 +160,7 @@ fn delay(archive: &ArchiveInfo) -> Option<Problem> {
             size_text(archive.held_bytes_max)
         );
     }
-    if let Some((_, error)) = archive.error.as_ref().filter(|_| archive.is_failing()) {
+    if let Some((_, error)) = archive.error().filter(|_| archive.is_failing()) {
         text += &format!(": {error}");
     }
     Some(severity.problem(

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use replica::values;
+
 use super::{NodeInfo, Row};
 
 const EVENTS_MAX: usize = 16;
@@ -13,22 +15,18 @@ pub(super) struct Event {
     pub(super) text: String,
 }
 
-impl Event {
-    /// Parses a value of [`EventLog::fields`].
-    pub(super) fn parse(value: &str) -> Option<Event> {
-        let (wall_ms, text) = value.split_once(' ')?;
-        Some(Event {
-            wall_ms: wall_ms.parse().ok()?,
-            text: text.to_owned(),
-        })
-    }
+values! {
+    Event: |it| format!("{} {}", it.wall_ms, it.text), |line| {
+        let (wall_ms, text) = line.split_once(' ')?;
+        Some(Event { wall_ms: wall_ms.parse().ok()?, text: text.to_owned() })
+    };
 }
 
 /// The latest events, and the view that the next one is compared with.
 #[derive(Debug, Default)]
 pub(super) struct EventLog {
     /// Newest first.
-    events: VecDeque<Event>,
+    pub(super) events: VecDeque<Event>,
     /// The leader and its term.
     leader: Option<(u64, u64)>,
     level: u64,
@@ -53,7 +51,7 @@ impl EventLog {
         if self.events.is_empty() {
             news.push(format!(
                 "node {} started with version {}",
-                own.id, own.version
+                own.id, own.server.version
             ));
         }
         let knew_members = self.members.values().any(|seen| seen.votes);
@@ -85,24 +83,14 @@ impl EventLog {
                 None => format!("node {} knows no leader", own.id),
             });
         }
-        if self.level != 0 && own.level > self.level {
-            news.push(format!("the cluster rose to level {}", own.level));
+        if self.level != 0 && own.raft.level > self.level {
+            news.push(format!("the cluster rose to level {}", own.raft.level));
         }
-        (self.leader, self.level) = (leader, own.level);
+        (self.leader, self.level) = (leader, own.raft.level);
         for text in news {
             self.events.push_front(Event { wall_ms, text });
         }
         self.events.truncate(EVENTS_MAX);
-    }
-
-    /// Returns the events as fields of INFO.
-    pub(super) fn fields(&self) -> impl Iterator<Item = (String, String)> {
-        self.events.iter().enumerate().map(|(index, event)| {
-            (
-                format!("event_{index}"),
-                format!("{} {}", event.wall_ms, event.text),
-            )
-        })
     }
 }
 
@@ -122,11 +110,16 @@ impl Seen {
         toggle(&mut self.votes, votes, "became a voter", "became a learner");
         if let Ok(node) = &row.node {
             let (full, free) = ("ran out of disk space", "has disk space again");
-            toggle(&mut self.is_disk_full, node.is_disk_full, full, free);
+            toggle(&mut self.is_disk_full, node.shell.is_disk_full, full, free);
             let (full, free) = ("ran short of memory", "has free memory again");
-            toggle(&mut self.is_memory_full, node.is_memory_full, full, free);
+            toggle(
+                &mut self.is_memory_full,
+                node.shell.is_memory_full,
+                full,
+                free,
+            );
             if !self.run_id.is_empty() && self.run_id != node.run_id {
-                news.push(format!("restarted with version {}", node.version));
+                news.push(format!("restarted with version {}", node.server.version));
             }
             self.run_id.clone_from(&node.run_id);
         }

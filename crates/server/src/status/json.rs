@@ -11,12 +11,12 @@ impl Status {
     pub fn to_json(&self) -> Value {
         let problems = self.problems();
         let alarms = problems.iter().filter(|it| it.severity == Severity::Alarm);
-        let events = self.events().iter();
+        let events = self.events().into_iter();
         let events = events.map(|event| json!({"time_ms": event.wall_ms, "text": event.text}));
         let load = self.load();
         let mut document = json!({
             "time_ms": self.now_ms,
-            "cluster": self.authority().map(|node| &node.cluster_name),
+            "cluster": self.authority().map(|node| &node.status.cluster_name),
             "summary": self.sentence(),
             "healthy": self.serves_all_slots(),
             "conflict": self.conflict(),
@@ -52,7 +52,7 @@ impl Status {
                 "address": address,
                 "reachable": true,
                 "role": node.role,
-                "state": node.state,
+                "state": node.state(),
                 "script": node.script.as_ref().map(|script| json!({
                     "name": script.name,
                     "function": script.is_function,
@@ -60,23 +60,23 @@ impl Status {
                     "killable": script.is_killable,
                 })),
                 "term": node.term,
-                "commit": node.commit,
-                "applied": node.applied,
+                "commit": node.raft.commit,
+                "applied": node.raft.applied,
                 "lag": self.lag(node),
-                "uptime_seconds": node.uptime_seconds,
-                "version": node.version,
-                "feature_level": node.level,
-                "feature_level_known": node.level_known,
-                "clock_off_ms": node.clock_off_ms,
-                "disk_free_bytes": node.disk_free_bytes,
-                "memory_bytes": node.memory_bytes,
-                "memory_full": node.is_memory_full,
-                "keys": node.key_count,
-                "clients": node.client_count,
-                "data_bytes": node.data_bytes,
-                "max_memory_bytes": node.max_memory_bytes,
-                "certificate_expiry_timestamp_seconds": node.certificate_expiry_seconds,
-                "last_backup_timestamp_seconds": node.last_backup_seconds,
+                "uptime_seconds": node.server.uptime_seconds,
+                "version": node.server.version,
+                "feature_level": node.raft.level,
+                "feature_level_known": node.raft.level_known,
+                "clock_off_ms": node.raft.clock_off_ms,
+                "disk_free_bytes": node.shell.disk_free_bytes,
+                "memory_bytes": node.shell.memory_bytes,
+                "memory_full": node.shell.is_memory_full,
+                "keys": node.shell.key_count,
+                "clients": node.shell.client_count,
+                "data_bytes": node.shell.data_bytes,
+                "max_memory_bytes": node.shell.memory_limit(),
+                "certificate_expiry_timestamp_seconds": node.shell.certificate_expiry_seconds,
+                "last_backup_timestamp_seconds": node.shell.last_backup_seconds,
             }),
             Err(Absence::Unreachable(reason)) => {
                 json!({"node": row.id, "address": address, "reachable": false, "reason": reason})

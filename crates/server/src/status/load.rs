@@ -1,21 +1,25 @@
 //! Commands, errors and latency of the last five minutes.
 
-use replica::Traffic;
+use std::collections::VecDeque;
+
+use replica::{Traffic, record};
 
 use super::text::grouped;
 
 pub(super) const SAMPLE_SECONDS: u64 = 5;
 const SAMPLES_MAX: usize = 60;
 
-/// Three series of samples, newest first.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Load {
+record! {
+    /// Three series of samples, newest first.
+    #[derive(Default)]
+    pub(super) struct Load;
+    fn of(samples: &VecDeque<[u64; 3]>);
     /// Commands per second, rounded up.
-    pub(super) commands: Vec<u64>,
+    "load_commands" pub(super) commands: Vec<u64> = samples.iter().map(|it| it[0]).collect();
     /// Error replies per second, rounded up.
-    pub(super) errors: Vec<u64>,
+    "load_errors" pub(super) errors: Vec<u64> = samples.iter().map(|it| it[1]).collect();
     /// Upper bound of the 99th percentile of reads and writes; 0 if there were none.
-    pub(super) p99_us: Vec<u64>,
+    "load_p99_us" pub(super) p99_us: Vec<u64> = samples.iter().map(|it| it[2]).collect();
 }
 
 impl Load {
@@ -83,7 +87,8 @@ fn merge(sum: &mut Vec<u64>, samples: &[u64], combine: fn(u64, u64) -> u64) {
 /// Turns this node's counters into a [`Load`].
 #[derive(Debug, Default)]
 pub(super) struct Sampler {
-    load: Load,
+    /// The commands, errors and latency of each sample, newest first.
+    samples: VecDeque<[u64; 3]>,
     /// The time and the counters of the previous sample.
     previous: Option<(u64, Traffic)>,
 }
@@ -104,28 +109,14 @@ impl Sampler {
         };
         let commands = rate(|it| it.commands.iter().map(|(_, calls, _)| calls).sum());
         let errors = rate(|it| it.errors.iter().map(|(_, count)| count).sum());
-        for (samples, sample) in [
-            (&mut self.load.commands, commands),
-            (&mut self.load.errors, errors),
-            (&mut self.load.p99_us, p99_us(before, traffic)),
-        ] {
-            samples.insert(0, sample);
-            samples.truncate(SAMPLES_MAX);
-        }
+        let sample = [commands, errors, p99_us(before, traffic)];
+        self.samples.push_front(sample);
+        self.samples.truncate(SAMPLES_MAX);
         self.previous = Some((now_us, traffic.clone()));
     }
 
-    /// Returns the samples as fields of INFO.
-    pub(super) fn fields(&self) -> [(String, String); 3] {
-        [
-            ("load_commands", &self.load.commands),
-            ("load_errors", &self.load.errors),
-            ("load_p99_us", &self.load.p99_us),
-        ]
-        .map(|(name, samples)| {
-            let samples: Vec<String> = samples.iter().map(u64::to_string).collect();
-            (name.to_owned(), samples.join(","))
-        })
+    pub(super) fn load(&self) -> Load {
+        Load::of(&self.samples)
     }
 }
 

@@ -1,8 +1,9 @@
 //! The state of a cluster, for people: one model behind `quorate status`, the status page and
 //! `/status.json`.
 //!
-//! Each node describes itself in fields of INFO ([`NodeInfo`]). `quorate status` asks every node for
-//! them. Nodes also attach them to their pings, so the admin port has them without asking anybody.
+//! Each node describes itself in [records](replica::report) of INFO ([`NodeInfo`]).
+//! `quorate status` asks every node for them. Nodes also attach them to their pings, so the admin
+//! port has them without asking anybody.
 //! Either way the result is a list of [`Row`]s, which [`Status`] judges and prints.
 //! The descriptions serve monitoring only: no decision of a replica reads them.
 
@@ -98,7 +99,7 @@ impl Status {
 
     /// Returns the highest commit index of any node.
     pub fn commit(&self) -> u64 {
-        self.nodes().map(|node| node.commit).max().unwrap_or(0)
+        self.nodes().map(|node| node.raft.commit).max().unwrap_or(0)
     }
 
     /// Returns true if every node answers, is ready, and has applied the log up to `index`, and no
@@ -119,11 +120,11 @@ impl Status {
                 Ok(node) => node,
                 Err(absence) => return Some(format!("{name}: {absence}")),
             };
-            if node.applied < index {
-                let (applied, index) = (grouped(node.applied), grouped(index));
+            if node.raft.applied < index {
+                let (applied, index) = (grouped(node.raft.applied), grouped(index));
                 return Some(format!("{name} has applied {applied} of {index} entries"));
             }
-            let state = node.state.as_deref().filter(|state| *state != "ready");
+            let state = node.state().filter(|state| *state != "ready");
             state.map(|state| format!("{name}: {state}"))
         };
         let of_nodes = self.rows.iter().find_map(of_row);
@@ -172,7 +173,8 @@ impl Status {
 
     /// Counts the voters that answer and have room for new entries.
     fn voters_writable(&self) -> usize {
-        let is_full = |node: &&NodeInfo| node.is_disk_full && self.voters().contains(&node.id);
+        let is_full =
+            |node: &&NodeInfo| node.shell.is_disk_full && self.voters().contains(&node.id);
         self.voters_up()
             .saturating_sub(self.nodes().filter(is_full).count())
     }
@@ -196,7 +198,9 @@ impl Status {
     }
 
     fn takes_writes(&self) -> bool {
-        let is_leader_full = self.leader_info().is_some_and(|node| node.is_disk_full);
+        let is_leader_full = self
+            .leader_info()
+            .is_some_and(|node| node.shell.is_disk_full);
         self.is_healthy() && !is_leader_full && self.voters_writable() >= self.quorum()
     }
 
@@ -205,30 +209,31 @@ impl Status {
     /// Nodes describe themselves at different moments. Where possible this subtracts only indexes
     /// of one description, or a busy cluster would seem to lag.
     pub(crate) fn lag(&self, node: &NodeInfo) -> u64 {
-        let apparent = self.commit().saturating_sub(node.applied);
+        let apparent = self.commit().saturating_sub(node.raft.applied);
         let unreplicated = self.leader_info().and_then(|leader| {
             Some(
                 leader
+                    .raft
                     .commit
                     .saturating_sub(leader.members.get(&node.id)?.matched),
             )
         });
-        let unapplied = node.commit.saturating_sub(node.applied);
+        let unapplied = node.raft.commit.saturating_sub(node.raft.applied);
         unreplicated.map_or(apparent, |count| {
             count.saturating_add(unapplied).min(apparent)
         })
     }
 
     /// Returns the events that the longest-running node has seen, newest first.
-    fn events(&self) -> &[Event] {
-        let witnesses = self.nodes().filter(|node| !node.events.is_empty());
+    fn events(&self) -> Vec<&Event> {
+        let witnesses = self.nodes().filter(|node| !node.shell.events.is_empty());
         witnesses
-            .min_by_key(|node| node.started_ms)
-            .map_or(&[], |node| &node.events)
+            .min_by_key(|node| node.status.started_ms)
+            .map_or(Vec::new(), |node| node.shell.events.values().collect())
     }
 
     fn load(&self) -> Load {
-        Load::sum(self.nodes().map(|node| &node.load))
+        Load::sum(self.nodes().map(|node| &node.shell.load))
     }
 
     /// Returns the verdict in one line.
@@ -277,7 +282,7 @@ impl Status {
         if self.nodes().all(|node| node.script.is_some()) {
             return format!("Busy with a script: node {leader} leads; {count}");
         }
-        if self.nodes().any(|node| node.is_memory_full) {
+        if self.nodes().any(|node| node.shell.is_memory_full) {
             return format!("Refusing new data for lack of memory: node {leader} leads; {count}");
         }
         let spare = match self.failures_tolerated() {
@@ -292,9 +297,9 @@ impl Status {
     /// Names two clusters that pass for one, or two nodes that both claim to lead.
     fn conflict(&self) -> Option<String> {
         let mut histories: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-        for node in self.nodes().filter(|node| !node.history.is_empty()) {
+        for node in self.nodes().filter(|node| !node.history().is_empty()) {
             histories
-                .entry(&node.history)
+                .entry(node.history())
                 .or_default()
                 .push(node.id.to_string());
         }
@@ -325,11 +330,13 @@ impl Status {
     fn notes(&self) -> Vec<String> {
         let expiry = self
             .nodes()
-            .filter_map(|node| node.certificate_expiry_seconds)
+            .filter_map(|node| node.shell.certificate_expiry_seconds)
             .min();
         let days = expiry.and_then(|expiry| self.days_until(expiry));
         let expiry = days.map(|days| format!("the first certificate expires in {days} days"));
-        let source = self.authority().and_then(|node| node.follows.as_ref());
+        let source = self
+            .authority()
+            .and_then(|node| node.status.follows.as_ref());
         let source =
             source.map(|source| format!("the cluster follows {source}, and refuses writes"));
         source
@@ -366,7 +373,7 @@ impl Status {
                     ": it was not started yet, it is expected at {}",
                     member.peer_addr
                 ),
-                matched => format!(": it has {matched} of {} entries", leader.commit),
+                matched => format!(": it has {matched} of {} entries", leader.raft.commit),
             };
             lines.push(format!("node {id} {}{progress}", member.intent));
         }
@@ -374,22 +381,22 @@ impl Status {
     }
 
     fn level(&self) -> u64 {
-        self.nodes().map(|node| node.level).max().unwrap_or(0)
+        self.nodes().map(|node| node.raft.level).max().unwrap_or(0)
     }
 
     /// Explains why the feature level stays, if some node knows a higher one.
     fn level_line(&self) -> Option<String> {
         let level = self.level();
-        let known = self.nodes().map(|node| node.level_known);
+        let known = self.nodes().map(|node| node.raft.level_known);
         let next = known.filter(|known| *known > level).min()?;
         let behind = self.rows.iter().filter(|row| match &row.node {
-            Ok(node) => node.level_known <= level,
+            Ok(node) => node.raft.level_known <= level,
             Err(absence) => *absence == Absence::Unreported,
         });
         let away = self.rows.iter().filter(|row| !row.is_up());
         let holder = self
             .leader_info()
-            .filter(|node| (1..=level).contains(&node.level_max));
+            .filter(|node| (1..=level).contains(&node.raft.level_max));
         let why = if let Some(behind) = node_list(behind.filter_map(|row| row.id)) {
             format!("it rises to {next} when a newer Quorate runs on {behind}, too")
         } else if let Some(away) = node_list(away.filter_map(|row| row.id)) {

@@ -4,14 +4,15 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use replica::{BackupAnswer, ClientId, Now, Replica};
+use replica::report::written;
+use replica::{BackupAnswer, ClientId, Now, Replica, record, values};
 use tracing::warn;
 
-use super::archive_info::ArchiveSettings;
+use super::archive_info::{ArchiveInfo, ArchiveSettings};
 use super::archive_report::Reminder;
-use super::events::EventLog;
-use super::load::Sampler;
-use super::shards::ShardWatch;
+use super::events::{Event, EventLog};
+use super::load::{Load, Sampler};
+use super::shards::{Membership, ShardTable, ShardWatch};
 use super::text::clock_text;
 use super::{Absence, NodeInfo, Row};
 use crate::config::{Address, Config};
@@ -36,6 +37,78 @@ pub(crate) struct Observer {
     /// The client that began a backup last, and the bytes that it has not fetched yet.
     backup: Option<(ClientId, u64)>,
     last_backup_seconds: Option<u64>,
+}
+
+record! {
+    /// The shell's part of the section `status` of INFO.
+    #[derive(Default)]
+    pub(crate) struct ShellReport;
+    fn of(observer: &Observer, snapshot: &Snapshot, replica: &Replica);
+    /// "ready", or the reason why not.
+    "node_state" pub(super) state: Option<String> = Some(state(snapshot).into());
+    "node_admin_address" pub(super) admin_address: Option<Address> = observer.admin_address.clone();
+    "node_disk_free_bytes" pub(crate) disk_free_bytes: Option<u64> =
+        rustix::fs::statvfs(&observer.data_dir).ok().map(|it| it.f_bavail.saturating_mul(it.f_frsize));
+    "node_disk_full" pub(super) is_disk_full: bool = snapshot.replica.disk_full;
+    "node_snapshot_failed" pub(super) has_snapshot_failed: bool = snapshot.replica.snapshot_failed;
+    "node_reload_failed_certificates" has_bad_certificates: bool = observer.certificates.has_renewal_failed();
+    "node_reload_failed_users" has_bad_users: bool = snapshot.has_bad_users;
+    "node_reload_failed_settings" has_bad_settings: bool = snapshot.has_bad_settings;
+    "node_damage_found" pub(super) damage_count: u64 = snapshot.snapshots.damage_found;
+    "node_memory_bytes" pub(super) memory_bytes: Option<u64> = Some(snapshot.host.rss_bytes);
+    "node_memory_full" pub(super) is_memory_full: bool = snapshot.replica.memory_full;
+    "node_keys" pub(super) key_count: Option<u64> = Some(snapshot.replica.keys);
+    "node_clients" pub(super) client_count: Option<u64> = Some(snapshot.replica.clients);
+    "node_peer_tls" pub(super) has_peer_tls: Option<bool> = Some(observer.has_peer_tls);
+    "node_data_bytes" pub(super) data_bytes: Option<u64> = Some(snapshot.replica.data_bytes);
+    "node_max_memory_bytes" max_memory_bytes: u64 = snapshot.replica.max_memory_bytes;
+    "node_keys_evicted" evicted_count: u64 = snapshot.replica.keys_evicted;
+    "node_can_evict" can_evict: Option<bool> = Some(snapshot.replica.can_evict);
+    /// The earliest expiry of its certificates, in seconds since 1970.
+    "node_certificate_expiry" pub(super) certificate_expiry_seconds: Option<u64> = observer.certificates.first_expiry();
+    /// The time when a client last fetched a whole backup from this process.
+    "node_last_backup" pub(crate) last_backup_seconds: Option<u64> = observer.last_backup_seconds;
+    /// True if its executable was replaced after its start, as by a package upgrade. The kernel then
+    /// marks the name.
+    "node_program_replaced" pub(super) is_program_replaced: Option<bool> =
+        std::env::current_exe().ok().map(|path| path.to_string_lossy().ends_with(" (deleted)"));
+    "" pub(super) load: Load = observer.sampler.load();
+    /// Newest first.
+    "event_" pub(super) events: BTreeMap<u64, Event> = (0..).zip(observer.events.events.clone()).collect();
+    /// `None` without the setting `archive`.
+    "" pub(crate) archive: Option<ArchiveInfo> =
+        observer.archive.as_ref().and_then(|it| Some(ArchiveInfo::of(it, &replica.archive_status()?)));
+    /// `None` in an unsharded cluster.
+    "" pub(crate) membership: Option<Membership> =
+        replica.shards().is_sharded().then(|| Membership::of(replica.shards()));
+    /// The peer addresses of the new shards that wait to be added, with spaces between them.
+    "shards_waiting" pub(super) waiting_shards: Option<String> =
+        Some(Vec::from_iter(replica.shards_waiting()).join(" ")).filter(|it| !it.is_empty());
+    /// The node's view of all shards. Pings lack it, because it can be long and peers have their own.
+    "" pub(crate) shard_table: Option<ShardTable> = None;
+}
+
+values!(Address);
+
+impl ShellReport {
+    /// Returns each kind of file that the node reloads, with true while the new files cannot be used.
+    pub(crate) fn failed_reloads(&self) -> [(&'static str, bool); 3] {
+        [
+            ("certificates", self.has_bad_certificates),
+            ("users", self.has_bad_users),
+            ("settings", self.has_bad_settings),
+        ]
+    }
+
+    /// Returns `maxmemory`, if it is set.
+    pub(super) fn memory_limit(&self) -> Option<u64> {
+        Some(self.max_memory_bytes).filter(|bytes| *bytes != 0)
+    }
+
+    /// Returns true if the node has evicted keys and can evict more. Older releases report only the first.
+    pub(super) fn is_evicting(&self) -> bool {
+        self.evicted_count > 0 && self.can_evict != Some(false)
+    }
 }
 
 impl Observer {
@@ -70,12 +143,7 @@ impl Observer {
     ) {
         snapshot.traffic = replica.traffic();
         self.sampler.observe(now.mono_us, &snapshot.traffic);
-        let mut fields = self.fields(snapshot);
-        if let Some((settings, status)) = self.archive.as_ref().zip(replica.archive_status()) {
-            fields.extend(settings.fields(&status));
-        }
-        fields.extend(ShardWatch::own_fields(replica));
-        snapshot.own = self.report(now, fields, replica, peers);
+        snapshot.own = self.report(now, snapshot, replica, peers);
         let Some(own) = &snapshot.own else { return };
         if let Some(line) = self.archive_reminder.due(now.mono_us, own) {
             warn!("{line}");
@@ -116,23 +184,22 @@ impl Observer {
         }
     }
 
-    /// Gives the fields to INFO and to the peers, and returns them parsed.
+    /// Gives this node's report to INFO and to the peers, and returns it as they read it.
     fn report(
         &mut self,
         now: Now,
-        fields: Vec<(String, String)>,
+        snapshot: &Snapshot,
         replica: &mut Replica,
         peers: &mut Peers,
     ) -> Option<NodeInfo> {
-        let (state, overview) = (replica.shards(), replica.shards_overview());
-        let table = self.shards.table_fields(state, overview, now.mono_us);
-        // The table of the shards can be long, and the peers have their own.
-        let with_table = (!table.is_empty()).then(|| [fields.clone(), table].concat());
-        replica.set_status_fields(fields);
+        let mut shell = ShellReport::of(self, snapshot, replica);
+        replica.set_status_fields(written(&shell));
         let mut report = replica.status_report();
         peers.set_report(report.clone().into());
-        if let Some(fields) = with_table {
-            replica.set_status_fields(fields);
+        let (state, overview) = (replica.shards(), replica.shards_overview());
+        shell.shard_table = self.shards.table(state, overview, now.mono_us);
+        if shell.shard_table.is_some() {
+            replica.set_status_fields(written(&shell));
             report = replica.status_report();
         }
         NodeInfo::parse(&report)
@@ -160,61 +227,6 @@ impl Observer {
         let node = NodeInfo::parse(&String::from_utf8_lossy(report));
         node.filter(|node| node.id == id && is_current(node))
             .ok_or(Absence::Unreported)
-    }
-
-    fn fields(&self, snapshot: &Snapshot) -> Vec<(String, String)> {
-        let metrics = &snapshot.replica;
-        let disk = rustix::fs::statvfs(&self.data_dir).ok();
-        // The kernel marks the name of a running program whose file was replaced.
-        let program = std::env::current_exe().ok();
-        let is_replaced = program.map(|path| path.to_string_lossy().ends_with(" (deleted)"));
-        let numbers = [
-            (
-                "node_disk_free_bytes",
-                disk.map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize)),
-            ),
-            ("node_disk_full", Some(metrics.disk_full.into())),
-            ("node_snapshot_failed", Some(metrics.snapshot_failed.into())),
-            (
-                "node_reload_failed_certificates",
-                Some(self.certificates.has_renewal_failed().into()),
-            ),
-            (
-                "node_reload_failed_users",
-                Some(snapshot.has_bad_users.into()),
-            ),
-            (
-                "node_reload_failed_settings",
-                Some(snapshot.has_bad_settings.into()),
-            ),
-            ("node_damage_found", Some(snapshot.snapshots.damage_found)),
-            ("node_memory_bytes", Some(snapshot.host.rss_bytes)),
-            ("node_memory_full", Some(metrics.memory_full.into())),
-            ("node_keys", Some(metrics.keys)),
-            ("node_clients", Some(metrics.clients)),
-            ("node_peer_tls", Some(self.has_peer_tls.into())),
-            ("node_data_bytes", Some(metrics.data_bytes)),
-            ("node_max_memory_bytes", Some(metrics.max_memory_bytes)),
-            ("node_keys_evicted", Some(metrics.keys_evicted)),
-            ("node_can_evict", Some(metrics.can_evict.into())),
-            ("node_certificate_expiry", self.certificates.first_expiry()),
-            ("node_last_backup", self.last_backup_seconds),
-            ("node_program_replaced", is_replaced.map(u64::from)),
-        ];
-        let texts = [
-            ("node_state", Some(state(snapshot).to_owned())),
-            (
-                "node_admin_address",
-                self.admin_address.as_ref().map(Address::to_string),
-            ),
-        ];
-        let numbers = numbers.map(|(name, value)| (name, value.map(|it| it.to_string())));
-        let known = texts.into_iter().chain(numbers);
-        let known = known.filter_map(|(name, value)| Some((name.to_owned(), value?)));
-        known
-            .chain(self.sampler.fields())
-            .chain(self.events.fields())
-            .collect()
     }
 }
 

@@ -62,7 +62,11 @@ pub(crate) fn render(status: &Status, own: Option<u64>) -> String {
     ];
     format!(
         include_str!("page.html"),
-        cluster = escape(status.authority().map_or("", |node| &node.cluster_name)),
+        cluster = escape(
+            status
+                .authority()
+                .map_or("", |node| &node.status.cluster_name)
+        ),
         observer = own.map_or("this node".to_owned(), |id| format!("node {id}")),
         time = clock_text(status.now_ms),
         tone = tone,
@@ -109,7 +113,7 @@ fn node(status: &Status, row: &Row) -> String {
         .node
         .as_ref()
         .ok()
-        .and_then(|node| node.admin_address.as_ref());
+        .and_then(|node| node.shell.admin_address.as_ref());
     if let Some(admin) = admin {
         cells[1] = format!(
             "<a href=\"http://{}/\">{}</a>",
@@ -131,7 +135,7 @@ fn node(status: &Status, row: &Row) -> String {
         Err(_) => format!("<td colspan=\"{}\">{}</td>", details.len(), cells[2]),
     };
     let tone = match &row.node {
-        Ok(node) if node.state.as_deref() != Some("ready") => "warning",
+        Ok(node) if node.state() != Some("ready") => "warning",
         Err(Absence::Unreachable(_)) => "alarm",
         _ => "",
     };
@@ -174,7 +178,7 @@ fn chart(series: Series<'_>) -> String {
 }
 
 fn events(status: &Status) -> String {
-    let items = status.events().iter().map(|event| {
+    let items = status.events().into_iter().map(|event| {
         format!(
             "<li><span>{}</span> {}</li>",
             status.time_of(event),

@@ -134,7 +134,7 @@ impl Status {
     }
 
     fn certificate(&self, node: &NodeInfo) -> Option<Problem> {
-        let (severity, when) = match self.days_until(node.certificate_expiry_seconds?) {
+        let (severity, when) = match self.days_until(node.shell.certificate_expiry_seconds?) {
             None => (Severity::Alarm, "has expired".to_owned()),
             Some(CERTIFICATE_WARNING_DAYS..) => return None,
             Some(days @ CERTIFICATE_ALARM_DAYS..) => {
@@ -178,11 +178,7 @@ impl Status {
                     "quorate recover --help",
                 ));
             }
-            let kind = if script.is_function {
-                "function"
-            } else {
-                "script"
-            };
+            let kind = script.kind();
             let node = row.address.as_ref().map(|it| format!(" --cluster {it}"));
             Some(Severity::Alarm.problem(
                 text,
@@ -194,7 +190,10 @@ impl Status {
     }
 
     fn unfinished_upgrade(&self) -> Option<Problem> {
-        let old = || self.nodes().filter(|node| node.is_program_replaced);
+        let old = || {
+            self.nodes()
+                .filter(|node| node.shell.is_program_replaced == Some(true))
+        };
         if let Some(nodes) = node_list(old().map(|node| node.id)) {
             return Some(Severity::Warning.problem(
                 format!(
@@ -206,9 +205,9 @@ impl Status {
                 "systemctl restart quorate && quorate status --wait caught-up",
             ));
         }
-        let version = |node: &NodeInfo| match node.build_commit.as_str() {
-            "" => node.version.clone(),
-            commit => format!("{}+{commit}", node.version),
+        let version = |node: &NodeInfo| match node.server.commit.as_str() {
+            "" => node.server.version.clone(),
+            commit => format!("{}+{commit}", node.server.version),
         };
         let versions: BTreeSet<String> = self.nodes().map(version).collect();
         (versions.len() > 1).then(|| {
@@ -225,7 +224,7 @@ impl Status {
 }
 
 fn differences(node: &NodeInfo) -> impl Iterator<Item = Problem> {
-    node.differing.iter().map(|(other, index)| {
+    node.raft.differing.iter().map(|(other, index)| {
         Severity::Alarm.problem(
             format!(
                 "node {} has found that the data of node {other} differs from its own, first \
@@ -239,7 +238,7 @@ fn differences(node: &NodeInfo) -> impl Iterator<Item = Problem> {
 }
 
 fn full_disk(node: &NodeInfo) -> Option<Problem> {
-    node.is_disk_full.then(|| {
+    node.shell.is_disk_full.then(|| {
         Severity::Alarm.problem(
             format!("the disk of node {} is full", node.id),
             "Free or add space, but delete nothing in the data directory. The node resumes by \
@@ -250,7 +249,7 @@ fn full_disk(node: &NodeInfo) -> Option<Problem> {
 }
 
 fn full_memory(node: &NodeInfo) -> Option<Problem> {
-    node.is_memory_full.then(|| {
+    node.shell.is_memory_full.then(|| {
         Severity::Alarm.problem(
             format!("the memory of node {} is nearly full, so the cluster refuses new data", node.id),
             "Delete keys, or give the node more memory. Writes resume by themselves. To find large keys",
@@ -260,8 +259,8 @@ fn full_memory(node: &NodeInfo) -> Option<Problem> {
 }
 
 fn low_disk(node: &NodeInfo) -> Option<Problem> {
-    let needed = node.data_bytes.unwrap_or(0).max(DISK_FREE_BYTES_MIN);
-    (node.disk_free_bytes? < needed).then(|| {
+    let needed = node.shell.data_bytes.unwrap_or(0).max(DISK_FREE_BYTES_MIN);
+    (node.shell.disk_free_bytes? < needed).then(|| {
         Severity::Warning.problem(
             format!("the disk of node {} is nearly full", node.id),
             "Free or add space before the next snapshot needs it. On its machine",
@@ -271,7 +270,7 @@ fn low_disk(node: &NodeInfo) -> Option<Problem> {
 }
 
 fn damage(node: &NodeInfo) -> Option<Problem> {
-    (node.damage_count > 0).then(|| {
+    (node.shell.damage_count > 0).then(|| {
         Severity::Alarm.problem(
             format!("node {} has found damaged files on its disk", node.id),
             "Replace the disk, then the node",
@@ -282,7 +281,7 @@ fn damage(node: &NodeInfo) -> Option<Problem> {
 
 fn failed_snapshot(node: &NodeInfo) -> Option<Problem> {
     // A full disk is a problem of its own, and explains this one.
-    (node.has_snapshot_failed && !node.is_disk_full).then(|| {
+    (node.shell.has_snapshot_failed && !node.shell.is_disk_full).then(|| {
         Severity::Warning.problem(
             format!(
                 "the last snapshot of node {} failed, so its log keeps growing",
@@ -296,11 +295,12 @@ fn failed_snapshot(node: &NodeInfo) -> Option<Problem> {
 
 fn failed_reloads(node: &NodeInfo) -> impl Iterator<Item = Problem> {
     let failed = node
-        .failed_reloads
-        .iter()
+        .shell
+        .failed_reloads()
+        .into_iter()
         .filter(|(_, has_failed)| *has_failed);
     failed.map(|(kind, _)| {
-        let advice = match *kind {
+        let advice = match kind {
             "settings" => "Correct them and send SIGHUP. To find the mistake, on its machine",
             _ => {
                 "Correct the files; the node reads them again. To find the mistake, on its machine"
@@ -319,6 +319,7 @@ fn failed_reloads(node: &NodeInfo) -> impl Iterator<Item = Problem> {
 
 fn clock(node: &NodeInfo) -> Option<Problem> {
     let off_ms = node
+        .raft
         .clock_off_ms
         .filter(|off_ms| off_ms.unsigned_abs() > CLOCK_OFF_MS_MAX)?;
     let side = if off_ms > 0 { "ahead of" } else { "behind" };
@@ -335,7 +336,7 @@ fn clock(node: &NodeInfo) -> Option<Problem> {
 
 fn failed_source(node: &NodeInfo) -> Option<Problem> {
     Some(Severity::Alarm.problem(
-        format!("the link to {}", node.failed_source.as_ref()?),
+        format!("the link to {}", node.status.failed_source.as_ref()?),
         "The cluster is read-only, and lacks that source's latest writes. Remove the cause and repeat \
          REPLICAOF, or end with REPLICAOF NO ONE. For details",
         "quorate cli quorate sources",
@@ -343,9 +344,9 @@ fn failed_source(node: &NodeInfo) -> Option<Problem> {
 }
 
 fn memory(node: &NodeInfo) -> Option<Problem> {
-    let (data, limit) = (node.data_bytes?, node.max_memory_bytes?);
+    let (data, limit) = (node.shell.data_bytes?, node.shell.memory_limit()?);
     // A cache that evicts stays near its limit by design.
-    if node.is_evicting && data <= limit {
+    if node.shell.is_evicting() && data <= limit {
         return None;
     }
     let severity = if data > limit {

@@ -36,7 +36,7 @@ pub(crate) struct Snapshot {
 
 impl Snapshot {
     fn standing(&self) -> Option<Standing> {
-        Some(self.own.as_ref()?.membership?.standing)
+        Some(self.own.as_ref()?.shell.membership?.standing)
     }
 }
 

@@ -1,4 +1,5 @@
 use replica::Traffic;
+use replica::report::{Field, Value, written};
 
 use super::events::EventLog;
 use super::load::Sampler;
@@ -18,6 +19,12 @@ pub(super) fn node(id: u64, fields: &str) -> Row {
         address: Some(Address::new("127.0.0.1", 7000)),
         node: Ok(NodeInfo::parse(&info).expect("fields of a node")),
     }
+}
+
+/// Returns a record's lines of INFO.
+pub(super) fn text_of(record: &impl Field) -> String {
+    let pairs = written(record).into_iter();
+    String::from_iter(pairs.map(|(name, value)| format!("{name}:{value}\n")))
 }
 
 fn down(id: u64) -> Row {
@@ -294,7 +301,7 @@ fn changes_become_events() {
     ] {
         log.observe(7, rows[0].node.as_ref().expect("this node"), &rows);
     }
-    let events: Vec<String> = log.fields().map(|(_, event)| event).collect();
+    let events: Vec<String> = log.events.iter().map(Value::text).collect();
     let expected = [
         "7 node 3 was removed",
         "7 node 4 was added",
@@ -321,10 +328,7 @@ fn load_is_sampled_and_survives_a_reset_of_the_counters() {
     sampler.observe(0, &Traffic::default());
     sampler.observe(5_000_000, &busy);
     sampler.observe(10_000_000, &Traffic::default());
-    let fields = sampler
-        .fields()
-        .map(|(name, value)| format!("{name}:{value}\n"))
-        .concat();
+    let fields = text_of(&sampler.load());
     let load = three(&fields, &fields).load();
     assert_eq!(
         [load.commands, load.errors, load.p99_us],

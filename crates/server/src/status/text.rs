@@ -38,7 +38,7 @@ impl Status {
     pub fn to_text_within(&self, width: usize) -> String {
         let mut table = vec![COLUMNS.map(str::to_uppercase).to_vec()];
         table.extend(self.rows.iter().map(|row| self.cells(row)));
-        if self.nodes().all(|node| node.state.is_none()) {
+        if self.nodes().all(|node| node.state().is_none()) {
             table
                 .iter_mut()
                 .for_each(|cells| cells.truncate(BASIC_COLUMNS));
@@ -78,25 +78,26 @@ impl Status {
         if !self.events().is_empty() {
             lines.push("\nRecent events:".to_owned());
         }
-        let events = self.events().iter().take(EVENTS_SHOWN);
+        let events = self.events().into_iter().take(EVENTS_SHOWN);
         lines.extend(events.map(|it| wrap(format!("  {}  {}", self.time_of(it), it.text))));
         lines
     }
 
     /// Returns the keys and the data of the most current node, and the clients of all nodes.
     pub(super) fn totals(&self) -> Vec<(&'static str, String)> {
-        let Some(newest) = self.nodes().max_by_key(|node| node.applied) else {
+        let Some(newest) = self.nodes().max_by_key(|node| node.raft.applied) else {
             return Vec::new();
         };
         let data = newest
+            .shell
             .data_bytes
-            .map(|bytes| match newest.max_memory_bytes {
+            .map(|bytes| match newest.shell.memory_limit() {
                 Some(limit) => format!("{} of {}", size_text(bytes), size_text(limit)),
                 None => size_text(bytes),
             });
-        let clients = self.nodes().filter_map(|node| node.client_count);
+        let clients = self.nodes().filter_map(|node| node.shell.client_count);
         [
-            ("keys", newest.key_count.map(grouped)),
+            ("keys", newest.shell.key_count.map(grouped)),
             ("data", data),
             ("clients", clients.reduce(u64::saturating_add).map(grouped)),
         ]
@@ -119,15 +120,15 @@ impl Status {
                 address,
                 node.role.clone(),
                 node.term.to_string(),
-                node.commit.to_string(),
-                node.applied.to_string(),
+                node.raft.commit.to_string(),
+                node.raft.applied.to_string(),
                 self.lag(node).to_string(),
-                duration_text(node.uptime_seconds),
+                duration_text(node.server.uptime_seconds),
                 level_text(node),
-                node.version.clone(),
-                or_dash(node.memory_bytes.map(size_text)),
-                or_dash(node.disk_free_bytes.map(size_text)),
-                or_dash(node.state.clone()),
+                node.server.version.clone(),
+                or_dash(node.shell.memory_bytes.map(size_text)),
+                or_dash(node.shell.disk_free_bytes.map(size_text)),
+                or_dash(node.state().map(str::to_owned)),
             ],
             Err(absence) => vec![id, address, absence.to_string()],
         }
@@ -173,10 +174,10 @@ pub fn grouped(number: u64) -> String {
 }
 
 fn level_text(node: &NodeInfo) -> String {
-    match node.level_known {
+    match node.raft.level_known {
         0 => "-".to_owned(),
-        known if known > node.level => format!("{} (knows {known})", node.level),
-        _ => node.level.to_string(),
+        known if known > node.raft.level => format!("{} (knows {known})", node.raft.level),
+        _ => node.raft.level.to_string(),
     }
 }
 

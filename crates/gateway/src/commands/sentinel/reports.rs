@@ -5,7 +5,9 @@ use std::fmt::Display;
 use raft::NodeId;
 
 use crate::client::ClientPort;
-use crate::commands::facts::{endpoint, node_name, peers, redis_version, slot_owner};
+use crate::commands::facts::{
+    endpoint, node_name, peers, redis_version, slot_owner, uptime_seconds,
+};
 use crate::commands::prelude::*;
 
 use super::view::{current_master, majority, master_name, serves_clients};
@@ -130,8 +132,7 @@ pub(in crate::commands) fn server_section(node: &Node, fields: &mut Fields) {
     fields.add("server_name", "quorate");
     fields.add("redis_mode", "sentinel");
     fields.add("run_id", node_name(node, gateway.config.node));
-    let uptime_us = gateway.now.since_us(gateway.started.mono_us);
-    fields.add("uptime_in_seconds", uptime_us / 1_000_000);
+    fields.add("uptime_in_seconds", uptime_seconds(gateway));
 }
 
 /// The section `sentinel` of INFO.

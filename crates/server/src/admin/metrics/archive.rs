@@ -10,7 +10,7 @@ use crate::status::NodeInfo;
 
 /// Writes nothing for a node without an archive.
 pub(super) fn encode(encoder: &mut DescriptorEncoder<'_>, own: &NodeInfo) -> fmt::Result {
-    let Some(archive) = &own.archive else {
+    let Some(archive) = &own.shell.archive else {
         return Ok(());
     };
     let range = archive.ranges.last().copied().unwrap_or_default();

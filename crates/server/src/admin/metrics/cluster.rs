@@ -19,7 +19,7 @@ pub(super) fn encode(encoder: &mut DescriptorEncoder<'_>, snapshot: &Snapshot) -
     let status = Status::new(snapshot.rows.clone());
     if let Some(own) = &snapshot.own {
         let id = own.id.to_string();
-        let labels = [("cluster", own.cluster_name.as_str()), ("node", &id)];
+        let labels = [("cluster", own.status.cluster_name.as_str()), ("node", &id)];
         info(
             encoder,
             "node_info",
@@ -28,7 +28,7 @@ pub(super) fn encode(encoder: &mut DescriptorEncoder<'_>, snapshot: &Snapshot) -
         )?;
         let help = "Committed entries that this node has not applied";
         gauge(encoder, "raft_lag_entries", help, status.lag(own))?;
-        if let Some(bytes) = own.disk_free_bytes {
+        if let Some(bytes) = own.shell.disk_free_bytes {
             gauge(
                 encoder,
                 "disk_free_bytes",
@@ -41,12 +41,12 @@ pub(super) fn encode(encoder: &mut DescriptorEncoder<'_>, snapshot: &Snapshot) -
             encoder,
             "last_backup_timestamp_seconds",
             help,
-            own.last_backup_seconds.unwrap_or(0),
+            own.shell.last_backup_seconds.unwrap_or(0),
         )?;
         let help = "1 while new certificates, users or settings cannot be used and the old ones stay in force";
         let mut family =
             encoder.encode_descriptor("reload_failed", help, None, MetricType::Gauge)?;
-        for (kind, has_failed) in own.failed_reloads {
+        for (kind, has_failed) in own.shell.failed_reloads() {
             family
                 .encode_family(&[("kind", kind)])?
                 .encode_gauge(&i64::from(has_failed))?;

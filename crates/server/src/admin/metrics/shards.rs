@@ -12,10 +12,14 @@ use crate::status::{NodeInfo, ShardInfo, ShardTable};
 
 /// Writes nothing for a node of an unsharded cluster.
 pub(super) fn encode(encoder: &mut DescriptorEncoder<'_>, own: &NodeInfo) -> fmt::Result {
-    let Some(membership) = own.membership else {
+    let Some(membership) = own.shell.membership else {
         return Ok(());
     };
-    let mut shards = own.shard_table.iter().flat_map(|table| &table.shards);
+    let mut shards = own
+        .shell
+        .shard_table
+        .iter()
+        .flat_map(|table| table.shards.values());
     let shard = shards.find(|it| Some(it.number) == membership.number);
     let figures = shard.and_then(|it| it.figures);
     for (name, help, value) in figures! {
@@ -34,14 +38,14 @@ pub(super) fn encode(encoder: &mut DescriptorEncoder<'_>, own: &NodeInfo) -> fmt
         let help = "Size of those keys, which the balancer levels";
         gauge(encoder, "shard_bytes", help, figures.bytes)?;
     }
-    match &own.shard_table {
-        Some(table) if table.is_current => all_shards(encoder, table),
+    match &own.shell.shard_table {
+        Some(table) if table.is_current() => all_shards(encoder, table),
         _ => Ok(()),
     }
 }
 
 fn all_shards(encoder: &mut DescriptorEncoder<'_>, table: &ShardTable) -> fmt::Result {
-    let count = |has: fn(&ShardInfo) -> bool| table.shards.iter().filter(|it| has(it)).count();
+    let count = |has: fn(&ShardInfo) -> bool| table.shards.values().filter(|it| has(it)).count();
     for (name, help, value) in figures! {
         /// Shards of the cluster
         shards: table.shards.len(),
@@ -60,7 +64,7 @@ fn all_shards(encoder: &mut DescriptorEncoder<'_>, table: &ShardTable) -> fmt::R
         /// Slots of silent or pending shards
         slots_down: table.slots_down().into(),
         /// Slots whose data no shard has
-        slots_lacking: table.lacking.count().into(),
+        slots_lacking: table.lacking().count().into(),
     } {
         gauge(encoder, name, help, value)?;
     }
@@ -72,7 +76,7 @@ fn all_shards(encoder: &mut DescriptorEncoder<'_>, table: &ShardTable) -> fmt::R
     let help = "Moves in the cluster: copying, or departed and not yet finished";
     let mut family = encoder.encode_descriptor("slot_moves", help, None, MetricType::Gauge)?;
     for (state, has_departed) in [("copying", false), ("departed", true)] {
-        let moves = table.moves.iter();
+        let moves = table.moves.values();
         let count = moves.filter(|it| it.has_departed == has_departed).count();
         family
             .encode_family(&[("state", state)])?

@@ -24,7 +24,7 @@ impl Status {
             return String::new();
         };
         let mut rows = vec![COLUMNS.map(str::to_uppercase).to_vec()];
-        rows.extend(table.shards.iter().map(|shard| cells(shard).to_vec()));
+        rows.extend(table.shards.values().map(|shard| cells(shard).to_vec()));
         let notes = table.notes().into_iter();
         let notes: String = notes.map(|it| fit::wrapped(&it, width, 2) + "\n").collect();
         let table = fit::table(rows, width);
@@ -38,15 +38,15 @@ impl Status {
         if membership.is_none() && waiting.is_empty() {
             return None;
         }
-        let shards = table.iter().flat_map(|table| &table.shards);
-        let moves = table.iter().flat_map(|table| &table.moves);
+        let shards = table.iter().flat_map(|table| table.shards.values());
+        let moves = table.iter().flat_map(|table| table.moves.values());
         Some(json!({
             "shard": membership.and_then(|it| it.number).map(|number| number.0),
             "standing": membership.map_or(Standing::Unsharded, |it| it.standing).name(),
             "balanced": table.is_some_and(ShardTable::is_balanced),
             "shards": shards.map(shard_json).collect::<Value>(),
             "moves": moves.map(move_json).collect::<Value>(),
-            "lacking_slots": table.map_or(json!([]), |table| ranges_json(&table.lacking)),
+            "lacking_slots": table.map_or(json!([]), |table| ranges_json(&table.lacking())),
             "waiting": waiting,
         }))
     }
@@ -57,7 +57,7 @@ impl Status {
             return String::new();
         };
         let head = COLUMNS.map(|name| format!("<th scope=\"col\">{name}</th>"));
-        let rows: String = table.shards.iter().map(row_html).collect();
+        let rows: String = table.shards.values().map(row_html).collect();
         let notes = table.notes().into_iter();
         let notes: String = notes.map(|it| format!("<p>{}</p>", escape(&it))).collect();
         format!(
@@ -73,10 +73,10 @@ impl ShardTable {
     /// Returns a line for each move, or one that says why there is none.
     pub(super) fn notes(&self) -> Vec<String> {
         let line = match self.moves.is_empty() {
-            false => return self.moves.iter().map(move_text).collect(),
-            true if !self.is_current => "the state of the shards is unknown without a leader",
+            false => return self.moves.values().map(move_text).collect(),
+            true if !self.is_current() => "the state of the shards is unknown without a leader",
             true if self.is_balanced() => "the shards are balanced",
-            true if self.shards.iter().any(ShardInfo::is_down) => {
+            true if self.shards.values().any(ShardInfo::is_down) => {
                 "no move begins while a shard is silent or pending"
             }
             true => "the shards are not balanced yet, and no slots move at the moment",
@@ -87,7 +87,7 @@ impl ShardTable {
 
 fn cells(shard: &ShardInfo) -> [String; COLUMNS.len()] {
     let state = match shard.figures {
-        _ if shard.is_silent() => format!("silent for {}", duration_text(shard.silent_ms / 1_000)),
+        _ if shard.is_silent() => format!("silent for {}", duration_text(shard.silent_seconds())),
         None => "not heard".to_owned(),
         Some(_) if shard.is_full() => format!("{}, full", shard.status.name()),
         Some(_) => shard.status.name().to_owned(),
@@ -176,7 +176,7 @@ fn row_html(shard: &ShardInfo) -> String {
 /// range has the colour of its target. The page's policy forbids inline styles, so this is SVG.
 fn band(table: &ShardTable) -> String {
     let mut shapes = String::new();
-    for shard in &table.shards {
+    for shard in table.shards.values() {
         let (number, is_down) = (shard.number, shard.is_down());
         let class = colour(number) + if is_down { " down" } else { "" };
         for range in shard.slots.ranges() {
@@ -184,7 +184,7 @@ fn band(table: &ShardTable) -> String {
             shapes += &rectangle(*range, &class, 0, &title);
         }
     }
-    for it in &table.moves {
+    for it in table.moves.values() {
         shapes += &rectangle(it.range, &(colour(it.to) + " moving"), 70, &move_text(it));
         // The label must stay within the page.
         let margin = LABELLED_SLOTS_MIN;
@@ -192,7 +192,7 @@ fn band(table: &ShardTable) -> String {
         let (from, to) = (it.from, it.to);
         shapes += &format!("<text class=\"move\" x=\"{x}\" y=\"-10\">{from} → {to}</text>");
     }
-    for shard in &table.shards {
+    for shard in table.shards.values() {
         let ranges = shard.slots.ranges().iter();
         for range in ranges.filter(|range| range.count() >= LABELLED_SLOTS_MIN) {
             let x = percent(middle(*range));

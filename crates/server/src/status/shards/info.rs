@@ -1,77 +1,72 @@
-//! A node's view of the shards, parsed from fields of INFO.
+//! A node's view of the shards, as records of `INFO status`. An unsharded cluster has none.
 
 use std::collections::BTreeMap;
 
-use shards::{Move, SLOT_COUNT, ShardId, ShardView, SlotRange, SlotSet, Standing, Status};
+use replica::record;
+use shards::{Move, Overview, Shard, ShardId, ShardView, SlotSet, Standing, State, Status};
 
-use crate::status::node_info::part;
-
-/// The place of a node's group in a sharded cluster.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Membership {
-    pub(crate) standing: Standing,
+record! {
+    /// The place of a node's group in a sharded cluster.
+    #[derive(Copy)]
+    pub(crate) struct Membership;
+    pub(in crate::status) fn of(state: &State);
+    "shard_standing" pub(crate) standing: Standing = state.standing();
+    "shard_enrolled" pub(super) is_enrolled: bool = state.cluster() != 0;
     /// `None` for a new shard. A recovered or restored one remembers its number.
-    pub(crate) number: Option<ShardId>,
-    pub(super) is_enrolled: bool,
+    "shard_number" pub(crate) number: Option<ShardId> = state.number();
 }
 
-/// All shards, as one node knows them.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct ShardTable {
-    /// In ascending order.
-    pub(crate) shards: Vec<ShardInfo>,
-    pub(crate) moves: Vec<Move>,
-    /// The slots whose data no shard has.
-    pub(crate) lacking: SlotSet,
-    /// False while the node hears no leader. It then knows only the shards and their slots.
-    pub(crate) is_current: bool,
-    is_resting: bool,
+record! {
+    /// All shards, as one node knows them. Without a leader, it knows only the shards and their slots.
+    pub(crate) struct ShardTable;
+    pub(super) fn of(lines: Vec<ShardInfo>, overview: Option<&Overview>);
+    "shard_" pub(crate) shards: BTreeMap<u64, ShardInfo> =
+        lines.into_iter().map(|it| (it.number.0.into(), it)).collect();
+    /// In the order of their sources.
+    "shard_move_" pub(crate) moves: BTreeMap<u64, Move> =
+        (0..).zip(overview.iter().flat_map(|it| it.moves.clone())).collect();
+    "shards_resting" is_resting: Option<bool> = overview.map(|it| it.is_resting);
+    "shards_lacking" lacking: Option<SlotSet> = overview.map(|it| it.lacking.clone());
 }
 
-/// One line of the [`ShardTable`].
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct ShardInfo {
-    pub(crate) number: ShardId,
-    pub(crate) status: Status,
-    pub(crate) slots: SlotSet,
-    pub(super) node_count: u64,
+record! {
+    /// One line of the [`ShardTable`].
+    pub(crate) struct ShardInfo;
+    pub(super) fn of(id: ShardId, shard: &Shard, owned: SlotSet);
+    "#" pub(crate) number: ShardId [ShardId::FIRST] = id;
+    "status" pub(crate) status: Status [Status::Active] = shard.status;
+    "slots" pub(crate) slots: SlotSet = owned;
+    "nodes" pub(super) node_count: u64 = shard.contact.members.len() as u64;
     /// The ids of the nodes that its leader does not reach.
-    pub(super) nodes_down: Vec<u64>,
+    "down" pub(super) nodes_down: Vec<u64> =
+        shard.contact.members.iter().filter(|it| it.is_down).map(|it| it.id).collect();
     /// The client address of its last known leader; empty if unknown.
-    pub(super) leader: String,
-    /// The ids of its nodes that lack a direct port.
-    pub(crate) without_direct: Vec<u64>,
-    pub(super) silent_ms: u64,
+    "leader" pub(super) leader: String =
+        shard.contact.leader().map_or("", |it| &it.client_address).into();
+    /// The ids of its nodes that lack a direct port. A node that was never heard has no address at all.
+    "without_direct" pub(crate) without_direct: Vec<u64> = shard.contact.members.iter()
+        .filter(|it| !it.client_address.is_empty() && it.direct_address.is_empty())
+        .map(|it| it.id).collect();
+    /// `None` while the node hears no leader.
+    "silent_ms" pub(super) silent_ms: Option<u64> = None;
     /// `None` until the shard has reported to this shard's leader.
-    pub(crate) figures: Option<Figures>,
+    "" pub(crate) figures: Option<Figures> = None;
 }
 
-/// The measurements in a shard's last report.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Figures {
-    pub(crate) key_count: u64,
-    pub(crate) bytes: u64,
-    is_full: bool,
-    has_old_users: bool,
-    pub(super) level: u64,
-    pub(super) clock_off_ms: i64,
+record! {
+    /// The measurements in a shard's last report.
+    #[derive(Copy)]
+    pub(crate) struct Figures;
+    pub(super) fn of(view: &ShardView, is_behind: bool, off_ms: i64);
+    "keys" pub(crate) key_count: u64 = view.key_count;
+    "bytes" pub(crate) bytes: u64 = view.bytes;
+    "full" is_full: bool = !view.has_room;
+    "level" pub(super) level: u64 = view.level.into();
+    "old_users" has_old_users: bool = is_behind;
+    "clock_off_ms" pub(super) clock_off_ms: i64 = off_ms;
 }
 
 impl Membership {
-    /// Returns `None` for a node of an unsharded cluster.
-    pub(in crate::status) fn parse(fields: &BTreeMap<&str, &str>) -> Option<Membership> {
-        let standing = match *fields.get("shard_standing")? {
-            "open" => Standing::Open,
-            "retired" => Standing::Retired,
-            _ => Standing::Closed,
-        };
-        Some(Membership {
-            standing,
-            number: fields.get("shard_number").and_then(|it| shard_id(it)),
-            is_enrolled: fields.get("shard_enrolled") == Some(&"1"),
-        })
-    }
-
     pub(crate) fn is_open(&self) -> bool {
         self.standing == Standing::Open
     }
@@ -83,44 +78,32 @@ impl Membership {
 }
 
 impl ShardTable {
-    /// Returns `None` if the fields list no shard.
-    pub(in crate::status) fn parse(fields: &BTreeMap<&str, &str>) -> Option<ShardTable> {
-        let named = |prefix: &'static str| {
-            let fields = fields.iter();
-            fields.filter_map(move |(name, value)| Some((name.strip_prefix(prefix)?, *value)))
-        };
-        let shards = named("shard_").filter_map(|(number, value)| ShardInfo::parse(number, value));
-        let mut shards: Vec<ShardInfo> = shards.collect();
-        shards.sort_by_key(|shard| shard.number);
-        let moves = named("shard_move_").filter_map(|(_, value)| parse_move(value));
-        let mut moves: Vec<Move> = moves.collect();
-        moves.sort_by_key(|it| it.from);
-        let resting = fields.get("shards_resting");
-        (!shards.is_empty()).then(|| ShardTable {
-            shards,
-            moves,
-            lacking: slot_set(fields.get("shards_lacking").unwrap_or(&"")),
-            is_current: resting.is_some(),
-            is_resting: resting == Some(&"1"),
-        })
+    /// Returns false while the node hears no leader.
+    pub(crate) fn is_current(&self) -> bool {
+        self.is_resting.is_some()
+    }
+
+    /// Returns the slots whose data no shard has.
+    pub(crate) fn lacking(&self) -> SlotSet {
+        self.lacking.clone().unwrap_or_default()
     }
 
     /// Returns true if all shards are active and heard, and no slot has to move.
     pub(crate) fn is_balanced(&self) -> bool {
         // The leader's overview may be older than the roster.
         let is_settled = |it: &ShardInfo| it.status == Status::Active && it.heard().is_some();
-        self.is_resting && self.shards.iter().all(is_settled)
+        self.is_resting == Some(true) && self.shards.values().all(is_settled)
     }
 
     /// Counts the slots of the shards that are silent or wait for their grant.
     pub(crate) fn slots_down(&self) -> u16 {
-        let down = self.shards.iter().filter(|shard| shard.is_down());
+        let down = self.shards.values().filter(|shard| shard.is_down());
         down.fold(0, |sum, shard| sum.saturating_add(shard.slots.count()))
     }
 
     /// Returns the shards whose logs' times are furthest behind and ahead, and their difference.
     pub(crate) fn clock_spread(&self) -> Option<(ShardId, ShardId, u64)> {
-        let clocks = self.shards.iter();
+        let clocks = self.shards.values();
         let clocks = clocks.filter_map(|it| Some((it.heard()?.clock_off_ms, it.number)));
         let (behind, ahead) = (clocks.clone().min()?, clocks.max()?);
         Some((behind.1, ahead.1, ahead.0.abs_diff(behind.0)))
@@ -128,37 +111,12 @@ impl ShardTable {
 }
 
 impl ShardInfo {
-    fn parse(number: &str, value: &str) -> Option<ShardInfo> {
-        let count = |prefix| part(value, prefix).parse::<u64>().ok();
-        let statuses = [Status::Pending, Status::Leaving, Status::Drained];
-        let mut statuses = statuses.into_iter();
-        let status = statuses.find(|it| it.name() == part(value, "status="));
-        let ids = |prefix| {
-            let ids = part(value, prefix).split(' ');
-            ids.filter_map(|id| id.parse().ok()).collect()
-        };
-        Some(ShardInfo {
-            number: shard_id(number)?,
-            status: status.unwrap_or(Status::Active),
-            slots: slot_set(part(value, "slots=")),
-            node_count: count("nodes=")?,
-            leader: part(value, "leader=").to_owned(),
-            nodes_down: ids("down="),
-            without_direct: ids("without_direct="),
-            silent_ms: count("silent_ms=").unwrap_or(0),
-            figures: count("keys=").map(|key_count| Figures {
-                key_count,
-                bytes: count("bytes=").unwrap_or(0),
-                is_full: count("full=") == Some(1),
-                has_old_users: count("old_users=") == Some(1),
-                level: count("level=").unwrap_or(0),
-                clock_off_ms: part(value, "clock_off_ms=").parse().unwrap_or(0),
-            }),
-        })
+    pub(super) fn silent_seconds(&self) -> u64 {
+        self.silent_ms.unwrap_or(0) / 1_000
     }
 
     pub(crate) fn is_silent(&self) -> bool {
-        self.silent_ms > ShardView::SILENT_MS_MAX
+        self.silent_ms > Some(ShardView::SILENT_MS_MAX)
     }
 
     pub(crate) fn is_full(&self) -> bool {
@@ -179,28 +137,4 @@ impl ShardInfo {
     pub(super) fn heard(&self) -> Option<&Figures> {
         self.figures.as_ref().filter(|_| !self.is_silent())
     }
-}
-
-fn parse_move(value: &str) -> Option<Move> {
-    Some(Move {
-        from: shard_id(part(value, "from="))?,
-        to: shard_id(part(value, "to="))?,
-        range: slot_range(part(value, "slots="))?,
-        has_departed: part(value, "departed=") == "1",
-    })
-}
-
-fn shard_id(text: &str) -> Option<ShardId> {
-    text.parse().ok().map(ShardId)
-}
-
-/// Parses `0-99 200`.
-fn slot_set(text: &str) -> SlotSet {
-    text.split(' ').filter_map(slot_range).collect()
-}
-
-fn slot_range(text: &str) -> Option<SlotRange> {
-    let (first, last) = text.split_once('-').unwrap_or((text, text));
-    let (first, last) = (first.parse().ok()?, last.parse().ok()?);
-    (first <= last && last < SLOT_COUNT).then(|| SlotRange::new(first, last))
 }

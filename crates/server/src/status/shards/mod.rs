@@ -5,22 +5,22 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `fields` | writes a node's view of the shards into INFO |
-//! | `info` | parses those fields |
+//! | `info` | declares a node's view of the shards |
+//! | `watch` | builds that view |
 //! | `problems` | finds the faults |
 //! | `faces` | prints the shards as text, JSON and HTML |
 
 mod faces;
-mod fields;
 mod info;
 mod problems;
+mod watch;
 
 use std::collections::BTreeSet;
 
 use shards::{SLOT_COUNT, ShardId, Standing};
 
-pub(super) use self::fields::ShardWatch;
 pub(crate) use self::info::{Membership, ShardInfo, ShardTable};
+pub(super) use self::watch::ShardWatch;
 use super::{NodeInfo, Status, grouped};
 
 impl Status {
@@ -54,7 +54,7 @@ impl Status {
         let table = match (membership.standing, self.shard_table()) {
             (Standing::Closed, _) => return format!("Not serving, {name} is closed"),
             (Standing::Retired, _) => return format!("Not serving, {name} has left its cluster"),
-            (_, Some(table)) if table.is_current => table,
+            (_, Some(table)) if table.is_current() => table,
             _ => return format!("Serving as {name}"),
         };
         let slots = match (table.slots_down(), table.shards.len()) {
@@ -75,22 +75,25 @@ impl Status {
     }
 
     fn membership(&self) -> Option<&Membership> {
-        self.authority()?.membership.as_ref()
+        self.authority()?.shell.membership.as_ref()
     }
 
     /// Returns the leader's view of the shards, or else the best of another node.
     fn shard_table(&self) -> Option<&ShardTable> {
         let tables = self.nodes().filter_map(|node| {
-            let table = node.shard_table.as_ref()?;
-            Some(((table.is_current, node.is_leader(), node.applied), table))
+            let table = node.shell.shard_table.as_ref()?;
+            Some((
+                (table.is_current(), node.is_leader(), node.raft.applied),
+                table,
+            ))
         });
         tables.max_by_key(|(rank, _)| *rank).map(|(_, table)| table)
     }
 
     /// Returns the peer addresses of the new shards. Each tells only one node that it waits.
     fn waiting_shards(&self) -> BTreeSet<&str> {
-        let addresses = self.nodes().flat_map(|node| &node.waiting_shards);
-        addresses.map(String::as_str).collect()
+        let addresses = self.nodes().flat_map(|node| &node.shell.waiting_shards);
+        addresses.flat_map(|it| it.split_whitespace()).collect()
     }
 }
 
@@ -98,7 +101,7 @@ impl NodeInfo {
     /// Returns the number of the node's shard. An unsharded cluster counts as the first shard, and
     /// a new shard as the last.
     pub fn shard_rank(&self) -> u32 {
-        match &self.membership {
+        match &self.shell.membership {
             Some(membership) => membership.number.map_or(u32::MAX, |number| number.0),
             None => ShardId::FIRST.0,
         }
@@ -107,14 +110,14 @@ impl NodeInfo {
     /// Returns true if the two nodes belong to different shards.
     pub fn is_of_another_shard(&self, other: &NodeInfo) -> bool {
         // A node that lags may not know its shard's number yet.
-        let histories = [&self.history, &other.history];
-        let is_same_group = histories[0] == histories[1] || histories.contains(&&String::new());
+        let histories = [self.history(), other.history()];
+        let is_same_group = histories[0] == histories[1] || histories.contains(&"");
         !is_same_group && self.shard_rank() != other.shard_rank()
     }
 
     /// Returns true if the node belongs to a shard, be it open or not.
     pub fn is_sharded(&self) -> bool {
-        self.membership.is_some()
+        self.shell.membership.is_some()
     }
 }
 

@@ -15,7 +15,7 @@ impl Status {
         let mut problems = Vec::from_iter(self.membership().and_then(|it| self.closure(it)));
         if let Some(table) = self.shard_table() {
             problems.extend(lacking_slots(table));
-            for shard in &table.shards {
+            for shard in table.shards.values() {
                 problems.extend(silence(shard).or_else(|| pending(table, shard)));
                 // The rows of the status cover this shard's own nodes.
                 if self.membership().and_then(|it| it.number) != Some(shard.number) {
@@ -73,11 +73,11 @@ fn replacement(address: &str, number: ShardId) -> String {
 }
 
 fn lacking_slots(table: &ShardTable) -> Option<Problem> {
-    let mut shards = table.shards.iter();
+    let mut shards = table.shards.values();
     let heir = shards.find(|it| it.status == shards::Status::Pending)?;
-    (!table.lacking.is_empty()).then(|| {
+    (!table.lacking().is_empty()).then(|| {
         Severity::Alarm.problem(
-            format!("no shard has the data of {}", slots_text(&table.lacking)),
+            format!("no shard has the data of {}", slots_text(&table.lacking())),
             "Replace the lost shard from a newer backup or from its archive. Only to give these keys up for good",
             replacement("PEER-ADDRESS", heir.number) + " --accept-loss",
         )
@@ -88,7 +88,7 @@ fn silence(shard: &ShardInfo) -> Option<Problem> {
     if !shard.is_silent() {
         return None;
     }
-    let (number, time) = (shard.number, duration_text(shard.silent_ms / 1_000));
+    let (number, time) = (shard.number, duration_text(shard.silent_seconds()));
     if shard.status == shards::Status::Pending && shard.node_count == 0 {
         return Some(Severity::Alarm.problem(
             format!("the restored cluster waits for shard {number}"),
@@ -116,7 +116,7 @@ fn silence(shard: &ShardInfo) -> Option<Problem> {
 
 fn pending(table: &ShardTable, shard: &ShardInfo) -> Option<Problem> {
     // Lacking slots are a problem of their own, and explain this one.
-    (shard.status == shards::Status::Pending && table.lacking.is_empty()).then(|| {
+    (shard.status == shards::Status::Pending && table.lacking().is_empty()).then(|| {
         Severity::Alarm.problem(
             format!(
                 "shard {} replaces a lost shard, and waits for its slots",
@@ -187,7 +187,7 @@ fn clocks(table: &ShardTable) -> Option<Problem> {
 }
 
 fn levels(table: &ShardTable) -> Option<Problem> {
-    let levels = table.shards.iter();
+    let levels = table.shards.values();
     let levels = levels.filter_map(|it| Some((it.heard()?.level, it)));
     let highest = levels.clone().map(|(level, _)| level).max()?;
     let (lowest, shard) = levels.min_by_key(|(level, _)| *level)?;

@@ -1,8 +1,9 @@
+use replica::report::{Field, lines};
 use shards::{Contact, Facts, Member, Move, Overview, ShardView, SlotRange, State, Step};
 
 use super::*;
 use crate::status::page;
-use crate::status::tests::node;
+use crate::status::tests::{node, text_of};
 
 const OPEN: &str = "shard_standing:open\nshard_enrolled:1\nshard_number:1\n";
 const FIRST: &str = "shard_1:slots=0-8191,nodes=3,leader=a:1,keys=7,bytes=2048,level=5\n";
@@ -185,13 +186,18 @@ fn only_a_lasting_silence_or_lag_is_reported() {
     };
     let mut watch = ShardWatch::default();
     let mut faults_at = |overview: Option<&Overview>, seconds: u64| {
-        let fields = watch.table_fields(&state, overview, seconds * 1_000_000);
-        let fields = fields.iter().map(|(name, value)| (&**name, &**value));
-        let table = ShardTable::parse(&fields.collect()).expect("three shards");
-        assert_eq!(table.shards[0].slots.count(), SLOT_COUNT);
-        assert_eq!(table.shards[0].without_direct, [4]);
-        assert_eq!(table.moves, overview.map_or(&[][..], |it| &it.moves));
-        (table.shards[1].has_old_users(), table.shards[2].is_silent())
+        let built = watch.table(&state, overview, seconds * 1_000_000);
+        let table = ShardTable::read("", &lines(&text_of(&built)));
+        assert_eq!(table, built);
+        let table = table.expect("three shards");
+        assert_eq!(table.shards[&1].slots.count(), SLOT_COUNT);
+        assert_eq!(table.shards[&1].without_direct, [4]);
+        let moves = Vec::from_iter(table.moves.values().copied());
+        assert_eq!(moves, overview.map_or(&[][..], |it| &it.moves));
+        (
+            table.shards[&2].has_old_users(),
+            table.shards[&3].is_silent(),
+        )
     };
     assert_eq!(faults_at(Some(&overview), 10), (false, false));
     assert_eq!(faults_at(Some(&overview), 14), (true, true));
@@ -202,7 +208,8 @@ fn only_a_lasting_silence_or_lag_is_reported() {
     let mut delayed = overview.clone();
     delayed.shards[1].clock_off_ms = -900;
     for (seconds, expected) in [(31, "clock_off_ms=0"), (36, "clock_off_ms=-900")] {
-        let fields = watch.table_fields(&state, Some(&delayed), seconds * 1_000_000);
-        assert!(fields[1].1.ends_with(expected), "{fields:?}");
+        let text = text_of(&watch.table(&state, Some(&delayed), seconds * 1_000_000));
+        let second = text.lines().nth(1).expect("a line for each shard");
+        assert!(second.ends_with(expected), "{text}");
     }
 }
