@@ -72,7 +72,7 @@ pub use client::{
 pub use commands::{COMMANDS, NodeParameter};
 pub use commands::{MemberReport, RaftReport, ScriptReport, ServerReport, StatusReport};
 pub use errors::Failure;
-pub use metrics::Metrics;
+pub use metrics::{Figure, Metrics};
 pub use migration::{MigrateAnswer, MigrateError, MigrateRequest};
 pub use node::{Gateway, GroupRequest, Node, TurnOutput};
 pub use outbox::plan::Plan;

@@ -1,198 +1,181 @@
-//! Figures for monitoring, as plain numbers: the shell gives them names and a format.
+//! Figures for monitoring, as plain numbers. The shell gives them a format.
 
 use group::Group;
 use raft::Role;
 
 use crate::node::Gateway;
 
-/// A replica's metrics. Counters start at 0 with the process.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Metrics {
-    /// The term this node is in.
-    pub term: u64,
-    pub role: Role,
-    /// The leader it knows, 0 for none.
-    pub leader: u64,
-    pub commit_index: u64,
-    pub applied_index: u64,
-    /// The last index of the log.
-    pub last_index: u64,
-    /// The first index of the log: those before it are in snapshots only.
-    pub first_index: u64,
-    /// The last index that the newest snapshot of this node contains, 0 for none.
-    pub snapshot_index: u64,
-    /// The size of the newest snapshot.
-    pub snapshot_bytes: u64,
-    /// Its completion time in Unix milliseconds, or the state's time for a loaded snapshot.
-    pub snapshot_wall_ms: u64,
-    /// Bytes of the entries applied since it was cut.
-    pub log_bytes_since_snapshot: u64,
-    /// True if a snapshot is requested or being written.
-    pub snapshot_running: bool,
-    /// True if the last snapshot failed.
-    pub snapshot_failed: bool,
-    /// Snapshots of this node that became durable.
-    pub snapshots_taken: u64,
-    /// Snapshots of other nodes that replaced this one's state.
-    pub snapshots_installed: u64,
-    /// The cluster's feature level, 0 before it is known.
-    pub feature_level: u64,
-    /// The highest level that this node supports.
-    pub feature_level_known: u64,
-    /// The number of leader changes.
-    pub leader_changes: u64,
-    /// Connected voters, including this node.
-    pub members_connected: u64,
-    /// Voters.
-    pub members: u64,
-    /// Connected clients.
-    pub clients: u64,
-    /// Clients connected since the start.
-    pub clients_total: u64,
-    /// Clients refused for lack of room.
-    pub clients_rejected: u64,
-    /// Refused logins and commands, by [`ACL_REASONS`](crate::ACL_REASONS).
-    pub acl_denied: [u64; 4],
-    /// Commands run for clients.
-    pub commands: u64,
-    /// Entries applied.
-    pub entries_applied: u64,
-    /// Entries that were not applied, because a snapshot was loaded that contains them.
-    pub entries_by_snapshot: u64,
-    /// Batches of this gateway applied.
-    pub batches_applied: u64,
-    /// Batches of this gateway that were not applied, because a snapshot was installed that contains
-    /// them.
-    pub batches_by_snapshot: u64,
-    /// Batches handed over more than once.
-    pub batches_resent: u64,
-    /// Batches of this gateway that are not applied.
-    pub batches_unapplied: u64,
-    /// The size of those batches.
-    pub unapplied_bytes: u64,
-    /// Groups of reads that were confirmed.
-    pub read_rounds: u64,
-    /// Groups of reads that wait.
-    pub reads_waiting: u64,
-    /// Commands answered with NOQUORUM.
-    pub no_quorum: u64,
-    /// Commands answered with UNCERTAIN.
-    pub uncertain: u64,
-    /// Keys in all databases.
-    pub keys: u64,
-    /// Keys with an expiry.
-    pub keys_with_expiry: u64,
-    /// Keys that expired.
-    pub keys_expired: u64,
-    /// Keys evicted to stay within `maxmemory`.
-    pub keys_evicted: u64,
-    /// The size of the data, as `maxmemory` counts it.
-    pub data_bytes: u64,
-    /// `maxmemory`; 0 means no limit.
-    pub max_memory_bytes: u64,
-    /// `maxmemory-policy` allows eviction, and a volatile policy has keys to choose from.
-    pub can_evict: bool,
-    /// The node has caught up, and the cluster settings of its configuration are in the log.
-    pub has_current_settings: bool,
-    /// Reads that found their key.
-    pub keyspace_hits: u64,
-    /// Reads that missed their key.
-    pub keyspace_misses: u64,
-    /// True while writes are refused for lack of disk space.
-    pub disk_full: bool,
-    /// True while this node's memory is nearly full, so that the cluster refuses new data.
-    pub memory_full: bool,
-    /// The bytes by which the data may still grow on the tightest member, if the log says so.
-    pub memory_room_bytes: Option<u64>,
-    /// The newest entry after which a majority was found to have this node's data.
-    pub state_agreed_index: u64,
-    /// Differences found between this node's data and other members'.
-    pub state_mismatches: u64,
-    /// Members whose data differs from this node's.
-    pub members_differing: u64,
-    /// The offset of this node's wall clock from the voters' median, or 0 if it is unknown.
-    pub clock_off_ms: i64,
-    /// Members whose wall clocks are more than a second from the median.
-    pub clocks_off: u64,
-    /// True if the node can serve reads now.
-    pub ready: bool,
+/// A metric's name without the prefix, its help text, and its value.
+pub type Figure = (&'static str, &'static str, u64);
+
+/// Declares [`Metrics`]. A gauge or counter begins with its name in /metrics, and its doc comment is
+/// its help text. The other fields have no metric, or one that the shell derives.
+macro_rules! metrics {
+    (
+        fn of($gateway:ident, $group:ident) { $(let $local:pat = $value:expr;)* }
+        $($kind:ident { $(#[doc = $help:literal] $name:literal $figure:ident: $number:ty = $count:expr;)* })*
+        ; { $($(#[$doc:meta])* $field:ident: $type:ty = $source:expr;)* }
+    ) => {
+        /// A replica's metrics. Counters start at 0 with the process.
+        #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+        pub struct Metrics {
+            $($(#[doc = $help] pub $figure: $number,)*)*
+            $($(#[$doc])* pub $field: $type,)*
+        }
+
+        impl Metrics {
+            /// Collects the figures of a node.
+            pub fn of($gateway: &Gateway, $group: &Group) -> Self {
+                $(let $local = $value;)*
+                Metrics { $($($figure: $count,)*)* $($field: $source,)* }
+            }
+
+            $(/// Returns the metrics of this kind, in the order of /metrics.
+            pub fn $kind(&self) -> Vec<Figure> {
+                vec![$(($name, $help.trim_start(), self.$figure.into())),*]
+            })*
+        }
+    };
 }
 
-impl Metrics {
-    /// Collects the figures of a node.
-    pub fn of(gateway: &Gateway, group: &Group) -> Self {
-        let ready = !gateway.is_stopping() && group.is_current();
-        let (store, stats) = (group.store(), &gateway.stats);
-        let keyspace = store.stats();
-        let databases = 0..kv::DATABASE_COUNT;
-        let keys_with_expiry = databases
-            .clone()
-            .map(|db| store.expires_count(db) as u64)
-            .sum();
-        let last = group.compaction().last();
-        Metrics {
-            term: group.consensus().term.0,
-            role: group.consensus().role,
-            leader: group.consensus().leader.map_or(0, |leader| leader.0),
-            commit_index: group.consensus().commit.0,
-            applied_index: group.consensus().applied.0,
-            last_index: group.consensus().last.0,
-            first_index: group.consensus().first.0,
-            snapshot_index: last.map_or(0, |last| last.last.index.0),
-            snapshot_bytes: last.map_or(0, |last| last.bytes),
-            snapshot_wall_ms: last.map_or(0, |last| last.wall_ms),
-            log_bytes_since_snapshot: group.compaction().log_bytes(),
-            snapshot_running: group.compaction().is_running(),
-            snapshot_failed: matches!(group.compaction().outcome(), Some(Err(_))),
-            snapshots_taken: stats.snapshots_taken,
-            snapshots_installed: stats.snapshots_installed,
-            entries_by_snapshot: stats.entries_by_snapshot,
-            batches_by_snapshot: stats.batches_by_snapshot,
-            feature_level: group.machine().feature_level().into(),
-            feature_level_known: gateway.config.feature_levels.newest.into(),
-            leader_changes: group.consensus().leader_changes,
-            members_connected: group
-                .members()
-                .values()
-                .filter(|member| member.connected)
-                .count() as u64,
-            members: group.members().len() as u64,
-            clients: gateway.sessions.count() as u64,
-            clients_total: gateway.sessions.total(),
-            clients_rejected: stats.rejected_connections,
-            acl_denied: stats.acl_log.totals,
-            commands: stats.commands_processed,
-            entries_applied: stats.entries_applied,
-            batches_applied: stats.batches_applied,
-            batches_resent: stats.batches_resent,
-            batches_unapplied: gateway.outbox.unapplied_count() as u64,
-            unapplied_bytes: gateway.outbox.unapplied_bytes() as u64,
-            read_rounds: stats.read_rounds,
-            reads_waiting: gateway.reads.waiting_count() as u64,
-            no_quorum: stats.no_quorum,
-            uncertain: stats.uncertain,
-            keys: databases.map(|db| store.key_count(db) as u64).sum(),
-            keys_with_expiry,
-            keys_expired: keyspace.expired_keys,
-            keys_evicted: keyspace.evicted_keys,
-            data_bytes: store.data_bytes(),
-            max_memory_bytes: store.setting(&kv::MAXMEMORY),
-            can_evict: match store.setting_text(&kv::MAXMEMORY_POLICY).as_str() {
-                "noeviction" => false,
-                policy => policy.starts_with("allkeys") || keys_with_expiry > 0,
-            },
-            has_current_settings: ready && gateway.changed_settings(group).next().is_none(),
-            keyspace_hits: keyspace.keyspace_hits,
-            keyspace_misses: keyspace.keyspace_misses,
-            disk_full: group.consensus().disk_full,
-            memory_full: group.is_memory_full(),
-            memory_room_bytes: store.memory_room(),
-            state_agreed_index: group.consistency().agreed().0,
-            state_mismatches: group.consistency().mismatches(),
-            members_differing: group.consistency().differing().len() as u64,
-            clock_off_ms: group.clock_off_ms(gateway.config.node).unwrap_or(0),
-            clocks_off: group.log_clock().off_count() as u64,
-            ready,
-        }
+metrics! {
+    fn of(gateway, group) {
+        let (consensus, store, stats) = (group.consensus(), group.store(), &gateway.stats);
+        let (keyspace, last) = (store.stats(), group.compaction().last());
+    }
+    gauges {
+        /// Current Raft term
+        "raft_term" term: u64 = consensus.term.0;
+        /// Id of the leader, 0 if none is known
+        "raft_leader_id" leader: u64 = consensus.leader.map_or(0, |leader| leader.0);
+        /// Feature level of the cluster, 0 before it is known
+        "feature_level" feature_level: u64 = group.machine().feature_level().into();
+        /// Highest feature level that this node knows
+        "feature_level_known" feature_level_known: u64 =
+            gateway.config.feature_levels.newest.into();
+        /// Last committed position of the log
+        "raft_commit_index" commit_index: u64 = consensus.commit.0;
+        /// Last applied position of the log
+        "raft_applied_index" applied_index: u64 = consensus.applied.0;
+        /// Last position of the log
+        "raft_last_index" last_index: u64 = consensus.last.0;
+        /// Members of the cluster
+        "members" members: u64 = group.members().len() as u64;
+        /// Members connected, this node included
+        "members_connected" members_connected: u64 =
+            group.members().values().filter(|it| it.connected).count() as u64;
+        /// Clients connected
+        "connected_clients" clients: u64 = gateway.sessions.count() as u64;
+        /// Batches of this node not yet applied
+        "batches_unapplied" batches_unapplied: u64 = gateway.outbox.unapplied_count() as u64;
+        /// Bytes in batches of this node not yet applied
+        "unapplied_bytes" unapplied_bytes: u64 = gateway.outbox.unapplied_bytes() as u64;
+        /// Groups of reads that wait for a quorum
+        "reads_waiting" reads_waiting: u64 = gateway.reads.waiting_count() as u64;
+        /// Keys in all databases
+        "keys" keys: u64 = (0..kv::DATABASE_COUNT).map(|db| store.key_count(db) as u64).sum();
+        /// Size of the data, as maxmemory counts it
+        "data_bytes" data_bytes: u64 = store.data_bytes();
+        /// The limit for the data; 0 means none
+        "max_memory_bytes" max_memory_bytes: u64 = store.setting(&kv::MAXMEMORY);
+        /// Keys that will expire
+        "keys_with_expiry" keys_with_expiry: u64 = keys_with_expiry(group);
+        /// 1 while writes are refused for lack of space
+        "disk_full" disk_full: bool = consensus.disk_full;
+        /// 1 while the cluster refuses new data because this node's memory is nearly full
+        "memory_full" memory_full: bool = group.is_memory_full();
+        /// Members whose wall clocks are more than a second off the median
+        "clocks_off" clocks_off: u64 = group.log_clock().off_count() as u64;
+        /// 1 while this node can serve reads
+        "ready" ready: bool = is_ready(gateway, group);
+    }
+    counters {
+        /// Changes of leader seen
+        "raft_leader_changes" leader_changes: u64 = consensus.leader_changes;
+        /// Entries applied
+        "raft_entries_applied" entries_applied: u64 = stats.entries_applied;
+        /// Clients connected since the start
+        "clients" clients_total: u64 = gateway.sessions.total();
+        /// Clients refused for lack of room
+        "clients_rejected" clients_rejected: u64 = stats.rejected_connections;
+        /// Commands run for clients of this node
+        "commands" commands: u64 = stats.commands_processed;
+        /// Batches of this node applied
+        "batches_applied" batches_applied: u64 = stats.batches_applied;
+        /// Batches resent to a leader
+        "batches_resent" batches_resent: u64 = stats.batches_resent;
+        /// Groups of reads that a quorum confirmed
+        "read_rounds" read_rounds: u64 = stats.read_rounds;
+        /// Commands answered with NOQUORUM
+        "no_quorum" no_quorum: u64 = stats.no_quorum;
+        /// Commands answered with UNCERTAIN
+        "uncertain" uncertain: u64 = stats.uncertain;
+        /// Differences found between this node's data and that of other nodes
+        "state_mismatches" state_mismatches: u64 = group.consistency().mismatches();
+        /// Keys that expired
+        "keys_expired" keys_expired: u64 = keyspace.expired_keys;
+        /// Keys evicted to stay within maxmemory
+        "evicted_keys" keys_evicted: u64 = keyspace.evicted_keys;
+        /// Reads that found their key
+        "keyspace_hits" keyspace_hits: u64 = keyspace.keyspace_hits;
+        /// Reads that did not find their key
+        "keyspace_misses" keyspace_misses: u64 = keyspace.keyspace_misses;
+    };
+    {
+        role: Role = consensus.role;
+        /// The first index of the log: those before it are in snapshots only.
+        first_index: u64 = consensus.first.0;
+        /// The last index that the newest snapshot of this node contains, 0 for none.
+        snapshot_index: u64 = last.map_or(0, |last| last.last.index.0);
+        /// The size of the newest snapshot.
+        snapshot_bytes: u64 = last.map_or(0, |last| last.bytes);
+        /// Its completion time in Unix milliseconds, or the state's time for a loaded snapshot.
+        snapshot_wall_ms: u64 = last.map_or(0, |last| last.wall_ms);
+        /// Bytes of the entries applied since it was cut.
+        log_bytes_since_snapshot: u64 = group.compaction().log_bytes();
+        /// True if a snapshot is requested or being written.
+        snapshot_running: bool = group.compaction().is_running();
+        /// True if the last snapshot failed.
+        snapshot_failed: bool = matches!(group.compaction().outcome(), Some(Err(_)));
+        /// Snapshots of this node that became durable.
+        snapshots_taken: u64 = stats.snapshots_taken;
+        /// Snapshots of other nodes that replaced this one's state.
+        snapshots_installed: u64 = stats.snapshots_installed;
+        /// Refused logins and commands, by [`ACL_REASONS`](crate::ACL_REASONS).
+        acl_denied: [u64; 4] = stats.acl_log.totals;
+        /// Entries that were not applied, because a snapshot was loaded that contains them.
+        entries_by_snapshot: u64 = stats.entries_by_snapshot;
+        /// Batches of this gateway that were not applied, because a snapshot was installed that contains
+        /// them.
+        batches_by_snapshot: u64 = stats.batches_by_snapshot;
+        /// `maxmemory-policy` allows eviction, and a volatile policy has keys to choose from.
+        can_evict: bool = can_evict(group);
+        /// The node has caught up, and the cluster settings of its configuration are in the log.
+        has_current_settings: bool =
+            is_ready(gateway, group) && gateway.changed_settings(group).next().is_none();
+        /// The bytes by which the data may still grow on the tightest member, if the log says so.
+        memory_room_bytes: Option<u64> = store.memory_room();
+        /// The newest entry after which a majority was found to have this node's data.
+        state_agreed_index: u64 = group.consistency().agreed().0;
+        /// Members whose data differs from this node's.
+        members_differing: u64 = group.consistency().differing().len() as u64;
+        /// The offset of this node's wall clock from the voters' median, or 0 if it is unknown.
+        clock_off_ms: i64 = group.clock_off_ms(gateway.config.node).unwrap_or(0);
+    }
+}
+
+fn is_ready(gateway: &Gateway, group: &Group) -> bool {
+    !gateway.is_stopping() && group.is_current()
+}
+
+fn keys_with_expiry(group: &Group) -> u64 {
+    let counts = (0..kv::DATABASE_COUNT).map(|db| group.store().expires_count(db) as u64);
+    counts.sum()
+}
+
+fn can_evict(group: &Group) -> bool {
+    match group.store().setting_text(&kv::MAXMEMORY_POLICY).as_str() {
+        "noeviction" => false,
+        policy => policy.starts_with("allkeys") || keys_with_expiry(group) > 0,
     }
 }

@@ -3,9 +3,8 @@
 use std::fmt;
 
 use prometheus_client::encoding::DescriptorEncoder;
-use prometheus_client::metrics::MetricType;
 
-use super::{counter, gauge};
+use super::Kind;
 use crate::status::NodeInfo;
 
 /// Writes nothing for a node without an archive.
@@ -14,43 +13,31 @@ pub(super) fn encode(encoder: &mut DescriptorEncoder<'_>, own: &NodeInfo) -> fmt
         return Ok(());
     };
     let range = archive.ranges.last().copied().unwrap_or_default();
-    for (name, help, milliseconds) in figures! {
+    figures! { encoder,
         /// Age of the oldest write that the archive lacks, 0 for none
-        archive_lag_seconds: archive.lag_ms,
+        GaugeMs archive_lag_seconds: archive.lag_ms,
         /// The setting archive-lag
-        archive_lag_target_seconds: archive.lag_target_ms,
+        GaugeMs archive_lag_target_seconds: archive.lag_target_ms,
         /// Start of the newest unbroken range that can be restored, 0 for none
-        archive_restorable_from_timestamp_seconds: range.from_ms,
+        GaugeMs archive_restorable_from_timestamp_seconds: range.from_ms,
         /// Time of the last archived entry, 0 for none
-        archive_restorable_to_timestamp_seconds: range.to_ms,
+        GaugeMs archive_restorable_to_timestamp_seconds: range.to_ms,
         /// End of the last range that cannot be restored, 0 for none
-        archive_last_gap_timestamp_seconds: archive.gap.map_or(0, |gap| gap.to_ms),
-    } {
-        encoder
-            .encode_descriptor(name, help, None, MetricType::Gauge)?
-            .encode_gauge(&(milliseconds as f64 / 1e3))?;
-    }
-    for (name, help, value) in figures! {
+        GaugeMs archive_last_gap_timestamp_seconds: archive.gap.map_or(0, |gap| gap.to_ms),
         /// 1 on the node that uploads to the archive
-        archive_uploader: u64::from(archive.uploader == Some(own.id)),
+        Gauge archive_uploader: archive.uploader == Some(own.id),
         /// 1 while requests to the archive's store fail
-        archive_failing: archive.is_failing().into(),
+        Gauge archive_failing: archive.is_failing(),
         /// Bytes of log that this node holds back for the archive
-        archive_held_bytes: archive.held_bytes,
-    } {
-        gauge(encoder, name, help, value)?;
-    }
-    for (name, help, value) in figures! {
+        Gauge archive_held_bytes: archive.held_bytes,
         /// Objects that this node has uploaded to the archive
-        archive_uploads: archive.upload_count,
+        Counter archive_uploads: archive.upload_count,
         /// Bytes that this node has uploaded to the archive
-        archive_uploaded_bytes: archive.uploaded_bytes,
+        Counter archive_uploaded_bytes: archive.uploaded_bytes,
         /// Objects that this node has deleted from the archive
-        archive_deleted_objects: archive.deleted_count,
+        Counter archive_deleted_objects: archive.deleted_count,
         /// Failed requests of this node to the archive's store
-        archive_failures: archive.failure_count,
-    } {
-        counter(encoder, name, help, value)?;
+        Counter archive_failures: archive.failure_count,
     }
     Ok(())
 }

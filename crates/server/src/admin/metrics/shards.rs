@@ -5,9 +5,8 @@
 use std::fmt;
 
 use prometheus_client::encoding::DescriptorEncoder;
-use prometheus_client::metrics::MetricType;
 
-use super::gauge;
+use super::Kind;
 use crate::status::{NodeInfo, ShardInfo, ShardTable};
 
 /// Writes nothing for a node of an unsharded cluster.
@@ -22,21 +21,21 @@ pub(super) fn encode(encoder: &mut DescriptorEncoder<'_>, own: &NodeInfo) -> fmt
         .flat_map(|table| table.shards.values());
     let shard = shards.find(|it| Some(it.number) == membership.number);
     let figures = shard.and_then(|it| it.figures);
-    for (name, help, value) in figures! {
+    figures! { encoder,
         /// Number of this node's shard, 0 for a new one
-        shard_number: membership.number.map_or(0, |it| u64::from(it.0)),
+        Gauge shard_number: membership.number.map_or(0, |it| it.0),
         /// 1 while this node's shard may serve slots, 0 while it is closed or removed
-        shard_open: membership.is_open().into(),
+        Gauge shard_open: membership.is_open(),
         /// Slots of this node's shard
-        shard_slots: shard.map_or(0, |it| it.slots.count().into()),
-    } {
-        gauge(encoder, name, help, value)?;
+        Gauge shard_slots: shard.map_or(0, |it| it.slots.count()),
     }
     if let Some(figures) = figures {
-        let help = "Keys of this node's shard, without those in transit";
-        gauge(encoder, "shard_keys", help, figures.key_count)?;
-        let help = "Size of those keys, which the balancer levels";
-        gauge(encoder, "shard_bytes", help, figures.bytes)?;
+        figures! { encoder,
+            /// Keys of this node's shard, without those in transit
+            Gauge shard_keys: figures.key_count,
+            /// Size of those keys, which the balancer levels
+            Gauge shard_bytes: figures.bytes,
+        }
     }
     match &own.shell.shard_table {
         Some(table) if table.is_current() => all_shards(encoder, table),
@@ -46,41 +45,38 @@ pub(super) fn encode(encoder: &mut DescriptorEncoder<'_>, own: &NodeInfo) -> fmt
 
 fn all_shards(encoder: &mut DescriptorEncoder<'_>, table: &ShardTable) -> fmt::Result {
     let count = |has: fn(&ShardInfo) -> bool| table.shards.values().filter(|it| has(it)).count();
-    for (name, help, value) in figures! {
+    figures! { encoder,
         /// Shards of the cluster
-        shards: table.shards.len(),
+        Gauge shards: table.shards.len(),
         /// Shards that this shard has not heard for three seconds
-        shards_silent: count(ShardInfo::is_silent),
+        Gauge shards_silent: count(ShardInfo::is_silent),
         /// Shards that replace a lost one and wait for their slots
-        shards_pending: count(|it| it.status == ::shards::Status::Pending),
+        Gauge shards_pending: count(|it| it.status == ::shards::Status::Pending),
         /// Shards without room for more slots
-        shards_full: count(ShardInfo::is_full),
+        Gauge shards_full: count(ShardInfo::is_full),
         /// Shards that lack a change of the users, functions or settings
-        shards_outdated: count(ShardInfo::has_old_users),
+        Gauge shards_outdated: count(ShardInfo::has_old_users),
         /// Shards with a node that has no direct port
-        shards_without_direct_port: count(|it| !it.without_direct.is_empty()),
+        Gauge shards_without_direct_port: count(|it| !it.without_direct.is_empty()),
         /// 1 while all shards are active and no slot has to move
-        shards_balanced: table.is_balanced().into(),
+        Gauge shards_balanced: table.is_balanced(),
         /// Slots of silent or pending shards
-        slots_down: table.slots_down().into(),
+        Gauge slots_down: table.slots_down(),
         /// Slots whose data no shard has
-        slots_lacking: table.lacking().count().into(),
-    } {
-        gauge(encoder, name, help, value)?;
+        Gauge slots_lacking: table.lacking().count(),
+        /// Largest difference between the clocks of two shards; above 0.25 it blocks moves
+        GaugeMs shards_clock_spread_seconds: table.clock_spread().map_or(0, |(_, _, spread)| spread),
     }
-    let help = "Largest difference between the clocks of two shards; above 0.25 it blocks moves";
-    let spread_ms = table.clock_spread().map_or(0, |(_, _, spread)| spread);
-    encoder
-        .encode_descriptor("shards_clock_spread_seconds", help, None, MetricType::Gauge)?
-        .encode_gauge(&(spread_ms as f64 / 1e3))?;
-    let help = "Moves in the cluster: copying, or departed and not yet finished";
-    let mut family = encoder.encode_descriptor("slot_moves", help, None, MetricType::Gauge)?;
-    for (state, has_departed) in [("copying", false), ("departed", true)] {
-        let moves = table.moves.values();
-        let count = moves.filter(|it| it.has_departed == has_departed).count();
-        family
-            .encode_family(&[("state", state)])?
-            .encode_gauge(&i64::try_from(count).unwrap_or(i64::MAX))?;
+    let moves = |has_departed| {
+        table
+            .moves
+            .values()
+            .filter(|it| it.has_departed == has_departed)
+            .count()
+    };
+    families! { encoder,
+        /// Moves in the cluster: copying, or departed and not yet finished
+        Gauge slot_moves[state]: [("copying", moves(false)), ("departed", moves(true))],
     }
     Ok(())
 }

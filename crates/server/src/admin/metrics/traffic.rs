@@ -2,12 +2,11 @@
 
 use std::fmt;
 
-use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _, NoLabelSet};
+use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
-use prometheus_client::metrics::counter::ConstCounter;
 use replica::{Latencies, Traffic};
 
-use super::seconds;
+use super::Kind;
 
 /// The exported buckets, as powers of two of a microsecond: 32 µs to 8.4 s.
 const FIRST_BUCKET: usize = 5;
@@ -49,30 +48,18 @@ pub(super) fn encode(encoder: &mut DescriptorEncoder<'_>, traffic: &Traffic) -> 
             .encode_histogram::<NoLabelSet>(sum, count, &buckets(latencies), None)?;
     }
 
-    let help = "Calls by command";
-    let mut family = encoder.encode_descriptor("command_calls", help, None, MetricType::Counter)?;
-    for (name, calls, _) in &traffic.commands {
-        ConstCounter::new(*calls).encode(family.encode_family(&[("command", name.as_str())])?)?;
-    }
-
-    let help = "Time from arrival to reply, summed by command";
-    let mut family =
-        encoder.encode_descriptor("command_seconds", help, None, MetricType::Counter)?;
-    for (name, _, total_us) in &traffic.commands {
-        let labels = [("command", name.as_str())];
-        ConstCounter::new(seconds(*total_us)).encode(family.encode_family(&labels)?)?;
-    }
-
-    let mut counts = [0; ERROR_CODES.len() + 1];
+    let mut counts = [0u64; ERROR_CODES.len() + 1];
     for (code, count) in &traffic.errors {
         let known = ERROR_CODES.iter().position(|known| known == code);
         counts[known.unwrap_or(ERROR_CODES.len())] += *count;
     }
-    let help = "Error replies by code";
-    let mut family =
-        encoder.encode_descriptor("command_errors", help, None, MetricType::Counter)?;
-    for (code, count) in ERROR_CODES.into_iter().chain(["other"]).zip(counts) {
-        ConstCounter::<u64>::new(count).encode(family.encode_family(&[("code", code)])?)?;
+    families! { encoder,
+        /// Calls by command
+        Counter command_calls[command]: traffic.commands.iter().map(|(name, calls, _)| (name, *calls)),
+        /// Time from arrival to reply, summed by command
+        CounterUs command_seconds[command]: traffic.commands.iter().map(|(name, _, us)| (name, *us)),
+        /// Error replies by code
+        Counter command_errors[code]: ERROR_CODES.into_iter().chain(["other"]).zip(counts),
     }
     Ok(())
 }
@@ -88,4 +75,8 @@ fn buckets(latencies: &Latencies) -> Vec<(f64, u64)> {
         buckets[power.clamp(FIRST_BUCKET, LAST_BUCKET + 1) - FIRST_BUCKET].1 += count;
     }
     buckets
+}
+
+fn seconds(microseconds: u64) -> f64 {
+    microseconds as f64 / 1e6
 }
