@@ -5,7 +5,7 @@ use std::sync::Arc;
 use kv::AclCategories;
 use kv::users::{DEFAULT_NAME, User};
 
-use super::facts::hex_digest;
+use super::facts::{command_names, hex_digest};
 use super::prelude::*;
 
 /// Begins the row of a subcommand of ACL that only administrators use.
@@ -137,10 +137,7 @@ fn each_user(node: &Node, out: &mut Encoder<'_>, text: fn(&User) -> Vec<u8>) {
     if let Err(place) = users.binary_search_by(|user| user.name().cmp(DEFAULT_NAME)) {
         users.insert(place, node.default_user());
     }
-    out.array(users.len());
-    for user in users {
-        out.bulk(&text(&user));
-    }
+    bulks(out, users.iter().map(|user| text(user)));
 }
 
 /// `ACL GETUSER username`
@@ -172,24 +169,13 @@ fn cat(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>
     let Some(name) = args.get(2) else {
         let mut categories = AclCategories::all();
         categories.set(AclCategories::JSON, super::modules::has_json(node));
-        out.array(categories.redis_names().count());
-        for name in categories.redis_names() {
-            out.bulk(name.as_bytes());
-        }
-        return;
+        return bulks(out, categories.redis_names());
     };
     let Some(category) = AclCategories::by_redis_name(name) else {
         return error_about(out, "ERR Unknown category '", name, "'");
     };
-    let commands: Vec<&CommandSpec> = COMMANDS
-        .all()
-        .flat_map(|spec| std::iter::once(spec).chain(spec.subcommands))
-        .filter(|spec| spec.subcommands.is_empty() && spec.acl.contains(category))
-        .collect();
-    out.array(commands.len());
-    for spec in commands {
-        out.bulk(spec.full_name().as_bytes());
-    }
+    let names = command_names(&|it| it.subcommands.is_empty() && it.acl.contains(category));
+    bulks(out, names);
 }
 
 /// `ACL GENPASS [bits]`: digits nobody can guess. They are digests of the random secret that the

@@ -14,6 +14,7 @@ use crate::node::{Gateway, GroupRequest, Node};
 use crate::session::blocked::{Awaited, Deferred};
 
 use super::persistence;
+use super::reply::{NOT_AN_INTEGER, SYNTAX};
 
 const VOID: &str = "TRYAGAIN the mark is void: its time is over, this node does not lead, or another \
     backup is under way";
@@ -90,7 +91,7 @@ impl Gateway {
 fn parse(args: &[&[u8]]) -> Result<Request, String> {
     let number = |arg: &[u8]| -> Result<u64, &str> {
         let number = std::str::from_utf8(arg).ok().and_then(|it| it.parse().ok());
-        number.ok_or("ERR value is not an integer or out of range")
+        number.ok_or(NOT_AN_INTEGER)
     };
     Ok(match (&args[2].to_ascii_lowercase()[..], &args[3..]) {
         (b"begin", []) => Request::File(BackupStep::Begin),
@@ -104,7 +105,7 @@ fn parse(args: &[&[u8]]) -> Result<Request, String> {
         }),
         (b"release", [name]) => Request::Mark(MarkStep::Release(LogIndex(number(name)?))),
         (b"write", [name]) => Request::Mark(MarkStep::Write(LogIndex(number(name)?))),
-        _ => return Err("ERR syntax error".to_owned()),
+        _ => return Err(SYNTAX.to_owned()),
     })
 }
 

@@ -362,7 +362,7 @@ fn shards(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<
             };
             out.map(7);
             text_field(out, "id", &listed.name);
-            integer_field(out, "port", listed.port.into());
+            integer_field(out, "port", listed.port);
             text_field(out, "ip", listed.host);
             text_field(out, "endpoint", listed.host);
             text_field(out, "role", role);
@@ -395,11 +395,8 @@ fn replicas(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder
             out.error("ERR The specified node is not a master");
         }
         Some(shard) => {
-            let replicas = Vec::from_iter(shard.nodes.iter().filter(|it| !shard.is_master(it)));
-            out.array(replicas.len());
-            for replica in replicas {
-                out.bulk(node_line(shard, replica).as_bytes());
-            }
+            let replicas = shard.nodes.iter().filter(|it| !shard.is_master(it));
+            bulks(out, replicas.map(|replica| node_line(shard, replica)));
         }
     }
 }

@@ -14,6 +14,7 @@ use kv::{AclCategories, command_keys_and_flags, error_text, glob};
 
 use self::help::help_reply;
 use self::info::reply_names;
+use super::facts::command_names;
 use super::prelude::*;
 
 /// Begins the row of a subcommand of COMMAND.
@@ -115,45 +116,24 @@ fn command_reply(args: &[&[u8]], out: &mut Encoder<'_>) {
     }
 }
 
-/// Commands and subcommands, each container before its subcommands.
-fn everything() -> impl Iterator<Item = &'static CommandSpec> {
-    COMMANDS
-        .all()
-        .flat_map(|spec| std::iter::once(spec).chain(spec.subcommands))
-}
-
 /// `COMMAND LIST [FILTERBY <MODULE module-name | ACLCAT category | PATTERN pattern>]`
 fn reply_list(args: &[&[u8]], out: &mut Encoder<'_>) {
-    let reply = |out: &mut Encoder<'_>, is_listed: &dyn Fn(&CommandSpec) -> bool| {
-        let names: Vec<_> = everything()
-            .filter(|spec| is_listed(spec))
-            .map(CommandSpec::full_name)
-            .collect();
-        out.array(names.len());
-        for name in names {
-            out.bulk(name.as_bytes());
-        }
-    };
-    match args {
-        [] => reply(out, &|_| true),
-        [filter_by, kind, argument] if filter_by.eq_ignore_ascii_case(b"FILTERBY") => {
-            if kind.eq_ignore_ascii_case(b"MODULE") {
-                reply(out, &|_| false);
-            } else if kind.eq_ignore_ascii_case(b"ACLCAT") {
+    let names = match *args {
+        [] => command_names(&|_| true),
+        [filter_by, kind, argument] if is(filter_by, "filterby") => match kind {
+            _ if is(kind, "module") => Vec::new(),
+            _ if is(kind, "aclcat") => {
                 let category = AclCategories::by_redis_name(argument);
-                reply(out, &|spec| {
-                    category.is_some_and(|category| spec.acl.contains(category))
-                });
-            } else if kind.eq_ignore_ascii_case(b"PATTERN") {
-                reply(out, &|spec| {
-                    glob::matches_ignoring_case(argument, spec.full_name().as_bytes())
-                });
-            } else {
-                out.error(SYNTAX);
+                command_names(&|spec| category.is_some_and(|it| spec.acl.contains(it)))
             }
-        }
-        _ => out.error(SYNTAX),
-    }
+            _ if is(kind, "pattern") => command_names(&|spec| {
+                glob::matches_ignoring_case(argument, spec.full_name().as_bytes())
+            }),
+            _ => return out.error(SYNTAX),
+        },
+        _ => return out.error(SYNTAX),
+    };
+    bulks(out, names);
 }
 
 /// `COMMAND GETKEYS` and `COMMAND GETKEYSANDFLAGS`: the keys of the command line that follows.

@@ -117,3 +117,13 @@ pub(super) fn mode(node: &Node, is_direct: bool) -> &'static str {
 pub(super) fn hex_digest(parts: &[&[u8]]) -> String {
     Sha256::of(&parts.concat()).to_string()
 }
+
+/// Returns the full names of the commands and subcommands that `selects` accepts, each container
+/// before its subcommands.
+pub(super) fn command_names(selects: &dyn Fn(&CommandSpec) -> bool) -> Vec<String> {
+    let all = COMMANDS
+        .all()
+        .flat_map(|spec| std::iter::once(spec).chain(spec.subcommands));
+    let selected = all.filter(|spec| selects(spec));
+    selected.map(|spec| spec.full_name().into_owned()).collect()
+}

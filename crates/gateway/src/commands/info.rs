@@ -25,61 +25,43 @@ pub(super) static ROWS: &[CommandSpec] = &[command(408, "info", -1)
     )
     .session(&in_place(info))];
 
-/// A section: its name in INFO's arguments, its heading, and whether INFO shows it unasked.
-struct Section {
-    name: &'static str,
-    heading: &'static str,
-    by_default: bool,
-    write: fn(&Node, &mut Fields),
-}
+/// A section: its heading, which is also its name in INFO's arguments, true if INFO shows it unasked,
+/// and its writer.
+type Section = (&'static str, bool, fn(&Node, &mut Fields));
 
 /// All sections in the order of Redis, ours before the keyspace.
 static SECTIONS: &[Section] = &[
-    section("server", "Server", true, status::server),
-    section("clients", "Clients", true, clients),
-    section("memory", "Memory", true, memory),
-    section("persistence", "Persistence", true, persistence::info),
-    section("stats", "Stats", true, stats),
-    section("replication", "Replication", true, role::info),
-    section("cpu", "CPU", true, cpu),
-    section("modules", "Modules", true, |node, fields| {
+    ("Server", true, status::server),
+    ("Clients", true, clients),
+    ("Memory", true, memory),
+    ("Persistence", true, persistence::info),
+    ("Stats", true, stats),
+    ("Replication", true, role::info),
+    ("CPU", true, cpu),
+    ("Modules", true, |node, fields| {
         if let Some(module) = super::modules::info(node) {
             fields.add("module", module);
         }
     }),
-    section("commandstats", "Commandstats", false, commandstats),
-    section("errorstats", "Errorstats", true, errorstats),
-    section("latencystats", "Latencystats", false, latencystats),
-    section("cluster", "Cluster", true, |node, fields| {
+    ("Commandstats", false, commandstats),
+    ("Errorstats", true, errorstats),
+    ("Latencystats", false, latencystats),
+    ("Cluster", true, |node, fields| {
         fields.add(
             "cluster_enabled",
             u8::from(!is_standalone(node, fields.is_direct)),
         )
     }),
-    section("raft", "Raft", true, status::raft),
-    section("status", "Status", false, status::section),
-    section("keyspace", "Keyspace", true, keyspace),
+    ("Raft", true, status::raft),
+    ("Status", false, status::section),
+    ("Keyspace", true, keyspace),
 ];
 
 /// The sections that a Sentinel client gets.
 static SENTINEL_SECTIONS: &[Section] = &[
-    section("server", "Server", true, reports::server_section),
-    section("sentinel", "Sentinel", true, reports::sentinel_section),
+    ("Server", true, reports::server_section),
+    ("Sentinel", true, reports::sentinel_section),
 ];
-
-const fn section(
-    name: &'static str,
-    heading: &'static str,
-    by_default: bool,
-    write: fn(&Node, &mut Fields),
-) -> Section {
-    Section {
-        name,
-        heading,
-        by_default,
-        write,
-    }
-}
 
 /// `INFO [section ...]`
 fn info(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
@@ -95,10 +77,10 @@ fn info(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>
         true => SENTINEL_SECTIONS,
         false => SECTIONS,
     };
-    for section in sections {
-        if everything || (by_default && section.by_default) || asks(section.name) {
-            fields.heading(section.heading);
-            (section.write)(node, &mut fields);
+    for (heading, is_default, write) in sections {
+        if everything || (by_default && *is_default) || asks(heading) {
+            fields.heading(heading);
+            write(node, &mut fields);
         }
     }
     text(out, fields.lines.as_bytes());

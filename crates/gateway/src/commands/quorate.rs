@@ -257,17 +257,17 @@ fn members(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encode
     let raft = RaftReport::of(node.gateway, node.group);
     let is_changing = node.group.consensus().is_changing;
     out.map(7);
-    number(out, "node", raft.id);
-    number(out, "leader", raft.leader);
-    number(out, "term", raft.term);
-    number(out, "commit", raft.commit);
+    integer_field(out, "node", raft.id);
+    integer_field(out, "leader", raft.leader);
+    integer_field(out, "term", raft.term);
+    integer_field(out, "commit", raft.commit);
     text_field(out, "change", if is_changing { "under way" } else { "" });
     key(out, "members");
     out.array(node.group.members().len());
     for (id, member) in node.group.members() {
         write_member(node, *id, member, out);
     }
-    number(out, "feature-level", raft.level);
+    integer_field(out, "feature-level", raft.level);
 }
 
 fn write_member(node: &Node, id: NodeId, member: &Member, out: &mut Encoder<'_>) {
@@ -275,18 +275,14 @@ fn write_member(node: &Node, id: NodeId, member: &Member, out: &mut Encoder<'_>)
     let report = MemberReport::of(node, id, member);
     let is_alive = is_self || (member.connected && member.is_alive);
     out.map(8);
-    number(out, "id", id.0);
+    integer_field(out, "id", id.0);
     text_field(out, "peer-address", report.peer_addr);
     text_field(out, "client-address", report.client_addr);
     text_field(out, "role", if member.votes { "voter" } else { "learner" });
     text_field(out, "alive", if is_alive { "yes" } else { "no" });
-    number(out, "matched", report.matched);
-    number(out, "feature-level", member.feature_level.into());
+    integer_field(out, "matched", report.matched);
+    integer_field(out, "feature-level", member.feature_level);
     text_field(out, "intent", report.intent);
-}
-
-fn number(out: &mut Encoder<'_>, name: &str, value: u64) {
-    integer_field(out, name, i64::try_from(value).unwrap_or(i64::MAX));
 }
 
 #[cfg(test)]

@@ -93,6 +93,13 @@ pub(super) fn key(out: &mut Encoder<'_>, name: &str) {
     out.bulk(name.as_bytes());
 }
 
+/// Writes an array of bulk strings.
+pub(super) fn bulks(out: &mut Encoder<'_>, items: impl IntoIterator<Item = impl AsRef<[u8]>>) {
+    let items = Vec::from_iter(items);
+    out.array(items.len());
+    items.iter().for_each(|item| out.bulk(item.as_ref()));
+}
+
 /// Splits `host:port` at the last colon; brackets around an IPv6 address go.
 pub(super) fn host_and_port(addr: &str) -> (&str, u16) {
     let (host, port) = addr.rsplit_once(':').unwrap_or((addr, ""));
@@ -101,9 +108,9 @@ pub(super) fn host_and_port(addr: &str) -> (&str, u16) {
 }
 
 /// Writes a name of a map and its number.
-pub(super) fn integer_field(out: &mut Encoder<'_>, name: &str, value: i64) {
+pub(super) fn integer_field(out: &mut Encoder<'_>, name: &str, value: impl TryInto<i64>) {
     key(out, name);
-    out.integer(value);
+    out.integer(value.try_into().unwrap_or(i64::MAX));
 }
 
 /// Writes a name of a map and its text.

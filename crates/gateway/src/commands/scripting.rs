@@ -67,10 +67,7 @@ fn function_stats(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut
             out.map(3);
             text_field(out, "name", &name);
             key(out, "command");
-            out.array(request.len());
-            for argument in &request {
-                out.bulk(argument);
-            }
+            bulks(out, &request);
             integer_field(out, "duration_ms", duration_ms as i64);
         }
     }

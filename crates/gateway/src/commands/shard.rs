@@ -58,7 +58,6 @@ impl Gateway {
 
 /// Returns `None` for STATUS. The error is the reply's text.
 fn parse(args: &[&[u8]]) -> Result<Option<Request>, &'static str> {
-    let is = |word: &[u8], name: &str| word.eq_ignore_ascii_case(name.as_bytes());
     let shard = |word: &[u8]| {
         let number = str::from_utf8(word).ok().and_then(|it| it.parse().ok());
         number
@@ -105,9 +104,9 @@ fn status(node: &Node, out: &mut Encoder<'_>) {
     let overview = node.gateway.shards_overview().unwrap_or(&unknown);
     out.map(8);
     text_field(out, "standing", state.standing().name());
-    number(out, "shard", state.number().map_or(0, |number| number.0));
-    number(out, "enrolled", state.cluster() != 0);
-    number(out, "resting", overview.is_resting);
+    integer_field(out, "shard", state.number().map_or(0, |number| number.0));
+    integer_field(out, "enrolled", state.cluster() != 0);
+    integer_field(out, "resting", overview.is_resting);
     text_field(out, "lacking", overview.lacking.to_string());
     key(out, "shards");
     out.array(state.roster().shards().count());
@@ -118,20 +117,14 @@ fn status(node: &Node, out: &mut Encoder<'_>) {
     out.array(overview.moves.len());
     for moving in &overview.moves {
         out.map(4);
-        number(out, "from", moving.from.0);
-        number(out, "to", moving.to.0);
+        integer_field(out, "from", moving.from.0);
+        integer_field(out, "to", moving.to.0);
         text_field(out, "slots", moving.range.to_string());
-        number(out, "departed", moving.has_departed);
+        integer_field(out, "departed", moving.has_departed);
     }
-    let waiting = node
-        .gateway
-        .sharding
-        .agent
-        .waiting(node.gateway.now.mono_us);
-    let waiting: Vec<&str> = waiting.collect();
     key(out, "waiting");
-    out.array(waiting.len());
-    waiting.iter().for_each(|it| out.bulk(it.as_bytes()));
+    let gateway = &node.gateway;
+    bulks(out, gateway.sharding.agent.waiting(gateway.now.mono_us));
 }
 
 /// The fields from `silent-ms` on are missing if this shard's leader has not heard the shard.
@@ -144,31 +137,26 @@ fn describe_shard(
     let view = overview.shards.iter().find(|view| view.number == id);
     let slots = state.map().slots_of(id);
     out.map(6 + view.map_or(0, |_| 7));
-    number(out, "shard", id.0);
+    integer_field(out, "shard", id.0);
     text_field(out, "status", shard.status.name());
     text_field(out, "slots", slots.to_string());
-    number(out, "slot-count", slots.count());
-    number(out, "leader", shard.contact.leader.cast_signed());
+    integer_field(out, "slot-count", slots.count());
+    integer_field(out, "leader", shard.contact.leader.cast_signed());
     key(out, "nodes");
     out.array(shard.contact.members.len());
     for member in &shard.contact.members {
         out.map(4);
-        number(out, "id", member.id.cast_signed());
+        integer_field(out, "id", member.id.cast_signed());
         text_field(out, "peer-address", &member.peer_address);
         text_field(out, "client-address", &member.client_address);
         text_field(out, "direct-address", &member.direct_address);
     }
     let Some(view) = view else { return };
-    number(out, "silent-ms", view.silent_ms.cast_signed());
-    number(out, "keys", view.key_count.cast_signed());
-    number(out, "bytes", view.bytes.cast_signed());
-    number(out, "has-room", view.has_room);
-    number(out, "feature-level", view.level);
-    number(out, "common-version", view.common_version.cast_signed());
-    number(out, "clock-off-ms", view.clock_off_ms);
-}
-
-fn number(out: &mut Encoder<'_>, name: &str, value: impl Into<i64>) {
-    key(out, name);
-    out.integer(value.into());
+    integer_field(out, "silent-ms", view.silent_ms.cast_signed());
+    integer_field(out, "keys", view.key_count.cast_signed());
+    integer_field(out, "bytes", view.bytes.cast_signed());
+    integer_field(out, "has-room", view.has_room);
+    integer_field(out, "feature-level", view.level);
+    integer_field(out, "common-version", view.common_version.cast_signed());
+    integer_field(out, "clock-off-ms", view.clock_off_ms);
 }

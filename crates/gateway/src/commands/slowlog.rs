@@ -118,10 +118,7 @@ fn get(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>
         out.integer(entry.id);
         out.integer((entry.wall_ms / 1_000) as i64);
         out.integer(entry.amount as i64);
-        out.array(entry.args.len());
-        for arg in &entry.args {
-            out.bulk(arg);
-        }
+        bulks(out, &entry.args);
         out.bulk(entry.client_addr.as_bytes());
         out.bulk(&entry.client_name);
     }

@@ -12,6 +12,7 @@ use crate::session::blocked::{Deferred, Inquiry};
 use crate::watch::pubsub::{PubSub, Topic};
 
 use super::other_nodes;
+use super::reply::bulks;
 
 const TOO_LARGE: &str = "ERR the names take more than 8 MiB: ask PUBSUB for fewer channels";
 
@@ -69,10 +70,7 @@ impl<'a> Query<'a> {
                     out.integer(counts.get(*name).map_or(0, |count| *count as i64));
                 }
             }
-            Query::Names(..) => {
-                out.array(counts.len());
-                counts.keys().for_each(|name| out.bulk(name));
-            }
+            Query::Names(..) => bulks(out, counts.keys()),
             Query::PatternCount => out.integer(counts.len() as i64),
         }
     }

@@ -177,10 +177,7 @@ pub(super) fn info(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut
     flags.iter().for_each(|flag| out.bulk(flag.as_bytes()));
     integer_field(out, "redirect", Tracker::redirect_id(tracker));
     key(out, "prefixes");
-    out.array(tracker.map_or(0, |tracker| tracker.prefixes.len()));
-    for prefix in tracker.iter().flat_map(|tracker| &tracker.prefixes) {
-        out.bulk(prefix);
-    }
+    bulks(out, tracker.iter().flat_map(|tracker| &tracker.prefixes));
 }
 
 fn flags(tracker: &Tracker) -> Vec<&'static str> {

@@ -4,6 +4,7 @@ use kv::{BeginSearch, CommandSpec};
 use resp::Encoder;
 
 use crate::commands::COMMANDS;
+use crate::commands::reply::{integer_field, text_field};
 
 use super::info::{find, reply_names};
 use super::syntax::{Argument, ArgumentKind, parse_syntax};
@@ -33,15 +34,15 @@ fn reply_one(spec: &CommandSpec, out: &mut Encoder<'_>) {
         + usize::from(!arguments.is_empty())
         + usize::from(!spec.subcommands.is_empty());
     out.map(fields);
-    reply_text("summary", spec.summary, out);
-    reply_text("since", spec.since, out);
-    reply_text("group", spec.group.redis_name(), out);
-    reply_text("complexity", spec.complexity, out);
+    text_field(out, "summary", spec.summary);
+    text_field(out, "since", spec.since);
+    text_field(out, "group", spec.group.redis_name());
+    text_field(out, "complexity", spec.complexity);
     if let Some(deprecation) = spec.deprecation {
         out.bulk(b"doc_flags");
         reply_names(std::iter::once("deprecated"), out);
-        reply_text("deprecated_since", deprecation.since, out);
-        reply_text("replaced_by", deprecation.instead, out);
+        text_field(out, "deprecated_since", deprecation.since);
+        text_field(out, "replaced_by", deprecation.instead);
     }
     if !arguments.is_empty() {
         out.bulk(b"arguments");
@@ -113,14 +114,13 @@ fn reply_argument(argument: &Argument<'_>, keys: &mut KeyCounter, out: &mut Enco
             + usize::from(!flags.is_empty())
             + usize::from(parts.is_some()),
     );
-    reply_text("name", &argument.name, out);
-    reply_text("type", kind, out);
+    text_field(out, "name", &argument.name);
+    text_field(out, "type", kind);
     if let Some(index) = key_spec_index {
-        out.bulk(b"key_spec_index");
-        out.integer(index as i64);
+        integer_field(out, "key_spec_index", index);
     }
     if let Some(token) = argument.token {
-        reply_text("token", token, out);
+        text_field(out, "token", token);
     }
     if !flags.is_empty() {
         out.bulk(b"flags");
@@ -130,9 +130,4 @@ fn reply_argument(argument: &Argument<'_>, keys: &mut KeyCounter, out: &mut Enco
         out.bulk(b"arguments");
         reply_arguments(parts, keys, out);
     }
-}
-
-fn reply_text(name: &str, text: &str, out: &mut Encoder<'_>) {
-    out.bulk(name.as_bytes());
-    out.bulk(text.as_bytes());
 }

@@ -4,6 +4,7 @@ use kv::{BeginSearch, CommandSpec, FindKeys, KeySpec};
 use resp::Encoder;
 
 use crate::commands::COMMANDS;
+use crate::commands::reply::{integer_field, text_field};
 
 /// `COMMAND` and `COMMAND INFO` without names.
 pub(super) fn reply_all(out: &mut Encoder<'_>) {
@@ -58,8 +59,7 @@ fn reply_one(spec: &CommandSpec, out: &mut Encoder<'_>) {
 fn reply_key_spec(key_spec: &KeySpec, out: &mut Encoder<'_>) {
     out.map(3 + usize::from(key_spec.notes.is_some()));
     if let Some(notes) = key_spec.notes {
-        out.bulk(b"notes");
-        out.bulk(notes.as_bytes());
+        text_field(out, "notes", notes);
     }
     out.bulk(b"flags");
     reply_names(key_spec.flags.redis_names(), out);
@@ -67,16 +67,15 @@ fn reply_key_spec(key_spec: &KeySpec, out: &mut Encoder<'_>) {
     match key_spec.begin {
         BeginSearch::Index(index) => {
             reply_search("index", 1, out);
-            reply_number("index", index, out);
+            integer_field(out, "index", index);
         }
         BeginSearch::Keyword {
             keyword,
             start_from,
         } => {
             reply_search("keyword", 2, out);
-            out.bulk(b"keyword");
-            out.bulk(keyword.as_bytes());
-            reply_number("startfrom", start_from, out);
+            text_field(out, "keyword", keyword);
+            integer_field(out, "startfrom", start_from);
         }
         BeginSearch::Unknown => reply_search("unknown", 0, out),
     }
@@ -85,15 +84,15 @@ fn reply_key_spec(key_spec: &KeySpec, out: &mut Encoder<'_>) {
         _ if key_spec.begin == BeginSearch::Unknown => reply_search("unknown", 0, out),
         FindKeys::Range { last_key, key_step } => {
             reply_search("range", 3, out);
-            reply_number("lastkey", last_key, out);
-            reply_number("keystep", key_step, out);
-            reply_number("limit", 0, out);
+            integer_field(out, "lastkey", last_key);
+            integer_field(out, "keystep", key_step);
+            integer_field(out, "limit", 0);
         }
         FindKeys::Half => {
             reply_search("range", 3, out);
-            reply_number("lastkey", -1, out);
-            reply_number("keystep", 1, out);
-            reply_number("limit", 2, out);
+            integer_field(out, "lastkey", -1);
+            integer_field(out, "keystep", 1);
+            integer_field(out, "limit", 2);
         }
         FindKeys::Count {
             count_at,
@@ -101,9 +100,9 @@ fn reply_key_spec(key_spec: &KeySpec, out: &mut Encoder<'_>) {
             key_step,
         } => {
             reply_search("keynum", 3, out);
-            reply_number("keynumidx", count_at, out);
-            reply_number("firstkey", first_key, out);
-            reply_number("keystep", key_step, out);
+            integer_field(out, "keynumidx", count_at);
+            integer_field(out, "firstkey", first_key);
+            integer_field(out, "keystep", key_step);
         }
     }
 }
@@ -111,15 +110,9 @@ fn reply_key_spec(key_spec: &KeySpec, out: &mut Encoder<'_>) {
 /// Begins the description of a search; `field_count` fields follow.
 fn reply_search(kind: &str, field_count: usize, out: &mut Encoder<'_>) {
     out.map(2);
-    out.bulk(b"type");
-    out.bulk(kind.as_bytes());
+    text_field(out, "type", kind);
     out.bulk(b"spec");
     out.map(field_count);
-}
-
-fn reply_number(name: &str, number: i32, out: &mut Encoder<'_>) {
-    out.bulk(name.as_bytes());
-    out.integer(i64::from(number));
 }
 
 /// Writes flag names as a set of simple strings.
