@@ -4,77 +4,92 @@
 //! Each file declares its commands in `ROWS`. A row holds the description, schedule and handler.
 //! [`COMMANDS`] joins them with the data commands at compile time.
 //!
+//! The folders import in one direction: `cluster` uses `node`, and all may use `replication`. All use the
+//! helpers in `facts`, `modules` and `reply`. `deferred` stands above them, and continues their waits.
+//!
 //! Replies and error texts match Redis 8.8 wherever they have the same meaning. INFO omits fields
 //! that have no true value here, and CONFIG SET reports parameters that have no effect.
 
-mod acl;
-mod admission;
-mod answers;
-mod backup;
-mod client;
-mod client_filter;
-mod client_kill;
-mod client_list;
-mod cluster;
-mod command;
-mod config;
-mod connection;
-mod debug;
+/// The members, the shards, and data that leaves the cluster.
+mod cluster {
+    pub(super) mod backup;
+    pub(super) mod member_changes;
+    pub(super) mod migrate;
+    pub(super) mod quorate;
+    pub(super) mod shard;
+    pub(super) mod slots;
+    pub(super) mod topology;
+}
+
+/// This node's state, settings and command table.
+mod node {
+    pub(super) mod command;
+    pub(super) mod config;
+    pub(super) mod debug;
+    pub(super) mod info;
+    pub(super) mod latency;
+    pub(super) mod memory;
+    pub(super) mod parameters;
+    pub(super) mod persistence;
+    pub(super) mod scripting;
+    pub(super) mod server;
+    pub(super) mod slowlog;
+    pub(super) mod status;
+}
+
+/// A client's own connection, its login, and the other clients.
+mod connection {
+    pub(super) mod acl;
+    pub(super) mod admission;
+    pub(super) mod answers;
+    pub(super) mod basics;
+    pub(super) mod client;
+    pub(super) mod client_filter;
+    pub(super) mod client_kill;
+    pub(super) mod client_list;
+    pub(super) mod other_nodes;
+    pub(super) mod password;
+    pub(super) mod pubsub;
+    pub(super) mod subscriber_counts;
+    pub(super) mod tracking;
+    pub(crate) mod transaction;
+    pub(super) mod wait;
+}
+
+/// Redis's replication and Sentinel, as far as a node imitates them.
+mod replication {
+    pub(super) mod replicas;
+    pub(super) mod role;
+    pub(super) mod sentinel;
+}
+
 mod deferred;
 mod facts;
-mod info;
 pub(crate) mod kinds;
-mod latency;
-mod member_changes;
-mod memory;
-mod migrate;
 mod modules;
-mod other_nodes;
-mod parameters;
-mod password;
-mod persistence;
 mod prelude;
-mod pubsub;
-mod quorate;
-mod replication;
 mod reply;
-mod role;
-mod scripting;
-mod sentinel;
-mod server;
-mod shard;
-mod slowlog;
-mod status;
-mod subscriber_counts;
-mod tracking;
-pub(crate) mod transaction;
-mod wait;
 
 #[cfg(test)]
 pub(crate) mod testing;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use admission::{
+pub(crate) use cluster::topology::unsharded_error;
+pub(crate) use connection::admission::{
     NOAUTH, allowed_in_subscriber_mode, allowed_while_busy, allowed_without_authentication,
     subscriber_mode_error,
 };
-pub(crate) use client::{close_idle, unblocked_wait};
-
-pub(crate) use cluster::unsharded_error;
-
-pub use config::NodeParameter;
-pub(crate) use config::{apply_local_config, check_config};
-
-pub(crate) use password::{is_wrong_login, log_denial};
-
-pub(crate) use sentinel::access::{excludes_users, refusal as sentinel_refusal};
-pub(crate) use sentinel::events::{announce_switch, note_master};
-pub(crate) use sentinel::view::awaits_master;
-
-pub use status::{MemberReport, RaftReport, ScriptReport, ServerReport, StatusReport};
-
-pub(crate) use wait::waits_for_copies;
+pub(crate) use connection::client::{close_idle, unblocked_wait};
+pub(crate) use connection::password::{is_wrong_login, log_denial};
+pub(crate) use connection::transaction;
+pub(crate) use connection::wait::waits_for_copies;
+pub use node::config::NodeParameter;
+pub(crate) use node::config::{apply_local_config, check_config};
+pub use node::status::{MemberReport, RaftReport, ScriptReport, ServerReport, StatusReport};
+pub(crate) use replication::sentinel::access::{excludes_users, refusal as sentinel_refusal};
+pub(crate) use replication::sentinel::events::{announce_switch, note_master};
+pub(crate) use replication::sentinel::view::awaits_master;
 
 use group::entry::command::Command;
 use kv::CommandTable;
@@ -88,27 +103,27 @@ use self::kinds::{Kind, kind};
 
 /// All commands of the server: the data commands of [`kv`], and the session commands.
 pub static COMMANDS: CommandTable = kv::DATA_COMMANDS.extended(&[
-    acl::ROWS,
-    client::ROWS,
-    cluster::ROWS,
-    command::ROWS,
-    config::ROWS,
-    connection::ROWS,
-    debug::ROWS,
-    info::ROWS,
-    latency::ROWS,
-    memory::ROWS,
-    migrate::ROWS,
-    persistence::ROWS,
-    pubsub::ROWS,
-    quorate::ROWS,
-    replication::ROWS,
-    scripting::ROWS,
-    sentinel::ROWS,
-    server::ROWS,
-    slowlog::ROWS,
+    connection::acl::ROWS,
+    connection::client::ROWS,
+    cluster::slots::ROWS,
+    node::command::ROWS,
+    node::config::ROWS,
+    connection::basics::ROWS,
+    node::debug::ROWS,
+    node::info::ROWS,
+    node::latency::ROWS,
+    node::memory::ROWS,
+    cluster::migrate::ROWS,
+    node::persistence::ROWS,
+    connection::pubsub::ROWS,
+    cluster::quorate::ROWS,
+    replication::replicas::ROWS,
+    node::scripting::ROWS,
+    replication::sentinel::ROWS,
+    node::server::ROWS,
+    node::slowlog::ROWS,
     transaction::ROWS,
-    wait::ROWS,
+    connection::wait::ROWS,
 ]);
 
 /// Runs a session command for a connected client. The arguments begin with the command and
@@ -164,7 +179,7 @@ impl SessionCommand {
 }
 
 /// The HELP subcommand of any container.
-pub(crate) const HELP: SessionCommand = in_place(command::help);
+pub(crate) const HELP: SessionCommand = in_place(node::command::help);
 
 /// A command that replies OK, because it asks for something that always holds here.
 const NO_EFFECT: SessionCommand = in_place(|_, _, _, out| out.ok());

@@ -9,7 +9,10 @@ use crate::client::ClientId;
 use crate::node::{Gateway, Node};
 use crate::session::blocked::{Awaited, Blocked, Deadline, Deferred};
 
-use super::{answers, backup, member_changes, migrate, persistence, replication, scripting};
+use super::cluster::{backup, member_changes, migrate};
+use super::connection::answers;
+use super::node::{persistence, scripting};
+use super::replication::replicas;
 
 impl Gateway {
     /// Makes an idle connection wait for the answer to a command.
@@ -144,7 +147,7 @@ impl Node<'_> {
                 member_changes::poll(self, goal, answer, overdue_ms, out)
             }
             Awaited::Kill(script) => scripting::poll_kill(self, script, overdue_ms, out),
-            Awaited::Drain(drain) => replication::poll_drain(self, client, drain, is_overdue, out),
+            Awaited::Drain(drain) => replicas::poll_drain(self, client, drain, is_overdue, out),
             Awaited::Migration(_) => return migrate::poll(self, client),
             Awaited::Nodes(_) => return answers::poll(self, client, is_overdue),
         }

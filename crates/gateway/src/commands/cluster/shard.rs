@@ -1,0 +1,161 @@
+//! QUORATE SHARD, which adds, removes and describes shards. The node's agent carries out the changes.
+
+use group::entry::roster::is_address;
+use shards::{Overview, Request, Shard, ShardId};
+
+use crate::commands::prelude::*;
+use crate::node::Gateway;
+use crate::session::blocked::Awaited;
+
+pub(super) const SHARD: CommandSpec = subcommand(787, "quorate", "shard", -3)
+    .in_group(Group::Cluster, "7.0.0")
+    .flags(&[ADMIN, NOSCRIPT, STALE, NO_MULTI])
+    .docs(
+        "Adds, removes and describes shards: see \"quorate add-shard\".",
+        "O(N), N being the number of shards",
+        "<ADD peer-address [REPLACE shard] [ACCEPT-LOSS] | REMOVE shard | STATUS>",
+    )
+    .shards(kv::ShardRule::Status)
+    .session(&deferred(begin));
+
+const FOLLOWS: &str = "ERR a cluster that follows another server cannot add a shard, nothing was changed; \
+     end that with REPLICAOF NO ONE first";
+
+fn begin(node: &mut Node, deferred: Deferred) {
+    match parse(&deferred.args()[2..]) {
+        Ok(Some(Request::Add { .. })) if !node.group.store().sources().is_empty() => {
+            node.gateway.answer(deferred, |out| out.error(FOLLOWS));
+        }
+        Ok(Some(request)) => {
+            let now_us = node.gateway.now.mono_us;
+            node.gateway
+                .sharding
+                .request(deferred.client, request, now_us);
+            node.gateway.wait_for(deferred, Awaited::Agent, None);
+        }
+        Ok(None) => {
+            let (mut reply, protocol) = (Vec::new(), node.session(deferred.client).protocol);
+            status(node, &mut Encoder::new(&mut reply, protocol));
+            node.gateway.answer(deferred, |out| out.raw(&reply));
+        }
+        Err(text) => node.gateway.answer(deferred, |out| out.error(text)),
+    }
+}
+
+impl Gateway {
+    pub(crate) fn answer_shard_request(&mut self, token: u64, result: Result<ShardId, String>) {
+        if let Some(client) = self.sharding.askers.remove(&token)
+            && matches!(self.awaited(client), Some(Awaited::Agent))
+        {
+            self.answer_blocked(client, |out| match result {
+                Ok(number) => out.integer(number.0.into()),
+                Err(text) => out.error(text),
+            });
+        }
+    }
+}
+
+/// Returns `None` for STATUS. The error is the reply's text.
+fn parse(args: &[&[u8]]) -> Result<Option<Request>, &'static str> {
+    let shard = |word: &[u8]| {
+        let number = str::from_utf8(word).ok().and_then(|it| it.parse().ok());
+        number
+            .map(ShardId)
+            .ok_or("ERR the number of a shard is a positive integer")
+    };
+    let (address, mut options) = match args {
+        [name] if is(name, "status") => return Ok(None),
+        [name, number] if is(name, "remove") => return Ok(Some(Request::Remove(shard(number)?))),
+        [name, address, options @ ..] if is(name, "add") => (address, options),
+        _ => return Err(SYNTAX),
+    };
+    let address = str::from_utf8(address).ok().filter(|it| is_address(it));
+    let address = address.ok_or("ERR a peer address has the form host:port")?;
+    let (mut replaces, mut accepts_loss) = (None, false);
+    while !options.is_empty() {
+        match options {
+            [name, number, rest @ ..] if is(name, "replace") => {
+                (replaces, options) = (Some(shard(number)?), rest);
+            }
+            [name, rest @ ..] if is(name, "accept-loss") => (accepts_loss, options) = (true, rest),
+            _ => return Err(SYNTAX),
+        }
+    }
+    Ok(Some(Request::Add {
+        address: address.to_owned(),
+        replaces,
+        accepts_loss,
+    }))
+}
+
+/// Replies a map. Flags are 0 or 1, and slots are ranges with commas between them.
+///
+/// | field | value |
+/// |---|---|
+/// | `standing`, `shard` | `unsharded`, `closed`, `open` or `retired`; this shard's number, or 0 |
+/// | `enrolled` | 0 for a new, recovered or restored shard that no cluster has taken yet |
+/// | `resting`, `lacking` | see [`Overview`] |
+/// | `shards` | a map for each shard that is not removed |
+/// | `moves` | maps with `from`, `to`, `slots` and `departed` |
+/// | `waiting` | the peer addresses of new shards that name this node in `shard-of` |
+fn status(node: &Node, out: &mut Encoder<'_>) {
+    let (state, unknown) = (node.group.store().shards(), Overview::default());
+    let overview = node.gateway.shards_overview().unwrap_or(&unknown);
+    out.map(8);
+    text_field(out, "standing", state.standing().name());
+    integer_field(out, "shard", state.number().map_or(0, |number| number.0));
+    integer_field(out, "enrolled", state.cluster() != 0);
+    integer_field(out, "resting", overview.is_resting);
+    text_field(out, "lacking", overview.lacking.to_string());
+    key(out, "shards");
+    out.array(state.roster().shards().count());
+    for shard in state.roster().shards() {
+        describe_shard(state, shard, overview, out);
+    }
+    key(out, "moves");
+    out.array(overview.moves.len());
+    for moving in &overview.moves {
+        out.map(4);
+        integer_field(out, "from", moving.from.0);
+        integer_field(out, "to", moving.to.0);
+        text_field(out, "slots", moving.range.to_string());
+        integer_field(out, "departed", moving.has_departed);
+    }
+    key(out, "waiting");
+    let gateway = &node.gateway;
+    bulks(out, gateway.sharding.agent.waiting(gateway.now.mono_us));
+}
+
+/// The fields from `silent-ms` on are missing if this shard's leader has not heard the shard.
+fn describe_shard(
+    state: &shards::State,
+    (id, shard): (ShardId, &Shard),
+    overview: &Overview,
+    out: &mut Encoder<'_>,
+) {
+    let view = overview.shards.iter().find(|view| view.number == id);
+    let slots = state.map().slots_of(id);
+    out.map(6 + view.map_or(0, |_| 7));
+    integer_field(out, "shard", id.0);
+    text_field(out, "status", shard.status.name());
+    text_field(out, "slots", slots.to_string());
+    integer_field(out, "slot-count", slots.count());
+    integer_field(out, "leader", shard.contact.leader.cast_signed());
+    key(out, "nodes");
+    out.array(shard.contact.members.len());
+    for member in &shard.contact.members {
+        out.map(4);
+        integer_field(out, "id", member.id.cast_signed());
+        text_field(out, "peer-address", &member.peer_address);
+        text_field(out, "client-address", &member.client_address);
+        text_field(out, "direct-address", &member.direct_address);
+    }
+    let Some(view) = view else { return };
+    integer_field(out, "silent-ms", view.silent_ms.cast_signed());
+    integer_field(out, "keys", view.key_count.cast_signed());
+    integer_field(out, "bytes", view.bytes.cast_signed());
+    integer_field(out, "has-room", view.has_room);
+    integer_field(out, "feature-level", view.level);
+    integer_field(out, "common-version", view.common_version.cast_signed());
+    integer_field(out, "clock-off-ms", view.clock_off_ms);
+}

@@ -1,0 +1,332 @@
+//! The CLIENT command. LIST and KILL have their own modules.
+
+use kv::{UnblockReply, WaitId};
+
+use crate::commands::prelude::*;
+use crate::session::Label;
+use crate::session::blocked::{Blocked, WaitEnd};
+
+use super::{client_kill, client_list, tracking};
+
+/// Begins the row of a subcommand of CLIENT.
+const fn client_row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
+    subcommand(id, "client", name, arity)
+        .in_group(Group::Connection, since)
+        .categories(&[category::CONNECTION])
+        .flags(&[NOSCRIPT, LOADING, STALE])
+}
+
+/// The syntax of the filters of LIST and KILL.
+macro_rules! filters {
+    () => {
+        "[ID client-id [client-id ...]] [TYPE <NORMAL | MASTER | PRIMARY | REPLICA | SLAVE | PUBSUB>] \
+         [USER username] [ADDR ip:port] [LADDR ip:port] [SKIPME <YES | NO>] [MAXAGE seconds] \
+         [IDLE seconds] [NAME name] [FLAGS flags] [LIB-NAME libname] [LIB-VER libver] [DB db] \
+         [CAPA capa] [IP ip] [NOT-ID client-id [client-id ...]] [NOT-TYPE type] [NOT-USER username] \
+         [NOT-ADDR ip:port] [NOT-LADDR ip:port] [NOT-NAME name] [NOT-FLAGS flags] \
+         [NOT-LIB-NAME libname] [NOT-LIB-VER libver] [NOT-DB db] [NOT-CAPA capa] [NOT-IP ip]"
+    };
+}
+
+pub(crate) static ROWS: &[CommandSpec] = &[
+    command(307, "client", -2)
+        .in_group(Group::Connection, "2.4.0")
+        .docs(
+            "Inspects and manages connections.",
+            "Depends on the subcommand",
+            "",
+        )
+        .subcommands(&[
+            client_row(323, "caching", 3, "6.0.0")
+                .docs("Sets whether to track the keys of the next command.", "O(1)", "<YES | NO>")
+                .session(&in_place(tracking::caching)),
+            client_row(308, "capa", -3, "8.0.0")
+                .flags(&[ALLOW_BUSY])
+                .docs(
+                    "Tells the server what the client can do beyond the protocol (Valkey \
+                     8.0).",
+                    "O(1)",
+                    "capability [capability ...]",
+                )
+                .session(&in_place(capa)),
+            client_row(309, "getname", 2, "2.6.9")
+                .docs("Returns the name of this connection.", "O(1)", "")
+                .session(&in_place(getname)),
+            client_row(324, "getredir", 2, "6.0.0")
+                .docs("Returns where invalidation messages go.", "O(1)", "")
+                .session(&in_place(tracking::getredir)),
+            help_row(310, "client", Group::Connection, "5.0.0")
+                .categories(&[category::CONNECTION]),
+            client_row(311, "id", 2, "5.0.0")
+                .docs("Returns the number of this connection.", "O(1)", "")
+                .session(&in_place(id)),
+            client_row(312, "info", 2, "6.2.0")
+                .tips(&["nondeterministic_output"])
+                .docs("Describes this connection.", "O(1)", "")
+                .session(&in_place(client_list::info)),
+            client_row(313, "kill", -3, "2.4.0").flags(&[ADMIN])
+                .docs(
+                    "Closes connections.",
+                    "O(N), N being the number of connections",
+                    concat!("ip:port | ", filters!()),
+                )
+                .session(&alone(client_kill::kill).deferring(client_kill::begin)),
+            client_row(314, "list", -2, "2.4.0").flags(&[ADMIN])
+                .tips(&["nondeterministic_output"])
+                .docs(
+                    "Describes the connections of all nodes, or of this one.",
+                    "O(N), N being the number of connections",
+                    concat!("[LOCAL] ", filters!()),
+                )
+                .session(&in_place(client_list::list).deferring(client_list::begin)),
+            client_row(315, "no-evict", 3, "7.0.0").flags(&[ADMIN])
+                .docs(
+                    "Exempts this connection from being closed when memory is short.",
+                    "O(1)",
+                    "<ON | OFF>",
+                )
+                .session(&in_place(no_evict)),
+            client_row(316, "no-touch", 3, "7.2.0")
+                .docs(
+                    "Keeps this connection's reads from counting as use of the keys.",
+                    "O(1)",
+                    "<ON | OFF>",
+                )
+                .session(&in_place(no_touch)),
+            client_row(317, "pause", -3, "2.9.50").flags(&[ADMIN])
+                .docs(
+                    "Holds back the commands of all connections of this node for a while.",
+                    "O(1)",
+                    "timeout [WRITE | ALL]",
+                )
+                .session(&alone(pause)),
+            client_row(318, "reply", 3, "3.2.0")
+                .docs("Turns replies off and on.", "O(1)", "<ON | OFF | SKIP>")
+                .session(&alone(reply)),
+            client_row(319, "setinfo", 4, "7.2.0")
+                .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
+                .docs(
+                    "Tells the server the name or version of the client library.",
+                    "O(1)",
+                    "<LIB-NAME libname | LIB-VER libver>",
+                )
+                .session(&in_place(setinfo)),
+            client_row(320, "setname", 3, "2.6.9")
+                .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
+                .docs("Names this connection.", "O(1)", "connection-name")
+                .session(&in_place(setname)),
+            client_row(325, "tracking", -3, "6.0.0")
+                .docs("Turns invalidation messages on or off.", "O(1)", "<ON | OFF> [REDIRECT client-id] [PREFIX prefix [PREFIX prefix ...]] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]")
+                .shards(kv::ShardRule::Tracking)
+                .session(&in_place(tracking::tracking)),
+            client_row(326, "trackinginfo", 2, "6.2.0")
+                .docs("Describes the tracking options of this connection.", "O(1)", "")
+                .session(&in_place(tracking::info)),
+            client_row(321, "unblock", -3, "5.0.0").flags(&[ADMIN])
+                .docs(
+                    "Ends the wait of a blocked connection.",
+                    "O(1)",
+                    "client-id [TIMEOUT | ERROR]",
+                )
+                .session(&in_place(unblock)),
+            client_row(322, "unpause", 2, "6.2.0").flags(&[ADMIN])
+                .docs(
+                    "Ends CLIENT PAUSE.",
+                    "O(N), N being the number of held connections",
+                    "",
+                )
+                .session(&in_place(unpause)),
+        ]),
+];
+
+/// The error for a name that would break the lines of CLIENT LIST.
+pub(super) const BAD_NAME: &str =
+    "ERR Client names cannot contain spaces, newlines or special characters.";
+
+/// `CLIENT ID`
+fn id(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
+    out.integer(node.session(client).id as i64);
+}
+
+/// `CLIENT SETNAME connection-name`; an empty name is none.
+fn setname(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+    let Some(name) = Label::parse(args[2]) else {
+        return out.error(BAD_NAME);
+    };
+    node.session(client).name = name;
+    out.ok();
+}
+
+/// `CLIENT GETNAME`
+fn getname(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
+    match &node.session(client).name.bytes()[..] {
+        b"" => out.null(),
+        name => out.bulk(name),
+    }
+}
+
+/// `CLIENT SETINFO <LIB-NAME libname | LIB-VER libver>`
+fn setinfo(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+    let session = node.session(client);
+    let field = match args[2] {
+        attribute if is(attribute, "lib-name") => &mut session.client_library_name,
+        attribute if is(attribute, "lib-ver") => &mut session.client_library_version,
+        unknown => return error_about(out, "ERR Unrecognized option '", unknown, "'"),
+    };
+    let Some(label) = Label::parse(args[3]) else {
+        let after = " cannot contain spaces, newlines or special characters.";
+        return error_about(out, "ERR ", args[2], after);
+    };
+    *field = label;
+    out.ok();
+}
+
+/// `CLIENT CAPA capability [capability ...]`. Unknown capabilities are ignored, as in Valkey.
+fn capa(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+    node.session(client).can_redirect |= args[2..].iter().any(|name| is(name, "redirect"));
+    out.ok();
+}
+
+/// `CLIENT NO-EVICT <ON | OFF>`. Kept and shown; no client is ever disconnected for its memory
+/// alone.
+fn no_evict(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+    let Some(on) = switch(args[2], "on", "off") else {
+        return out.error(SYNTAX);
+    };
+    node.session(client).no_evict = on;
+    out.ok();
+}
+
+/// `CLIENT NO-TOUCH <ON | OFF>`. It covers only reads, because other replicas know nothing of a
+/// write's session.
+fn no_touch(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+    let Some(on) = switch(args[2], "on", "off") else {
+        return out.error(SYNTAX);
+    };
+    node.session(client).no_touch = on;
+    out.ok();
+}
+
+/// `CLIENT REPLY <ON | OFF | SKIP>`. Only ON is answered; SKIP while replies are off changes nothing.
+fn reply(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+    let session = node.session(client);
+    match args[2] {
+        mode if is(mode, "on") => {
+            session.reply_mode.switch(true);
+            out.ok();
+        }
+        mode if is(mode, "off") => session.reply_mode.switch(false),
+        mode if is(mode, "skip") => session.reply_mode.skip_next(),
+        _ => out.error(SYNTAX),
+    }
+}
+
+/// `CLIENT PAUSE timeout [WRITE | ALL]`
+///
+/// It holds only this node's clients. A paused leader also stops active expiry. A read or write can
+/// still expire a key, because all nodes must give the same answer.
+fn pause(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+    if args.len() > 4 {
+        return wrong_arguments(out, args);
+    }
+    let writes_only = match args.get(3) {
+        None => false,
+        Some(mode) if is(mode, "write") => true,
+        Some(mode) if is(mode, "all") => false,
+        Some(_) => return out.error("ERR CLIENT PAUSE mode must be WRITE or ALL"),
+    };
+    let Some(timeout_ms) = integer(args[2]) else {
+        return out.error("ERR timeout is not an integer or out of range");
+    };
+    let Ok(timeout_ms) = u64::try_from(timeout_ms) else {
+        return out.error("ERR timeout is negative");
+    };
+    node.gateway.pause_clients(timeout_ms, writes_only);
+    out.ok();
+}
+
+/// `CLIENT UNPAUSE`
+fn unpause(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
+    node.gateway.unpause_clients();
+    out.ok();
+}
+
+/// Disconnects clients that have sent nothing for longer than CONFIG's `timeout`. Subscribers are
+/// spared, as in Redis: they have nothing to send.
+pub(crate) fn close_idle(node: &mut Node) {
+    let idle_us_max = node.gateway.settings.idle_seconds_max * 1_000_000;
+    if idle_us_max == 0 {
+        return;
+    }
+    let now_us = node.gateway.now.mono_us;
+    node.gateway.sessions.close_where(|session| {
+        let is_subscriber = session.is_listener() || session.is_attached;
+        let is_waiting = session.has_run_in_flight() || session.is_blocked();
+        !is_subscriber && !is_waiting && now_us.saturating_sub(session.active_us) > idle_us_max
+    });
+}
+
+/// `CLIENT UNBLOCK client-id [TIMEOUT | ERROR]`: ends a client's wait, but not a CLIENT PAUSE.
+/// Outside transactions, dispatch sends requests about logged waits, such as BLPOP, to the log
+/// instead.
+fn unblock(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+    if args.len() > 4 {
+        return wrong_arguments(out, args);
+    }
+    let Some(end) = unblock_end(args) else {
+        return out.error("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR");
+    };
+    let Some(id) = integer(args[2]) else {
+        return out.error(NOT_AN_INTEGER);
+    };
+    let is_freed = match find_by_id(node, id) {
+        None => false,
+        Some((client, None | Some(Blocked::Copies(_) | Blocked::Deferred(..)))) => {
+            node.blocking().end_copy_wait(client, end)
+        }
+        Some((_, Some(&Blocked::Keys(wait)))) => {
+            node.gateway.blocked.keys.unblock(wait, unblock_reply(end));
+            true
+        }
+        Some((client, Some(Blocked::Streams { .. }))) => {
+            node.blocking().end_read_wait(client, end);
+            true
+        }
+    };
+    out.integer(i64::from(is_freed));
+}
+
+/// The wait in the log that a request of CLIENT UNBLOCK ends, and the reply to its client.
+pub(crate) fn unblocked_wait(node: &Node, args: &[&[u8]]) -> Option<(WaitId, UnblockReply)> {
+    let end = unblock_end(args).filter(|_| args.len() <= 4)?;
+    match find_by_id(node, integer(args[2])?)? {
+        (_, Some(&Blocked::Keys(wait))) => Some((wait, unblock_reply(end))),
+        _ => None,
+    }
+}
+
+/// Parses the TIMEOUT or ERROR option.
+fn unblock_end(args: &[&[u8]]) -> Option<WaitEnd> {
+    let Some(reason) = args.get(3) else {
+        return Some(WaitEnd::Timeout);
+    };
+    let is_timeout = switch(reason, "timeout", "error")?;
+    Some(match is_timeout {
+        true => WaitEnd::Timeout,
+        false => WaitEnd::Error,
+    })
+}
+
+fn unblock_reply(end: WaitEnd) -> UnblockReply {
+    match end {
+        WaitEnd::Timeout => UnblockReply::Timeout,
+        WaitEnd::Error => UnblockReply::Error,
+    }
+}
+
+/// Finds a client by its CLIENT ID, and returns its wait too.
+fn find_by_id<'a>(node: &'a Node, id: i64) -> Option<(ClientId, Option<&'a Blocked>)> {
+    let mut sessions = node.gateway.sessions.iter();
+    let found = sessions.find(|(_, session)| i64::try_from(session.id) == Ok(id))?;
+    Some((found.0, found.1.blocked.as_ref()))
+}

@@ -1,0 +1,149 @@
+//! CLIENT LIST and CLIENT INFO: one line per connection.
+//!
+//! The list covers the whole cluster, because job queues find their workers in it.
+
+use group::Now;
+use resp::Protocol;
+
+use crate::client::NOBODY;
+use crate::commands::prelude::*;
+use crate::session::Session;
+use crate::session::blocked::Inquiry;
+use crate::session::tracker::Tracker;
+
+use super::client_filter::{Filter, Purpose, flags};
+use super::other_nodes;
+
+/// The number of equal requests under way from which a new one shares their answers.
+const SHARED_FROM: usize = 4;
+
+/// `CLIENT INFO`
+pub(super) fn info(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
+    let now = node.gateway.now;
+    let line = line(node.session(client), now);
+    text(out, format!("{line}\n").as_bytes());
+}
+
+/// Parses `CLIENT LIST [LOCAL] [filter ...]`. The error is the reply.
+fn parse<'a>(node: &Node, args: &[&'a [u8]]) -> Result<Filter<'a>, Vec<u8>> {
+    Filter::parse(
+        node,
+        &args[2 + usize::from(is_local(args))..],
+        Purpose::List,
+    )
+}
+
+/// Returns the lines of this node's selected clients.
+fn lines(node: &Node, filter: &Filter<'_>, caller: ClientId) -> Vec<u8> {
+    let mut lines = Vec::new();
+    for (_, session) in filter.select(node, caller) {
+        lines.extend(line(session, node.gateway.now).bytes());
+        lines.push(b'\n');
+    }
+    lines
+}
+
+fn is_local(args: &[&[u8]]) -> bool {
+    args.get(2).is_some_and(|option| is(option, "local"))
+}
+
+/// CLIENT LIST in a transaction, which cannot wait for other nodes.
+pub(super) fn list(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+    match parse(node, args) {
+        Ok(filter) => text(out, &lines(node, &filter, client)),
+        Err(error) => out.error(error),
+    }
+}
+
+/// Begins CLIENT LIST. A cluster client that asks replicas also asks the primary, which answers for all
+/// nodes. So its replica connections get only their own node's clients.
+pub(super) fn begin(node: &mut Node, request: Deferred) {
+    let args = request.args();
+    let filter = match parse(node, &args) {
+        Ok(filter) => filter,
+        Err(error) => return node.gateway.answer(request, |out| out.error(error)),
+    };
+    let own = lines(node, &filter, request.client);
+    if is_local(&args) || node.session(request.client).is_replica_connection {
+        return node.gateway.answer(request, |out| text(out, &own));
+    }
+    if !other_nodes::fits(&args) {
+        let error = "ERR the ids take more than 8 MiB: ask CLIENT LIST for fewer";
+        return node.gateway.answer(request, |out| out.error(error));
+    }
+    let may_hold = |peer| filter.may_select_at(peer);
+    let inquiry = match other_nodes::find_shared(node, &request, SHARED_FROM) {
+        Some(shared) => Inquiry {
+            own: own.into(),
+            ..shared
+        },
+        None => other_nodes::ask(node, request.spec, &args, own, may_hold),
+    };
+    other_nodes::wait(node, request, inquiry);
+}
+
+/// Returns this node's lines to another node.
+pub(super) fn answer_peer(node: &Node, args: &[&[u8]]) -> Vec<u8> {
+    parse(node, args).map_or(Vec::new(), |filter| lines(node, &filter, NOBODY))
+}
+
+/// Replies with this node's lines, followed by those of the other nodes.
+pub(super) fn finish(node: &mut Node, request: Deferred, inquiry: &Inquiry) {
+    node.gateway.answer(request, |out| {
+        let mut lines = inquiry.own.to_vec();
+        for (peer, answer) in &inquiry.answers {
+            let Some(answer) = answer else {
+                return out.error(format!(
+                    "ERR the list of node {} takes more than 8 MiB: send CLIENT LIST LOCAL to each node",
+                    peer.0
+                ));
+            };
+            lines.extend_from_slice(answer);
+        }
+        text(out, &lines);
+    });
+}
+
+/// A connection in the format of Redis 7.2. `fd` is the shell's and not known here.
+pub(super) fn line(session: &Session, now: Now) -> String {
+    let seconds_since = |us: u64| now.mono_us.saturating_sub(us) / 1_000_000;
+    let multi_bytes = session.queued_bytes();
+    let queued = session.multi().map_or(-1, |multi| i64::from(multi.count));
+    let input = session.input.taken_bytes + session.input.pending().len();
+    let output = session.output.pending().len();
+    let total_bytes = size_of::<Session>()
+        + session.input.buffer.capacity()
+        + session.output.buffer.capacity()
+        + multi_bytes;
+    let user = String::from_utf8_lossy(session.login.name());
+    let redirect = Tracker::redirect_id(session.tracker.as_deref());
+    let last_command = session
+        .last_command
+        .map_or("NULL".into(), CommandSpec::full_name);
+    format!(
+        "id={} addr={} laddr={} fd=-1 name={} age={} idle={} flags={} db={} sub={} psub={} ssub={} \
+         multi={queued} qbuf={input} qbuf-free={} argv-mem=0 multi-mem={multi_bytes} rbs={} rbp=0 \
+         obl={output} oll=0 omem={output} tot-mem={total_bytes} events=r cmd={} user={user} \
+         redir={redirect} resp={} lib-name={} lib-ver={}",
+        session.id,
+        session.info.peer_addr,
+        session.info.local_addr,
+        String::from_utf8_lossy(session.name.bytes()),
+        seconds_since(session.connected_us),
+        seconds_since(session.active_us),
+        flags(session),
+        session.db(),
+        session.channels.len(),
+        session.patterns.len(),
+        session.shard_channels.len(),
+        session.input.buffer.capacity() - session.input.buffer.len(),
+        session.output.buffer.capacity(),
+        last_command,
+        match session.protocol {
+            Protocol::Resp2 => 2,
+            Protocol::Resp3 => 3,
+        },
+        String::from_utf8_lossy(session.client_library_name.bytes()),
+        String::from_utf8_lossy(session.client_library_version.bytes()),
+    )
+}

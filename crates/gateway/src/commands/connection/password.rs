@@ -1,0 +1,99 @@
+//! Passwords of AUTH and HELLO, and entries of ACL LOG.
+
+use bytes::Bytes;
+use kv::users::{Context, DEFAULT_NAME, Denial, Reason, Sha256};
+
+use crate::client::ClientId;
+use crate::commands::replication::sentinel::{self, access::excludes_users};
+use crate::commands::reply::is;
+use crate::node::{Gateway, Node};
+use crate::stats::AclLogEntry;
+
+use super::client_list;
+
+/// The reply to a wrong name or password.
+pub(super) const WRONGPASS: &str = "WRONGPASS invalid username-password pair or user is disabled.";
+
+/// The most bytes of a name, key or channel that ACL LOG keeps.
+const LOGGED_BYTES_MAX: usize = 512;
+
+/// Logs a client in if name and password are right. Otherwise puts the attempt of `command` into ACL LOG.
+pub(super) fn authenticate(
+    node: &mut Node,
+    client: ClientId,
+    username: &[u8],
+    password: &[u8],
+    command: &'static str,
+) -> bool {
+    let digest = Some(Sha256::of(password));
+    if !excludes_users(node.session(client))
+        && let Some(user) = node.user(username).filter(|user| user.accepts(digest))
+    {
+        node.log_in(client, &user, digest);
+        return true;
+    }
+    if sentinel::access::log_in(node, client, password) {
+        return true;
+    }
+    let denial = Denial::new(Reason::Login, command.as_bytes());
+    log_entry(
+        node.gateway,
+        client,
+        &denial,
+        Context::Request,
+        Some(username),
+    );
+    false
+}
+
+/// Returns true if AUTH or HELLO would fail because of the users that are applied.
+pub(crate) fn is_wrong_login(node: &Node, args: &[&[u8]]) -> bool {
+    let (name, password) = match *args {
+        [auth, _] if is(auth, "auth") && node.default_user().takes_any_password() => return true,
+        [auth, password] if is(auth, "auth") => (DEFAULT_NAME, password),
+        _ => match args.windows(3).find(|words| is(words[0], "auth")) {
+            Some(words) => (words[1], words[2]),
+            None => return false,
+        },
+    };
+    let password = Some(Sha256::of(password));
+    !node.user(name).is_some_and(|user| user.accepts(password))
+}
+
+/// Puts a refused command into ACL LOG.
+pub(crate) fn log_denial(
+    gateway: &mut Gateway,
+    client: ClientId,
+    denial: &Denial,
+    context: Context,
+) {
+    log_entry(gateway, client, denial, context, None);
+}
+
+fn log_entry(
+    gateway: &mut Gateway,
+    client: ClientId,
+    denial: &Denial,
+    context: Context,
+    username: Option<&[u8]>,
+) {
+    let Some(session) = gateway.sessions.find(client) else {
+        return;
+    };
+    let cut = |text: &[u8]| Bytes::copy_from_slice(&text[..text.len().min(LOGGED_BYTES_MAX)]);
+    let entry = AclLogEntry {
+        count: 1,
+        id: 0,
+        created_ms: gateway.now.wall_ms,
+        reason: denial.reason.name(),
+        context: context.name(),
+        object: cut(&denial.object),
+        username: cut(username.unwrap_or(session.login.name())),
+        wall_ms: gateway.now.wall_ms,
+        client: client_list::line(session, gateway.now),
+    };
+    gateway
+        .stats
+        .acl_log
+        .record(entry, gateway.settings.acl_log_entries_max);
+}

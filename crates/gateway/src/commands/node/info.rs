@@ -1,0 +1,284 @@
+//! The INFO command, with Redis's fields and our own.
+//!
+//! Every value is real. Fields for missing features, such as forks and AOF rewrites, appear only if
+//! tools require them.
+
+use crate::commands::facts::{is_standalone, peers};
+use crate::commands::modules;
+use crate::commands::prelude::*;
+use crate::commands::replication::{role, sentinel::reports};
+use crate::session::blocked::Blocked;
+use crate::watch::pubsub::Topic;
+
+use super::memory::{client_bytes, percentage};
+use super::{persistence, status};
+
+pub(crate) static ROWS: &[CommandSpec] = &[command(408, "info", -1)
+    .in_group(Group::Server, "1.0.0")
+    .flags(&[LOADING, STALE])
+    .categories(&[category::DANGEROUS])
+    .tips(EACH_SHARD_TIPS)
+    .docs(
+        "Reports the state of the server.",
+        "O(1)",
+        "[section [section ...]]",
+    )
+    .session(&in_place(info))];
+
+/// A section: its heading, which is also its name in INFO's arguments, true if INFO shows it unasked,
+/// and its writer.
+type Section = (&'static str, bool, fn(&Node, &mut Fields));
+
+/// All sections in the order of Redis, ours before the keyspace.
+static SECTIONS: &[Section] = &[
+    ("Server", true, status::server),
+    ("Clients", true, clients),
+    ("Memory", true, memory),
+    ("Persistence", true, persistence::info),
+    ("Stats", true, stats),
+    ("Replication", true, role::info),
+    ("CPU", true, cpu),
+    ("Modules", true, |node, fields| {
+        if let Some(module) = modules::info(node) {
+            fields.add("module", module);
+        }
+    }),
+    ("Commandstats", false, commandstats),
+    ("Errorstats", true, errorstats),
+    ("Latencystats", false, latencystats),
+    ("Cluster", true, |node, fields| {
+        fields.add(
+            "cluster_enabled",
+            u8::from(!is_standalone(node, fields.is_direct)),
+        )
+    }),
+    ("Raft", true, status::raft),
+    ("Status", false, status::section),
+    ("Keyspace", true, keyspace),
+];
+
+/// The sections that a Sentinel client gets.
+static SENTINEL_SECTIONS: &[Section] = &[
+    ("Server", true, reports::server_section),
+    ("Sentinel", true, reports::sentinel_section),
+];
+
+/// `INFO [section ...]`
+fn info(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+    let wanted = &args[1..];
+    let asks = |word: &str| wanted.iter().any(|arg| is(arg, word));
+    let everything = asks("all") || asks("everything");
+    let by_default = wanted.is_empty() || asks("default");
+    let mut fields = Fields {
+        lines: String::new(),
+        is_direct: node.session(client).is_direct(),
+    };
+    let sections = match node.session(client).is_sentinel_client() {
+        true => SENTINEL_SECTIONS,
+        false => SECTIONS,
+    };
+    for (heading, is_default, write) in sections {
+        if everything || (by_default && *is_default) || asks(heading) {
+            fields.heading(heading);
+            write(node, &mut fields);
+        }
+    }
+    text(out, fields.lines.as_bytes());
+}
+
+/// Bytes per second in the unit of `instantaneous_input_kbps`.
+fn kilobytes(bytes: u64) -> String {
+    format!("{:.2}", bytes as f64 / 1_024.0)
+}
+
+fn clients(node: &Node, fields: &mut Fields) {
+    let gateway = &node.gateway;
+    let sessions = || gateway.sessions.iter().map(|(_, session)| session);
+    let input_max = sessions()
+        .map(|session| session.input.pending().len())
+        .max();
+    let output_max = sessions()
+        .map(|session| session.output.pending().len())
+        .max();
+    let subscribers = sessions().filter(|session| session.is_subscribed()).count();
+    fields.add("connected_clients", gateway.sessions.count());
+    fields.add(
+        "cluster_connections",
+        peers(node).filter(|(_, peer)| peer.connected).count(),
+    );
+    fields.add("maxclients", gateway.settings.clients_max);
+    fields.add("client_recent_max_input_buffer", input_max.unwrap_or(0));
+    fields.add("client_recent_max_output_buffer", output_max.unwrap_or(0));
+    let blocked = sessions().filter(|session| session.is_blocked());
+    fields.add("blocked_clients", blocked.count());
+    fields.add("tracking_clients", gateway.watchers.tracking.client_count());
+    fields.add("pubsub_clients", subscribers);
+    let timed = sessions().filter(|session| {
+        matches!(session.blocked, Some(Blocked::Copies(_))) && session.deadline.is_some()
+    });
+    fields.add("clients_in_timeout_table", timed.count());
+}
+
+fn memory(node: &Node, fields: &mut Fields) {
+    let store = node.group.store();
+    let host = node.gateway.host();
+    let clients = client_bytes(node);
+    let overhead = clients + store.keyspace_bytes() as u64;
+    let dataset = store.data_bytes();
+    // Alerts compare `used_memory` with `maxmemory`, so it is the count that the limit applies to.
+    // Dashboards divide by it.
+    let used = dataset.max(1);
+    let peak = host.rss_peak_bytes.max(host.rss_bytes).max(used);
+    fields.add_bytes("used_memory", used);
+    fields.add_bytes("used_memory_rss", host.rss_bytes);
+    fields.add_bytes("used_memory_peak", peak);
+    let peak_percentage = percentage(used, peak);
+    fields.add(
+        "used_memory_peak_perc",
+        format_args!("{peak_percentage:.2}%"),
+    );
+    fields.add("used_memory_overhead", overhead);
+    fields.add("used_memory_startup", 0);
+    fields.add("used_memory_dataset", dataset);
+    let dataset_percentage = percentage(dataset, host.rss_bytes);
+    fields.add(
+        "used_memory_dataset_perc",
+        format_args!("{dataset_percentage:.2}%"),
+    );
+    fields.add("mem_not_counted_for_evict", 0);
+    fields.add_bytes("total_system_memory", host.system_memory_bytes);
+    fields.add_bytes("used_memory_lua", 0);
+    let scripts = store.script_count();
+    fields.add("number_of_cached_scripts", scripts);
+    let (libraries, functions) = store.function_counts();
+    fields.add("number_of_functions", functions);
+    fields.add("number_of_libraries", libraries);
+    fields.add_bytes("maxmemory", store.setting(&kv::MAXMEMORY));
+    fields.add(
+        "maxmemory_policy",
+        store.setting_text(&kv::MAXMEMORY_POLICY),
+    );
+    if let Some(bytes) = store.memory_room() {
+        fields.add_bytes("memory_room", bytes);
+    }
+    fields.add("mem_fragmentation_ratio", "1.00");
+    fields.add("mem_fragmentation_bytes", 0);
+    fields.add("mem_clients_normal", clients);
+    fields.add("mem_clients_slaves", 0);
+    fields.add("mem_aof_buffer", 0);
+    fields.add("active_defrag_running", 0);
+    fields.add("lazyfree_pending_objects", 0);
+}
+
+fn stats(node: &Node, fields: &mut Fields) {
+    let (gateway, stats) = (&node.gateway, &node.gateway.stats);
+    let (host, base, pubsub) = (gateway.host(), &stats.base, &gateway.watchers.pubsub);
+    let connections = gateway.sessions.total().saturating_sub(base.connections);
+    let store = node.group.store().stats();
+    let rates = &stats.rates;
+    fields.add("total_connections_received", connections);
+    fields.add("total_commands_processed", stats.commands_processed);
+    fields.add("instantaneous_ops_per_sec", rates.commands.per_second());
+    fields.add(
+        "total_net_input_bytes",
+        host.net_input_bytes.saturating_sub(base.input_bytes),
+    );
+    fields.add(
+        "total_net_output_bytes",
+        host.net_output_bytes.saturating_sub(base.output_bytes),
+    );
+    fields.add(
+        "instantaneous_input_kbps",
+        kilobytes(rates.input_bytes.per_second()),
+    );
+    fields.add(
+        "instantaneous_output_kbps",
+        kilobytes(rates.output_bytes.per_second()),
+    );
+    fields.add("rejected_connections", stats.rejected_connections);
+    fields.add("sync_full", 0);
+    fields.add("sync_partial_ok", 0);
+    fields.add("sync_partial_err", 0);
+    fields.add("expired_keys", store.expired_keys);
+    fields.add("evicted_keys", store.evicted_keys);
+    fields.add("evicted_clients", 0);
+    fields.add("keyspace_hits", store.keyspace_hits);
+    fields.add("keyspace_misses", store.keyspace_misses);
+    fields.add("pubsub_channels", pubsub.name_count(Topic::Channel));
+    fields.add("pubsub_patterns", pubsub.name_count(Topic::Pattern));
+    fields.add(
+        "pubsubshard_channels",
+        pubsub.name_count(Topic::ShardChannel),
+    );
+    fields.add("latest_fork_usec", 0);
+    fields.add("total_forks", 0);
+    for (name, size) in node.gateway.watchers.tracking.sizes() {
+        fields.add(name, size);
+    }
+    fields.add("total_error_replies", stats.error_replies);
+}
+
+fn cpu(node: &Node, fields: &mut Fields) {
+    let seconds = |us: u64| format!("{}.{:06}", us / 1_000_000, us % 1_000_000);
+    fields.add("used_cpu_sys", seconds(node.gateway.host().cpu_sys_us));
+    fields.add("used_cpu_user", seconds(node.gateway.host().cpu_user_us));
+    fields.add("used_cpu_sys_children", "0.000000");
+    fields.add("used_cpu_user_children", "0.000000");
+}
+
+fn commandstats(node: &Node, fields: &mut Fields) {
+    for (spec, stats) in node.gateway.stats.commands(&COMMANDS) {
+        if stats.calls == 0 && stats.rejected == 0 {
+            continue;
+        }
+        let per_call = stats.total_us as f64 / stats.calls.max(1) as f64;
+        fields.add(
+            format_args!("cmdstat_{}", spec.full_name()),
+            format_args!(
+                "calls={},usec={},usec_per_call={per_call:.2},rejected_calls={},failed_calls={}",
+                stats.calls, stats.total_us, stats.rejected, stats.failed,
+            ),
+        );
+    }
+}
+
+fn errorstats(node: &Node, fields: &mut Fields) {
+    for (code, count) in node.gateway.stats.errors() {
+        fields.add(
+            format_args!("errorstat_{code}"),
+            format_args!("count={count}"),
+        );
+    }
+}
+
+fn latencystats(node: &Node, fields: &mut Fields) {
+    for (spec, stats) in node.gateway.stats.commands(&COMMANDS) {
+        if stats.calls == 0 {
+            continue;
+        }
+        let quantile = |thousandths| stats.durations.quantile(thousandths);
+        fields.add(
+            format_args!("latency_percentiles_usec_{}", spec.full_name()),
+            format_args!(
+                "p50={}.000,p99={}.000,p99.9={}.000",
+                quantile(500),
+                quantile(990),
+                quantile(999),
+            ),
+        );
+    }
+}
+
+/// `avg_ttl` is 0: it is not kept.
+fn keyspace(node: &Node, fields: &mut Fields) {
+    let store = node.group.store();
+    for db in 0..kv::DATABASE_COUNT {
+        let (keys, expires) = (store.key_count(db), store.expires_count(db));
+        if keys > 0 {
+            fields.add(
+                format_args!("db{db}"),
+                format_args!("keys={keys},expires={expires},avg_ttl=0"),
+            );
+        }
+    }
+}

@@ -1,0 +1,200 @@
+//! A node's description of itself: the sections `server`, `raft` and `status` of INFO.
+//!
+//! `quorate status` reads INFO, and the status page reads the reports that nodes send to their peers.
+//! Both have these records.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use group::entry::roster::Intent;
+use group::{Group, Member};
+use kv::following::Link;
+use raft::{NodeId, Role};
+
+use crate::commands::facts::{client_addr, mode, redis_version, uptime_seconds};
+use crate::commands::reply::Fields;
+use crate::node::{Gateway, Node};
+use crate::record;
+use crate::report::written;
+
+record! {
+    /// The section `server` of INFO. Its private fields exist only for Redis's tools.
+    #[derive(Default)]
+    pub struct ServerReport;
+    fn of(node: &Node, info: &group::NodeInfo, is_direct: bool);
+    "redis_version" redis_version: String = redis_version(node).into();
+    "server_name" server_name: String = "quorate".into();
+    "quorate_version" pub version: String = info.version.clone();
+    /// The commit that the program is built from; empty if it reports none.
+    "quorate_commit" pub commit: String = info.commit.clone();
+    "redis_git_sha1" git_sha1: String = "00000000".into();
+    "redis_git_dirty" is_git_dirty: bool = false;
+    "redis_build_id" build_id: u64 = 0;
+    "redis_mode" mode: String = mode(node, is_direct).into();
+    "os" pub os: String = info.os.clone();
+    "arch_bits" arch_bits: u64 = usize::BITS.into();
+    "process_id" pub process_id: u64 = info.process_id.into();
+    "process_supervised" supervised: String = "no".into();
+    /// A random name of the process.
+    "run_id" pub run_id: String = info.run_id.clone();
+    "tcp_port" pub tcp_port: u64 = info.tcp_port.into();
+    "server_time_usec" pub wall_us: u64 = node.gateway.now.wall_ms.saturating_mul(1_000);
+    "uptime_in_seconds" pub uptime_seconds: u64 = uptime_seconds(node.gateway);
+    "uptime_in_days" uptime_days: u64 = uptime_seconds(node.gateway) / 86_400;
+    "hz" hz: u64 = 1_000 / node.gateway.config.tick_ms.max(1);
+    "configured_hz" configured_hz: u64 = 1_000 / node.gateway.config.tick_ms.max(1);
+    "executable" pub executable: String = info.executable.clone();
+    "config_file" pub config_file: String = info.config_file.clone();
+    /// The parameters that CONFIG SET has accepted, although they have no effect.
+    "config_without_effect" pub hints: Vec<String> =
+        node.gateway.settings.hints.keys().map(|name| name.to_string()).collect();
+    "data_dir" pub data_dir: String = info.data_dir.clone();
+    "io_threads_active" has_io_threads: bool = false;
+}
+
+record! {
+    /// The section `raft` of INFO.
+    pub struct RaftReport;
+    pub(crate) fn of(gateway: &Gateway, group: &Group);
+    "raft_node_id" pub id: u64 = gateway.config.node.0;
+    /// One of leader, follower, candidate and learner.
+    "raft_role" pub role: String = role(group).into();
+    /// The leader that the node knows, or 0.
+    "raft_leader_id" pub leader: u64 = group.consensus().leader.map_or(0, |leader| leader.0);
+    "raft_leader_addr" pub leader_addr: String = group.leader_addr().unwrap_or_default().into();
+    "raft_term" pub term: u64 = group.consensus().term.0;
+    "raft_commit_index" pub commit: u64 = group.consensus().commit.0;
+    "raft_applied_index" pub applied: u64 = group.consensus().applied.0;
+    "raft_first_index" pub first: u64 = group.consensus().first.0;
+    "raft_last_index" pub last: u64 = group.consensus().last.0;
+    "raft_voters" pub voters: BTreeSet<u64> = group.ids(true).map(|id| id.0).collect();
+    "raft_learners" pub learners: BTreeSet<u64> = group.ids(false).map(|id| id.0).collect();
+    /// Hexadecimal digits that tell clusters of one name apart; zeros if unknown.
+    "cluster_history" pub history: String = format!("{:016x}", group.machine().history());
+    /// The cluster's feature level; 0 if unknown.
+    "feature_level" pub level: u64 = group.machine().feature_level().into();
+    /// The highest feature level that the program knows.
+    "feature_level_known" pub level_known: u64 = gateway.config.feature_levels.newest.into();
+    /// The setting `feature-level-max`.
+    "feature_level_max" pub level_max: u64 = gateway.settings.feature_level_max.into();
+    /// The lead of the node's wall clock over the median of the voters.
+    "clock_off_ms" pub clock_off_ms: Option<i64> =
+        group.log_clock().off_ms(gateway.config.node, &group.ids(true).collect());
+    /// The newest entry after which a majority was found to have this node's data.
+    "state_agreed_index" pub agreed: u64 = group.consistency().agreed().0;
+    /// Nodes with different data, and the entry after which the difference was first seen.
+    "state_differing_nodes" pub differing: Vec<(u64, u64)> =
+        group.consistency().differing().iter().map(|(id, index)| (id.0, index.0)).collect();
+}
+
+record! {
+    /// The gateway's part of the section `status` of INFO. The shell adds its own.
+    #[derive(Default)]
+    pub struct StatusReport;
+    fn of(node: &Node);
+    "cluster_name" pub cluster_name: String = node.gateway.config.info.cluster_name.clone();
+    /// The wall-clock time of the node's start.
+    "started_ms" pub started_ms: u64 = node.gateway.started.wall_ms;
+    /// True while a change of the members is under way.
+    "members_changing" pub is_changing: bool = node.group.consensus().is_changing;
+    "member_" pub members: BTreeMap<u64, MemberReport> =
+        node.group.members().iter().map(|(id, it)| (id.0, MemberReport::of(node, *id, it))).collect();
+    "running_script" pub script: Option<ScriptReport> = running_script(node);
+    /// The server or servers that the cluster follows.
+    "follows" pub follows: Option<String> = follows(node.group);
+    /// The worst failed link to such a server, with the reason.
+    "failed_source" pub failed_source: Option<String> = failed_source(node.group);
+}
+
+record! {
+    /// A member as one node sees it.
+    pub struct MemberReport;
+    pub(crate) fn of(node: &Node, id: NodeId, member: &Member);
+    "peer" pub peer_addr: String = member.peer_addr.clone();
+    /// Empty until the member has been heard.
+    "client" pub client_addr: String = client_addr(node, id).into();
+    /// The last index in the member's log. Only the leader knows that of the others.
+    "matched" pub matched: u64 = match id == node.gateway.config.node {
+        true => node.group.consensus().last.0,
+        false => member.matched,
+    };
+    /// The pending change of its role in words; empty if there is none.
+    "intent" pub intent: String = describe_intent(member.intent);
+}
+
+record! {
+    /// A script or function that holds up the node's clients.
+    pub struct ScriptReport;
+    fn of(is_function: bool, script: &(Vec<u8>, bool), busy_ms: u64);
+    "kind" pub kind: String = if is_function { "function" } else { "script" }.into();
+    /// The script's digest, or the function's name.
+    "name" pub name: String = script.0.escape_ascii().to_string();
+    "ms" pub duration_ms: u64 = busy_ms;
+    /// False once it has written.
+    "killable" pub is_killable: bool = script.1;
+}
+
+impl Node<'_> {
+    /// Returns the fields of `INFO server raft status`.
+    pub fn status_report(&self) -> String {
+        let mut fields = Fields::default();
+        for write in [server, raft, section] {
+            write(self, &mut fields);
+        }
+        fields.lines
+    }
+}
+
+pub(super) fn server(node: &Node, fields: &mut Fields) {
+    let report = ServerReport::of(node, &node.gateway.config.info, fields.is_direct);
+    fields.extend(&written(&report));
+}
+
+pub(super) fn raft(node: &Node, fields: &mut Fields) {
+    fields.extend(&written(&RaftReport::of(node.gateway, node.group)));
+}
+
+pub(super) fn section(node: &Node, fields: &mut Fields) {
+    fields.extend(&written(&StatusReport::of(node)));
+    fields.extend(&node.gateway.stats.status_fields);
+}
+
+fn role(group: &Group) -> &'static str {
+    match group.consensus().role {
+        Role::Leader => "leader",
+        Role::Follower if !group.is_voter() => "learner",
+        Role::Follower => "follower",
+        Role::PreCandidate | Role::Candidate => "candidate",
+    }
+}
+
+fn running_script(node: &Node) -> Option<ScriptReport> {
+    let (command, busy_ms) = node.gateway.busy_script()?;
+    let script = node.group.store().paused_script()?;
+    Some(ScriptReport::of(command.is_function, &script, busy_ms))
+}
+
+fn follows(group: &Group) -> Option<String> {
+    match group.store().sources() {
+        [] => None,
+        [only] => Some(only.address()),
+        masters => Some(format!("{} masters", masters.len())),
+    }
+}
+
+fn failed_source(group: &Group) -> Option<String> {
+    let sources = group.store().sources().iter();
+    let failed = sources.filter(|it| !it.progress.link.reason().is_empty());
+    let source = failed.max_by_key(|it| matches!(it.progress.link, Link::Stopped(_)))?;
+    let (address, link) = (source.address(), &source.progress.link);
+    Some(format!("{address} is {}: {}", link.name(), link.reason()))
+}
+
+/// Describes the pending change of a member.
+fn describe_intent(intent: Intent) -> String {
+    match intent {
+        Intent::Stay => String::new(),
+        Intent::Vote => "votes when it has caught up".to_owned(),
+        Intent::Replace(old) => format!("replaces node {} when it has caught up", old.0),
+        Intent::Leave => "is being removed".to_owned(),
+    }
+}
