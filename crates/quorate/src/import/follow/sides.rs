@@ -2,12 +2,12 @@
 
 use std::{
     collections::BTreeMap,
-    ops::RangeInclusive,
     time::{Duration, Instant},
 };
 
 use resp::{Value, encode_request};
 use server::config::Address;
+use shards::SlotSet;
 
 use crate::{
     client::{ClientError, Connection},
@@ -35,7 +35,7 @@ pub(super) struct Sides {
 /// A master of the source. Its connection is never renewed, because that would end a WATCH.
 pub(super) struct Master {
     connection: Connection,
-    slots: Vec<RangeInclusive<usize>>,
+    slots: SlotSet,
     last_used: Instant,
 }
 
@@ -57,14 +57,14 @@ impl Sides {
 
     /// Returns the index of the master that holds a key.
     pub(super) fn master_of(&self, key: &[u8]) -> usize {
-        let slot = usize::from(kv::key_slot(key));
-        let holds = |master: &Master| master.slots.iter().any(|range| range.contains(&slot));
+        let slot = kv::key_slot(key);
+        let holds = |master: &Master| master.slots.contains(slot);
         self.masters.iter().position(holds).unwrap_or(0)
     }
 }
 
 impl Master {
-    pub(super) fn new(connection: Connection, slots: Vec<RangeInclusive<usize>>) -> Self {
+    pub(super) fn new(connection: Connection, slots: SlotSet) -> Self {
         Self {
             connection,
             slots,
@@ -118,10 +118,8 @@ impl Master {
 
     /// Returns the slots as QUORATE FOLLOW takes them.
     pub(super) fn slots_text(&self) -> String {
-        let ranges = self
-            .slots
-            .iter()
-            .map(|it| format!("{}-{}", it.start(), it.end()));
+        let ranges = self.slots.ranges().iter();
+        let ranges = ranges.map(|it| format!("{}-{}", it.first(), it.last()));
         ranges.collect::<Vec<_>>().join(",")
     }
 }

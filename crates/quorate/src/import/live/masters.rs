@@ -1,22 +1,20 @@
 //! The masters of a Redis Cluster, each of which holds a part of the keys.
 
-use std::{collections::BTreeMap, ops::RangeInclusive, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
+use replica::report::Value as _;
 use server::config::Address;
+use shards::{SLOT_COUNT, SlotRange, SlotSet};
 
 use super::Source;
 use crate::{client::Connection, failure::Failure, import::origin::Origin};
-
-const SLOT_COUNT: usize = 16_384;
-
-type Slots = Vec<RangeInclusive<usize>>;
 
 /// A master, as CLUSTER NODES shows it.
 #[derive(Debug, PartialEq, Eq)]
 struct Master {
     /// `None`: the node that was asked.
     address: Option<Address>,
-    slots: Slots,
+    slots: SlotSet,
     is_gone: bool,
 }
 
@@ -82,12 +80,12 @@ impl Masters {
     }
 
     /// Opens one more connection to each master, and returns it with that master's slots.
-    pub(crate) fn connect_each(&self) -> Result<Vec<(Connection, Slots)>, Failure> {
+    pub(crate) fn connect_each(&self) -> Result<Vec<(Connection, SlotSet)>, Failure> {
         let masters = || self.map.iter().flat_map(Map::values);
         let connect = |source: &Source| {
             let named = masters().find(|it| it.address.as_ref() == Some(source.address()));
             let master = named.or_else(|| masters().find(|it| it.address.is_none()));
-            let slots = master.map_or_else(|| vec![0..=SLOT_COUNT - 1], |it| it.slots.clone());
+            let slots = master.map_or_else(|| SlotRange::ALL.into(), |it| it.slots.clone());
             Ok((source.origin.connect(0).map_err(Failure::running)?, slots))
         };
         let mut all: Vec<_> = self
@@ -95,7 +93,7 @@ impl Masters {
             .iter()
             .map(connect)
             .collect::<Result<_, Failure>>()?;
-        all.sort_by_key(|(_, slots)| slots.first().map(|range| *range.start()));
+        all.sort_by_key(|(_, slots)| slots.slots().next());
         Ok(all)
     }
 
@@ -165,11 +163,8 @@ fn masters(nodes: &str, prefers_names: bool) -> Map {
     let lines = nodes.lines().filter_map(|line| {
         let words: Vec<&str> = line.split(' ').collect();
         let (id, address, flags) = (words.first()?, words.get(1)?, words.get(2)?);
-        let slots = words.get(8..)?.iter().filter_map(|range| {
-            let (first, last) = range.split_once('-').unwrap_or((range, range));
-            Some(first.parse().ok()?..=last.parse().ok()?)
-        });
-        let slots: Slots = slots.collect();
+        let ranges = words.get(8..)?.iter().copied();
+        let slots = SlotSet::from_iter(ranges.filter_map(SlotRange::parse));
         let has = |flag| flags.split(',').any(|it| it == flag);
         if !has("master") || slots.is_empty() {
             return None;
@@ -190,15 +185,10 @@ fn masters(nodes: &str, prefers_names: bool) -> Map {
     lines.collect()
 }
 
-fn first_missing_slot(map: &Map) -> Option<usize> {
-    let mut served = vec![false; SLOT_COUNT];
+fn first_missing_slot(map: &Map) -> Option<u16> {
     let there = map.values().filter(|master| !master.is_gone);
-    for slot in there.flat_map(|master| master.slots.iter().cloned().flatten()) {
-        if let Some(served) = served.get_mut(slot) {
-            *served = true;
-        }
-    }
-    served.iter().position(|served| !served)
+    let served = SlotSet::from_iter(there.flat_map(|it| it.slots.ranges().iter().copied()));
+    (0..SLOT_COUNT).find(|slot| !served.contains(*slot))
 }
 
 #[cfg(test)]
@@ -215,7 +205,7 @@ mod tests {
         let map = masters(NODES, false);
         assert_eq!(map.keys().collect::<Vec<_>>(), ["a1", "a2"]);
         assert_eq!(map["a1"].address, None);
-        assert_eq!(map["a1"].slots, [0..=8000, 8002..=8002]);
+        assert_eq!(map["a1"].slots.to_string(), "0-8000,8002");
         assert_eq!(map["a2"].address, Some(Address::new("127.0.0.1", 7002)));
         let named = masters(NODES, true);
         assert_eq!(named["a2"].address, Some(Address::new("name", 7002)));
