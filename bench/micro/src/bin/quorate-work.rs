@@ -22,7 +22,6 @@ mod syntax;
 mod world;
 
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::process::{Command, ExitCode, Stdio};
 
 use kv::{CommandId, CommandSpec, Group};
@@ -140,7 +139,9 @@ fn find_uncharged(specs: &[&CommandSpec], seed: u64) -> Vec<String> {
 
 /// Runs this program under Valgrind. Returns its line for each request, and their instructions.
 fn count(seeds: Vec<String>) -> (String, Vec<u64>) {
-    let file = Path::new(env!("CARGO_TARGET_TMPDIR")).join("work.callgrind");
+    let file = std::env::current_exe()
+        .expect("this program")
+        .with_extension("callgrind");
     let output = Command::new("valgrind")
         .args(["--tool=callgrind", "--quiet", "--combine-dumps=yes"])
         .args([
@@ -208,7 +209,8 @@ fn run_requests(seeds: &[String]) {
 /// Runs the engine's own costly scripts, each until its steps are used up.
 fn run_scripts() {
     let mut world = World::new(Group::Scripting, COUNTED_SIZE);
-    let scripts = include_str!("../../../script/tests/costly/scripts.txt").split("\n--- ");
+    let scripts =
+        include_str!("../../../../crates/script/tests/costly/scripts.txt").split("\n--- ");
     for (name, source) in scripts.skip(1).filter_map(|script| script.split_once('\n')) {
         world.reset();
         world.run("COPY set-numbers set");
