@@ -13,28 +13,35 @@ use harness::{Redis, Running, Signal, output, output_with_input, signal, wait_un
 
 /// The reason why this test does not run a command.
 enum Elsewhere {
-    /// CI runs the command or a short form of it: `.ci/run` contains this text.
-    Ci(&'static str),
-    /// Another test does the same: the file contains the text.
+    /// Another test runs the command or a short form of it: the file contains the text.
     Test(&'static str, &'static str),
     /// No test runs the command, because CI lacks this.
     Needs(&'static str),
 }
-use Elsewhere::{Ci, Needs, Test};
+use Elsewhere::{Needs, Test};
 
 /// Commands that do not run here, by prefix.
 const ELSEWHERE: &[(&str, Elsewhere)] = &[
-    ("cargo build --profile dist", Ci("cargo build")),
-    ("cargo test", Ci("cargo test")),
-    ("cargo run -p sim --release -- run", Ci("simulator run")),
+    (
+        "cargo build --profile dist",
+        Test(LONG, "bench/run instructions"),
+    ),
+    ("tests/run", Test(CI, "tests/run --all")),
+    (
+        "cargo run -p sim --release -- run",
+        Test(CI, "simulator run"),
+    ),
     (
         "testing/sim/mistakes/run canaries",
-        Ci("simulator canaries"),
+        Test(LONG, "run canaries --quick"),
     ),
-    ("cargo run -p sim --release -- model", Ci("simulator model")),
-    ("bench/run", Ci("bench/run --smoke")),
-    ("tests/apps/run", Ci("tests/apps/run --quick")),
-    ("tests/upgrade/run", Ci("tests/upgrade/run\n")),
+    (
+        "cargo run -p sim --release -- model",
+        Test(LONG, "run model"),
+    ),
+    ("bench/run", Test(LONG, "bench/run --smoke")),
+    ("tests/apps/run", Test(CI, "tests/apps/run --quick")),
+    ("tests/upgrade/run", Test(LONG, "tests/upgrade/run")),
     ("apt install ./quorate_", Test(DEBIAN_TEST, "--install")),
     (
         "echo 'new password' ",
@@ -55,6 +62,8 @@ const ELSEWHERE: &[(&str, Elsewhere)] = &[
     ("kubectl ", Needs("Kubernetes")),
 ];
 
+const CI: &str = ".ci/run";
+const LONG: &str = "tests/long";
 const EXPORT_TEST: &str = "crates/quorate/tests/export.rs";
 
 /// Runs sections of the installation guide, by heading, on simulated machines.
@@ -231,7 +240,7 @@ fn every_command_that_the_manual_shows_runs() {
     ];
     // `tests/apps/run --switch` runs that page.
     const SWITCHING: &str = "docs/starting/switching.md";
-    assert!(read(".ci/run").contains("tests/apps/run --switch"));
+    assert!(read(LONG).contains("tests/apps/run --switch"));
     pages.retain(|page| page.ends_with(".md") && !ALONE.contains(&&**page) && page != SWITCHING);
     // The pages share data and settings, so their order must not change with their folders.
     pages[1..].sort_by_key(|page| Path::new(page).file_name().map(ToOwned::to_owned));
@@ -289,7 +298,6 @@ fn is_listed(command: &str) -> bool {
             println!("no test has {missing}: {command}");
             return true;
         }
-        Some((_, Ci(text))) => (".ci/run", *text),
         Some((_, Test(file, text))) => (*file, *text),
     };
     assert!(read(file).contains(text), "{file} does not run {command:?}");
@@ -318,7 +326,7 @@ impl Terminal<'_> {
         } else if language == "python" {
             // The manual has one such block, and `tests/apps/run --mirror` runs it.
             assert!(lines.contains(&"import sqlite3"), "no test runs {lines:?}");
-            assert!(read(".ci/run").contains("tests/apps/run --mirror"));
+            assert!(read(LONG).contains("tests/apps/run --mirror"));
         } else if lines.first().is_some_and(|line| line.starts_with("> ")) {
             self.replay(lines);
         } else {
