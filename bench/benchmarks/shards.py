@@ -158,8 +158,8 @@ def main() -> None:
         f"Each shard had three nodes, all on that machine. {CONNECTIONS} connections to each shard wrote {extent.keys:,} keys with values "
         f"of {VALUE_BYTES} bytes, in pipelines of {PIPELINE}. A figure is that of the busiest node; memory is its resident set at the end."
     )
-    parts = {"shards": [*report.paragraph(" ".join([*origin[:-1], method])), *table(uses)], "move": move[:-1]}
-    print(*parts["shards"], "", *parts["move"], sep="\n")
+    parts = {"shards": [*report.paragraph(" ".join([*origin[:-1], method])), *table(uses)]}
+    print(*parts["shards"], "", *move[:-1], sep="\n")
     picture = plot(uses)
     if not options.smoke:
         pages.replace_parts(PAGE, parts)
