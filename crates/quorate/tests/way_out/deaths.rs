@@ -60,7 +60,8 @@ fn two_deaths_in_one_entry_are_reported_and_stops_are_not() {
     let line = line.unwrap_or_else(|| panic!("{log}"));
     for part in [
         &format!("died 2 times while it applied entry {index} of {time}"),
-        "(user ann: EVAL \"while true do end\" 0)",
+        // The node's own report of its memory can share the entry.
+        "user ann: EVAL \"while true do end\" 0",
         &format!(
             "`quorate recover --before {index} --data-dir {} ",
             node.data_dir().display()
