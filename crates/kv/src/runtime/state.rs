@@ -38,7 +38,7 @@ pub const EXPIRE_PER_ENTRY_MAX: usize = 1_000;
 
 /// The highest feature level that this release supports. One level covers both commands and other
 /// kinds of entries.
-pub const FEATURE_LEVEL: u32 = 5;
+pub const FEATURE_LEVEL: u32 = 6;
 
 /// The part of a [`Store`](crate::Store) that handlers reach through their contexts.
 ///

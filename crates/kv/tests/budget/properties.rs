@@ -177,12 +177,25 @@ fn size_of_keys(world: &mut World, request: &Request) -> u64 {
     names.into_iter().map(&mut size).sum()
 }
 
-/// Replicas of different releases must stop a write at the same point.
 #[test]
 fn charges_are_those_of_the_feature_level() {
+    check_charges(kv::FEATURE_LEVEL);
+}
+
+#[test]
+fn charges_are_those_of_the_last_release() {
+    check_charges(5);
+}
+
+/// Replicas of different releases must stop a write at the same point.
+fn check_charges(level: u32) {
     let mut found = String::new();
     for (spec, cases) in &CASES[..commands().count()] {
+        if spec.level > level {
+            continue;
+        }
         let mut world = World::loaded(spec.group, SIZE);
+        world.replica.store.set_feature_level(level);
         let (mut steps, mut bytes) = (0, 0);
         for &(ref request, mode) in cases {
             world.reset();
@@ -193,8 +206,9 @@ fn charges_are_those_of_the_feature_level() {
         let name = spec.full_name();
         writeln!(found, "{name} {steps} {bytes}").expect("a string");
     }
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/charges-5.txt");
-    if std::env::var_os("QUORATE_TEST_WRITE_CHARGES").is_some() {
+    let name = format!("tests/fixtures/charges-{level}.txt");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(name);
+    if level == kv::FEATURE_LEVEL && std::env::var_os("QUORATE_TEST_WRITE_CHARGES").is_some() {
         std::fs::write(&path, &found).expect("a writable fixture");
     }
     let pinned = std::fs::read_to_string(&path).expect("the fixture");
