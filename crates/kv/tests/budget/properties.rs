@@ -191,7 +191,7 @@ fn charges_are_those_of_the_last_release() {
 fn check_charges(level: u32) {
     let mut found = String::new();
     for (spec, cases) in &CASES[..commands().count()] {
-        if spec.level > level {
+        if spec.feature_level > level {
             continue;
         }
         let mut world = World::loaded(spec.group, SIZE);
