@@ -103,6 +103,10 @@ points! {
     ReadsPutAside;
     /// `replica`: a script pauses after a few steps.
     LongCommandPaused;
+    /// `replica`: a read is taken back, as if the node had no room for its reply.
+    ReadStarved;
+    /// `replica`: clients share the bytes of a small message.
+    MessageShared;
 }
 
 #[cfg(test)]

@@ -336,7 +336,17 @@ impl AttachedReplicas {
             ))
         });
         let offsets = self.replicas.values().filter_map(|it| it.next_offset);
-        self.stream.release(offsets.min().unwrap_or(end));
+        let oldest = offsets.min().unwrap_or(end);
+        self.stream.release(oldest);
+        // The replicas share the stream, so it counts once: for the replica that keeps most of it.
+        let mut stream_bytes = (end - oldest) as usize;
+        for (&client, replica) in &self.replicas {
+            let bytes = match replica.next_offset == Some(oldest) {
+                true => std::mem::take(&mut stream_bytes),
+                false => 0,
+            };
+            sessions.set_bytes_elsewhere(client, bytes);
+        }
     }
 
     /// Returns true if a turn has anything to do here.
@@ -397,7 +407,7 @@ impl AttachedReplicas {
     ) {
         self.replicas.retain(|&client, replica| {
             let session = sessions.find(client);
-            let facts = session.map_or((0, 0), |it| (it.output.pending().len(), it.active_us));
+            let facts = session.map_or((0, 0), |it| (it.output.unwritten_bytes(), it.active_us));
             let reason = judge(facts, replica);
             if let Some(reason) = reason {
                 warn!(
@@ -424,7 +434,7 @@ impl Attached {
             }
             Phase::Copied if self.handshake.is_copy_only => {
                 let session = sessions.find(client);
-                if session.is_some_and(|session| session.output.pending().is_empty()) {
+                if session.is_some_and(|session| session.output.is_empty()) {
                     sessions.close(client);
                 }
             }
@@ -511,7 +521,7 @@ impl Attached {
 
 fn has_room(sessions: &Sessions, client: ClientId) -> bool {
     let session = sessions.find(client);
-    session.is_some_and(|it| !it.is_closing() && it.output.pending().len() < OUTPUT_BYTES_MAX)
+    session.is_some_and(|it| !it.is_closing() && it.output.unwritten_bytes() < OUTPUT_BYTES_MAX)
 }
 
 fn send(sessions: &mut Sessions, client: ClientId, write: impl FnOnce(&mut Encoder<'_>)) {

@@ -17,6 +17,7 @@ use raft::LogIndex;
 use crate::client::{AFTER_ENTRY, ClientId, ClientPort, NOBODY, Witness};
 use crate::outbox::Outbox;
 use crate::session::Sessions;
+use crate::session::account::Message;
 use crate::session::blocked::{Awaited, Blocked, Deadline};
 use crate::stats::Stats;
 
@@ -136,7 +137,8 @@ pub(crate) struct Blocking<'a> {
 
 impl Blocking<'_> {
     /// Answers a client that waits for keys or streams, which ends its run.
-    fn answer(&mut self, client: ClientId, reply: &[u8], is_silent: bool) {
+    fn answer(&mut self, client: ClientId, message: &mut Message, is_silent: bool) {
+        let reply = message.bytes();
         self.blocked.release(self.sessions, client);
         let Some(session) = self.sessions.find_mut(client) else {
             return;
@@ -146,15 +148,12 @@ impl Blocking<'_> {
             session.repeat_blocking_request();
             return self.sessions.wake(client);
         }
-        let offset = session.output.written_bytes + session.output.pending().len() as u64;
+        let offset = session.output.end();
         let index = LogIndex(self.group.store().applied());
         if reply.starts_with(b"-")
             && let Some(spec) = session.last_command
         {
             self.stats.count_late_error(spec.id, reply);
-        }
-        if !is_silent {
-            session.output.push(reply);
         }
         session.last_logged = index;
         session.end_run();
@@ -168,7 +167,10 @@ impl Blocking<'_> {
                 order,
             });
         }
-        self.sessions.flush(client);
+        match is_silent {
+            true => self.sessions.flush(client),
+            false => self.sessions.send(client, message),
+        }
         if has_input {
             self.sessions.wake(client);
         }

@@ -249,7 +249,7 @@ impl Node<'_> {
         if !session.takes_requests() {
             return false;
         }
-        if limits.stops_requests(session.output.pending().len(), session.is_authenticated()) {
+        if limits.stops_requests(session.output.unwritten_bytes(), session.is_authenticated()) {
             return false;
         }
         if session.is_asleep(now_us) {

@@ -66,6 +66,8 @@ metrics! {
             group.members().values().filter(|it| it.connected).count() as u64;
         /// Clients connected
         "connected_clients" clients: u64 = gateway.sessions.count() as u64;
+        /// Bytes that wait for clients, as maxmemory-clients counts them
+        "client_output_bytes" client_output_bytes: u64 = gateway.sessions.account.bytes() as u64;
         /// Batches of this node not yet applied
         "batches_unapplied" batches_unapplied: u64 = gateway.outbox.unapplied_count() as u64;
         /// Bytes in batches of this node not yet applied
@@ -98,6 +100,8 @@ metrics! {
         "clients" clients_total: u64 = gateway.sessions.total();
         /// Clients refused for lack of room
         "clients_rejected" clients_rejected: u64 = stats.rejected_connections;
+        /// Clients disconnected to keep within maxmemory-clients
+        "clients_evicted" clients_evicted: u64 = gateway.sessions.account.evicted_count;
         /// Commands run for clients of this node
         "commands" commands: u64 = stats.commands_processed;
         /// Batches of this node applied

@@ -21,7 +21,7 @@ use crate::outbox::Outbox;
 use crate::outbox::reads::Reads;
 use crate::relaying::{FOR_AGENT, Relaying};
 use crate::session::blocked::Deferred;
-use crate::session::output_limits::{OutputLimits, one_reply_bytes_max};
+use crate::session::output_limits::{OutputLimits, account_bytes_max, one_reply_bytes_max};
 use crate::session::{Orders, Session, Sessions};
 use crate::settings::{ClusterSetting, QUORATE_SET, Settings};
 use crate::sharding::Sharding;
@@ -50,6 +50,8 @@ pub struct Gateway {
     pub(crate) output_limits: OutputLimits,
     /// The size above which one reply is given up. It follows the host's free memory.
     reply_bytes_max: usize,
+    /// The limit of the account without `maxmemory-clients`. It follows the free memory too.
+    account_bytes_max: usize,
     /// The time of the input that is being handled.
     pub(crate) now: Now,
     pub(crate) started: Now,
@@ -161,6 +163,7 @@ impl Gateway {
             links: BTreeMap::new(),
             outbox: Outbox::new(config.node, config.incarnation, patience_us),
             reply_bytes_max: one_reply_bytes_max(&HostStats::default(), 0),
+            account_bytes_max: usize::MAX,
             reads: Reads::default(),
             requests: Vec::new(),
             messages: Vec::new(),
@@ -482,7 +485,23 @@ impl<'a> Node<'a> {
     /// Takes figures about the host.
     pub fn set_host_stats(&mut self, host: HostStats) {
         self.gateway.reply_bytes_max = one_reply_bytes_max(&host, self.group.store().data_bytes());
+        self.gateway.account_bytes_max =
+            account_bytes_max(&host, self.gateway.sessions.account.bytes());
         self.gateway.host = host;
+        self.limit_account();
+    }
+
+    /// Sets the account's limit, and makes room for reads that have waited too long.
+    pub(crate) fn limit_account(&mut self) {
+        let gateway = &mut *self.gateway;
+        let maxmemory = self.group.store().setting(&kv::MAXMEMORY);
+        let chosen = gateway.settings.account_limit.bytes(maxmemory);
+        gateway.sessions.account.bytes_max = chosen.unwrap_or(gateway.account_bytes_max);
+        if gateway.reads.starved_us(gateway.now.mono_us) > gateway.timeout_us() {
+            let reason = "other clients' reads wait for room within maxmemory-clients";
+            let bytes_max = gateway.sessions.account.short_bytes();
+            gateway.sessions.evict(bytes_max, reason);
+        }
     }
 
     /// Returns the session of a connected client: see [`Gateway::session`].

@@ -95,6 +95,8 @@ pub struct Runner<'a> {
     executed: Option<u32>,
     transaction: Option<Transaction>,
     partial: PartialReply,
+    /// True if the current reply must wait for room in the account.
+    is_starved: bool,
 }
 
 impl<'a> Runner<'a> {
@@ -126,6 +128,7 @@ impl<'a> Runner<'a> {
             executed: None,
             transaction: None,
             partial: PartialReply::default(),
+            is_starved: false,
         };
         if let Some(paused) = paused {
             runner.resume(paused);
@@ -264,10 +267,12 @@ impl<'a> Runner<'a> {
     fn limit_output(&mut self) {
         let Some(client) = self.client else { return };
         let made_bytes = self.out.len() - self.out_start;
-        if self.gateway.output_limits.ends_pipeline(made_bytes) {
+        if self.gateway.output_limits.ends_pipeline(made_bytes)
+            || made_bytes > self.gateway.sessions.account.bytes_max
+        {
             tracing::warn!(
                 bytes = made_bytes,
-                "a pipeline asks for more than client-output-limit at once, its client is disconnected"
+                "a pipeline asks for more than client-output-limit or maxmemory-clients at once, its client is disconnected"
             );
             self.gateway.sessions.close(client);
             self.leave();
@@ -286,7 +291,7 @@ impl<'a> Runner<'a> {
         if let Some(session) = self.gateway.sessions.find_mut(client) {
             self.client = Some(client);
             self.protocol = session.protocol;
-            self.out = std::mem::take(&mut session.output.buffer);
+            self.out = session.output.lend();
             self.out_start = self.out.len();
         }
     }
@@ -299,10 +304,9 @@ impl<'a> Runner<'a> {
             self.out.clear();
             return;
         };
-        let mut out = std::mem::take(&mut self.out);
+        let out = std::mem::take(&mut self.out);
         if let Some(session) = self.gateway.sessions.find_mut(client) {
-            out.append(&mut session.output.buffer);
-            session.output.buffer = out;
+            session.output.give_back(out);
             if session.output.buffer.len() > out_start {
                 self.gateway.sessions.flush(client);
             }
@@ -377,7 +381,7 @@ impl<'a> Runner<'a> {
             let applied = LogIndex(group.store().applied());
             self.gateway.sessions.add_witness(Witness {
                 client,
-                offset: session.output.written_bytes + (start - session.output.start) as u64,
+                offset: session.output.position_of(start),
                 index: self
                     .plan
                     .early_index

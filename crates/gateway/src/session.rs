@@ -1,9 +1,11 @@
 //! The state of a client's connection, and the table of all connections.
 
+pub(crate) mod account;
 pub(crate) mod blocked;
-mod buffers;
 mod capture;
+mod input;
 pub(crate) mod login;
+mod output;
 pub(crate) mod output_limits;
 mod table;
 pub(crate) mod tracker;
@@ -22,14 +24,18 @@ use crate::errors::Failure;
 use crate::outbox::plan::Plan;
 
 use self::blocked::{Blocked, CopyWait, Deadline};
-use self::buffers::{InputBuffer, OutputBuffer};
 use self::capture::Capture;
+use self::input::InputBuffer;
 use self::login::Login;
+use self::output::OutputBuffer;
 use self::tracker::Tracker;
 
 pub use self::table::Orders;
 pub(crate) use self::table::Sessions;
 pub(crate) use self::transaction::Multi;
+
+/// The largest empty buffer that a session keeps.
+const BUFFER_RETAINED_MAX: usize = 64 << 10;
 
 /// The state of one client's connection on its gateway. None of it is replicated.
 ///
@@ -383,7 +389,7 @@ impl Session {
     pub(crate) fn is_idle(&self) -> bool {
         let has_ended =
             self.runs_in_flight == 0 && !self.input.has_stalled_request() && !self.is_runnable;
-        (has_ended || self.waits_anywhere()) && self.output.pending().is_empty()
+        (has_ended || self.waits_anywhere()) && self.output.is_empty()
     }
 }
 

@@ -39,6 +39,8 @@ pub(crate) struct Settings {
     pub(crate) tracked_keys_max: usize,
     /// `client-output-buffer-limit`: the unread output at which clients are disconnected.
     pub(crate) class_limits: ClassLimits,
+    /// `maxmemory-clients`: the limit of the account.
+    pub(crate) account_limit: AccountLimit,
     /// `rdb-target`: the format of the copies for Redis replicas. With `None`, each client's word decides.
     pub(crate) rdb_target: Option<Target>,
     /// Hints that were set, by name. They have no effect.
@@ -75,6 +77,7 @@ impl Default for Settings {
             acl_log_entries_max: 128,
             tracked_keys_max: 1_000_000,
             class_limits: ClassLimits::new(OutputLimits::new(usize::MAX)),
+            account_limit: AccountLimit::Bytes(0),
             rdb_target: None,
             hints: BTreeMap::new(),
             feature_level_max: 0,
@@ -110,6 +113,25 @@ impl ClusterSetting {
             value: setting.parse(text.as_bytes())?,
             text: text.to_owned(),
         })
+    }
+}
+
+/// The value of `maxmemory-clients`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum AccountLimit {
+    Bytes(u64),
+    /// A part of `maxmemory`.
+    Percent(u64),
+}
+
+impl AccountLimit {
+    /// Returns the limit, or `None` if the free memory decides it.
+    pub(crate) fn bytes(self, maxmemory: u64) -> Option<usize> {
+        let bytes = match self {
+            AccountLimit::Bytes(bytes) => bytes,
+            AccountLimit::Percent(percent) => maxmemory / 100 * percent,
+        };
+        usize::try_from(bytes).ok().filter(|bytes| *bytes > 0)
     }
 }
 

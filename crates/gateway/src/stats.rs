@@ -83,6 +83,7 @@ pub(crate) struct Rates {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Base {
     pub(crate) connections: u64,
+    pub(crate) evicted_clients: u64,
     pub(crate) input_bytes: u64,
     pub(crate) output_bytes: u64,
 }

@@ -50,7 +50,15 @@ impl Gateway {
     /// Takes reads whose read index is at most `applied`.
     #[inline]
     pub fn take_ready_reads(&mut self, applied: LogIndex) -> Option<Plan> {
-        self.reads.take_ready(applied)
+        match self.has_room_for_starved_read() {
+            true => self.reads.take_starved(self.now.mono_us),
+            false => self.reads.take_ready(applied),
+        }
+    }
+
+    #[inline]
+    fn has_room_for_starved_read(&self) -> bool {
+        self.reads.has_starved() && !self.sessions.account.is_short()
     }
 
     /// Counts an entry that begins.
@@ -120,6 +128,7 @@ impl Gateway {
     pub fn has_work(&self) -> bool {
         !self.sessions.runnable().is_empty()
             || self.reads.has_resumable_run()
+            || self.has_room_for_starved_read()
             || self.attached.has_work(&self.sessions)
             || self.sessions.has_inner_orders()
     }
@@ -147,6 +156,7 @@ impl Node<'_> {
         let gateway = &mut *self.gateway;
         let host = *gateway.host();
         gateway.stats.sample(gateway.now, &host);
+        self.limit_account();
         self.end_overdue_waits();
         let gateway = &mut *self.gateway;
         match gateway.is_stopping() {

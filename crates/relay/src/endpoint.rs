@@ -263,14 +263,13 @@ impl<S: Copy + Ord> Endpoint<S> {
         }
         let output = node.output(session);
         let count = output.len().min(guest.credit as usize);
-        let has_rest = count < output.len();
         if count > 0 {
             guest.cover.iter_mut().for_each(|it| it.is_answered = true);
             channel.push_data(guest.connection, &output[..count]);
             guest.credit -= count as u64;
             node.written(session, count);
         }
-        if has_rest {
+        if !node.output(session).is_empty() {
             return;
         }
         let activity = node.activity(session);

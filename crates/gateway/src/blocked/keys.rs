@@ -19,6 +19,7 @@ use resp::{Encoder, Protocol};
 use crate::client::ClientId;
 use crate::errors::Failure;
 use crate::session::Sessions;
+use crate::session::account::Message;
 use crate::session::blocked::{Blocked, Deadline};
 
 use super::pops::Pops;
@@ -218,7 +219,7 @@ impl Blocking<'_> {
     /// Sends the replies of finished waits. Called between entries.
     pub(crate) fn answer_waits(&mut self) {
         for (local, reply) in std::mem::take(&mut self.blocked.keys.answers) {
-            self.answer(local.client, &reply, local.is_silent);
+            self.answer(local.client, &mut Message::new(reply), local.is_silent);
         }
     }
 

@@ -189,10 +189,14 @@ impl Pops {
         self.take_receipt()
     }
 
-    /// Counts the pops in a client's output as sent. Returns the receipt if it has changed.
+    /// Counts the pops in a client's output as sent, unless that output is dropped. Returns the receipt if it has changed.
     #[inline]
-    pub(crate) fn receipt_for_output(&mut self, client: ClientId) -> Option<&[u8]> {
-        if self.buffered.is_empty() && !self.is_changed {
+    pub(crate) fn receipt_for_output(
+        &mut self,
+        client: ClientId,
+        is_dropped: impl FnOnce() -> bool,
+    ) -> Option<&[u8]> {
+        if (self.buffered.is_empty() && !self.is_changed) || is_dropped() {
             return None;
         }
         self.count_as_sent(client);

@@ -5,11 +5,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kv::ReadWait;
-use resp::Encoder;
+use resp::{Encoder, Protocol};
 
 use crate::client::ClientId;
 use crate::errors::UNBLOCKED;
 use crate::session::Sessions;
+use crate::session::account::Message;
 use crate::session::blocked::{Blocked, Deadline, WaitEnd};
 
 use super::{BlockedClients, Blocking};
@@ -21,6 +22,13 @@ pub(crate) struct StreamWaits {
     keys: BTreeMap<(u8, Vec<u8>), BTreeSet<ClientId>>,
     /// Clients whose keys have changed.
     changed: BTreeSet<ClientId>,
+}
+
+/// The last reply in each protocol. The readers of one entry mostly get equal replies, and then share the bytes.
+#[derive(Default)]
+struct LastReplies {
+    resp2: Message,
+    resp3: Message,
 }
 
 impl StreamWaits {
@@ -87,14 +95,15 @@ impl Blocking<'_> {
     /// Repeats the reads whose keys have changed. Called between entries.
     pub(crate) fn answer_reads(&mut self) {
         let store = self.group.store();
+        let last = &mut LastReplies::default();
         while let Some(client) = self.blocked.streams.changed.pop_first() {
-            self.try_reply(client, |wait, out| store.read_again(wait, out));
+            self.try_reply(client, last, |wait, out| store.read_again(wait, out));
         }
     }
 
     /// Ends the wait of a client before its streams have an entry.
     pub(crate) fn end_read_wait(&mut self, client: ClientId, end: WaitEnd) {
-        self.try_reply(client, |_, out| {
+        self.try_reply(client, &mut LastReplies::default(), |_, out| {
             match end {
                 WaitEnd::Timeout => out.null_array(),
                 WaitEnd::Error => out.error(UNBLOCKED),
@@ -107,6 +116,7 @@ impl Blocking<'_> {
     fn try_reply(
         &mut self,
         client: ClientId,
+        last: &mut LastReplies,
         write: impl FnOnce(&ReadWait, &mut Encoder<'_>) -> bool,
     ) {
         let mut reply = Vec::new();
@@ -114,7 +124,14 @@ impl Blocking<'_> {
             && let Some(Blocked::Streams { wait, is_silent }) = &session.blocked
             && write(wait, &mut Encoder::new(&mut reply, session.protocol))
         {
-            self.answer(client, &reply, *is_silent);
+            let message = match session.protocol {
+                Protocol::Resp2 => &mut last.resp2,
+                Protocol::Resp3 => &mut last.resp3,
+            };
+            if message.bytes() != reply {
+                *message = Message::new(reply);
+            }
+            self.answer(client, message, *is_silent);
         }
     }
 }

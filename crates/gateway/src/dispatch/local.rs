@@ -109,7 +109,7 @@ impl Node<'_> {
     ) {
         let session = self.session(client);
         session.reply_mode.begin();
-        let mut output = std::mem::take(&mut session.output.buffer);
+        let mut output = session.output.lend();
         let length = output.len();
         let protocol = session.protocol;
         run(self, &mut Encoder::new(&mut output, protocol));
@@ -128,8 +128,7 @@ impl Node<'_> {
             output.truncate(length);
         }
         session.reply_mode.end();
-        output.append(&mut session.output.buffer);
-        session.output.buffer = output;
+        session.output.give_back(output);
         self.gateway.sessions.flush(client);
     }
 

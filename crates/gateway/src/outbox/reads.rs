@@ -20,6 +20,10 @@ pub(crate) struct Reads {
     waiting: VecDeque<Waiting>,
     /// Runs that may continue, because their clients have read the earlier replies.
     begun: VecDeque<Plan>,
+    /// Confirmed runs whose next reply is large, and waits for room in the account. The oldest is first.
+    starved: VecDeque<Plan>,
+    /// The time since which none of those has continued.
+    starved_since_us: u64,
     /// Runs that found a possibly expired key, and must go through the log.
     pub(crate) for_log: Plan,
     /// The last token used.
@@ -55,7 +59,10 @@ impl Reads {
 
     /// Returns true if any client waits for a read.
     pub(crate) fn is_empty(&self) -> bool {
-        self.gathering.is_empty() && self.waiting.is_empty() && self.begun.is_empty()
+        self.gathering.is_empty()
+            && self.waiting.is_empty()
+            && self.begun.is_empty()
+            && self.starved.is_empty()
     }
 
     /// Returns the number of waiting groups of reads.
@@ -143,6 +150,33 @@ impl Reads {
     /// Returns true if a run may resume.
     pub(crate) fn has_resumable_run(&self) -> bool {
         !self.begun.is_empty()
+    }
+
+    /// Queues the rest of a run until the account has room.
+    pub(crate) fn starve(&mut self, rest: Plan, now_us: u64) {
+        if self.starved.is_empty() {
+            self.starved_since_us = now_us;
+        }
+        self.starved.push_back(rest);
+    }
+
+    /// Takes the run that has waited longest for room.
+    pub(crate) fn take_starved(&mut self, now_us: u64) -> Option<Plan> {
+        self.starved_since_us = now_us;
+        self.starved.pop_front()
+    }
+
+    #[inline]
+    pub(crate) fn has_starved(&self) -> bool {
+        !self.starved.is_empty()
+    }
+
+    /// Returns the time for which runs have waited for room in vain.
+    pub(crate) fn starved_us(&self, now_us: u64) -> u64 {
+        match self.has_starved() {
+            true => now_us - self.starved_since_us,
+            false => 0,
+        }
     }
 
     /// Takes a plan whose read index is at most `applied`.

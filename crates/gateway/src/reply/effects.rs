@@ -125,7 +125,9 @@ impl Effects for Delivery<'_> {
             KeyEvent::New | KeyEvent::Overwritten | KeyEvent::TypeChanged | KeyEvent::Expired
         ));
         if self.watchers.tracking.is_in_use() {
-            self.watchers.tracking.note_event(event, key);
+            let tracking = &mut self.watchers.tracking;
+            tracking.note_event(event, key);
+            tracking.limit_queues(self.sessions.account.short_bytes());
         }
         if self.notifications.selects(event) {
             for (channel, message) in self.notifications.messages(event, database, key) {

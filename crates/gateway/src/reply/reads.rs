@@ -11,6 +11,7 @@ use crate::commands::{COMMANDS, Schedule, run_session_command};
 use crate::node::{Gateway, Node};
 use crate::outbox::plan::{Plan, Step};
 use crate::session::Sessions;
+use crate::session::account::FREE_BYTES;
 
 use super::{PartialReply, PausedPlan, Point, Runner};
 
@@ -128,7 +129,8 @@ impl<'a> Runner<'a> {
             wall_ms,
             seed: self.gateway.random.next_u64(),
         };
-        let bytes_max = self.out_bytes_max();
+        let small_bytes_max = self.small_bytes_max();
+        let bytes_max = small_bytes_max.unwrap_or_else(|| self.out_bytes_max());
         let mut out = Encoder::limited(&mut self.out, self.protocol, bytes_max);
         let store = group.store();
         self.gateway
@@ -140,6 +142,9 @@ impl<'a> Runner<'a> {
         };
         let mut outcome = store.read_after(steps, spec, command.db, &command.args, &env, &mut out);
         self.partial.is_cut |= out.is_cut();
+        if small_bytes_max.is_some() && (self.partial.is_cut || self.out.len() > bytes_max) {
+            outcome = self.give_up_large_read(store, outcome);
+        }
         if outcome == ReadOutcome::Stopped {
             let error = store.take_stop_error();
             // A reply that was cut before has its own error.
@@ -169,6 +174,35 @@ impl<'a> Runner<'a> {
             group.store(),
         );
         outcome
+    }
+
+    /// Returns the length of `out` up to which a read may run while the account is short. Returns
+    /// `None` if any reply may be made: the account has room, or this read cannot wait.
+    #[inline]
+    fn small_bytes_max(&self) -> Option<usize> {
+        // A plan that has waited for room begins with this read, and must get on.
+        let is_forced = self.begun.step > 1 && buggify::point(buggify::Point::ReadStarved);
+        if !(self.gateway.sessions.account.is_short() || is_forced) || !self.may_wait() {
+            return None;
+        }
+        // A reply that became large in earlier turns has its room.
+        let bytes = FREE_BYTES.checked_sub(self.partial.bytes.len())?;
+        (!self.partial.is_cut).then_some(self.begun.length + if is_forced { 0 } else { bytes })
+    }
+
+    /// Ends a read whose reply has no room. It starts again later, so its size need not be known beforehand.
+    #[cold]
+    fn give_up_large_read(&mut self, store: &Store, outcome: ReadOutcome) -> ReadOutcome {
+        match outcome {
+            ReadOutcome::Paused => store.give_up_read(),
+            ReadOutcome::Stopped => _ = store.take_stop_error(),
+            ReadOutcome::Done | ReadOutcome::DueByClock => {}
+        }
+        self.out.truncate(self.begun.length);
+        self.out.shrink_to_fit();
+        // An early read first waits for its read index.
+        self.is_starved = !self.is_early();
+        ReadOutcome::DueByClock
     }
 
     /// Prefetches the keys of the next reads. Returns the step at which to do so again.
@@ -263,31 +297,46 @@ impl<'a> Runner<'a> {
     pub(super) fn must_wait_for_client(&self) -> bool {
         let made_bytes = self.out.len() - self.out_start;
         let is_enough = self.gateway.output_limits.stops_reads(made_bytes)
+            || (made_bytes >= FREE_BYTES && self.gateway.sessions.account.is_short())
             || (made_bytes > 0 && buggify::point(buggify::Point::ReadsPutAside));
-        is_enough && (self.point == Point::Confirmed || self.is_early()) && self.client.is_some()
+        is_enough && self.may_wait() && self.client.is_some()
+    }
+
+    fn may_wait(&self) -> bool {
+        self.point == Point::Confirmed || self.is_early()
     }
 
     /// Leaves the rest of the client's run to its session.
     pub(super) fn put_aside(&mut self) {
-        let mut rest = Plan::default();
-        rest.arrived_us = Some(self.arrived_us);
-        rest.early_index = self.plan.early_index;
-        self.postpone(&mut rest);
+        let rest = self.take_rest();
         if let Some(session) = self.session_mut() {
             session.put_aside(rest);
         }
     }
 
+    /// Moves the rest of the client's run into a plan of its own.
+    fn take_rest(&mut self) -> Plan {
+        let mut rest = Plan::default();
+        rest.arrived_us = Some(self.arrived_us);
+        rest.early_index = self.plan.early_index;
+        self.postpone(&mut rest);
+        rest
+    }
+
     /// Takes the current reply back, and postpones its step with the rest of the run.
     pub(super) fn postpone_reply(&mut self) {
-        let postponed = self
-            .postponed
-            .take()
-            .expect("no key is due by the log's own time");
         self.out.truncate(self.begun.length);
         (self.step, self.byte) = (self.begun.step, self.begun.byte);
         (self.is_in_reply, self.transaction) = (false, None);
         self.partial = PartialReply::default();
+        if std::mem::take(&mut self.is_starved) {
+            let rest = self.take_rest();
+            return self.gateway.reads.starve(rest, self.gateway.now.mono_us);
+        }
+        let postponed = self
+            .postponed
+            .take()
+            .expect("no key is due by the log's own time");
         self.postpone(postponed);
         self.postponed = Some(postponed);
     }

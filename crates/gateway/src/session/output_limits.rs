@@ -21,17 +21,30 @@ const REPLY_FACTOR: usize = 8;
 /// The size that one reply may always reach, and may reach without regard to the size of the data.
 const ONE_REPLY_BYTES: Range<u64> = 16 << 20..1 << 30;
 
+/// The limit of the account on a node without free memory.
+const ACCOUNT_BYTES_MIN: u64 = 64 << 20;
+
 /// Returns the size above which one reply is given up.
 ///
 /// Only a request that repeats itself gets many times the data. A buffer that doubles needs up to
 /// three times its bytes, so a reply may fill a quarter of the free memory.
 pub(crate) fn one_reply_bytes_max(host: &HostStats, data_bytes: u64) -> usize {
-    let free_bytes = match host.usable_memory_bytes {
+    let useful_bytes = ONE_REPLY_BYTES.end + 8 * data_bytes;
+    (free_bytes(host) / 4).clamp(ONE_REPLY_BYTES.start, useful_bytes) as usize
+}
+
+/// Returns the limit of the account without `maxmemory-clients`. The account had `counted_bytes` when
+/// the host was measured. A reply of the largest size fits into an account that is not short.
+pub(crate) fn account_bytes_max(host: &HostStats, counted_bytes: usize) -> usize {
+    let bytes = free_bytes(host).saturating_add(counted_bytes as u64) / 8 * 3;
+    bytes.max(ACCOUNT_BYTES_MIN) as usize
+}
+
+fn free_bytes(host: &HostStats) -> u64 {
+    match host.usable_memory_bytes {
         0 => u64::MAX,
         usable => usable.saturating_sub(host.rss_bytes),
-    };
-    let useful_bytes = ONE_REPLY_BYTES.end + 8 * data_bytes;
-    (free_bytes / 4).clamp(ONE_REPLY_BYTES.start, useful_bytes) as usize
+    }
 }
 
 /// Decides when unread output stops a client's requests or ends its connection.

@@ -1,5 +1,6 @@
 //! The sessions of a node, and the lists of those that need attention.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeSet, VecDeque};
 
 use raft::NodeId;
@@ -7,6 +8,7 @@ use raft::NodeId;
 use crate::client::{ClientId, ClientInfo, ClientPort, Witness};
 
 use super::Session;
+use super::account::{Account, Message};
 
 /// Each node has this many client ids of its own, so an id names one client of the whole cluster.
 const IDS_PER_NODE: u64 = 1_000_000_000_000;
@@ -38,6 +40,8 @@ pub(crate) struct Sessions {
     /// The sessions of relays that have output or are closing. The shell knows nothing of them.
     inner_orders: Vec<ClientId>,
     inner_count: usize,
+    /// Counts the sessions' output. [`Sessions::flush`] keeps it up to date.
+    pub(crate) account: Account,
 }
 
 #[derive(Debug, Default)]
@@ -93,6 +97,7 @@ impl Sessions {
             return None;
         }
         let session = entry.session.take()?;
+        self.account.recharge(session.output.charged_bytes, 0);
         self.stalled.remove(&client);
         self.free.push(client.slot);
         self.count -= 1;
@@ -118,6 +123,11 @@ impl Sessions {
             return None;
         }
         entry.session.as_deref_mut()
+    }
+
+    /// Returns true if a client was evicted, and will not get its output.
+    pub(crate) fn is_output_dropped(&self, client: ClientId) -> bool {
+        self.find(client).is_some_and(|it| it.output.is_dropped())
     }
 
     /// Returns all sessions, by slot.
@@ -167,17 +177,103 @@ impl Sessions {
         }
     }
 
-    /// Notes that a client has output for the shell to write.
+    /// Appends a message to a client's output, and flushes it.
+    pub(crate) fn send(&mut self, client: ClientId, message: &mut Message) {
+        if let Some((session, account)) = self.find_with_account(client) {
+            match message.share(account) {
+                Some(piece) => session.output.push_shared(piece, account),
+                None => session.output.push(message.bytes()),
+            }
+            self.flush(client);
+        }
+    }
+
+    /// Notes that a client has output for the shell to write. That can overdraw the account, and so
+    /// disconnect any client.
     pub(crate) fn flush(&mut self, client: ClientId) {
-        if let Some(session) = self.find_mut(client)
-            && !session.is_flushing
-        {
-            session.is_flushing = true;
+        let Some(session) = self.find_mut(client) else {
+            return;
+        };
+        let is_counted = session.output.is_counted();
+        if !std::mem::replace(&mut session.is_flushing, true) {
             match session.info.port {
                 ClientPort::Relayed => self.inner_orders.push(client),
                 _ => self.orders.flush.push(client),
             }
         }
+        if is_counted {
+            self.recharge(client);
+        }
+    }
+
+    /// Drops the bytes that the shell has written. Returns the session if it has no more.
+    #[inline]
+    pub(crate) fn mark_written(&mut self, client: ClientId, count: usize) -> Option<&mut Session> {
+        let output = &mut self.find_mut(client)?.output;
+        let (is_counted, has_pieces) = (output.is_counted(), output.has_pieces());
+        output.mark_written(count);
+        match has_pieces && !output.is_empty() {
+            // The shell may have taken the piece for all of the output.
+            true => self.flush(client),
+            false if is_counted => self.recharge(client),
+            false => {}
+        }
+        self.find_mut(client).filter(|it| it.output.is_empty())
+    }
+
+    /// Counts the bytes that another part of the node keeps for a client, and frees when the client leaves.
+    pub(crate) fn set_bytes_elsewhere(&mut self, client: ClientId, bytes: usize) {
+        if let Some(session) = self.find_mut(client)
+            && std::mem::replace(&mut session.output.elsewhere_bytes, bytes) != bytes
+        {
+            self.recharge(client);
+        }
+    }
+
+    /// Disconnects the largest consumers until the account has at most `bytes_max`. Clients with
+    /// CLIENT NO-EVICT go last.
+    #[cold]
+    pub(crate) fn evict(&mut self, bytes_max: usize, reason: &str) {
+        let counted = self.iter().filter(|(_, it)| it.output.counted_bytes() > 0);
+        let mut consumers: Vec<_> = counted
+            .map(|(client, it)| (it.no_evict, Reverse(it.output.counted_bytes()), client))
+            .collect();
+        consumers.sort_unstable();
+        let mut evicted = Vec::new();
+        for (_, Reverse(bytes), client) in consumers {
+            if let Some((session, account)) = self.find_with_account(client)
+                && account.bytes() > bytes_max
+            {
+                tracing::warn!(
+                    client = session.info.peer_addr,
+                    bytes,
+                    limit = account.bytes_max,
+                    "a client with much unread output is disconnected, because {reason}"
+                );
+                session.output.drop_all();
+                session.output.recharge(account);
+                account.evicted_count += 1;
+                evicted.push(client);
+            }
+        }
+        evicted.into_iter().for_each(|client| self.close(client));
+    }
+
+    #[inline(never)]
+    fn recharge(&mut self, client: ClientId) {
+        if let Some((session, account)) = self.find_with_account(client) {
+            session.output.recharge(account);
+        }
+        if self.account.bytes() > self.account.bytes_max {
+            let reason = "all clients together exceed maxmemory-clients";
+            self.evict(self.account.bytes_max, reason);
+        }
+    }
+
+    fn find_with_account(&mut self, client: ClientId) -> Option<(&mut Session, &mut Account)> {
+        let entry = self.slots.get_mut(client.slot())?;
+        let session = entry.session.as_deref_mut()?;
+        (entry.generation == client.generation).then_some((session, &mut self.account))
     }
 
     #[inline]

@@ -104,7 +104,7 @@ impl Clients<ClientId> for Gateway {
         let unread_bytes = self
             .sessions
             .find(client)
-            .map_or(0, |it| it.output.pending().len());
+            .map_or(0, |it| it.output.unwritten_bytes());
         self.output_limits.stops_requests(unread_bytes, true)
     }
 
@@ -170,14 +170,19 @@ impl Sessions for Node<'_> {
 
     fn has_pops(&self, client: ClientId) -> bool {
         self.gateway.blocked.keys.pops.has_unsent(client)
+            && !self.gateway.sessions.is_output_dropped(client)
     }
 
     fn release_pops(&mut self, client: ClientId) {
-        self.gateway.blocked.keys.pops.count_as_sent(client);
+        if !self.gateway.sessions.is_output_dropped(client) {
+            self.gateway.blocked.keys.pops.count_as_sent(client);
+        }
     }
 
     fn activity(&self, client: ClientId) -> Activity {
         match self.gateway.sessions.find(client) {
+            // The relay must not take the requests of dropped replies for requests that did not run.
+            Some(session) if session.output.is_dropped() => Activity::Running,
             Some(session) if session.waits_for_data() => Activity::Waiting,
             Some(session) if session.has_run_in_flight() => Activity::Running,
             Some(session) if !session.input.pending().is_empty() => Activity::Waiting,

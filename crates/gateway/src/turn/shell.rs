@@ -36,7 +36,7 @@ impl Gateway {
         }
     }
 
-    /// Returns a client's unwritten output.
+    /// Returns the next piece of a client's unwritten output.
     #[inline]
     pub fn client_output(&self, client: ClientId) -> &[u8] {
         self.sessions
@@ -44,16 +44,19 @@ impl Gateway {
             .map_or(&[], |session| session.output.released())
     }
 
-    /// Drops the first `count` bytes of that output.
+    /// Counts the bytes of all pieces.
+    #[inline]
+    pub fn client_output_bytes(&self, client: ClientId) -> usize {
+        let session = self.sessions.find(client);
+        session.map_or(0, |session| session.output.released_bytes())
+    }
+
+    /// Drops the first `count` bytes of the next piece.
     #[inline]
     pub fn client_written(&mut self, client: ClientId, count: usize) {
-        let Some(session) = self.sessions.find_mut(client) else {
+        let Some(session) = self.sessions.mark_written(client, count) else {
             return;
         };
-        session.output.mark_written(count);
-        if !session.output.pending().is_empty() {
-            return;
-        }
         if let Some(rest) = session.resume_reads() {
             self.reads.resume(rest);
         } else if !session.input.pending().is_empty() {
@@ -140,7 +143,9 @@ impl Gateway {
     /// Counts the pops in a client's output as sent. Returns the receipt if it has changed.
     #[inline]
     pub fn receipt_for_output(&mut self, client: ClientId) -> Option<&[u8]> {
-        let receipt = self.blocked.keys.pops.receipt_for_output(client)?;
+        let is_dropped = || self.sessions.is_output_dropped(client);
+        let pops = &mut self.blocked.keys.pops;
+        let receipt = pops.receipt_for_output(client, is_dropped)?;
         // The receipt may count a pop that stands behind a held confirmation.
         if let Some(session) = self.sessions.find_mut(client) {
             session.output.release(None);

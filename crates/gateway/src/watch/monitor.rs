@@ -4,6 +4,7 @@ use group::Now;
 
 use crate::client::ClientId;
 use crate::session::Sessions;
+use crate::session::account::Message;
 use crate::stats::slowlog::secret_arguments;
 use crate::watch::Watchers;
 
@@ -35,11 +36,11 @@ impl Watchers {
             Source::Client => line(now.wall_ms, session.db(), &session.info.peer_addr, args),
             Source::Script(database) => line(now.wall_ms, database, "lua", args),
         };
+        let line = &mut Message::new(line);
         let monitors = std::mem::take(&mut self.monitors);
         for &monitor in monitors.iter().filter(|monitor| **monitor != client) {
-            if let Some(session) = sessions.find_mut(monitor).filter(|it| !it.is_closing()) {
-                session.output.push(&line);
-                sessions.flush(monitor);
+            if sessions.find(monitor).is_some_and(|it| !it.is_closing()) {
+                sessions.send(monitor, line);
             }
         }
         self.monitors = monitors;

@@ -12,6 +12,7 @@ use resp::{Encoder, Protocol};
 use shards::{Published, SlotSet};
 
 use crate::client::ClientId;
+use crate::session::account::Message;
 use crate::session::{Session, Sessions};
 
 use super::reported::Reported;
@@ -144,15 +145,24 @@ impl PubSub {
             true => (&self.shard_channels, b"smessage".as_slice()),
             false => (&self.channels, b"message".as_slice()),
         };
+        // The body is the same in both protocols and for all patterns, so all subscribers can share it.
+        let mut body = None;
+        let mut deliver = |clients, head: &[&[u8]]| {
+            let body = body.get_or_insert_with(|| {
+                let mut bytes = Vec::new();
+                Encoder::new(&mut bytes, Protocol::Resp2).bulk(message);
+                Message::new(bytes)
+            });
+            deliver(sessions, clients, head, body, reaches_direct)
+        };
         let mut delivered = 0;
         if let Some(clients) = listeners.get(channel) {
-            delivered += deliver(sessions, clients, &[kind, channel, message], reaches_direct);
+            delivered += deliver(clients, &[kind, channel]);
         }
         if !sharded {
             for (pattern, clients) in &self.patterns {
                 if glob::matches(pattern, channel) {
-                    let parts = [b"pmessage".as_slice(), pattern, channel, message];
-                    delivered += deliver(sessions, clients, &parts, reaches_direct);
+                    delivered += deliver(clients, &[b"pmessage", pattern, channel]);
                 }
             }
         }
@@ -244,12 +254,13 @@ pub(crate) fn confirm(out: &mut Encoder<'_>, word: &[u8], name: Option<&[u8]>, c
     out.integer(count as i64);
 }
 
-/// Appends a message to the output of each client. It is encoded at most once per protocol, however
-/// many clients get it.
+/// Appends a message to the output of each client: the words of `head`, and then the `body`. The head is
+/// encoded at most once per protocol, however many clients get it.
 fn deliver(
     sessions: &mut Sessions,
     clients: &BTreeSet<ClientId>,
-    parts: &[&[u8]],
+    head: &[&[u8]],
+    body: &mut Message,
     reaches_direct: bool,
 ) -> i64 {
     let (mut resp2, mut resp3) = (None, None);
@@ -265,18 +276,19 @@ fn deliver(
             Protocol::Resp2 => &mut resp2,
             Protocol::Resp3 => &mut resp3,
         };
-        let bytes = encoded.get_or_insert_with(|| encode(parts, session.protocol));
-        session.output.push(bytes);
-        sessions.flush(client);
+        let head = encoded.get_or_insert_with(|| encode(head.len() + 1, head, session.protocol));
+        session.output.push(head);
+        sessions.send(client, body);
         delivered += 1;
     }
     delivered
 }
 
-pub(super) fn encode(parts: &[&[u8]], protocol: Protocol) -> Vec<u8> {
+/// Encodes the first `parts` of a message that has `count` of them.
+pub(super) fn encode(count: usize, parts: &[&[u8]], protocol: Protocol) -> Vec<u8> {
     let mut bytes = Vec::new();
     let mut out = Encoder::new(&mut bytes, protocol);
-    out.push(parts.len());
+    out.push(count);
     for part in parts {
         out.bulk(part);
     }

@@ -55,7 +55,8 @@ pub(crate) fn send_event(sessions: &mut Sessions, client: ClientId, channel: &st
     };
     let (channel, message) = (channel.as_bytes(), message.as_bytes());
     let mut bytes = Vec::new();
-    let mut add = |parts: &[&[u8]]| bytes.extend(super::pubsub::encode(parts, session.protocol));
+    let mut add =
+        |parts: &[&[u8]]| bytes.extend(super::pubsub::encode(parts.len(), parts, session.protocol));
     if session.channels.contains(channel) {
         add(&[b"message", channel, message]);
     }

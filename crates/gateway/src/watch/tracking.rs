@@ -22,6 +22,9 @@ const CHANNEL: &[u8] = b"__redis__:invalidate";
 /// The longest delay of an invalidation that follows the reply to a blocking command.
 const HELD_US_MAX: u64 = 250_000;
 
+/// The bytes that a queued invalidation takes beyond its key, in the queue or in the output.
+const QUEUED_KEY_BYTES: usize = 64;
+
 /// The keys and prefixes that this node's clients track. As in Redis, a name stands for the keys of
 /// that name in all databases.
 #[derive(Debug, Default)]
@@ -36,6 +39,8 @@ pub(crate) struct Tracking {
     last_dropped: Bytes,
     prefixes: BTreeMap<Bytes, BTreeSet<ClientId>>,
     queued: BTreeMap<ClientId, Queued>,
+    /// The sum of [`Queued::bytes`].
+    queued_bytes: usize,
     /// The client with NOLOOP whose write is being applied.
     pub(crate) quiet_writer: Option<ClientId>,
 }
@@ -45,6 +50,8 @@ pub(crate) struct Tracking {
 struct Queued {
     keys: Vec<Bytes>,
     by_prefix: BTreeMap<Bytes, BTreeSet<Bytes>>,
+    /// An upper bound on the size of those keys.
+    bytes: usize,
     /// The client must drop its whole cache.
     everything: bool,
     /// The time at which [`Tracking::hold`] first delayed them.
@@ -64,7 +71,7 @@ impl Tracking {
 
     pub(crate) fn remove_client(&mut self, client: ClientId, tracker: &Tracker) {
         self.clients.remove(&client);
-        self.queued.remove(&client);
+        self.take_queued(client);
         for prefix in &tracker.prefixes {
             if let Some(clients) = self.prefixes.get_mut(prefix) {
                 clients.remove(&client);
@@ -108,12 +115,25 @@ impl Tracking {
             if key.starts_with(prefix) {
                 let key = Bytes::copy_from_slice(key);
                 for client in clients.iter().filter(|client| Some(**client) != quiet) {
-                    let queued = &mut self.queued.entry(*client).or_default().by_prefix;
-                    queued
-                        .entry(prefix.clone())
-                        .or_default()
-                        .insert(key.clone());
+                    let queued = self.queued.entry(*client).or_default();
+                    let keys = queued.by_prefix.entry(prefix.clone()).or_default();
+                    if keys.insert(key.clone()) {
+                        self.queued_bytes += queued.count(&key);
+                    }
                 }
+            }
+        }
+    }
+
+    /// Replaces all queued keys by one invalidation of everything, if they exceed `bytes_max`.
+    pub(crate) fn limit_queues(&mut self, bytes_max: usize) {
+        if self.queued_bytes > bytes_max {
+            self.queued_bytes = 0;
+            for queued in self.queued.values_mut() {
+                *queued = Queued {
+                    everything: true,
+                    ..Queued::default()
+                };
             }
         }
     }
@@ -149,7 +169,7 @@ impl Tracking {
 
     /// Writes a client's queued invalidations. Returns the connection that received them.
     pub(crate) fn send(&mut self, client: ClientId, sessions: &mut Sessions) -> Option<ClientId> {
-        let mut queued = self.queued.remove(&client)?;
+        let mut queued = self.take_queued(client)?;
         let tracker = sessions.find(client)?.tracker.as_ref()?;
         if tracker.mode == Mode::Broadcast {
             queued.keys.clear();
@@ -206,6 +226,12 @@ impl Tracking {
         ]
     }
 
+    fn take_queued(&mut self, client: ClientId) -> Option<Queued> {
+        let queued = self.queued.remove(&client)?;
+        self.queued_bytes -= queued.bytes;
+        Some(queued)
+    }
+
     fn invalidate_readers(&mut self, key: &[u8], quiet: Option<ClientId>) {
         let Some((key, readers)) = self.readers.remove_entry(key) else {
             return;
@@ -213,11 +239,9 @@ impl Tracking {
         self.reader_count -= readers.len();
         for reader in readers {
             if Some(reader) != quiet && self.clients.contains(&reader) {
-                self.queued
-                    .entry(reader)
-                    .or_default()
-                    .keys
-                    .push(key.clone());
+                let queued = self.queued.entry(reader).or_default();
+                queued.keys.push(key.clone());
+                self.queued_bytes += queued.count(&key);
             }
         }
     }
@@ -229,6 +253,13 @@ impl Tracking {
 }
 
 impl Queued {
+    /// Counts a new key, and returns its bytes.
+    fn count(&mut self, key: &[u8]) -> usize {
+        let bytes = key.len() + QUEUED_KEY_BYTES;
+        self.bytes += bytes;
+        bytes
+    }
+
     fn encode(&self, output: &mut Vec<u8>, protocol: Protocol) {
         let out = &mut Encoder::new(output, protocol);
         let head: &[&[u8]] = match protocol {

@@ -12,7 +12,7 @@ const OVERRIDDEN: Reason<'_> = Needless("A later line overrides it.");
 /// Directives that other modules convert.
 const CONVERTED: &str = "acl-pubsub-default aclfile acllog-max-len bind busy-reply-threshold \
     client-output-buffer-limit include latency-monitor-threshold lfu-decay-time lfu-log-factor \
-    log-format loglevel lua-time-limit maxclients maxmemory maxmemory-policy \
+    log-format loglevel lua-time-limit maxclients maxmemory maxmemory-clients maxmemory-policy \
     notify-keyspace-events port protected-mode rename-command requirepass \
     slowlog-log-slower-than slowlog-max-len stream-idmp-duration stream-idmp-maxsize timeout \
     tracking-table-max-keys unixsocket unixsocketperm user";
@@ -116,8 +116,8 @@ const REASONS: &[(&str, Reason<'_>)] = &[
         Needless("A node hands over its leadership when it stops: see shutdown-timeout."),
     ),
     (
-        "client-query-buffer-limit maxmemory-clients",
-        Needless("Quorate limits the requests and the replies of each client: see max-entry-size."),
+        "client-query-buffer-limit",
+        Needless("Quorate limits the requests of each client: see max-entry-size."),
     ),
     (
         "proto-max-bulk-len",

@@ -27,8 +27,9 @@ const EQUAL: [(&str, &str, &str); 8] = [
 ];
 
 /// The names of each directive that goes into the setting `parameters`, and its default.
-const PARAMETERS: [(&[&str], &str); 11] = [
+const PARAMETERS: [(&[&str], &str); 12] = [
     (&["timeout"], "0"),
+    (&["maxmemory-clients"], "0"),
     (
         &[
             "slowlog-log-slower-than",

@@ -63,10 +63,17 @@ impl Replica {
         output.collect(&mut self.gateway, &mut self.group);
     }
 
-    /// Returns a client's unwritten output.
+    /// Returns a client's unwritten output. Bytes that it shares with other clients come as a piece of
+    /// their own. If more follows a written piece, the next turn lists the client in [`Output::flush`] again.
     #[inline]
     pub fn client_output(&self, client: ClientId) -> &[u8] {
         self.gateway.client_output(client)
+    }
+
+    /// Counts the bytes of all pieces of a client's output.
+    #[inline]
+    pub fn client_output_bytes(&self, client: ClientId) -> usize {
+        self.gateway.client_output_bytes(client)
     }
 
     /// Reports that the first `count` bytes of [`client_output`](Self::client_output) were written.

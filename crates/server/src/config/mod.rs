@@ -212,7 +212,7 @@ settings! {
 
     /// Parameters that CONFIG SET changes on one node, set at each start: `timeout`, `slowlog-*`,
     /// `commandlog-*`, `latency-monitor-threshold`, `busy-reply-threshold`, `acllog-max-len`,
-    /// `tracking-table-max-keys` and `client-output-buffer-limit`.
+    /// `tracking-table-max-keys`, `maxmemory-clients` and `client-output-buffer-limit`.
     "parameters" parameters: Parameters, "NAME=VALUE,...", "";
 
     /// Name by which Sentinel clients ask for the cluster. Use the same on all nodes.

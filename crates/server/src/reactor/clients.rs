@@ -181,7 +181,7 @@ impl Clients {
         };
         let mut sent = 0;
         let result = connection.write(replica, &mut self.receipts, &mut sent);
-        let waiting = replica.client_output(id).len();
+        let waiting = replica.client_output_bytes(id);
         let is_done = waiting == 0 && !connection.transport.wants_write();
         let fate = match result {
             Err(_) => Fate::Ends,
@@ -391,7 +391,7 @@ impl Clients {
 
 impl Connection {
     /// Writes until the output is empty or the socket is full. Without TLS that takes one system
-    /// call, because a short write means a full socket.
+    /// call for each piece, because a short write means a full socket.
     fn write(
         &mut self,
         replica: &mut Replica,
@@ -419,7 +419,9 @@ impl Connection {
                     }
                     if self.transport.short_read_is_empty() {
                         self.is_writable = count == offered;
-                        return Ok(());
+                        if replica.client_output_bytes(self.id) == 0 {
+                            return Ok(());
+                        }
                     }
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {

@@ -264,9 +264,12 @@ impl World {
         let Some(process) = &mut self.nodes[node].process else {
             return;
         };
-        let bytes = process.replica.client_output(session).to_vec();
+        let mut bytes = Vec::new();
+        while let piece @ [_, ..] = process.replica.client_output(session) {
+            bytes.extend_from_slice(piece);
+            process.replica.client_written(session, piece.len());
+        }
         if !bytes.is_empty() {
-            process.replica.client_written(session, bytes.len());
             if self.nodes[node].wrong_directory.is_some() {
                 self.served_from_wrong_directory(node, &bytes);
                 return self.end_session(client);

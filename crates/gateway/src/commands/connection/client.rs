@@ -187,8 +187,7 @@ fn capa(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>
     out.ok();
 }
 
-/// `CLIENT NO-EVICT <ON | OFF>`. Kept and shown; no client is ever disconnected for its memory
-/// alone.
+/// `CLIENT NO-EVICT <ON | OFF>`. `maxmemory-clients` disconnects such a client last.
 fn no_evict(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
     let Some(on) = switch(args[2], "on", "off") else {
         return out.error(SYNTAX);

@@ -110,10 +110,10 @@ pub(super) fn line(session: &Session, now: Now) -> String {
     let multi_bytes = session.queued_bytes();
     let queued = session.multi().map_or(-1, |multi| i64::from(multi.count));
     let input = session.input.taken_bytes + session.input.pending().len();
-    let output = session.output.pending().len();
+    let output = session.output.unwritten_bytes();
     let total_bytes = size_of::<Session>()
         + session.input.buffer.capacity()
-        + session.output.buffer.capacity()
+        + session.output.allocated_bytes()
         + multi_bytes;
     let user = String::from_utf8_lossy(session.login.name());
     let redirect = Tracker::redirect_id(session.tracker.as_deref());

@@ -211,6 +211,7 @@ fn refusal(name: &str, reason: &str) -> Vec<u8> {
 fn resetstat(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
     node.gateway.stats.reset(Base {
         connections: node.gateway.sessions.total(),
+        evicted_clients: node.gateway.sessions.account.evicted_count,
         input_bytes: node.gateway.host().net_input_bytes,
         output_bytes: node.gateway.host().net_output_bytes,
     });

@@ -98,7 +98,7 @@ fn clients(node: &Node, fields: &mut Fields) {
         .map(|session| session.input.pending().len())
         .max();
     let output_max = sessions()
-        .map(|session| session.output.pending().len())
+        .map(|session| session.output.unwritten_bytes())
         .max();
     let subscribers = sessions().filter(|session| session.is_subscribed()).count();
     fields.add("connected_clients", gateway.sessions.count());
@@ -165,6 +165,7 @@ fn memory(node: &Node, fields: &mut Fields) {
     fields.add("mem_fragmentation_bytes", 0);
     fields.add("mem_clients_normal", clients);
     fields.add("mem_clients_slaves", 0);
+    fields.add("mem_clients_output", node.gateway.sessions.account.bytes());
     fields.add("mem_aof_buffer", 0);
     fields.add("active_defrag_running", 0);
     fields.add("lazyfree_pending_objects", 0);
@@ -201,7 +202,8 @@ fn stats(node: &Node, fields: &mut Fields) {
     fields.add("sync_partial_err", 0);
     fields.add("expired_keys", store.expired_keys);
     fields.add("evicted_keys", store.evicted_keys);
-    fields.add("evicted_clients", 0);
+    let evicted_count = gateway.sessions.account.evicted_count;
+    fields.add("evicted_clients", evicted_count - base.evicted_clients);
     fields.add("keyspace_hits", store.keyspace_hits);
     fields.add("keyspace_misses", store.keyspace_misses);
     fields.add("pubsub_channels", pubsub.name_count(Topic::Channel));

@@ -15,7 +15,7 @@ use kv::{SCRIPT_STEPS_MAX, Setting};
 use crate::commands::facts::is_standalone;
 use crate::commands::reply::{host_and_port, integer};
 use crate::node::Node;
-use crate::settings::{Settings, password};
+use crate::settings::{AccountLimit, Settings, password};
 
 pub(super) struct Parameter {
     /// The name, in lower case.
@@ -51,8 +51,6 @@ enum Unit {
     Count(i64, i64),
     /// May end in `kb`, `mb` and so on.
     Bytes,
-    /// A size, or a percentage such as `5%`.
-    BytesOrPercent,
     Word(&'static [&'static str]),
     /// Pairs of seconds and changes.
     SavePoints,
@@ -66,13 +64,7 @@ impl Unit {
         let lower = String::from_utf8_lossy(text).to_ascii_lowercase();
         match self {
             Unit::Count(least, most) => Ok(bounded(text, least, most)?.to_string()),
-            Unit::BytesOrPercent if text.ends_with(b"%") => {
-                match integer(&text[..text.len() - 1]) {
-                    Some(0..=100) => Ok(lower),
-                    _ => Err("percentage argument must be less or equal to 100".into()),
-                }
-            }
-            Unit::Bytes | Unit::BytesOrPercent => Ok(parse_size(text)?.to_string()),
+            Unit::Bytes => Ok(parse_size(text)?.to_string()),
             Unit::Word(words) if words.contains(&lower.as_str()) => Ok(lower),
             Unit::Word(words) => Err(format!(
                 "argument(s) must be one of the following: {}",
@@ -384,7 +376,21 @@ pub(super) static PARAMETERS: &[Parameter] = &[
         number(node.gateway.config.entry_bytes_max)
     }),
     shared(&kv::MAXMEMORY),
-    hint("maxmemory-clients", "0", Unit::BytesOrPercent),
+    settable(
+        "maxmemory-clients",
+        |node| match node.gateway.settings.account_limit {
+            AccountLimit::Bytes(bytes) => number(bytes),
+            AccountLimit::Percent(percent) => format!("{percent}%").into(),
+        },
+        |settings, text| {
+            settings.account_limit = match text.strip_suffix(b"%").map(integer) {
+                None => AccountLimit::Bytes(parse_size(text)? as u64),
+                Some(Some(percent @ 0..=100)) => AccountLimit::Percent(percent as u64),
+                Some(_) => return Err("percentage argument must be less or equal to 100".into()),
+            };
+            Ok(())
+        },
+    ),
     hint("maxmemory-eviction-tenacity", "10", COUNT),
     shared(&kv::MAXMEMORY_POLICY),
     hint("maxmemory-samples", "5", COUNT),

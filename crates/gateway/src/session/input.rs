@@ -1,11 +1,11 @@
-//! A connection's bytes: requests that have not started, and replies that are not written.
+//! A connection's received bytes whose requests have not started.
 
 use resp::RequestParser;
 
+use super::BUFFER_RETAINED_MAX;
+
 /// Bytes of stalled requests at which the shell stops reading the socket.
 const STALLED_BYTES_MAX: usize = 256 << 10;
-/// The largest empty buffer that a session keeps.
-const BUFFER_RETAINED_MAX: usize = 64 << 10;
 /// Once this much of a request has arrived, the rest of its argument is allocated at once. Each
 /// doubling would leave a copy behind.
 const LARGE_REQUEST_BYTES: usize = 4 << 20;
@@ -121,73 +121,5 @@ impl InputBuffer {
     /// An incomplete request never fills the buffer: it needs its rest, however large it is.
     fn is_full(&self) -> bool {
         self.is_stalled && self.pending().len() >= STALLED_BYTES_MAX
-    }
-}
-
-/// Replies and messages that the shell has not written.
-#[derive(Debug, Default)]
-pub(crate) struct OutputBuffer {
-    /// The bytes are pending from `start` on. A running command of this session takes the buffer out.
-    pub(crate) buffer: Vec<u8>,
-    pub(crate) start: usize,
-    /// The number of bytes ever written.
-    pub(crate) written_bytes: u64,
-    /// The shell gets no bytes from this position on, counted like `written_bytes`.
-    held_from: Option<u64>,
-}
-
-impl OutputBuffer {
-    pub(crate) fn push(&mut self, bytes: &[u8]) {
-        self.buffer.extend_from_slice(bytes);
-    }
-
-    /// Drops the first `count` pending bytes, which the shell has written.
-    pub(crate) fn mark_written(&mut self, count: usize) {
-        let written = (self.start + count).min(self.buffer.len());
-        self.written_bytes += written.saturating_sub(self.start) as u64;
-        self.start = written;
-        if self.start == self.buffer.len() {
-            self.start = 0;
-            self.buffer.clear();
-            if self.buffer.capacity() > BUFFER_RETAINED_MAX {
-                self.buffer = Vec::new();
-            }
-        } else if self.start > BUFFER_RETAINED_MAX && self.start > self.buffer.len() / 2 {
-            self.buffer.drain(..self.start);
-            self.start = 0;
-        }
-    }
-
-    /// Keeps the unwritten bytes, and all that follow, from the shell.
-    pub(crate) fn hold(&mut self) {
-        self.held_from.get_or_insert(self.written_bytes);
-    }
-
-    /// Releases the held bytes before a position, or all. Returns true if the output was held.
-    pub(crate) fn release(&mut self, end: Option<u64>) -> bool {
-        let held_from = self.held_from.take();
-        self.held_from = held_from.and(end);
-        held_from.is_some()
-    }
-
-    /// Returns the position after the last byte.
-    pub(crate) fn end(&self) -> u64 {
-        self.written_bytes + self.pending().len() as u64
-    }
-
-    /// Returns the unwritten bytes that are not held.
-    #[inline]
-    pub(crate) fn released(&self) -> &[u8] {
-        let pending = self.pending();
-        let Some(held_from) = self.held_from else {
-            return pending;
-        };
-        let count = held_from.saturating_sub(self.written_bytes) as usize;
-        &pending[..count.min(pending.len())]
-    }
-
-    /// Returns the unwritten bytes, or none while a running command holds the buffer.
-    pub(crate) fn pending(&self) -> &[u8] {
-        self.buffer.get(self.start..).unwrap_or_default()
     }
 }

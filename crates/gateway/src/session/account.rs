@@ -1,0 +1,121 @@
+//! The node's one *account* of the bytes that wait for its clients. Its limit is `maxmemory-clients`.
+//!
+//! Above a third of the limit, the account is *short*: large reads wait, and small ones go on. Messages
+//! and the replies of the log cannot wait. If they exceed the limit, the largest consumers are disconnected.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use bytes::Bytes;
+
+/// The output that each client may hold outside the account. Ordinary replies never touch it.
+pub(crate) const FREE_BYTES: usize = 16 << 10;
+
+/// The size from which clients share a message. A shared piece costs a write of its own, so smaller ones
+/// are shared only while the account is short.
+const SHARED_BYTES_MIN: usize = 64 << 10;
+const SHARED_BYTES_MIN_IF_SHORT: usize = 1 << 10;
+
+/// The count of the waiting bytes, and its limit.
+#[derive(Debug)]
+pub(crate) struct Account {
+    /// The sum of the sessions' charges.
+    own_bytes: usize,
+    /// The bytes of all shared pieces. A piece subtracts itself when its last reader drops it.
+    shared_bytes: Arc<AtomicUsize>,
+    pub(crate) bytes_max: usize,
+    /// The number of clients that were disconnected for their bytes.
+    pub(crate) evicted_count: u64,
+}
+
+impl Default for Account {
+    fn default() -> Self {
+        Account {
+            own_bytes: 0,
+            shared_bytes: Arc::default(),
+            bytes_max: usize::MAX,
+            evicted_count: 0,
+        }
+    }
+}
+
+impl Account {
+    /// Replaces one session's charge.
+    pub(super) fn recharge(&mut self, old_bytes: usize, new_bytes: usize) {
+        self.own_bytes = self.own_bytes - old_bytes + new_bytes;
+    }
+
+    /// Returns a piece that counts once, for as long as any clone of it lives.
+    pub(super) fn share(&self, bytes: Vec<u8>) -> Bytes {
+        self.shared_bytes.fetch_add(bytes.len(), Ordering::Relaxed);
+        let count = self.shared_bytes.clone();
+        Bytes::from_owner(Piece { bytes, count })
+    }
+
+    #[inline]
+    pub(crate) fn bytes(&self) -> usize {
+        self.own_bytes + self.shared_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Returns the count above which the account is short. The rest of the limit holds one more reply of any size.
+    #[inline]
+    pub(crate) fn short_bytes(&self) -> usize {
+        self.bytes_max / 3
+    }
+
+    #[inline]
+    pub(crate) fn is_short(&self) -> bool {
+        self.bytes() > self.short_bytes()
+    }
+}
+
+struct Piece {
+    bytes: Vec<u8>,
+    count: Arc<AtomicUsize>,
+}
+
+impl AsRef<[u8]> for Piece {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+impl Drop for Piece {
+    fn drop(&mut self) {
+        self.count.fetch_sub(self.bytes.len(), Ordering::Relaxed);
+    }
+}
+
+/// Bytes for one client or for many. The first client gets a copy, and the others share large ones.
+#[derive(Debug, Default)]
+pub(crate) struct Message {
+    /// The bytes, until they are shared.
+    own: Vec<u8>,
+    shared: Option<Bytes>,
+    has_reader: bool,
+}
+
+impl Message {
+    pub(crate) fn new(own: Vec<u8>) -> Self {
+        Message {
+            own,
+            ..Message::default()
+        }
+    }
+
+    pub(crate) fn bytes(&self) -> &[u8] {
+        self.shared.as_deref().unwrap_or(&self.own)
+    }
+
+    /// Returns the piece for one more client, or `None` if that client gets a copy.
+    pub(super) fn share(&mut self, account: &Account) -> Option<Bytes> {
+        let length = self.own.len();
+        let is_large = length >= SHARED_BYTES_MIN
+            || (length >= SHARED_BYTES_MIN_IF_SHORT && account.is_short())
+            || (length > 0 && buggify::point(buggify::Point::MessageShared));
+        if std::mem::replace(&mut self.has_reader, true) && is_large {
+            self.shared = Some(account.share(std::mem::take(&mut self.own)));
+        }
+        self.shared.clone()
+    }
+}
