@@ -1,7 +1,9 @@
 //! The names that a file of rows and handlers needs.
 
 pub(super) use kv::row::flag::*;
-pub(super) use kv::row::{GeneratedHelp, category, command, data_row, help_row, subcommand};
+pub(super) use kv::row::{
+    Equivalent, GeneratedHelp, category, command, data_row, help_row, subcommand,
+};
 pub(super) use kv::{CommandSpec, Group};
 pub(super) use resp::Encoder;
 

@@ -51,7 +51,9 @@ impl Node<'_> {
         args: &[&[u8]],
     ) -> ControlFlow<Taken, Option<Change>> {
         let is_plain = !matches!(spec.handler, Handler::Session)
-            && !spec.flags.contains(CommandFlags::BLOCKING);
+            && !spec
+                .flags
+                .intersects(CommandFlags::BLOCKING.union(CommandFlags::ADMIN));
         if is_plain && self.group.store().users().is_empty() && !self.awaits_acl_file() {
             return Continue(None);
         }
@@ -69,16 +71,15 @@ impl Node<'_> {
         spec: &'static CommandSpec,
         args: &[&[u8]],
     ) -> ControlFlow<Taken, Option<Change>> {
-        let users = self.group.store().users();
+        let store = self.group.store();
         let session = self.session(client);
         let logs_in = spec.flags.contains(CommandFlags::NO_AUTH);
         if (!session.is_authenticated() && !logs_in) || commands::excludes_users(session) {
             // The caller refuses the request, unless a Sentinel client may make it.
             return Continue(None);
         }
-        let denial = users
-            .by_id(session.login.user())
-            .and_then(|user| user.check(spec, args).err());
+        let denial = (store.users().by_id(session.login.user()))
+            .and_then(|user| store.check_user(user, spec, args).err());
         let (round, connected_us) = (session.login.round(), session.connected_us);
         let is_local = matches!(spec.handler, Handler::Session);
         // A wait here would add to the deadline of the reads and writes behind it. PING reveals
@@ -240,7 +241,10 @@ impl Node<'_> {
                 self.await_own_runs(client, run)?;
                 self.set_requirepass(client, spec, args)
             }
-            _ => return Continue(Ok(None)),
+            _ => {
+                let refusal = self.group.store().early_refusal(spec, args);
+                return Continue(refusal.map_or(Ok(None), Err));
+            }
         };
         Continue(change.map(Some))
     }

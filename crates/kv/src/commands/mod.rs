@@ -39,6 +39,7 @@
 
 mod common;
 mod dump;
+mod early_refusal;
 mod expire;
 mod feeds;
 mod functions;
@@ -57,6 +58,7 @@ use crate::runtime::{CommandId, CommandSpec, CommandTable};
 use crate::types::{bitmap, geo, hash, hyperloglog, json, list, set, stream, string, zset};
 
 pub use self::common::{SHARD_COMMON, changes_common_state};
+pub(crate) use self::early_refusal::early_refusal;
 pub(crate) use self::feeds::adopt_feeds;
 pub use self::migrate::{MIGRATE_DELETE, MIGRATE_READ};
 pub use self::rows::quorate::SHARD_STEP;

@@ -33,25 +33,33 @@ type Named = (String, u16, Slots);
 
 /// `REPLICAOF <host port | NO ONE>`
 pub(crate) fn replicaof(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let is_end = args[1].eq_ignore_ascii_case(b"no") && args[2].eq_ignore_ascii_case(b"one");
-    let all = Slots(SlotRange::ALL.into());
-    let named = match is_end {
-        true if context.state().is_loading() => return out.error(INCOMPLETE),
-        true => Vec::new(),
-        false => vec![or_reply!(out, parse(args[1], args[2], all))],
-    };
+    let named = or_reply!(out, parse_replicaof(args));
+    if named.is_empty() && context.state().is_loading() {
+        return out.error(INCOMPLETE);
+    }
     replace_sources(context, named);
     out.ok();
 }
 
+pub(super) fn parse_replicaof(args: &[&[u8]]) -> Result<Vec<Named>, &'static str> {
+    match args[1].eq_ignore_ascii_case(b"no") && args[2].eq_ignore_ascii_case(b"one") {
+        true => Ok(Vec::new()),
+        false => Ok(vec![parse(args[1], args[2], Slots(SlotRange::ALL.into()))?]),
+    }
+}
+
 /// `QUORATE FOLLOW <ABORT | host port slots [host port slots ...]>`
 pub(crate) fn follow(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let named = match &args[2..] {
-        [word] if word.eq_ignore_ascii_case(b"abort") => Vec::new(),
-        words => or_reply!(out, parse_masters(words)),
-    };
+    let named = or_reply!(out, parse_follow(args));
     replace_sources(context, named);
     out.ok();
+}
+
+pub(super) fn parse_follow(args: &[&[u8]]) -> Result<Vec<Named>, &'static str> {
+    match &args[2..] {
+        [word] if word.eq_ignore_ascii_case(b"abort") => Ok(Vec::new()),
+        words => parse_masters(words),
+    }
 }
 
 fn parse_masters(words: &[&[u8]]) -> Result<Vec<Named>, &'static str> {
@@ -141,6 +149,25 @@ pub(super) fn set_login(
     if context.feature_level() < LEVEL || !is_login(pairs) {
         return false;
     }
+    let changes = match parse_login(pairs) {
+        Ok(changes) => changes,
+        Err(error) => {
+            out.error(error);
+            return true;
+        }
+    };
+    for (name, value) in changes {
+        match value {
+            [] => _ = context.delete(&tables::SOURCE_LOGIN, name.as_bytes()),
+            value => context.put(&tables::SOURCE_LOGIN, name.as_bytes(), value),
+        }
+    }
+    out.ok();
+    true
+}
+
+/// Returns the names and the stored values of [`LOGIN_SETTINGS`]. The error is the reply.
+pub(super) fn parse_login<'a>(pairs: &[&'a [u8]]) -> Result<Vec<(String, &'a [u8])>, Vec<u8>> {
     let mut changes = Vec::new();
     for pair in pairs.chunks_exact(2) {
         let name = String::from_utf8_lossy(pair[0]).to_ascii_lowercase();
@@ -151,24 +178,10 @@ pub(super) fn set_login(
             (_, text) if text.len() > TEXT_BYTES_MAX => Err("argument has more than 1024 bytes"),
             (_, text) => Ok(text),
         };
-        match value {
-            Ok(value) => changes.push((name, value)),
-            Err(reason) => {
-                out.error(format!(
-                    "ERR CONFIG SET failed (possibly related to argument '{name}') - {reason}"
-                ));
-                return true;
-            }
-        }
+        let value = value.map_err(|reason| super::settings::refusal(&name, reason))?;
+        changes.push((name, value));
     }
-    for (name, value) in changes {
-        match value {
-            [] => _ = context.delete(&tables::SOURCE_LOGIN, name.as_bytes()),
-            value => context.put(&tables::SOURCE_LOGIN, name.as_bytes(), value),
-        }
-    }
-    out.ok();
-    true
+    Ok(changes)
 }
 
 /// `QUORATE SOURCES`

@@ -2,7 +2,7 @@
 
 use super::Store;
 use crate::runtime::CommandSpec;
-use crate::runtime::users::{Denial, UserId, Users};
+use crate::runtime::users::{Denial, User, UserId, Users};
 
 impl Store {
     /// The users at this position of the log.
@@ -40,6 +40,24 @@ impl Store {
         args: &[&[u8]],
     ) -> Result<(), Denial> {
         self.state.authorize(user, spec, args)
+    }
+
+    /// Checks the command, the keys and the channels of a request, by the rules of the cluster's feature level.
+    ///
+    /// # Errors
+    /// Returns the missing right.
+    pub fn check_user(
+        &self,
+        user: &User,
+        spec: &CommandSpec,
+        args: &[&[u8]],
+    ) -> Result<(), Denial> {
+        self.state.check_user(user, spec, args)
+    }
+
+    /// Returns the error for a malformed request that may hold a password. Such a request must stay out of the log.
+    pub fn early_refusal(&self, spec: &CommandSpec, args: &[&[u8]]) -> Option<Vec<u8>> {
+        crate::commands::early_refusal(self.feature_level(), spec, args)
     }
 
     /// Takes the refusals that the script of the last command has met.

@@ -19,6 +19,7 @@ const fn deferred_row(id: u16, name: &'static str, arity: i32, since: &'static s
 
 pub(crate) static ROWS: &[CommandSpec] = &[data_row("", "quorate").subcommands(&[
     deferred_row(751, "add-node", -3, "7.0.0")
+        .like(Equivalent::AddNode)
         .docs(
             "Adds a node, which votes as soon as it has caught up; replies its id.",
             "O(N), N being the number of nodes",
@@ -26,6 +27,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[data_row("", "quorate").subcommands(&
         )
         .session(&deferred(change_members)),
     deferred_row(770, "backup", -3, "7.0.0")
+        .like(Equivalent::Sync)
         .docs(
             "Hands out the node's newest snapshot, piece by piece: see \"quorate backup\".",
             "O(N), N being the number of bytes",
@@ -33,6 +35,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[data_row("", "quorate").subcommands(&
         )
         .session(&deferred(super::backup::begin)),
     deferred_row(752, "demote", -3, "7.0.0")
+        .like(Equivalent::ChangeNode)
         .docs(
             "Takes a member's vote; it goes on receiving the log.",
             "O(N), N being the number of nodes",
@@ -52,6 +55,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[data_row("", "quorate").subcommands(&
         )
         .session(&GeneratedHelp),
     deferred_row(754, "join", -4, "7.0.0")
+        .like(Equivalent::AddNode)
         .docs(
             "Asks for an id as a new node; sent by a node that joins.",
             "O(N), N being the number of nodes",
@@ -66,9 +70,11 @@ pub(crate) static ROWS: &[CommandSpec] = &[data_row("", "quorate").subcommands(&
             "O(N), N being the number of nodes",
             "",
         )
+        .like(Equivalent::Role)
         .shards(kv::ShardRule::Status)
         .session(&in_place(members)),
     deferred_row(756, "promote", 3, "7.0.0")
+        .like(Equivalent::ChangeNode)
         .docs(
             "Gives a learner that has caught up a vote.",
             "O(N), N being the number of nodes",
@@ -76,6 +82,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[data_row("", "quorate").subcommands(&
         )
         .session(&deferred(change_members)),
     deferred_row(757, "remove-node", -3, "7.0.0")
+        .like(Equivalent::ChangeNode)
         .docs(
             "Removes a member for good; its id is never used again.",
             "O(N), N being the number of nodes",
@@ -83,6 +90,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[data_row("", "quorate").subcommands(&
         )
         .session(&deferred(change_members)),
     deferred_row(758, "replace", -4, "7.0.0")
+        .like(Equivalent::AddNode)
         .docs(
             "Adds a node in the place of one that does not come back.",
             "O(N), N being the number of nodes",
@@ -93,6 +101,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[data_row("", "quorate").subcommands(&
     super::shard::SHARD,
     data_row("quorate", "sources"),
     deferred_row(759, "transfer", 3, "7.0.0")
+        .like(Equivalent::Failover)
         .docs(
             "Hands the leadership to a member.",
             "O(N), N being the number of nodes",

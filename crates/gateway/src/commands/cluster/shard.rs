@@ -15,6 +15,7 @@ pub(super) const SHARD: CommandSpec = subcommand(787, "quorate", "shard", -3)
         "O(N), N being the number of shards",
         "<ADD peer-address [REPLACE shard] [ACCEPT-LOSS] | REMOVE shard | STATUS>",
     )
+    .like(Equivalent::MoveSlots)
     .shards(kv::ShardRule::Status)
     .session(&deferred(begin));
 

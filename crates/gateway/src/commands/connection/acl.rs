@@ -222,7 +222,7 @@ fn dryrun(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<
         Some(spec) if !spec.accepts_argument_count(args.len() - 3) => {
             out.error(kv::error_text::wrong_number_of_arguments(spec));
         }
-        Some(spec) => match user.check(spec, &args[3..]) {
+        Some(spec) => match node.group.store().check_user(&user, spec, &args[3..]) {
             Ok(()) => out.ok(),
             Err(denial) => out.bulk(&denial.explanation()),
         },

@@ -54,6 +54,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .subcommands(&[
             commandlog_row(1873, "get", 4)
+                .like(Equivalent::SlowlogGet)
                 .tips(&["request_policy:all_nodes", "nondeterministic_output"])
                 .docs(
                     "Returns the latest entries of a log.",
@@ -63,6 +64,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                 .session(&in_place(get)),
             help_row(1874, "commandlog", Group::Server, "8.1.0").level(5),
             commandlog_row(1875, "len", 3)
+                .like(Equivalent::SlowlogLen)
                 .tips(&[
                     "request_policy:all_nodes",
                     "response_policy:agg_sum",
@@ -75,6 +77,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                 )
                 .session(&in_place(len)),
             commandlog_row(1876, "reset", 3)
+                .like(Equivalent::SlowlogReset)
                 .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
                 .docs(
                     "Empties a log.",

@@ -49,6 +49,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[command(1700, "sentinel", -2)
             .session(&in_place(ckquorum)),
         row(1702, "failover", 3, "2.8.4")
             .flags(&[ADMIN])
+            .like(Equivalent::Failover)
             .docs("Hands the leadership to a follower.", EACH_NODE, "name")
             .session(&deferred(failover)),
         row(1703, "get-master-addr-by-name", 3, "2.8.4")

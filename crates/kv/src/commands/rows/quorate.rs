@@ -4,7 +4,7 @@ use crate::commands::{dump, feeds, settings};
 use crate::runtime::row::flag::{
     ADMIN, DENYOOM, NO_MANDATORY_KEYS, NO_MULTI, NOSCRIPT, STALE, WRITE,
 };
-use crate::runtime::row::{access, category, container, keys, subcommand};
+use crate::runtime::row::{Equivalent, access, category, container, keys, subcommand};
 use crate::runtime::{Bound, CommandSpec, FEED_COMMAND, Group, Propagation, ShardRule};
 
 /// Applies the encoded [`shards::Step`] in its last argument. No client can send it, because it has only a
@@ -30,6 +30,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[container(750, "quorate", SUMMARY)
             )
             .level(2)
             .bound(Bound::Exempt)
+            .like(Equivalent::ConfigSet)
             .shards(ShardRule::CommonSettings)
             .writes(settings::set),
         subcommand(771, "quorate", "upload", 5)
@@ -43,6 +44,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[container(750, "quorate", SUMMARY)
                 "O(N), N being the number of elements",
                 "key count serialized-value",
             )
+            .like(Equivalent::Restore)
             .propagates(Propagation::Stated)
             .writes(dump::upload),
         subcommand(FEED_COMMAND.0, "quorate", "feed", -3)

@@ -2,7 +2,7 @@
 
 use crate::commands::sources::{self, LEVEL};
 use crate::runtime::row::flag::{ADMIN, LOADING, NO_ASYNC_LOADING, NOSCRIPT, STALE, WRITE};
-use crate::runtime::row::{command, subcommand};
+use crate::runtime::row::{Equivalent, command, subcommand};
 use crate::runtime::{Bound, CommandSpec, Group, ShardRule};
 
 /// Rows of the server's family.
@@ -21,6 +21,7 @@ pub(super) const FOLLOW: CommandSpec = subcommand(781, "quorate", "follow", -3)
     )
     .level(LEVEL)
     .bound(Bound::Exempt)
+    .like(Equivalent::ReplicaOf)
     .shards(ShardRule::Follow)
     .writes(sources::follow);
 
@@ -33,6 +34,7 @@ pub(super) const SOURCES: CommandSpec = subcommand(782, "quorate", "sources", 2)
         "",
     )
     .level(LEVEL)
+    .like(Equivalent::Role)
     .reads(sources::list);
 
 /// The first command of a step, and the commands of a full copy that Redis lacks. No client can

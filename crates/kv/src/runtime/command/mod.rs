@@ -1,5 +1,6 @@
 //! The description of commands: a row for each, and the table that indexes the rows.
 
+mod equivalent;
 pub mod error_text;
 mod footprint;
 mod request_keys;

@@ -9,6 +9,8 @@ use super::spec::{
 };
 use crate::syntax::{BeginSearch, FindKeys, KeyFlags, KeySpec, legacy_range};
 
+pub use super::equivalent::Equivalent;
+
 /// Marks a HELP subcommand. The session layer generates its reply from the container's rows.
 #[derive(Debug)]
 pub struct GeneratedHelp;

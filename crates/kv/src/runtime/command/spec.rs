@@ -305,6 +305,7 @@ pub struct CommandSpec {
     pub complexity: &'static str,
     /// A summary in one line.
     pub summary: &'static str,
+    /// The command's categories. Unnamed bits hold its [equivalents](CommandSpec::equivalents).
     pub acl: AclCategories,
     /// Hints for proxies and cluster clients, as COMMAND INFO lists them.
     pub tips: &'static [&'static str],

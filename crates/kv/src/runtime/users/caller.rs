@@ -7,8 +7,8 @@ use smallvec::SmallVec;
 use super::change::CHANGE;
 use super::denial::{Context, Denial, Reason};
 use super::password::Sha256;
-use super::{UserId, Users};
-use crate::runtime::{CommandSpec, State};
+use super::{EFFECTS_LEVEL, User, UserId, Users};
+use crate::runtime::{CommandSpec, CommandTable, State};
 
 /// The most refusals of one script that are kept for ACL LOG.
 const SCRIPT_DENIALS_MAX: usize = 16;
@@ -183,12 +183,30 @@ impl State {
             Some(user) if spec.container == "migrate" => {
                 let key = args.get(2).copied().unwrap_or_default();
                 let sent: [&[u8]; 6] = [b"MIGRATE", b"", b"", key, b"", b""];
-                user.check_to_run(self.commands().lookup(sent[0]).unwrap_or(spec), &sent)
+                let migrate = self.commands().lookup(sent[0]).unwrap_or(spec);
+                user.check_to_run(self.effects_table(), migrate, &sent)
             }
             Some(user) => {
-                user.check_to_run(spec, args)?;
+                user.check_to_run(self.effects_table(), spec, args)?;
                 user.check_feed(self.commands(), spec, args)
             }
         }
+    }
+
+    pub(crate) fn check_user(
+        &self,
+        user: &User,
+        spec: &CommandSpec,
+        args: &[&[u8]],
+    ) -> Result<(), Denial> {
+        match user.is_unrestricted() {
+            true => Ok(()),
+            false => user.check_with(self.effects_table(), spec, args),
+        }
+    }
+
+    /// Returns the command table from [`EFFECTS_LEVEL`] on.
+    fn effects_table(&self) -> Option<&'static CommandTable> {
+        (self.feature_level() >= EFFECTS_LEVEL).then(|| self.commands())
     }
 }

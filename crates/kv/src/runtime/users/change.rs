@@ -15,7 +15,7 @@ use resp::Encoder;
 use super::file::UsersFile;
 use super::password::Sha256;
 use super::user::{RuleError, User, join_selectors, level_of};
-use super::{DEFAULT_NAME, UserId, Users, digests_of, is_one_word};
+use super::{DEFAULT_NAME, EFFECTS_LEVEL, UserId, Users, digests_of, is_one_word};
 use crate::runtime::row::flag::{ADMIN, NOSCRIPT, SKIP_MONITOR, WRITE};
 use crate::runtime::row::subcommand;
 use crate::runtime::{Bound, CommandSpec, CommandTable, ShardRule, State, WriteContext};
@@ -171,13 +171,14 @@ fn apply(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) 
         (b"setuser", [name, rules @ ..]) => {
             let mut user = editor.user(name);
             let exists = *name == DEFAULT_NAME || editor.users().named(name).is_some();
-            let before = exists.then(|| user.encode().len());
+            let before = exists.then(|| editor.record(&mut user).len());
             for rule in rules {
                 if let Err(error) = user.apply(table, rule) {
                     return out.error(rule_reply(rule, error));
                 }
             }
-            if let Some(error) = editor.0.state().user_refusal(before, user.encode().len()) {
+            let after = editor.record(&mut user).len();
+            if let Some(error) = editor.0.state().user_refusal(before, after) {
                 return out.error(error);
             }
             editor.save(user);
@@ -265,7 +266,7 @@ impl Editor<'_, '_> {
                 UserId(id)
             }
         };
-        let (table, record) = (self.0.state().commands(), user.encode());
+        let (table, record) = (self.0.state().commands(), self.record(&mut user));
         self.0.put(&tables::USERS, user.name(), &record);
         self.users_mut().insert(table, user.name(), &record);
     }
@@ -290,6 +291,14 @@ impl Editor<'_, '_> {
 
     fn users_mut(&mut self) -> &mut Users {
         &mut self.0.state_mut().users
+    }
+
+    /// Returns the stored form of a user at the cluster's feature level.
+    fn record(&self, user: &mut User) -> Vec<u8> {
+        if self.0.feature_level() < EFFECTS_LEVEL {
+            user.drop_redundant_rules();
+        }
+        user.encode()
     }
 
     /// A copy of the user of a name, or a new user.

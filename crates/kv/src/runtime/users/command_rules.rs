@@ -2,18 +2,29 @@
 //!
 //! The rules are kept as a list, and the last that covers a command decides. So `+@read` also covers the reads that a
 //! later release adds.
+//!
+//! Some commands have *indirect effects*: they do what another command does, or reach another database. They need
+//! the rights to those commands too, unless a rule grants them by name.
 
 use super::user::RuleError;
-use super::{is_one_word, later_names};
-use crate::runtime::{AclCategories, CommandSpec, CommandTable};
+use super::{is_one_word, later_names, request};
+use crate::runtime::{AclCategories, CommandSpec, CommandTable, ShardRule};
 
 /// The command rules of one selector.
 #[derive(Clone, Debug, Default)]
 pub(super) struct CommandRules {
     /// The verdict on commands that no rule covers: `+@all` or `-@all`.
     allows_others: bool,
-    /// Invariant: no rule's target is contained in that of a later rule.
-    rules: Vec<(bool, Target)>,
+    /// Invariant: only a redundant rule's target is contained in that of a later rule.
+    rules: Vec<Rule>,
+}
+
+#[derive(Clone, Debug)]
+struct Rule {
+    allows: bool,
+    target: Target,
+    /// True if other rules allow its commands too. It stays only because it [grants them by name](Rule::is_grant).
+    is_redundant: bool,
 }
 
 /// The commands that a rule names.
@@ -45,28 +56,56 @@ impl CommandRules {
         name: &[u8],
     ) -> Result<(), RuleError> {
         let target = Target::parse(table, allows, name)?;
-        self.rules.retain(|(_, earlier)| !target.contains(earlier));
-        let is_useless = self.allows_others == allows
-            && self
-                .rules
-                .iter()
-                .all(|(earlier, other)| *earlier == allows || !target.may_overlap(other));
-        if !is_useless {
-            self.rules.push((allows, target));
+        self.rules.retain_mut(|earlier| {
+            let is_contained = target.contains(&earlier.target);
+            earlier.is_redundant |= is_contained;
+            !is_contained || (allows && !target.is_name() && earlier.is_grant())
+        });
+        let agrees =
+            |it: &Rule| it.is_redundant || it.allows == allows || !target.may_overlap(&it.target);
+        let is_redundant = self.allows_others == allows && self.rules.iter().all(agrees);
+        let rule = Rule {
+            allows,
+            target,
+            is_redundant,
+        };
+        if !is_redundant || rule.is_grant() {
+            self.rules.push(rule);
         }
         Ok(())
     }
 
+    pub(super) fn drop_redundant(&mut self) {
+        self.rules.retain(|rule| !rule.is_redundant);
+    }
+
     pub(super) fn allows(&self, spec: &CommandSpec, args: &[&[u8]]) -> bool {
-        let last = self
-            .rules
-            .iter()
-            .rfind(|(_, target)| target.covers(spec, args));
-        last.map_or(self.allows_others, |(allows, _)| *allows)
+        let last = self.rules.iter().rfind(|it| it.target.covers(spec, args));
+        last.map_or(self.allows_others, |rule| rule.allows)
+    }
+
+    /// Returns true if the rules allow the indirect effects of a request, or grant it by name.
+    pub(super) fn allows_effects(
+        &self,
+        table: &CommandTable,
+        spec: &CommandSpec,
+        args: &[&[u8]],
+    ) -> bool {
+        if !has_indirect_effects(spec) || request::only_shows_status(spec, args) {
+            return true;
+        }
+        let covering = self.rules.iter().filter(|it| it.target.covers(spec, args));
+        let mut in_force = covering.rev().take_while(|it| it.allows);
+        let rows = spec.equivalents().iter();
+        let mut rows = rows.filter_map(|name| table.lookup_full_name(name.as_bytes()));
+        let mut databases = request::databases(spec, args).into_iter();
+        in_force.any(|it| it.target.is_name())
+            || (rows.all(|row| self.allows(row, &[]))
+                && databases.all(|number| self.allows_database(number)))
     }
 
     pub(super) fn allows_all(&self) -> bool {
-        self.allows_others && self.rules.is_empty()
+        self.allows_others && self.rules.iter().all(|rule| rule.is_redundant)
     }
 
     /// The rules as ACL SETUSER takes them.
@@ -75,10 +114,26 @@ impl CommandRules {
         let rules = self
             .rules
             .iter()
-            .map(|(allows, target)| signed(*allows, &target.name()));
+            .map(|rule| signed(rule.allows, &rule.target.name()));
         std::iter::once(signed(self.allows_others, b"@all"))
             .chain(rules)
             .collect()
+    }
+
+    /// Returns false if a rule names SELECT, and the database cannot be selected. Every connection begins in
+    /// database 0.
+    fn allows_database(&self, number: &[u8]) -> bool {
+        let mut named = self.rules.iter().filter_map(|rule| rule.target.row());
+        let select = named.find(|row| row.shard_rule() == ShardRule::Select);
+        number == b"0" || select.is_none_or(|select| self.allows(select, &[b"", number]))
+    }
+}
+
+impl Rule {
+    /// Returns true if the rule allows a command with indirect effects by its name.
+    fn is_grant(&self) -> bool {
+        let row = self.target.row();
+        self.allows && row.is_some_and(|row| family(row).any(has_indirect_effects))
     }
 }
 
@@ -123,6 +178,19 @@ impl Target {
             true => Ok(Target::FirstArgument(spec, argument.into())),
             false => Err(RuleError::UnknownName),
         }
+    }
+
+    /// Returns the command that the target names.
+    fn row(&self) -> Option<&'static CommandSpec> {
+        match self {
+            Target::Category(_) => None,
+            Target::Command(row) | Target::FirstArgument(row, _) => Some(*row),
+            Target::Later(_, meaning) => meaning.as_ref()?.row(),
+        }
+    }
+
+    fn is_name(&self) -> bool {
+        self.row().is_some()
     }
 
     fn covers(&self, spec: &CommandSpec, args: &[&[u8]]) -> bool {
@@ -180,4 +248,12 @@ impl Target {
 /// A command and its subcommands.
 fn family(spec: &CommandSpec) -> impl Iterator<Item = &CommandSpec> {
     std::iter::once(spec).chain(spec.subcommands)
+}
+
+fn has_indirect_effects(spec: &CommandSpec) -> bool {
+    !spec.equivalents().is_empty()
+        || matches!(
+            spec.shard_rule(),
+            ShardRule::SwapDatabases | ShardRule::MoveToDatabase | ShardRule::CopyToDatabase
+        )
 }

@@ -1,11 +1,11 @@
-//! The keys and channels that a request touches.
+//! The keys, channels and databases that a request touches.
 //!
 //! Key specifications find most keys. Those that search for a keyword are misled when the keyword is repeated, or is
 //! the name of a key or group. So the options of such commands are walked here as their handlers walk them.
 
 use std::ops::Range;
 
-use crate::runtime::{CommandSpec, command_keys_and_flags};
+use crate::runtime::{CommandSpec, ShardRule, command_keys_and_flags};
 use crate::syntax::KeyFlags;
 
 /// The options of a command that take values, with the number of values.
@@ -60,6 +60,25 @@ pub(super) fn channels(spec: &CommandSpec, args: &[&[u8]]) -> Range<usize> {
         "subscribe" | "ssubscribe" | "psubscribe" => 1..args.len(),
         _ => 0..0,
     }
+}
+
+/// Returns the arguments that name a database, except that of SELECT.
+pub(super) fn databases<'a>(spec: &CommandSpec, args: &[&'a [u8]]) -> Vec<&'a [u8]> {
+    match (spec.shard_rule(), args) {
+        (ShardRule::SwapDatabases, [_, both @ ..]) => both.to_vec(),
+        (ShardRule::MoveToDatabase, [_, _, target]) => vec![*target],
+        (ShardRule::CopyToDatabase, _) => {
+            let places = options(args, 3, &[("db", 1)]);
+            places.map(|(_, place)| args[place]).collect()
+        }
+        _ => Vec::new(),
+    }
+}
+
+/// Returns true for the form STATUS of a command whose other forms change the cluster.
+pub(super) fn only_shows_status(spec: &CommandSpec, args: &[&[u8]]) -> bool {
+    spec.shard_rule() == ShardRule::Status
+        && matches!(args, [_, _, form] if form.eq_ignore_ascii_case(b"status"))
 }
 
 /// The first option of SORT that reads keys which no argument names.

@@ -91,9 +91,21 @@ impl Selector {
         Ok(())
     }
 
-    /// Returns the first right that a request lacks, and the place of the argument.
-    pub(super) fn lack(&self, spec: &CommandSpec, args: &[&[u8]]) -> Option<(Reason, usize)> {
-        if !spec.flags.contains(CommandFlags::NO_AUTH) && !self.commands.allows(spec, args) {
+    pub(super) fn drop_redundant_rules(&mut self) {
+        self.commands.drop_redundant();
+    }
+
+    /// Returns the first right that a request lacks, and the place of the argument. Indirect effects count
+    /// only with a `table`.
+    pub(super) fn lack(
+        &self,
+        table: Option<&CommandTable>,
+        spec: &CommandSpec,
+        args: &[&[u8]],
+    ) -> Option<(Reason, usize)> {
+        let is_allowed = self.commands.allows(spec, args)
+            && table.is_none_or(|table| self.commands.allows_effects(table, spec, args));
+        if !is_allowed && !spec.flags.contains(CommandFlags::NO_AUTH) {
             return Some((Reason::Command, 0));
         }
         if !self.has_all_keys {

@@ -29,7 +29,7 @@ fn user(rules: &str) -> User {
 fn refused(user: &User, request: &str) -> String {
     let args = words(request);
     let spec = TABLE.lookup_request(&args).expect("a command");
-    let denial = user.check_to_run(spec, &args).err();
+    let denial = user.check_to_run(Some(&TABLE), spec, &args).err();
     String::from_utf8(denial.map(|denial| denial.object).unwrap_or_default()).expect("text")
 }
 

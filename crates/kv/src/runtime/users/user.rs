@@ -6,9 +6,9 @@ use thiserror::Error;
 use super::denial::{Denial, Reason};
 use super::password::Sha256;
 use super::selector::Selector;
-use super::{DEFAULT_NAME, UserId, later_names, request};
+use super::{DEFAULT_NAME, UserId, later_names, request, supplied};
 use crate::runtime::{CommandSpec, CommandTable, FEED_COMMAND};
-use crate::system::FeedDefinition;
+use crate::system::{FeedDefinition, digest_of_source};
 
 /// A user. A new one is off and has no password and no rights.
 #[derive(Clone, Debug, Default)]
@@ -160,6 +160,12 @@ impl User {
         self.passwords = Vec::from_iter(password);
     }
 
+    /// Drops the grants by name that other rules include. Earlier releases do not store them.
+    pub(super) fn drop_redundant_rules(&mut self) {
+        let selectors = std::iter::once(&mut self.root).chain(&mut self.others);
+        selectors.for_each(Selector::drop_redundant_rules);
+    }
+
     /// The user's id.
     pub fn id(&self) -> UserId {
         self.id
@@ -195,17 +201,35 @@ impl User {
     /// Returns true if the rules outside of parentheses allow a request. If they allow each key of
     /// a command, they allow all of it.
     pub fn root_allows(&self, spec: &CommandSpec, args: &[&[u8]]) -> bool {
-        self.is_unrestricted() || self.root.lack(spec, args).is_none()
+        self.is_unrestricted() || self.root.lack(None, spec, args).is_none()
     }
 
-    /// Checks the command, the keys and the channels of a request.
+    /// Checks the command, the keys and the channels of a request, as feature level 5 does.
+    /// [`Store::check_user`](crate::Store::check_user) follows the cluster's level.
     ///
     /// # Errors
     /// Returns the right that the closest selector lacks.
     pub fn check(&self, spec: &CommandSpec, args: &[&[u8]]) -> Result<(), Denial> {
+        self.check_with(None, spec, args)
+    }
+
+    /// Checks a request. With a `table`, the rules of [`EFFECTS_LEVEL`](super::EFFECTS_LEVEL) apply.
+    pub(super) fn check_with(
+        &self,
+        table: Option<&CommandTable>,
+        spec: &CommandSpec,
+        args: &[&[u8]],
+    ) -> Result<(), Denial> {
+        if let (Some(table), [name, source, rest @ ..]) = (table, args)
+            && let Some(sent) = supplied::sent_command(table, name)
+        {
+            let digest = digest_of_source(source);
+            let args = [&[sent.name.as_bytes(), &digest[..]], rest].concat();
+            return self.check_with(Some(table), sent, &args);
+        }
         let mut furthest = (Reason::Command, 0);
         for selector in self.selectors() {
-            match selector.lack(spec, args) {
+            match selector.lack(table, spec, args) {
                 Some(lack) => furthest = furthest.max(lack),
                 None => return Ok(()),
             }
@@ -216,11 +240,17 @@ impl User {
         })
     }
 
-    /// Checks a request that is about to run, like [`User::check`]. BY and GET of SORT need the right to read all keys.
-    pub(super) fn check_to_run(&self, spec: &CommandSpec, args: &[&[u8]]) -> Result<(), Denial> {
-        self.check(spec, args)?;
-        let allows =
-            |selector: &Selector| selector.reads_all_keys() && selector.lack(spec, args).is_none();
+    /// Checks a request that is about to run, like [`User::check_with`]. BY and GET of SORT need the right to read all keys.
+    pub(super) fn check_to_run(
+        &self,
+        table: Option<&CommandTable>,
+        spec: &CommandSpec,
+        args: &[&[u8]],
+    ) -> Result<(), Denial> {
+        self.check_with(table, spec, args)?;
+        let allows = |selector: &Selector| {
+            selector.reads_all_keys() && selector.lack(table, spec, args).is_none()
+        };
         match request::sort_lookup(spec, args) {
             Some(option) if !self.selectors().any(allows) => {
                 Err(Denial::new(Reason::SortOption, option.as_bytes()))

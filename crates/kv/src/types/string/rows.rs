@@ -2,7 +2,7 @@
 
 use super::{commands, counters, digest, increx, lcs, ranges};
 use crate::runtime::row::flag::{DENYOOM, FAST, MOVABLEKEYS, READONLY, WRITE};
-use crate::runtime::row::{access, category, command, counted_keys, key, keys, noted};
+use crate::runtime::row::{Equivalent, access, category, command, counted_keys, key, keys, noted};
 use crate::runtime::{Bound, CommandSpec, Group, Propagation, ShardRule};
 
 /// Begins the row of a command on strings.
@@ -219,6 +219,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key value",
         )
         .bound(Bound::Arguments)
+        .like(Equivalent::Delex)
         .writes(commands::delifeq),
     row(123, "msetex", -4, "8.4.0")
         .level(2)
