@@ -169,7 +169,7 @@ fn a_password_is_asked_of_new_connections() {
         .collect();
     let expected: [(&str, &[u8]); 3] = [
         ("HELLO", b"default"),
-        ("AUTH", b"someone"),
+        ("AUTH", b"(redacted)"),
         ("AUTH", b"default"),
     ];
     assert_eq!(seen, expected);

@@ -4,10 +4,13 @@
 //! waiting for a majority's disks is the usual cause of delay.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 
 use bytes::Bytes;
+use kv::number::parse_integer;
 use kv::{CommandFlags, CommandTable};
 
+use crate::commands::is_parameter;
 use crate::session::Session;
 use crate::settings::{LogLimits, Settings};
 
@@ -19,6 +22,8 @@ const ARGUMENT_BYTES_MAX: usize = 128;
 
 /// The most bytes that RESP adds to an argument or to a request.
 const FRAME_BYTES_MAX: usize = 16;
+
+const SECRET_PARAMETERS: [&str; 3] = ["masterauth", "masteruser", "requirepass"];
 
 /// The reason for which a command is logged. Each has its own log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -179,39 +184,59 @@ fn shortened_argument(arg: &[u8]) -> Bytes {
     Bytes::from(text)
 }
 
-/// Returns the indexes of the user names and passwords that must be redacted.
-pub(crate) fn secret_arguments(args: &[&[u8]]) -> std::ops::Range<usize> {
-    let is = |place: usize, word: &str| {
-        args.get(place)
-            .is_some_and(|arg| arg.eq_ignore_ascii_case(word.as_bytes()))
-    };
-    if is(0, "auth") {
-        return 1..args.len();
-    }
-    if is(0, "migrate") {
-        let mut logins = (6..args.len()).filter(|&place| is(place, "auth") || is(place, "auth2"));
-        return logins.next().map_or(0..0, |first| {
-            let last = logins.next_back().unwrap_or(first);
-            first + 1..(last + 2 + usize::from(is(last, "auth2"))).min(args.len())
-        });
-    }
-    if is(0, "hello") {
-        let auth = (2..args.len()).find(|&place| is(place, "auth"));
-        return auth.map_or(0..0, |place| place + 1..(place + 3).min(args.len()));
-    }
-    if (is(0, "config") || is(0, "quorate")) && is(1, "set") {
-        if (2..args.len()).any(|place| is(place, "masterauth")) {
-            return 3..args.len();
+/// Returns the indexes of the user names and passwords that must be redacted. In a malformed request, they
+/// include every word that may be a misplaced password.
+pub(crate) fn secret_arguments(args: &[&[u8]]) -> Range<usize> {
+    let is = |place: usize, word: &str| is_word(args, place, word);
+    let is_number = |place: usize| args.get(place).is_none_or(|it| parse_integer(it).is_some());
+    let has_plain_host = || args.get(1).is_none_or(|host| !host.contains(&b'@'));
+    match () {
+        () if is(0, "hello") && is_number(1) => secret_options(args, 2, 2),
+        () if is(0, "migrate") && [2, 4, 5].into_iter().all(is_number) && has_plain_host() => {
+            secret_options(args, 6, 1)
         }
-        let name = (2..args.len())
-            .step_by(2)
-            .find(|&place| is(place, "requirepass"));
-        return name.map_or(0..0, |place| place + 1..(place + 2).min(args.len()));
+        () if is(0, "auth") || is(0, "hello") || is(0, "migrate") => 1..args.len(),
+        () if (is(0, "config") || is(0, "quorate")) && is(1, "set") => secret_parameters(args),
+        () if is(0, "acl") && is(1, "setuser") => 2..args.len(),
+        () => 0..0,
     }
-    if is(0, "acl") && is(1, "setuser") {
-        return 2..args.len();
+}
+
+/// Walks the options of HELLO or MIGRATE from `place` on. Their option AUTH has `login_count` values.
+fn secret_options(args: &[&[u8]], mut place: usize, login_count: usize) -> Range<usize> {
+    let (mut start, mut end, mut has_keys) = (None, 0, false);
+    while place < args.len() {
+        let is = |word: &str| is_word(args, place, word);
+        has_keys |= is("keys");
+        let value_count = match () {
+            () if is("auth") && !has_keys => login_count,
+            () if is("auth") || is("auth2") => 2,
+            () if has_keys || is("copy") || is("replace") => 0,
+            () if is("setname") => 1,
+            () => return start.unwrap_or(place)..args.len(),
+        };
+        if is("auth") || is("auth2") {
+            (start, end) = (start.or(Some(place + 1)), place + 1 + value_count);
+        }
+        place += 1 + value_count;
     }
-    0..0
+    start.unwrap_or(0)..end
+}
+
+/// Finds the secret values of CONFIG SET, and the pairs whose name is unknown.
+fn secret_parameters(args: &[&[u8]]) -> Range<usize> {
+    let secrets = (2..args.len()).step_by(2).filter_map(|place| {
+        let is_secret = SECRET_PARAMETERS.iter().any(|it| is_word(args, place, it));
+        let start = place + usize::from(is_secret);
+        (is_secret || !is_parameter(args[place])).then_some(start..place + 2)
+    });
+    let all = secrets.reduce(|all, next| all.start..next.end);
+    all.unwrap_or_default()
+}
+
+fn is_word(args: &[&[u8]], place: usize, word: &str) -> bool {
+    let arg = args.get(place);
+    arg.is_some_and(|arg| arg.eq_ignore_ascii_case(word.as_bytes()))
 }
 
 #[cfg(test)]

@@ -36,13 +36,9 @@ pub(super) fn authenticate(
         return true;
     }
     let denial = Denial::new(Reason::Login, command.as_bytes());
-    log_entry(
-        node.gateway,
-        client,
-        &denial,
-        Context::Request,
-        Some(username),
-    );
+    // A name that no user has may be a misplaced password.
+    let shown = node.user(username).map_or(&b"(redacted)"[..], |_| username);
+    log_entry(node.gateway, client, &denial, Context::Request, Some(shown));
     false
 }
 
