@@ -99,7 +99,8 @@ impl Published {
         }
     }
 
-    /// Returns the cluster's status and this node's id. Stale rows are withheld.
+    /// Returns the cluster's status and this node's id. Stale rows are withheld, and so are texts that can
+    /// name a key.
     pub(crate) fn status(&self) -> (Status, Option<u64>) {
         let guard = self.lock();
         let Some((published, snapshot)) = guard.as_ref() else {
@@ -110,7 +111,7 @@ impl Published {
         };
         let status = match published.elapsed() {
             age if age > STALE_AFTER => Status::unknown(format!("stuck for {} s", age.as_secs())),
-            _ => Status::new(snapshot.rows.clone()),
+            _ => Status::new(snapshot.rows.iter().map(without_keys).collect()),
         };
         (status, snapshot.own.as_ref().map(|own| own.id))
     }
@@ -123,5 +124,38 @@ impl Published {
 
     fn lock(&self) -> MutexGuard<'_, Option<(Instant, Snapshot)>> {
         self.snapshot.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Removes the reason why a link to a source has failed. It can quote a command or an error of that source.
+fn without_keys(row: &Row) -> Row {
+    let mut row = row.clone();
+    if let Ok(node) = &mut row.node
+        && let Some(text) = &mut node.status.failed_source
+    {
+        text.truncate(text.find(": ").unwrap_or(text.len()));
+    }
+    row
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::page;
+    use super::super::tests::node;
+    use super::*;
+
+    #[test]
+    fn the_pages_name_no_key_of_a_failed_source() {
+        let failure = "failed_source:[::1]:6379 is stopped: BF.ADD private:key: unknown command";
+        let published = Published::new("");
+        published.publish(Snapshot {
+            rows: Vec::from_iter((1..=3).map(|id| node(id, failure))),
+            ..Snapshot::default()
+        });
+        let (status, own) = published.status();
+        for text in [page::render(&status, own), status.to_json().to_string()] {
+            assert!(text.contains(":6379 is stopped"), "{text}");
+            assert!(!text.contains("private"), "{text}");
+        }
     }
 }
