@@ -28,6 +28,7 @@ use std::ops::ControlFlow;
 use buggify::Point;
 use group::entry::batch::HEADER_LENGTH;
 use group::entry::command::{encoded_length, push_command};
+use kv::users::supplied;
 use kv::{CommandFlags, CommandSpec, error_text};
 use limits::Partial;
 use multi::leaves_queue;
@@ -220,10 +221,15 @@ impl Node<'_> {
     ) -> Taken {
         let source = parser.source(input);
         let ranges = parser.args().iter();
-        let request: Request<'_> = ranges.map(|range| &source[range.clone()]).collect();
-        if request.is_empty() {
+        let mut request: Request<'_> = ranges.map(|range| &source[range.clone()]).collect();
+        let Some(name) = request.first_mut() else {
             self.skip_nothing(client, run);
             return Taken::Yes;
+        };
+        if let Some(unmarked) = supplied::unmarked_name(name)
+            && !self.session(client).uses_marks
+        {
+            *name = unmarked;
         }
         self.start(client, run, &request)
     }

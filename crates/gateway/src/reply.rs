@@ -7,6 +7,7 @@ mod access;
 mod effects;
 mod pause;
 mod reads;
+mod relayed;
 mod transaction;
 mod writes;
 
@@ -460,5 +461,8 @@ impl<'a> Runner<'a> {
             reply,
             duration_us,
         );
+        if reply.first() == Some(&b'-') {
+            self.mark_script_error(group.store(), command, length);
+        }
     }
 }

@@ -125,6 +125,8 @@ pub(crate) struct Session {
     is_relayed: bool,
     /// True if the last of those may wait for a key.
     waits_at_relay: bool,
+    /// True for the far session of a relay that knows the marks of [`relay::Sessions::use_marks`].
+    pub(crate) uses_marks: bool,
     /// True if the session is in the list of runnable sessions.
     is_runnable: bool,
     /// True if the session is in the list of sessions with output.

@@ -131,6 +131,7 @@ impl Gateway {
             || self.has_room_for_starved_read()
             || self.attached.has_work(&self.sessions)
             || self.sessions.has_inner_orders()
+            || self.relaying.as_ref().is_some_and(|it| it.relay.has_work())
     }
 
     /// Returns true during CLIENT PAUSE.

@@ -131,6 +131,9 @@ pub(crate) enum Control {
     },
     /// The endpoint's node stops. It has ended all connections cleanly, also those that it has not seen yet.
     Bye,
+    /// Follows [`Control::Open`]. The relay marks the scripts whose source it [supplies](kv::users::supplied), and
+    /// the endpoint marks the errors that are [a script's own](crate::SCRIPT_ERROR). Earlier releases do neither.
+    UseMarks,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -171,6 +174,11 @@ impl Channel {
 
     pub(crate) fn silent_us(&self, now_us: u64) -> u64 {
         now_us.saturating_sub(self.heard_us)
+    }
+
+    /// Returns the bytes of the frames that are not acknowledged or not complete.
+    pub(crate) fn held_bytes(&self) -> usize {
+        (self.end() - self.acked) as usize + self.input.len()
     }
 
     /// Returns true if the other side has all frames.

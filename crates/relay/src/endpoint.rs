@@ -29,6 +29,9 @@ pub trait Sessions {
     /// Returns false if this node does not know the user yet, or its shard has no users yet.
     fn set_context(&mut self, session: Self::Id, context: &Context) -> bool;
 
+    /// Makes a session trust the [marks of scripts](kv::users::supplied), and write [`SCRIPT_ERROR`](crate::SCRIPT_ERROR).
+    fn use_marks(&mut self, _session: Self::Id) {}
+
     fn receive(&mut self, session: Self::Id, bytes: &[u8]);
 
     fn output(&self, session: Self::Id) -> &[u8];
@@ -117,6 +120,14 @@ impl<S: Copy + Ord> Endpoint<S> {
         channels.all(|it| it.has_said_bye && it.channel.is_flushed())
     }
 
+    /// Returns the bytes in the channels' buffers. The sessions have their own.
+    pub fn held_bytes(&self) -> usize {
+        self.channels
+            .values()
+            .map(|it| it.channel.held_bytes())
+            .sum()
+    }
+
     /// Notes that a session has output, or is closing.
     pub fn touch(&mut self, session: S) {
         self.touched.insert(session);
@@ -189,6 +200,7 @@ impl<S: Copy + Ord> Endpoint<S> {
         };
         match frame {
             Frame::Data(bytes) => return node.receive(session, bytes),
+            Frame::Control(Control::UseMarks) => return node.use_marks(session),
             Frame::Control(Control::Close) => return self.end_session(session, None, node),
             Frame::Control(Control::Cover(wanted)) => {
                 guest.cover = Some(Cover {

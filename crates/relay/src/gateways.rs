@@ -71,6 +71,13 @@ impl Gateways {
         self.channels.get_mut(&id)
     }
 
+    pub(crate) fn held_bytes(&self) -> usize {
+        self.channels
+            .values()
+            .map(|it| it.channel.held_bytes())
+            .sum()
+    }
+
     /// Returns the id of the channel for new connections to a shard, and opens it if needed.
     pub(crate) fn choose(&mut self, place: &Place<'_>, shard: ShardId) -> Option<u64> {
         if place.now_us >= self.chosen_us + CHOICE_US {

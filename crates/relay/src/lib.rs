@@ -15,7 +15,7 @@
 //! - **Pauses, not errors.** The far node is a follower if possible, so it outlives a leader's death. A node that
 //!   stops answers its running requests, and hands the others back.
 //! - **Bounds.** Each client has a window of requests, and each inner connection one of replies. So a slow client
-//!   or shard holds up nobody else.
+//!   or shard holds up nobody else. Large replies to reads wait at their shard until the client has read earlier ones.
 //!
 //! # What goes where
 //!
@@ -46,3 +46,4 @@ pub use channel::{Context, Packet, Place};
 pub use endpoint::{Activity, Endpoint, Sessions};
 pub use job::{Operation, is_split, spans_shards};
 pub use relay::{Clients, Relay, Request};
+pub use replies::SCRIPT_ERROR;

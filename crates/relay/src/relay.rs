@@ -26,6 +26,11 @@ pub trait Clients<K> {
     /// Returns true if a client must read its replies before it gets more.
     fn is_behind(&self, client: K) -> bool;
 
+    /// Returns the bytes of replies that a client has been given, and has not read.
+    fn unread_bytes(&self, _client: K) -> usize {
+        0
+    }
+
     /// Returns the size above which the replies that wait for one client are given up.
     fn reply_bytes_max(&self) -> usize;
 
@@ -63,6 +68,8 @@ pub struct Relay<K> {
     waiting: BTreeSet<K>,
     /// The number of clients with requests in flight.
     busy_count: usize,
+    /// The bytes that are held for all clients, as last counted.
+    client_bytes: usize,
     tick_us: u64,
     packets: Vec<(String, Packet)>,
 }
@@ -82,6 +89,7 @@ impl<K: Copy + Ord> Relay<K> {
             touched: BTreeSet::new(),
             waiting: BTreeSet::new(),
             busy_count: 0,
+            client_bytes: 0,
             tick_us: 0,
             packets: Vec::new(),
         }
@@ -90,6 +98,21 @@ impl<K: Copy + Ord> Relay<K> {
     /// Returns true if any client has a request in flight.
     pub fn is_busy(&self) -> bool {
         self.busy_count > 0
+    }
+
+    /// Returns true if [`Relay::poll`] has work without further input.
+    pub fn has_work(&self) -> bool {
+        !self.touched.is_empty()
+    }
+
+    /// Returns the bytes of requests and replies in the relay's buffers. The time grows only with the nodes.
+    pub fn held_bytes(&self) -> usize {
+        self.client_bytes + self.shared.gateways.held_bytes()
+    }
+
+    /// Returns the part of [`Relay::held_bytes`] that removing a client frees.
+    pub fn held_bytes_of(&self, client: K) -> usize {
+        self.clients.get(&client).map_or(0, |it| it.counted_bytes)
     }
 
     /// Returns true if a client has an inner connection, on which it may have written.
@@ -120,13 +143,22 @@ impl<K: Copy + Ord> Relay<K> {
             request.has_watches,
             request.source_of,
         );
+        recount(&mut self.client_bytes, client);
         true
+    }
+
+    /// Notes that a client has read all its replies, so that more may come.
+    pub fn client_has_read(&mut self, key: K) {
+        if self.waiting.remove(&key) {
+            self.touched.insert(key);
+        }
     }
 
     /// Forgets a client that has left. Its writes in flight may still take effect.
     pub fn remove(&mut self, key: K) {
         if let Some(mut client) = self.clients.remove(&key) {
             self.busy_count -= usize::from(!client.is_idle());
+            self.client_bytes -= client.counted_bytes;
             client.close_all(&mut self.shared);
         }
     }
@@ -190,7 +222,7 @@ impl<K: Copy + Ord> Relay<K> {
             }
             self.touched.append(&mut self.waiting);
         }
-        while let Some(key) = self.touched.pop_first() {
+        for key in std::mem::take(&mut self.touched) {
             self.advance(place, key, sessions);
         }
         self.shared.gateways.transmit(place, &mut self.packets);
@@ -210,7 +242,8 @@ impl<K: Copy + Ord> Relay<K> {
             self.busy_count -= usize::from(client.is_idle());
             sessions.resume(key, client.is_idle());
         }
-        let is_too_large = client.held_bytes() > sessions.reply_bytes_max();
+        recount(&mut self.client_bytes, client);
+        let is_too_large = client.undelivered_bytes() > sessions.reply_bytes_max();
         if is_too_large {
             tracing::warn!(
                 "a client asks other shards for more than fits into memory, and is disconnected"
@@ -220,7 +253,10 @@ impl<K: Copy + Ord> Relay<K> {
             sessions.close(key);
             return self.remove(key);
         }
-        if !sessions.is_behind(key) {
+        if client.is_joining() {
+            self.touched.insert(key);
+        }
+        if !sessions.is_behind(key) && !client.must_read(sessions.unread_bytes(key)) {
             client.give_credit(&mut self.shared);
         }
         if client.needs_tick() {
@@ -239,4 +275,10 @@ impl<K: Copy + Ord> Relay<K> {
             }
         }
     }
+}
+
+/// Brings a client's part of the total up to date.
+fn recount<K: Copy>(total_bytes: &mut usize, client: &mut Client<K>) {
+    let bytes = client.held_bytes();
+    *total_bytes = *total_bytes + bytes - std::mem::replace(&mut client.counted_bytes, bytes);
 }

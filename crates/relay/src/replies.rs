@@ -2,19 +2,26 @@
 
 use resp::{ReplyParser, Value, parse_i64};
 
+/// Replaces the `-` of an error that a script may have made up. The relay passes it on, whatever its text says.
+pub const SCRIPT_ERROR: u8 = b'^';
+
 /// Walks over a number of replies. It continues where the bytes have ended, so the work stays linear.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Walk {
     /// The offset of the next value.
     at: usize,
+    /// The offset of the value before it.
+    pub(crate) last_at: usize,
     /// The values that are left, including the elements of the aggregates that have begun.
     value_count: u64,
 }
 
 impl Walk {
     pub(crate) fn over(reply_count: u32) -> Self {
-        let value_count = reply_count.into();
-        Walk { at: 0, value_count }
+        Walk {
+            value_count: reply_count.into(),
+            ..Walk::default()
+        }
     }
 
     /// Returns the length of the replies once `bytes` holds them all. Each call gets the same bytes, or more.
@@ -27,6 +34,7 @@ impl Walk {
                 let digits = line.get(1..line.len().saturating_sub(1))?;
                 u32::try_from(parse_i64(digits)?).ok()
             };
+            self.last_at = self.at;
             self.at += line.len() + 1;
             self.value_count -= 1;
             match line.first() {
@@ -51,8 +59,13 @@ pub(crate) fn split(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
 
 /// Returns the elements of an array, or the arguments of a request, still encoded.
 pub(crate) fn elements(array: &[u8]) -> impl Iterator<Item = &[u8]> {
+    split(body(array))
+}
+
+/// Returns the bytes after an array's header.
+pub(crate) fn body(array: &[u8]) -> &[u8] {
     let header = array.iter().position(|byte| *byte == b'\n');
-    split(header.map_or(&[], |end| &array[end + 1..]))
+    header.map_or(&[], |end| &array[end + 1..])
 }
 
 /// Returns the contents of an encoded bulk string.

@@ -28,6 +28,18 @@ impl Gateway {
         let relaying = self.relaying.as_ref();
         relaying.is_some_and(|it| it.relay.is_busy() || !it.endpoint.is_drained())
     }
+
+    /// Returns the bytes of requests and replies that the relay and the endpoint hold, outside of any session.
+    pub fn relay_bytes(&self) -> usize {
+        let relaying = self.relaying.as_ref();
+        relaying.map_or(0, |it| it.relay.held_bytes() + it.endpoint.held_bytes())
+    }
+
+    /// Returns the part of [`Gateway::relay_bytes`] that disconnecting a client frees.
+    pub fn relay_bytes_of(&self, client: ClientId) -> usize {
+        let relaying = self.relaying.as_ref();
+        relaying.map_or(0, |it| it.relay.held_bytes_of(client))
+    }
 }
 
 impl Node<'_> {
@@ -101,11 +113,13 @@ impl Clients<ClientId> for Gateway {
     }
 
     fn is_behind(&self, client: ClientId) -> bool {
-        let unread_bytes = self
-            .sessions
-            .find(client)
-            .map_or(0, |it| it.output.unwritten_bytes());
+        let unread_bytes = Clients::unread_bytes(self, client);
         self.output_limits.stops_requests(unread_bytes, true)
+    }
+
+    fn unread_bytes(&self, client: ClientId) -> usize {
+        let session = self.sessions.find(client);
+        session.map_or(0, |it| it.output.unwritten_bytes())
     }
 
     fn reply_bytes_max(&self) -> usize {
@@ -154,6 +168,12 @@ impl Sessions for Node<'_> {
             false => Protocol::Resp2,
         };
         session.select(context.database.into())
+    }
+
+    fn use_marks(&mut self, client: ClientId) {
+        if let Some(session) = self.gateway.sessions.find_mut(client) {
+            session.uses_marks = true;
+        }
     }
 
     fn receive(&mut self, client: ClientId, bytes: &[u8]) {

@@ -57,6 +57,9 @@ impl Gateway {
         let Some(session) = self.sessions.mark_written(client, count) else {
             return;
         };
+        if let Some(relaying) = &mut self.relaying {
+            relaying.relay.client_has_read(client);
+        }
         if let Some(rest) = session.resume_reads() {
             self.reads.resume(rest);
         } else if !session.input.pending().is_empty() {

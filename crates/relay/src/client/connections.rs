@@ -101,6 +101,7 @@ impl<K: Copy> Client<K> {
         let (channel, sent) = (&mut outbound.channel, &mut self.jobs[job].parts[part]);
         if !std::mem::replace(&mut connection.has_context, true) {
             channel.push(connection.id, &Control::Open(self.context.clone()));
+            channel.push(connection.id, &Control::UseMarks);
         }
         if let Some(wanted) = &sent.wanted {
             channel.push(connection.id, &Control::Cover((**wanted).clone()));

@@ -35,6 +35,10 @@ use self::connections::Connection;
 const PARTS_MAX: usize = 1_024;
 const REQUEST_BYTES_MAX: usize = 1 << 20;
 
+/// The replies to [`PARTS_MAX`] reads may have this size before their client must read them. Smaller replies do
+/// not wait, because many clients write a whole pipeline before they read.
+const READ_BYTES_AT_ONCE: usize = 1 << 20;
+
 /// The pause before each further attempt that follows one without progress.
 const RETRY_US: u64 = 20_000;
 
@@ -64,6 +68,10 @@ pub(crate) struct Client<K> {
     request_bytes: usize,
     /// The replies that wait for earlier ones.
     reply_bytes: usize,
+    /// The sizes of the last [`PARTS_MAX`] replies, about: each reply fades by that fraction with every later one.
+    recent_bytes: usize,
+    /// The part of [`Client::held_bytes`] that the relay's total includes.
+    pub(crate) counted_bytes: usize,
     /// The version of the routes by which the parts in flight were sent.
     routes_version: u64,
     /// The time of the first attempt since the last progress, and that of the next one.
@@ -88,6 +96,8 @@ impl<K: Copy> Client<K> {
             bounced_count: 0,
             request_bytes: 0,
             reply_bytes: 0,
+            recent_bytes: 0,
+            counted_bytes: 0,
             routes_version: 0,
             failing_since_us: None,
             retry_us: 0,
@@ -105,9 +115,30 @@ impl<K: Copy> Client<K> {
     }
 
     /// Returns the bytes of replies that the client has not been given.
-    pub(crate) fn held_bytes(&self) -> usize {
+    pub(crate) fn undelivered_bytes(&self) -> usize {
         let partial = self.connections.iter().map(Connection::partial_bytes);
-        self.reply_bytes + partial.sum::<usize>()
+        let listed = match self.jobs.front().map(|job| &job.join) {
+            Some(Join::Cover(cover)) => cover.held_bytes(),
+            _ => 0,
+        };
+        self.reply_bytes + partial.sum::<usize>() + listed
+    }
+
+    /// Returns the bytes of those replies, and of the requests that may be sent again.
+    pub(crate) fn held_bytes(&self) -> usize {
+        self.undelivered_bytes() + self.request_bytes
+    }
+
+    /// Returns true if further replies must wait until the client has read some. As without shards, a pipeline
+    /// with a write never waits.
+    pub(crate) fn must_read(&self, unread_bytes: usize) -> bool {
+        unread_bytes.min(self.recent_bytes) >= READ_BYTES_AT_ONCE
+            && self.jobs.iter().all(|job| !job.is_write)
+    }
+
+    /// Returns true if the oldest job has all its replies, and needs another turn to join them.
+    pub(crate) fn is_joining(&self) -> bool {
+        self.jobs.front().is_some_and(|job| job.open_count == 0)
     }
 
     /// Returns true if time, or room in the client's output, lets it go on.
@@ -211,14 +242,16 @@ impl<K: Copy> Client<K> {
 
     fn deliver_finished(&mut self, shared: &Shared<K>, deliver: &mut impl FnMut(&[u8])) {
         let protocol = self.protocol();
-        while self.jobs.front().is_some_and(|job| job.open_count == 0)
+        while self.is_joining()
             && let Some(mut job) = self.jobs.pop_front()
         {
             self.part_count -= job.parts.len();
+            self.recent_bytes -= self.recent_bytes / PARTS_MAX;
             for part in &job.parts {
                 self.request_bytes -= part.request.len();
                 if let Stage::Done(reply) = &part.stage {
                     self.reply_bytes -= reply.len();
+                    self.recent_bytes += reply.len();
                 }
             }
             match (&mut job.join, job.parts.first().map(|part| &part.stage)) {

@@ -4,7 +4,7 @@ use bytes::{Bytes, BytesMut};
 
 use crate::channel::Place;
 use crate::job::{Kind, Stage, Target};
-use crate::replies::{self, Walk};
+use crate::replies::{self, SCRIPT_ERROR, Walk};
 
 use super::{Client, Shared};
 
@@ -35,8 +35,8 @@ impl<K: Copy> Client<K> {
             let Some(length) = inbox.walk.get_or_insert(walk).end(&inbox.bytes) else {
                 break;
             };
-            let reply = inbox.bytes.split_to(length).freeze();
-            inbox.walk = None;
+            let reply = inbox.bytes.split_to(length);
+            self.jobs[job].parts[part].note_at = inbox.walk.take().map_or(0, |it| it.last_at);
             self.connections[index].sent.pop_front();
             self.sent_count -= 1;
             self.take_reply((shared, place), index, (job, part), reply);
@@ -53,11 +53,16 @@ impl<K: Copy> Client<K> {
         (shared, place): (&mut Shared<K>, &Place<'_>),
         index: usize,
         (job, part): (usize, usize),
-        reply: Bytes,
+        mut reply: BytesMut,
     ) {
+        let is_of_script = reply[0] == SCRIPT_ERROR;
+        if is_of_script {
+            reply[0] = b'-';
+        }
+        let reply = reply.freeze();
         let (kind, target) = (self.jobs[job].kind, self.jobs[job].parts[part].target);
         let (is_write, connection) = (self.jobs[job].is_write, &mut self.connections[index]);
-        if kind != Kind::Plain || replies::is_error(&reply) {
+        if !is_of_script && (kind != Kind::Plain || replies::is_error(&reply)) {
             connection.is_watching &= !matches!(kind, Kind::Transaction { .. });
             connection.is_pinned |= replies::split(&reply).any(replies::is_uncertain);
             let sent_us = connection.sent_us;
@@ -72,7 +77,7 @@ impl<K: Copy> Client<K> {
         match kind {
             Kind::Script { digest, has_source } => {
                 let had_source = has_source || self.jobs[job].parts[part].is_adapted;
-                if !had_source && reply.starts_with(b"-NOSCRIPT") {
+                if !had_source && !is_of_script && reply.starts_with(b"-NOSCRIPT") {
                     shared.scripts.set_loaded(&digest, connection.shard, false);
                     if shared.scripts.source(&digest).is_some() {
                         return self.bounce((job, part), Some(reply), 0);

@@ -6,16 +6,20 @@
 //! Each shard orders the keys of a slot by a secret of its own. So a cursor of SCAN names the shard that made it,
 //! above that shard's own cursor. If the slot has moved since, its scan starts again, and may repeat keys.
 
+use bytes::{Buf, Bytes};
 use kv::{CommandSpec, ShardRule as Rule, key_slot};
 use resp::{Encoder, Protocol, parse_i64};
 use shards::{SLOT_COUNT, ShardId, SlotRange, SlotSet};
 use smallvec::SmallVec;
 
-use crate::replies::{self, contents};
+use crate::replies::{self, body, contents};
 use crate::routes::Routes;
 
 use super::join::failure;
-use super::{Part, Target};
+use super::{Part, Stage, Target};
+
+/// The bytes of a shard's list that one turn sorts out. That takes about a millisecond.
+const TURN_BYTES_MAX: usize = 256 << 10;
 
 #[derive(Debug)]
 enum Command {
@@ -37,8 +41,11 @@ pub(crate) struct Cover {
     uncovered: SlotSet,
     has_run: bool,
     key_count: u64,
-    /// Encoded keys.
-    keys: Vec<Vec<u8>>,
+    /// The encoded keys that shards have listed, with the slots whose keys belong into the reply.
+    unsorted: Vec<(Bytes, SlotSet)>,
+    /// The encoded keys of the reply, and their number.
+    keys: Vec<u8>,
+    listed_count: usize,
     random: u64,
 }
 
@@ -66,12 +73,22 @@ impl Cover {
             uncovered: SlotRange::ALL.into(),
             has_run: false,
             key_count: 0,
+            unsorted: Vec::new(),
             keys: Vec::new(),
+            listed_count: 0,
             random,
         }
     }
 
+    pub(crate) fn held_bytes(&self) -> usize {
+        self.keys.len() + self.unsorted.iter().map(|(it, _)| it.len()).sum::<usize>()
+    }
+
+    /// Returns no parts if only the keys remain to be sorted out.
     pub(crate) fn next_round(&self, routes: &Routes) -> SmallVec<[Part; 1]> {
+        if self.uncovered.is_empty() {
+            return SmallVec::new();
+        }
         let mut args = self.args.clone();
         let mut shares = match self.command {
             Command::Scan(cursor) => {
@@ -109,30 +126,34 @@ impl Cover {
         }
         self.has_run = true;
         for part in parts {
-            let mut both = replies::split(part.reply());
-            let (Some(reply), Some(note)) = (both.next(), both.next()) else {
+            let (Stage::Done(both), Target::Shard(shard)) = (&part.stage, part.target) else {
                 continue;
             };
-            let (covered, key_count): (SlotSet, u64) = borsh::from_slice(contents(note)).ok()?;
-            if let Target::Shard(shard) = part.target {
-                self.take(shard, reply, &covered, key_count);
+            // A shard that has left has no reply.
+            if let Some(note) = both.get(part.note_at..).filter(|it| !it.is_empty()) {
+                let (covered, key_count): (SlotSet, u64) =
+                    borsh::from_slice(contents(note)).ok()?;
+                self.take(shard, &both.slice(..part.note_at), &covered, key_count);
             }
         }
-        self.uncovered.is_empty().then(|| self.reply(protocol))
+        self.sort_out();
+        (self.uncovered.is_empty() && self.unsorted.is_empty()).then(|| self.reply(protocol))
     }
 
-    fn take(&mut self, shard: ShardId, reply: &[u8], covered: &SlotSet, key_count: u64) {
+    fn take(&mut self, shard: ShardId, reply: &Bytes, covered: &SlotSet, key_count: u64) {
         self.key_count += key_count;
         match &mut self.command {
             Command::Count => {}
             Command::Keys => self
-                .keys
-                .extend(keys_in(reply, |slot| covered.contains(slot))),
+                .unsorted
+                .push((reply.slice_ref(body(reply)), covered.clone())),
             // Each shard wins by its share of the keys.
-            Command::Random if key_count > 0 && reply.starts_with(b"$") && reply != b"$-1\r\n" => {
+            Command::Random
+                if key_count > 0 && reply.starts_with(b"$") && reply[..] != *b"$-1\r\n" =>
+            {
                 self.random = (self.random ^ self.random >> 29).wrapping_mul(0xbf58_476d_1ce4_e5b9);
                 if self.keys.is_empty() || (self.random >> 16) % self.key_count < key_count {
-                    self.keys = vec![reply.to_vec()];
+                    self.keys = reply.to_vec();
                 }
             }
             Command::Random => {}
@@ -140,10 +161,10 @@ impl Cover {
             Command::Scan(cursor) => {
                 let slot = kv::cursor::slot(cursor.unwrap_or(0));
                 let range = covered.ranges().first().filter(|it| it.contains(slot));
-                let mut page = replies::elements(reply);
-                if let (Some(range), Some(next), Some(keys)) = (range, page.next(), page.next()) {
+                if let (Some(range), Some(next)) = (range, replies::elements(reply).next()) {
                     *cursor = Some(next_cursor(shard, contents(next), *range));
-                    self.keys = keys_in(keys, |slot| range.contains(slot)).collect();
+                    let keys = reply.slice_ref(body(&body(reply)[next.len()..]));
+                    self.unsorted.push((keys, (*range).into()));
                     self.uncovered = SlotSet::default();
                 }
                 return;
@@ -152,7 +173,27 @@ impl Cover {
         self.uncovered = self.uncovered.without(covered);
     }
 
-    fn reply(&self, protocol: Protocol) -> Vec<u8> {
+    /// Moves the keys of covered slots into the reply, as many as one turn allows.
+    fn sort_out(&mut self) {
+        let mut room_bytes = TURN_BYTES_MAX;
+        while room_bytes > 0
+            && let Some((list, slots)) = self.unsorted.last_mut()
+        {
+            let Some(key) = replies::split(list).next() else {
+                self.unsorted.pop();
+                continue;
+            };
+            if slots.contains(key_slot(contents(key))) {
+                self.keys.extend_from_slice(key);
+                self.listed_count += 1;
+            }
+            let length = key.len();
+            list.advance(length);
+            room_bytes = room_bytes.saturating_sub(length);
+        }
+    }
+
+    fn reply(&mut self, protocol: Protocol) -> Vec<u8> {
         let mut reply = Vec::new();
         let out = &mut Encoder::new(&mut reply, protocol);
         match self.command {
@@ -160,21 +201,16 @@ impl Cover {
             Command::Flush { .. } => out.ok(),
             Command::Random if self.keys.is_empty() => out.null(),
             Command::Random => {}
-            Command::Keys => out.array(self.keys.len()),
+            Command::Keys => out.array(self.listed_count),
             Command::Scan(cursor) => {
                 out.array(2);
                 out.bulk(cursor.unwrap_or(0).to_string().as_bytes());
-                out.array(self.keys.len());
+                out.array(self.listed_count);
             }
         }
-        self.keys.iter().for_each(|key| out.raw(key));
-        reply
+        self.keys.splice(..0, reply);
+        std::mem::take(&mut self.keys)
     }
-}
-
-fn keys_in(array: &[u8], selects: impl Fn(u16) -> bool) -> impl Iterator<Item = Vec<u8>> {
-    let keys = replies::elements(array).filter(move |key| selects(key_slot(contents(key))));
-    keys.map(<[u8]>::to_vec)
 }
 
 /// Returns the client's next cursor. The shard's own cursor passes over the slots of other shards.
@@ -186,5 +222,43 @@ fn next_cursor(shard: ShardId, own: &[u8], range: SlotRange) -> u64 {
         }
         SLOT_COUNT => 0,
         next => kv::cursor::of_slot(next),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_list_takes_several_turns_and_keeps_only_covered_slots() {
+        let names = Vec::from_iter((0..5_000).map(|number| format!("{number:0200}")));
+        let (mut both, mut expected) = (Vec::new(), Vec::new());
+        let halves = [SlotRange::new(0, 99), SlotRange::new(100, SLOT_COUNT - 1)];
+        let parts = halves.map(|range| {
+            resp::encode_request(&mut both, &names);
+            let note_at = both.len();
+            let note = borsh::to_vec(&(SlotSet::from(range), 0_u64)).expect("room");
+            Encoder::new(&mut both, Protocol::Resp2).bulk(&note);
+            Part {
+                note_at,
+                stage: Stage::Done(std::mem::take(&mut both).into()),
+                ..Part::new(Target::Shard(ShardId::FIRST), &["KEYS"])
+            }
+        });
+        let mut cover = Cover::new(kv::lookup(b"keys").expect("a row"), &[b"KEYS", b"*"], 0);
+        let (mut reply, mut turn_count) = (cover.end_round(&parts, Protocol::Resp2), 1);
+        while reply.is_none() {
+            assert!(cover.next_round(&Routes::default()).is_empty());
+            reply = cover.end_round(&[], Protocol::Resp2);
+            turn_count += 1;
+        }
+        assert_eq!(turn_count, (2 * parts[0].note_at).div_ceil(TURN_BYTES_MAX));
+        let reply = reply.expect("a reply");
+        let mut listed = Vec::from_iter(replies::elements(&reply).map(contents));
+        listed.sort_unstable();
+        let mut sorted = Vec::new();
+        resp::encode_request(&mut sorted, &listed);
+        resp::encode_request(&mut expected, &names);
+        assert!(sorted == expected && reply.len() == expected.len());
     }
 }

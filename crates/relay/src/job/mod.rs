@@ -66,6 +66,8 @@ pub(crate) struct Part {
     pub(crate) reply_count: u32,
     /// The slots that the request should cover.
     pub(crate) wanted: Option<Box<SlotSet>>,
+    /// The offset in the reply of the note that tells which of them it has covered.
+    pub(crate) note_at: usize,
     /// True if the last attempt has sent the request in another form.
     pub(crate) is_adapted: bool,
     pub(crate) stage: Stage,
@@ -82,6 +84,7 @@ impl Part {
             request,
             reply_count: 1,
             wanted: None,
+            note_at: 0,
             is_adapted: false,
             stage: Stage::Unsent(None),
         }

@@ -5,11 +5,11 @@ use resp::encode_request;
 
 use crate::replies::{contents, elements};
 
-/// Turns EVALSHA into EVAL, or EVALSHA_RO into EVAL_RO.
+/// Turns EVALSHA into EVAL, or EVALSHA_RO into EVAL_RO. It keeps the rights that it needs.
 pub(crate) fn with_source(request: &[u8], source: &[u8], is_write: bool) -> Vec<u8> {
     let mut args: Vec<&[u8]> = elements(request).map(contents).collect();
     if let [name, script, ..] = &mut args[..] {
-        *name = if is_write { b"EVAL" } else { b"EVAL_RO" };
+        *name = kv::users::supplied::marked_name(is_write);
         *script = source;
     }
     encoded(&args)

@@ -227,6 +227,85 @@ fn a_script_that_was_sent_once_runs_in_every_shard() {
 }
 
 #[test]
+fn a_supplied_script_needs_only_the_rights_of_its_digest() {
+    let mut shards = Shards::resting(2, 1);
+    let (plain, far) = (Plain::new(&mut shards, 1), key_of(&mut shards, 2));
+    let source = "return(KEYS[1])";
+    let digest = shards.show(1, &format!("SCRIPT LOAD {source}"));
+    let rules = format!("~* +@transaction +evalsha|{digest} +evalsha_ro");
+    shards.show(1, &format!("ACL SETUSER app on nopass {rules}"));
+    plain.ask(&mut shards, "AUTH app any");
+    let (read, write) = (
+        format!("EVALSHA_RO {digest} 1 {far}"),
+        format!("EVALSHA {digest} 1 {far}"),
+    );
+    assert_eq!(
+        plain.ask(&mut shards, &format!("{read};MULTI;{write};EXEC;{write}")),
+        format!("{far};OK;QUEUED;[{far}];{far}")
+    );
+    let direct = Plain(2, shards.client(2, 1));
+    for client in [plain, direct] {
+        let forged = format!("AUTH app any;eVAL {source} 1 {far};eVAL_RO {source} 1 {far}");
+        assert_eq!(
+            client.ask(&mut shards, &forged).matches("-NOPERM").count(),
+            2
+        );
+    }
+}
+
+#[test]
+fn a_script_that_returns_a_refusal_runs_once() {
+    let mut shards = Shards::resting(2, 1);
+    let (plain, key) = (Plain::new(&mut shards, 1), key_of(&mut shards, 2));
+    let source = "redis.call('INCR',KEYS[1])return{err=ARGV[1]}";
+    let library =
+        format!("#!lua name=lib\nredis.register_function('f',function(KEYS,ARGV){source}end)");
+    shards.call(1, plain.1, &["FUNCTION", "LOAD", &library]);
+    let digest = plain.ask(&mut shards, &format!("SCRIPT LOAD {source}"));
+    let moved = format!("MOVED {} 127.0.0.1:9001", kv::key_slot(key.as_bytes()));
+    for error in [&moved, "NOSCRIPT made up", "UNCERTAIN made up"] {
+        for [name, script] in [
+            ["EVAL", source],
+            ["EVALSHA", &digest],
+            ["FCALL", "f"],
+            ["EVAL_RO", "return{err=ARGV[1]}"],
+        ] {
+            let reply = shards.call(1, plain.1, &[name, script, "1", &key, error]);
+            assert_eq!(show(&reply), format!("-{error}"), "{name}");
+        }
+        assert_eq!(
+            plain.ask(&mut shards, &format!("GETDEL {key}")),
+            "3",
+            "{error}"
+        );
+    }
+    // After a true UNCERTAIN, the end of the inner connection would close the client.
+    shards.group(2).crash(1);
+    shards.run_ms(1_000);
+    assert!(!plain.is_closed(&mut shards));
+}
+
+#[test]
+fn a_script_follows_its_slot() {
+    let mut shards = Shards::resting(2, 1);
+    let (plain, key) = (Plain::new(&mut shards, 1), key_of(&mut shards, 2));
+    let script = format!("EVAL return(redis.call('INCR',KEYS[1])) 1 {key}");
+    assert_eq!(shards.show(1, "QUORATE SHARD REMOVE 2"), "2");
+    let mut count = 0;
+    shards.run_until("the slots have left", |it| {
+        plain.send(it, &script);
+        count += 1;
+        it.state(2).slots().is_empty()
+    });
+    assert!((1..=count).all(|it| plain.reply(&mut shards) == it.to_string()));
+    assert!(
+        shards
+            .show(2, "INFO errorstats")
+            .contains("errorstat_MOVED")
+    );
+}
+
+#[test]
 fn a_command_for_all_shards_works_while_one_joins() {
     let mut shards = Shards::resting(2, 1);
     let plain = Plain::new(&mut shards, 2);
@@ -397,6 +476,65 @@ fn replies_wait_at_their_shard_while_the_client_reads_nothing() {
     assert!((1..1 << 20).contains(&unread_bytes), "{unread_bytes}");
     shards.group(1).node(1).full_sockets.clear();
     assert!((0..100).all(|_| plain.reply(&mut shards).len() == 50_000));
+}
+
+#[test]
+fn a_slow_reader_gets_about_a_megabyte_at_a_time_and_holds_up_nobody() {
+    let mut shards = Shards::resting(2, 1);
+    let [slow, other] = [(); 2].map(|()| Plain::new(&mut shards, 1));
+    for group in [1, 2] {
+        let key = key_of(&mut shards, group);
+        slow.ask(&mut shards, &format!("SETRANGE {key} 49999 x"));
+        shards.group(1).node(1).full_sockets.insert(slow.1.id);
+        slow.send(&mut shards, &lines(200, |_| format!("GET {key}")));
+        shards.run_ms(1_000);
+        let replica = shards.group(1).replica(1);
+        let (unread_bytes, held_bytes) = (
+            replica.client_output(slow.1.id).len(),
+            replica.relay_bytes(),
+        );
+        assert!((1..2 << 20).contains(&unread_bytes), "{unread_bytes}");
+        assert!((1..1 << 20).contains(&held_bytes), "{held_bytes}");
+        assert_eq!(other.ask(&mut shards, &format!("GET {key}")).len(), 50_000);
+        shards.group(1).node(1).full_sockets.clear();
+        assert!((0..200).all(|_| slow.reply(&mut shards).len() == 50_000));
+    }
+    shards.run_until("the buffers are empty", |it| {
+        it.group(1).replica(1).relay_bytes() == 0
+    });
+}
+
+#[test]
+fn small_replies_and_pipelines_with_writes_do_not_wait_for_the_reader() {
+    let mut shards = Shards::resting(2, 1);
+    let key = key_of(&mut shards, 2);
+    shards.show(2, &format!("SETRANGE {key} 49999 x"));
+    for (count, line) in [
+        (3_000, format!("GETRANGE {key} 0 799")),
+        (48, format!("GET {key};APPEND {key} x")),
+    ] {
+        let plain = Plain::new(&mut shards, 1);
+        shards.group(1).node(1).full_sockets.insert(plain.1.id);
+        plain.send(&mut shards, &lines(count, |_| line.clone()));
+        shards.run_until("all replies wait at the client's node", |it| {
+            it.group(1).replica(1).client_output(plain.1.id).len() >= 2_400_000
+        });
+    }
+}
+
+#[test]
+fn a_list_of_keys_that_takes_several_turns_is_complete() {
+    let mut shards = Shards::resting(2, 1);
+    let plain = Plain::new(&mut shards, 1);
+    for number in 0..100 {
+        plain.ask(&mut shards, &format!("SET {number:010000} 1"));
+    }
+    plain.send(&mut shards, "KEYS *;PING");
+    assert_eq!(
+        plain.value(&mut shards).as_slice().map(<[_]>::len),
+        Some(100)
+    );
+    assert_eq!(plain.reply(&mut shards), "PONG");
 }
 
 #[test]
