@@ -27,6 +27,7 @@ mod pipelines;
 mod purity;
 mod random;
 mod replay;
+mod rights;
 mod sentinel;
 mod sessions;
 mod shards;
