@@ -4,7 +4,7 @@
 
 use kv::KeyEvent;
 
-use crate::support::Replica;
+use crate::support::{Replica, spec_of};
 
 const RESERVED: &str = "-ERR the key 'f' belongs to a change feed in database 0";
 
@@ -283,6 +283,92 @@ fn a_feed_without_a_bound_takes_a_tenth_of_maxmemory() {
     let bytes = replica.store.data_bytes();
     assert!((4_500..6_000).contains(&bytes), "{bytes}");
     assert_eq!(numbers(&mut replica).last(), Some(&1_000));
+}
+
+/// Returns the last entry of the feed `f`.
+fn newest(replica: &mut Replica) -> String {
+    replica.run("XREVRANGE f + - COUNT 1")
+}
+
+fn set_room(replica: &mut Replica, bytes: u64) {
+    let data_bytes = replica.store.data_bytes();
+    let args = kv::MemoryRoom { bytes, data_bytes }.to_args();
+    let spec = spec_of(&[b"QUORATE", b"SET"]);
+    let reply = replica.write_as(spec, &args.each_ref().map(Vec::as_slice));
+    assert_eq!(reply, "+OK|");
+}
+
+#[test]
+fn pops_and_expiries_of_a_full_store_make_entries_without_values() {
+    let large = "v".repeat(500_000);
+    for (level, by_room) in [(6, false), (6, true), (5, false)] {
+        for is_expiry in [false, true] {
+            let mut replica = with_feed("MAXAGE 3600 VALUES 1mb EVENTS lh");
+            replica.store.set_feature_level(level);
+            run_all(
+                &mut replica,
+                &format!("RPUSH l{} {large}", " job".repeat(20)),
+            );
+            for ms in 1..=20 {
+                run_all(&mut replica, &format!("HSETEX h PX {ms} FIELDS 1 {ms} v"));
+            }
+            run_all(
+                &mut replica,
+                &format!("HSET h large {large}; XTRIM f MAXLEN 0"),
+            );
+            match by_room {
+                true => set_room(&mut replica, 1 << 20),
+                false => run_all(&mut replica, "QUORATE SET maxmemory 2mb"),
+            }
+            for _ in 0..20 {
+                match is_expiry {
+                    true => replica.advance(1),
+                    false => assert_eq!(replica.run("LPOP l"), "$3|job|"),
+                }
+            }
+            assert_eq!(replica.run("XLEN f"), ":20|");
+            assert_eq!(replica.store.data_bytes() <= 6 << 20, level == 6);
+            assert_eq!(newest(&mut replica).ends_with("omitted|$1|1|"), level == 6);
+        }
+    }
+}
+
+#[test]
+fn a_cache_at_its_limit_keeps_the_values_of_its_feed() {
+    let mut replica = with_feed("MAXBYTES 5mb VALUES 1mb EVENTS $");
+    run_all(
+        &mut replica,
+        "QUORATE SET maxmemory 7mb maxmemory-policy allkeys-random",
+    );
+    for number in 0..20 {
+        run_all(&mut replica, &format!("SETRANGE k{number} 500000 last"));
+        assert!(newest(&mut replica).ends_with("last|"), "{number}");
+    }
+    assert!(replica.store.key_count(0) < 10);
+}
+
+#[test]
+fn an_overfull_store_is_drained_and_new_entries_displace_the_oldest() {
+    for by_room in [false, true] {
+        let mut replica = with_feed("MAXAGE 3600 EVENTS l");
+        let key = "k".repeat(20_000);
+        let push = format!("RPUSH {key}{}", " job".repeat(300));
+        run_all(&mut replica, &format!("SETRANGE zeros 30000000 v; {push}"));
+        match by_room {
+            true => set_room(&mut replica, 0),
+            false => run_all(&mut replica, "QUORATE SET maxmemory 1mb"),
+        }
+        let before = replica.store.data_bytes();
+        for _ in 0..150 {
+            assert_eq!(replica.run(&format!("LPOP {key}")), "$3|job|");
+            let pop = format!("return redis.call('lpop', '{key}')");
+            assert_eq!(eval(&mut replica, &pop), "$3|job|");
+        }
+        let growth = replica.store.data_bytes() - before;
+        assert!((4_100_000..4_250_000).contains(&growth), "{growth}");
+        let numbers = numbers(&mut replica);
+        assert_eq!(numbers, Vec::from_iter(numbers[0]..=301));
+    }
 }
 
 #[test]

@@ -113,7 +113,11 @@ impl State {
     pub(crate) fn check_bytes(&self, is_single: bool) -> Result<(), Limit> {
         match (&self.unit.budget, &self.unit.journal) {
             (Some(budget), Some(journal)) => budget.check(
-                (self.data_bytes(), self.feeds.staged_bytes()),
+                (
+                    self.data_bytes(),
+                    self.feeds.staged_bytes(),
+                    self.feeds_give_way(),
+                ),
                 journal,
                 is_single,
             ),

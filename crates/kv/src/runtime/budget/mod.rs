@@ -136,7 +136,7 @@ impl Budget {
             start_bytes,
             ceiling_bytes: match state.setting(&MAXMEMORY) {
                 0 => u64::MAX,
-                limit => limit.saturating_add((limit / SLACK_PARTS).max(SLACK_BYTES_MIN)),
+                limit => limit.saturating_add(slack_bytes(limit)),
             },
             first_version,
             ..Budget::new(state, estimate.has_script, room)
@@ -238,12 +238,14 @@ impl Budget {
 
     /// Checks a write after one of its commands. A single command that adds no data always passes,
     /// so that deletions work in any state. The entries for feeds count as data in all other cases.
+    /// Feeds that give way keep the ceiling by themselves.
     pub(crate) fn check(
         &self,
-        (data_bytes, feed_bytes): (u64, u64),
+        (data_bytes, feed_bytes, feeds_give_way): (u64, u64, bool),
         journal: &Journal,
         is_single: bool,
     ) -> Result<(), Limit> {
+        let is_excused = feeds_give_way && data_bytes <= self.ceiling_bytes.max(self.start_bytes);
         let data_bytes = match is_single && data_bytes <= self.start_bytes {
             true => data_bytes,
             false => data_bytes + feed_bytes,
@@ -258,7 +260,7 @@ impl Budget {
             counted_bytes,
             resident_bytes,
         });
-        if has_grown && data_bytes > self.ceiling_bytes {
+        if has_grown && data_bytes > self.ceiling_bytes && !is_excused {
             Err(Limit::Ceiling(self.ceiling_bytes))
         } else if is_single && !has_grown {
             Ok(())
@@ -313,6 +315,11 @@ impl Budget {
             limit => Limit::CommandBytes(limit.amount().saturating_add(credit)),
         }
     }
+}
+
+/// Returns the bytes by which the data may exceed a `maxmemory`.
+pub(super) fn slack_bytes(maxmemory: u64) -> u64 {
+    (maxmemory / SLACK_PARTS).max(SLACK_BYTES_MIN)
 }
 
 impl Limit {

@@ -2,10 +2,11 @@
 
 use smallvec::SmallVec;
 
+use super::pressure::{displacing_bytes_max, entry_bytes};
 use super::stage::{After, Copied, ENTRY_STEPS, Staged};
 use super::{Feed, members};
 use crate::data::values::stream::StreamId;
-use crate::data::{DataType as _, Key, KeyEvent, Stream};
+use crate::data::{Key, KeyEvent, Stream};
 use crate::runtime::{Effects, State};
 use crate::system::{FeedDefinition, MAXMEMORY};
 use crate::work::{STORED_BYTES_PER_STEP, meter};
@@ -58,12 +59,13 @@ impl State {
         while steps / ENTRY_STEPS < allowed
             && let Some(change) = self.feeds.staged.pop_front()
         {
+            let displaces = self.displaces_entries(&list);
             for feed in members(&mut list, change.feeds) {
                 let bytes = change.entry_bytes(feed.definition.value_bytes_max);
                 steps += ENTRY_STEPS + bytes / STORED_BYTES_PER_STEP;
                 feed.staged_count -= 1;
                 // The unit has paid for the entry when it staged the change.
-                meter::free(|| self.append_change(feed, &change));
+                meter::free(|| self.append_change(feed, &change, displaces));
                 if feed.staged_count == 0 {
                     let database = feed.definition.database;
                     self.waits.note_feed_change(database, &feed.name);
@@ -83,7 +85,7 @@ impl State {
     }
 
     /// Appends the entry of one change to one feed.
-    fn append_change(&mut self, feed: &Feed, change: &Staged) {
+    fn append_change(&mut self, feed: &Feed, change: &Staged, displaces: bool) {
         let [mut database, mut position, mut number] = [itoa::Buffer::new(); 3];
         let database = database.format(change.database.map_or(-1, i16::from));
         let end: &[u8] = if feed.staged_count == 0 { b"1" } else { b"0" };
@@ -129,18 +131,18 @@ impl State {
                         return string.with_bytes(|bytes| {
                             let mut fields = SmallVec::<[&[u8]; 16]>::from_slice(&fields);
                             fields.extend_from_slice(&[b"value", bytes]);
-                            self.append_entry(feed, &fields);
+                            self.append_entry(feed, &fields, displaces);
                         });
                     }
                 }
             }
             After::Unknown | After::Absent | After::Present(_) => {}
         }
-        self.append_entry(feed, &fields);
+        self.append_entry(feed, &fields, displaces);
     }
 
-    /// Adds an entry to a feed's stream, and trims the stream.
-    fn append_entry(&mut self, feed: &Feed, fields: &[&[u8]]) {
+    /// Adds an entry to a feed's stream, and trims the stream. With `displaces`, the stream does not grow.
+    fn append_entry(&mut self, feed: &Feed, fields: &[&[u8]], displaces: bool) {
         let (number, name) = (feed.definition.database, &feed.name);
         let (version, time_ms) = (self.current_version(), self.time_ms());
         let bytes_max = self.feed_bytes_max(&feed.definition);
@@ -149,8 +151,12 @@ impl State {
             // The sequence number never starts again, so a reader can count the entries it has missed.
             let last = stream.counters().last_id;
             let id = StreamId::new(time_ms.max(last.time_ms()), last.sequence() + 1);
+            let kept_bytes = displaces.then(|| displacing_bytes_max(stream));
             stream.push(id, fields);
-            let count = excess(stream, &feed.definition, bytes_max, time_ms);
+            let displaced = kept_bytes.map_or(0, |bytes| excess_by_bytes(stream, bytes, 0));
+            let count = excess(stream, &feed.definition, bytes_max, time_ms).max(displaced);
+            // The newest entry stays: it shows a reader the gap.
+            let count = count.min(stream.len() - 1);
             let trimmed = (count > 0).then(|| (stream.remove_first(count), stream.len()));
             ((id, trimmed), Some(APPENDED))
         });
@@ -181,12 +187,12 @@ impl State {
     }
 }
 
-/// Returns the number of old entries to remove. The newest entry stays: it shows a reader the gap.
+/// Returns the number of old entries that lie beyond the feed's bounds.
 fn excess(stream: &Stream, feed: &FeedDefinition, bytes_max: u64, time_ms: u64) -> usize {
     let by_length = excess_by_length(stream, feed.length_max);
     let by_age = excess_by_age(stream, feed.age_seconds_max.saturating_mul(1_000), time_ms);
-    let by_bytes = excess_by_bytes(stream, bytes_max);
-    by_length.max(by_age).max(by_bytes).min(stream.len() - 1)
+    let by_bytes = excess_by_bytes(stream, bytes_max, (bytes_max / 16).min(SLACK_BYTES_MAX));
+    by_length.max(by_age).max(by_bytes)
 }
 
 fn excess_by_length(stream: &Stream, length_max: u64) -> usize {
@@ -207,12 +213,11 @@ fn excess_by_age(stream: &Stream, age_ms_max: u64, time_ms: u64) -> usize {
     stream.places(first_kept, StreamId::MAX).start
 }
 
-fn excess_by_bytes(stream: &Stream, bytes_max: u64) -> usize {
-    let bytes = || (stream.data_bytes() - stream.group_bytes().unwrap_or(0)) as u64;
-    if bytes_max == 0 || bytes() <= bytes_max {
+fn excess_by_bytes(stream: &Stream, bytes_max: u64, spare_bytes: u64) -> usize {
+    if bytes_max == 0 || entry_bytes(stream) <= bytes_max {
         return 0;
     }
-    let mut left = bytes() - bytes_max + (bytes_max / 16).min(SLACK_BYTES_MAX);
+    let mut left = entry_bytes(stream) - bytes_max + spare_bytes;
     let newest = stream.range(stream.len() - 1..stream.len()).next();
     let new_bytes = newest.map_or(0, |(_, fields)| fields.packed.len());
     let visited_max = VISITED_MAX + new_bytes / size_of::<StreamId>();

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `stage` | notes each change while its unit runs, and charges the unit for it |
 //! | `append` | appends those changes when the unit commits, and trims the streams |
+//! | `pressure` | makes values and old entries give way in a full store |
 //! | `guard` | keeps other writes, flushes and swaps away from the streams |
 //!
 //! Staging has three uses. An undone unit only drops its changes. The last entry of a unit is known
@@ -14,6 +15,7 @@
 
 mod append;
 mod guard;
+mod pressure;
 mod stage;
 
 use std::collections::VecDeque;

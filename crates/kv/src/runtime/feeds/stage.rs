@@ -53,7 +53,7 @@ pub(super) struct Content {
     pub(super) expiry_ms: u64,
     /// The size that is compared with each feed's limit.
     bytes: usize,
-    /// `None` if it is too large for all of the change's feeds.
+    /// `None` if it is too large for all of the change's feeds, or for the store.
     value: Option<Copied>,
 }
 
@@ -73,11 +73,11 @@ pub(crate) enum DatabaseChange {
 }
 
 impl Content {
-    /// Copies a value of up to `bytes_max` bytes. A larger one costs nothing.
-    fn of(entry: &Entry, bytes_max: u64) -> Content {
+    /// Copies a value of up to `bytes_max` bytes. An omitted one costs nothing.
+    fn of(entry: &Entry, bytes_max: u64, is_omitted: bool) -> Content {
         let mut bytes = entry.value.data_bytes();
         let value = match &entry.value {
-            _ if bytes as u64 > bytes_max => None,
+            _ if is_omitted => None,
             Value::String(string) => Some(Copied::String(string.clone())),
             collection => {
                 meter::charge(bytes / DUMPED_BYTES_PER_STEP);
@@ -108,7 +108,7 @@ impl State {
         if database == SYSTEM_DATABASE || !is_change(event) || self.feeds.named(key).is_some() {
             return;
         }
-        let (mut feeds, mut value_bytes_max) = (0, 0);
+        let (mut feeds, mut value_bytes_max) = (FeedSet::MIN, 0);
         for (place, feed) in self.feeds.list.iter().enumerate() {
             if feed.definition.selects(event, key) {
                 feeds |= 1 << place;
@@ -121,7 +121,12 @@ impl State {
             // The write that has found the expired key may have replaced it already.
             KeyEvent::Expired => After::Absent,
             _ => match self.database(database).raw(key) {
-                Some(entry) => After::Present(Content::of(entry, value_bytes_max)),
+                Some(entry) => {
+                    let bytes = entry.value.data_bytes() as u64;
+                    let is_omitted = bytes > value_bytes_max
+                        || self.omits_value(bytes * u64::from(feeds.count_ones()));
+                    After::Present(Content::of(entry, value_bytes_max, is_omitted))
+                }
                 None => After::Absent,
             },
         };

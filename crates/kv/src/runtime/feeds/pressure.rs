@@ -1,0 +1,72 @@
+//! Keeps the feeds from outgrowing a full store, from feature level 6.
+//!
+//! A full store still pops, deletes, expires and evicts, and each such change makes an entry. No
+//! change is refused for that. New entries omit their values first. If the data still grows, each
+//! new entry displaces old ones. A reader sees both: an entry says `omitted`, and its number jumps.
+
+use super::Feed;
+use crate::data::{DataType as _, Stream, Variant as _};
+use crate::runtime::State;
+use crate::runtime::budget::slack_bytes;
+use crate::system::MAXMEMORY;
+use crate::work::meter;
+
+const PRESSURE_LEVEL: u32 = 6;
+
+/// Values may fill this part of the slack beyond `maxmemory`. A cache is always at its limit, and
+/// its entries must keep their values.
+const VALUE_SLACK_PARTS: u64 = 4;
+
+/// The size of all feeds up to which entries keep their values in any store.
+const WITH_VALUES_BYTES_MIN: u64 = 2 << 20;
+
+/// The sizes to which all feeds, and each feed, may grow in any store, so that readers can keep up.
+const ALL_FEEDS_BYTES_MIN: u64 = 4 << 20;
+const FEED_BYTES_MIN: u64 = 1 << 20;
+
+impl State {
+    /// Returns true if the feeds limit their own growth, so that no write is refused for it.
+    pub(in crate::runtime) fn feeds_give_way(&self) -> bool {
+        self.feature_level() >= PRESSURE_LEVEL
+    }
+
+    /// Returns true if the store cannot take this many more bytes of values in its feeds.
+    pub(super) fn omits_value(&self, bytes: u64) -> bool {
+        let added_bytes = self.feeds.staged_bytes + bytes;
+        self.is_overrun(added_bytes, VALUE_SLACK_PARTS)
+            && self.feed_bytes(&self.feeds.list) + added_bytes > WITH_VALUES_BYTES_MIN
+    }
+
+    /// Returns true if a new entry must displace old ones.
+    pub(super) fn displaces_entries(&self, feeds: &[Feed]) -> bool {
+        self.is_overrun(0, 1) && self.feed_bytes(feeds) > ALL_FEEDS_BYTES_MIN
+    }
+
+    /// Returns true if the grown data would use up the room, or a part of the slack.
+    fn is_overrun(&self, added_bytes: u64, slack_parts: u64) -> bool {
+        if !self.feeds_give_way() {
+            return false;
+        }
+        let (bytes, limit) = (self.data_bytes() + added_bytes, self.setting(&MAXMEMORY));
+        self.measured_room().is_some_and(|it| it.left(bytes) == 0)
+            || (limit != 0 && bytes.saturating_sub(limit) > slack_bytes(limit) / slack_parts)
+    }
+
+    fn feed_bytes(&self, feeds: &[Feed]) -> u64 {
+        let streams = feeds.iter().filter_map(|feed| {
+            let entry = self.database(feed.definition.database).raw(&feed.name)?;
+            Stream::of(&entry.value)
+        });
+        meter::free(|| streams.map(entry_bytes).sum())
+    }
+}
+
+/// Returns the size to which a stream must return after an entry that displaces others.
+pub(super) fn displacing_bytes_max(before: &Stream) -> u64 {
+    entry_bytes(before).max(FEED_BYTES_MIN)
+}
+
+/// Returns the size of a stream without its groups.
+pub(super) fn entry_bytes(stream: &Stream) -> u64 {
+    (stream.data_bytes() - stream.group_bytes().unwrap_or(0)) as u64
+}
