@@ -3,6 +3,9 @@
 //! The leader is a master, and the others are its slaves, which accept writes. Offsets are indexes of
 //! the log, and the backlog is the log. If the cluster follows other servers, every node describes
 //! itself as a replica of the first source.
+//!
+//! Clients such as Redisson pass `connected_slaves` to WAIT. So it counts only the members that can
+//! confirm a write now. The lines of the other members and of Redis replicas follow theirs.
 
 use group::Member;
 use kv::following::{Link, Phase, Source};
@@ -74,7 +77,7 @@ pub(crate) fn info(node: &Node, fields: &mut Fields) {
         link_to_source(node, first, fields);
     } else if is_standalone(node, fields.is_direct) {
         fields.add("role", "master");
-        fields.add("connected_slaves", replica_count(node));
+        fields.add("connected_slaves", 0);
     } else if is_leader(node) {
         listed = followers(node, fields);
     } else {
@@ -112,11 +115,12 @@ pub(crate) fn info(node: &Node, fields: &mut Fields) {
 
 /// Lists the followers, and returns their number.
 fn followers(node: &Node, fields: &mut Fields) -> usize {
-    let followers = connected_followers(node);
-    let is_good = |member: &&&Member| member.is_alive && !member.needs_snapshot;
-    let good_count = followers.iter().filter(is_good).count();
+    let mut followers = connected_followers(node);
+    let is_good = |member: &Member| member.is_alive && !member.needs_snapshot;
+    followers.sort_by_key(|member| !is_good(member));
+    let good_count = followers.partition_point(|member| is_good(member));
     fields.add("role", "master");
-    fields.add("connected_slaves", followers.len() + replica_count(node));
+    fields.add("connected_slaves", good_count);
     fields.add("min_slaves_good_slaves", good_count);
     for (place, member) in followers.iter().enumerate() {
         let (host, port) = host_and_port(&member.client_addr);
@@ -154,7 +158,7 @@ fn link_to_leader(node: &Node, fields: &mut Fields) {
     fields.add("slave_priority", 100);
     fields.add("slave_read_only", 0);
     fields.add("replica_announced", 1);
-    fields.add("connected_slaves", replica_count(node));
+    fields.add("connected_slaves", 0);
 }
 
 fn link_to_source(node: &Node, first: &Source, fields: &mut Fields) {
@@ -185,7 +189,7 @@ fn link_to_source(node: &Node, first: &Source, fields: &mut Fields) {
     fields.add("slave_priority", 0);
     fields.add("slave_read_only", 1);
     fields.add("replica_announced", 0);
-    fields.add("connected_slaves", replica_count(node));
+    fields.add("connected_slaves", 0);
 }
 
 /// Returns the connected members whose client address is known, other than this node.
