@@ -11,7 +11,7 @@ use crate::crc64::crc64;
 use crate::json;
 use crate::module::part;
 use crate::target::Target;
-use crate::writer::{push_length, push_text};
+use crate::writer::{self, push_length, push_text};
 
 pub use self::stream::{ConsumerHead, GroupHead, PendingEntry};
 
@@ -42,6 +42,7 @@ mod encoding {
     pub(super) const STREAM_WITH_ACTIVE_TIMES: u8 = 21;
     pub(super) const VALKEY_HASH_WITH_TIMES: u8 = 22;
     pub(super) const REDIS_HASH_WITH_TIMES: u8 = 24;
+    pub(super) const WHOLE_STREAM: u8 = 27;
 }
 
 /// Takes the pieces of a file in order. After a break it gets no more.
@@ -61,10 +62,14 @@ pub struct FileWriter<'a> {
     target: Target,
     sink: Sink<'a>,
     is_stopped: bool,
+    /// The encoding of the last value.
+    encoding: u8,
     /// The next piece.
     out: Vec<u8>,
     /// The checksum of the earlier pieces.
     sum: u64,
+    /// The version of the format that a DUMP payload needs. `None` for a file.
+    payload_version: Option<u16>,
 }
 
 impl<'a> FileWriter<'a> {
@@ -78,8 +83,23 @@ impl<'a> FileWriter<'a> {
             target,
             sink,
             is_stopped: false,
+            encoding: encoding::STRING,
             out,
             sum: 0,
+            payload_version: None,
+        }
+    }
+
+    /// Begins a DUMP payload instead of a file. It takes one value, and leaves out its key.
+    pub fn payload(sink: Sink<'a>) -> Self {
+        FileWriter {
+            target: Target::Redis74,
+            sink,
+            is_stopped: false,
+            encoding: encoding::STRING,
+            out: Vec::new(),
+            sum: 0,
+            payload_version: Some(writer::VERSION),
         }
     }
 
@@ -193,7 +213,10 @@ impl<'a> FileWriter<'a> {
 
     /// Ends the file with its checksum. Breaks if the sink has refused any piece.
     pub fn finish(mut self) -> ControlFlow<()> {
-        self.out.push(opcode::END);
+        match self.payload_version {
+            Some(version) => self.out.extend(version.to_le_bytes()),
+            None => self.out.push(opcode::END),
+        }
         let sum = crc64(self.sum, &self.out);
         self.out.extend(sum.to_le_bytes());
         self.status()?;
@@ -215,6 +238,15 @@ impl<'a> FileWriter<'a> {
     }
 
     fn name(&mut self, key: KeyHead<'_>, encoding: u8) {
+        self.encoding = encoding;
+        if let Some(version) = &mut self.payload_version {
+            *version = match encoding {
+                encoding::REDIS_HASH_WITH_TIMES => writer::VERSION_WITH_TIMES,
+                encoding::WHOLE_STREAM => writer::VERSION_WITH_RELEASED,
+                _ => writer::VERSION,
+            };
+            return self.out.push(encoding);
+        }
         if let Some(time_ms) = key.expires_at_ms {
             self.out.push(opcode::EXPIRY_MS);
             self.out.extend(time_ms.to_le_bytes());

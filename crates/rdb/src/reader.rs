@@ -32,6 +32,9 @@ const PROPERTY_COUNT_MAX: usize = 32;
 /// The longest property that is kept, with its name.
 const PROPERTY_BYTES_MAX: usize = 256;
 
+/// The [`Item::Skipped`] for data that a module keeps outside of keys. See [`Reader::module_data`].
+pub const MODULE_DATA: &str = "module data";
+
 /// An item of an RDB file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Item {
@@ -71,6 +74,7 @@ pub struct Reader<R> {
     decoder: Decoder,
     properties: BTreeMap<Vec<u8>, Vec<u8>>,
     has_checksum: bool,
+    module_data: String,
 }
 
 impl<R: BufRead> Reader<R> {
@@ -111,6 +115,7 @@ impl<R: BufRead> Reader<R> {
             decoder: Decoder::new(dialect),
             properties: BTreeMap::new(),
             has_checksum: false,
+            module_data: String::new(),
         })
     }
 
@@ -136,6 +141,11 @@ impl<R: BufRead> Reader<R> {
         self.properties.get(name.as_bytes()).map(Vec::as_slice)
     }
 
+    /// Describes the last [`MODULE_DATA`], for example as `the search index "products"`.
+    pub fn module_data(&self) -> &str {
+        &self.module_data
+    }
+
     /// Returns the next item, or `None` after a correct checksum. Then the source stands at the
     /// first byte after the file.
     pub fn next_item(&mut self) -> Result<Option<Item>, RdbError> {
@@ -158,9 +168,12 @@ impl<R: BufRead> Reader<R> {
                 248 => self.input.skip_numbers(1)?,
                 247 => {
                     // The module, the word "when" and its value, and the parts.
-                    self.input.skip_numbers(3)?;
-                    module::skip_parts(&mut self.input)?;
-                    return Ok(Some(Item::Skipped("module data")));
+                    let id = self.input.number()?;
+                    self.input.skip_numbers(2)?;
+                    if let Some(description) = module::skip_own_data(id, &mut self.input)? {
+                        self.module_data = description;
+                        return Ok(Some(Item::Skipped(MODULE_DATA)));
+                    }
                 }
                 246 => return Err(RdbError::new(at, Damage::PreRelease("a function"))),
                 245 => return self.library().map(Some),

@@ -12,9 +12,9 @@ pub(crate) const VERSION: u16 = 10;
 /// The first version in which a consumer has the time of its last delivery.
 const VERSION_WITH_ACTIVE_TIMES: u16 = 11;
 /// The first version in which fields of a hash may expire.
-const VERSION_WITH_TIMES: u16 = 12;
+pub(crate) const VERSION_WITH_TIMES: u16 = 12;
 /// The first version in which a stream has released entries, and the type of such a stream.
-const VERSION_WITH_RELEASED: u16 = 14;
+pub(crate) const VERSION_WITH_RELEASED: u16 = 14;
 const STREAM_WITH_RELEASED: u8 = 27;
 
 /// Builds a DUMP payload.

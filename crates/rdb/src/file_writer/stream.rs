@@ -4,7 +4,7 @@
 //! default size, and an entry with the same field names as its node's first entry omits them.
 
 use super::{FileWriter, KeyHead, encoding};
-use crate::element::{StreamId, StreamState};
+use crate::element::{ProducerState, StreamId, StreamState};
 use crate::packed::{ListpackBuilder, Packed};
 
 const NODE_BYTES_MAX: usize = 4096;
@@ -55,10 +55,33 @@ impl FileWriter<'_> {
         state: StreamState,
         group_count: usize,
     ) {
-        let encoding = match self.target.has_active_times() {
+        // A payload has the layout that most releases read.
+        let encoding = match self.target.has_active_times() && self.payload_version.is_none() {
             true => encoding::STREAM_WITH_ACTIVE_TIMES,
             false => encoding::STREAM,
         };
+        self.entries((key, encoding), entries, state, group_count);
+    }
+
+    /// Like [`FileWriter::stream`], in the layout of Redis 8.8, which no [`Target`](crate::Target) loads.
+    /// [`FileWriter::released`] must end each group, and [`FileWriter::producers`] the stream.
+    pub fn whole_stream<'e, I: Iterator<Item = (StreamId, Fields<'e>)>>(
+        &mut self,
+        key: KeyHead<'_>,
+        entries: impl Fn() -> I,
+        state: StreamState,
+        group_count: usize,
+    ) {
+        self.entries((key, encoding::WHOLE_STREAM), entries, state, group_count);
+    }
+
+    fn entries<'e, I: Iterator<Item = (StreamId, Fields<'e>)>>(
+        &mut self,
+        (key, encoding): (KeyHead<'_>, u8),
+        entries: impl Fn() -> I,
+        state: StreamState,
+        group_count: usize,
+    ) {
         self.key(key, encoding, nodes(entries()).count());
         let (mut length, mut first_id) = (0, None);
         for node in nodes(entries()) {
@@ -102,11 +125,40 @@ impl FileWriter<'_> {
     ) {
         self.text(consumer.name);
         self.out.extend(consumer.seen_ms.to_le_bytes());
-        if self.target.has_active_times() {
+        if self.encoding != encoding::STREAM {
             self.optional_time(consumer.active_ms);
         }
         self.number(pending.len() as u64);
         pending.for_each(|id| self.extend(&id.to_bytes()));
+    }
+
+    /// Writes the ids of a group's entries that XNACK has released, in the order of their release.
+    pub fn released(&mut self, ids: impl ExactSizeIterator<Item = StreamId>) {
+        self.number(ids.len() as u64);
+        ids.for_each(|id| self.extend(&id.to_bytes()));
+    }
+
+    /// Writes the state of `XADD IDMP`. Each producer has a name, a count, and that many pairs of its
+    /// own id and an entry's id.
+    pub fn producers<'e, I: Iterator<Item = (&'e [u8], StreamId)>>(
+        &mut self,
+        state: ProducerState,
+        count: usize,
+        producers: impl Iterator<Item = (&'e [u8], usize, I)>,
+    ) {
+        self.number(state.duration_seconds);
+        self.number(state.count_max);
+        self.number(count as u64);
+        for (name, count, receipts) in producers {
+            self.text(name);
+            self.number(count as u64);
+            for (own_id, id) in receipts {
+                self.text(own_id);
+                self.id(id);
+            }
+        }
+        self.number(state.added);
+        self.number(state.duplicates);
     }
 
     fn id(&mut self, id: StreamId) {

@@ -193,6 +193,38 @@ fn libraries_are_items_and_data_of_modules_is_skipped() {
 }
 
 #[test]
+fn the_record_of_a_module_is_described_unless_it_is_empty() {
+    let search = b"\x81\x7e\xdf\xe2\x9d\xd7\xb1\xd0\x17";
+    let cases: [(&[u8], &[u8], Option<&str>); 6] = [
+        (search, b"", None),
+        (search, b"\x02\x00", None),
+        (
+            search,
+            b"\x02\x01\x05\x02a\0\x02\x00",
+            Some("the search index \"a\""),
+        ),
+        (
+            search,
+            b"\x02\x03\x05\x02a\0\x05\x01b",
+            Some("3 search indexes, such as \"a\""),
+        ),
+        (b"\x01", b"\x02\x00\x02\x00", None),
+        (
+            b"\x01",
+            b"\x02\x00\x02\x07",
+            Some("data of the module type AAAAAAAAA"),
+        ),
+    ];
+    for (id, parts, expected) in cases {
+        let record = [&[247], id, &[2, 1], parts, &[0]].concat();
+        let file = Builder::new(11).raw(&record).end();
+        let mut reader = Reader::new(&file[..], None).unwrap();
+        let item = reader.next_item().unwrap();
+        assert_eq!(item.map(|_| reader.module_data()), expected);
+    }
+}
+
+#[test]
 fn every_truncation_is_an_error_with_an_offset() {
     for file in [strings(), others()] {
         for length in 0..file.len() {
