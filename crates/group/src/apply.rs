@@ -53,6 +53,11 @@ impl Group {
         self.machine.store.take_changes()
     }
 
+    /// Like [`Group::take_changes`], with large values that are not encoded yet.
+    pub fn take_change_parts(&mut self) -> Result<Vec<kv::ChangePart>, kv::ChangesLost> {
+        self.machine.store.take_change_parts()
+    }
+
     /// Records changes from this entry on, with or without the expiries of hash fields. `None` stops it.
     /// For a new reader, the changes begin with SELECT.
     pub fn record_changes(

@@ -83,6 +83,7 @@ pub use runtime::{
     VictimChooser, WAIT_NOTE, WaitEvent, WaitingClient, WriteContext, WriteHandler, WriteOutcome,
     command_keys, command_keys_and_flags,
 };
+pub use runtime::{ChangePart, LargeChange};
 pub use runtime::{error_text, routing, users};
 #[allow(deprecated)]
 pub use store::BulkWrite;
@@ -104,7 +105,7 @@ pub use system::{STREAM_IDMP_DURATION, STREAM_IDMP_MAXSIZE};
 
 /// Writes the data as an RDB file. See [`export::Export`].
 pub mod export {
-    pub use crate::store::{Affected, BlockKeys, Contents, Export, KeyReader, Survey};
+    pub use crate::store::{Affected, BlockKeys, Contents, Export, KeyReader, Payload, Survey};
     pub use rdb::{Sink, Target};
 }
 
@@ -121,6 +122,7 @@ pub mod export {
 pub mod following {
     pub use crate::commands::{LOGIN_SETTINGS, REPORT, STEP, advance_args, is_login};
     pub use crate::runtime::READ_ONLY;
+    pub use crate::system::FOLLOW_ALLOW_SKIPPED;
     pub use crate::system::{Link, Phase, Progress, Slots, Source, StreamPosition};
 }
 

@@ -41,7 +41,7 @@ mod waits;
 pub use self::budget::Estimate;
 pub(crate) use self::budget::{Budget, argument_steps};
 pub(crate) use self::changes::ChangeWriter;
-pub use self::changes::{CHANGES_BYTES_MAX, ChangesLost};
+pub use self::changes::{CHANGES_BYTES_MAX, ChangePart, ChangesLost, LargeChange};
 pub(crate) use self::command::row;
 pub use self::command::{
     AclCategories, ArgumentsLevel, Bound, CommandFlags, CommandId, CommandSpec, CommandTable,

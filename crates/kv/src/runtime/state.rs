@@ -85,6 +85,8 @@ pub(crate) struct State {
     pub(crate) subscribers: Subscribers,
     /// The inner steps of the current command, if a client watches.
     pub(crate) trace: RefCell<Option<Trace>>,
+    /// The large value that MIGRATE has just read, until the gateway takes it. Not part of the state.
+    pub(crate) migrated: RefCell<Option<crate::data::Value>>,
 }
 
 impl State {
@@ -126,6 +128,7 @@ impl State {
             waits: Waits::default(),
             changes: Changes::default(),
             trace: RefCell::default(),
+            migrated: RefCell::default(),
         };
         state.follow_policy();
         state

@@ -39,7 +39,7 @@ use crate::system::TRANSIT_DATABASE;
 #[allow(deprecated)]
 pub use self::bulk::BulkWrite;
 pub use self::execute::Suspended;
-pub use self::export::{Affected, Contents, Export, Survey};
+pub use self::export::{Affected, Contents, Export, Payload, Survey};
 pub use self::parts::PARTS_KEPT_MS;
 pub use self::prefetch::Prefetch;
 pub use self::shards::RangeCopy;

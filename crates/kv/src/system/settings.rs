@@ -179,6 +179,18 @@ pub const STREAM_IDMP_MAXSIZE: Setting = Setting {
     },
 };
 
+/// Lets a full copy of a followed server go on without the data of its modules, such as search indexes.
+pub const FOLLOW_ALLOW_SKIPPED: Setting = Setting {
+    name: "follow-allow-skipped",
+    default: 0,
+    feature_level: 6,
+    index: 12,
+    syntax: Syntax::Choice {
+        words: &["no", "yes"],
+        note: "",
+    },
+};
+
 /// All settings.
 pub const SETTINGS: &[Setting] = &[
     SCRIPT_STEPS_MAX,
@@ -193,6 +205,7 @@ pub const SETTINGS: &[Setting] = &[
     LFU_DECAY_TIME,
     STREAM_IDMP_DURATION,
     STREAM_IDMP_MAXSIZE,
+    FOLLOW_ALLOW_SKIPPED,
 ];
 
 impl Setting {

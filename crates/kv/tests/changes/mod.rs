@@ -3,6 +3,7 @@
 mod examples;
 mod feeds;
 mod generator;
+mod large;
 mod nodes;
 mod picture;
 mod replay;

@@ -3,6 +3,8 @@
 use resp::encode_request;
 use thiserror::Error;
 
+use super::large::LargeChange;
+
 /// The default limit on recorded changes that are not taken yet.
 pub const CHANGES_BYTES_MAX: usize = 256 << 20;
 
@@ -17,10 +19,21 @@ const KEPT_BYTES_MAX: usize = 64 << 10;
 #[error("the changes for replicas of Redis have outgrown their buffer")]
 pub struct ChangesLost;
 
+/// A part of the recorded changes.
+#[derive(Debug)]
+pub enum ChangePart {
+    /// Whole commands, in RESP.
+    Commands(Vec<u8>),
+    Large(Box<LargeChange>),
+}
+
 /// The commands of finished units, and those of the running unit.
 #[derive(Debug)]
 pub(super) struct Buffer {
-    /// The commands of finished units.
+    /// The changes of finished units, up to the last large value.
+    parts: Vec<ChangePart>,
+    parts_bytes: usize,
+    /// The later commands of finished units.
     released: Vec<u8>,
     /// The database that a replica has selected after `released`.
     selected: Option<u8>,
@@ -32,12 +45,14 @@ pub(super) struct Buffer {
     has_taken_json: bool,
     /// The commands of the running unit, without its first SELECT.
     pending: Vec<u8>,
+    /// The large values of the running unit, each with its offset in `pending`.
+    large: Vec<(usize, LargeChange)>,
     unit: Progress,
     /// The length of `pending` and the unit's progress when its journal began.
     mark: (usize, Progress),
     /// The first hash whose fields have expiries that were left out. Only its first bytes are kept.
     omitted_times: Option<Vec<u8>>,
-    /// The limit on `released` and `pending` together.
+    /// The limit on the changes of finished units and of the running one together.
     bytes_max: usize,
 }
 
@@ -45,6 +60,8 @@ pub(super) struct Buffer {
 #[derive(Clone, Copy, Debug, Default)]
 struct Progress {
     command_count: usize,
+    large_count: usize,
+    large_bytes: usize,
     first_database: u8,
     last_database: u8,
     /// A command did not fit. That does no harm if the unit is undone.
@@ -90,9 +107,23 @@ impl Buffer {
 
     /// Returns true if `bytes` more fit. Otherwise the unit is lost.
     pub(super) fn admit(&mut self, bytes: usize) -> bool {
-        let used = self.released.len() + self.pending.len();
+        let used = self.byte_count();
         self.unit.is_lost |= self.is_lost || used.saturating_add(bytes) > self.bytes_max;
         !self.unit.is_lost
+    }
+
+    /// Adds the commands of a large value, in the database of the last command.
+    pub(super) fn push_large(&mut self, large: LargeChange) {
+        let bytes = large.byte_count() + size_of::<LargeChange>();
+        if self.admit(bytes) {
+            self.unit.large_count += 1;
+            self.unit.large_bytes += bytes;
+            self.large.push((self.pending.len(), large));
+        }
+    }
+
+    pub(super) fn byte_count(&self) -> usize {
+        self.parts_bytes + self.released.len() + self.pending.len() + self.unit.large_bytes
     }
 
     pub(super) fn mark(&mut self) {
@@ -103,6 +134,7 @@ impl Buffer {
     pub(super) fn roll_back(&mut self) {
         self.pending.truncate(self.mark.0);
         self.unit = self.mark.1;
+        self.large.truncate(self.unit.large_count);
     }
 
     /// Ends the running unit. Several commands become a transaction, so that no reader sees a part.
@@ -110,28 +142,44 @@ impl Buffer {
         let unit = std::mem::take(&mut self.unit);
         if unit.is_lost {
             (self.is_lost, self.released, self.selected) = (true, Vec::new(), None);
+            (self.parts, self.parts_bytes, self.large) = (Vec::new(), 0, Vec::new());
         } else if unit.command_count > 0 {
             if self.selected != Some(unit.first_database) {
                 select(unit.first_database, &mut self.released);
             }
             self.selected = Some(unit.last_database);
             self.has_json |= unit.has_json;
-            if unit.command_count > 1 {
+            if unit.command_count + unit.large_count > 1 {
                 encode_request(&mut self.released, &["MULTI"]);
                 encode_request(&mut self.pending, &["EXEC"]);
             }
-            self.released.extend_from_slice(&self.pending);
+            let mut start = 0;
+            for (end, large) in std::mem::take(&mut self.large) {
+                self.released.extend_from_slice(&self.pending[start..end]);
+                self.parts_bytes += self.released.len();
+                let before = ChangePart::Commands(std::mem::take(&mut self.released));
+                self.parts
+                    .extend([before, ChangePart::Large(Box::new(large))]);
+                start = end;
+            }
+            self.parts_bytes += unit.large_bytes;
+            self.released.extend_from_slice(&self.pending[start..]);
         }
         self.pending.clear();
         self.pending.shrink_to(KEPT_BYTES_MAX);
     }
 
     /// Returns the commands of all finished units.
-    pub(super) fn take(&mut self) -> Result<Vec<u8>, ChangesLost> {
+    pub(super) fn take(&mut self) -> Result<Vec<ChangePart>, ChangesLost> {
         self.has_taken_json = std::mem::take(&mut self.has_json);
+        if !self.released.is_empty() {
+            let last = std::mem::take(&mut self.released);
+            self.parts.push(ChangePart::Commands(last));
+        }
+        self.parts_bytes = 0;
         match std::mem::take(&mut self.is_lost) {
             true => Err(ChangesLost),
-            false => Ok(std::mem::take(&mut self.released)),
+            false => Ok(std::mem::take(&mut self.parts)),
         }
     }
 
@@ -151,12 +199,15 @@ impl Buffer {
 impl Default for Buffer {
     fn default() -> Self {
         Buffer {
+            parts: Vec::new(),
+            parts_bytes: 0,
             released: Vec::new(),
             selected: None,
             is_lost: false,
             has_json: false,
             has_taken_json: false,
             pending: Vec::new(),
+            large: Vec::new(),
             unit: Progress::default(),
             mark: Default::default(),
             omitted_times: None,

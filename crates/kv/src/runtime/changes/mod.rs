@@ -10,6 +10,7 @@
 //! charge or pause. All of its code runs without a meter, and only reads the databases.
 
 mod buffer;
+mod large;
 mod writer;
 
 use resp::Encoder;
@@ -21,7 +22,8 @@ use super::state::State;
 use crate::system::{SYSTEM_DATABASE, source_of, tables};
 use crate::work::meter;
 
-pub use self::buffer::{CHANGES_BYTES_MAX, ChangesLost};
+pub use self::buffer::{CHANGES_BYTES_MAX, ChangePart, ChangesLost};
+pub use self::large::LargeChange;
 pub(crate) use self::writer::ChangeWriter;
 
 /// The recorded changes, and the command that is making more.
@@ -66,6 +68,10 @@ impl Changes {
         self.buffer.has_taken_json()
     }
 
+    pub(crate) fn byte_count(&self) -> usize {
+        self.buffer.byte_count()
+    }
+
     pub(crate) fn set_bytes_max(&mut self, bytes_max: usize) {
         self.buffer.set_bytes_max(bytes_max);
     }
@@ -74,7 +80,7 @@ impl Changes {
         self.buffer.forget_selection();
     }
 
-    pub(crate) fn take(&mut self) -> Result<Vec<u8>, ChangesLost> {
+    pub(crate) fn take(&mut self) -> Result<Vec<ChangePart>, ChangesLost> {
         self.buffer.take()
     }
 

@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use resp::format_double;
 
 use super::buffer::Buffer;
+use super::large::LargeChange;
 use crate::data::{Database, HashValue, Value, Variant, ZSetValue};
 
 /// Adds commands on one database to the recorded changes, and shows that database after the change.
@@ -56,6 +57,18 @@ impl<'a> ChangeWriter<'a> {
         let Some(entry) = self.database.raw(key) else {
             return self.command(&[b"DEL", key]);
         };
+        if let Some(large) = LargeChange::of(key, &entry.value, self.time_ms, self.has_field_times)
+        {
+            if !self.has_field_times && entry.value.next_expiry(self.time_ms).is_some() {
+                self.buffer.omit_times(key);
+            }
+            self.command(&[b"DEL", key]);
+            self.buffer.push_large(large);
+            if entry.expire_at.is_some() {
+                self.expiry(key);
+            }
+            return;
+        }
         if !self.buffer.admit(entry.value.data_bytes()) {
             return;
         }

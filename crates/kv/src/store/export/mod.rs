@@ -13,6 +13,7 @@
 //! file that stands alone puts such elements back, as a restored backup does. A file for a replica
 //! leaves them out, because the changes that follow return them if necessary.
 
+mod payload;
 mod survey;
 mod value;
 
@@ -25,6 +26,7 @@ use super::snapshot::{BlockKeys, Frozen};
 use crate::data::{Entry, List, Value, ZSetValue};
 use crate::system::Parcel;
 
+pub use self::payload::Payload;
 use self::survey::Counts;
 pub use self::survey::{Affected, Survey};
 
@@ -58,6 +60,7 @@ pub struct Export<'a> {
     key_count: u64,
     /// The number of parts that have begun.
     part_count: usize,
+    is_for_import: bool,
 }
 
 impl<'a> Export<'a> {
@@ -77,6 +80,15 @@ impl<'a> Export<'a> {
             database: None,
             key_count: 0,
             part_count: 0,
+            is_for_import: false,
+        }
+    }
+
+    /// Begins a file that loses nothing of any value. Only Quorate's own reader can load it.
+    pub fn for_import(survey: &'a Survey, sink: Sink<'a>) -> Self {
+        Export {
+            is_for_import: true,
+            ..Export::new(survey, Target::Redis74, sink)
         }
     }
 
@@ -147,7 +159,10 @@ impl<'a> Export<'a> {
             let Counts { keys, expiries } = self.survey.counts(database);
             self.file.database(database, keys, expiries);
         }
-        value::write(&mut self.file, key, value, self.survey.time_ms());
+        match self.is_for_import {
+            true => value::write_whole(&mut self.file, key, value, self.survey.time_ms()),
+            false => value::write(&mut self.file, key, value, self.survey.time_ms()),
+        }
         self.key_count += 1;
     }
 }

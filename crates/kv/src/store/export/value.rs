@@ -1,8 +1,8 @@
 //! Writes the value of each type into a file.
 
-use rdb::{ConsumerHead, FileWriter, GroupHead, KeyHead, PendingEntry, StreamState};
+use rdb::{ConsumerHead, FileWriter, GroupHead, KeyHead, PendingEntry, ProducerState, StreamState};
 
-use crate::data::values::stream::{Group, Groups, StreamId};
+use crate::data::values::stream::{Group, Groups, Producers, StreamId};
 use crate::data::{Stream, Value};
 
 /// Writes a key, without the hash fields that have expired at `time_ms`.
@@ -21,12 +21,25 @@ pub(super) fn write(file: &mut FileWriter<'_>, key: KeyHead<'_>, value: &Value, 
             let fields = fields.map(|(name, value)| (name, value, hash.expiry(name)));
             file.hash(key, hash.len(), value.next_expiry(time_ms), fields);
         }
-        Value::Stream(stream) => write_stream(file, key, &stream.for_redis_7()),
+        Value::Stream(stream) => write_stream(file, key, &stream.for_redis_7(), false),
         Value::Json(json) => file.json(key, &json.text()),
     }
 }
 
-fn write_stream(file: &mut FileWriter<'_>, key: KeyHead<'_>, stream: &Stream) {
+/// Like [`write`], but a stream keeps the parts that only Redis 8.8 and Quorate hold.
+pub(super) fn write_whole(
+    file: &mut FileWriter<'_>,
+    key: KeyHead<'_>,
+    value: &Value,
+    time_ms: u64,
+) {
+    match value {
+        Value::Stream(stream) if stream.needs_redis_8() => write_stream(file, key, stream, true),
+        _ => write(file, key, value, time_ms),
+    }
+}
+
+fn write_stream(file: &mut FileWriter<'_>, key: KeyHead<'_>, stream: &Stream, is_whole: bool) {
     let (counters, groups) = (stream.counters(), stream.groups());
     let entries = || {
         let entries = stream.range(0..stream.len());
@@ -37,10 +50,35 @@ fn write_stream(file: &mut FileWriter<'_>, key: KeyHead<'_>, stream: &Stream) {
         max_deleted_id: counters.last_deleted.to_rdb(),
         entries_added: counters.entries_added,
     };
-    file.stream(key, entries, state, groups.len());
+    match is_whole {
+        true => file.whole_stream(key, entries, state, groups.len()),
+        false => file.stream(key, entries, state, groups.len()),
+    }
     for (name, group) in groups.iter_from(0) {
         write_group(file, groups, name, group);
+        if is_whole {
+            let released = groups.released(group.number);
+            file.released(released.iter().map(|(id, _)| id.to_rdb()));
+        }
     }
+    if is_whole {
+        write_producers(file, stream.producers().unwrap_or(&Producers::default()));
+    }
+}
+
+fn write_producers(file: &mut FileWriter<'_>, producers: &Producers) {
+    let state = ProducerState {
+        duration_seconds: producers.limits.duration_seconds,
+        count_max: producers.limits.count_max,
+        added: producers.added,
+        duplicates: producers.duplicates,
+    };
+    let all = producers.names().map(|(name, places)| {
+        let receipts = producers.iter_from(places.start).take(places.len());
+        let receipts = receipts.map(|it| (it.own_id, it.id.to_rdb()));
+        (name, places.len(), receipts)
+    });
+    file.producers(state, producers.names().count(), all);
 }
 
 fn write_group(file: &mut FileWriter<'_>, groups: &Groups, name: &[u8], group: Group) {
@@ -54,7 +92,7 @@ fn write_group(file: &mut FileWriter<'_>, groups: &Groups, name: &[u8], group: G
     let pending = groups.pending(groups.pending_places(group.number, StreamId::MIN, StreamId::MAX));
     let pending = pending.map(|(_, id, delivery)| PendingEntry {
         id: id.to_rdb(),
-        delivered_ms: delivery.time_ms,
+        delivered_ms: delivery.delivered_ms(),
         deliveries: delivery.count,
     });
     file.group(head, pending);

@@ -51,6 +51,16 @@ impl HashValue {
         fields.map(move |(field, value)| (field, value, times.and_then(|times| times.of(field))))
     }
 
+    /// Like [`HashValue::iter_timed`], from a place on.
+    pub(crate) fn timed_from(
+        &self,
+        first: usize,
+    ) -> impl Iterator<Item = (&[u8], &[u8], Option<u64>)> {
+        let time = |field| self.expiring()?.times.of(field);
+        let fields = self.range_untimed(first..self.untimed_len());
+        fields.map(move |(field, value)| (field, value, time(field)))
+    }
+
     /// Returns the fields that have expired and are not removed yet, in the order of their removal.
     pub(crate) fn expired_fields(&self, time_ms: u64) -> impl Iterator<Item = &[u8]> {
         let times = self.expiring().map(|expiring| &expiring.times);

@@ -381,7 +381,7 @@ impl Groups {
     }
 
     /// Returns a group's released entries, in the order of their release.
-    pub(super) fn released(&self, group: u64) -> Vec<(StreamId, Delivery)> {
+    pub(crate) fn released(&self, group: u64) -> Vec<(StreamId, Delivery)> {
         let ids = self.owned(self.owned_places(group, RELEASED, StreamId::MIN));
         let mut released =
             Vec::from_iter(ids.filter_map(|id| Some((id, self.delivery(group, id)?))));

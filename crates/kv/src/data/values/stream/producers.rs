@@ -177,8 +177,17 @@ impl Producers {
         Some((newest.id.time_ms() >= self.kept_from_ms(now_ms), end))
     }
 
+    /// Returns each producer's name and the places of its receipts.
+    pub(crate) fn names(&self) -> impl Iterator<Item = (&[u8], Range<usize>)> {
+        let at = move |place| {
+            let name = self.iter_from(place).next()?.producer;
+            Some((name, self.places_of(name)))
+        };
+        std::iter::successors(at(0), move |(_, places)| at(places.end))
+    }
+
     /// Returns the receipts from a place on: those of one producer together, the oldest first.
-    pub(super) fn iter_from(&self, first: usize) -> impl Iterator<Item = Receipt<'_>> {
+    pub(crate) fn iter_from(&self, first: usize) -> impl Iterator<Item = Receipt<'_>> {
         let keys = self.by_producer.range(first..self.len());
         keys.map(|((length, key), _)| {
             let (producer, rest) = key.split_at(length as usize);

@@ -129,6 +129,22 @@ impl Rope {
         })
     }
 
+    /// Returns the first offset from `start` on that is not within a chunk of zeros, or the length.
+    pub(super) fn skip_zeros(&self, start: usize) -> usize {
+        let stored = (start / CHUNK_BYTES..self.chunk_count()).find(|index| {
+            self.shelves[index / CHUNKS_PER_SHELF][index % CHUNKS_PER_SHELF].is_some()
+        });
+        stored.map_or(self.length, |index| start.max(index * CHUNK_BYTES))
+    }
+
+    /// Returns the bytes of the chunks that are not zeros.
+    pub(super) fn stored_bytes(&self) -> usize {
+        let shelves = self.shelves.iter();
+        shelves
+            .map(|it| it.iter().flatten().count() * CHUNK_BYTES)
+            .sum()
+    }
+
     /// Copies a range within the rope.
     pub(crate) fn copy(&self, range: Range<usize>) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(range.len());

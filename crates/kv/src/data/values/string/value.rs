@@ -183,6 +183,22 @@ impl StringValue {
         }
     }
 
+    /// Returns the first offset from `start` on whose byte takes memory, or the length.
+    pub(crate) fn skip_zeros(&self, start: usize) -> usize {
+        match &self.0 {
+            Repr::Rope(rope) => rope.skip_zeros(start),
+            _ => start,
+        }
+    }
+
+    /// Returns the approximate length without the runs of zeros that take no memory.
+    pub(crate) fn stored_bytes(&self) -> usize {
+        match &self.0 {
+            Repr::Rope(rope) => rope.stored_bytes(),
+            _ => self.length(),
+        }
+    }
+
     /// Copies a range within the string.
     pub(crate) fn copy(&self, range: Range<usize>) -> Vec<u8> {
         meter::charge_stored(range.len());

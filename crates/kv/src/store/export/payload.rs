@@ -1,0 +1,34 @@
+//! Writes the DUMP payload of a large value in pieces, on any thread.
+
+use std::ops::ControlFlow;
+
+use rdb::{FileWriter, KeyHead, Sink};
+
+use super::value;
+use crate::data::Value;
+use crate::store::Store;
+
+/// A value that is not encoded yet. It shares its memory with the key from which it was read.
+#[derive(Clone, Debug)]
+pub struct Payload(Value);
+
+impl Payload {
+    /// Produces the bytes that RESTORE takes. Each call produces the same ones.
+    pub fn write(&self, sink: Sink<'_>) -> ControlFlow<()> {
+        let mut file = FileWriter::payload(sink);
+        let key = KeyHead {
+            name: b"",
+            expires_at_ms: None,
+        };
+        // As in DUMP, the reader decides which fields have expired.
+        value::write_whole(&mut file, key, &self.0, 0);
+        file.finish()
+    }
+}
+
+impl Store {
+    /// Takes the value that the last [`MIGRATE_READ`](crate::MIGRATE_READ) has left out of its reply.
+    pub fn take_payload(&self) -> Option<Payload> {
+        self.state.migrated.take().map(Payload)
+    }
+}
