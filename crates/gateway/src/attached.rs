@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 
 use group::Now;
 use kv::export::Target;
-use kv::{ChangesLost, Store};
+use kv::{ChangePart, ChangesLost, Store};
 use raft::Random;
 use resp::{Encoder, Protocol};
 use tracing::{info, warn};
@@ -35,6 +35,9 @@ const OUTPUT_BYTES_MAX: usize = 1 << 20;
 
 /// The most copies at a time. Each needs a thread, and keeps old values alive.
 const COPIES_MAX: usize = 4;
+
+/// The pieces that the thread of a copy holds: one in its writer, and two on their way.
+const COPY_BYTES: usize = 3 * (256 << 10);
 
 /// The time after which a replica that neither reads nor speaks is dropped: Redis's `repl-timeout`.
 const TIMEOUT_US: u64 = 60_000_000;
@@ -165,7 +168,7 @@ impl AttachedReplicas {
     pub(crate) fn add_changes(
         &mut self,
         sessions: &mut Sessions,
-        changes: Result<Vec<u8>, ChangesLost>,
+        changes: Result<Vec<ChangePart>, ChangesLost>,
         store: &Store,
     ) {
         if let Some(key) = store.omitted_field_times() {
@@ -183,9 +186,10 @@ impl AttachedReplicas {
             self.end_stream(sessions, "the slots of this shard have changed");
         }
         match changes {
-            Ok(bytes) => self.stream.add_changes(&bytes, store.applied()),
+            Ok(parts) => self.stream.add_changes(parts, store.applied()),
             Err(_) => self.end_stream(sessions, "the changes of one turn were too large"),
         }
+        self.stream.encode_changes(self.wants_changes());
         if self.replicas.values().all(|it| it.next_offset.is_none()) {
             self.stream.close();
         }
@@ -207,10 +211,10 @@ impl AttachedReplicas {
         random: &mut Random,
         copies: &mut Vec<FullCopy>,
     ) {
-        let is_copying = |it: &&Attached| matches!(it.phase, Phase::Preparing | Phase::Copying);
-        let room = COPIES_MAX - self.replicas.values().filter(is_copying).count();
+        let room = COPIES_MAX - self.copy_count();
         let replicas = self.replicas.iter_mut();
-        let is_paused = now.mono_us < self.paused_until_us;
+        // The offset of this state is unknown while changes are queued.
+        let is_paused = now.mono_us < self.paused_until_us || self.stream.has_queue();
         let waiting = replicas.filter(|(_, it)| {
             it.phase == Phase::Waiting && (it.handshake.is_copy_only || !is_paused)
         });
@@ -322,12 +326,15 @@ impl AttachedReplicas {
         }
         let is_open = |client: &ClientId| sessions.find(*client).is_some_and(|it| !it.is_closing());
         self.replicas.retain(|client, _| is_open(client));
+        self.stream.encode_changes(self.wants_changes());
         for (&client, replica) in &mut self.replicas {
             replica.advance(sessions, client, &self.stream, now);
         }
-        let end = self.stream.end();
+        let (end, queued_bytes) = (self.stream.end(), self.stream.queued_bytes() as u64);
         self.drop_where(sessions, |(unwritten_bytes, active_us), replica| {
-            let unsent_bytes = replica.next_offset.map_or(0, |offset| end - offset);
+            let unsent_bytes = replica
+                .next_offset
+                .map_or(0, |offset| end - offset + queued_bytes);
             let unsent_bytes = unsent_bytes as usize + unwritten_bytes;
             (replica.judge_backlog(unsent_bytes, limits, now)).or(replica.judge_silence(
                 unwritten_bytes,
@@ -355,15 +362,21 @@ impl AttachedReplicas {
         !self.replicas.is_empty() || self.stream.recording().is_some()
     }
 
-    /// Returns true if a replica has room for bytes of the stream.
+    /// Returns true if a replica has room for bytes of the stream, or if queued changes can be encoded.
     #[inline]
     pub(crate) fn has_work(&self, sessions: &Sessions) -> bool {
         !self.replicas.is_empty()
-            && self.replicas.iter().any(|(client, replica)| {
-                replica.phase == Phase::Online
-                    && replica.next_offset != Some(self.stream.end())
-                    && has_room(sessions, *client)
-            })
+            && (self.wants_changes()
+                || self.replicas.iter().any(|(client, replica)| {
+                    replica.phase == Phase::Online
+                        && replica.next_offset != Some(self.stream.end())
+                        && has_room(sessions, *client)
+                }))
+    }
+
+    /// Returns the bytes that the stream and the copies hold outside the sessions.
+    pub(crate) fn byte_count(&self) -> usize {
+        self.stream.byte_count() + self.copy_count() * COPY_BYTES
     }
 
     /// Returns true if a client has room for a piece of its copy, or `None` if it needs no more.
@@ -395,7 +408,21 @@ impl AttachedReplicas {
     pub(crate) fn reports(&self, now: Now) -> impl Iterator<Item = ReplicaReport<'_>> {
         let replicas = self.replicas.values();
         let following = replicas.filter(|replica| !replica.handshake.is_copy_only);
-        following.map(move |replica| replica.report(self.stream.last_change(), now))
+        following.map(move |replica| replica.report(&self.stream, now))
+    }
+
+    /// Returns true if a replica is about to need the queued changes, or needs their end for its copy.
+    fn wants_changes(&self) -> bool {
+        self.stream.has_queue()
+            && self.replicas.values().any(|it| match it.next_offset {
+                Some(offset) => self.stream.end() - offset < OUTPUT_BYTES_MAX as u64,
+                None => !it.handshake.is_copy_only,
+            })
+    }
+
+    fn copy_count(&self) -> usize {
+        let is_copying = |it: &&Attached| matches!(it.phase, Phase::Preparing | Phase::Copying);
+        self.replicas.values().filter(is_copying).count()
     }
 
     /// Disconnects each replica for which `judge` has a reason. It gets the session's unwritten bytes
@@ -450,7 +477,7 @@ impl Attached {
         {
             let bytes = stream.bytes_at(offset);
             self.next_offset = Some(offset + bytes.len() as u64);
-            send(sessions, client, |out| out.raw(bytes));
+            send(sessions, client, |out| out.raw(&bytes));
         }
     }
 
@@ -497,7 +524,8 @@ impl Attached {
         (now.since_us(since_us) > TIMEOUT_US).then_some(reason)
     }
 
-    fn report(&self, (change_offset, change_index): (u64, u64), now: Now) -> ReplicaReport<'_> {
+    fn report(&self, stream: &Stream, now: Now) -> ReplicaReport<'_> {
+        let (change_offset, change_index) = stream.last_change();
         let host = self.address.rsplit_once(':').map_or("", |(host, _)| host);
         let offset = self.acknowledged.map(|it| it.offset).or(self.next_offset);
         ReplicaReport {
@@ -514,7 +542,9 @@ impl Attached {
                 None => 0,
             },
             lag_seconds: (self.acknowledged).map_or(0, |it| now.since_us(it.at_us) / 1_000_000),
-            pending_bytes: offset.map_or(0, |offset| change_offset.saturating_sub(offset)),
+            pending_bytes: offset.map_or(0, |offset| {
+                change_offset.saturating_sub(offset) + stream.queued_bytes() as u64
+            }),
         }
     }
 }

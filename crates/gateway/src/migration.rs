@@ -1,11 +1,17 @@
 //! The values that the gateway and the shell exchange about MIGRATE.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
+use kv::export::Payload;
 
 use crate::client::ClientId;
 
 /// The most requests that the shell carries out at a time.
 const RUNNING_MAX: usize = 64;
+
+/// The size of the pieces in which a large value is encoded.
+const PIECE_BYTES: usize = 256 << 10;
 
 /// Commands for another server. Report the outcome with `Replica::answer_migration`.
 #[derive(Clone, Debug)]
@@ -20,6 +26,21 @@ pub struct MigrateRequest {
     pub preparations: Vec<Vec<Bytes>>,
     /// One RESTORE for each key.
     pub restores: Vec<Vec<Bytes>>,
+    /// For each RESTORE of a large value, the payload that replaces its empty argument at
+    /// [`MigrateRequest::PAYLOAD_PLACE`].
+    pub payloads: Vec<Option<Payload>>,
+}
+
+impl MigrateRequest {
+    /// The place of the payload among the words of RESTORE.
+    pub const PAYLOAD_PLACE: usize = 3;
+
+    /// Returns the bytes that it holds while it runs. A large value shares the memory of its key.
+    fn byte_count(&self) -> usize {
+        let words = self.restores.iter().flatten();
+        let has_large = self.payloads.iter().any(Option::is_some);
+        words.map(Bytes::len).sum::<usize>() + usize::from(has_large) * PIECE_BYTES
+    }
 }
 
 /// The outcome of a [`MigrateRequest`].
@@ -45,26 +66,30 @@ pub enum MigrateError {
 #[derive(Debug, Default)]
 pub(crate) struct Migrations {
     unsent: Vec<MigrateRequest>,
-    /// The number of unanswered requests. Their clients may have left.
-    running_count: usize,
+    /// The size of each unanswered request. Its client may have left.
+    running: BTreeMap<ClientId, usize>,
 }
 
 impl Migrations {
     /// Queues a request. The error is the reply if too many are under way.
     pub(crate) fn start(&mut self, request: MigrateRequest) -> Result<(), String> {
-        if self.running_count >= RUNNING_MAX {
+        if self.running.len() >= RUNNING_MAX {
             return Err(format!(
                 "ERR this node runs {RUNNING_MAX} other MIGRATE commands, nothing was moved; try again"
             ));
         }
-        self.running_count += 1;
+        self.running.insert(request.client, request.byte_count());
         self.unsent.push(request);
         Ok(())
     }
 
     /// Counts a request as answered.
-    pub(crate) fn end(&mut self) {
-        self.running_count = self.running_count.saturating_sub(1);
+    pub(crate) fn end(&mut self, client: ClientId) {
+        self.running.remove(&client);
+    }
+
+    pub(crate) fn byte_count(&self) -> usize {
+        self.running.values().sum()
     }
 
     /// Returns the requests that the shell has not taken. The caller must empty the list.

@@ -352,7 +352,7 @@ impl<'a> Runner<'a> {
         session.reply_mode.end();
         let mut start = self.begun.length;
         if let Some(capture) = &mut session.capture {
-            capture.take_reply(&mut self.out, start);
+            capture.take_reply(&mut self.out, start, group.store().take_payload());
         }
         let is_sent = self.out.len() > start;
         if !session.output.buffer.is_empty() {

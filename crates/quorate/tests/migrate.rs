@@ -1,8 +1,11 @@
 //! MIGRATE over real connections: to Redis, to a Quorate, and to servers that fail.
 
+use std::io::{ErrorKind, Read as _};
 use std::net::TcpListener;
 
-use harness::{Cluster, Connection, FakeServer, Plan, Redis, Reply, text};
+use harness::{
+    Cluster, Connection, FakeServer, PATIENCE, Plan, Redis, Reply, encode, text, wait_until,
+};
 use resp::Value;
 
 /// Sends a request whose words are separated by spaces. `_` stands for the empty string.
@@ -139,4 +142,63 @@ fn a_target_that_fails_leaves_the_unconfirmed_keys_here() {
     );
     assert!(reply.starts_with("IOERR"), "{reply}");
     assert_eq!([say(here, "EXISTS a"), say(here, "EXISTS b")], ["0", "1"]);
+}
+
+#[test]
+fn a_transfer_ends_when_its_client_leaves() {
+    let cluster = Cluster::start(&Plan::of(1));
+    let here = &mut cluster.node(1).connect();
+    call(here, "SET k v");
+    let silent = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let port = silent.local_addr().expect("bound").port().to_string();
+    let request = ["MIGRATE", "127.0.0.1", &port, "k", "0", "3600000"];
+    // A node runs 64 transfers at a time.
+    let links = [(); 64].map(|()| {
+        let mut leaving = cluster.node(1).connect();
+        leaving
+            .send(&encode(&request.map(str::as_bytes)))
+            .expect("sent");
+        silent.accept().expect("a connection").0
+    });
+    for mut link in links {
+        link.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+        let end = link.read_to_end(&mut Vec::new()).map_err(|it| it.kind());
+        assert!(
+            matches!(end, Ok(_) | Err(ErrorKind::ConnectionReset)),
+            "{end:?}"
+        );
+    }
+    let next = format!("MIGRATE 127.0.0.1 {port} k 0 10");
+    wait_until("a free thread", || say(here, &next).starts_with("IOERR"));
+    assert_eq!(say(here, "GET k"), "v");
+}
+
+#[test]
+fn large_values_of_every_type_arrive_whole() {
+    let cluster = Cluster::start(&Plan::of(1));
+    let here = &mut cluster.node(1).connect();
+    let fill = "for i = 1, 300 do local text = string.rep(i, 50)
+        redis.call('rpush', 'list', text) redis.call('append', 'string', text)
+        redis.call('sadd', 'set', text) redis.call('zadd', 'zset', i, text)
+        redis.call('hset', 'hash', i, text) redis.call('hsetex', 'timed', 'ex', 1000 + i, 'fields', 1, i, text)
+        redis.call('xadd', 'stream', i, 'f', text)
+        redis.call('xadd', 'newer', 'idmp', i % 3, i, '*', 'f', text) end";
+    here.call(&["EVAL", fill, "0"]);
+    call(here, &format!("JSON.SET json $ \"{}\"", "j".repeat(20_000)));
+    call(here, "XGROUP CREATE newer g 0");
+    call(here, "XREADGROUP GROUP g c COUNT 3 STREAMS newer >");
+    let first = call(here, "XPENDING newer g");
+    let first = text(&first.as_slice().expect("a summary")[1]);
+    assert_eq!(say(here, &format!("XNACK newer g FAIL IDS 1 {first}")), "1");
+    let keys = "list string set zset hash timed stream newer json";
+    let dumps = |here: &mut Connection| {
+        Vec::from_iter(keys.split(' ').map(|key| here.call(&["DUMP", key])))
+    };
+    let before = dumps(here);
+    let to = format!("MIGRATE 127.0.0.1 {}", cluster.node(1).port);
+    assert_eq!(say(here, &format!("{to} _ 1 30000 KEYS {keys}")), "OK");
+    call(here, "SELECT 1");
+    for ((key, before), after) in keys.split(' ').zip(before).zip(dumps(here)) {
+        assert!(before == after, "{key}");
+    }
 }

@@ -57,6 +57,7 @@ pub use group::{
     adopt, founding, storage, summary,
 };
 pub use group::{CheckCounts, Replay, ReplayError, ReplayStep};
+pub use kv::export::Payload;
 pub use kv::users::UsersFile;
 pub use kv::{DATABASE_COUNT, DecodedBlock, SHARD_STEP, compression, following, is_panic_caught};
 

@@ -206,6 +206,60 @@ fn a_replica_that_does_not_read_is_dropped_and_the_others_go_on() {
 }
 
 #[test]
+fn a_large_value_is_encoded_as_fast_as_the_replicas_read_it() {
+    let mut world = World::ready(1);
+    let (writer, first) = (world.client(1), attach(&mut world, 1, REDIS_7));
+    let element = "v".repeat(100_000);
+    run(&mut world, writer, &format!("SET w:1 {element}"));
+    run(
+        &mut world,
+        writer,
+        &format!("RPUSH ones{}", " 1".repeat(60)),
+    );
+    received(&mut world, first);
+    world.node(1).full_sockets.insert(first.id);
+    assert_eq!(run(&mut world, writer, "SORT ones GET w:* STORE l"), "60");
+    run(&mut world, writer, "SET after 1");
+    let refusal = run(&mut world, writer, "QUORATE DRAIN 50");
+    assert!(refusal.contains("timed out"), "{refusal}");
+
+    // The offset of a new copy lies behind the whole value.
+    let second = attach(&mut world, 1, REDIS_7);
+    run(&mut world, writer, "SET last 1");
+    let last = "*2 $6 SELECT $1 0 *3 $3 SET $4 last $1 1 ";
+    assert_eq!(received(&mut world, second), last);
+    world.node(1).full_sockets.remove(&first.id);
+    run(&mut world, writer, "DEL ones");
+    world.run_ms(50);
+    let stream = received(&mut world, first).replace(&element, "v");
+    let pushes = "*3 $5 RPUSH $1 l $100000 v ".repeat(60);
+    let value = format!("*1 $5 MULTI *2 $3 DEL $1 l {pushes}*1 $4 EXEC ");
+    let rest = format!("*3 $3 SET $5 after $1 1 {last}*2 $3 DEL $4 ones ");
+    assert_eq!(stream, value + &rest);
+}
+
+#[test]
+fn wait_reaches_the_number_of_replicas_that_info_names() {
+    let mut world = World::ready(3);
+    let (leader, follower) = (world.leader(), world.follower());
+    let client = world.client(leader);
+    attach(&mut world, leader, REDIS_7);
+    for count in [2, 1] {
+        let info = run(&mut world, client, "INFO replication");
+        assert!(
+            info.contains(&format!("connected_slaves:{count}")),
+            "{info}"
+        );
+        assert!(info.contains(",port=6380,"), "{info}");
+        run(&mut world, client, "SET lock 1");
+        let wait = format!("WAIT {count} 0");
+        assert_eq!(run(&mut world, client, &wait), count.to_string());
+        world.isolate(follower);
+        world.run_ms(3_000);
+    }
+}
+
+#[test]
 fn a_replica_gets_pings_and_is_dropped_when_it_is_silent_for_a_minute() {
     let mut world = World::ready(1);
     let [silent, loading] = [(); 2].map(|()| attach(&mut world, 1, REDIS_7));
@@ -271,7 +325,7 @@ fn replicas_are_listed_and_need_their_rights() {
     let info = run(&mut world, client, "INFO replication");
     let line = format!("slave0:ip=127.0.0.1,port=6380,state=online,offset={index},lag=0,pending=0");
     assert!(
-        info.contains("connected_slaves:1") && info.contains(&line),
+        info.contains("connected_slaves:0") && info.contains(&line),
         "{info}"
     );
     assert!(run(&mut world, client, "ROLE").contains("6380"));

@@ -68,6 +68,30 @@ fn the_target_gets_each_present_key_once_and_later_requests_wait() {
 }
 
 #[test]
+fn a_large_value_is_encoded_later_as_it_was_read() {
+    let (mut world, client, other) = cluster();
+    run(&mut world, client, "SET small 1; SETRANGE large 600000 end");
+    let dump = world.call(client, &["DUMP", "large"]);
+    let request = begin(
+        &mut world,
+        client,
+        "MIGRATE h 7 \"\" 0 10 KEYS small none large",
+    );
+    run(&mut world, other, "SETRANGE large 0 new");
+    let [None, Some(payload)] = &request.payloads[..] else {
+        panic!("{:?}", request.restores);
+    };
+    assert!(request.restores[1][MigrateRequest::PAYLOAD_PLACE].is_empty());
+    let mut pieces = Vec::new();
+    let written = payload.write(&mut |piece| {
+        pieces.push(piece.to_vec());
+        std::ops::ControlFlow::Continue(())
+    });
+    assert!(written.is_continue() && pieces.len() == 3);
+    assert!(Some(&pieces.concat()[..]) == dump.as_bytes());
+}
+
+#[test]
 fn a_key_that_changes_meanwhile_stays() {
     let (mut world, client, other) = cluster();
     for (before, change) in [

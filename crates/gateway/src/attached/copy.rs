@@ -105,6 +105,12 @@ impl FullCopy {
                 ));
             }
         }
+        if let Some(streams) = survey.lost_producers() {
+            warn!(
+                client,
+                "the copy lacks the ids of XADD IDMP in {streams}, which {name} cannot hold"
+            );
+        }
         if let Some(streams) = survey.lost_active_times(target) {
             info!(
                 client,

@@ -1,6 +1,6 @@
 //! The steps of a turn that serve attached Redis replicas, and the shell's calls about their copies.
 
-use kv::ChangesLost;
+use kv::{ChangePart, ChangesLost};
 
 use crate::attached::{FullCopy, Recording};
 use crate::client::ClientId;
@@ -9,9 +9,9 @@ use crate::node::{Gateway, Node};
 impl Node<'_> {
     /// Takes the changes of all applied entries, and then begins the waiting copies. Call it between
     /// entries. Returns the changes that the store must record from here on.
-    pub fn cut_copies(
+    pub fn cut_copies_after(
         &mut self,
-        changes: Result<Vec<u8>, ChangesLost>,
+        changes: Result<Vec<ChangePart>, ChangesLost>,
         copies: &mut Vec<FullCopy>,
     ) -> Option<Recording> {
         let (gateway, store) = (&mut *self.gateway, self.group.store());
@@ -20,6 +20,16 @@ impl Node<'_> {
         let chosen = (gateway.settings.rdb_target, gateway.now);
         attached.begin_copies(sessions, store, chosen, &mut gateway.random, copies);
         attached.recording()
+    }
+
+    /// Like [`Node::cut_copies_after`], for changes that are encoded already.
+    pub fn cut_copies(
+        &mut self,
+        changes: Result<Vec<u8>, ChangesLost>,
+        copies: &mut Vec<FullCopy>,
+    ) -> Option<Recording> {
+        let part = |bytes: Vec<u8>| (!bytes.is_empty()).then_some(ChangePart::Commands(bytes));
+        self.cut_copies_after(changes.map(|bytes| Vec::from_iter(part(bytes))), copies)
     }
 
     /// Passes the changes to the replicas that have room for them.
@@ -36,6 +46,11 @@ impl Gateway {
     #[inline]
     pub fn has_attached(&self) -> bool {
         self.attached.is_in_use()
+    }
+
+    /// Returns the bytes that wait for Redis replicas outside their sessions' output.
+    pub fn attached_bytes(&self) -> usize {
+        self.attached.byte_count()
     }
 
     /// Returns the size of the changes at which any replica is dropped.

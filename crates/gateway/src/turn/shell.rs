@@ -93,7 +93,7 @@ impl Gateway {
     /// Returns true if all of a client's requests are answered and the replies are written.
     #[inline]
     pub fn client_is_idle(&self, client: ClientId) -> bool {
-        self.sessions.find(client).is_none_or(Session::is_idle)
+        self.sessions.find(client).is_none_or(Session::is_idle) || self.has_slow_migration(client)
     }
 
     /// Returns true if the client receives messages that it has not requested.

@@ -67,6 +67,31 @@ fn replicas_of_redis_have_the_data_of_a_cluster_whose_leaders_die() {
     }
 }
 
+#[test]
+fn a_replica_of_redis_builds_large_values_from_their_pieces() {
+    let Some(replica) = Redis::start(&["--logfile", "log"]) else {
+        return;
+    };
+    let cluster = Cluster::start(&harness::Plan::of(1));
+    let node = &mut cluster.node(1).connect();
+    let port = cluster.node(1).port.to_string();
+    replica.connect().call(&["REPLICAOF", "127.0.0.1", &port]);
+    node.call(&["SET", "round", "0"]);
+    compare(node, &replica, 0);
+    let copies = copy_count(&replica);
+    let fill = "for i = 1, 110 do local text = i .. string.rep('v', 10000)
+        redis.call('zadd', 'z', i / 3, text) redis.call('xadd', 's', i, 'f', text) end";
+    node.call(&["EVAL", fill, "0"]);
+    let writes = "ZUNIONSTORE union 1 z; SORT z ALPHA STORE sorted; SETRANGE a 2000000 x; BITOP ONE b a none; \
+        XGROUP CREATE s g 0; XREADGROUP GROUP g c COUNT 3 STREAMS s >; XDEL s 2 110; \
+        XNACK s g FAIL IDS 1 2-0; SET round 1";
+    for line in writes.split("; ") {
+        node.call(&Vec::from_iter(line.split(' ')));
+    }
+    compare(node, &replica, 1);
+    assert_eq!(copy_count(&replica), copies);
+}
+
 /// Lets all clients write. Returns the leader if it was killed on the way, and has restarted.
 fn write_round(cluster: &mut Cluster, generators: &mut [Generator], kills: bool) -> Option<usize> {
     let (leader, ids) = (cluster.leader(), cluster.ids());

@@ -28,8 +28,8 @@ impl Replica {
     #[cold]
     pub(super) fn serve_attached(&mut self, output: &mut Output) {
         if !self.is_within_entry() {
-            let changes = self.group.take_changes();
-            let recording = self.node().cut_copies(changes, &mut output.copies);
+            let changes = self.group.take_change_parts();
+            let recording = self.node().cut_copies_after(changes, &mut output.copies);
             let has_field_times = recording.map(|it| it.has_field_times);
             let bytes_max = self.gateway.changes_bytes_max();
             self.group

@@ -79,6 +79,12 @@ impl Replica {
         self.gateway.receipt_for_output(client)
     }
 
+    /// Returns false if the client of a [`MigrateRequest`](crate::MigrateRequest) has left. The shell then
+    /// ends the transfer, and still answers the request.
+    pub fn wants_migration(&self, client: ClientId) -> bool {
+        self.gateway.wants_migration(client)
+    }
+
     /// Completes a [`MigrateRequest`](crate::MigrateRequest), also if its client has left.
     pub fn answer_migration(&mut self, now: Now, client: ClientId, answer: MigrateAnswer) {
         self.set_now(now);

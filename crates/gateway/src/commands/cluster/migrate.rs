@@ -13,6 +13,7 @@ use std::ops::ControlFlow::{self, Break, Continue};
 use bytes::Bytes;
 use group::Group;
 use group::entry::command::{encoded_length, push_command};
+use kv::export::Payload;
 use kv::row::{access, keys, keys_after};
 use kv::{MIGRATE_DELETE, MIGRATE_READ};
 
@@ -26,6 +27,10 @@ use self::arguments::Arguments;
 
 /// The most bytes of a key that an error shows.
 const KEY_BYTES_SHOWN: usize = 64;
+
+/// The time for which a transfer goes on although its client has closed its side of the connection.
+/// Such a client may have left, or may wait for the reply as `nc -N` does.
+const HALF_CLOSED_MS: u64 = 1_000;
 
 pub(crate) static ROWS: &[CommandSpec] = &[command(229, "migrate", -6)
     .in_group(kv::Group::Generic, "2.6.0")
@@ -98,13 +103,14 @@ pub(crate) fn poll(node: &mut Node, client: ClientId) {
         && let Some(Blocked::Deferred(request, Awaited::Migration(mut migration))) =
             gateway.blocked.release(&mut gateway.sessions, client)
     {
-        let replies = replies.unwrap_or_default();
+        let (replies, payloads) = replies.unwrap_or_default();
         let outcome = {
             let args = request.args();
             let arguments = Arguments::parse(&args).expect("it was parsed before");
             match migration.step {
                 MigrationStep::Reading => {
-                    send_keys(gateway, group, client, &arguments, &mut migration, replies)
+                    let read = replies.into_iter().zip(payloads);
+                    send_keys(gateway, group, client, &arguments, &mut migration, read)
                 }
                 MigrationStep::Sent if !arguments.is_copy && !migration.keys.is_empty() => {
                     delete_keys(gateway, client, &migration.keys)
@@ -154,11 +160,11 @@ fn send_keys(
     client: ClientId,
     arguments: &Arguments<'_>,
     migration: &mut Migration,
-    replies: Vec<Vec<u8>>,
+    read: impl Iterator<Item = (Vec<u8>, Option<Payload>)>,
 ) -> Outcome {
     let now_ms = group.due_ms().max(group.store().time_ms());
-    let mut restores = Vec::new();
-    for (mut key, reply) in std::mem::take(&mut migration.keys).into_iter().zip(replies) {
+    let (mut restores, mut payloads) = (Vec::new(), Vec::new());
+    for (mut key, (reply, large)) in std::mem::take(&mut migration.keys).into_iter().zip(read) {
         if let Some(error) = error_of(&reply) {
             return Break(Err(error));
         }
@@ -169,6 +175,7 @@ fn send_keys(
             0 => 0,
             expiry_ms => expiry_ms.cast_unsigned().saturating_sub(now_ms).max(1),
         };
+        payloads.push(large.filter(|_| payload.is_empty()));
         restores.push(arguments.restore(key.name.clone(), ttl_ms, payload));
         migration.keys.push(key);
     }
@@ -187,6 +194,7 @@ fn send_keys(
         timeout_ms: arguments.timeout_ms,
         preparations: arguments.preparations(),
         restores,
+        payloads,
     });
     match started {
         Ok(()) => Continue(MigrationStep::Sending),
@@ -207,13 +215,42 @@ fn parse_read(reply: Bytes, key: &mut MigratedKey) -> Option<Bytes> {
 impl Gateway {
     /// Completes a [`MigrateRequest`].
     pub fn answer_migration(&mut self, client: ClientId, answer: MigrateAnswer) {
-        self.migrations.end();
+        self.migrations.end(client);
         if let Some(Awaited::Migration(migration)) = self.awaited(client) {
             let mut restored = answer.restored.into_iter();
             migration.keys.retain(|_| restored.next() == Some(true));
             migration.error = answer.error.map(error_text);
             migration.step = MigrationStep::Sent;
         }
+    }
+
+    /// Returns false if the client of a [`MigrateRequest`] has left.
+    pub fn wants_migration(&self, client: ClientId) -> bool {
+        self.sessions
+            .find(client)
+            .is_some_and(|it| !it.is_closing())
+    }
+
+    /// Returns true if a client has waited so long for its target that it counts as idle.
+    pub(crate) fn has_slow_migration(&self, client: ClientId) -> bool {
+        match self
+            .sessions
+            .find(client)
+            .and_then(|it| it.blocked.as_ref())
+        {
+            Some(Blocked::Deferred(request, Awaited::Migration(migration))) => {
+                matches!(migration.step, MigrationStep::Sending)
+                    && request.waited_ms(self.now.mono_us) >= HALF_CLOSED_MS
+            }
+            _ => false,
+        }
+    }
+
+    /// Returns the bytes that all MIGRATE commands hold outside their sessions' output.
+    pub fn migration_bytes(&self) -> usize {
+        let polled = self.blocked.polled().iter();
+        let captures = polled.filter_map(|client| self.sessions.find(*client)?.capture.as_ref());
+        self.migrations.byte_count() + captures.map(|it| it.byte_count()).sum::<usize>()
     }
 }
 

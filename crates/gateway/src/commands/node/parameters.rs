@@ -319,6 +319,7 @@ pub(super) static PARAMETERS: &[Parameter] = &[
     fixed("enable-debug-command", |_| b"yes".to_vec()),
     fixed("enable-module-command", |_| b"no".to_vec()),
     numeric!("feature-level-max", feature_level_max, 0, u32::MAX),
+    shared(&kv::following::FOLLOW_ALLOW_SKIPPED),
     hint("hash-max-listpack-entries", "512", COUNT),
     hint("hash-max-listpack-value", "64", Unit::Bytes),
     fixed("heartbeat", |node| number(node.gateway.config.heartbeat_ms)),
