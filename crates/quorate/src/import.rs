@@ -97,7 +97,7 @@ pub(crate) struct ImportArguments {
     /// Copy the users of --from too, except the default user.
     #[arg(long, conflicts_with = "file")]
     users: bool,
-    /// Exit with 0 even if data is skipped, such as values of modules.
+    /// Exit with 0 even if data is skipped, such as values of modules or search indexes.
     #[arg(long)]
     allow_skipped: bool,
     /// Exit with 0 even if the source is written to meanwhile, so that the copy is not exact.
@@ -136,6 +136,7 @@ pub(crate) fn run(arguments: &ImportArguments) -> Result<ExitCode, Failure> {
         }
         (None, None) => return Err(Failure::usage("name a file, or give --from URL")),
     };
+    target.report_evictions();
     if !selection.is_everything() && target.tally.all() == 0 {
         eprintln!("quorate: warning: no key of the source matches --match");
     }
@@ -262,13 +263,20 @@ fn from_redis(
         }
     }
     target.flush()?;
-    // Every master of a cluster has the same libraries.
-    let mut libraries = BTreeSet::new();
+    // Every master of a cluster has the same libraries and indexes.
+    let (mut libraries, mut indexes) = (BTreeSet::new(), BTreeSet::new());
     for (source, before) in masters.sources.iter_mut().zip(&activities) {
         if selection.is_everything() {
             libraries.extend(source.libraries(&mut target.tally)?);
         }
         source.report_writes(before, &mut target.tally)?;
+        // A command of a module would count as a write, so this one comes last.
+        if selection.is_everything() {
+            indexes.extend(source.search_indexes()?);
+        }
+    }
+    for what in indexes {
+        target.tally.omit_module_data(&what);
     }
     definitions::send_libraries(target, &Vec::from_iter(libraries))?;
     definitions::send_users(target, &users)?;

@@ -12,7 +12,7 @@ use std::{collections::BTreeSet, io::BufRead, path::Path, time::Instant};
 
 use rdb::{
     Completeness, Element,
-    reader::{Item, Key, RdbError, Reader},
+    reader::{Item, Key, MODULE_DATA, RdbError, Reader},
 };
 
 pub(super) use self::layout::has_manifest;
@@ -135,6 +135,7 @@ impl Files {
                 Item::Library(_) if self.touched.includes_libraries() => {}
                 Item::Library(source) => libraries.push(source),
                 Item::Skipped(_) if !self.selection.is_everything() => {}
+                Item::Skipped(MODULE_DATA) => target.tally.omit_module_data(reader.module_data()),
                 Item::Skipped(kind) => target.tally.skip_type(kind),
             }
             show(target);

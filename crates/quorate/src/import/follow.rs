@@ -66,7 +66,16 @@ pub(super) fn run(arguments: &ImportArguments, origin: &Origin) -> Result<ExitCo
     if arguments.cutover {
         cutover::check(&mut sides)?;
     }
-    start(&mut sides, &origin.login, arguments.replace)?;
+    if let Some(indexes) = masters.sources[0].search_indexes()? {
+        if !arguments.allow_skipped {
+            return Err(Failure::usage(format!(
+                "the source has {indexes}, which the cluster cannot hold; nothing was changed; add \
+                 --allow-skipped to follow without that"
+            )));
+        }
+        eprintln!("quorate: warning: the copy leaves behind {indexes}");
+    }
+    start(&mut sides, &origin.login, arguments)?;
     links::catch_up(&mut sides)?;
     definitions::send_users(&mut target, &users)?;
     if target.tally.has_skipped() && !arguments.allow_skipped {
@@ -87,7 +96,7 @@ pub(super) fn run(arguments: &ImportArguments, origin: &Origin) -> Result<ExitCo
 }
 
 /// Makes the cluster follow the masters, unless that would erase data that the user has not given up.
-fn start(sides: &mut Sides, login: &Login, replaces: bool) -> Result<(), Failure> {
+fn start(sides: &mut Sides, login: &Login, arguments: &ImportArguments) -> Result<(), Failure> {
     let links = links::list(&mut sides.quorate)?;
     let mut follows_them = links.len() == sides.masters.len();
     for master in &mut sides.masters {
@@ -111,10 +120,20 @@ fn start(sides: &mut Sides, login: &Login, replaces: bool) -> Result<(), Failure
             );
         }
     }
-    if !follows_them && !replaces {
+    if !follows_them && !arguments.replace {
         refuse_to_erase(&mut sides.quorate, &links)?;
     }
     sides.quorate.set_login(login)?;
+    // A cluster below the setting's feature level refuses it, and skips with a warning.
+    let allows: &[u8] = if arguments.allow_skipped {
+        b"yes"
+    } else {
+        b"no"
+    };
+    let name = kv::following::FOLLOW_ALLOW_SKIPPED.name.as_bytes();
+    sides
+        .quorate
+        .ask(0, &[vec![b"CONFIG", b"SET", name, allows]])?;
     let mut words = vec!["QUORATE".to_owned(), "FOLLOW".to_owned()];
     for master in &sides.masters {
         let address = master.address();

@@ -12,7 +12,7 @@ use std::{
 
 use kv::{
     Frozen,
-    export::{self, Contents, Export, Survey},
+    export::{Contents, Export, Survey},
 };
 use rdb::reader::{Item, Reader};
 
@@ -29,9 +29,6 @@ use crate::{
     progress::{Progress, reading},
     saved::{Saved, Snapshots, mention_lone_shard},
 };
-
-/// The format that holds the expiries of hash fields, and everything about consumers.
-const FORMAT: export::Target = export::Target::Redis74;
 
 /// The keys of a source. Those of a backup are read block by block, so they need little memory.
 enum Keys {
@@ -111,7 +108,7 @@ fn export(keys: Keys, survey: &Survey, mut pipe: PipeWriter) -> Result<(), Failu
         Ok(()) => ControlFlow::Continue(()),
         Err(_) => ControlFlow::Break(()),
     };
-    let mut export = Export::new(survey, FORMAT, &mut sink);
+    let mut export = Export::for_import(survey, &mut sink);
     // After a break, the reader has its own failure to report.
     match keys {
         Keys::Unread(snapshots) => snapshots.export(&mut export, &mut |_, _| true)?,

@@ -65,6 +65,11 @@ impl Tally {
         *self.omissions.entry(what).or_default() += 1;
     }
 
+    /// Counts data that a module keeps outside of keys.
+    pub(crate) fn omit_module_data(&mut self, what: &str) {
+        self.omit(format!("{what}: the cluster has no such module"));
+    }
+
     /// Names a library or user of the cluster that stays as it is.
     pub(crate) fn keep(&mut self, what: String) {
         self.kept.push(what);

@@ -22,6 +22,7 @@ use crate::{
     client::{ClientError, Connection},
     cluster::{CONNECT_TIMEOUT, Cluster},
     failure::Failure,
+    progress::grouped,
 };
 
 pub(crate) use super::requests::{Existing, error_text};
@@ -66,6 +67,10 @@ pub(crate) struct Target {
     /// A number unique to this import, for naming temporary keys.
     run: u128,
     names_given: u64,
+    /// The number of keys that each node had evicted before the import, by its run id.
+    evicted: BTreeMap<String, u64>,
+    /// True if the last command outside a batch was sent more than once.
+    has_repeated: bool,
     pub(crate) tally: Tally,
 }
 
@@ -89,6 +94,8 @@ impl Target {
             missing: BTreeSet::new(),
             run: run_number(),
             names_given: 0,
+            evicted: BTreeMap::new(),
+            has_repeated: false,
             tally: Tally::default(),
         }
     }
@@ -152,10 +159,48 @@ impl Target {
                 check_empty(connection.map_err(Failure::running)?, 0)?;
             }
         }
+        self.evicted = self.evicted_counts();
         // The connection may have any of them selected.
         self.routes.close();
         self.started = Instant::now();
         Ok(())
+    }
+
+    /// Tells the tally if the cluster has evicted keys since [`Target::prepare`].
+    pub(crate) fn report_evictions(&mut self) {
+        // A node counts from its own start. Of a node that was not asked before, all evictions count.
+        let counts = self.evicted_counts().into_iter();
+        let new = counts
+            .map(|(node, count)| count.saturating_sub(*self.evicted.get(&node).unwrap_or(&0)));
+        let count: u64 = new.sum();
+        if count > 0 && self.tally.imported > 0 {
+            self.tally.omit(format!(
+                "up to {} of the keys: the cluster has evicted that many meanwhile, so raise its maxmemory",
+                grouped(count)
+            ));
+        }
+    }
+
+    /// Asks one node of each shard for its run id and its number of evicted keys.
+    fn evicted_counts(&mut self) -> BTreeMap<String, u64> {
+        let mut counts = BTreeMap::new();
+        for shard in [ShardId::FIRST].into_iter().chain(self.routes.others()) {
+            let connection = self.routes.connect(shard, self.patience);
+            let info =
+                connection.and_then(|it| it.call(&["INFO", "server", "stats"], REPLY_TIMEOUT));
+            let info = info.unwrap_or_else(|_| {
+                self.routes.abandon(shard);
+                Value::Null
+            });
+            let count = info_field(&info, "evicted_keys").and_then(|it| it.parse::<u64>().ok());
+            counts.extend(info_field(&info, "run_id").zip(count));
+        }
+        counts
+    }
+
+    /// Returns true if the last [`Target::insist`] may have taken effect before its last attempt.
+    pub(crate) fn has_repeated(&self) -> bool {
+        self.has_repeated
     }
 
     /// Closes the connection before a long pause, in which it might time out.
@@ -247,6 +292,7 @@ impl Target {
         words: &[&[u8]],
     ) -> Result<Answer, Failure> {
         let started = Instant::now();
+        self.has_repeated = false;
         loop {
             let shard = shard_of(&self.routes);
             let connection = self.routes.connect(shard, self.patience);
@@ -262,6 +308,7 @@ impl Target {
             if started.elapsed() >= self.patience {
                 return Err(self.gave_up(&hindrance));
             }
+            self.has_repeated = true;
             std::thread::sleep(RETRY_PAUSE);
         }
     }
@@ -495,10 +542,14 @@ fn receive(connection: &mut Connection) -> Result<Value, ClientError> {
 /// Returns a server's `run_id`, which changes at every start.
 pub(crate) fn run_id(connection: &mut Connection) -> Result<Option<String>, ClientError> {
     let info = connection.call(&["INFO", "server"], REPLY_TIMEOUT)?;
-    let text = String::from_utf8_lossy(info.as_bytes().unwrap_or_default()).into_owned();
+    Ok(info_field(&info, "run_id"))
+}
+
+fn info_field(info: &Value, name: &str) -> Option<String> {
+    let text = String::from_utf8_lossy(info.as_bytes()?);
     let mut lines = text.lines();
-    let found = lines.find_map(|line| line.strip_prefix("run_id:"));
-    Ok(found.map(|id| id.trim_end().to_owned()))
+    let found = lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
+    found.map(|value| value.trim_end().to_owned())
 }
 
 /// A reply of TIME, in milliseconds since 1970.

@@ -16,6 +16,9 @@ use crate::failure::Failure;
 /// Bytes of a piece, not counting its last element.
 const PIECE_BYTES: usize = 1 << 20;
 
+const DISAPPEARED: &str =
+    "the partly uploaded value was evicted or deleted; raise maxmemory, and repeat the import";
+
 /// A key whose elements are being read.
 pub(crate) struct Upload<'t> {
     target: &'t mut Target,
@@ -136,8 +139,7 @@ impl<'t> Upload<'t> {
                 *element_count = count;
             }
             Answer::Reply(_) => {
-                let answer = "the partly uploaded value has disappeared".to_owned();
-                self.target.tally.fail(&self.key, answer);
+                self.target.tally.fail(&self.key, DISAPPEARED.to_owned());
                 self.state = State::Settled;
             }
             Answer::Refused(answer) => {
@@ -202,9 +204,19 @@ impl<'t> Upload<'t> {
                 return self.drop_temporary();
             }
             Answer::Reply(_) => self.target.tally.import(self.key.len() + byte_count),
-            // It was renamed before, and the answer was lost; or it has expired meanwhile.
             Answer::Refused(answer) if answer == "ERR no such key" => {
-                self.target.tally.import(self.key.len() + byte_count);
+                // An earlier attempt may have renamed it, and its answer was lost.
+                let exists = [b"EXISTS", &self.key[..]];
+                if self.target.has_repeated()
+                    && matches!(
+                        self.target.insist_for(&self.key, &exists)?,
+                        Answer::Reply(Value::Integer(1))
+                    )
+                {
+                    self.target.tally.import(self.key.len() + byte_count);
+                } else if self.target.admits(self.database, self.expires_at_ms) {
+                    self.target.tally.fail(&self.key, DISAPPEARED.to_owned());
+                }
             }
             Answer::Refused(answer) => {
                 self.target.tally.fail(&self.key, answer);

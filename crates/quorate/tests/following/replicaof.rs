@@ -1,6 +1,6 @@
 //! `REPLICAOF`.
 
-use harness::{Cluster, Connection, Plan, Redis, text, wait_until};
+use harness::{Cluster, Connection, FakeServer, Plan, Redis, Reply, text, wait_until};
 use resp::Value;
 
 use super::{SOURCE, Writer, assert_equal, await_field, await_offset, contents, info, run};
@@ -167,4 +167,38 @@ fn an_interrupted_copy_starts_again_and_no_client_sees_a_part() {
     }
     await_offset(&mut source, &mut quorate);
     assert_equal(&contents(&mut source, &[0]), &contents(&mut quorate, &[0]));
+}
+
+#[test]
+fn a_search_index_stops_the_copy_before_it_erases_anything_unless_that_loss_is_allowed() {
+    let source = FakeServer::start(|words| match words[0].as_str() {
+        "PSYNC" => {
+            let file = crate::import::complete::file_with_indexes(&["products"]);
+            let head = format!("+FULLRESYNC {} 0\r\n${}\r\n", "a".repeat(40), file.len());
+            Reply::Bytes([head.into_bytes(), file].concat())
+        }
+        "REPLCONF" if words[1].eq_ignore_ascii_case("ack") => Reply::text(""),
+        _ => Reply::text("+OK\r\n"),
+    });
+    let cluster = Cluster::start(&Plan::of(1));
+    let quorate = &mut cluster.node(1).connect();
+    run(quorate, "SET own 1");
+    let follow = format!("REPLICAOF 127.0.0.1 {}", source.port);
+    run(quorate, &follow);
+    await_field(
+        quorate,
+        "master_link_error",
+        "the search index \"products\"",
+    );
+    assert_eq!(text(&run(quorate, "GET own")), "1");
+    run(quorate, "CONFIG SET follow-allow-skipped yes");
+    run(quorate, &follow);
+    await_field(quorate, "master_link_status", "up");
+    assert_eq!(text(&run(quorate, "GET a")), "1");
+    wait_until("the warning", || {
+        cluster
+            .node(1)
+            .log()
+            .contains("leaves behind the search index")
+    });
 }

@@ -266,3 +266,74 @@ fn the_target_must_be_quorate_and_may_come_from_its_settings() {
     let output = with("--config", config.to_str().expect("a UTF-8 path"));
     assert_imported(&output, &["imported  1 key"]);
 }
+
+/// Returns a file with one key, and RediSearch's record of these indexes.
+pub(crate) fn file_with_indexes(names: &[&str]) -> Vec<u8> {
+    let mut file = b"REDIS0011\xf7\x81\x7e\xdf\xe2\x9d\xd7\xb1\xd0\x17\x02\x01\x02".to_vec();
+    file.push(names.len() as u8);
+    for name in names {
+        file.extend([&[5, name.len() as u8 + 1], name.as_bytes(), &[0]].concat());
+    }
+    [&file[..], b"\x00\xfe\x00\x00\x01a\x011\xff", &[0; 8]].concat()
+}
+
+#[test]
+fn a_search_index_is_named_and_a_file_without_one_loses_nothing() {
+    let cluster = Cluster::start(&Plan::of(1));
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let path = directory.path().join("dump.rdb");
+    fs::write(&path, file_with_indexes(&[])).expect("written");
+    assert_exit(&import_file(&path, &[], &cluster), 0, &["imported  1 key"]);
+    fs::write(&path, file_with_indexes(&["products"])).expect("written");
+    let source = FakeServer::start(|words| match words[0].as_str() {
+        "FT._LIST" => Reply::text("*1\r\n+products\r\n"),
+        _ => Reply::text("+OK\r\n"),
+    });
+    let url = format!("redis://127.0.0.1:{}", source.port);
+    for from in [&[path.to_str().expect("a path")][..], &["--from", &url]] {
+        for (flags, code) in [
+            (&["--replace"][..], 1),
+            (&["--replace", "--allow-skipped"], 0),
+        ] {
+            let output = import(&[from, flags].concat(), &cluster);
+            assert_exit(&output, code, &["skipped   the search index \"products\""]);
+        }
+    }
+}
+
+#[test]
+fn keys_that_the_cluster_evicts_are_reported() {
+    let cluster = Cluster::start(&Plan::of(1));
+    let connection = &mut cluster.node(1).connect();
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    // This list is uploaded in two pieces, and only the second exceeds the limit.
+    let element = [&b"\x80\x00\x10\x00\x00"[..], &[b'v'; 1 << 20]].concat();
+    let last = [&b"\x80\x00\x08\x00\x00"[..], &[b'v'; 1 << 19]].concat();
+    let path = directory.path().join("list.rdb");
+    let list = [&b"REDIS0004\x01\x01l\x02"[..], &element, &last, b"\xff"];
+    fs::write(&path, list.concat()).expect("written");
+    run(
+        connection,
+        "CONFIG SET maxmemory 1200kb maxmemory-policy volatile-ttl",
+    );
+    let said = [
+        "imported  0 keys",
+        "such as \"l\": the partly uploaded value was evicted",
+    ];
+    assert_exit(&import_file(&path, &[], &cluster), 1, &said);
+
+    let names = Vec::from_iter((0..100).map(|number| number.to_string()));
+    let pairs = Vec::from_iter(names.iter().map(|name| (name.as_str(), "v")));
+    let path = small_file(directory.path(), &pairs);
+    run(
+        connection,
+        "CONFIG SET maxmemory 5kb maxmemory-policy allkeys-random",
+    );
+    assert_exit(
+        &import_file(&path, &[], &cluster),
+        1,
+        &["the cluster has evicted"],
+    );
+    run(connection, "CONFIG SET maxmemory 0");
+    assert_exit(&import_file(&path, &["--replace"], &cluster), 0, &[]);
+}

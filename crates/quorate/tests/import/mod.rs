@@ -2,7 +2,7 @@
 //!
 //! Needs `redis-server` in the PATH; each test says that it was skipped otherwise.
 
-mod complete;
+pub(crate) mod complete;
 mod tls;
 
 use std::{

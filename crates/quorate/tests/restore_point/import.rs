@@ -125,6 +125,24 @@ fn a_backup_is_imported_unless_it_is_damaged() {
 }
 
 #[test]
+fn a_stream_from_a_backup_keeps_its_producers_and_released_entries() {
+    let (old, new) = (Archived::start(), Cluster::start(&Plan::of(1)));
+    old.write(
+        "XADD s 1 f v; XADD s 2 f v; XADD s IDMP ann 1 * f v; XADD s IDMP ann 2 * f v; \
+        XADD s IDMP bob 1 * f v; XGROUP CREATE s g 0; XREADGROUP GROUP g c STREAMS s >; \
+        XNACK s g FAIL IDS 2 2-0 1-0",
+    );
+    let backups = old.path("backups");
+    fs::create_dir(&backups).expect("a directory");
+    old.backup(&backups);
+    good(import(new.node(1), &[path(&backups)]));
+    for request in ["DUMP s", "XADD s IDMP ann 2 * f v"] {
+        let words = Vec::from_iter(request.split(' '));
+        assert_eq!(new.node(1).ask(&words), old.node().ask(&words));
+    }
+}
+
+#[test]
 fn match_selects_from_the_files_of_redis() {
     let cluster = Cluster::start(&Plan::of(1));
     let (node, file) = (cluster.node(1), cluster.directory().join("appendonly.aof"));

@@ -18,6 +18,13 @@ impl Replica {
         self.group.store().source_login(name)
     }
 
+    /// Returns true if a full copy may go on without the data of modules. A cluster that cannot have
+    /// that setting yet always goes on.
+    pub fn source_allows_skipped(&self) -> bool {
+        let (store, setting) = (self.group.store(), &kv::following::FOLLOW_ALLOW_SKIPPED);
+        store.setting(setting) != 0 || store.feature_level() < setting.feature_level
+    }
+
     /// Returns true if this node should run the links: it leads, and knows their latest positions.
     pub fn runs_links(&self) -> bool {
         let raft = self.group.raft();

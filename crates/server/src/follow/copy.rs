@@ -3,10 +3,11 @@
 //! No client reads during a copy, so a large value is built in pieces under its own name. An
 //! interrupted copy has no position, and the next link starts it again.
 
-use rdb::reader::{Item, Key, RdbError, Reader};
+use rdb::reader::{Item, Key, MODULE_DATA, RdbError, Reader};
 use rdb::{Completeness, Element, Kind, Pieces};
 use replica::SourceWrites;
 use replica::following::{Link, Phase, STEP, StreamPosition};
+use tracing::warn;
 
 use super::commands::{self, shown};
 use super::connection::{Connection, not_redis};
@@ -35,6 +36,7 @@ pub(super) fn load(
     connection: &mut Connection<'_>,
     steps: &Steps,
     position: StreamPosition,
+    allows_skipped: bool,
 ) -> Result<StreamPosition, End> {
     // A file from the source's disk has a length. A diskless one ends with the announced mark.
     let head = connection.line()?;
@@ -43,7 +45,7 @@ pub(super) fn load(
         (None, Some(length)) => (None, Some(length.parse().map_err(|_| not_redis())?)),
         (None, None) => return Err(End::Down(format!("the source sent no copy: {head}"))),
     };
-    let loaded = load_file(connection, steps, length);
+    let loaded = load_file(connection, steps, length, allows_skipped);
     let (database, bytes) = loaded.map_err(|end| connection.take_failure().unwrap_or(end))?;
     let is_whole = match mark {
         Some(mark) => connection.take(MARK_BYTES)? == mark.as_bytes(),
@@ -65,9 +67,11 @@ fn load_file(
     connection: &mut Connection<'_>,
     steps: &Steps,
     length: Option<u64>,
+    allows_skipped: bool,
 ) -> Result<(u32, u64), End> {
-    // The old keys stay until the header shows a file that this release can read.
+    // The old keys stay until the first item shows a file that this release can read.
     let mut reader = Reader::new(connection, length)?;
+    let mut next = next_item(&mut reader, allows_skipped)?;
     let mut clear = SourceWrites::default();
     clear.push(&STEP, 0, &[b"", b"CLEAR", b""]);
     steps.report(Phase::Clearing, Link::Up)?;
@@ -80,20 +84,40 @@ fn load_file(
         keys: 0,
         bytes: 0,
     };
-    while let Some(item) = reader.next_item()? {
+    while let Some(item) = next {
         loader.bytes = reader.position();
         match item {
             Item::Key(key) => loader.key(&mut reader, &key)?,
             Item::Library(code) => loader.write(0, &[b"FUNCTION", b"LOAD", b"REPLACE", &code])?,
-            // Redis 8 writes the data of its built-in modules even if no key uses them.
-            Item::Skipped("module data") => {}
             Item::Skipped(what) => return Err(End::Stopped(format!("the source holds a {what}"))),
         }
+        next = next_item(&mut reader, allows_skipped)?;
     }
     steps.commit(&mut loader.chunk)?;
     let database = reader.property("repl-stream-db");
     let database = database.and_then(|digits| std::str::from_utf8(digits).ok()?.parse().ok());
     Ok((database.unwrap_or(0), reader.position()))
+}
+
+/// Returns the next item. The data of a module stops the link, unless it may be skipped.
+fn next_item(
+    reader: &mut Reader<&mut Connection<'_>>,
+    allows_skipped: bool,
+) -> Result<Option<Item>, End> {
+    loop {
+        let item = reader.next_item()?;
+        if item != Some(Item::Skipped(MODULE_DATA)) {
+            return Ok(item);
+        }
+        let data = reader.module_data();
+        if !allows_skipped {
+            return Err(End::Stopped(format!(
+                "the source has {data}, which Quorate cannot hold (import --allow-skipped, or CONFIG SET \
+                 follow-allow-skipped yes, accepts that loss)"
+            )));
+        }
+        warn!("the full copy leaves behind {data}, which Quorate cannot hold");
+    }
 }
 
 impl Loader<'_> {

@@ -29,6 +29,8 @@ pub(super) struct Login {
     pub(super) password: Option<Vec<u8>>,
     /// `None` without `tls-replication`.
     pub(super) tls: Option<TlsFiles>,
+    /// The setting `follow-allow-skipped`.
+    pub(super) allows_skipped: bool,
 }
 
 /// This node's `tls-ca`, and its `tls-cert` with its `tls-key`. Without `tls-ca`, the link trusts the
@@ -94,7 +96,7 @@ fn follow(source: &Source, login: &Login, steps: &Steps) -> Result<Infallible, E
             };
             info!(source = source.address(), "the source sends a full copy");
             steps.report(steps.phase(), Link::Connecting)?;
-            copy::load(&mut connection, steps, position)?
+            copy::load(&mut connection, steps, position, login.allows_skipped)?
         }
         _ => return Err(refusal("PSYNC", &reply)),
     };

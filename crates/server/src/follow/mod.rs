@@ -127,6 +127,7 @@ impl Links {
             tls: replica
                 .source_login("tls-replication")
                 .map(|_| self.tls.clone()),
+            allows_skipped: replica.source_allows_skipped(),
         };
         let (token, source) = (source.progress.token, source.clone());
         let thread = std::thread::Builder::new().name("link".to_owned());

@@ -36,6 +36,25 @@ impl Source {
         Ok(Vec::new())
     }
 
+    /// Describes the search indexes, if the source has any.
+    pub(crate) fn search_indexes(&mut self) -> Result<Option<String>, Failure> {
+        let list = self.ask_server(&["FT._LIST"])?;
+        let Some(names) = list.as_slice() else {
+            // The source has no search module, or it refuses the command.
+            let count = self.info(&["modules"])?.number("search_number_of_indexes");
+            return Ok(count
+                .filter(|it| *it > 0)
+                .map(|it| format!("search indexes ({it})")));
+        };
+        Ok(names.first().map(|first| {
+            let first = first.as_bytes().unwrap_or_default().escape_ascii();
+            match names.len() {
+                1 => format!("the search index \"{first}\""),
+                count => format!("{count} search indexes, such as \"{first}\""),
+            }
+        }))
+    }
+
     /// Returns the lines of ACL LIST, or the reason why there are none.
     pub(crate) fn users(&mut self) -> Result<Result<Vec<Vec<u8>>, String>, Failure> {
         let reply = self.ask_server(&["ACL", "LIST"])?;
@@ -48,7 +67,7 @@ impl Source {
     }
 
     pub(crate) fn activity(&mut self) -> Result<Activity, Failure> {
-        self.info(&["server", "persistence", "commandstats"])
+        self.info(&["server", "persistence", "stats", "commandstats"])
     }
 
     /// Tells the tally if the source has changed since `before`.
@@ -62,6 +81,15 @@ impl Source {
         if now.0.get("run_id") != before.0.get("run_id") {
             tally.note_writes(format!("{address} restarted during the import"));
             return Ok(());
+        }
+        let evicted = now
+            .number("evicted_keys")
+            .zip(before.number("evicted_keys"));
+        if let Some(count @ 1..) = evicted.map(|(now, before)| now.saturating_sub(before)) {
+            let count = grouped(count);
+            tally.note_writes(format!(
+                "{address} evicted keys during the import ({count})"
+            ));
         }
         match now.writes_since(before) {
             Some(0) => {}
