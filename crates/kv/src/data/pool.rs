@@ -4,7 +4,8 @@
 //! hold data that it cannot load. So the loader looks up each large part by its hash, and uses an
 //! equal part that it has loaded before.
 //!
-//! Looking up small parts would slow down every start. COPY duplicates them instead.
+//! Looking up small parts would slow down every start. COPY duplicates them instead. JSON cannot
+//! do so, and has [its own tables](KnownParts).
 
 use std::any::Any;
 use std::fmt;
@@ -14,6 +15,7 @@ use hashbrown::HashTable;
 
 use super::rolling;
 use super::values::Value;
+use super::values::json::KnownParts;
 
 /// The smallest string or strip that values share.
 pub(crate) const SHARED_BYTES_MIN: usize = 512;
@@ -27,6 +29,8 @@ pub(crate) struct Pool {
     bytes: Table<[u8]>,
     /// Chunks, shelves, inner nodes and sets of integers.
     others: Table<dyn Any + Send + Sync>,
+    /// `None` if the pool is closed.
+    pub(crate) json: Option<KnownParts>,
 }
 
 /// Parts with their keys. Only the first part with a key is kept, so collisions cost no time.
@@ -34,8 +38,10 @@ type Table<T> = HashTable<(u64, Arc<T>)>;
 
 impl Pool {
     pub(crate) fn open(secret: [u8; 16]) -> Self {
+        let seed = rolling::of_bytes(rolling::SEEDS[0], &secret);
         Pool {
-            seed: Some(rolling::of_bytes(rolling::SEEDS[0], &secret)),
+            seed: Some(seed),
+            json: Some(KnownParts::new(seed)),
             ..Pool::default()
         }
     }

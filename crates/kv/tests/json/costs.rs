@@ -76,6 +76,37 @@ fn changed_copies_load_in_the_memory_that_they_had() {
 }
 
 #[test]
+fn small_parts_with_many_owners_load_in_the_memory_that_they_had() {
+    let text = |number: usize| format!("\"{number:0300}\"");
+    let rows = container("[]", 100, |row| format!("[{row}{}]", ",0".repeat(20)));
+    let small = format!(r#"{{"a":[[1],{{}}],{}:{{"b":2}}}}"#, text(0));
+    let strings = container("{}", 32, |number| format!("\"{number}\":{}", text(number)));
+    let on_matches = |value: &str| vec![format!("JSON.SET k $[*][1:] {value}")];
+    let copies = (0..100).flat_map(|it| [format!("COPY k {it}"), format!("JSON.SET {it} 0 {it}")]);
+    for (document, lines) in [
+        (&rows, on_matches(&text(1))),
+        (&rows, on_matches(&small)),
+        (&strings, copies.collect()),
+    ] {
+        let mut replica = with_document("1");
+        run(&mut replica, "EXISTS k");
+        let meter = Meter::start();
+        let empty = replica.reloaded();
+        let (empty_bytes, meter) = (meter.bytes(), Meter::start());
+        call(&mut replica, &["JSON.SET", "k", "$", document]);
+        for line in &lines {
+            assert!(!run(&mut replica, line).starts_with('-'), "{line}");
+        }
+        while replica.store.tidy() {}
+        let (held, meter) = (meter.bytes(), Meter::start());
+        let loaded = assert_reloads(&replica);
+        let bytes = meter.bytes() - empty_bytes;
+        assert!(bytes < held + held / 4, "{held} bytes became {bytes}");
+        drop((empty, loaded));
+    }
+}
+
+#[test]
 fn memory_stays_below_twice_its_count_and_is_freed_in_steps() {
     let shapes = ["1", "[1]", "{}", r#"{"a":1}"#, r#""fifteen letters""#];
     let arrays = shapes.map(|shape| container("[]", 6_000, |_| shape.into()));

@@ -7,6 +7,8 @@
 use super::DEPTH_MAX;
 use super::node::{Array, Json};
 use super::object::{Member, ObjectBuilder};
+use super::sequence::Element;
+use super::sharing::KnownParts;
 use super::text::Text;
 use super::value::JsonValue;
 use super::walk::{Event, Walk};
@@ -80,8 +82,9 @@ pub(super) fn put_value(value: &Json, out: &mut Vec<u8>) {
 /// Rebuilds a document from snapshot pieces.
 #[derive(Debug, Default)]
 pub(crate) struct JsonDecoder {
-    /// The incomplete arrays and objects, each with the number of children that it still needs.
-    open: Vec<(Open, u64)>,
+    /// The incomplete arrays and objects, each with the number of children that it still needs, and
+    /// the number of those that are shared.
+    open: Vec<(Open, u64, usize)>,
     root: Option<Json>,
 }
 
@@ -94,7 +97,7 @@ enum Open {
 
 impl JsonDecoder {
     fn take_value(&mut self, piece: &mut &[u8]) -> Result<(), MalformedPiece> {
-        if let Some((Open::Object(_, ordinal, name), _)) = self.open.last_mut() {
+        if let Some((Open::Object(_, ordinal, name), ..)) = self.open.last_mut() {
             (*ordinal, *name) = (piece::take_number(piece)?, take_text(piece)?);
         }
         let value = match piece::take_number(piece)? {
@@ -121,7 +124,7 @@ impl JsonDecoder {
                     ARRAY => Open::Array(Vec::new()),
                     _ => Open::Object(ObjectBuilder::default(), 0, Text::new("")),
                 };
-                self.open.push((open, piece::take_number(piece)?));
+                self.open.push((open, piece::take_number(piece)?, 0));
                 return Ok(());
             }
             _ => return Err(MalformedPiece),
@@ -133,12 +136,12 @@ impl JsonDecoder {
     fn add(&mut self, value: Json) -> Result<(), MalformedPiece> {
         let is_valid = match self.open.last_mut() {
             None => self.root.replace(value).is_none(),
-            Some((Open::Array(elements), missing)) => {
+            Some((Open::Array(elements), missing, _)) => {
                 *missing -= 1;
                 elements.push(value);
                 true
             }
-            Some((Open::Object(members, ordinal, name), missing)) => {
+            Some((Open::Object(members, ordinal, name), missing, _)) => {
                 *missing -= 1;
                 let (ordinal, name) = (*ordinal, name.clone());
                 let member = Member {
@@ -168,7 +171,7 @@ impl Decoder for JsonDecoder {
     fn piece(&mut self, mut piece: &[u8]) -> Result<(), MalformedPiece> {
         while !piece.is_empty() {
             self.take_value(&mut piece)?;
-            while let Some((open, _)) = self.open.pop_if(|(_, missing)| *missing == 0) {
+            while let Some((open, ..)) = self.open.pop_if(|(_, missing, _)| *missing == 0) {
                 self.add(match open {
                     Open::Array(elements) => Json::Array(Array::new(elements)),
                     Open::Object(members, ..) => Json::Object(members.finish()),
@@ -178,14 +181,27 @@ impl Decoder for JsonDecoder {
         Ok(())
     }
 
-    /// A document has a limited size, so it is shared only when it is complete.
-    fn share(&mut self, _pool: &mut Pool) {}
+    fn share(&mut self, pool: &mut Pool) {
+        let Some(known) = &mut pool.json else { return };
+        for (open, _, shared_count) in &mut self.open {
+            *shared_count += match open {
+                Open::Array(elements) => share_all(&mut elements[*shared_count..], known),
+                Open::Object(object, ..) => share_all(&mut object.members[*shared_count..], known),
+            };
+        }
+    }
 
     fn finish(mut self, last: &[u8], _pool: &mut Pool) -> Result<JsonValue, MalformedPiece> {
         self.piece(last)?;
         let root = self.root.filter(|_| self.open.is_empty());
         root.map(JsonValue::new).ok_or(MalformedPiece)
     }
+}
+
+/// Returns the number of children.
+fn share_all(children: &mut [impl Element], known: &mut KnownParts) -> usize {
+    children.iter_mut().for_each(|child| child.share(known));
+    children.len()
 }
 
 #[cfg(test)]

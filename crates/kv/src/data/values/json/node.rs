@@ -6,8 +6,8 @@ use smallvec::SmallVec;
 
 use super::object::Object;
 use super::sequence::{Element, Sequence, Sum};
+use super::sharing::{KnownParts, Table};
 use super::text::Text;
-use crate::data::Pool;
 use crate::data::rolling::{SEEDS, mix};
 use crate::work::meter;
 
@@ -240,13 +240,26 @@ impl Element for Json {
         }
     }
 
-    fn share(&mut self, pool: &mut Pool) {
+    fn share(&mut self, known: &mut KnownParts) {
         match self {
-            Json::String(text) => text.share(pool),
-            Json::Array(array) => array.share(pool),
-            Json::Object(object) => object.share(pool),
+            Json::String(text) => text.share(known),
+            Json::Array(array) => array.share(known),
+            Json::Object(object) => object.share(known),
             _ => {}
         }
+    }
+
+    fn identity(&self) -> u64 {
+        let address = match self {
+            Json::Array(array) => array.address(),
+            Json::Object(object) => object.members().address(),
+            _ => 0,
+        };
+        self.sum().hash ^ address
+    }
+
+    fn chunks(known: &mut KnownParts) -> &mut Table<Array> {
+        &mut known.elements
     }
 }
 

@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use super::node::Json;
 use super::sequence::{Element, Sequence, Sum};
+use super::sharing::{KnownParts, Table};
 use super::text::Text;
-use crate::data::Pool;
+use crate::data::pool::hash_of_parts;
 use crate::data::rolling::{SEEDS, mix};
 use crate::work::meter;
 
@@ -92,10 +93,13 @@ impl Object {
         }
     }
 
-    pub(super) fn share(&mut self, pool: &mut Pool) {
-        let parts = Arc::make_mut(&mut self.0);
-        parts.members.share(pool);
-        parts.index.share(pool);
+    pub(super) fn share(&mut self, known: &mut KnownParts) {
+        // An object with another owner is known already.
+        if let Some(parts) = Arc::get_mut(&mut self.0) {
+            parts.members.share(known);
+            parts.index.share(known);
+            known.objects.share(self, |it| it.members().address());
+        }
     }
 
     /// Returns the members and the index, unless a clone shares them.
@@ -152,9 +156,17 @@ impl Element for Member {
         sum
     }
 
-    fn share(&mut self, pool: &mut Pool) {
-        self.name.share(pool);
-        self.value.share(pool);
+    fn share(&mut self, known: &mut KnownParts) {
+        self.name.share(known);
+        self.value.share(known);
+    }
+
+    fn identity(&self) -> u64 {
+        hash_of_parts([self.ordinal, self.name.hash(), self.value.identity()].into_iter())
+    }
+
+    fn chunks(known: &mut KnownParts) -> &mut Table<Sequence<Member>> {
+        &mut known.members
     }
 }
 
@@ -169,14 +181,23 @@ impl Element for IndexEntry {
         Sum::of_one(MEMBER_BYTES, hash)
     }
 
-    /// The member holds the same name.
-    fn share(&mut self, _pool: &mut Pool) {}
+    fn share(&mut self, known: &mut KnownParts) {
+        self.name.share(known);
+    }
+
+    fn identity(&self) -> u64 {
+        self.sum().hash
+    }
+
+    fn chunks(known: &mut KnownParts) -> &mut Table<Sequence<IndexEntry>> {
+        &mut known.entries
+    }
 }
 
 /// Collects the members of a new object.
 #[derive(Debug, Default)]
 pub(crate) struct ObjectBuilder {
-    members: Vec<Member>,
+    pub(super) members: Vec<Member>,
     /// The position of each name, once there are more than [`UNINDEXED_MAX`].
     positions: BTreeMap<Text, usize>,
 }

@@ -4,8 +4,8 @@ use std::cmp::Ordering;
 use std::ops::Range;
 use std::sync::Arc;
 
-use crate::data::Pool;
-use crate::data::pool::SHARED_BYTES_MIN;
+use super::sharing::{KnownParts, Table};
+use crate::data::pool::hash_of_parts;
 use crate::data::tree::{ByPlace, Order};
 use crate::data::values::capacity;
 
@@ -82,8 +82,14 @@ pub(crate) trait Element: Clone + Eq + Send + Sync + 'static {
     /// Takes constant time.
     fn sum(&self) -> Sum;
 
-    /// See [`DataType::share`](crate::data::DataType::share).
-    fn share(&mut self, pool: &mut Pool);
+    /// Replaces its parts with equal known ones.
+    fn share(&mut self, known: &mut KnownParts);
+
+    /// Hashes all that `==` compares, in constant time. Its parts must be shared.
+    fn identity(&self) -> u64;
+
+    /// Returns the known chunks of this type.
+    fn chunks(known: &mut KnownParts) -> &mut Table<Sequence<Self>>;
 }
 
 /// Elements by place. `==` also compares the layout. An empty sequence has no chunk.
@@ -154,21 +160,20 @@ impl<T: Element> Sequence<T> {
         (old, new)
     }
 
-    /// See [`DataType::share`](crate::data::DataType::share).
-    pub(super) fn share(&mut self, pool: &mut Pool) {
-        let Some(chunk) = &mut self.0 else { return };
-        let is_small = chunk.sum.bytes < SHARED_BYTES_MIN;
-        // A large chunk with another owner is in the pool already.
-        if !is_small && (!pool.is_open() || Arc::strong_count(chunk) > 1) {
+    /// Replaces its chunks and their parts with equal known ones.
+    pub(super) fn share(&mut self, known: &mut KnownParts) {
+        // A chunk with another owner is known already.
+        let Some(chunk) = self.0.as_mut().and_then(Arc::get_mut) else {
             return;
+        };
+        match &mut chunk.items {
+            Items::Leaf(elements) => elements.iter_mut().for_each(|it| it.share(known)),
+            Items::Inner(children) => children.iter_mut().for_each(|it| it.share(known)),
         }
-        match &mut Arc::make_mut(chunk).items {
-            Items::Leaf(elements) => elements.iter_mut().for_each(|it| it.share(pool)),
-            Items::Inner(children) => children.iter_mut().for_each(|it| it.share(pool)),
-        }
-        if !is_small {
-            pool.share(chunk.sum.hash, chunk, Chunk::eq);
-        }
+        T::chunks(known).share(self, |it| match it.items() {
+            Some(Items::Inner(children)) => hash_of_parts(children.iter().map(Self::address)),
+            _ => hash_of_parts(it.elements().iter().map(T::identity)),
+        });
     }
 
     /// Returns the contents of the first chunk, unless a clone shares them.
@@ -203,6 +208,13 @@ impl<T: Element> Sequence<T> {
     #[inline]
     pub(super) fn sum(&self) -> Sum {
         self.0.as_ref().map_or(Sum::EMPTY, |chunk| chunk.sum)
+    }
+
+    /// Returns the address of the first chunk, or 0.
+    pub(super) fn address(&self) -> u64 {
+        self.0
+            .as_ref()
+            .map_or(0, |it| Arc::as_ptr(it).addr() as u64)
     }
 
     /// Returns the first element that `is_wanted` accepts, with its index.
@@ -410,7 +422,7 @@ fn insert_or_split<I>(items: &mut Vec<I>, index: usize, item: I) -> Option<Vec<I
 }
 
 /// Cuts items into chunks. Their hashes choose the cuts, so that copies which differ by an insertion
-/// still have equal chunks for the [`Pool`].
+/// still have equal chunks for [`KnownParts`].
 fn cut<I, T: Element>(
     items: Vec<I>,
     sum: fn(&I) -> Sum,

@@ -3,8 +3,8 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-use crate::data::Pool;
-use crate::data::pool::{SHARED_BYTES_MIN, hash_of};
+use super::sharing::KnownParts;
+use crate::data::pool::hash_of;
 use crate::data::rolling::padded_words;
 
 const SHORT_BYTES_MAX: usize = 14;
@@ -24,7 +24,7 @@ enum Form {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Long {
+pub(super) struct Long {
     hash: u64,
     text: Box<str>,
 }
@@ -54,14 +54,9 @@ impl Text {
         Text(Form::Short(bytes.len() as u8, padded))
     }
 
-    /// See [`DataType::share`](crate::data::DataType::share).
-    pub(super) fn share(&mut self, pool: &mut Pool) {
-        match &mut self.0 {
-            Form::Long(long) if long.text.len() >= SHARED_BYTES_MIN => {
-                pool.share(long.hash, long, Long::eq);
-            }
-            Form::Long(long) if !pool.is_open() => *long = Arc::new(Long::clone(long)),
-            _ => {}
+    pub(super) fn share(&mut self, known: &mut KnownParts) {
+        if let Form::Long(long) = &mut self.0 {
+            known.texts.share(long, |it| it.hash);
         }
     }
 

@@ -114,8 +114,8 @@ impl DataType for JsonValue {
     }
 
     fn share(&mut self, pool: &mut Pool) {
-        if let Some(root) = &mut self.0 {
-            root.share(pool);
+        if let (Some(root), Some(known)) = (&mut self.0, &mut pool.json) {
+            root.share(known);
         }
     }
 
