@@ -205,9 +205,21 @@ impl<'a> FileWriter<'a> {
 
     /// Writes a JSON document from its text. Only a server with a JSON module loads the file then.
     pub fn json(&mut self, key: KeyHead<'_>, text: &[u8]) {
+        self.json_in_parts(key, text.len(), |file| file.extend(text));
+    }
+
+    /// Writes a JSON document whose text has `length` bytes. `supply` must pass them to
+    /// [`FileWriter::extend`].
+    pub fn json_in_parts(
+        &mut self,
+        key: KeyHead<'_>,
+        length: usize,
+        supply: impl FnOnce(&mut Self),
+    ) {
         self.name(key, json::ENCODING);
         self.extend(&json::head(true)[1..]);
-        self.bytes(text);
+        self.number(length as u64);
+        supply(self);
         self.out.push(part::END);
     }
 

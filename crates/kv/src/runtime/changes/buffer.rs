@@ -1,9 +1,10 @@
 //! Holds recorded commands in RESP, and adds SELECT, MULTI and EXEC.
 
-use resp::encode_request;
+use resp::{Encoder, Protocol, encode_request};
 use thiserror::Error;
 
 use super::large::LargeChange;
+use crate::data::values::json::Json;
 
 /// The default limit on recorded changes that are not taken yet.
 pub const CHANGES_BYTES_MAX: usize = 256 << 20;
@@ -90,19 +91,29 @@ impl Buffer {
 
     /// Adds a command to the running unit.
     pub(super) fn push(&mut self, database: u8, words: &[&[u8]]) {
-        let bytes = words.iter().map(|word| word.len() + FRAME_BYTES);
-        if !self.admit(bytes.sum()) {
+        if self.begin_command(database, words, &[]) {
+            encode_request(&mut self.pending, words);
+        }
+    }
+
+    /// Adds a command that ends with the texts of some values. It prints them straight into the buffer.
+    pub(super) fn push_json(&mut self, database: u8, head: &[&[u8]], values: &[Json]) {
+        // Measuring reads the values, so a lost unit skips it.
+        if !self.admit(0) {
             return;
         }
-        if self.unit.command_count == 0 {
-            self.unit.first_database = database;
-        } else if self.unit.last_database != database {
-            select(database, &mut self.pending);
+        let lengths = Vec::from_iter(values.iter().map(Json::text_length));
+        if !self.begin_command(database, head, &lengths) {
+            return;
         }
-        self.unit.last_database = database;
-        self.unit.command_count += 1;
-        self.unit.has_json |= needs_json_module(words);
-        encode_request(&mut self.pending, words);
+        let mut out = Encoder::new(&mut self.pending, Protocol::Resp2);
+        out.array(head.len() + values.len());
+        head.iter().for_each(|word| out.bulk(word));
+        for (value, length) in values.iter().zip(lengths) {
+            out.begin_bulk(length);
+            value.write_text(&mut |part| out.raw(part));
+            out.end_bulk();
+        }
     }
 
     /// Returns true if `bytes` more fit. Otherwise the unit is lost.
@@ -193,6 +204,23 @@ impl Buffer {
             bytes_max: self.bytes_max,
             ..Buffer::default()
         };
+    }
+
+    /// Counts a command of these words, and of further words with these lengths. Returns true if it fits.
+    fn begin_command(&mut self, database: u8, words: &[&[u8]], lengths: &[usize]) -> bool {
+        let lengths = (words.iter().map(|word| word.len())).chain(lengths.iter().copied());
+        if !self.admit(lengths.map(|length| length + FRAME_BYTES).sum()) {
+            return false;
+        }
+        if self.unit.command_count == 0 {
+            self.unit.first_database = database;
+        } else if self.unit.last_database != database {
+            select(database, &mut self.pending);
+        }
+        self.unit.last_database = database;
+        self.unit.command_count += 1;
+        self.unit.has_json |= needs_json_module(words);
+        true
     }
 }
 

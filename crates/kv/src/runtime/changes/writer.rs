@@ -6,6 +6,7 @@ use resp::format_double;
 
 use super::buffer::Buffer;
 use super::large::LargeChange;
+use crate::data::values::json::Json;
 use crate::data::{Database, HashValue, Value, Variant, ZSetValue};
 
 /// Adds commands on one database to the recorded changes, and shows that database after the change.
@@ -52,6 +53,11 @@ impl<'a> ChangeWriter<'a> {
         }
     }
 
+    /// Adds a command that ends with the JSON texts of some values.
+    pub(crate) fn command_with_json(&mut self, head: &[&[u8]], values: &[Json]) {
+        self.buffer.push_json(self.number, head, values);
+    }
+
     /// Sends a key's whole value with its expiry, or deletes the key if it is absent.
     pub(crate) fn value(&mut self, key: &[u8]) {
         let Some(entry) = self.database.raw(key) else {
@@ -84,6 +90,15 @@ impl<'a> ChangeWriter<'a> {
                 let fields = Vec::from_iter(hash.at(self.time_ms).iter().map(|(field, _)| field));
                 self.command(&[b"DEL", key]);
                 self.field_values(key, &fields);
+                if entry.expire_at.is_some() {
+                    self.expiry(key);
+                }
+            }
+            // RESTORE would need the whole payload beside the buffer.
+            Value::Json(json) => {
+                self.command(&[b"DEL", key]);
+                let root = std::slice::from_ref(json.root());
+                self.command_with_json(&[b"JSON.SET", key, b"$"], root);
                 if entry.expire_at.is_some() {
                     self.expiry(key);
                 }

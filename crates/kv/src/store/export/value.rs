@@ -22,7 +22,9 @@ pub(super) fn write(file: &mut FileWriter<'_>, key: KeyHead<'_>, value: &Value, 
             file.hash(key, hash.len(), value.next_expiry(time_ms), fields);
         }
         Value::Stream(stream) => write_stream(file, key, &stream.for_redis_7(), false),
-        Value::Json(json) => file.json(key, &json.text()),
+        Value::Json(json) => file.json_in_parts(key, json.root().text_length(), |file| {
+            json.root().write_text(&mut |part| file.extend(part));
+        }),
     }
 }
 

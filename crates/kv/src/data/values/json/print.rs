@@ -3,7 +3,7 @@
 use super::Stop;
 use super::node::Json;
 use super::text::Text;
-use super::walk::{Event, Walk};
+use super::walk::{Children, Event, Walk};
 use crate::data::rolling::padded_words;
 use crate::work::{Quantum, meter};
 
@@ -68,13 +68,13 @@ pub(super) fn print(event: Event<'_>, depth: usize, format: Format<'_>, out: &mu
                 break_line(out);
             }
             if let Some(name) = child.name {
-                print_string(name, out);
+                print_string(name, &mut |part| out.extend_from_slice(part));
                 out.push(b':');
                 if !format.space.is_empty() {
                     out.extend_from_slice(format.space);
                 }
             }
-            print_value(child.value, out);
+            print_value(child.value, &mut |part| out.extend_from_slice(part));
         }
         Event::End {
             is_object,
@@ -90,42 +90,71 @@ pub(super) fn print(event: Event<'_>, depth: usize, format: Format<'_>, out: &mu
     meter::charge_bytes(out.len() - start - charged);
 }
 
-/// Prints a scalar, or the opening bracket of an array or object.
-fn print_value(value: &Json, out: &mut Vec<u8>) {
-    let mut put = |text: &str| out.extend_from_slice(text.as_bytes());
-    match value {
-        Json::Null => put("null"),
-        Json::Bool(true) => put("true"),
-        Json::Bool(false) => put("false"),
-        Json::Integer(number) => put(itoa::Buffer::new().format(*number)),
-        Json::Unsigned(number) => put(itoa::Buffer::new().format(*number)),
-        Json::Float(number) => put(ryu::Buffer::new().format_finite(*number)),
-        Json::String(text) => print_string(text, out),
-        Json::Array(_) => put("["),
-        Json::Object(_) => put("{"),
+impl Json {
+    /// Passes the compact text to `put` in parts. It allocates, pauses and charges nothing.
+    pub(crate) fn write_text(&self, put: &mut impl FnMut(&[u8])) {
+        print_value(self, put);
+        let Some(mut children) = Children::of(self) else {
+            return;
+        };
+        while let Some(child) = children.advance() {
+            if child.index > 0 {
+                put(b",");
+            }
+            if let Some(name) = child.name {
+                print_string(name, put);
+                put(b":");
+            }
+            child.value.write_text(put);
+        }
+        let is_object = matches!(self, Json::Object(_));
+        put(if is_object { b"}" } else { b"]" });
+    }
+
+    /// Returns the bytes of the compact text. It reads the whole value.
+    pub(crate) fn text_length(&self) -> usize {
+        let mut length = 0;
+        self.write_text(&mut |part| length += part.len());
+        length
     }
 }
 
-fn print_string(text: &Text, out: &mut Vec<u8>) {
+/// Prints a scalar, or the opening bracket of an array or object.
+#[inline]
+fn print_value(value: &Json, put: &mut impl FnMut(&[u8])) {
+    match value {
+        Json::Null => put(b"null"),
+        Json::Bool(true) => put(b"true"),
+        Json::Bool(false) => put(b"false"),
+        Json::Integer(number) => put(itoa::Buffer::new().format(*number).as_bytes()),
+        Json::Unsigned(number) => put(itoa::Buffer::new().format(*number).as_bytes()),
+        Json::Float(number) => put(ryu::Buffer::new().format_finite(*number).as_bytes()),
+        Json::String(text) => print_string(text, put),
+        Json::Array(_) => put(b"["),
+        Json::Object(_) => put(b"{"),
+    }
+}
+
+fn print_string(text: &Text, put: &mut impl FnMut(&[u8])) {
     const DIGITS: &[u8; 16] = b"0123456789abcdef";
     let mut rest = text.as_bytes();
-    out.push(b'"');
+    put(b"\"");
     loop {
         let at = plain_length(rest);
-        out.extend_from_slice(&rest[..at]);
+        put(&rest[..at]);
         let Some(&byte) = rest.get(at) else {
-            return out.push(b'"');
+            return put(b"\"");
         };
         match byte {
-            b'"' | b'\\' => out.extend([b'\\', byte]),
-            0x08 => out.extend(b"\\b"),
-            0x0c => out.extend(b"\\f"),
-            b'\n' => out.extend(b"\\n"),
-            b'\r' => out.extend(b"\\r"),
-            b'\t' => out.extend(b"\\t"),
+            b'"' | b'\\' => put(&[b'\\', byte]),
+            0x08 => put(b"\\b"),
+            0x0c => put(b"\\f"),
+            b'\n' => put(b"\\n"),
+            b'\r' => put(b"\\r"),
+            b'\t' => put(b"\\t"),
             _ => {
-                out.extend(b"\\u00");
-                out.extend([byte >> 4, byte & 15].map(|it| DIGITS[usize::from(it)]));
+                put(b"\\u00");
+                put(&[byte >> 4, byte & 15].map(|it| DIGITS[usize::from(it)]));
             }
         }
         rest = &rest[at + 1..];

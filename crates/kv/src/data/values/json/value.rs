@@ -12,7 +12,7 @@ use super::sequence::Element;
 use super::walk::{Event, Walk};
 use crate::data::values::{DataType, piece};
 use crate::data::{Garbage, Pool};
-use crate::work::{Task, Work, meter, steps};
+use crate::work::{Task, meter, steps};
 
 /// A document. The default stands for an absent key.
 #[derive(Clone, Debug, Default)]
@@ -41,14 +41,14 @@ impl JsonValue {
     }
 
     /// Returns the compact text, without a pause.
-    pub(crate) fn text(&self) -> Vec<u8> {
-        let (mut task, mut text) = Task::resume::<Vec<u8>>(&Work::default(), false);
-        self.print(&mut task, |part| text.extend_from_slice(part));
+    pub(super) fn text(&self) -> Vec<u8> {
+        let (root, mut text) = (self.root(), Vec::new());
+        root.write_text(&mut |part| text.extend_from_slice(part));
         text
     }
 
     /// Passes the compact text to `add` in parts, as one loop of a task.
-    pub(crate) fn print(&self, task: &mut Task, mut add: impl FnMut(&[u8])) {
+    fn print(&self, task: &mut Task, mut add: impl FnMut(&[u8])) {
         let mut text = Vec::new();
         task.repeat(0..self.steps(), steps::VISIT, |part| {
             let mut walk = Walk::skipping(self.root(), part.start);
@@ -148,7 +148,7 @@ impl DataType for JsonValue {
 
 impl PartialEq for JsonValue {
     fn eq(&self, other: &JsonValue) -> bool {
-        self.is_absent() == other.is_absent() && meter::free(|| self.text() == other.text())
+        self.is_absent() == other.is_absent() && self.text() == other.text()
     }
 }
 
