@@ -120,7 +120,9 @@ pub mod export {
 /// - The source decides expiry and eviction. An expired key stays, and only readers miss it.
 /// - Clients cannot change keys or functions. During a full copy they cannot read either.
 pub mod following {
-    pub use crate::commands::{LOGIN_SETTINGS, REPORT, STEP, advance_args, is_login};
+    pub use crate::commands::{
+        LOGIN_SETTINGS, REPORT, STEP, advance_args, is_login, json_version_args,
+    };
     pub use crate::runtime::READ_ONLY;
     pub use crate::system::FOLLOW_ALLOW_SKIPPED;
     pub use crate::system::{Link, Phase, Progress, Slots, Source, StreamPosition};

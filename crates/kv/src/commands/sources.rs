@@ -8,6 +8,7 @@ use crate::data::{Key, KeyEvent, Position};
 use crate::runtime::{DatabaseChange, ReadContext, State, WriteContext};
 use crate::syntax::{errors, or_reply, parse_integer};
 use crate::system::{DATABASE_COUNT, Link, Phase, Progress, Slots, Source, tables};
+use crate::types::json::RULES_LEVEL;
 use crate::work::meter;
 
 /// The lowest feature level at which a cluster can follow.
@@ -228,6 +229,12 @@ pub fn advance_args(index: usize, expected: u64, next: &Progress) -> [Vec<u8>; 5
     [vec![], b"ADVANCE".into(), index, expected, next.encode()]
 }
 
+/// Returns the arguments of a [`STEP`](crate::following::STEP) that names the version of the
+/// source's JSON module. Returns `None` if a cluster of this feature level cannot use it.
+pub fn json_version_args(version: u32, level: u32) -> Option<[Vec<u8>; 3]> {
+    (level >= RULES_LEVEL).then(|| [vec![], b"JSON".into(), version.to_string().into()])
+}
+
 /// Executes a [`REPORT`](crate::following::REPORT).
 pub(crate) fn report(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let is_advanced = advance(context, args).is_some();
@@ -241,6 +248,10 @@ pub(crate) fn step(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enc
     match (open, args) {
         (Some(index), [_, b"CLEAR", _]) => clear(context, index),
         (Some(_), [_, b"EXTEND", key, payload]) => return dump::extend(context, key, payload, out),
+        (Some(_), [_, b"JSON", digits]) if context.feature_level() >= RULES_LEVEL => {
+            let version = parse_integer(digits).and_then(|it| it.try_into().ok());
+            context.state_mut().set_source_json_version(version);
+        }
         (Some(_), _) => return out.error(errors::SYNTAX),
         (None, _) if !context.state().is_in_transaction() => return out.error(errors::SYNTAX),
         (None, _) => match advance(context, args) {

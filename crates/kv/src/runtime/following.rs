@@ -26,6 +26,8 @@ pub(crate) struct Following {
     failures: BTreeMap<usize, (u64, String)>,
     /// True if all writes come from a file of Redis. No store of a cluster has this.
     is_replaying: bool,
+    /// The version of the JSON module that has run the writes of the open step, or of the file.
+    json_version: Option<u32>,
 }
 
 /// A step whose transaction has not ended.
@@ -68,6 +70,7 @@ impl State {
             token,
             reply: Vec::new(),
         });
+        self.following.json_version = None;
         self.expired_by_ms = 0;
     }
 
@@ -87,6 +90,14 @@ impl State {
 
     pub(crate) fn begin_replay(&mut self) {
         self.following.is_replaying = true;
+    }
+
+    pub(crate) fn set_source_json_version(&mut self, version: Option<u32>) {
+        self.following.json_version = version;
+    }
+
+    pub(crate) fn source_json_version(&self) -> Option<u32> {
+        self.following.json_version
     }
 
     /// Returns true if a Redis has run the current write already, and has rewritten it for replicas.

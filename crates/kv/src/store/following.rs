@@ -35,6 +35,18 @@ impl Store {
         self.state.step_failure(source, token)
     }
 
+    /// Names the Redis that has written the file which this store [replays](Store::replaying_redis),
+    /// such as `7.4.1`. Redis 8 comes with the RedisJSON of its release, and older ones have RedisJSON 2.
+    pub fn set_replayed_release(&mut self, release: &str) {
+        let mut numbers = release.split('.').map(|it| it.parse::<u8>().map(u32::from));
+        let version = match (numbers.next(), numbers.next()) {
+            (Some(Ok(..8)), _) => Some(20_000),
+            (Some(Ok(major)), Some(Ok(minor))) => Some(10_000 * major + 100 * minor),
+            _ => None,
+        };
+        self.state.set_source_json_version(version);
+    }
+
     #[cold]
     pub(super) fn write_while_following(
         &mut self,

@@ -1,8 +1,13 @@
 //! The work and the memory of documents, and their limits.
 
-use super::{assert_reloads, call, container, contents, run};
+use std::ops::ControlFlow;
+
+use kv::MemoryRoom;
+use kv::export::{Contents, Export, Survey, Target};
+
+use super::{assert_reloads, at_level_5, call, container, contents, run};
 use crate::allocations::Meter;
-use crate::support::Replica;
+use crate::support::{Replica, spec_of};
 
 fn with_document(text: &str) -> Replica {
     let mut replica = Replica::new();
@@ -104,6 +109,98 @@ fn small_parts_with_many_owners_load_in_the_memory_that_they_had() {
         assert!(bytes < held + held / 4, "{held} bytes became {bytes}");
         drop((empty, loaded));
     }
+}
+
+/// Gives writes their least room, 16 MiB.
+fn fill_memory(replica: &mut Replica) {
+    let (bytes, data_bytes) = (1, replica.store.data_bytes());
+    let args = MemoryRoom { bytes, data_bytes }.to_args();
+    let spec = spec_of(&[b"QUORATE", b"SET"]);
+    replica.write_as(spec, &args.each_ref().map(Vec::as_slice));
+}
+
+#[test]
+fn a_write_pays_for_the_shared_parts_that_it_copies() {
+    let string = format!("\"{}\"", "x".repeat(100_000));
+    let object = |child: &str| {
+        container("{}", 32, |it| {
+            format!("\"{it}\":{}", [child, "0"][it.min(1)])
+        })
+    };
+    let nested = (0..20).fold("[true,1]".to_owned(), |child, _| object(&child));
+    let deep = format!("$[*]{}", ".0".repeat(20));
+    for (count, value, write) in [
+        (300, &string, r#"JSON.STRAPPEND k $[*] "!""#.to_owned()),
+        (800, &nested, format!("JSON.TOGGLE k {deep}[0]")),
+        (800, &nested, format!("JSON.MERGE k {deep} 1")),
+    ] {
+        let mut replica = with_document(&container("[]", count, |_| "0".into()));
+        assert_eq!(call(&mut replica, &["JSON.SET", "k", "$[*]", value]), "+OK");
+        run(&mut replica, "COPY k kept");
+        fill_memory(&mut replica);
+        let meter = Meter::start();
+        let reply = run(&mut replica, &write);
+        assert!(reply.contains("the free memory"), "{write}: {reply:.99}");
+        assert!(meter.peak_bytes() < 20 << 20, "{}", meter.peak_bytes());
+    }
+}
+
+#[test]
+fn a_transaction_pays_for_the_strings_that_its_commands_copy() {
+    let mut replica = with_document("[0,0,0,0]");
+    let string = format!("\"{}\"", "x".repeat(1 << 20));
+    call(&mut replica, &["JSON.SET", "k", "$[*]", &string]);
+    let keys = ["a", "b", "c", "d", "e"];
+    for key in keys {
+        call(&mut replica, &["COPY", "k", key]);
+    }
+    fill_memory(&mut replica);
+    replica.begin_entry();
+    replica.store.begin_transaction();
+    let mut append =
+        |key: &str| replica.run_in_entry(&[b"JSON.STRAPPEND", key.as_bytes(), b"$[*]", b"\"!\""]);
+    assert_eq!(
+        keys.iter().position(|key| append(key).starts_with("-OOM")),
+        Some(3)
+    );
+}
+
+#[test]
+fn a_repeated_class_counts_with_its_ranges() {
+    let class = String::from_iter(('\u{80}'..'\u{7fe}').step_by(2));
+    let line = format!("JSON.GET k $[?(@=~'[{class}]{{1000}}x')]");
+    let mut replica = with_document(r#"["ann@example.org"]"#);
+    let reply = run(&mut replica, &line);
+    assert!(
+        reply.contains("expression in the path is too large"),
+        "{reply}"
+    );
+    let address = "JSON.GET k $[?(@=~'^[a-zA-Z0-9._%+-]{1,64}@[a-zA-Z0-9.-]{1,255}$')]";
+    assert_eq!(run(&mut replica, address), r#"["ann@example.org"]"#);
+    let mut replica = at_level_5();
+    run(&mut replica, "JSON.SET k $ []");
+    assert_eq!(run(&mut replica, &line), "[]");
+}
+
+#[test]
+fn an_export_holds_no_whole_text() {
+    let string = format!("\"{}\"", "x".repeat(1 << 20));
+    let mut replica = with_document("[0,0,0,0]");
+    call(&mut replica, &["JSON.SET", "k", "$[*]", &string]);
+    let frozen = replica.store.freeze();
+    let (survey, meter, mut bytes) = (Survey::of(Contents::ALL, &frozen), Meter::start(), 0);
+    let mut sink = |piece: &[u8]| {
+        bytes += piece.len();
+        ControlFlow::Continue(())
+    };
+    let mut export = Export::new(&survey, Target::Redis70, &mut sink);
+    assert!(export.add_frozen(frozen).is_continue());
+    assert_eq!(export.finish(), ControlFlow::Continue(1));
+    assert!(
+        bytes > 4 << 20 && meter.peak_bytes() < 1 << 20,
+        "{}",
+        meter.peak_bytes()
+    );
 }
 
 #[test]

@@ -1,8 +1,10 @@
 //! JSON documents and their commands.
 
 mod costs;
+mod effects;
 mod model;
 mod replies;
+mod rules;
 mod units;
 
 use resp::Protocol;
@@ -34,9 +36,15 @@ fn run(replica: &mut Replica, line: &str) -> String {
 /// protocols. Null is `_` in both, and a reply that ends with `…` is a prefix.
 #[track_caller]
 fn check(script: &str) {
+    check_on(Replica::new, script);
+}
+
+/// Does [`check`] on the replicas that `start` makes.
+#[track_caller]
+fn check_on(start: impl Fn() -> Replica, script: &str) {
     let mut complaints = Vec::new();
     for (protocol, column) in [(Protocol::Resp2, 1), (Protocol::Resp3, 2)] {
-        let mut replica = Replica::new();
+        let mut replica = start();
         replica.protocol = protocol;
         for line in script.lines().map(str::trim).filter(|it| !it.is_empty()) {
             let parts = Vec::from_iter(line.split(" => "));
@@ -49,6 +57,12 @@ fn check(script: &str) {
         }
     }
     assert!(complaints.is_empty(), "{}", complaints.join("\n"));
+}
+
+fn at_level_5() -> Replica {
+    let mut replica = Replica::new();
+    replica.store.set_feature_level(5);
+    replica
 }
 
 /// Returns the text of an array or object with `count` children.

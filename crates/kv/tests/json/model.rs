@@ -2,10 +2,10 @@
 
 use serde_json::{Map, Value, json};
 
-use super::{assert_reloads, call, container, run};
+use super::{assert_reloads, at_level_5, call, container, run};
 use crate::support::Replica;
 
-struct Random(u64);
+pub(super) struct Random(pub(super) u64);
 
 impl Random {
     /// Returns a number below `end`, by SplitMix64.
@@ -18,10 +18,11 @@ impl Random {
 
     fn name(&mut self) -> String {
         let number = self.below(60);
-        format!("{}{number}", "é".repeat(number % 12))
+        let start = ["", "", "", "", "'", "\"", "'\"", "\\", " "][number % 9];
+        format!("{start}{}{number}", "é".repeat(number % 12))
     }
 
-    fn value(&mut self, depth: usize) -> Value {
+    pub(super) fn value(&mut self, depth: usize) -> Value {
         let count = [0, 1, 3, 45][self.below(if depth == 2 { 4 } else { 3 })];
         match self.below(if depth == 0 { 5 } else { 9 }) {
             0 => Value::Null,
@@ -39,7 +40,7 @@ impl Random {
     }
 
     /// Returns a value below `value`, and extends its path.
-    fn descend<'a>(&mut self, value: &'a mut Value, path: &mut String) -> &'a mut Value {
+    pub(super) fn descend<'a>(&mut self, value: &'a mut Value, path: &mut String) -> &'a mut Value {
         let count = (value.as_array().map(Vec::len)).or(value.as_object().map(Map::len));
         let Some(count @ 1..) = count.filter(|_| self.below(3) > 0) else {
             return value;
@@ -51,7 +52,7 @@ impl Random {
             .cloned()
         {
             Some(name) => {
-                *path += &format!("['{name}']");
+                *path += &format!("[{}]", json!(name));
                 &mut value[name]
             }
             None => {
@@ -79,9 +80,9 @@ fn merge(target: &mut Value, patch: &Value) {
 }
 
 /// Changes a value. Returns the command that does the same, and its arguments after the key.
-fn change(random: &mut Random, target: &mut Value, path: &str) -> Vec<String> {
+pub(super) fn change(random: &mut Random, target: &mut Value, path: &str) -> Vec<String> {
     let (new, name) = (random.value(2), random.name());
-    let text = new.to_string();
+    let (text, member) = (new.to_string(), format!("{path}[{}]", json!(name)));
     let words = |words: &[&str]| Vec::from_iter(words.iter().map(|it| it.to_string()));
     match (random.below(8), target) {
         (0, target) => {
@@ -90,11 +91,11 @@ fn change(random: &mut Random, target: &mut Value, path: &str) -> Vec<String> {
         }
         (1..=4, Value::Object(members)) => {
             members.insert(name.clone(), new);
-            words(&["JSON.SET", &format!("{path}.{name}"), &text])
+            words(&["JSON.SET", &member, &text])
         }
         (5.., Value::Object(members)) => {
             members.remove(&name);
-            words(&["JSON.DEL", &format!("{path}.{name}")])
+            words(&["JSON.DEL", &member])
         }
         (1..=4, Value::Array(elements)) => {
             let index = random.below(elements.len() + 1);
@@ -172,8 +173,8 @@ fn random_changes_match_serde_json() {
 }
 
 #[test]
-fn a_wide_object_keeps_the_order_of_insertion() {
-    let (mut random, mut replica) = (Random(1), Replica::new());
+fn a_wide_object_keeps_the_order_of_insertion_at_level_5() {
+    let (mut random, mut replica) = (Random(1), at_level_5());
     let mut names = Vec::from_iter((0..1_500).map(|number| number * 7 % 1_500));
     let text =
         |names: &[usize]| container("{}", names.len(), |at| format!("\"{0}\":{0}", names[at]));
@@ -199,6 +200,23 @@ fn a_wide_object_keeps_the_order_of_insertion() {
         }
         assert_eq!(run(&mut replica, "JSON.GET k"), text(&names));
         assert_reloads(&replica);
+    }
+}
+
+#[test]
+fn a_wide_object_finds_the_members_that_removals_have_moved() {
+    let (mut random, mut replica) = (Random(3), Replica::new());
+    let mut names = Vec::from_iter((0..1_200).map(|number| number * 7 % 1_200));
+    let text =
+        |names: &[usize]| container("{}", names.len(), |at| format!("\"{0}\":{0}", names[at]));
+    call(&mut replica, &["JSON.SET", "k", "$", &text(&names)]);
+    while names.len() > 1 {
+        let name = names.swap_remove(random.below(names.len()));
+        assert_eq!(run(&mut replica, &format!("JSON.DEL k {name}")), ":1");
+        if names.len() % 200 == 10 {
+            replica = assert_reloads(&replica);
+            assert_eq!(run(&mut replica, "JSON.GET k"), text(&names));
+        }
     }
 }
 

@@ -192,7 +192,7 @@ fn del_and_clear() {
         JSON.DEL k $.no => :0
         JSON.GET k l => [1,{},4]
         JSON.CLEAR k $..* => :2
-        JSON.GET k => {"l":[],"s":"x","f":0,"z":0}
+        JSON.GET k => {"z":0,"l":[],"s":"x","f":0}
         JSON.CLEAR k => :1
         JSON.GET k => {}
         JSON.DEL k $.* => :0
@@ -226,9 +226,9 @@ fn numbers_booleans_and_strings() {
         JSON.STRAPPEND k "!" => -ERR Path does not exist or not a string
         JSON.STRAPPEND k s 1 => -WRONGTYPE wrong type of path value - expected string
         JSON.GET k => {"i":6.0,"f":5.0,"s":"éa long text here!","b":false}
-        JSON.SET k $ [1,9223372036854775807] => +OK
+        JSON.SET k $ [1,18446744073709551615] => +OK
         JSON.NUMINCRBY k $[*] 1 => -ERR numeric overflow
-        JSON.GET k => [1,9223372036854775807]
+        JSON.GET k => [1,18446744073709551615]
         "#,
     );
 }

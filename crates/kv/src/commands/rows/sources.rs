@@ -45,6 +45,7 @@ pub(super) const SOURCES: CommandSpec = subcommand(782, "quorate", "sources", 2)
 /// | [`advance_args`](sources::advance_args) | begins the step, or stops its transaction |
 /// | `"" CLEAR ""` | deletes some old keys of the source; the last one begins [`Phase::Copying`](crate::following::Phase) |
 /// | `"" EXTEND key payload` | adds the elements of a DUMP payload to a key |
+/// | [`json_version_args`](sources::json_version_args) | chooses the rules for the step's JSON commands |
 pub static STEP: CommandSpec = subcommand(783, "source", "step", -3)
     .flags(&[WRITE, ADMIN, NOSCRIPT])
     .level(LEVEL)

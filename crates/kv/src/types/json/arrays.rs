@@ -2,11 +2,12 @@
 
 use resp::Encoder;
 
-use super::edit::{Change, Order, Progress};
+use super::draft::Action;
+use super::edit::{Change, Order, Progress, Round};
 use super::job::{self, NOT_AN_ARRAY, or_stop};
 use super::path::{Path, clamp_index};
 use super::reply::{Part, Style};
-use crate::data::values::json::{Array, Json, Stop};
+use crate::data::values::json::{Array, ChildKey, Json, Stop};
 use crate::runtime::WriteContext;
 use crate::syntax::{errors, parse_integer};
 
@@ -28,9 +29,7 @@ fn on_arrays<'a>(
     }
 }
 
-/// Returns the array that is about to change, and charges for that.
-fn changing(value: &mut Json) -> Result<&mut Array, Stop> {
-    value.charge_change();
+fn array_of(value: &Json) -> Result<&Array, Stop> {
     match value {
         Json::Array(array) => Ok(array),
         _ => Err(NOT_AN_ARRAY.into()),
@@ -42,40 +41,45 @@ pub(super) fn arrappend(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mu
     if args.len() < 4 {
         return out.error(errors::wrong_number_of_arguments("json.arrappend"));
     }
-    let path = or_stop!(out, Path::parse(args[2]));
+    let path = or_stop!(out, Path::parse(context.state(), args[2]));
     let change = Change {
         order: Order::Found,
         ..on_arrays("json.arrappend", args[1], &path, &args[3..])
     };
-    change.run(context, out, |value, values, round| {
-        let array = changing(value)?;
-        Ok(insert(array, array.len(), &values[round..]))
-    });
+    change.run(context, out, |round| insert(&round, Ok));
 }
 
 /// `JSON.ARRINSERT key path index value [value ...]`
 pub(super) fn arrinsert(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let path = or_stop!(out, Path::parse(args[2]));
+    let path = or_stop!(out, Path::parse(context.state(), args[2]));
     let index = or_stop!(out, job::integer(args[3]));
     let change = on_arrays("json.arrinsert", args[1], &path, &args[4..]);
-    change.run(context, out, |value, values, round| {
-        let array = changing(value)?;
-        let first_length = array.len() - round;
-        if index.unsigned_abs() > first_length as u64 {
-            return Err("ERR index out of bounds".into());
-        }
-        let index = clamp_index(index, first_length) + round;
-        Ok(insert(array, index, &values[round..]))
+    change.run(context, out, |round| {
+        insert(&round, |length| {
+            match index.unsigned_abs() > length as u64 {
+                true => Err("ERR index out of bounds".into()),
+                false => Ok(clamp_index(index, length)),
+            }
+        })
     });
 }
 
-/// Inserts the first of the remaining values.
-fn insert(array: &mut Array, index: usize, values: &[Json]) -> Progress {
-    array.insert(index, values[0].clone());
-    match values.len() {
-        1 => Progress::Done(Part::length(array.len())),
+/// Inserts the value of this round. `first_index` gets the length before the first round.
+fn insert(
+    round: &Round<'_>,
+    first_index: impl FnOnce(usize) -> Result<usize, Stop>,
+) -> Result<(Action, Progress), Stop> {
+    round.target.charge_change();
+    let length = array_of(round.target)?.len();
+    let index = first_index(length - round.number)? + round.number;
+    let progress = match round.values.len() - round.number {
+        1 => Progress::Done(Part::length(length + 1)),
         _ => Progress::Continue,
-    }
+    };
+    Ok((
+        Action::Insert(index, round.values[round.number].clone()),
+        progress,
+    ))
 }
 
 /// `JSON.ARRPOP key [FORMAT format] [path [index]]`. Other replicas do not know the client's protocol,
@@ -87,35 +91,35 @@ pub(super) fn arrpop(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
         }
         rest => (Style::Text, rest),
     };
-    let path = or_stop!(out, Path::parse_or_root(rest.first()));
+    let path = or_stop!(out, Path::parse_or_root(context.state(), rest.first()));
     if path.is_legacy && style != Style::Text {
         return out.error("Legacy paths are supported only with FORMAT STRINGS");
     }
     let index = rest.get(1).and_then(|it| parse_integer(it)).unwrap_or(-1);
-    on_arrays("json.arrpop", args[1], &path, &[]).run(context, out, |value, _, _| {
-        let array = changing(value)?;
+    on_arrays("json.arrpop", args[1], &path, &[]).run(context, out, |round| {
+        let array = array_of(round.target)?;
         let index = clamp_index(index, array.len()).min(array.len().saturating_sub(1));
         let Some(popped) = array.at(index).cloned() else {
-            return Ok(Progress::Unchanged);
+            round.target.charge_change();
+            return Ok((Action::Keep, Progress::Unchanged));
         };
-        array.remove(index..index + 1);
-        Ok(Progress::Done(style.part(popped)))
+        let action = Action::RemoveChild(ChildKey::Index(index));
+        Ok((action, Progress::Done(style.part(popped))))
     });
 }
 
 /// `JSON.ARRTRIM key path start stop`
 pub(super) fn arrtrim(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let path = or_stop!(out, Path::parse(args[2]));
+    let path = or_stop!(out, Path::parse(context.state(), args[2]));
     let start = or_stop!(out, job::integer(args[3]));
     let stop = or_stop!(out, job::integer(args[4]));
-    on_arrays("json.arrtrim", args[1], &path, &[]).run(context, out, |value, _, _| {
+    on_arrays("json.arrtrim", args[1], &path, &[]).run(context, out, |round| {
         // Both ends change.
-        value.charge_change();
-        let array = changing(value)?;
-        let length = array.len();
+        (0..2).for_each(|_| round.target.charge_change());
+        let length = array_of(round.target)?.len();
         let end = length.min(clamp_index(stop, length) + 1);
-        array.remove(end..length);
-        array.remove(0..clamp_index(start, length).min(end));
-        Ok(Progress::Done(Part::length(array.len())))
+        let kept = clamp_index(start, length).min(end)..end;
+        let progress = Progress::Done(Part::length(kept.len()));
+        Ok((Action::Trim(kept), progress))
     });
 }

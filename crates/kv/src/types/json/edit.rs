@@ -5,9 +5,11 @@ use std::collections::{BTreeSet, VecDeque};
 
 use resp::Encoder;
 
-use super::job::{self, Document, NO_KEY, Values};
+use super::draft::{Action, Draft};
+use super::job::{self, NO_KEY, Values};
 use super::path::{Path, Search, Segment};
 use super::reply::{Part, Reply};
+use super::rules::Rules;
 use crate::data::values::json::{
     ChildKey, DEPTH_MAX, DOCUMENT_BYTES_MAX, Format, Json, Place, Stop, TOO_LARGE,
 };
@@ -61,21 +63,23 @@ pub(super) struct Edit {
 }
 
 impl Edit {
-    /// Calls `change` with the root, the place of each match, and the number of its round.
+    /// Calls `change` with the draft, the place of each match, and the number of its round.
     pub(super) fn run(
         &mut self,
-        root: &mut Json,
+        draft: &mut Draft,
         targets: Targets<'_>,
         quantum: &Quantum,
-        mut change: impl FnMut(&mut Json, &[ChildKey], usize) -> Result<Progress, Stop>,
+        mut change: impl FnMut(&mut Draft, &[ChildKey], usize) -> Result<Progress, Stop>,
     ) -> Result<(), Stop> {
-        self.search.run_with_places(root, targets.path, quantum)?;
-        self.plan(targets, quantum)?;
+        self.search
+            .run_with_places(draft.searched(), targets.path, quantum)?;
+        self.plan(targets, draft.rules(), quantum)?;
         while let Some(&number) = self.queue.front() {
             Stop::check(quantum)?;
             meter::charge(4);
-            let bytes_before = root.bytes();
-            let progress = change(root, &self.search.places[number], self.round)?;
+            let bytes_before = draft.root().bytes();
+            let progress = change(draft, &self.search.places[number], self.round)?;
+            let root = draft.root();
             if root.depth() > DEPTH_MAX {
                 return Err("ERR recursion limit exceeded".into());
             } else if root.bytes() > DOCUMENT_BYTES_MAX {
@@ -98,7 +102,7 @@ impl Edit {
     }
 
     /// Fills the queue.
-    fn plan(&mut self, targets: Targets<'_>, quantum: &Quantum) -> Result<(), Stop> {
+    fn plan(&mut self, targets: Targets<'_>, rules: Rules, quantum: &Quantum) -> Result<(), Stop> {
         let Search { found, places, .. } = &mut self.search;
         let order = if places.len() == 1 {
             Order::Found
@@ -129,8 +133,34 @@ impl Edit {
             if order == Order::InnerFirst || !self.queue.front().is_some_and(is_within) {
                 self.queue.push_front(number);
             }
+            if self.sorted.is_empty() && order == Order::Outermost && rules.is_source() {
+                check_prefixes(self.queue.iter().map(|it| &places[*it]), rules)?;
+            }
         }
         Ok(())
+    }
+}
+
+/// Fails if the source may have skipped a match. Some releases compare places as texts, and so take
+/// `[10]` for a part of `[1]`.
+fn check_prefixes<'a>(places: impl Iterator<Item = &'a Place>, rules: Rules) -> Result<(), Stop> {
+    let agrees = |version| version >= 20_814 && ![80_000, 80_001, 80_200].contains(&version);
+    let Err(error) = rules.require(agrees, "matches of which one begins like another") else {
+        return Ok(());
+    };
+    let mut texts = Vec::from_iter(places.map(|place| {
+        let steps = place.iter().map(|step| match step {
+            ChildKey::Index(index) => index.to_string(),
+            ChildKey::Name(Reverse(name)) => name.as_str().to_owned(),
+        });
+        let text = Vec::from_iter(steps).join(",");
+        meter::charge_stored(text.len());
+        text
+    }));
+    texts.sort_unstable();
+    match texts.windows(2).any(|pair| pair[1].starts_with(&pair[0])) {
+        true => Err(error),
+        false => Ok(()),
     }
 }
 
@@ -146,7 +176,7 @@ fn charge_sorting(place: &[ChildKey], place_count: usize) {
 #[derive(Debug, Default)]
 pub(super) struct Update {
     pub(super) values: Values,
-    pub(super) document: Document,
+    pub(super) draft: Draft,
     pub(super) edit: Edit,
     is_replying: bool,
     reply: Reply,
@@ -165,26 +195,28 @@ pub(super) struct Change<'a> {
     pub(super) legacy_error: &'static str,
 }
 
+/// One round of a [`Change`] on one match.
+pub(super) struct Round<'a> {
+    pub(super) target: &'a Json,
+    pub(super) place: &'a [ChildKey],
+    /// The parsed texts.
+    pub(super) values: &'a [Json],
+    /// The number of earlier rounds on this match.
+    pub(super) number: usize,
+}
+
 impl Change<'_> {
-    /// Runs the whole command. `change` gets a match, the parsed texts and the number of its round.
+    /// Runs the whole command. `change` chooses the action of each round.
     pub(super) fn run(
         &self,
         context: &mut WriteContext<'_>,
         out: &mut Encoder<'_>,
-        change: impl Fn(&mut Json, &[Json], usize) -> Result<Progress, Stop>,
+        change: impl Fn(Round<'_>) -> Result<(Action, Progress), Stop>,
     ) {
         job::write(context, out, |context, state: &mut Update, quantum, out| {
             if !state.is_replying {
-                let root = self.edit(context, state, quantum, &change)?;
-                let Edit {
-                    results,
-                    last,
-                    count,
-                    ..
-                } = &mut state.edit;
-                if *count > 0 {
-                    job::store(context, self.key, root, self.event);
-                }
+                self.edit(context, state, quantum, &change)?;
+                let Edit { results, last, .. } = &mut state.edit;
                 let parts = &mut state.reply.parts;
                 if self.path.is_legacy {
                     parts.push_back(results.swap_remove(last.ok_or(self.legacy_error)?));
@@ -198,28 +230,38 @@ impl Change<'_> {
         });
     }
 
-    /// Returns the changed document, without storing it.
+    /// Changes the document, and stores it.
     pub(super) fn edit(
         &self,
-        context: &WriteContext<'_>,
+        context: &mut WriteContext<'_>,
         state: &mut Update,
         quantum: &Quantum,
-        change: impl Fn(&mut Json, &[Json], usize) -> Result<Progress, Stop>,
-    ) -> Result<Json, Stop> {
+        change: impl Fn(Round<'_>) -> Result<(Action, Progress), Stop>,
+    ) -> Result<(), Stop> {
+        let (draft, edit) = (&mut state.draft, &mut state.edit);
         let values = state.values.run(self.texts, quantum)?;
-        let root = state.document.load(|| context.get(self.key))?;
-        let root = root.ok_or(NO_KEY)?;
+        if !draft.load(context, self.key)? {
+            return Err(NO_KEY.into());
+        }
         let targets = Targets {
             path: &self.path.segments,
             accepts: self.accepts,
             order: self.order,
         };
-        state
-            .edit
-            .run(root, targets, quantum, |root, place, round| {
-                let progress = root.update(place, |value| change(value, values, round));
-                progress.unwrap_or(Ok(Progress::Unchanged))
-            })?;
-        Ok(root.clone())
+        edit.run(draft, targets, quantum, |draft, place, number| {
+            let progress = draft.change(place, |target| {
+                change(Round {
+                    target,
+                    place,
+                    values,
+                    number,
+                })
+            });
+            Ok(progress?.unwrap_or(Progress::Unchanged))
+        })?;
+        if edit.count > 0 {
+            draft.store(context, self.key, self.event);
+        }
+        Ok(())
     }
 }

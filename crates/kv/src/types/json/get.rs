@@ -5,6 +5,7 @@ use resp::{Encoder, Protocol};
 use super::job::{self, Document, NO_PATH, or_stop};
 use super::path::{Path, Search};
 use super::reply::{Part, Reply, Style};
+use super::rules::Rules;
 use crate::data::values::json::{Array, Format, Json, ObjectBuilder, Stop, Text};
 use crate::runtime::ReadContext;
 use crate::syntax::errors;
@@ -17,7 +18,7 @@ struct Options<'a> {
 }
 
 impl<'a> Options<'a> {
-    fn parse(args: &[&'a [u8]], protocol: Protocol) -> Result<Self, Stop> {
+    fn parse(args: &[&'a [u8]], protocol: Protocol, rules: Rules) -> Result<Self, Stop> {
         let (mut paths, mut format, mut style) = (Vec::new(), Format::default(), Style::Text);
         let mut args = args.iter().copied();
         while let Some(arg) = args.next() {
@@ -32,7 +33,11 @@ impl<'a> Options<'a> {
                 () if is("space") => format.space = value()?,
                 () if is("noescape") => {}
                 () if is("format") && protocol == Protocol::Resp2 => {
-                    return Err("ERR FORMAT argument is not supported on RESP2".into());
+                    if paths.is_empty() || rules == Rules::Level5 {
+                        return Err("ERR FORMAT argument is not supported on RESP2".into());
+                    }
+                    // After a path, RedisJSON checks the format and ignores it.
+                    Style::parse(value()?, b"STRING")?;
                 }
                 () if is("format") => style = Style::parse(value()?, b"STRING")?,
                 () => paths.push(arg),
@@ -63,7 +68,8 @@ struct Get {
 
 /// `JSON.GET key [INDENT indent] [NEWLINE newline] [SPACE space] [path [path ...]]`
 pub(super) fn get(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let options = or_stop!(out, Options::parse(&args[2..], out.protocol()));
+    let rules = Rules::of(context.state());
+    let options = or_stop!(out, Options::parse(&args[2..], out.protocol(), rules));
     let (paths, style) = (&options.paths, options.style);
     let is_legacy = paths.iter().all(|path| Path::is_legacy(path));
     job::read(context, out, |state: &mut Get, quantum, out| {
@@ -76,7 +82,7 @@ pub(super) fn get(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'
             Stop::check(quantum)?;
             let path = match &mut state.path {
                 Some(path) => path,
-                none => none.insert(Path::parse(text)?),
+                none => none.insert(Path::parse(context.state(), text)?),
             };
             state.search.run(root, &path.segments, quantum)?;
             let mut search = std::mem::take(&mut state.search);
@@ -102,7 +108,7 @@ pub(super) fn get(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'
 /// `JSON.MGET key [key ...] path`
 pub(super) fn mget(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let keys = &args[1..args.len() - 1];
-    let path = or_stop!(out, Path::parse(args[args.len() - 1]));
+    let path = or_stop!(out, Path::parse(context.state(), args[args.len() - 1]));
     job::read(context, out, |state: &mut Get, quantum, out| {
         let parts = &mut state.reply.parts;
         while let Some(key) = keys.get(state.done_count) {

@@ -8,7 +8,7 @@ use std::any::Any;
 use resp::Encoder;
 
 use crate::data::values::json::{Json, Parser, Stop};
-use crate::data::{DataType, JsonValue, KeyEvent, Value, Variant};
+use crate::data::{JsonValue, Value, Variant};
 use crate::runtime::{ReadContext, WriteContext};
 use crate::syntax::parse_integer;
 use crate::work::{Quantum, Task, meter};
@@ -82,7 +82,7 @@ fn drive(
     });
 }
 
-/// A clone of a key's document.
+/// A clone of a key's document, for a read.
 #[derive(Debug, Default)]
 pub(super) struct Document {
     is_loaded: bool,
@@ -90,33 +90,23 @@ pub(super) struct Document {
 }
 
 impl Document {
-    pub(super) fn of(root: Json) -> Document {
-        let (is_loaded, root) = (true, Some(root));
-        Document { is_loaded, root }
-    }
-
     /// Returns the root, or `None` for an absent key. Only the first call looks the key up.
     pub(super) fn load<'v>(
         &mut self,
         look_up: impl FnOnce() -> Option<&'v Value>,
-    ) -> Result<Option<&mut Json>, Stop> {
+    ) -> Result<Option<&Json>, Stop> {
         if !std::mem::replace(&mut self.is_loaded, true)
             && let Some(value) = look_up()
         {
-            self.root = Some(JsonValue::of(value).ok_or(WRONG_TYPE)?.root().clone());
+            self.root = Some(root_of(value)?);
         }
-        Ok(self.root.as_mut())
+        Ok(self.root.as_ref())
     }
 }
 
-/// Replaces the document of a key that has one, or creates the key. An expiry stays.
-pub(super) fn store(context: &mut WriteContext<'_>, key: &[u8], root: Json, event: &'static str) {
-    let old = context.try_update(key, |value: &mut JsonValue| {
-        let old = std::mem::replace(value, JsonValue::new(root));
-        (old, Some(KeyEvent::Module(event)))
-    });
-    // The old document holds all that the command has removed.
-    context.discard(old.unwrap_or_default().into_garbage());
+/// Returns a clone of a key's document.
+pub(super) fn root_of(value: &Value) -> Result<Json, Stop> {
+    Ok(JsonValue::of(value).ok_or(WRONG_TYPE)?.root().clone())
 }
 
 /// Parses the arguments that are JSON texts.

@@ -3,17 +3,21 @@
 //! A command is a series of jobs: parse the values, search the [`path`], [`edit`] the matches, and
 //! [`reply`]. Each job keeps its position, so the command can pause anywhere: see [`job`].
 //!
-//! A write changes a clone of the document, and stores it at the end. So an error has no effect.
+//! A write changes a [`draft`] of the document, and stores it at the end. So an error has no effect.
 
 mod arrays;
+mod draft;
 mod edit;
+mod effects;
 mod get;
 mod job;
 mod path;
 mod read;
 mod reply;
 mod rows;
+mod rules;
 mod scalars;
 mod set;
 
 pub(crate) use self::rows::ROWS;
+pub(crate) use self::rules::RULES_LEVEL;

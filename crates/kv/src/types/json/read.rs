@@ -92,7 +92,7 @@ fn describe_each(
     fallbacks: Fallbacks,
     describe: fn(&Json) -> Option<Part>,
 ) {
-    let path = or_stop!(out, Path::parse_or_root(args.get(1)));
+    let path = or_stop!(out, Path::parse_or_root(context.state(), args.get(1)));
     job::read(context, out, |read: &mut Read, quantum, out| {
         let describe = |value: &Json| Ok(describe(value));
         read.run(
@@ -204,7 +204,7 @@ pub(super) fn arrindex(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Enco
     if args.len() > 6 {
         return out.error(errors::wrong_number_of_arguments("json.arrindex"));
     }
-    let path = or_stop!(out, Path::parse(args[2]));
+    let path = or_stop!(out, Path::parse(context.state(), args[2]));
     let bound = |at: usize| args.get(at).map_or(Ok(0), |text| job::integer(text));
     let (start, stop) = (or_stop!(out, bound(4)), or_stop!(out, bound(5)));
     job::read(

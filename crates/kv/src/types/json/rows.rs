@@ -31,7 +31,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(M + P), M being the size of the value and P the cost of the path",
             "key path value [NX | XX] [FPHA <FP16 | BF16 | FP32 | FP64>]",
         )
-        .writes_key(key::ALTER, Propagation::Request, set::set),
+        .writes_key(key::ALTER, Propagation::Stated, set::set),
     row(1801, "json.get", -2)
         .docs(
             "Returns the JSON values at paths.",
@@ -56,7 +56,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(M + P) for each value, M being its size and P the cost of its path",
             "key path value [key path value ...]",
         )
-        .propagates(Propagation::Request)
+        .propagates(Propagation::Stated)
         .writes(set::mset),
     row(1804, "json.merge", -4)
         .flags(&[DENYOOM])
@@ -65,24 +65,24 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(M * P), M being the size of the patch and P the cost of the path",
             "key path value",
         )
-        .writes_key(key::ALTER, Propagation::Request, set::merge),
+        .writes_key(key::ALTER, Propagation::Stated, set::merge),
     row(1805, "json.del", -2)
         .docs("Deletes the JSON values at a path.", PATH, "key [path]")
-        .writes_key(key::CUT, Propagation::Request, set::del),
+        .writes_key(key::CUT, Propagation::Stated, set::del),
     row(1806, "json.forget", -2)
         .docs(
             "Deletes the JSON values at a path, as JSON.DEL does.",
             PATH,
             "key [path]",
         )
-        .writes_key(key::CUT, Propagation::Request, set::del),
+        .writes_key(key::CUT, Propagation::Stated, set::del),
     row(1807, "json.clear", -2)
         .docs(
             "Empties the arrays and objects at a path, and sets numbers to 0.",
             PATH,
             "key [path]",
         )
-        .writes_key(key::ALTER, Propagation::Request, set::clear),
+        .writes_key(key::ALTER, Propagation::Stated, set::clear),
     row(1808, "json.type", -2)
         .docs(
             "Returns the types of the JSON values at a path.",
@@ -92,20 +92,20 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .reads_key(read::type_name),
     row(1809, "json.toggle", 3)
         .docs("Inverts the booleans at a path.", PATH, "key path")
-        .writes_key(key::MODIFY, Propagation::Request, scalars::toggle),
+        .writes_key(key::MODIFY, Propagation::Stated, scalars::toggle),
     row(1810, "json.numincrby", 4)
         .docs("Adds to the numbers at a path.", PATH, "key path number")
-        .writes_key(key::MODIFY, Propagation::Request, scalars::numincrby),
+        .writes_key(key::MODIFY, Propagation::Stated, scalars::numincrby),
     row(1811, "json.nummultby", 4)
         .docs("Multiplies the numbers at a path.", PATH, "key path number")
-        .writes_key(key::MODIFY, Propagation::Request, scalars::nummultby),
+        .writes_key(key::MODIFY, Propagation::Stated, scalars::nummultby),
     row(1812, "json.numpowby", 4)
         .docs(
             "Raises the numbers at a path to a power.",
             PATH,
             "key path number",
         )
-        .writes_key(key::MODIFY, Propagation::Request, scalars::numpowby),
+        .writes_key(key::MODIFY, Propagation::Stated, scalars::numpowby),
     row(1813, "json.strappend", -3)
         .flags(&[DENYOOM])
         .docs(
@@ -113,7 +113,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(M + P), M being the length of the strings and P the cost of the path",
             "key [path] json-string",
         )
-        .writes_key(key::MODIFY, Propagation::Request, scalars::strappend),
+        .writes_key(key::MODIFY, Propagation::Stated, scalars::strappend),
     row(1814, "json.strlen", -2)
         .docs(
             "Returns the lengths of the strings at a path.",
@@ -128,7 +128,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(M + P) for each value, M being its size and P the cost of the path",
             "key path value [value ...]",
         )
-        .writes_key(key::MODIFY, Propagation::Request, arrays::arrappend),
+        .writes_key(key::MODIFY, Propagation::Stated, arrays::arrappend),
     row(1816, "json.arrindex", -4)
         .docs(
             "Finds a value in the arrays at a path.",
@@ -143,7 +143,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(M + P) for each value, M being its size and P the cost of the path",
             "key path index value [value ...]",
         )
-        .writes_key(key::MODIFY, Propagation::Request, arrays::arrinsert),
+        .writes_key(key::MODIFY, Propagation::Stated, arrays::arrinsert),
     row(1818, "json.arrlen", -2)
         .docs(
             "Returns the lengths of the arrays at a path.",
@@ -157,14 +157,14 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(M + P), M being the size of the reply and P the cost of the path",
             "key [path [index]]",
         )
-        .writes_key(key::TAKE, Propagation::Request, arrays::arrpop),
+        .writes_key(key::TAKE, Propagation::Stated, arrays::arrpop),
     row(1820, "json.arrtrim", 5)
         .docs(
             "Keeps only a range of each array at a path.",
             PATH,
             "key path start stop",
         )
-        .writes_key(key::MODIFY, Propagation::Request, arrays::arrtrim),
+        .writes_key(key::MODIFY, Propagation::Stated, arrays::arrtrim),
     row(1821, "json.objkeys", -2)
         .docs(
             "Returns the names in the objects at a path.",

@@ -2,19 +2,21 @@
 
 use resp::{Encoder, Protocol};
 
-use super::edit::{Change, Order, Progress, Update};
+use super::draft::Action;
+use super::edit::{Change, Order, Progress, Round, Update};
 use super::job::{self, EXPECTED_STRING, or_stop};
 use super::path::Path;
 use super::reply::{self, Part};
+use super::rules::{Rules, VERSION_8_8};
 use crate::data::values::json::{
-    Array, DOCUMENT_BYTES_MAX, Format, Json, Printer, Stop, TOO_LARGE, Text,
+    Array, ChildKey, DOCUMENT_BYTES_MAX, Format, Json, Printer, Stop, TOO_LARGE,
 };
 use crate::runtime::WriteContext;
 use crate::work::meter;
 
 /// `JSON.TOGGLE key path`
 pub(super) fn toggle(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let path = or_stop!(out, Path::parse(args[2]));
+    let path = or_stop!(out, Path::parse(context.state(), args[2]));
     let change = Change {
         event: "json.toggle",
         key: args[1],
@@ -24,19 +26,22 @@ pub(super) fn toggle(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
         order: Order::Found,
         legacy_error: "ERR Path does not exist or not a bool",
     };
-    change.run(context, out, |value, _, _| {
-        let is_true = matches!(value, Json::Bool(false));
-        *value = Json::Bool(is_true);
-        Ok(Progress::Done(match path.is_legacy {
+    change.run(context, out, |round| {
+        let is_true = matches!(round.target, Json::Bool(false));
+        let result = match path.is_legacy {
             true => Part::Text(Json::Bool(is_true)),
             false => Part::length(is_true.into()),
-        }))
+        };
+        Ok((Action::Replace(Json::Bool(is_true)), Progress::Done(result)))
     });
 }
 
 /// `JSON.STRAPPEND key [path] value`
 pub(super) fn strappend(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let path = or_stop!(out, Path::parse_or_root(args.get(3).map(|_| &args[2])));
+    let path = or_stop!(
+        out,
+        Path::parse_or_root(context.state(), args.get(3).map(|_| &args[2]))
+    );
     let at = args.len().min(4) - 1;
     let change = Change {
         event: "json.strappend",
@@ -47,17 +52,20 @@ pub(super) fn strappend(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mu
         order: Order::Found,
         legacy_error: "ERR Path does not exist or not a string",
     };
-    change.run(context, out, |value, values, _| {
-        let (Json::String(text), [Json::String(added)]) = (value, values) else {
+    change.run(context, out, |round| {
+        let (Json::String(text), [Json::String(added)]) = (round.target, round.values) else {
             return Err(EXPECTED_STRING.into());
         };
-        if text.len() + added.len() > DOCUMENT_BYTES_MAX {
+        let length = text.len() + added.len();
+        if length > DOCUMENT_BYTES_MAX {
             return Err(TOO_LARGE.into());
         }
-        // The text is copied and hashed. `Edit` charges the memory by which it grows.
-        meter::charge(2 * (text.len() + added.len()) / meter::STORED_BYTES_PER_STEP);
-        *text = Text::new(&[text.as_str(), added.as_str()].concat());
-        Ok(Progress::Done(Part::length(text.len())))
+        // The text is copied and hashed.
+        meter::charge(2 * length / meter::STORED_BYTES_PER_STEP);
+        Ok((
+            Action::Append(added.clone()),
+            Progress::Done(Part::length(length)),
+        ))
     });
 }
 
@@ -65,7 +73,7 @@ pub(super) fn strappend(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mu
 pub(super) fn numincrby(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let operation = Operation {
         event: "json.numincrby",
-        on_integers: i64::checked_add,
+        on_integers: i128::checked_add,
         on_floats: |left, right| left + right,
     };
     operation.run(context, args, out);
@@ -75,7 +83,7 @@ pub(super) fn numincrby(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mu
 pub(super) fn nummultby(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let operation = Operation {
         event: "json.nummultby",
-        on_integers: i64::checked_mul,
+        on_integers: i128::checked_mul,
         on_floats: |left, right| left * right,
     };
     operation.run(context, args, out);
@@ -94,13 +102,13 @@ pub(super) fn numpowby(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut
 /// Arithmetic. Two integers give an integer, and all other operands give a float.
 struct Operation {
     event: &'static str,
-    on_integers: fn(i64, i64) -> Option<i64>,
+    on_integers: fn(i128, i128) -> Option<i128>,
     on_floats: fn(f64, f64) -> f64,
 }
 
 impl Operation {
     fn run(&self, context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-        let path = or_stop!(out, Path::parse(args[2]));
+        let path = or_stop!(out, Path::parse(context.state(), args[2]));
         let change = Change {
             event: self.event,
             key: args[1],
@@ -116,13 +124,12 @@ impl Operation {
             |context, state: &mut (Update, Option<Printer>), quantum, out| {
                 let (update, printer) = state;
                 if printer.is_none() {
-                    let root = change.edit(context, update, quantum, |value, values, _| {
-                        *value = self.apply(value, &values[0])?;
-                        Ok(Progress::Done(Part::Native(value.clone())))
+                    let rules = Rules::of(context.state());
+                    change.edit(context, update, quantum, |round| {
+                        let result = self.apply(&round, rules)?;
+                        let progress = Progress::Done(Part::Native(result.clone()));
+                        Ok((Action::Replace(result), progress))
                     })?;
-                    if update.edit.count > 0 {
-                        job::store(context, args[1], root, self.event);
-                    }
                 }
                 let (results, last) = (&update.edit.results, update.edit.last);
                 // RESP3 needs no text. It is printed anyway, because the charges must be equal.
@@ -150,11 +157,28 @@ impl Operation {
         );
     }
 
-    fn apply(&self, value: &Json, operand: &Json) -> Result<Json, Stop> {
+    fn apply(&self, round: &Round<'_>, rules: Rules) -> Result<Json, Stop> {
+        const OVERFLOW: &str = "ERR numeric overflow";
         meter::charge(4);
-        if let (Json::Integer(left), Json::Integer(right)) = (value, operand) {
-            let result = (self.on_integers)(*left, *right);
-            return Ok(Json::Integer(result.ok_or("ERR numeric overflow")?));
+        let (value, operand) = (round.target, &round.values[0]);
+        // RedisJSON has arrays of unsigned integers, but computes with no other unsigned value.
+        let may_be_unsigned =
+            rules != Rules::Level5 && matches!(round.place.last(), Some(ChildKey::Index(_)));
+        let integer = |value: &Json| match *value {
+            Json::Integer(number) => Some(i128::from(number)),
+            Json::Unsigned(number) if may_be_unsigned => Some(i128::from(number)),
+            _ => None,
+        };
+        if let (Some(left), Some(right)) = (integer(value), integer(operand)) {
+            let result = (self.on_integers)(left, right).ok_or(OVERFLOW)?;
+            if left.max(right).max(result) > i128::from(i64::MAX) {
+                rules.require(|it| it >= VERSION_8_8, "integers from 2^63 on")?;
+            }
+            return match (i64::try_from(result), u64::try_from(result)) {
+                (Ok(result), _) => Ok(Json::Integer(result)),
+                (_, Ok(result)) if may_be_unsigned => Ok(Json::Unsigned(result)),
+                _ => Err(OVERFLOW.into()),
+            };
         }
         let (left, right) = (value.as_float().zip(operand.as_float())).ok_or("bad input number")?;
         let result = Some((self.on_floats)(left, right)).filter(|it| it.is_finite());

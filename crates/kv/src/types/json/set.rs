@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use resp::Encoder;
 
+use super::draft::{Action, Draft};
 use super::edit::{Edit, Order, Progress, Targets, Update};
-use super::job::{self, Document, NO_KEY, Values, or_stop};
+use super::job::{self, NO_KEY, Values, or_stop};
 use super::path::{Path, Segment};
 use super::reply::Part;
-use crate::data::KeyEvent;
 use crate::data::values::json::{Array, ChildKey, Children, Json, Object, Place, Stop};
 use crate::runtime::WriteContext;
 use crate::syntax::errors;
@@ -74,7 +74,7 @@ impl Options {
 #[derive(Debug, Default)]
 struct Put {
     values: Values,
-    document: Document,
+    draft: Draft,
     /// Changes the values that exist.
     matches: Edit,
     /// Adds a member if the path has no match.
@@ -84,19 +84,19 @@ struct Put {
 }
 
 impl Put {
-    /// Returns the changed document, or `None` if nothing was set. The value must be parsed, and the
-    /// document loaded.
-    fn run(&mut self, path: &Path, mode: Mode, quantum: &Quantum) -> Result<Option<Json>, Stop> {
-        let value = &self.values.run(&[], quantum)?[0];
-        let root = match (self.document.load(|| None)?, mode) {
-            (None, Mode::IfPresent) => return Ok(None),
-            (Some(_), Mode::IfAbsent) if path.is_root() => return Ok(None),
-            (None, _) | (Some(_), Mode::Always | Mode::IfPresent) if path.is_root() => {
-                return Ok(Some(value.clone()));
+    /// Returns true if it has changed the draft. The value must be parsed, and the draft loaded.
+    fn run(&mut self, path: &Path, mode: Mode, quantum: &Quantum) -> Result<bool, Stop> {
+        let (value, draft) = (&self.values.run(&[], quantum)?[0], &mut self.draft);
+        match (draft.exists(), mode) {
+            (false, Mode::IfPresent) => return Ok(false),
+            (true, Mode::IfAbsent) if path.is_root() => return Ok(false),
+            (false, _) | (true, Mode::Always | Mode::IfPresent) if path.is_root() => {
+                draft.set_root(value.clone());
+                return Ok(true);
             }
-            (None, _) => return Err("ERR new objects must be created at the root".into()),
-            (Some(root), _) => root,
-        };
+            (false, _) => return Err("ERR new objects must be created at the root".into()),
+            (true, _) => {}
+        }
         let mut targets = Targets {
             path: &path.segments,
             accepts: |_| true,
@@ -110,53 +110,58 @@ impl Put {
             targets.accepts = |_| false;
         }
         self.matches
-            .run(root, targets, quantum, |root, place, round| {
+            .run(draft, targets, quantum, |draft, place, round| {
                 if mode == Mode::Merge {
                     return Ok(merge_next(
-                        root,
+                        draft,
                         (round == 0).then_some((place, value)),
                         &mut self.patches,
                     ));
                 }
-                root.update(place, |old| *old = value.clone());
+                draft.apply(place, |_| Action::Replace(value.clone()));
                 Ok(DONE)
             })?;
         if self.matches.count > 0 || mode == Mode::IfPresent {
-            return Ok((self.matches.count > 0).then(|| root.clone()));
+            return Ok(self.matches.count > 0);
         }
         let (name, parent) = match path.segments.split_last() {
             _ if !path.is_static() => return Err("Err wrong static path".into()),
-            _ if !self.matches.results.is_empty() => return Ok(None),
+            _ if !self.matches.results.is_empty() => return Ok(false),
             Some((Segment::Names(names), parent)) => (&names[0], parent),
             _ => return Err("ERR array index out of range".into()),
         };
         targets.path = parent;
         targets.accepts = |it| matches!(it, Json::Object(_));
-        self.parent.run(root, targets, quantum, |root, place, _| {
-            root.update(place, |parent| parent.insert(name, value.clone()));
-            Ok(DONE)
-        })?;
-        Ok((self.parent.count > 0).then(|| root.clone()))
+        let is_source = draft.rules().is_source();
+        self.parent
+            .run(draft, targets, quantum, |draft, place, _| {
+                draft.apply(place, |parent| match parent {
+                    // An earlier triple of JSON.MSET has added the member, and RedisJSON keeps that one.
+                    Json::Object(object) if is_source && object.get(name).is_some() => Action::Keep,
+                    _ => Action::SetMember(name.clone(), value.clone()),
+                });
+                Ok(DONE)
+            })?;
+        Ok(self.parent.count > 0)
     }
 }
 
 /// Does one step of a merge patch (RFC 7396). `start` is the target and the patch of the first step.
 fn merge_next(
-    root: &mut Json,
+    draft: &mut Draft,
     start: Option<(&[ChildKey], &Json)>,
     patches: &mut Vec<(Place, Children)>,
 ) -> Progress {
+    let empty = || Json::Object(Object::default());
     let mut entered = start.map(|(place, patch)| (Place::from(place), patch.clone()));
     if let Some((place, members)) = patches.last_mut() {
         match members.advance().and_then(|it| Some((it.name?, it.value))) {
             Some((name, patch)) => {
-                root.update(place, |target| match (patch, &*target) {
-                    (Json::Null, _) => {
-                        target.remove(&ChildKey::name(name));
-                    }
-                    (Json::Object(_), Json::Object(object)) if object.get(name).is_some() => {}
-                    (Json::Object(_), _) => target.insert(name, Json::Null),
-                    _ => target.insert(name, patch.clone()),
+                draft.apply(place, |target| match (patch, target) {
+                    (Json::Null, _) => Action::RemoveChild(ChildKey::name(name)),
+                    (Json::Object(_), Json::Object(it)) if it.get(name).is_some() => Action::Keep,
+                    (Json::Object(_), _) => Action::SetMember(name.clone(), empty()),
+                    _ => Action::SetMember(name.clone(), patch.clone()),
                 });
                 if let Json::Object(_) = patch {
                     let place = place.iter().cloned().chain([ChildKey::name(name)]);
@@ -168,12 +173,12 @@ fn merge_next(
     }
     if let Some((place, patch)) = entered {
         let is_object = matches!(patch, Json::Object(_));
-        let is_there = root.update(&place, |target| match target {
-            Json::Object(_) if is_object => {}
-            _ if is_object => *target = Json::Object(Object::default()),
-            _ => *target = patch.clone(),
+        let is_there = draft.apply(&place, |target| match target {
+            Json::Object(_) if is_object => Action::Keep,
+            _ if is_object => Action::Replace(empty()),
+            _ => Action::Replace(patch.clone()),
         });
-        let members = Children::of(&patch).filter(|_| is_object && is_there.is_some());
+        let members = Children::of(&patch).filter(|_| is_object && is_there);
         patches.extend(members.map(|members| (place, members)));
     }
     if patches.is_empty() {
@@ -201,20 +206,20 @@ fn put(
     name: &'static str,
 ) {
     let options = or_stop!(out, Options::parse(mode, name, &args[4..]));
-    let path = or_stop!(out, Path::parse(args[2]));
+    let path = or_stop!(out, Path::parse(context.state(), args[2]));
     job::write(context, out, |context, put: &mut Put, quantum, out| {
-        put.document.load(|| context.get(args[1]))?;
+        put.draft.load(context, args[1])?;
         put.values.run(&args[3..4], quantum)?;
         let (_, type_name, float_max) = options.float_type;
         if put.values.element_float_max > float_max {
             return Err(format!("value out of range for {type_name}").into());
         }
         match put.run(&path, options.mode, quantum)? {
-            Some(root) => {
-                job::store(context, args[1], root, name);
+            true => {
+                put.draft.store(context, args[1], name);
                 out.ok();
             }
-            None => out.null(),
+            false => out.null(),
         }
         Ok(())
     });
@@ -226,8 +231,8 @@ struct MultiSet {
     done_count: usize,
     /// The path and the state of the next triple.
     next: Option<(Path, Put)>,
-    /// The changed documents, by key.
-    roots: BTreeMap<Vec<u8>, Json>,
+    /// The changed documents, by key. The next triple takes its own out, and leaves the default.
+    drafts: BTreeMap<Vec<u8>, Draft>,
     /// The places of the keys of the triples that have set something.
     changed: Vec<usize>,
     stored_count: usize,
@@ -247,26 +252,33 @@ pub(super) fn mset(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enc
                 let (path, put) = match &mut state.next {
                     Some(next) => next,
                     none => {
-                        meter::charge_search(state.roots.len());
+                        meter::charge_search(state.drafts.len());
                         meter::charge_stored(2 * key.len() + 64);
                         let mut put = Put::default();
-                        put.document =
-                            (state.roots.get(key).cloned()).map_or(put.document, Document::of);
-                        none.insert((Path::parse(path)?, put))
+                        if let Some(draft) = state.drafts.get_mut(key) {
+                            put.draft = std::mem::take(draft);
+                        }
+                        none.insert((Path::parse(context.state(), path)?, put))
                     }
                 };
-                put.document.load(|| context.get(key))?;
+                // RedisJSON finds the places of all triples before it changes any.
+                if put.draft.load(context, key)? && put.draft.rules().is_source() {
+                    put.draft.search_original();
+                }
                 put.values.run(&[text], quantum)?;
-                if let Some(root) = put.run(path, Mode::Always, quantum)? {
-                    state.roots.insert(key.to_vec(), root);
-                    state.changed.push(state.done_count);
+                let is_changed = put.run(path, Mode::Always, quantum)?;
+                state.changed.extend(is_changed.then_some(state.done_count));
+                if is_changed || state.drafts.contains_key(key) {
+                    let draft = std::mem::take(&mut put.draft);
+                    state.drafts.insert(key.to_vec(), draft);
                 }
                 (state.done_count, state.next) = (state.done_count + 1, None);
             }
             while let Some(&number) = state.changed.get(state.stored_count) {
                 Stop::check(quantum)?;
                 let [key, ..] = triples[number];
-                job::store(context, key, state.roots[key].clone(), "json.mset");
+                let draft = state.drafts.get_mut(key).expect("a changed document");
+                draft.store(context, key, "json.mset");
                 state.stored_count += 1;
             }
             out.ok();
@@ -278,26 +290,26 @@ pub(super) fn mset(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enc
 /// `JSON.DEL key [path]` and `JSON.FORGET`. A root that loses its last child is deleted too.
 pub(super) fn del(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     const EVENT: &str = "json.del";
-    let path = or_stop!(out, Path::parse_or_root(args.get(2)));
+    let path = or_stop!(out, Path::parse_or_root(context.state(), args.get(2)));
     let targets = Targets {
         path: &path.segments,
         accepts: |_| true,
         order: Order::Outermost,
     };
     job::write(context, out, |context, state: &mut Update, quantum, out| {
-        if let Some(root) = state.document.load(|| context.get(args[1]))? {
-            state.edit.run(root, targets, quantum, |root, place, _| {
+        let (draft, edit) = (&mut state.draft, &mut state.edit);
+        if draft.load(context, args[1])? {
+            edit.run(draft, targets, quantum, |draft, place, _| {
                 if let Some((step, parent)) = place.split_last() {
-                    root.update(parent, |parent| parent.remove(step));
+                    draft.apply(parent, |_| Action::RemoveChild(step.clone()));
                 }
                 Ok(DONE)
             })?;
-            let root = std::mem::take(root);
-            if path.is_root() || (state.edit.count > 0 && root.child_count() == Some(0)) {
-                drop(root);
-                context.remove(KeyEvent::Module(EVENT), args[1]);
-            } else if state.edit.count > 0 {
-                job::store(context, args[1], root, EVENT);
+            let is_emptied = edit.count > 0 && draft.root().child_count() == Some(0);
+            if path.is_root() || (is_emptied && draft.rules().deletes_emptied()?) {
+                std::mem::take(draft).delete(context, args[1], EVENT);
+            } else if edit.count > 0 {
+                draft.store(context, args[1], EVENT);
             }
         }
         out.integer(state.edit.count as i64);
@@ -310,27 +322,29 @@ pub(super) fn clear(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut En
     if args.len() > 3 {
         return out.error(errors::wrong_number_of_arguments("json.clear"));
     }
-    let path = or_stop!(out, Path::parse_or_root(args.get(2)));
+    let path = or_stop!(out, Path::parse_or_root(context.state(), args.get(2)));
     let targets = Targets {
         path: &path.segments,
         accepts: |it| it.child_count() > Some(0) || it.as_float().is_some_and(|it| it != 0.0),
         order: Order::Outermost,
     };
     job::write(context, out, |context, state: &mut Update, quantum, out| {
-        let root = state.document.load(|| context.get(args[1]))?;
-        let root = root.ok_or(NO_KEY)?;
-        state.edit.run(root, targets, quantum, |root, place, _| {
-            root.update(place, |value| {
-                *value = match value {
+        let draft = &mut state.draft;
+        if !draft.load(context, args[1])? {
+            return Err(NO_KEY.into());
+        }
+        state.edit.run(draft, targets, quantum, |draft, place, _| {
+            draft.apply(place, |value| {
+                Action::Replace(match value {
                     Json::Array(_) => Json::Array(Array::default()),
                     Json::Object(_) => Json::Object(Object::default()),
                     _ => Json::Integer(0),
-                }
+                })
             });
             Ok(DONE)
         })?;
         if state.edit.count > 0 {
-            job::store(context, args[1], root.clone(), "json.clear");
+            draft.store(context, args[1], "json.clear");
         }
         out.integer(state.edit.count as i64);
         Ok(())

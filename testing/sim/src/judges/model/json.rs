@@ -18,7 +18,7 @@ const VALUE_BYTES_MAX: usize = 96;
 pub(crate) struct Document {
     number: i64,
     items: Vec<String>,
-    /// In the order of their insertion.
+    /// In the order of their insertion, except that the last one takes the place of a removed one.
     members: Vec<(String, String)>,
 }
 
@@ -70,7 +70,7 @@ impl Document {
                 whole("OK")
             }
             ("JSON.DEL", [_], Some(_)) => count(usize::from(
-                place.map(|it| self.members.remove(it)).is_some(),
+                place.map(|it| self.members.swap_remove(it)).is_some(),
             )),
             ("JSON.OBJLEN", [".o"], _) => count(self.members.len()),
             ("JSON.ARRLEN", [".a"], _) => count(self.items.len()),

@@ -27,7 +27,7 @@ use crate::work::Quantum;
 
 pub(crate) use self::node::{Array, ChildKey, Json, Place};
 pub(crate) use self::object::{Object, ObjectBuilder};
-pub(crate) use self::parse::Parser;
+pub(crate) use self::parse::{Parser, unescape};
 pub(crate) use self::print::{Format, Printer};
 pub(crate) use self::sharing::KnownParts;
 pub(crate) use self::text::Text;

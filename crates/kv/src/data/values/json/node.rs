@@ -4,8 +4,8 @@ use std::cmp::{Ordering, Reverse};
 
 use smallvec::SmallVec;
 
-use super::object::Object;
-use super::sequence::{Element, Sequence, Sum};
+use super::object::{MEMBER_BYTES, Object};
+use super::sequence::{Element, Sequence, Sum, WIDTH_MAX};
 use super::sharing::{KnownParts, Table};
 use super::text::Text;
 use crate::data::rolling::{SEEDS, mix};
@@ -63,39 +63,69 @@ impl Json {
         Json::Integer(length as i64)
     }
 
-    /// Calls `change` on the value at a place. Returns `None` if there is no such value.
+    /// Calls `change` on the value at a place, with the [`Json::changed_bytes`] of all its parents.
+    /// Returns `None` if there is no such value.
     pub(crate) fn update<R>(
         &mut self,
         place: &[ChildKey],
-        change: impl FnOnce(&mut Json) -> R,
+        change: impl FnOnce(&mut Json, usize) -> R,
     ) -> Option<R> {
         let (mut change, mut result) = (Some(change), None);
-        self.update_below(place, &mut |value| {
-            result = change.take().map(|change| change(value));
+        self.update_below(place, 0, &mut |value, bytes| {
+            result = change.take().map(|change| change(value, bytes));
         });
         result
     }
 
-    /// Sets a member of an object. Other values stay as they are.
-    pub(crate) fn insert(&mut self, name: &Text, value: Json) {
+    /// Sets a member of an object. Returns false for any other value.
+    pub(crate) fn insert(&mut self, name: &Text, value: Json) -> bool {
         // The members and their index both change.
         (0..2).for_each(|_| self.charge_change());
-        if let Json::Object(object) = self {
-            object.insert(name, value);
-        }
+        let Json::Object(object) = self else {
+            return false;
+        };
+        object.insert(name, value);
+        true
     }
 
-    /// Removes a child. Returns true if it existed.
-    pub(crate) fn remove(&mut self, step: &ChildKey) -> bool {
-        self.charge_change();
+    /// Removes a child. Returns true if it existed. Unless `keeps_order`, the last member of an
+    /// object takes the place of the removed one, as in RedisJSON.
+    pub(crate) fn remove(&mut self, step: &ChildKey, keeps_order: bool) -> bool {
+        let moves_member = !keeps_order && matches!(self, Json::Object(_));
+        (0..if moves_member { 3 } else { 1 }).for_each(|_| self.charge_change());
         match (self, step) {
-            (Json::Object(object), ChildKey::Name(Reverse(name))) => object.remove(name),
+            (Json::Object(object), ChildKey::Name(Reverse(name))) => {
+                object.remove(name, keeps_order)
+            }
             (Json::Array(array), &ChildKey::Index(index)) if index < array.len() => {
                 array.remove(index..index + 1);
                 true
             }
             _ => false,
         }
+    }
+
+    /// Returns the value at a place.
+    pub(crate) fn at(&self, place: &[ChildKey]) -> Option<&Json> {
+        place
+            .iter()
+            .try_fold(self, |parent, step| match (parent, step) {
+                (Json::Object(object), ChildKey::Name(Reverse(name))) => object.get(name),
+                (Json::Array(array), ChildKey::Index(index)) => array.at(*index),
+                _ => None,
+            })
+    }
+
+    /// Returns about the bytes that a change of one child copies, if a clone shares them.
+    pub(crate) fn changed_bytes(&self) -> usize {
+        let (count, child_bytes) = match self {
+            Json::Array(array) => (array.len(), VALUE_BYTES),
+            Json::Object(object) => (object.len(), VALUE_BYTES + MEMBER_BYTES),
+            _ => return 0,
+        };
+        // One leaf, and one chunk of pointers for each level above it.
+        let level_count = (count | 1).ilog2() as usize / 4;
+        CONTAINER_BYTES + count.min(WIDTH_MAX) * (child_bytes + level_count * VALUE_BYTES)
     }
 
     /// Charges for adding, replacing or removing a child.
@@ -196,12 +226,18 @@ impl Json {
         }
     }
 
-    fn update_below(&mut self, place: &[ChildKey], change: &mut dyn FnMut(&mut Json)) {
+    fn update_below(
+        &mut self,
+        place: &[ChildKey],
+        bytes: usize,
+        change: &mut dyn FnMut(&mut Json, usize),
+    ) {
         let Some((step, rest)) = place.split_first() else {
-            return change(self);
+            return change(self, bytes);
         };
         self.charge_change();
-        let mut below = |child: &mut Json| child.update_below(rest, change);
+        let bytes = bytes + self.changed_bytes();
+        let mut below = |child: &mut Json| child.update_below(rest, bytes, change);
         match (self, step) {
             (Json::Object(object), ChildKey::Name(Reverse(name))) => {
                 object.update(name, &mut below)

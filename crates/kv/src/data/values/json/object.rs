@@ -1,4 +1,4 @@
-//! Objects: members in the order of their insertion, with an index of names once there are many.
+//! Objects: members in order, with an index of names once there are many.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::work::meter;
 const UNINDEXED_MAX: usize = 32;
 
 /// The bytes counted for a member's name and its place in the index.
-const MEMBER_BYTES: usize = 32;
+pub(super) const MEMBER_BYTES: usize = 32;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Object(Arc<Parts>);
@@ -70,12 +70,22 @@ impl Object {
         }
     }
 
-    /// Removes a member. Returns true if it existed.
-    pub(super) fn remove(&mut self, name: &Text) -> bool {
-        let Some((position, _)) = self.find(name) else {
+    /// Removes a member. Returns true if it existed. Unless `keeps_order`, the last member takes its place.
+    pub(super) fn remove(&mut self, name: &Text, keeps_order: bool) -> bool {
+        let Some((mut position, &Member { ordinal, .. })) = self.find(name) else {
             return false;
         };
         let Parts { members, index } = Arc::make_mut(&mut self.0);
+        let last_position = members.len() - 1;
+        if !keeps_order && position < last_position {
+            let mut last = members.at(last_position).expect("a member").clone();
+            last.ordinal = ordinal;
+            if let Ok((entry, _)) = index.search(|it| it.name.cmp(&last.name)) {
+                index.update(entry, &mut |entry| entry.ordinal = ordinal);
+            }
+            members.update(position, &mut |member| member.clone_from(&last));
+            position = last_position;
+        }
         members.remove(position..position + 1);
         if members.len() <= UNINDEXED_MAX {
             *index = Sequence::default();

@@ -134,6 +134,14 @@ impl Parser {
     }
 }
 
+/// Reads the escape that follows a backslash in a JSON string. Returns its character and its length.
+pub(crate) fn unescape(text: &[u8]) -> Option<(char, usize)> {
+    // An error reads the whole text.
+    let text = &text[..text.len().min(r"ud83d\ude00".len())];
+    let mut input = Input { text, offset: 0 };
+    Some((input.escape().ok()?, input.offset))
+}
+
 impl Open {
     fn finish(self) -> Json {
         match self {

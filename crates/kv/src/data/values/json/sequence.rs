@@ -10,7 +10,7 @@ use crate::data::tree::{ByPlace, Order};
 use crate::data::values::capacity;
 
 /// The most elements of a leaf, and the most children of an inner chunk.
-const WIDTH_MAX: usize = 32;
+pub(super) const WIDTH_MAX: usize = 32;
 
 /// A narrower chunk joins a neighbour that has room.
 const WIDTH_MIN: usize = 12;

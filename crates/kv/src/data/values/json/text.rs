@@ -34,8 +34,16 @@ impl Text {
         if text.len() <= SHORT_BYTES_MAX {
             return Text::short(text.as_bytes());
         }
-        let (hash, text) = (hash_of(text.as_bytes()), text.into());
-        Text(Form::Long(Arc::new(Long { hash, text })))
+        Text::long(text.into())
+    }
+
+    /// Returns this text followed by another.
+    pub(crate) fn joined(&self, next: &Text) -> Text {
+        let text = [self.as_str(), next.as_str()].concat();
+        match text.len() {
+            ..=SHORT_BYTES_MAX => Text::short(text.as_bytes()),
+            _ => Text::long(text.into()),
+        }
     }
 
     /// Returns `None` unless the bytes are UTF-8.
@@ -52,6 +60,11 @@ impl Text {
         let (low, high) = padded_words(bytes);
         let [padded @ .., _, _] = (u128::from(high) << 64 | u128::from(low)).to_le_bytes();
         Text(Form::Short(bytes.len() as u8, padded))
+    }
+
+    fn long(text: Box<str>) -> Text {
+        let hash = hash_of(text.as_bytes());
+        Text(Form::Long(Arc::new(Long { hash, text })))
     }
 
     pub(super) fn share(&mut self, known: &mut KnownParts) {

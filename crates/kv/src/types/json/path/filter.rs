@@ -8,6 +8,7 @@ use super::Segment;
 use super::pattern::Pattern;
 use super::search::{Found, Search};
 use crate::data::values::json::{Json, Stop};
+use crate::types::json::rules::{Rules, VERSION_8_8};
 use crate::work::{Quantum, meter};
 
 /// The most steps of testing one value, about a third of a second. A test cannot pause.
@@ -53,6 +54,7 @@ impl Filter {
         &self,
         current: &Json,
         root: &Json,
+        rules: Rules,
         outer: Option<&Quantum>,
     ) -> Result<bool, Stop> {
         let own = Quantum::new(TEST_STEPS_MAX);
@@ -60,6 +62,7 @@ impl Filter {
         let test = Test {
             current,
             root,
+            rules,
             limit,
         };
         test.holds(self).map_err(|stop| match stop {
@@ -72,6 +75,7 @@ impl Filter {
 struct Test<'a> {
     current: &'a Json,
     root: &'a Json,
+    rules: Rules,
     limit: &'a Quantum,
 }
 
@@ -110,7 +114,9 @@ impl Test<'_> {
             (Operator::AtMost, _) => is_ordered(Ordering::is_le),
             (Operator::Greater, _) => is_ordered(Ordering::is_gt),
             (Operator::AtLeast, _) => is_ordered(Ordering::is_ge),
-            (Operator::Matches, Json::String(text)) => self.matches(left, &Pattern::new(text)?)?,
+            (Operator::Matches, Json::String(text)) => {
+                self.matches(left, &Pattern::new(text, self.rules)?)?
+            }
             (Operator::Matches, _) => false,
         })
     }
@@ -121,15 +127,23 @@ impl Test<'_> {
         };
         meter::charge(pattern.steps(text).min(TEST_STEPS_MAX as usize));
         Stop::check(self.limit)?;
+        if self.rules.is_source() && pattern.depends_on_dialect(text) {
+            self.rules.require(|_| false, "this regular expression")?;
+        }
         Ok(pattern.matches(text))
     }
 
     fn values(&self, term: &Term) -> Result<Found, Stop> {
-        match term {
-            Term::Literal(value) => Ok(smallvec![value.clone()]),
-            Term::Current(path) => Search::in_filter(self.current, path, self.root, self.limit),
-            Term::Root(path) => Search::in_filter(self.root, path, self.root, self.limit),
+        let values = match term {
+            Term::Literal(value) => smallvec![value.clone()],
+            Term::Current(path) => Search::in_filter(self.current, path, self.root, self.limit)?,
+            Term::Root(path) => Search::in_filter(self.root, path, self.root, self.limit)?,
+        };
+        if values.len() > 1 {
+            let subject = "a filter whose operand has several values";
+            self.rules.require(|it| it >= VERSION_8_8, subject)?;
         }
+        Ok(values)
     }
 
     fn any<T>(&self, items: &[T], test: impl Fn(&T) -> Result<bool, Stop>) -> Result<bool, Stop> {

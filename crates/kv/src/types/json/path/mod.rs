@@ -13,6 +13,7 @@ mod search;
 use smallvec::SmallVec;
 
 use self::filter::Filter;
+use super::rules::Rules;
 use crate::data::values::json::Text;
 
 pub(super) use self::search::Search;
@@ -37,7 +38,7 @@ pub(super) enum Segment {
     /// `..`: the value and all below it. Another segment always follows.
     Descend,
     /// `[?(…)]`
-    Filter(Filter),
+    Filter(Filter, Rules),
 }
 
 impl Path {

@@ -5,7 +5,9 @@ use smallvec::smallvec;
 use super::filter::{Filter, Operator, Term};
 use super::pattern::Pattern;
 use super::{Path, Segment};
-use crate::data::values::json::{Json, NOT_UTF8, Stop, Text};
+use crate::data::values::json::{Json, NOT_UTF8, Stop, Text, unescape};
+use crate::runtime::State;
+use crate::types::json::rules::Rules;
 use crate::work::meter;
 
 const PATH_BYTES_MAX: usize = 64 << 10;
@@ -26,7 +28,7 @@ const OPERATORS: [(&str, Operator); 6] = [
 ];
 
 impl Path {
-    pub(in crate::types::json) fn parse(text: &[u8]) -> Result<Path, Stop> {
+    pub(in crate::types::json) fn parse(state: &State, text: &[u8]) -> Result<Path, Stop> {
         if text.len() > PATH_BYTES_MAX {
             return Err("ERR a path may have at most 65536 bytes".into());
         }
@@ -36,6 +38,7 @@ impl Path {
         let mut input = Input {
             text,
             rest: if is_legacy { text } else { &text[1..] },
+            rules: Rules::of(state),
             nesting: 0,
             pattern_count: 0,
         };
@@ -43,7 +46,8 @@ impl Path {
             "." => Vec::new(),
             _ => input.segments()?,
         };
-        if text.is_empty() || (text != "." && !input.rest.is_empty()) {
+        let is_blank = is_legacy && segments.is_empty() && input.rules != Rules::Level5;
+        if text.is_empty() || (text != "." && (is_blank || !input.rest.is_empty())) {
             return Err(input.expected("'.', '..', '['"));
         }
         Ok(Path {
@@ -53,14 +57,18 @@ impl Path {
     }
 
     /// Parses an optional argument. The default is the root, as a legacy path.
-    pub(in crate::types::json) fn parse_or_root(text: Option<&&[u8]>) -> Result<Path, Stop> {
-        Path::parse(text.copied().unwrap_or(b"."))
+    pub(in crate::types::json) fn parse_or_root(
+        state: &State,
+        text: Option<&&[u8]>,
+    ) -> Result<Path, Stop> {
+        Path::parse(state, text.copied().unwrap_or(b"."))
     }
 }
 
 struct Input<'a> {
     text: &'a str,
     rest: &'a str,
+    rules: Rules,
     nesting: usize,
     pattern_count: usize,
 }
@@ -107,11 +115,14 @@ impl<'a> Input<'a> {
         if self.accept("*") {
             return Ok(Segment::All);
         } else if self.accept("?") {
-            return self.filter().map(Segment::Filter);
-        } else if let Some(first) = self.string()? {
+            return Ok(Segment::Filter(self.filter()?, self.rules));
+        } else if let Some(first) = self.string(false)? {
             let mut names = smallvec![first];
             while self.accept(",") {
-                names.push(self.string()?.ok_or_else(|| self.expected("<string>"))?);
+                names.push(
+                    self.string(false)?
+                        .ok_or_else(|| self.expected("<string>"))?,
+                );
             }
             return Ok(Segment::Names(names));
         }
@@ -156,30 +167,37 @@ impl<'a> Input<'a> {
             let filter = self.filter()?;
             return self.expect(")").map(|()| filter);
         }
-        let left = self.term()?;
+        let left = self.term(false)?;
         if let Some((_, operator)) = OPERATORS.iter().find(|(sign, _)| self.accept(sign)) {
-            return Ok(Filter::Compare(Box::new([left, self.term()?]), *operator));
+            return Ok(Filter::Compare(
+                Box::new([left, self.term(false)?]),
+                *operator,
+            ));
         } else if !self.accept("=~") {
             return Ok(Filter::Exists(left));
         }
-        match self.term()? {
+        match self.term(true)? {
             Term::Literal(Json::String(_)) if self.pattern_count == PATTERNS_MAX => {
                 Err("ERR a path may have at most 64 regular expressions".into())
             }
             Term::Literal(Json::String(text)) => {
                 self.pattern_count += 1;
-                Ok(Filter::Matches(Box::new((left, Pattern::new(&text)?))))
+                let pattern = Pattern::new(&text, self.rules)?;
+                if self.rules != Rules::Level5 {
+                    meter::charge_bytes(pattern.bytes());
+                }
+                Ok(Filter::Matches(Box::new((left, pattern))))
             }
             right => Ok(Filter::Compare(Box::new([left, right]), Operator::Matches)),
         }
     }
 
-    fn term(&mut self) -> Result<Term, Stop> {
+    fn term(&mut self, is_pattern: bool) -> Result<Term, Stop> {
         if self.accept("@") {
             return self.segments().map(Term::Current);
         } else if self.accept("$") {
             return self.segments().map(Term::Root);
-        } else if let Some(text) = self.string()? {
+        } else if let Some(text) = self.string(is_pattern)? {
             return Ok(Term::Literal(Json::String(text)));
         }
         let word = self.take_while(|it| it.is_ascii_alphanumeric() || "+-.".contains(it));
@@ -194,20 +212,41 @@ impl<'a> Input<'a> {
         literal.map(Term::Literal).ok_or_else(|| self.expected(any))
     }
 
-    /// Parses a quoted string, if one follows. A backslash escapes only itself and the quote.
-    fn string(&mut self) -> Result<Option<Text>, Stop> {
+    /// Parses a quoted string, if one follows.
+    fn string(&mut self, is_pattern: bool) -> Result<Option<Text>, Stop> {
         let Some(quote) = ["'", "\""].into_iter().find(|quote| self.accept(quote)) else {
             return Ok(None);
         };
+        // RedisJSON skips the spaces that begin a string.
+        if self.rules.is_source() {
+            self.rest = self.rest.trim_start_matches(' ');
+        }
         let mut text = String::new();
         loop {
             text += self.take_while(|it| it != '\\' && !quote.contains(it));
             let Some(escaped) = self.rest.strip_prefix('\\') else {
                 return self.expect(quote).map(|()| Some(Text::new(&text)));
             };
-            let known = [quote, "\\"].into_iter().find(|it| escaped.starts_with(it));
-            text += known.unwrap_or("\\");
-            self.rest = &escaped[known.map_or(0, str::len)..];
+            self.rules
+                .require(|it| it >= 80_600, "a path with a backslash")?;
+            let (character, length) = self.escape(escaped, quote, is_pattern)?;
+            text.push(character);
+            self.rest = &escaped[length..];
+        }
+    }
+
+    /// Reads the escape that follows a backslash. Returns its character and its length. A regular
+    /// expression keeps the escapes that JSON lacks, and `\b`.
+    fn escape(&self, text: &str, quote: &str, is_pattern: bool) -> Result<(char, usize), Stop> {
+        const KEPT: (char, usize) = ('\\', 0);
+        let is_old = self.rules == Rules::Level5;
+        match text.chars().next() {
+            Some(first) if first == '\\' || quote.contains(first) => Ok((first, 1)),
+            _ if is_old => Ok(KEPT),
+            Some('\'') => Ok(('\'', 1)),
+            Some('b') if is_pattern => Ok(KEPT),
+            _ => (unescape(text.as_bytes()).or(is_pattern.then_some(KEPT)))
+                .ok_or_else(|| self.expected("<JSON escape>")),
         }
     }
 

@@ -6,10 +6,17 @@
 use regex_lite::Regex;
 
 use crate::data::values::json::{Stop, Text};
+use crate::types::json::rules::Rules;
 use crate::work::meter;
 
 /// The largest [`size_of_expanded`].
 const SIZE_MAX: usize = 20_000;
+
+/// The bytes of a class that take as long to scan as one character takes to match.
+const CLASS_BYTES_PER_SIZE: usize = 4;
+
+/// The memory of one entry in the matcher's tables.
+const ENTRY_BYTES: usize = 32;
 
 const TOO_LARGE: &str = "ERR a regular expression in the path is too large; \
     use a shorter one, or smaller counts in braces";
@@ -19,11 +26,14 @@ pub(in crate::types::json) struct Pattern {
     /// An invalid expression matches nothing, as in RedisJSON.
     regex: Option<Regex>,
     size: usize,
+    table_size: usize,
+    /// It may have a class such as `\w`, or a flag such as `(?i)`.
+    has_ascii_rules: bool,
 }
 
 impl Pattern {
-    pub(super) fn new(text: &Text) -> Result<Pattern, Stop> {
-        let size = size_of_expanded(text.as_bytes()).ok_or(TOO_LARGE)?;
+    pub(super) fn new(text: &Text, rules: Rules) -> Result<Pattern, Stop> {
+        let size = size_of_expanded(text.as_bytes(), rules).ok_or(TOO_LARGE)?;
         // The matcher keeps the bounds of each group for each of its states.
         let group_count = text.as_bytes().iter().filter(|&&it| it == b'(').count();
         let table_size = size * (1 + group_count);
@@ -32,7 +42,23 @@ impl Pattern {
         }
         meter::charge(50 + 4 * size + table_size / 2);
         let regex = Regex::new(text.as_str()).ok();
-        Ok(Pattern { regex, size })
+        let has_ascii_rules = text.as_str().contains('\\') || text.as_str().contains("(?");
+        Ok(Pattern {
+            regex,
+            size,
+            table_size,
+            has_ascii_rules,
+        })
+    }
+
+    /// Returns about the memory that the pattern holds once it has run.
+    pub(super) fn bytes(&self) -> usize {
+        ENTRY_BYTES * (2 * self.size + self.table_size)
+    }
+
+    /// Returns true if RedisJSON may give another result. It knows Unicode, and more syntax.
+    pub(super) fn depends_on_dialect(&self, text: &Text) -> bool {
+        self.regex.is_none() || (self.has_ascii_rules && !text.as_bytes().is_ascii())
     }
 
     /// Returns the steps that the caller must charge for [`Pattern::matches`].
@@ -47,8 +73,10 @@ impl Pattern {
 }
 
 /// Returns an upper bound on the length of an expression without its counted repetitions, or `None`
-/// above [`SIZE_MAX`]. It needs no parser: a count after a group repeats all that is before it.
-fn size_of_expanded(text: &[u8]) -> Option<usize> {
+/// above [`SIZE_MAX`]. It needs no parser: a count after a group repeats all that is before it,
+/// and a count after a class repeats all from the first bracket on.
+fn size_of_expanded(text: &[u8], rules: Rules) -> Option<usize> {
+    let first_bracket = text.iter().position(|&it| it == b'[').unwrap_or(text.len());
     let mut size = 0_usize;
     for (at, &byte) in text.iter().enumerate() {
         size += 1;
@@ -68,6 +96,10 @@ fn size_of_expanded(text: &[u8]) -> Option<usize> {
             }
             size = match text[at - 1] {
                 b')' | b'}' | b'*' | b'+' | b'?' | ..=b' ' | 0x80.. => size * (count_max + 1),
+                // Each repetition holds and scans all ranges of the class.
+                b']' if rules != Rules::Level5 => {
+                    size + (2 + at.saturating_sub(first_bracket) / CLASS_BYTES_PER_SIZE) * count_max
+                }
                 _ => size + 2 * count_max,
             };
         }

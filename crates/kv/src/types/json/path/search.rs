@@ -100,8 +100,8 @@ impl Search {
                 continue;
             };
             let Some(child) = child else { continue };
-            if let Segment::Filter(filter) = segment
-                && !filter.accepts(&child, root, self.is_in_filter.then_some(quantum))?
+            if let Segment::Filter(filter, rules) = segment
+                && !filter.accepts(&child, root, *rules, self.is_in_filter.then_some(quantum))?
             {
                 continue;
             }
@@ -163,7 +163,7 @@ impl Frame {
     fn next_child(&mut self, segment: &Segment) -> Option<(ChildKey, Option<Json>)> {
         let round = self.round - 1;
         let (array, index) = match (segment, &self.value) {
-            (Segment::All | Segment::Descend | Segment::Filter(_), _) => {
+            (Segment::All | Segment::Descend | Segment::Filter(..), _) => {
                 let child = self.children.advance()?;
                 return Some((child.step(), Some(child.value.clone())));
             }
