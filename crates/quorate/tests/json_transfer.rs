@@ -138,6 +138,71 @@ fn a_cluster_follows_a_source_with_documents() {
     assert_holds(node, &changed);
 }
 
+/// Returns a file of Redis 7.4 without keys, followed by writes that empty a document and use it again.
+fn emptying_writes() -> (&'static [u8], Vec<u8>) {
+    let writes = [
+        encode(&["JSON.SET", "cart", "$", r#"{"apple":1}"#]),
+        encode(&["JSON.DEL", "cart", "$.apple"]),
+        encode(&["JSON.SET", "cart", "$.pear", "2"]),
+    ];
+    let file = b"REDIS0012\xfa\x09redis-ver\x057.4.0\xff\0\0\0\0\0\0\0\0";
+    (file, writes.concat())
+}
+
+/// Returns a cluster that follows the [`emptying_writes`] of a source with this reply to INFO.
+fn following(info: String) -> (Cluster, FakeServer) {
+    let (file, writes) = emptying_writes();
+    let head = format!("+FULLRESYNC {} 0\r\n${}\r\n", "a".repeat(40), file.len());
+    let stream = [head.as_bytes(), file, &writes].concat();
+    let source = FakeServer::start(move |words| {
+        match (&*words[0], words.get(1).map_or("", String::as_str)) {
+            ("PSYNC", _) => Reply::Bytes(stream.clone()),
+            ("INFO", _) => Reply::Bytes(info.clone().into()),
+            ("REPLCONF", "ACK") => Reply::text(""),
+            _ => Reply::text("+OK\r\n"),
+        }
+    });
+    let cluster = narrow_cluster();
+    let port = source.port.to_string();
+    cluster.node(1).ask(&["REPLICAOF", "127.0.0.1", &port]);
+    (cluster, source)
+}
+
+#[test]
+fn a_cluster_keeps_the_emptied_document_that_its_source_keeps() {
+    let list = "# Modules\r\nmodule:name=ReJSON,ver=20803,api=1\r\n";
+    let info = list.to_owned() + &"search_field:0\r\n".repeat(9_000);
+    let (cluster, _source) = following(format!("${}\r\n{info}\r\n", info.len()));
+    wait_until("the write to the emptied document", || {
+        let reply = cluster.node(1).connect().ask(&["JSON.GET", "cart"]);
+        reply.expect("a reply").as_bytes() == Some(br#"{"pear":2}"#)
+    });
+}
+
+#[test]
+fn following_stops_at_an_emptied_document_if_the_source_hides_its_release() {
+    let (cluster, _source) = following("-NOPERM no info\r\n".into());
+    let node = cluster.node(1);
+    wait_until("the link stops", || {
+        node.log()
+            .contains("JSON.DEL cart: ERR the source's RedisJSON (version unknown")
+    });
+    assert_eq!(text(&node.ask(&["JSON.GET", "cart"])), r#"{"apple":1}"#);
+}
+
+#[test]
+fn an_import_keeps_the_emptied_document_that_the_writer_of_its_file_has_kept() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let (log, (file, writes)) = (path_in(directory.path(), "a.aof"), emptying_writes());
+    fs::write(&log, [file, &writes].concat()).expect("written");
+    let cluster = narrow_cluster();
+    run(&["import", &log, "--to"], cluster.node(1));
+    assert_eq!(
+        text(&cluster.node(1).ask(&["JSON.GET", "cart"])),
+        r#"{"pear":2}"#
+    );
+}
+
 #[test]
 fn a_replica_that_may_lack_the_module_is_told_so_and_keeps_its_data() {
     let Some(redis) = Redis::start(&[]) else {

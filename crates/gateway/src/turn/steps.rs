@@ -5,8 +5,8 @@
 
 use group::entry::batch::{HEADER_LENGTH, push_transaction};
 use group::entry::command::push_command;
-use kv::CommandSpec;
-use kv::following::{Progress, REPORT, STEP, advance_args};
+use kv::following::{Progress, REPORT, STEP, advance_args, json_version_args};
+use kv::{CommandSpec, Group};
 
 use crate::client::NOBODY;
 use crate::node::Node;
@@ -18,6 +18,9 @@ pub struct SourceWrites {
     count: u32,
     /// The feature level that they need.
     level: u32,
+    has_json: bool,
+    /// The version of the source's JSON module, if the writes need it and it is known.
+    json_version: Option<u32>,
 }
 
 /// The writes that take a source from one [`Progress`] to the next.
@@ -60,12 +63,19 @@ impl SourceWrites {
         push_command(&mut self.bytes, spec.id, database, args.iter().copied());
         self.count += 1;
         self.level = self.level.max(spec.level_of(args));
+        self.has_json |= spec.group == Group::Json;
     }
 
     pub fn append(&mut self, other: &SourceWrites) {
         self.bytes.extend_from_slice(&other.bytes);
         self.count += other.count;
         self.level = self.level.max(other.level);
+        self.has_json |= other.has_json;
+    }
+
+    /// Names the version of the JSON module that has run the writes so far.
+    pub fn set_json_version(&mut self, version: Option<u32>) {
+        self.json_version = version.filter(|_| self.has_json);
     }
 
     pub fn byte_count(&self) -> usize {
@@ -90,11 +100,16 @@ impl Node<'_> {
         }
         let advance = advance_args(step.source, step.expected, &step.next);
         let (mut head, advance) = (Vec::new(), advance.iter().map(Vec::as_slice));
+        let version = (writes.json_version).and_then(|it| json_version_args(it, level));
+        let count = 1 + u32::from(version.is_some()) + writes.count;
         if writes.is_empty() {
             push_command(&mut head, REPORT.id, 0, advance);
         } else {
-            push_transaction(&mut head, &[], writes.count + 1);
+            push_transaction(&mut head, &[], count);
             push_command(&mut head, STEP.id, 0, advance);
+            if let Some(args) = &version {
+                push_command(&mut head, STEP.id, 0, args.iter().map(Vec::as_slice));
+            }
         }
         let bytes = HEADER_LENGTH + head.len() + writes.bytes.len();
         let limit = self.gateway.config.entry_bytes_max;
@@ -110,9 +125,9 @@ impl Node<'_> {
         }
         let gathering = outbox.gathering();
         if !writes.is_empty() {
-            gathering.plan.logged_exec(NOBODY, writes.count + 1);
+            gathering.plan.logged_exec(NOBODY, count);
         }
-        (0..=writes.count).for_each(|_| gathering.plan.write(NOBODY));
+        (0..count).for_each(|_| gathering.plan.write(NOBODY));
         gathering.records().extend_from_slice(&head);
         gathering.records().extend_from_slice(&writes.bytes);
         Ok(SentStep {

@@ -34,6 +34,8 @@ pub(super) struct Files {
     layout: Layout,
     /// True if the first part begins in the RDB format.
     has_base: bool,
+    /// The release of the Redis that has written the base, or an empty text.
+    release: String,
     /// The bytes of whole commands and transactions, for each part.
     commands: Vec<std::ops::Range<u64>>,
     touched: Touched,
@@ -73,6 +75,7 @@ impl Files {
             has_base: layout.begins_with_base()?,
             is_fragment: layout.has_name_of_fragment(),
             layout,
+            release: String::new(),
             commands: Vec::new(),
             touched: Touched::default(),
             selection,
@@ -170,6 +173,8 @@ impl Files {
             progress.show(|| part.progress("checking", reader.position()));
         }
         progress.clear();
+        let release = reader.property("redis-ver").unwrap_or_default();
+        self.release = String::from_utf8_lossy(release).into_owned();
         if !reader.has_checksum() {
             let version = reader.version();
             eprintln!(
@@ -210,6 +215,7 @@ impl Files {
     /// Runs the commands on the keys of the base that they touch.
     fn replay(&self, tally: &mut Tally, allows_skipped: bool) -> Result<Replay, Failure> {
         let mut replay = Replay::new(self.selection.clone());
+        replay.set_release(&self.release);
         let mut progress = Progress::new();
         if !self.touched.is_empty() {
             self.read_base("nothing was imported", |reader, item| {

@@ -68,6 +68,7 @@ fn follow(source: &Source, login: &Login, steps: &Steps) -> Result<Infallible, E
     }
     let mut connection = connect(source, login, steps)?;
     refuse_quorate(&mut connection)?;
+    steps.json_version.set(json_version(&mut connection)?);
     // A server ignores or refuses what it does not know, and neither matters.
     connection.call(&[b"REPLCONF", b"version", VALKEY_VERSION])?;
     connection.call(&[b"REPLCONF", b"capa", b"eof", b"capa", b"psync2"])?;
@@ -141,6 +142,25 @@ fn refuse_quorate(connection: &mut Connection<'_>) -> Result<(), End> {
         )),
         false => Ok(()),
     }
+}
+
+/// Asks for the version of the source's RedisJSON. Returns `None` if it has none, or refuses INFO.
+fn json_version(connection: &mut Connection<'_>) -> Result<Option<u32>, End> {
+    const PART_BYTES: usize = 32 << 10;
+    let head = connection.call(&[b"INFO", b"modules"])?;
+    let length = head
+        .strip_prefix('$')
+        .and_then(|it| it.parse::<usize>().ok());
+    let length = length.unwrap_or(0);
+    // The list of modules comes first. Their own sections may be long.
+    let info = connection.take(length.min(PART_BYTES))?;
+    for start in (PART_BYTES..length).step_by(PART_BYTES) {
+        connection.take((length - start).min(PART_BYTES))?;
+    }
+    Ok(String::from_utf8_lossy(&info).lines().find_map(|line| {
+        let rest = line.strip_prefix("module:name=ReJSON,ver=")?;
+        rest.split(',').next()?.parse().ok()
+    }))
 }
 
 fn refusal(command: &str, reply: &str) -> End {

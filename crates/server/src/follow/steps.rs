@@ -46,6 +46,8 @@ pub(super) struct Steps {
     /// The source's progress after the last step.
     progress: RefCell<Progress>,
     last_token: Cell<u64>,
+    /// The version of the source's JSON module, if it has named one.
+    pub(super) json_version: Cell<Option<u32>>,
 }
 
 /// The *units* of the next step. A unit is a command, a transaction or a piece of a key: it takes
@@ -71,6 +73,7 @@ impl Steps {
             entry_bytes_max: config.entry_bytes_max,
             progress: RefCell::new(source.progress.clone()),
             last_token: Cell::new(first_token),
+            json_version: Cell::new(None),
         }
     }
 
@@ -106,7 +109,13 @@ impl Steps {
     }
 
     /// Sends one step, and returns when it is committed and applied.
-    pub(super) fn send(&self, writes: SourceWrites, phase: Phase, link: Link) -> Result<(), End> {
+    pub(super) fn send(
+        &self,
+        mut writes: SourceWrites,
+        phase: Phase,
+        link: Link,
+    ) -> Result<(), End> {
+        writes.set_json_version(self.json_version.get());
         self.last_token.update(|token| token.wrapping_add(1));
         let step = Arc::new(Step {
             source: self.source,

@@ -153,6 +153,11 @@ impl Replay {
         replay
     }
 
+    /// Names the release of the Redis that has written the files. It chooses the rules for JSON.
+    pub(super) fn set_release(&mut self, release: &str) {
+        self.store.set_replayed_release(release);
+    }
+
     /// Reads a key of the base into the store.
     pub(super) fn load_key(
         &mut self,
