@@ -52,6 +52,7 @@ fn only_the_elements_of_arrays_compute_with_unsigned_integers() {
         JSON.NUMINCRBY k l[0] 2 => 9223372036854775809 => *1 ,…
         JSON.NUMINCRBY k l[1] 9223372036854775808 => 9223372036854775813 => *1 ,…
         JSON.NUMMULTBY k l[0] 2 => -ERR numeric overflow
+        JSON.NUMMULTBY k l[0] 1e308 => -ERR numeric overflow
         JSON.NUMMULTBY k l[0] -1 => -ERR numeric overflow
         JSON.NUMINCRBY k l[0] -2 => 9223372036854775807 => *1 :9223372036854775807
         JSON.GET k l => [9223372036854775807,9223372036854775813]

@@ -161,12 +161,12 @@ impl Operation {
         const OVERFLOW: &str = "ERR numeric overflow";
         meter::charge(4);
         let (value, operand) = (round.target, &round.values[0]);
-        // RedisJSON has arrays of unsigned integers, but computes with no other unsigned value.
-        let may_be_unsigned =
+        // RedisJSON has its own arithmetic for the elements of arrays of numbers.
+        let is_element =
             rules != Rules::Level5 && matches!(round.place.last(), Some(ChildKey::Index(_)));
         let integer = |value: &Json| match *value {
             Json::Integer(number) => Some(i128::from(number)),
-            Json::Unsigned(number) if may_be_unsigned => Some(i128::from(number)),
+            Json::Unsigned(number) if is_element => Some(i128::from(number)),
             _ => None,
         };
         if let (Some(left), Some(right)) = (integer(value), integer(operand)) {
@@ -176,13 +176,18 @@ impl Operation {
             }
             return match (i64::try_from(result), u64::try_from(result)) {
                 (Ok(result), _) => Ok(Json::Integer(result)),
-                (_, Ok(result)) if may_be_unsigned => Ok(Json::Unsigned(result)),
+                (_, Ok(result)) if is_element => Ok(Json::Unsigned(result)),
                 _ => Err(OVERFLOW.into()),
             };
         }
         let (left, right) = (value.as_float().zip(operand.as_float())).ok_or("bad input number")?;
         let result = Some((self.on_floats)(left, right)).filter(|it| it.is_finite());
-        Ok(Json::Float(result.ok_or("ERR result is not a number")?))
+        let error = if is_element {
+            OVERFLOW
+        } else {
+            "ERR result is not a number"
+        };
+        Ok(Json::Float(result.ok_or(error)?))
     }
 }
 
