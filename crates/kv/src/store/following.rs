@@ -35,8 +35,8 @@ impl Store {
         self.state.step_failure(source, token)
     }
 
-    /// Names the Redis that has written the file which this store [replays](Store::replaying_redis),
-    /// such as `7.4.1`. Redis 8 comes with the RedisJSON of its release, and older ones have RedisJSON 2.
+    /// Names the Redis that has written the file which this store replays, such as `7.4.1`.
+    /// Redis 8 comes with the RedisJSON of its release, and older ones have RedisJSON 2.
     pub fn set_replayed_release(&mut self, release: &str) {
         let mut numbers = release.split('.').map(|it| it.parse::<u8>().map(u32::from));
         let version = match (numbers.next(), numbers.next()) {

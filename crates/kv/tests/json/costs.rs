@@ -166,6 +166,14 @@ fn a_transaction_pays_for_the_strings_that_its_commands_copy() {
 }
 
 #[test]
+fn a_filter_pays_for_an_operand_with_many_values() {
+    let mut replica = with_document(&("[".repeat(100) + &"]".repeat(100)));
+    fill_memory(&mut replica);
+    let reply = run(&mut replica, "JSON.DEL k $[?(@..*..*..*..*)]");
+    assert!(reply.contains("the free memory"), "{reply}");
+}
+
+#[test]
 fn a_repeated_class_counts_with_its_ranges() {
     let class = String::from_iter(('\u{80}'..'\u{7fe}').step_by(2));
     let line = format!("JSON.GET k $[?(@=~'[{class}]{{1000}}x')]");

@@ -96,7 +96,7 @@ impl Buffer {
         }
     }
 
-    /// Adds a command that ends with the texts of some values. It prints them straight into the buffer.
+    /// Adds a command that ends with the texts of some values. It prints them into the buffer.
     pub(super) fn push_json(&mut self, database: u8, head: &[&[u8]], values: &[Json]) {
         // Measuring reads the values, so a lost unit skips it.
         if !self.admit(0) {
@@ -206,7 +206,7 @@ impl Buffer {
         };
     }
 
-    /// Counts a command of these words, and of further words with these lengths. Returns true if it fits.
+    /// Counts a command of `words`, and of more words with these lengths. Returns true if it fits.
     fn begin_command(&mut self, database: u8, words: &[&[u8]], lengths: &[usize]) -> bool {
         let lengths = (words.iter().map(|word| word.len())).chain(lengths.iter().copied());
         if !self.admit(lengths.map(|length| length + FRAME_BYTES).sum()) {

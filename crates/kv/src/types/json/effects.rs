@@ -1,6 +1,6 @@
 //! Turns the changes of a document into commands for replicas that run Redis.
 //!
-//! Releases of RedisJSON read the same request differently, and a replica drops a command that fails.
+//! Releases of RedisJSON read the same request differently, and a replica drops a failed command.
 //! So a replica gets one plain command for each change, whose path holds only names and indexes.
 //! RedisJSON 2.8 to 8.8 read these commands alike. Sources: `grammar.pest`, `json_path.rs` and
 //! `commands.rs` of those releases.
@@ -18,7 +18,7 @@ const INSERT: &str = "JSON.ARRINSERT";
 /// The bytes counted for a command, apart from its names and values.
 const COMMAND_BYTES: usize = 128;
 
-/// The bytes by which the commands may exceed their document. More commands give way to the document.
+/// The bytes by which the commands may exceed their document. Beyond that, the document is sent.
 const SLACK_BYTES: usize = 1 << 10;
 
 /// The commands that repeat the changes of one document. The default sends the whole document.

@@ -18,7 +18,7 @@ pub(super) enum Rules {
     Level5,
     #[default]
     Own,
-    /// The rules of the RedisJSON that has run this write already. Holds its version, if that is known.
+    /// The rules of the RedisJSON that has run this write. Holds its version, if that is known.
     Source(Option<u32>),
 }
 

@@ -136,7 +136,7 @@ impl Put {
         self.parent
             .run(draft, targets, quantum, |draft, place, _| {
                 draft.apply(place, |parent| match parent {
-                    // An earlier triple of JSON.MSET has added the member, and RedisJSON keeps that one.
+                    // An earlier triple of JSON.MSET has added the member, and RedisJSON keeps it.
                     Json::Object(object) if is_source && object.get(name).is_some() => Action::Keep,
                     _ => Action::SetMember(name.clone(), value.clone()),
                 });

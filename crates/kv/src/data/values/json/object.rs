@@ -70,7 +70,8 @@ impl Object {
         }
     }
 
-    /// Removes a member. Returns true if it existed. Unless `keeps_order`, the last member takes its place.
+    /// Removes a member. Returns true if it existed. Unless `keeps_order`, the last member takes
+    /// its place.
     pub(super) fn remove(&mut self, name: &Text, keeps_order: bool) -> bool {
         let Some((mut position, &Member { ordinal, .. })) = self.find(name) else {
             return false;

@@ -134,7 +134,7 @@ impl Parser {
     }
 }
 
-/// Reads the escape that follows a backslash in a JSON string. Returns its character and its length.
+/// Reads the escape that follows a backslash in a JSON string. Returns its character and length.
 pub(crate) fn unescape(text: &[u8]) -> Option<(char, usize)> {
     // An error reads the whole text.
     let text = &text[..text.len().min(r"ud83d\ude00".len())];

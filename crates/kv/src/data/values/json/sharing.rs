@@ -1,6 +1,6 @@
 //! Restores the sharing of documents while a snapshot loads.
 //!
-//! A write on many matches stores one value in all of them, and a copy of a chunk shares the chunk's
+//! A write on many matches stores one value in all of them, and a copy of a chunk shares its
 //! children. So parts of any size may have many owners, and the loader looks up every part. Its
 //! tables hold only a pointer for each.
 //!

@@ -134,10 +134,12 @@ impl Test<'_> {
     }
 
     fn values(&self, term: &Term) -> Result<Found, Stop> {
+        let search =
+            |start, path| Search::in_filter(start, path, self.root, self.rules, self.limit);
         let values = match term {
             Term::Literal(value) => smallvec![value.clone()],
-            Term::Current(path) => Search::in_filter(self.current, path, self.root, self.limit)?,
-            Term::Root(path) => Search::in_filter(self.root, path, self.root, self.limit)?,
+            Term::Current(path) => search(self.current, path)?,
+            Term::Root(path) => search(self.root, path)?,
         };
         if values.len() > 1 {
             let subject = "a filter whose operand has several values";

@@ -4,6 +4,7 @@ use smallvec::SmallVec;
 
 use super::{Segment, clamp_index};
 use crate::data::values::json::{ChildKey, Children, Json, Place, Stop};
+use crate::types::json::rules::Rules;
 use crate::work::{Quantum, meter};
 
 /// The bytes counted for a match, and for the command's notes about it.
@@ -11,6 +12,9 @@ const MATCH_BYTES: usize = 64;
 
 /// The bytes counted for one step of a place.
 const STEP_BYTES: usize = 16;
+
+/// The matches of a filter's operand that cost no bytes. They are dropped after each test.
+const FREE_OPERAND_COUNT: usize = 4_096;
 
 pub(in crate::types::json) type Found = SmallVec<[Json; 1]>;
 
@@ -24,6 +28,8 @@ pub(in crate::types::json) struct Search {
     has_begun: bool,
     keeps_places: bool,
     is_in_filter: bool,
+    /// The number of matches that cost no bytes.
+    free_count: usize,
     frames: Vec<Frame>,
     /// The place of the value that was entered last.
     place: Place,
@@ -64,10 +70,15 @@ impl Search {
         start: &Json,
         path: &[Segment],
         root: &Json,
+        rules: Rules,
         limit: &Quantum,
     ) -> Result<Found, Stop> {
         let mut search = Search {
             is_in_filter: true,
+            free_count: match rules {
+                Rules::Level5 => usize::MAX,
+                _ => FREE_OPERAND_COUNT,
+            },
             ..Search::default()
         };
         search.run_from(start, path, root, limit)?;
@@ -142,7 +153,7 @@ impl Search {
             value = child;
         }
         meter::charge(2 + self.place.len());
-        if !self.is_in_filter {
+        if self.found.len() >= self.free_count {
             meter::charge_bytes(MATCH_BYTES + 2 * STEP_BYTES * self.place.len());
         }
         self.found.push(value.clone());
