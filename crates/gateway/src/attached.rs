@@ -211,7 +211,7 @@ impl AttachedReplicas {
         random: &mut Random,
         copies: &mut Vec<FullCopy>,
     ) {
-        let room = COPIES_MAX - self.copy_count();
+        let room = COPIES_MAX - self.replicas.values().filter(|it| it.is_copying()).count();
         let replicas = self.replicas.iter_mut();
         // The offset of this state is unknown while changes are queued.
         let is_paused = now.mono_us < self.paused_until_us || self.stream.has_queue();
@@ -346,12 +346,12 @@ impl AttachedReplicas {
         let oldest = offsets.min().unwrap_or(end);
         self.stream.release(oldest);
         // The replicas share the stream, so it counts once: for the replica that keeps most of it.
-        let mut stream_bytes = (end - oldest) as usize;
+        let mut stream_bytes = self.stream.byte_count();
         for (&client, replica) in &self.replicas {
-            let bytes = match replica.next_offset == Some(oldest) {
-                true => std::mem::take(&mut stream_bytes),
-                false => 0,
-            };
+            let mut bytes = usize::from(replica.is_copying()) * COPY_BYTES;
+            if replica.next_offset == Some(oldest) {
+                bytes += std::mem::take(&mut stream_bytes);
+            }
             sessions.set_bytes_elsewhere(client, bytes);
         }
     }
@@ -372,11 +372,6 @@ impl AttachedReplicas {
                         && replica.next_offset != Some(self.stream.end())
                         && has_room(sessions, *client)
                 }))
-    }
-
-    /// Returns the bytes that the stream and the copies hold outside the sessions.
-    pub(crate) fn byte_count(&self) -> usize {
-        self.stream.byte_count() + self.copy_count() * COPY_BYTES
     }
 
     /// Returns true if a client has room for a piece of its copy, or `None` if it needs no more.
@@ -420,11 +415,6 @@ impl AttachedReplicas {
             })
     }
 
-    fn copy_count(&self) -> usize {
-        let is_copying = |it: &&Attached| matches!(it.phase, Phase::Preparing | Phase::Copying);
-        self.replicas.values().filter(is_copying).count()
-    }
-
     /// Disconnects each replica for which `judge` has a reason. It gets the session's unwritten bytes
     /// and the time of its last input.
     fn drop_where<'a>(
@@ -449,6 +439,10 @@ impl AttachedReplicas {
 }
 
 impl Attached {
+    fn is_copying(&self) -> bool {
+        matches!(self.phase, Phase::Preparing | Phase::Copying)
+    }
+
     /// Sends what the phase calls for.
     fn advance(&mut self, sessions: &mut Sessions, client: ClientId, stream: &Stream, now: Now) {
         let may_stream = !self.handshake.has_eof || self.acknowledged.is_some();
@@ -477,7 +471,7 @@ impl Attached {
         {
             let bytes = stream.bytes_at(offset);
             self.next_offset = Some(offset + bytes.len() as u64);
-            send(sessions, client, |out| out.raw(&bytes));
+            send(sessions, client, |out| out.raw(bytes));
         }
     }
 

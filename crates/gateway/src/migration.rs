@@ -88,8 +88,9 @@ impl Migrations {
         self.running.remove(&client);
     }
 
-    pub(crate) fn byte_count(&self) -> usize {
-        self.running.values().sum()
+    /// Returns the size of a client's unanswered request.
+    pub(crate) fn bytes_of(&self, client: ClientId) -> usize {
+        self.running.get(&client).copied().unwrap_or(0)
     }
 
     /// Returns the requests that the shell has not taken. The caller must empty the list.

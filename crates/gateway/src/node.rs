@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use group::{Applied, Config, Group, MarkStep, MemberChange, Now, PeerMessage};
+use group::{Applied, Config, Group, MarkStep, MemberChange, MemorySample, Now, PeerMessage};
 use kv::{CommandId, CommandTable, MemoryRoom, PausedCommand};
 use raft::{NodeId, Random};
 use resp::Encoder;
@@ -21,7 +21,7 @@ use crate::outbox::Outbox;
 use crate::outbox::reads::Reads;
 use crate::relaying::{FOR_AGENT, Relaying};
 use crate::session::blocked::Deferred;
-use crate::session::output_limits::{OutputLimits, account_bytes_max, one_reply_bytes_max};
+use crate::session::output_limits::{OutputLimits, OutputRoom};
 use crate::session::{Orders, Session, Sessions};
 use crate::settings::{ClusterSetting, QUORATE_SET, Settings};
 use crate::sharding::Sharding;
@@ -48,10 +48,9 @@ pub struct Gateway {
     /// The parameters that CONFIG SET changes on this node.
     pub(crate) settings: Settings,
     pub(crate) output_limits: OutputLimits,
-    /// The size above which one reply is given up. It follows the host's free memory.
+    output_room: OutputRoom,
+    /// The size above which one reply is given up. It follows that room.
     reply_bytes_max: usize,
-    /// The limit of the account without `maxmemory-clients`. It follows the free memory too.
-    account_bytes_max: usize,
     /// The time of the input that is being handled.
     pub(crate) now: Now,
     pub(crate) started: Now,
@@ -162,8 +161,8 @@ impl Gateway {
             cluster_settings: Vec::new(),
             links: BTreeMap::new(),
             outbox: Outbox::new(config.node, config.incarnation, patience_us),
-            reply_bytes_max: one_reply_bytes_max(&HostStats::default(), 0),
-            account_bytes_max: usize::MAX,
+            reply_bytes_max: OutputRoom::default().one_reply_bytes_max(0),
+            output_room: OutputRoom::default(),
             reads: Reads::default(),
             requests: Vec::new(),
             messages: Vec::new(),
@@ -484,19 +483,32 @@ impl<'a> Node<'a> {
 
     /// Takes figures about the host.
     pub fn set_host_stats(&mut self, host: HostStats) {
-        self.gateway.reply_bytes_max = one_reply_bytes_max(&host, self.group.store().data_bytes());
-        self.gateway.account_bytes_max =
-            account_bytes_max(&host, self.gateway.sessions.account.bytes());
-        self.gateway.host = host;
-        self.limit_account();
+        let gateway = &mut *self.gateway;
+        gateway
+            .output_room
+            .set_host(&host, &gateway.sessions.account);
+        gateway.host = host;
+        self.limit_output();
     }
 
-    /// Sets the account's limit, and makes room for reads that have waited too long.
-    pub(crate) fn limit_account(&mut self) {
+    /// Takes a measurement of the free memory. It counts from the next tick on.
+    pub fn set_memory_sample(&mut self, sample: MemorySample) {
         let gateway = &mut *self.gateway;
-        let maxmemory = self.group.store().setting(&kv::MAXMEMORY);
-        let chosen = gateway.settings.account_limit.bytes(maxmemory);
-        gateway.sessions.account.bytes_max = chosen.unwrap_or(gateway.account_bytes_max);
+        gateway
+            .output_room
+            .set_sample(sample, &gateway.sessions.account);
+    }
+
+    /// Sets the limits that follow the free memory, and makes room for reads that have waited too long.
+    pub(crate) fn limit_output(&mut self) {
+        let (gateway, store) = (&mut *self.gateway, self.group.store());
+        let room = gateway.output_room;
+        gateway.reply_bytes_max = room.one_reply_bytes_max(store.data_bytes());
+        let chosen = gateway
+            .settings
+            .account_limit
+            .bytes(store.setting(&kv::MAXMEMORY));
+        gateway.sessions.account.bytes_max = chosen.unwrap_or(room.account_bytes_max());
         if gateway.reads.starved_us(gateway.now.mono_us) > gateway.timeout_us() {
             let reason = "other clients' reads wait for room within maxmemory-clients";
             let bytes_max = gateway.sessions.account.short_bytes();

@@ -157,7 +157,7 @@ impl Node<'_> {
         let gateway = &mut *self.gateway;
         let host = *gateway.host();
         gateway.stats.sample(gateway.now, &host);
-        self.limit_account();
+        self.limit_output();
         self.end_overdue_waits();
         let gateway = &mut *self.gateway;
         match gateway.is_stopping() {

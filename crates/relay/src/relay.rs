@@ -31,6 +31,9 @@ pub trait Clients<K> {
         0
     }
 
+    /// Reports the bytes of requests and replies that the relay holds for a client.
+    fn note_held(&mut self, _client: K, _bytes: usize) {}
+
     /// Returns the size above which the replies that wait for one client are given up.
     fn reply_bytes_max(&self) -> usize;
 
@@ -68,8 +71,6 @@ pub struct Relay<K> {
     waiting: BTreeSet<K>,
     /// The number of clients with requests in flight.
     busy_count: usize,
-    /// The bytes that are held for all clients, as last counted.
-    client_bytes: usize,
     tick_us: u64,
     packets: Vec<(String, Packet)>,
 }
@@ -89,7 +90,6 @@ impl<K: Copy + Ord> Relay<K> {
             touched: BTreeSet::new(),
             waiting: BTreeSet::new(),
             busy_count: 0,
-            client_bytes: 0,
             tick_us: 0,
             packets: Vec::new(),
         }
@@ -105,14 +105,9 @@ impl<K: Copy + Ord> Relay<K> {
         !self.touched.is_empty()
     }
 
-    /// Returns the bytes of requests and replies in the relay's buffers. The time grows only with the nodes.
+    /// Returns the bytes in the channels' buffers. [`Clients::note_held`] reports those of each client.
     pub fn held_bytes(&self) -> usize {
-        self.client_bytes + self.shared.gateways.held_bytes()
-    }
-
-    /// Returns the part of [`Relay::held_bytes`] that removing a client frees.
-    pub fn held_bytes_of(&self, client: K) -> usize {
-        self.clients.get(&client).map_or(0, |it| it.counted_bytes)
+        self.shared.gateways.held_bytes()
     }
 
     /// Returns true if a client has an inner connection, on which it may have written.
@@ -143,7 +138,6 @@ impl<K: Copy + Ord> Relay<K> {
             request.has_watches,
             request.source_of,
         );
-        recount(&mut self.client_bytes, client);
         true
     }
 
@@ -158,7 +152,6 @@ impl<K: Copy + Ord> Relay<K> {
     pub fn remove(&mut self, key: K) {
         if let Some(mut client) = self.clients.remove(&key) {
             self.busy_count -= usize::from(!client.is_idle());
-            self.client_bytes -= client.counted_bytes;
             client.close_all(&mut self.shared);
         }
     }
@@ -238,11 +231,11 @@ impl<K: Copy + Ord> Relay<K> {
             sessions.deliver(key, reply);
             has_delivered = true;
         });
+        sessions.note_held(key, client.held_bytes());
         if has_delivered {
             self.busy_count -= usize::from(client.is_idle());
             sessions.resume(key, client.is_idle());
         }
-        recount(&mut self.client_bytes, client);
         let is_too_large = client.undelivered_bytes() > sessions.reply_bytes_max();
         if is_too_large {
             tracing::warn!(
@@ -275,10 +268,4 @@ impl<K: Copy + Ord> Relay<K> {
             }
         }
     }
-}
-
-/// Brings a client's part of the total up to date.
-fn recount<K: Copy>(total_bytes: &mut usize, client: &mut Client<K>) {
-    let bytes = client.held_bytes();
-    *total_bytes = *total_bytes + bytes - std::mem::replace(&mut client.counted_bytes, bytes);
 }

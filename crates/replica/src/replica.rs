@@ -174,7 +174,9 @@ impl Replica {
     pub fn sample_memory(&mut self, now: Now, measure: impl FnOnce() -> MemorySample) {
         self.set_now(now);
         if self.group.wants_memory_sample() {
-            self.group.on_memory_sample(measure());
+            let sample = measure();
+            self.group.on_memory_sample(sample);
+            self.node().set_memory_sample(sample);
         }
     }
 

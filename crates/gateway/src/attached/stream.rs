@@ -4,7 +4,6 @@
 
 use std::collections::VecDeque;
 
-use bytes::Bytes;
 use group::Now;
 use kv::ChangePart;
 use raft::Random;
@@ -31,7 +30,7 @@ pub(super) struct Stream {
     /// The replication id. Each opening takes a new one, because changes are missing before it.
     id: String,
     /// The full blocks.
-    blocks: VecDeque<Bytes>,
+    blocks: VecDeque<Vec<u8>>,
     /// The last block. Invariant: it is not full.
     tail: Vec<u8>,
     /// The changes behind `end`.
@@ -137,12 +136,9 @@ impl Stream {
     }
 
     /// Returns the bytes from `offset` to the end of their block. They must not be released.
-    pub(super) fn bytes_at(&self, offset: u64) -> Bytes {
+    pub(super) fn bytes_at(&self, offset: u64) -> &[u8] {
         let place = (offset - self.start) as usize;
-        match self.blocks.get(place / BLOCK_BYTES) {
-            Some(block) => block.slice(place % BLOCK_BYTES..),
-            None => Bytes::copy_from_slice(&self.tail[place % BLOCK_BYTES..]),
-        }
+        &self.blocks.get(place / BLOCK_BYTES).unwrap_or(&self.tail)[place % BLOCK_BYTES..]
     }
 
     pub(super) fn has_queue(&self) -> bool {
@@ -184,7 +180,7 @@ impl Stream {
             self.tail.reserve_exact(room);
             self.tail.extend_from_slice(part);
             if part.len() == room {
-                self.blocks.push_back(std::mem::take(&mut self.tail).into());
+                self.blocks.push_back(std::mem::take(&mut self.tail));
             }
             self.end += part.len() as u64;
             bytes = rest;

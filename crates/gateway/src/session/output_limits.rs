@@ -3,9 +3,12 @@
 use std::fmt;
 use std::ops::Range;
 
+use group::MemorySample;
 use kv::number::{parse_integer, parse_size};
 
 use crate::client::HostStats;
+
+use super::account::Account;
 
 /// Unread bytes that a client may have before it authenticates.
 const UNAUTHENTICATED_BYTES_MAX: usize = 1 << 10;
@@ -22,28 +25,46 @@ const REPLY_FACTOR: usize = 8;
 const ONE_REPLY_BYTES: Range<u64> = 16 << 20..1 << 30;
 
 /// The limit of the account on a node without free memory.
-const ACCOUNT_BYTES_MIN: u64 = 64 << 20;
+const ACCOUNT_BYTES_MIN: u64 = 32 << 20;
 
-/// Returns the size above which one reply is given up.
-///
-/// Only a request that repeats itself gets many times the data. A buffer that doubles needs up to
-/// three times its bytes, so a reply may fill a quarter of the free memory.
-pub(crate) fn one_reply_bytes_max(host: &HostStats, data_bytes: u64) -> usize {
-    let useful_bytes = ONE_REPLY_BYTES.end + 8 * data_bytes;
-    (free_bytes(host) / 4).clamp(ONE_REPLY_BYTES.start, useful_bytes) as usize
+/// The memory that the output of clients could fill: the free bytes, and those of the account.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct OutputRoom {
+    /// By the size of the machine or cgroup, and that of this process.
+    by_host: Option<u64>,
+    /// By the last sample, which also knows other processes and the limits of `ulimit`.
+    by_sample: Option<u64>,
 }
 
-/// Returns the limit of the account without `maxmemory-clients`. The account had `counted_bytes` when
-/// the host was measured. A reply of the largest size fits into an account that is not short.
-pub(crate) fn account_bytes_max(host: &HostStats, counted_bytes: usize) -> usize {
-    let bytes = free_bytes(host).saturating_add(counted_bytes as u64) / 8 * 3;
-    bytes.max(ACCOUNT_BYTES_MIN) as usize
-}
+impl OutputRoom {
+    pub(crate) fn set_host(&mut self, host: &HostStats, account: &Account) {
+        let free_bytes = host.usable_memory_bytes.saturating_sub(host.rss_bytes);
+        self.by_host = (host.usable_memory_bytes > 0).then(|| free_bytes + account.bytes() as u64);
+    }
 
-fn free_bytes(host: &HostStats) -> u64 {
-    match host.usable_memory_bytes {
-        0 => u64::MAX,
-        usable => usable.saturating_sub(host.rss_bytes),
+    pub(crate) fn set_sample(&mut self, sample: MemorySample, account: &Account) {
+        let is_trusted = sample.total_bytes > 0 && sample.reserve_bytes != Some(0);
+        self.by_sample = is_trusted.then(|| sample.free_bytes + account.bytes() as u64);
+    }
+
+    /// Returns the size above which one reply is given up.
+    ///
+    /// Only a request that repeats itself gets many times the data. A buffer that doubles needs up to
+    /// three times its bytes, so a reply may fill a quarter of the room.
+    pub(crate) fn one_reply_bytes_max(self, data_bytes: u64) -> usize {
+        let useful_bytes = ONE_REPLY_BYTES.end + 8 * data_bytes;
+        (self.bytes() / 4).clamp(ONE_REPLY_BYTES.start, useful_bytes) as usize
+    }
+
+    /// Returns the limit of the account without `maxmemory-clients`. A reply of the largest size fits
+    /// into an account that is not short.
+    pub(crate) fn account_bytes_max(self) -> usize {
+        (self.bytes() / 8 * 3).max(ACCOUNT_BYTES_MIN) as usize
+    }
+
+    fn bytes(self) -> u64 {
+        let known = self.by_host.into_iter().chain(self.by_sample);
+        known.min().unwrap_or(u64::MAX)
     }
 }
 

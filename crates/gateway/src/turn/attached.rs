@@ -48,14 +48,10 @@ impl Gateway {
         self.attached.is_in_use()
     }
 
-    /// Returns the bytes that wait for Redis replicas outside their sessions' output.
-    pub fn attached_bytes(&self) -> usize {
-        self.attached.byte_count()
-    }
-
     /// Returns the size of the changes at which any replica is dropped.
     pub fn changes_bytes_max(&self) -> usize {
-        self.settings.class_limits.replica.bytes_max()
+        let bytes_max = self.settings.class_limits.replica.bytes_max();
+        bytes_max.min(self.sessions.account.bytes_max)
     }
 
     /// Returns true if a client has room for a piece of its copy, or `None` if it needs no more.

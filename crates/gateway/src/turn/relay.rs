@@ -28,18 +28,6 @@ impl Gateway {
         let relaying = self.relaying.as_ref();
         relaying.is_some_and(|it| it.relay.is_busy() || !it.endpoint.is_drained())
     }
-
-    /// Returns the bytes of requests and replies that the relay and the endpoint hold, outside of any session.
-    pub fn relay_bytes(&self) -> usize {
-        let relaying = self.relaying.as_ref();
-        relaying.map_or(0, |it| it.relay.held_bytes() + it.endpoint.held_bytes())
-    }
-
-    /// Returns the part of [`Gateway::relay_bytes`] that disconnecting a client frees.
-    pub fn relay_bytes_of(&self, client: ClientId) -> usize {
-        let relaying = self.relaying.as_ref();
-        relaying.map_or(0, |it| it.relay.held_bytes_of(client))
-    }
 }
 
 impl Node<'_> {
@@ -81,6 +69,7 @@ impl Node<'_> {
                 relaying.links.push((address, message));
             }
         }
+        self.gateway.sessions.account.channel_bytes = relay.held_bytes() + endpoint.held_bytes();
         let has_more = has_requests || !relaying.inbox.is_empty();
         self.gateway.relaying = Some(relaying);
         has_more
@@ -120,6 +109,10 @@ impl Clients<ClientId> for Gateway {
     fn unread_bytes(&self, client: ClientId) -> usize {
         let session = self.sessions.find(client);
         session.map_or(0, |it| it.output.unwritten_bytes())
+    }
+
+    fn note_held(&mut self, client: ClientId, bytes: usize) {
+        self.sessions.set_bytes_elsewhere(client, bytes);
     }
 
     fn reply_bytes_max(&self) -> usize {

@@ -67,11 +67,6 @@ impl Store {
         self.state.changes.take()
     }
 
-    /// Returns the size of the changes that are not taken yet.
-    pub fn change_bytes(&self) -> usize {
-        self.state.changes.byte_count()
-    }
-
     #[inline]
     pub fn is_recording_changes(&self) -> bool {
         self.state.changes.is_recording()

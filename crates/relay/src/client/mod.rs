@@ -70,8 +70,6 @@ pub(crate) struct Client<K> {
     reply_bytes: usize,
     /// The sizes of the last [`PARTS_MAX`] replies, about: each reply fades by that fraction with every later one.
     recent_bytes: usize,
-    /// The part of [`Client::held_bytes`] that the relay's total includes.
-    pub(crate) counted_bytes: usize,
     /// The version of the routes by which the parts in flight were sent.
     routes_version: u64,
     /// The time of the first attempt since the last progress, and that of the next one.
@@ -97,7 +95,6 @@ impl<K: Copy> Client<K> {
             request_bytes: 0,
             reply_bytes: 0,
             recent_bytes: 0,
-            counted_bytes: 0,
             routes_version: 0,
             failing_since_us: None,
             retry_us: 0,

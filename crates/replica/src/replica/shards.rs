@@ -19,11 +19,6 @@ impl Replica {
         self.gateway.link_broken(address, is_gone);
     }
 
-    /// Returns the bytes of requests and replies in the relay's own buffers.
-    pub fn relay_bytes(&self) -> usize {
-        self.gateway.relay_bytes()
-    }
-
     /// Returns this shard's replicated state.
     #[inline]
     pub fn shards(&self) -> &State {

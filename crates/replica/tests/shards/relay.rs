@@ -489,18 +489,38 @@ fn a_slow_reader_gets_about_a_megabyte_at_a_time_and_holds_up_nobody() {
         slow.send(&mut shards, &lines(200, |_| format!("GET {key}")));
         shards.run_ms(1_000);
         let replica = shards.group(1).replica(1);
-        let (unread_bytes, held_bytes) = (
-            replica.client_output(slow.1.id).len(),
-            replica.relay_bytes(),
-        );
+        let unread_bytes = replica.client_output(slow.1.id).len();
+        let counted_bytes = replica.metrics().client_output_bytes as usize;
         assert!((1..2 << 20).contains(&unread_bytes), "{unread_bytes}");
-        assert!((1..1 << 20).contains(&held_bytes), "{held_bytes}");
+        assert!(
+            (unread_bytes / 2..3 << 20).contains(&counted_bytes),
+            "{counted_bytes}"
+        );
         assert_eq!(other.ask(&mut shards, &format!("GET {key}")).len(), 50_000);
         shards.group(1).node(1).full_sockets.clear();
         assert!((0..200).all(|_| slow.reply(&mut shards).len() == 50_000));
     }
     shards.run_until("the buffers are empty", |it| {
-        it.group(1).replica(1).relay_bytes() == 0
+        it.group(1).replica(1).metrics().client_output_bytes == 0
+    });
+}
+
+#[test]
+fn a_relayed_client_that_overdraws_the_account_is_disconnected() {
+    let mut shards = Shards::resting(2, 1);
+    let [slow, other] = [(); 2].map(|()| Plain::new(&mut shards, 1));
+    let key = key_of(&mut shards, 2);
+    other.ask(&mut shards, &format!("SETRANGE {key} 2999999 x"));
+    other.ask(&mut shards, "CONFIG SET maxmemory-clients 1mb");
+    shards.run_ms(200);
+    // The relay collects the whole reply before the client gets a byte of it.
+    slow.send(&mut shards, &lines(1, |_| format!("GET {key}")));
+    shards.run_until("the eviction", |it| {
+        it.group(1).node(1).closed.contains(&slow.1.id)
+    });
+    assert_eq!(other.ask(&mut shards, &format!("STRLEN {key}")), "3000000");
+    shards.run_until("the account is empty", |it| {
+        it.group(1).replica(1).metrics().client_output_bytes == 0
     });
 }
 

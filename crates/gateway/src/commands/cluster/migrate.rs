@@ -120,6 +120,9 @@ pub(crate) fn poll(node: &mut Node, client: ClientId) {
         };
         proceed(gateway, *request, migration, outcome);
     }
+    let captured = gateway.session(client).capture.as_ref();
+    let bytes = captured.map_or(0, |it| it.byte_count()) + gateway.migrations.bytes_of(client);
+    gateway.sessions.set_bytes_elsewhere(client, bytes);
 }
 
 fn proceed(gateway: &mut Gateway, request: Deferred, migration: Migration, outcome: Outcome) {
@@ -244,13 +247,6 @@ impl Gateway {
             }
             _ => false,
         }
-    }
-
-    /// Returns the bytes that all MIGRATE commands hold outside their sessions' output.
-    pub fn migration_bytes(&self) -> usize {
-        let polled = self.blocked.polled().iter();
-        let captures = polled.filter_map(|client| self.sessions.find(*client)?.capture.as_ref());
-        self.migrations.byte_count() + captures.map(|it| it.byte_count()).sum::<usize>()
     }
 }
 

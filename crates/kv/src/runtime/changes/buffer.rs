@@ -133,7 +133,7 @@ impl Buffer {
         }
     }
 
-    pub(super) fn byte_count(&self) -> usize {
+    fn byte_count(&self) -> usize {
         self.parts_bytes + self.released.len() + self.pending.len() + self.unit.large_bytes
     }
 

@@ -68,10 +68,6 @@ impl Changes {
         self.buffer.has_taken_json()
     }
 
-    pub(crate) fn byte_count(&self) -> usize {
-        self.buffer.byte_count()
-    }
-
     pub(crate) fn set_bytes_max(&mut self, bytes_max: usize) {
         self.buffer.set_bytes_max(bytes_max);
     }
