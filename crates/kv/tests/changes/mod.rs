@@ -4,8 +4,8 @@ mod examples;
 mod feeds;
 mod generator;
 mod large;
-mod nodes;
-mod picture;
+pub(crate) mod nodes;
+pub(crate) mod picture;
 mod replay;
 
 use crate::budget::syntax;

@@ -8,7 +8,7 @@ use resp::{Encoder, Protocol, ReplyParser, Value};
 
 use super::generator::{Command, Unit};
 use super::picture::{Details, Picture, picture};
-use crate::support::{Recorder, Replica, spec_of};
+use crate::support::{Recorder, Replica, commands_in, spec_of};
 
 /// The node of all waiting clients.
 const GATEWAY: u64 = 1;
@@ -88,15 +88,7 @@ impl Source {
     pub(super) fn take_changes(&mut self) -> Vec<Command> {
         let mut bytes = std::mem::take(&mut self.changes);
         bytes.extend(self.store.take_changes().expect("the changes fit"));
-        let (mut rest, mut commands) = (&bytes[..], Vec::new());
-        while !rest.is_empty() {
-            let (command, length) = parse(rest);
-            let words = command.as_slice().expect("an array").iter();
-            let words = words.map(|word| word.as_bytes().expect("a word").to_vec());
-            commands.push(words.collect());
-            rest = &rest[length..];
-        }
-        commands
+        commands_in(&bytes)
     }
 
     fn in_turns(
@@ -131,13 +123,13 @@ fn write_of(args: &[&[u8]]) -> &'static CommandSpec {
 
 /// A store with another secret, whose time stands still. Like a replica of Redis, it removes no key
 /// by itself.
-pub(super) struct Mirror {
-    pub(super) replica: Replica,
+pub(crate) struct Mirror {
+    pub(crate) replica: Replica,
     has_field_times: bool,
 }
 
 impl Mirror {
-    pub(super) fn new(has_field_times: bool) -> Mirror {
+    pub(crate) fn new(has_field_times: bool) -> Mirror {
         let mut replica = Replica::with_secret(*b"another secret!!");
         replica.time_ms = 0;
         Mirror {
@@ -146,8 +138,8 @@ impl Mirror {
         }
     }
 
-    /// Executes recorded commands. Redis 7.0 must know each, and none may fail.
-    pub(super) fn replay(&mut self, commands: &[Command]) {
+    /// Executes recorded commands. Redis 7.0 or its JSON module must know each, and none may fail.
+    pub(crate) fn replay(&mut self, commands: &[Command]) {
         let mut is_in_transaction = false;
         for args in commands.iter().map(args_of) {
             match args[0] {
@@ -162,7 +154,9 @@ impl Mirror {
 
     fn execute(&mut self, args: &[&[u8]]) {
         let spec = spec_of(args);
-        let is_known = spec.since <= "7.0.0" || (self.has_field_times && spec.since == "7.4.0");
+        let is_known = spec.since <= "7.0.0"
+            || spec.group == kv::Group::Json
+            || (self.has_field_times && spec.since == "7.4.0");
         let is_plain = !spec.flags.contains(CommandFlags::BLOCKING)
             && !matches!(spec.bound, kv::Bound::Script)
             && spec.container != "quorate";
@@ -179,13 +173,12 @@ pub(super) fn picture_of(store: &mut Store, has_field_times: bool) -> Picture {
         has_delivery_times: false,
         has_entries_read: true,
     };
-    picture(details, |database, words| {
-        let args = Vec::from_iter(words.iter().map(|word| word.as_bytes()));
-        read(store, database.parse().expect("a number"), &args)
+    picture(details, |database, args| {
+        read(store, database.parse().expect("a number"), args)
     })
 }
 
-pub(super) fn read(store: &mut Store, database: u8, args: &[&[u8]]) -> Value {
+pub(crate) fn read(store: &mut Store, database: u8, args: &[&[u8]]) -> Value {
     let (wall_ms, seed, mut reply) = (0, 1, Vec::new());
     store.begin_turn(u64::MAX);
     let out = &mut Encoder::new(&mut reply, Protocol::Resp2);
@@ -197,7 +190,8 @@ pub(super) fn read(store: &mut Store, database: u8, args: &[&[u8]]) -> Value {
         out,
     );
     assert_eq!(outcome, ReadOutcome::Done, "{}", show(args));
-    parse(&reply).0
+    let parsed = ReplyParser::new().parse(&reply).expect("valid RESP");
+    parsed.expect("a whole value").0
 }
 
 pub(super) fn args_of(command: &Command) -> Vec<&[u8]> {
@@ -207,9 +201,4 @@ pub(super) fn args_of(command: &Command) -> Vec<&[u8]> {
 pub(super) fn show(args: &[&[u8]]) -> String {
     let words = args.iter().map(|word| word.escape_ascii().to_string());
     Vec::from_iter(words).join(" ")
-}
-
-fn parse(bytes: &[u8]) -> (Value, usize) {
-    let parsed = ReplyParser::new().parse(bytes).expect("valid RESP");
-    parsed.expect("a whole value")
 }

@@ -22,6 +22,9 @@ const STREAM_FIELDS: [&str; 10] = [
     "consumers",
 ];
 
+/// A picture holds only the checksum of a longer string.
+const SHOWN_BYTES_MAX: usize = 200;
+
 /// The text of every key and of the function libraries.
 pub(crate) type Picture = BTreeMap<String, String>;
 
@@ -34,17 +37,19 @@ pub(crate) struct Details {
 }
 
 /// Takes a picture. `ask` executes a command in a database, and returns its reply in RESP2.
-pub(crate) fn picture(details: Details, mut ask: impl FnMut(&str, &[&str]) -> Value) -> Picture {
+pub(crate) fn picture(details: Details, mut ask: impl FnMut(&str, &[&[u8]]) -> Value) -> Picture {
     let mut picture = Picture::new();
     for database in DATABASES {
-        let mut ask = |words: &[&str]| ask(database, words);
-        for key in texts(&ask(&["KEYS", "*"])) {
-            let expiry = text(&ask(&["PEXPIRETIME", &key]));
-            let value = value(&key, details, &mut ask);
-            picture.insert(format!("{database} {key}"), format!("{expiry} {value}"));
+        let mut ask = |words: &[&[u8]]| ask(database, words);
+        for name in items(&ask(&[b"KEYS", b"*"])) {
+            let key = name.as_bytes().expect("a key");
+            let expiry = text(&ask(&[b"PEXPIRETIME", key]));
+            let value = value(key, details, &mut ask);
+            let name = format!("{database} {}", text(name));
+            picture.insert(name, format!("{expiry} {value}"));
         }
     }
-    let libraries = ask(DATABASES[0], &["FUNCTION", "LIST", "WITHCODE"]);
+    let libraries = ask(DATABASES[0], &[b"FUNCTION", b"LIST", b"WITHCODE"]);
     let sources = items(&libraries).iter().filter_map(|it| items(it).last());
     picture.insert("libraries".into(), sorted(sources.map(text)));
     picture
@@ -54,40 +59,59 @@ pub(crate) fn picture(details: Details, mut ask: impl FnMut(&str, &[&str]) -> Va
 pub(crate) fn differences(source: &Picture, replica: &Picture) -> Vec<String> {
     let only_there = replica.keys().filter(|key| !source.contains_key(*key));
     let keys = source.keys().chain(only_there);
-    keys.map(|key| (key, source.get(key), replica.get(key)))
-        .filter(|(_, expected, found)| expected != found)
-        .map(|(key, expected, found)| {
-            format!("{key}:\n  source  {expected:?}\n  replica {found:?}")
-        })
-        .collect()
+    keys.map(|key| {
+        (
+            key,
+            [source, replica].map(|it| it.get(key).map_or("", String::as_str)),
+        )
+    })
+    .filter(|(_, [expected, found])| expected != found)
+    .map(|(key, texts @ [expected, found])| {
+        let pairs = expected.bytes().zip(found.bytes());
+        let start = pairs
+            .take_while(|(a, b)| a == b)
+            .count()
+            .saturating_sub(100);
+        let [expected, found] = texts.map(|it| &it[start..it.len().min(start + 300)]);
+        format!("{key}, from byte {start}:\n  source  {expected}\n  replica {found}")
+    })
+    .collect()
 }
 
-fn value(key: &str, details: Details, ask: &mut impl FnMut(&[&str]) -> Value) -> String {
-    let kind = text(&ask(&["TYPE", key]));
+fn value(key: &[u8], details: Details, ask: &mut impl FnMut(&[&[u8]]) -> Value) -> String {
+    let kind = text(&ask(&[b"TYPE", key]));
     let value = match kind.as_str() {
-        "string" => text(&ask(&["GET", key])),
-        "list" => text(&ask(&["LRANGE", key, "0", "-1"])),
-        "set" => sorted(texts(&ask(&["SMEMBERS", key]))),
+        "string" => text(&ask(&[b"GET", key])),
+        "list" => text(&ask(&[b"LRANGE", key, b"0", b"-1"])),
+        "set" => sorted(texts(&ask(&[b"SMEMBERS", key]))),
         "zset" => {
-            let pairs = texts(&ask(&["ZRANGE", key, "0", "-1", "WITHSCORES"]));
+            let pairs = texts(&ask(&[b"ZRANGE", key, b"0", b"-1", b"WITHSCORES"]));
             // Versions of Redis print scores differently, and some drop the sign of zero.
             let score = |text: &str| text.parse::<f64>().map(|score| score + 0.0);
             let pairs = pairs.chunks_exact(2).map(|it| (&it[0], score(&it[1])));
             format!("{:?}", Vec::from_iter(pairs))
         }
         "hash" => {
-            let pairs = texts(&ask(&["HGETALL", key]));
-            sorted(pairs.chunks_exact(2).map(|pair| {
-                let question = ["HPEXPIRETIME", key, "FIELDS", "1", &pair[0]];
-                let time = details.has_field_times.then(|| text(&ask(&question)));
-                format!("{pair:?} {}", time.unwrap_or_default())
-            }))
+            let all = ask(&[b"HGETALL", key]);
+            let (pairs, mut times) = (items(&all).chunks_exact(2), Vec::new());
+            if details.has_field_times {
+                let count = pairs.len().to_string();
+                let mut question = vec![&b"HPEXPIRETIME"[..], key, b"FIELDS", count.as_bytes()];
+                question.extend(pairs.clone().filter_map(|pair| pair[0].as_bytes()));
+                times = texts(&ask(&question));
+            }
+            times.resize(pairs.len(), String::new());
+            let pairs = pairs.zip(times);
+            sorted(pairs.map(|(it, time)| format!("{}={} {time}", text(&it[0]), text(&it[1]))))
         }
         "stream" => stream(
-            &ask(&["XINFO", "STREAM", key, "FULL", "COUNT", "0"]),
+            &ask(&[b"XINFO", b"STREAM", key, b"FULL", b"COUNT", b"0"]),
             details,
         ),
-        _ => String::new(),
+        "ReJSON-RL" => text(&ask(&[b"JSON.GET", key])),
+        // A key may expire while the picture is taken.
+        "none" => String::new(),
+        _ => panic!("teach `picture` the type {kind}"),
     };
     format!("{kind} {value}")
 }
@@ -141,6 +165,10 @@ fn text(value: &Value) -> String {
     match (value, value.as_bytes()) {
         (Value::Array(_), _) => format!("[{}]", texts(value).join(" ")),
         (Value::Integer(number), _) => number.to_string(),
+        (_, Some(bytes)) if bytes.len() > SHOWN_BYTES_MAX => {
+            let (start, sum) = (bytes[..16].escape_ascii(), rdb::crc64(0, bytes));
+            format!("{start}({} bytes, {sum:x})", bytes.len())
+        }
         (_, Some(bytes)) => bytes.escape_ascii().to_string(),
         _ => format!("{value:?}"),
     }

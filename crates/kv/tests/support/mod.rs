@@ -261,6 +261,19 @@ impl Replica {
     }
 }
 
+/// Parses commands in RESP.
+pub(crate) fn commands_in(mut bytes: &[u8]) -> Vec<Vec<Vec<u8>>> {
+    let mut commands = Vec::new();
+    while let Some((command, length)) = resp::ReplyParser::new().parse(bytes).expect("RESP") {
+        let words = command.as_slice().expect("an array").iter();
+        let words = words.map(|word| word.as_bytes().expect("a word").to_vec());
+        commands.push(words.collect());
+        bytes = &bytes[length..];
+    }
+    assert!(bytes.is_empty(), "the last command has no end");
+    commands
+}
+
 pub(crate) fn spec_of(args: &[&[u8]]) -> &'static CommandSpec {
     kv::lookup_request(args).unwrap_or_else(|| panic!("{args:?} is no command"))
 }

@@ -6,9 +6,9 @@
 #[path = "../../../kv/tests/changes/generator.rs"]
 mod generator;
 #[path = "../../../kv/tests/changes/picture.rs"]
-mod picture;
+pub(super) mod picture;
 #[path = "../../../kv/tests/budget/syntax.rs"]
-mod syntax;
+pub(super) mod syntax;
 
 use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -181,13 +181,14 @@ fn details_of(redis: &mut Connection) -> Details {
     }
 }
 
-fn picture_of(connection: &mut Connection, details: Details) -> Picture {
+pub(super) fn picture_of(connection: &mut Connection, details: Details) -> Picture {
     let mut selected = String::new();
     picture(details, |database, words| {
         if std::mem::replace(&mut selected, database.to_owned()) != database {
             connection.call(&["SELECT", database]);
         }
-        connection.ask(words).expect("a reply")
+        connection.send(&encode(words)).expect("the server reads");
+        connection.receive().expect("a reply")
     })
 }
 
