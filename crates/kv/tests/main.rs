@@ -22,6 +22,7 @@ mod json_payloads;
 mod keys;
 mod levels;
 mod long_commands;
+mod matrix;
 mod memory;
 mod newer_options;
 mod purity;

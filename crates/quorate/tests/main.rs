@@ -34,6 +34,9 @@ mod shard_commands;
 mod shard_data;
 mod snapshots;
 mod streams;
+#[path = "../../kv/tests/support/mod.rs"]
+#[allow(dead_code, reason = "the tests of `kv` use the rest")]
+mod support;
 mod tls;
 mod upgrade;
 mod waiting;

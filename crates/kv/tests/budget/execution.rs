@@ -53,7 +53,8 @@ pub(crate) fn execute_with(
     if mode == Mode::InScript {
         args.splice(..0, [b"EVAL", CALLER, b"0"]);
     }
-    let spec = spec_of(&args);
+    let spec = replica.store.commands().lookup_request(&args);
+    let spec = spec.expect("a command");
     if spec.is_write() {
         replica.begin_entry();
     }

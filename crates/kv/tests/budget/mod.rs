@@ -1,8 +1,8 @@
-//! The budget of commands, transactions and scripts. `quorate-work` in `bench/micro` compares it with the real work.
+//! The budget of commands, transactions and scripts. Module `matrix` compares it with the real work.
 
-mod execution;
+pub(crate) mod execution;
 mod limits;
 mod properties;
-mod requests;
+pub(crate) mod requests;
 pub(crate) mod syntax;
-mod world;
+pub(crate) mod world;

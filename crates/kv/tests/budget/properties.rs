@@ -11,7 +11,6 @@ use resp::Protocol;
 use super::execution::{Execution, Mode, execute, execute_with};
 use super::requests::{Request, commands, generate};
 use super::world::World;
-use crate::allocations::Meter;
 
 /// The number of elements in a long value or request. Its loops have several parts.
 const SIZE: usize = 320;
@@ -126,55 +125,11 @@ fn a_request_beyond_its_steps_is_stopped_and_has_no_effect() {
     });
 }
 
-#[test]
-fn a_request_allocates_little_more_than_its_bytes() {
-    const LIMIT: u64 = 4 << 10;
-    check_all(|spec, cases, complaints| {
-        let mut world = World::loaded(spec.group, SIZE);
-        for &(ref request, mode) in cases {
-            // The engine has a heap of its own.
-            if mode == Mode::InScript || spec.group == Group::Scripting {
-                continue;
-            }
-            world.reset();
-            world.run(&format!("QUORATE SET command-bytes-max {LIMIT}"));
-            let allowed = LIMIT + size_of_keys(&mut world, request);
-            let (before, bytes) = (state(&world), world.replica.store.data_bytes());
-            let meter = Meter::start();
-            let limited = execute(&mut world.replica, request, mode);
-            let scratch = meter
-                .peak_bytes()
-                .saturating_sub(2 * limited.reply.capacity() as u64);
-            let growth = world.replica.store.data_bytes().saturating_sub(bytes);
-            let is_undone = limited.stop.is_none() || state(&world) == before;
-            let scratch_max = 3 * (allowed + request.bytes()) + (64 << 10);
-            if !is_undone || growth > allowed || scratch > scratch_max {
-                let stop = limited.stop;
-                complaints.push(format!(
-                    "{request}{mode:?}: {allowed} allowed, {growth} kept, {scratch} used: {stop:?}"
-                ));
-            }
-        }
-    });
-}
-
 /// Returns all that a stopped write must leave as it was.
 fn state(world: &World) -> impl PartialEq + use<> {
     let store = &world.replica.store;
     let blocks: Vec<_> = store.freeze().blocks().collect();
     (blocks, store.data_bytes(), store.next_expiry())
-}
-
-/// Returns the size of the distinct keys that a request names.
-fn size_of_keys(world: &mut World, request: &Request) -> u64 {
-    let mut names = request.args();
-    names.sort_unstable();
-    names.dedup();
-    let mut size = |name| {
-        let reply = world.replica.run_args(&[b"MEMORY", b"USAGE", name]);
-        reply.trim_matches([':', '|']).parse().unwrap_or(0)
-    };
-    names.into_iter().map(&mut size).sum()
 }
 
 #[test]

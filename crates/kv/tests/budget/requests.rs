@@ -65,7 +65,7 @@ pub(crate) fn generate(
 
 pub(crate) struct Request {
     /// [`Request::new`] makes the same request from this seed.
-    #[allow(dead_code, reason = "only `quorate-work` repeats requests")]
+    #[allow(dead_code, reason = "it names a request while debugging")]
     pub(crate) seed: u64,
     pub(crate) words: Vec<Vec<u8>>,
 }
@@ -135,12 +135,8 @@ struct Generator<'a> {
 }
 
 impl Generator<'_> {
-    /// Returns a number below `end`, by SplitMix64. The pinned charges depend on this sequence.
     fn below(&mut self, end: usize) -> usize {
-        self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let bits = (self.state ^ self.state >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let bits = (bits ^ bits >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
-        ((bits ^ bits >> 31) % end as u64) as usize
+        below(&mut self.state, end)
     }
 
     fn pick<'a, T>(&mut self, items: &'a [T]) -> &'a T {
@@ -242,6 +238,14 @@ impl Generator<'_> {
             .expect("a header");
         reply[start + 1..reply.len() - 2].into()
     }
+}
+
+/// Returns a number below `end`, by SplitMix64. The pinned charges depend on this sequence.
+pub(crate) fn below(state: &mut u64, end: usize) -> usize {
+    *state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
+    let bits = (*state ^ *state >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    let bits = (bits ^ bits >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
+    ((bits ^ bits >> 31) % end as u64) as usize
 }
 
 /// Returns the candidates for an argument, with spaces between them.

@@ -11,7 +11,7 @@ use kv::Group;
 
 use crate::support::Replica;
 
-const TEMPLATES: u8 = 9;
+pub(crate) const TEMPLATES: u8 = 9;
 
 /// The number of elements in a value with large elements.
 pub(crate) const LARGE_COUNT: usize = 6;
@@ -70,14 +70,19 @@ pub(crate) struct World {
 impl World {
     /// Creates the templates. `size` is the number of elements in a long value.
     pub(crate) fn new(group: Group, size: usize) -> World {
-        let mut world = World {
-            replica: Replica::new(),
+        let mut world = World::in_replica(Replica::new(), group, size);
+        world.create_templates();
+        world
+    }
+
+    /// Returns a world whose first [`World::reset`] creates the templates.
+    pub(crate) fn in_replica(replica: Replica, group: Group, size: usize) -> World {
+        World {
+            replica,
             group,
             size,
             clean_hash: None,
-        };
-        world.create_templates();
-        world
+        }
     }
 
     /// Returns the same as [`World::new`], but from a snapshot. That is much quicker.
@@ -115,6 +120,11 @@ impl World {
         while self.replica.store.tidy() {}
     }
 
+    /// Returns the steps of a request. Some would take minutes otherwise.
+    pub(crate) fn steps_max(&self) -> usize {
+        40_000 + self.size * 40
+    }
+
     fn fill(&mut self) {
         self.replica.steps_per_turn = u64::MAX;
         self.run("QUORATE SET command-steps-max 300000000 command-bytes-max 1gb");
@@ -142,11 +152,8 @@ impl World {
             );
             self.run_words(["SCRIPT", "LOAD", SCRIPT.0].map(String::from).into());
         }
-        // Some requests would take minutes.
-        self.run(&format!(
-            "QUORATE SET command-steps-max {}",
-            40_000 + self.size * 40
-        ));
+        let steps = self.steps_max();
+        self.run(&format!("QUORATE SET command-steps-max {steps}"));
         self.replica.effects = Default::default();
         while self.replica.store.tidy() {}
     }
@@ -298,7 +305,12 @@ impl World {
 
     fn run_words(&mut self, words: Vec<String>) {
         let args: Vec<&[u8]> = words.iter().map(|word| word.as_bytes()).collect();
-        let reply = self.replica.run_args(&args);
-        assert!(!reply.starts_with('-'), "{:?}: {reply}", &words[..1]);
+        self.run_args(&args);
+    }
+
+    pub(crate) fn run_args(&mut self, args: &[&[u8]]) {
+        let reply = self.replica.run_args(args);
+        let name = args[0].escape_ascii();
+        assert!(!reply.starts_with('-'), "{name}: {reply}");
     }
 }

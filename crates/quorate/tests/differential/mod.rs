@@ -13,6 +13,7 @@ mod compare;
 mod differences;
 mod families;
 mod generator;
+mod matrix;
 mod pair;
 mod redis_replicas;
 mod replicas;

@@ -1,0 +1,125 @@
+//! Checks every row of the command table where features meet.
+//!
+//! The requests come from each row's syntax, so a new row needs no work here. They run on large,
+//! shared and odd values. Each check must also find the mistake that `planted` holds for it.
+//!
+//! `QUORATE_TEST_COMMANDS=sadd,json.set` selects commands, and `QUORATE_TEST_SEEDS` searches further.
+//! `quorate-work` in `bench/micro` searches for the worst steps. `differential::matrix` of crate
+//! `quorate` sends the same writes through exports, backups and the archive.
+
+mod bytes;
+mod copies;
+mod fixture;
+mod plan;
+mod planted;
+mod steps;
+mod values;
+
+use std::process::Command;
+
+use kv::Group;
+
+use self::copies::Copy;
+use self::plan::Plan;
+use crate::allocations::Meter;
+use crate::budget::{execution, requests, world};
+
+/// A step takes about 350 instructions in this build, which has assertions and few optimizations.
+const STEP_LIMITS: steps::Limits = steps::Limits {
+    per_step: 3_000,
+    free: 200_000,
+    per_compiled_byte: 2_000,
+};
+
+#[test]
+fn real_memory_stays_within_a_multiple_of_the_charge() {
+    assert_none(&bytes::check(&Plan::new(320, 3)));
+}
+
+#[test]
+fn memory_without_a_charge_is_found() {
+    let found = bytes::check(&planted::plan("lpush"));
+    assert_found(&found, "lpush", "a charge of");
+}
+
+#[test]
+fn instructions_stay_within_a_multiple_of_the_steps() {
+    let name = "instructions_stay_within_a_multiple_of_the_steps";
+    if let Some(found) = check_steps(name, &Plan::new(192, 2)) {
+        assert_none(&found);
+    }
+}
+
+#[test]
+fn work_without_steps_is_found() {
+    if let Some(found) = check_steps("work_without_steps_is_found", &planted::plan("llen")) {
+        assert_found(&found, "llen", "instructions in");
+    }
+}
+
+#[test]
+fn a_redis_that_gets_the_changes_ends_equal() {
+    let plan = Plan::new(80, 2).without_json().only(|spec| spec.is_write());
+    if let Some(redis) = harness::Redis::start(&[]) {
+        assert_none(&copies::check(&plan, Copy::of_redis(&redis)));
+    }
+}
+
+#[test]
+fn a_redis_with_the_times_of_fields_ends_equal() {
+    let has_hashes = |group| matches!(group, Group::Hash | Group::Generic);
+    let plan = Plan::new(80, 1).without_json();
+    let plan = plan.only(|spec| spec.is_write() && has_hashes(spec.group));
+    if let Some(redis) = harness::Redis::reference(&[]) {
+        assert_none(&copies::check(&plan, Copy::of_redis(&redis)));
+    }
+}
+
+/// No test has a Redis with a JSON module.
+#[test]
+fn a_store_that_gets_the_changes_of_json_ends_equal() {
+    let has_json = |group| matches!(group, Group::Json | Group::Generic);
+    let plan = Plan::new(80, 2).only(|spec| spec.is_write() && has_json(spec.group));
+    assert_none(&copies::check(&plan, Copy::of_store()));
+}
+
+#[test]
+fn a_change_that_a_copy_makes_differently_is_found() {
+    let (plan, redis) = (planted::plan("spop"), harness::Redis::start(&[]));
+    for copy in redis.iter().map(Copy::of_redis).chain([Copy::of_store()]) {
+        assert_found(&copies::check(&plan, copy), "spop", "replica");
+    }
+}
+
+/// Runs the test `name` again under Valgrind. Returns `None` in that process, and without Valgrind.
+fn check_steps(name: &str, plan: &Plan) -> Option<Vec<String>> {
+    if steps::is_counted() {
+        steps::run_counted(plan, steps::prepare);
+        return None;
+    }
+    if Command::new("valgrind").arg("--version").output().is_err() {
+        harness::skip("valgrind is not installed");
+        return None;
+    }
+    let requests = steps::worst(plan, &STEP_LIMITS, 2, allocations);
+    let arguments = [&format!("matrix::{name}"), "--exact", "--nocapture"];
+    Some(steps::check(&requests, &STEP_LIMITS, &arguments))
+}
+
+/// Estimates instructions from allocations. Unlike time, they choose the same requests in every run.
+fn allocations(turn: &mut dyn FnMut()) -> f64 {
+    let meter = Meter::start();
+    turn();
+    (4_000 + 500 * meter.allocation_count() as u64 + meter.peak_bytes()) as f64
+}
+
+#[track_caller]
+fn assert_none(complaints: &[String]) {
+    assert!(complaints.is_empty(), "{}", complaints.join("\n"));
+}
+
+#[track_caller]
+fn assert_found(complaints: &[String], command: &str, words: &str) {
+    let is_it = |it: &String| it.starts_with(command) && it.contains(words);
+    assert!(complaints.iter().any(is_it), "only {complaints:?}");
+}
