@@ -1,5 +1,7 @@
 //! Compares the memory that a request really takes with its charge and with its limit.
 
+use std::collections::BTreeSet;
+
 use kv::{CommandFlags, CommandSpec, Frozen, Group};
 
 use super::execution::{Execution, Mode, execute};
@@ -21,8 +23,9 @@ const FREE_BYTES: u64 = 64 << 10;
 /// A write may hold this many bytes for each argument, to undo the change of a key.
 const ARGUMENT_BYTES: u64 = 128;
 
-/// The size of a leaf in a tree.
+/// The size of a leaf in a tree, and less than the size of most of its elements.
 const LEAF_BYTES: u64 = 2 << 10;
+const ELEMENT_BYTES_MIN: u64 = 16;
 
 /// The value of `command-bytes-max` that most large requests exceed.
 const LOW_LIMIT: u64 = 4 << 10;
@@ -56,10 +59,38 @@ pub(super) fn check(plan: &Plan) -> Vec<String> {
     complaints
 }
 
+/// Returns a complaint for each write that passes `maxmemory`, and makes a feed store values.
+pub(super) fn check_full(plan: &Plan) -> Vec<String> {
+    let mut complaints = Vec::new();
+    for (group, requests) in plan.requests() {
+        let mut fixture = Fixture::new(group, plan);
+        // The data is far beyond the limit, and the feeds are large. No request names this database.
+        let world = &mut fixture.world;
+        world.replica.database = 3;
+        world.run("QUORATE FEED CREATE old MATCH ballast VALUES 1mb MAXAGE 3600");
+        for offset in [900_000; 6].into_iter().chain([30_000_000]) {
+            world.run(&format!("SETRANGE ballast {offset} x"));
+        }
+        for request in requests {
+            fixture.reset_for(&request);
+            fixture.add_feed();
+            fixture.set("command-steps-max", "3000000 maxmemory 1mb");
+            let before = size_of_key(&mut fixture, b"feed");
+            execute(&mut fixture.world.replica, &request, Mode::Alone);
+            let growth = size_of_key(&mut fixture, b"feed").saturating_sub(before);
+            fixture.set("maxmemory", 0);
+            if growth > LOW_LIMIT + allowed(&request, FACTOR, 0) - FREE_BYTES {
+                complaints.push(format!("{request}adds {growth} bytes to a feed"));
+            }
+        }
+    }
+    complaints
+}
+
 fn check_read(fixture: &mut Fixture, request: &Request, spec: &CommandSpec) -> Result<(), String> {
     fixture.reset_for(request);
     let (_, peak) = measure(fixture, request, Mode::Alone);
-    let within = |charge| compare("alone", peak, FACTOR, charge, request);
+    let within = |charge| compare("alone", peak, charge, allowed(request, FACTOR, charge));
     if within(0).is_ok() || spec.flags.contains(CommandFlags::NOSCRIPT) {
         return within(0);
     }
@@ -86,17 +117,10 @@ fn check_write(
         return Ok(());
     }
     // No charge may depend on sharing. So the change of an element copies a shared leaf for free.
-    let line_count = done.reply.iter().filter(|&&byte| byte == b'\n').count();
-    let word_count = request.words.len() as u64;
-    let copied = key_bytes.min(LEAF_BYTES * (word_count + line_count as u64 / 2));
-    let free = copied + FACTOR * ARGUMENT_BYTES * word_count;
-    compare(
-        "alone",
-        peak.saturating_sub(free),
-        FACTOR,
-        done.bytes,
-        request,
-    )?;
+    let removed_count = bytes.saturating_sub(fixture.store().data_bytes()) / ELEMENT_BYTES_MIN;
+    let copied = key_bytes.min(LEAF_BYTES * (request.words.len() as u64 + removed_count));
+    let bytes_max = copied + allowed(request, FACTOR, done.bytes);
+    compare("alone", peak, done.bytes, bytes_max)?;
     if done.reply.starts_with(b"-") {
         return Ok(());
     }
@@ -106,15 +130,10 @@ fn check_write(
         check_loading(fixture, memory)?;
     }
     // A replica must be told the elements that a write removes and returns.
-    let free = free + RECORDED_FACTOR * done.reply.len() as u64;
-    let within = |how, peak: u64, charge| {
-        compare(
-            how,
-            peak.saturating_sub(free),
-            RECORDED_FACTOR,
-            charge,
-            request,
-        )
+    let returned = done.reply.len() as u64;
+    let within = |how, peak, charge| {
+        let bytes_max = copied + allowed(request, RECORDED_FACTOR, charge + returned);
+        compare(how, peak, charge, bytes_max)
     };
     for (how, has_feed) in [("with a replica", false), ("with a feed", true)] {
         let peak;
@@ -134,26 +153,21 @@ fn check_write(
 /// Checks that a low limit stops a request in time, and that it then has no effect.
 fn check_limit(fixture: &mut Fixture, request: &Request) -> Result<(), String> {
     fixture.reset_for(request);
-    let allowed = LOW_LIMIT + size_of_keys(fixture, request);
+    let limit = LOW_LIMIT + size_of_keys(fixture, request);
     fixture.set("command-bytes-max", LOW_LIMIT);
     let (before, bytes) = (fixture.store().freeze(), fixture.store().data_bytes());
     let (limited, peak) = measure(fixture, request, Mode::Alone);
     let growth = fixture.store().data_bytes().saturating_sub(bytes);
     let blocks = |state: Frozen| Vec::from_iter(state.blocks());
     let is_undone = limited.stop.is_some() && spec_of(&request.args()).is_write();
-    if growth > allowed {
-        Err(format!("kept {growth} bytes, but its limit is {allowed}"))
+    // A client that waits leaves its request in the state.
+    let is_waiting = fixture.store().waiting_gateways().next().is_some();
+    if growth > limit + u64::from(is_waiting) * (request.bytes() + LOW_LIMIT) {
+        Err(format!("kept {growth} bytes, but its limit is {limit}"))
     } else if is_undone && blocks(fixture.store().freeze()) != blocks(before) {
         Err("was stopped, but has changed the state".into())
     } else {
-        let free = ARGUMENT_BYTES * request.words.len() as u64;
-        compare(
-            "at its limit",
-            peak.saturating_sub(free),
-            FACTOR,
-            allowed,
-            request,
-        )
+        compare("at its limit", peak, limit, allowed(request, FACTOR, limit))
     }
 }
 
@@ -173,14 +187,14 @@ fn check_loading(fixture: &mut Fixture, memory: &Meter) -> Result<(), String> {
     }
 }
 
-fn compare(
-    how: &str,
-    peak: u64,
-    factor: u64,
-    charge: u64,
-    request: &Request,
-) -> Result<(), String> {
-    match peak <= factor * (charge + request.bytes()) + FREE_BYTES {
+/// Returns the real bytes that a request with this charge may take.
+fn allowed(request: &Request, factor: u64, charge: u64) -> u64 {
+    let own_bytes = request.bytes() + ARGUMENT_BYTES * request.words.len() as u64;
+    factor * (charge + own_bytes) + FREE_BYTES
+}
+
+fn compare(how: &str, peak: u64, charge: u64, bytes_max: u64) -> Result<(), String> {
+    match peak <= bytes_max {
         true => Ok(()),
         false => Err(format!("{how}: {peak} bytes for a charge of {charge}")),
     }
@@ -216,10 +230,11 @@ fn measure(fixture: &mut Fixture, request: &Request, mode: Mode) -> (Execution, 
 fn size_of_keys(fixture: &mut Fixture, request: &Request) -> u64 {
     let args = request.args();
     let places = kv::command_keys(spec_of(&args), &args).unwrap_or_default();
-    let names = std::collections::BTreeSet::from_iter(places.into_iter().map(|at| args[at]));
-    let size = |name| {
-        let reply = fixture.world.replica.run_args(&[b"MEMORY", b"USAGE", name]);
-        reply.trim_matches([':', '|']).parse().unwrap_or(0)
-    };
-    names.into_iter().map(size).sum()
+    let names = BTreeSet::from_iter(places.into_iter().map(|at| args[at]));
+    names.into_iter().map(|key| size_of_key(fixture, key)).sum()
+}
+
+fn size_of_key(fixture: &mut Fixture, key: &[u8]) -> u64 {
+    let reply = fixture.world.replica.run_args(&[b"MEMORY", b"USAGE", key]);
+    reply.trim_matches([':', '|']).parse().unwrap_or(0)
 }

@@ -1,6 +1,7 @@
 //! The store on which the matrix runs the requests of one group of commands.
 
-use kv::{Group, Store};
+use kv::{Group, Store, WaitNote};
+use resp::{Encoder, Protocol};
 
 use super::plan::Plan;
 use super::requests::Request;
@@ -69,6 +70,13 @@ impl Fixture {
 
     /// Restores what the last request has changed, and notes the keys of the next one.
     pub(crate) fn reset_for(&mut self, next: &Request) {
+        // A waiting client would take elements from a later request.
+        for (wait, _) in Vec::from_iter(self.store().waits_of(0)) {
+            self.world.replica.begin_entry();
+            let Replica { store, effects, .. } = &mut self.world.replica;
+            let out = &mut Encoder::discard(Protocol::Resp2);
+            store.apply_note(WaitNote::Forget(wait), effects, out);
+        }
         if std::mem::take(&mut self.has_feed) {
             self.world.run("QUORATE FEED DELETE feed");
         }

@@ -17,7 +17,7 @@ mod values;
 
 use std::process::Command;
 
-use kv::Group;
+use kv::{CommandSpec, Group};
 
 use self::copies::Copy;
 use self::plan::Plan;
@@ -34,6 +34,13 @@ const STEP_LIMITS: steps::Limits = steps::Limits {
 #[test]
 fn real_memory_stays_within_a_multiple_of_the_charge() {
     assert_none(&bytes::check(&Plan::new(320, 3)));
+}
+
+#[test]
+fn no_write_makes_a_feed_store_values_in_a_full_store() {
+    let passes = |spec: &CommandSpec| spec.is_write() && !spec.needs_memory(kv::FEATURE_LEVEL);
+    let plan = Plan::new(160, 1).only(|spec| passes(spec) && !spec.key_specs.is_empty());
+    assert_none(&bytes::check_full(&plan));
 }
 
 #[test]
