@@ -108,7 +108,6 @@ fn scripts() -> Vec<Request> {
     let scripts = include_str!("../../../../crates/script/tests/costly/scripts.txt");
     let scripts = scripts.split("\n--- ").skip(1);
     let request = |(name, source)| Request {
-        seed: 0,
         words: ["EVAL", source, "0", "262144", name].map(Vec::from).into(),
     };
     let scripts = scripts.filter_map(|script| script.split_once('\n'));

@@ -64,9 +64,6 @@ pub(crate) fn generate(
 }
 
 pub(crate) struct Request {
-    /// [`Request::new`] makes the same request from this seed.
-    #[allow(dead_code, reason = "it names a request while debugging")]
-    pub(crate) seed: u64,
     pub(crate) words: Vec<Vec<u8>>,
 }
 
@@ -84,7 +81,7 @@ impl Request {
         };
         generator.sequence(&syntax::parse(spec.arguments));
         let words = generator.words;
-        Request { seed, words }
+        Request { words }
     }
 
     pub(crate) fn args(&self) -> Vec<&[u8]> {
@@ -228,7 +225,6 @@ impl Generator<'_> {
             _ => ["DUMP", *self.pick(keys_of(self.spec.group))],
         };
         let request = Request {
-            seed: 0,
             words: words.map(Vec::from).into(),
         };
         let reply = execute(&mut self.world.replica, &request, Mode::Alone).reply;

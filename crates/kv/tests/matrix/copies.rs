@@ -12,13 +12,13 @@ use crate::changes::picture::{Details, Picture, differences, picture};
 use crate::support::commands_in;
 
 /// A server that gets the changes.
-pub(super) enum Copy {
+pub(super) enum Target {
     Redis(Connection),
     Store(Box<Mirror>),
 }
 
 /// Returns a complaint for each write after which the copy differs.
-pub(super) fn check(plan: &Plan, mut copy: Copy) -> Vec<String> {
+pub(super) fn check(plan: &Plan, mut copy: Target) -> Vec<String> {
     let (details, mut complaints) = (copy.details(), Vec::new());
     for (group, requests) in plan.requests() {
         let mut fixture = Fixture::new(group, plan);
@@ -79,21 +79,21 @@ fn picture_of(
     })
 }
 
-impl Copy {
-    pub(super) fn of_redis(redis: &Redis) -> Copy {
-        Copy::Redis(redis.connect())
+impl Target {
+    pub(super) fn of_redis(redis: &Redis) -> Target {
+        Target::Redis(redis.connect())
     }
 
-    pub(super) fn of_store() -> Copy {
-        Copy::Store(Box::new(Mirror::new(true)))
+    pub(super) fn of_store() -> Target {
+        Target::Store(Box::new(Mirror::new(true)))
     }
 
     /// Executes commands in RESP. Returns the first error.
     fn apply(&mut self, changes: &[u8]) -> Result<(), String> {
         let commands = commands_in(changes);
         let redis = match self {
-            Copy::Redis(redis) => redis,
-            Copy::Store(mirror) => {
+            Target::Redis(redis) => redis,
+            Target::Store(mirror) => {
                 mirror.replay(&commands);
                 return Ok(());
             }
@@ -104,7 +104,7 @@ impl Copy {
             let reply = redis.receive().expect("a reply");
             let mut replies = reply.as_slice().unwrap_or_default().iter().chain([&reply]);
             if let Some(error) = replies.find(|it| it.as_error().is_some()) {
-                let command = Request { seed: 0, words };
+                let command = Request { words };
                 result = result.and(Err(format!("{command}fails with {}", text(error))));
             }
         }
@@ -114,8 +114,8 @@ impl Copy {
     fn picture(&mut self, details: Details, keys: &Option<Vec<Vec<u8>>>) -> Picture {
         let mut selected = None;
         picture_of(details, keys, |database, words| match self {
-            Copy::Store(mirror) => read(&mut mirror.replica.store, database, words),
-            Copy::Redis(redis) => {
+            Target::Store(mirror) => read(&mut mirror.replica.store, database, words),
+            Target::Redis(redis) => {
                 if selected.replace(database) != Some(database) {
                     redis.call(&["SELECT", &database.to_string()]);
                 }
@@ -128,16 +128,16 @@ impl Copy {
     /// Returns the details that this copy keeps. Its clock is behind the time of all deliveries.
     fn details(&mut self) -> Details {
         let is_old = match self {
-            Copy::Redis(redis) => {
+            Target::Redis(redis) => {
                 redis.call(&["COMMAND", "INFO", "HPEXPIRETIME"]) == Value::Array(vec![Value::Null])
             }
-            Copy::Store(_) => false,
+            Target::Store(_) => false,
         };
         Details {
             has_field_times: !is_old,
             has_delivery_times: false,
             // Later versions of Redis lower a count that exceeds the entries ever added.
-            has_entries_read: is_old || matches!(self, Copy::Store(_)),
+            has_entries_read: is_old || matches!(self, Target::Store(_)),
         }
     }
 }

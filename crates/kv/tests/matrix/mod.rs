@@ -19,14 +19,14 @@ use std::process::Command;
 
 use kv::{CommandSpec, Group};
 
-use self::copies::Copy;
+use self::copies::Target;
 use self::plan::Plan;
 use crate::allocations::Meter;
 use crate::budget::{execution, requests, world};
 
-/// A step takes about 350 instructions in this build, which has assertions and few optimizations.
+/// This build has assertions and few optimizations. A step takes about 350 instructions, but 3,000 in LCS.
 const STEP_LIMITS: steps::Limits = steps::Limits {
-    per_step: 3_000,
+    per_step: 4_000,
     free: 200_000,
     per_compiled_byte: 2_000,
 };
@@ -68,7 +68,7 @@ fn work_without_steps_is_found() {
 fn a_redis_that_gets_the_changes_ends_equal() {
     let plan = Plan::new(80, 2).without_json().only(|spec| spec.is_write());
     if let Some(redis) = harness::Redis::start(&[]) {
-        assert_none(&copies::check(&plan, Copy::of_redis(&redis)));
+        assert_none(&copies::check(&plan, Target::of_redis(&redis)));
     }
 }
 
@@ -78,7 +78,7 @@ fn a_redis_with_the_times_of_fields_ends_equal() {
     let plan = Plan::new(80, 1).without_json();
     let plan = plan.only(|spec| spec.is_write() && has_hashes(spec.group));
     if let Some(redis) = harness::Redis::reference(&[]) {
-        assert_none(&copies::check(&plan, Copy::of_redis(&redis)));
+        assert_none(&copies::check(&plan, Target::of_redis(&redis)));
     }
 }
 
@@ -87,13 +87,17 @@ fn a_redis_with_the_times_of_fields_ends_equal() {
 fn a_store_that_gets_the_changes_of_json_ends_equal() {
     let has_json = |group| matches!(group, Group::Json | Group::Generic);
     let plan = Plan::new(80, 2).only(|spec| spec.is_write() && has_json(spec.group));
-    assert_none(&copies::check(&plan, Copy::of_store()));
+    assert_none(&copies::check(&plan, Target::of_store()));
 }
 
 #[test]
 fn a_change_that_a_copy_makes_differently_is_found() {
     let (plan, redis) = (planted::plan("spop"), harness::Redis::start(&[]));
-    for copy in redis.iter().map(Copy::of_redis).chain([Copy::of_store()]) {
+    for copy in redis
+        .iter()
+        .map(Target::of_redis)
+        .chain([Target::of_store()])
+    {
         assert_found(&copies::check(&plan, copy), "spop", "replica");
     }
 }

@@ -140,7 +140,7 @@ impl Variants<'_> {
                 words[place] = word;
             }
         }
-        Request { seed: 0, words }
+        Request { words }
     }
 
     /// Returns another word of the same form. Only payloads, times and paths change without `is_odd`.
@@ -166,7 +166,7 @@ impl Variants<'_> {
 
     fn dump(&mut self, value: usize) -> Option<Vec<u8>> {
         let words = vec![b"DUMP".to_vec(), self.fixture.values[value].key.clone()];
-        let request = Request { seed: 0, words };
+        let request = Request { words };
         let reply = execute(&mut self.fixture.world.replica, &request, Mode::Alone).reply;
         let (payload, _) = resp::ReplyParser::new().parse(&reply).ok()??;
         payload.as_bytes().map(<[u8]>::to_vec)

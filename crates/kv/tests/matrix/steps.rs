@@ -73,9 +73,6 @@ pub(crate) fn check(requests: &[Request], limits: &Limits, arguments: &[&str]) -
     );
     let mut complaints = Vec::new();
     for (request, (steps, instructions)) in requests.iter().zip(steps.iter().zip(instructions)) {
-        if std::env::var_os("SHOW").is_some() {
-            println!("ROW {instructions} {steps} {request}");
-        }
         if instructions > limits.allowed(request, *steps) {
             complaints.push(format!(
                 "{request}took {instructions} instructions in {steps} steps"
@@ -142,7 +139,7 @@ pub(crate) fn run_counted(plan: &Plan, prepare: fn(&mut Fixture, &Request)) {
     let read = std::io::stdin().read_to_end(&mut input);
     read.expect("the requests");
     let requests = commands_in(&input).into_iter();
-    let requests = Vec::from_iter(requests.map(|words| Request { seed: 0, words }));
+    let requests = Vec::from_iter(requests.map(|words| Request { words }));
     let group_of = |request: &Request| group_of(spec_of(&request.args()));
     for requests in requests.chunk_by(|left, right| group_of(left) == group_of(right)) {
         let mut fixture = Fixture::new(group_of(&requests[0]), plan);
