@@ -121,7 +121,8 @@ where
     let work = |done: Sender<Done>| {
         while !no_more.load(Ordering::Relaxed) && !stop.load(Ordering::Relaxed) {
             let nth = next.fetch_add(1, Ordering::Relaxed);
-            let is_late = plan.limit.is_some_and(|limit| started.elapsed() >= limit);
+            // The first seed runs even if the threads were slow to start.
+            let is_late = nth > 0 && plan.limit.is_some_and(|limit| started.elapsed() >= limit);
             if is_late || plan.seeds.is_some_and(|seeds| nth >= seeds) {
                 return;
             }

@@ -87,7 +87,13 @@ fn an_undone_unit_drops_its_large_values_and_a_later_change_leaves_them_alone() 
     let endless = words("EVAL redis.call('bitop','one','b','a','none')while(1)do--[[]]end 0");
     let (database, commands) = ("0", vec![endless]);
     source.apply(&Unit { database, commands });
-    assert!(source.store.take_change_parts().expect("they fit").is_empty());
+    assert!(
+        source
+            .store
+            .take_change_parts()
+            .expect("they fit")
+            .is_empty()
+    );
     apply(&mut source, "BITOP ONE c a none; SETRANGE c 1100000 y");
     let parts = source.store.take_change_parts().expect("they fit");
     let Ok([_, ChangePart::Large(mut large), _]) = <[_; 3]>::try_from(parts) else {
