@@ -85,7 +85,7 @@ pub(crate) use connection::password::{is_wrong_login, log_denial};
 pub(crate) use connection::transaction;
 pub(crate) use connection::wait::waits_for_copies;
 pub use node::config::NodeParameter;
-pub(crate) use node::config::{apply_local_config, check_config, is_parameter};
+pub(crate) use node::config::{apply_local_config, check_config};
 pub use node::status::{MemberReport, RaftReport, ScriptReport, ServerReport, StatusReport};
 pub(crate) use replication::sentinel::access::{excludes_users, refusal as sentinel_refusal};
 pub(crate) use replication::sentinel::events::{announce_switch, note_master};

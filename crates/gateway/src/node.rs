@@ -349,6 +349,7 @@ impl Gateway {
             args,
             duration_us,
             reply_bytes: reply.len(),
+            has_failed,
         };
         if call.may_be_logged(settings)
             && let Some(session) = self.sessions.find(client)

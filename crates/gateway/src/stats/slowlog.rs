@@ -10,7 +10,6 @@ use bytes::Bytes;
 use kv::number::parse_integer;
 use kv::{CommandFlags, CommandTable};
 
-use crate::commands::is_parameter;
 use crate::session::Session;
 use crate::settings::{LogLimits, Settings};
 
@@ -38,6 +37,7 @@ pub(crate) struct Call<'a> {
     pub(crate) args: &'a [&'a [u8]],
     pub(crate) duration_us: u64,
     pub(crate) reply_bytes: usize,
+    pub(crate) has_failed: bool,
 }
 
 impl Call<'_> {
@@ -115,7 +115,7 @@ impl CommandLogs {
                     id: log.next_id,
                     wall_ms,
                     amount,
-                    args: shortened(call.args),
+                    args: shortened(call.args, call.has_failed),
                     client_addr: session.info.peer_addr.clone(),
                     client_name: session.name.bytes().clone(),
                 });
@@ -153,8 +153,12 @@ fn omission(count: usize) -> String {
 }
 
 /// Shortens a command to 32 arguments of 128 bytes, and notes how much was omitted.
-fn shortened(args: &[&[u8]]) -> Vec<Bytes> {
-    let secrets = secret_arguments(args);
+fn shortened(args: &[&[u8]], has_failed: bool) -> Vec<Bytes> {
+    let secrets = match has_failed && sets_parameters(args) {
+        // Any word may be the value of a misspelt `requirepass`.
+        true => 2..args.len(),
+        false => secret_arguments(args),
+    };
     let kept = if args.len() > ARGUMENTS_MAX {
         ARGUMENTS_MAX - 1
     } else {
@@ -196,7 +200,7 @@ pub(crate) fn secret_arguments(args: &[&[u8]]) -> Range<usize> {
             secret_options(args, 6, 1)
         }
         () if is(0, "auth") || is(0, "hello") || is(0, "migrate") => 1..args.len(),
-        () if (is(0, "config") || is(0, "quorate")) && is(1, "set") => secret_parameters(args),
+        () if sets_parameters(args) => secret_parameters(args),
         () if is(0, "acl") && is(1, "setuser") => 2..args.len(),
         () => 0..0,
     }
@@ -223,14 +227,16 @@ fn secret_options(args: &[&[u8]], mut place: usize, login_count: usize) -> Range
     start.unwrap_or(0)..end
 }
 
-/// Finds the secret values of CONFIG SET, and the pairs whose name is unknown.
+fn sets_parameters(args: &[&[u8]]) -> bool {
+    (is_word(args, 0, "config") || is_word(args, 0, "quorate")) && is_word(args, 1, "set")
+}
+
+/// Returns the range from the first secret value of CONFIG SET to the last.
 fn secret_parameters(args: &[&[u8]]) -> Range<usize> {
-    let secrets = (2..args.len()).step_by(2).filter_map(|place| {
-        let is_secret = SECRET_PARAMETERS.iter().any(|it| is_word(args, place, it));
-        let start = place + usize::from(is_secret);
-        (is_secret || !is_parameter(args[place])).then_some(start..place + 2)
-    });
-    let all = secrets.reduce(|all, next| all.start..next.end);
+    let is_secret = |place: &usize| SECRET_PARAMETERS.iter().any(|it| is_word(args, *place, it));
+    let names = (2..args.len()).step_by(2).filter(is_secret);
+    let values = names.map(|place| place + 1..place + 2);
+    let all = values.reduce(|all, next| all.start..next.end);
     all.unwrap_or_default()
 }
 
@@ -245,7 +251,7 @@ mod tests {
 
     fn texts(args: &[&str]) -> Vec<String> {
         let args: Vec<&[u8]> = args.iter().map(|arg| arg.as_bytes()).collect();
-        shortened(&args)
+        shortened(&args, false)
             .iter()
             .map(|arg| String::from_utf8_lossy(arg).into_owned())
             .collect()

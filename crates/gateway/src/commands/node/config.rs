@@ -148,11 +148,6 @@ pub(crate) fn check_config(node: &Node, pairs: &[&[u8]]) -> Result<ConfigChange,
     })
 }
 
-/// Returns true if CONFIG SET knows a name.
-pub(crate) fn is_parameter(name: &[u8]) -> bool {
-    parameters::find(name).is_some()
-}
-
 /// Applies the node's own part of a CONFIG SET, after the cluster's part has been applied.
 pub(crate) fn apply_local_config(node: &mut Node, client: ClientId) {
     let words = std::mem::take(&mut node.session(client).local_config);
