@@ -115,7 +115,7 @@ impl Test<'_> {
             (Operator::Greater, _) => is_ordered(Ordering::is_gt),
             (Operator::AtLeast, _) => is_ordered(Ordering::is_ge),
             (Operator::Matches, Json::String(text)) => {
-                self.matches(left, &Pattern::new(text, self.rules)?)?
+                self.matches(left, &Pattern::new(text, self.rules, false)?)?
             }
             (Operator::Matches, _) => false,
         })

@@ -182,10 +182,7 @@ impl<'a> Input<'a> {
             }
             Term::Literal(Json::String(text)) => {
                 self.pattern_count += 1;
-                let pattern = Pattern::new(&text, self.rules)?;
-                if self.rules != Rules::Level5 {
-                    meter::charge_bytes(pattern.bytes());
-                }
+                let pattern = Pattern::new(&text, self.rules, true)?;
                 Ok(Filter::Matches(Box::new((left, pattern))))
             }
             right => Ok(Filter::Compare(Box::new([left, right]), Operator::Matches)),

@@ -26,13 +26,13 @@ pub(in crate::types::json) struct Pattern {
     /// An invalid expression matches nothing, as in RedisJSON.
     regex: Option<Regex>,
     size: usize,
-    table_size: usize,
     /// It may have a class such as `\w`, or a flag such as `(?i)`.
     has_ascii_rules: bool,
 }
 
 impl Pattern {
-    pub(super) fn new(text: &Text, rules: Rules) -> Result<Pattern, Stop> {
+    /// Compiles an expression. One that `is_kept` beyond a single test also pays for its memory.
+    pub(super) fn new(text: &Text, rules: Rules, is_kept: bool) -> Result<Pattern, Stop> {
         let size = size_of_expanded(text.as_bytes(), rules).ok_or(TOO_LARGE)?;
         // The matcher keeps the bounds of each group for each of its states.
         let group_count = text.as_bytes().iter().filter(|&&it| it == b'(').count();
@@ -41,19 +41,16 @@ impl Pattern {
             return Err(TOO_LARGE.into());
         }
         meter::charge(50 + 4 * size + table_size / 2);
+        if is_kept && rules != Rules::Level5 {
+            meter::charge_bytes(ENTRY_BYTES * (2 * size + table_size));
+        }
         let regex = Regex::new(text.as_str()).ok();
         let has_ascii_rules = text.as_str().contains('\\') || text.as_str().contains("(?");
         Ok(Pattern {
             regex,
             size,
-            table_size,
             has_ascii_rules,
         })
-    }
-
-    /// Returns about the memory that the pattern holds once it has run.
-    pub(super) fn bytes(&self) -> usize {
-        ENTRY_BYTES * (2 * self.size + self.table_size)
     }
 
     /// Returns true if RedisJSON may give another result. It knows Unicode, and more syntax.
