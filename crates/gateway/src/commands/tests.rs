@@ -463,6 +463,7 @@ fn the_slow_log_shows_what_was_recorded() {
             session,
             now.wall_ms,
             &crate::stats::slowlog::Call {
+                has_failed: false,
                 args,
                 duration_us,
                 reply_bytes: 5,
