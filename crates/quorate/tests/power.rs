@@ -3,8 +3,10 @@
 //! `kill -9` alone loses no written data, because the kernel keeps it. Here nodes hold unsynced
 //! writes in their own memory, so killing them all simulates a power loss.
 
+use std::{fs, path::PathBuf};
+
 use harness::{
-    Cluster, Plan,
+    Cluster, Node, Plan,
     load::{Load, Task},
     poll, text,
 };
@@ -12,28 +14,52 @@ use harness::{
 /// Acknowledged writes before the power loss.
 const REPLIES: u64 = 1500;
 
+/// The disk of a cluster whose power a test cuts.
+pub(crate) struct Disk {
+    /// The files that say who a node is. Without syncs they would be lost too, but the tests
+    /// target the log. So they are put back.
+    identities: Vec<(PathBuf, Vec<u8>)>,
+}
+
+impl Disk {
+    /// Restarts all nodes on a disk of the given kind.
+    pub(crate) fn mount(cluster: &mut Cluster, kind: &str) -> Disk {
+        // All nodes stop first. Otherwise a saved file could know of a later start of a peer.
+        cluster.nodes.iter_mut().for_each(Node::kill);
+        let mut identities = Vec::new();
+        for node in &mut cluster.nodes {
+            if kind == "lossy-nosync" {
+                for name in ["IDENTITY", "PEERS"] {
+                    let path = node.data_dir().join(name);
+                    let content = fs::read(&path).expect("a node has this file");
+                    identities.push((path, content));
+                }
+            }
+            node.set("test-vfs", kind);
+            node.start();
+        }
+        cluster.await_ready(&cluster.ids());
+        Disk { identities }
+    }
+
+    /// Kills all nodes at once, so that they lose what they have not synced.
+    pub(crate) fn cut_power(&self, cluster: &mut Cluster) {
+        cluster.nodes.iter_mut().for_each(Node::kill_begin);
+        cluster.nodes.iter_mut().for_each(Node::kill);
+        for (path, content) in &self.identities {
+            fs::write(path, content).expect("a file can be written");
+        }
+    }
+}
+
 /// Cuts the power under load, restarts all nodes, and reports missing writes.
-///
-/// Restores the identity files from an earlier run. The test targets the log, and without syncs
-/// those files would be lost too.
 fn cut_power(disk: &str) -> Result<usize, String> {
     let mut cluster = Cluster::start(&Plan::of(3).set("test-vfs", "lossy"));
     cluster
         .node(1)
         .connect()
         .call(&["SET", "before", "the load"]);
-    let mut files = Vec::new();
-    for node in &mut cluster.nodes {
-        node.kill();
-        for name in ["IDENTITY", "PEERS"] {
-            let path = node.data_dir().join(name);
-            let content = std::fs::read(&path).expect("a node has this file");
-            files.push((path, content));
-        }
-        node.set("test-vfs", disk);
-        node.start();
-    }
-    cluster.await_ready(&cluster.ids());
+    let disk = Disk::mount(&mut cluster, disk);
 
     let mut load = Load::new();
     for id in cluster.ids() {
@@ -43,12 +69,7 @@ fn cut_power(disk: &str) -> Result<usize, String> {
         }
     }
     load.await_progress(REPLIES);
-    for node in &mut cluster.nodes {
-        node.kill_begin();
-    }
-    for node in &mut cluster.nodes {
-        node.kill();
-    }
+    disk.cut_power(&mut cluster);
     let seen = load.stop();
     let acknowledged: Vec<String> = seen
         .into_iter()
@@ -56,11 +77,6 @@ fn cut_power(disk: &str) -> Result<usize, String> {
         .map(|record| record.token)
         .collect();
 
-    if disk == "lossy-nosync" {
-        for (path, content) in files {
-            std::fs::write(path, content).expect("a file can be written");
-        }
-    }
     for node in &mut cluster.nodes {
         node.set("test-vfs", "lossy");
         node.start();
@@ -72,11 +88,7 @@ fn cut_power(disk: &str) -> Result<usize, String> {
                 return Some(Err(format!("node {} does not start: {reason}", node.id)));
             }
         }
-        cluster
-            .nodes
-            .iter()
-            .all(harness::Node::is_ready)
-            .then_some(Ok(()))
+        cluster.nodes.iter().all(Node::is_ready).then_some(Ok(()))
     })?;
     for node in &cluster.nodes {
         let values = node.connect().values(&acknowledged);

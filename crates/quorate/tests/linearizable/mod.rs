@@ -22,6 +22,8 @@ use sim::{
     },
 };
 
+use crate::power::Disk;
+
 /// The total number of clients.
 const CLIENTS: usize = 8;
 
@@ -188,33 +190,13 @@ fn what_clients_see_of_killed_and_frozen_nodes_is_linearizable() {
     assert!(unknown > 0, "nobody waited for a node that was killed");
 }
 
-/// Cuts the power of all nodes under load. Restores their identity files, as `power.rs` does.
+/// Cuts the power of all nodes under load.
 fn record_power_cut(disk: &str) -> History {
     let mut cluster = Cluster::start(&Plan::of(3).set("test-vfs", "lossy"));
-    let mut files = Vec::new();
-    for node in &mut cluster.nodes {
-        node.kill();
-        for name in ["IDENTITY", "PEERS"] {
-            let path = node.data_dir().join(name);
-            files.push((path.clone(), fs::read(path).expect("a node has this file")));
-        }
-        node.set("test-vfs", disk);
-        node.start();
-    }
-    cluster.await_ready(&cluster.ids());
+    let disk = Disk::mount(&mut cluster, disk);
     record(&mut cluster, |cluster, quota| {
         quota.during(2 * STEP, || {
-            for node in &mut cluster.nodes {
-                node.kill_begin();
-            }
-            for node in &mut cluster.nodes {
-                node.kill();
-            }
-            if disk == "lossy-nosync" {
-                for (path, content) in &files {
-                    fs::write(path, content).expect("a file can be written");
-                }
-            }
+            disk.cut_power(cluster);
             for node in &mut cluster.nodes {
                 node.set("test-vfs", "lossy");
                 node.start();
