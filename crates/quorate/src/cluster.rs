@@ -10,7 +10,7 @@ use std::{
 };
 
 use resp::Value;
-use server::config::Address;
+use server::{config::Address, status::NodeInfo};
 
 use crate::{
     client::{ClientError, Connection},
@@ -37,12 +37,20 @@ pub(crate) struct Cluster {
     connect_timeout: Duration,
     /// A node has answered before. Until then there is no failover to wait for.
     was_reached: bool,
-    /// True if a node has named other shards.
-    has_shards: bool,
+    /// True if the last connection went to the direct port of one of several shards.
+    is_direct: bool,
+    /// True if the ordinary port of a shard must not fail over to a direct port, which serves only that shard.
+    keeps_port: bool,
 }
 
-/// A connection to a node that answers, and its reply to CLUSTER NODES.
-type Greeting = Result<(Connection, Value), ClientError>;
+/// A connection to a node that answers, and what that node has said.
+type Greeting = Result<(Connection, Neighbours), ClientError>;
+
+struct Neighbours {
+    /// The nodes of the same shard.
+    addresses: Vec<Address>,
+    is_direct: bool,
+}
 
 impl Cluster {
     /// A cluster of which these addresses are known. `addresses` is not empty.
@@ -55,7 +63,8 @@ impl Cluster {
             connection: None,
             connect_timeout: CONNECT_TIMEOUT,
             was_reached: false,
-            has_shards: false,
+            is_direct: false,
+            keeps_port: false,
         }
     }
 
@@ -63,6 +72,7 @@ impl Cluster {
     pub(crate) fn at(&self, address: Address) -> Self {
         Self {
             connect_timeout: self.connect_timeout,
+            keeps_port: self.keeps_port,
             ..Self::new(vec![address], self.login.clone())
         }
     }
@@ -70,6 +80,11 @@ impl Cluster {
     /// Sets the time for one try of all addresses.
     pub(crate) fn set_connect_timeout(&mut self, timeout: Duration) {
         self.connect_timeout = timeout;
+    }
+
+    /// Makes a connection to an ordinary port learn only of ordinary ports.
+    pub(crate) fn keep_port(&mut self) {
+        self.keeps_port = true;
     }
 
     /// Returns the connection, opening one if needed. Tries all addresses at least once, and until
@@ -92,10 +107,10 @@ impl Cluster {
         if self.addresses.iter().all(|address| left.contains(address)) {
             return false;
         }
-        let Ok((connection, nodes)) = self.try_all(left) else {
+        let Ok((connection, neighbours)) = self.try_all(left) else {
             return false;
         };
-        self.learn(&nodes);
+        self.learn(neighbours);
         self.connection = Some(connection);
         true
     }
@@ -103,7 +118,7 @@ impl Cluster {
     /// Forgets all nodes and the connection. The next one goes to `address`.
     pub(crate) fn start_over_at(&mut self, address: Address) {
         (self.addresses, self.last) = (vec![address], 0);
-        (self.connection, self.was_reached, self.has_shards) = (None, false, false);
+        (self.connection, self.was_reached, self.is_direct) = (None, false, false);
     }
 
     /// The connection, if there is one.
@@ -137,8 +152,9 @@ impl Cluster {
         &self.addresses
     }
 
-    pub(crate) fn has_shards(&self) -> bool {
-        self.has_shards
+    /// Returns true if the node answers `MOVED` for the keys of other shards.
+    pub(crate) fn is_direct(&self) -> bool {
+        self.is_direct
     }
 
     pub(crate) fn is_connected(&self) -> bool {
@@ -161,9 +177,9 @@ impl Cluster {
         };
         loop {
             match self.try_all(&[]) {
-                Ok((connection, nodes)) => {
+                Ok((connection, neighbours)) => {
                     self.was_reached = true;
-                    self.learn(&nodes);
+                    self.learn(neighbours);
                     return Ok(connection);
                 }
                 // A wrong password fails on every node, so do not retry.
@@ -212,14 +228,14 @@ impl Cluster {
     /// stopped process takes connections too. A server without CLUSTER names nobody.
     fn greet(&self, position: usize) -> Receiver<Greeting> {
         let (address, login) = (self.addresses[position].clone(), self.login.clone());
-        let timeout = self.connect_timeout;
+        let (timeout, keeps_port) = (self.connect_timeout, self.keeps_port);
         let (sender, receiver) = channel();
         std::thread::spawn(move || {
             let greeting =
                 Connection::open(&address, &login, timeout).and_then(|mut connection| {
-                    let nodes = connection.call(&["CLUSTER", "NODES"], timeout)?;
+                    let neighbours = ask_for_neighbours(&mut connection, keeps_port, timeout)?;
                     connection.set_send_timeout(SEND_TIMEOUT)?;
-                    Ok((connection, nodes))
+                    Ok((connection, neighbours))
                 });
             // Nobody listens if another node was chosen.
             let _ = sender.send(greeting);
@@ -227,10 +243,9 @@ impl Cluster {
         receiver
     }
 
-    fn learn(&mut self, nodes: &Value) {
-        let (own, has_others) = own_shard(nodes);
-        self.has_shards |= has_others;
-        self.add_addresses(addresses_of(&own));
+    fn learn(&mut self, neighbours: Neighbours) {
+        self.is_direct = neighbours.is_direct;
+        self.add_addresses(neighbours.addresses);
     }
 
     pub(crate) fn add_addresses(&mut self, named: Vec<Address>) {
@@ -240,6 +255,36 @@ impl Cluster {
             }
         }
     }
+}
+
+/// With shards, CLUSTER NODES lists direct ports. Only INFO has the ordinary ones.
+fn ask_for_neighbours(
+    connection: &mut Connection,
+    keeps_port: bool,
+    timeout: Duration,
+) -> Result<Neighbours, ClientError> {
+    let (own, has_others) = own_shard(&connection.call(&["CLUSTER", "NODES"], timeout)?);
+    let mut addresses = addresses_of(&own);
+    let is_direct = has_others && own_port(&own) == Some(connection.address().port);
+    if has_others && !is_direct && keeps_port {
+        let info = connection.call(&["INFO", "raft", "status"], timeout)?;
+        let info = NodeInfo::parse(&String::from_utf8_lossy(
+            info.as_bytes().unwrap_or_default(),
+        ));
+        let members = info.into_iter().flat_map(|it| it.members.into_values());
+        addresses = members.filter_map(|it| it.address).collect();
+    }
+    Ok(Neighbours {
+        addresses,
+        is_direct,
+    })
+}
+
+/// Returns the port under which a node lists itself in CLUSTER NODES.
+fn own_port(nodes: &Value) -> Option<u16> {
+    let text = String::from_utf8_lossy(nodes.as_bytes()?);
+    let line = text.lines().find(|line| line.contains("myself"))?;
+    Some(addresses_of(&Value::Bulk(line.into())).first()?.port)
 }
 
 /// Reduces a CLUSTER NODES reply to the shard of its node. The flag is true if that drops any node.

@@ -283,6 +283,7 @@ impl CliArguments {
         }
         let addresses = self.addresses(uri.map(|uri| &uri.address), &mut login)?;
         let mut cluster = Cluster::new(addresses, login);
+        cluster.keep_port();
         if let Some(timeout) = self.timeout {
             cluster.set_connect_timeout(if timeout.is_zero() {
                 SECONDS_MAX

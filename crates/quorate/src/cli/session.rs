@@ -9,7 +9,7 @@
 //! A node may also refuse a command without effect, because it is full, behind or cut off. Each other
 //! node is then tried once, unless that would lose the connection's state or reorder commands.
 //!
-//! A sharded cluster gets one command at a time, and the session follows each MOVED.
+//! A direct port gets one command at a time, and the session follows each MOVED.
 
 use std::{
     io::Write,
@@ -314,7 +314,7 @@ impl Session {
             return;
         }
         let open_count = open.len();
-        if self.cluster.has_shards() {
+        if self.cluster.is_direct() {
             open.truncate(1);
         }
         let is_alone = open.len() == 1;

@@ -98,10 +98,8 @@ fn the_command_line_follows_moved_in_order_and_into_a_transaction() {
         expected += &format!("OK\nOK\nQUEUED\n{}\n", number % 2 + 1);
     }
     let mut cli = quorate();
-    let result = output_with_input(
-        cli.args(["cli", "--cluster", &shards.client_address(1)]),
-        &input,
-    );
+    let direct = format!("127.0.0.1:{}", shards.node((1, 1)).direct_port());
+    let result = output_with_input(cli.args(["cli", "--cluster", &direct]), &input);
     assert_eq!((result.code, &result.stdout), (0, &expected), "{result:?}");
     assert!((1..=2).all(|group| shards.node((group, 1)).own_key_count() > 0));
 }
