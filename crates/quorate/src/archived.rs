@@ -45,16 +45,23 @@ impl Archive {
     }
 
     /// Leaves out the objects of all other shards.
-    pub(crate) fn of_shard(self, number: ShardId) -> Archive {
+    pub(crate) fn of_shard(&self, number: ShardId) -> Archive {
         let timelines = self.catalog.timelines();
         let own = timelines.filter(|it| it.id().origin.shard == u64::from(number.0));
         let catalog = own.flat_map(Timeline::objects).copied().collect();
-        Archive { catalog, ..self }
+        let bucket = self.bucket.clone();
+        Archive { bucket, catalog }
     }
 
     /// Returns true if any object belongs to a shard beside the first.
     pub(crate) fn has_shards(&self) -> bool {
         (self.catalog.timelines()).any(|timeline| timeline.id().origin.shard != 1)
+    }
+
+    /// Returns true if it has objects of the first shard and of another.
+    pub(crate) fn has_several_shards(&self) -> bool {
+        let mut timelines = self.catalog.timelines();
+        self.has_shards() && timelines.any(|timeline| timeline.id().origin.shard == 1)
     }
 
     pub(crate) fn address(&self) -> &Address {

@@ -129,16 +129,17 @@ impl Findings {
         entry: Place,
         batch: &DecodedBatch<'_>,
         write: &DecodedWrite<'_>,
-        fields: &[(&str, String)],
+        (prefix, fields): (&str, &[(&str, Value)]),
     ) -> io::Result<()> {
         self.is_empty = false;
         self.progress.clear();
         if !self.format.json {
-            return writeln!(io::stdout(), "{}", inspect::write_line(entry, batch, write));
+            let line = inspect::write_line(entry, batch, write);
+            return writeln!(io::stdout(), "{prefix}{line}");
         }
         let mut object = to_json(entry, batch, write);
         for (name, value) in fields {
-            object[*name] = json!(value);
+            object[*name] = value.clone();
         }
         writeln!(io::stdout(), "{object}")
     }

@@ -121,7 +121,7 @@ fn find(dir: &Path, filter: &Filter, format: Format) -> Result<ExitCode, Failure
         let Some(batch) = batch else { return };
         for write in batch.writes.iter().filter(|it| filter.matches(entry, it)) {
             if written.is_ok() {
-                written = findings.print(entry, batch, write, &[]);
+                written = findings.print(entry, batch, write, ("", &[]));
             }
         }
     };

@@ -6,7 +6,9 @@ use std::process::ExitCode;
 use archive::{Object, Origin, Point, Position, Timeline, TimelineId};
 use raft::{LogIndex, Term};
 use replica::inspect::{DecodedBatch, LogDecoder, Remark};
-use server::inspect::Place;
+use serde_json::json;
+use server::inspect::{Place, time_text};
+use shards::ShardId;
 
 use super::ranges::{self, Gap, range_text};
 use super::users::Users;
@@ -19,6 +21,8 @@ use crate::search::{Filter, Findings};
 /// The search of one cluster's log, which may lie in several timelines.
 struct Search<'a> {
     archive: &'a Archive,
+    /// The number of the shard, if the archive has several.
+    shard: Option<ShardId>,
     filter: &'a Filter,
     findings: &'a mut Findings,
     /// The first entry that a later timeline holds too. Timelines seldom overlap.
@@ -26,16 +30,21 @@ struct Search<'a> {
     /// The index, term and time of the entries from there on whose writes were shown.
     shown: BTreeSet<(LogIndex, Term, u64)>,
     /// The first and the last entry with a write that was shown.
-    found: Option<[(TimelineId, LogIndex); 2]>,
+    found: Option<[(TimelineId, Position); 2]>,
     /// The matching writes in batches that replicas have skipped.
     skipped_count: u64,
 }
 
 pub(super) fn run(archive: &Archive, filter: &Filter, format: Format) -> Result<ExitCode, Failure> {
     let mut findings = Findings::new(format);
+    let mut first_ms = None;
     for origin in ranges::origins(archive.catalog()) {
+        let shard = u32::try_from(origin.shard).ok().map(ShardId);
+        let shard = shard.filter(|_| archive.has_shards());
+        let own = shard.map(|number| archive.of_shard(number));
         let search = Search {
-            archive,
+            archive: own.as_ref().unwrap_or(archive),
+            shard,
             filter,
             findings: &mut findings,
             overlap: None,
@@ -43,16 +52,25 @@ pub(super) fn run(archive: &Archive, filter: &Filter, format: Format) -> Result<
             found: None,
             skipped_count: 0,
         };
-        search.cluster(origin)?;
+        first_ms = search.cluster(origin)?.into_iter().chain(first_ms).min();
     }
     let address = archive.address();
+    if let Some(time_ms) = first_ms.filter(|_| archive.has_several_shards()) {
+        findings.remark(format!(
+            "To bring keys of all shards back from before the first of these writes: \
+             quorate import {} --time {} --match PATTERN --keep",
+            shell_word(&address.to_string()),
+            time_text(time_ms.saturating_sub(1))
+        ));
+    }
     findings.finish(&format!(
         "the archive has no log in that range; see `quorate archive list {address}`"
     ))
 }
 
 impl Search<'_> {
-    fn cluster(mut self, origin: Origin) -> Result<(), Failure> {
+    /// Returns the time of the first write that it has found.
+    fn cluster(mut self, origin: Origin) -> Result<Option<u64>, Failure> {
         let gaps = ranges::spans_and_gaps(self.archive.catalog(), origin).into_iter();
         let gaps: Vec<Gap> = gaps.filter_map(|(gap, _)| gap).collect();
         for gap in &gaps {
@@ -70,7 +88,7 @@ impl Search<'_> {
             self.timeline(timeline, &gaps)?;
         }
         self.conclude();
-        Ok(())
+        Ok(self.found.map(|[(_, first), _]| first.time_ms))
     }
 
     fn timeline(&mut self, timeline: &Timeline, gaps: &[Gap]) -> Result<(), Failure> {
@@ -136,11 +154,14 @@ impl Search<'_> {
                 continue;
             }
             let fields = [
-                ("cluster", cluster_id(timeline.origin.cluster)),
-                ("timeline", timeline.to_string()),
+                ("cluster", json!(cluster_id(timeline.origin.cluster))),
+                ("shard", json!(timeline.origin.shard)),
+                ("timeline", json!(timeline.to_string())),
             ];
-            self.findings.print(place, &batch, &write, &fields)?;
-            self.found.get_or_insert([(timeline, index); 2])[1] = (timeline, index);
+            let prefix = self.prefix();
+            self.findings
+                .print(place, &batch, &write, (&prefix, &fields))?;
+            self.found.get_or_insert([(timeline, entry); 2])[1] = (timeline, entry);
             if self.overlap.is_some_and(|first| first <= index) {
                 self.shown.insert(identity);
             }
@@ -149,7 +170,7 @@ impl Search<'_> {
     }
 
     fn warn(&mut self, reason: &str) {
-        let line = format!("quorate: writes may be missing: {reason}");
+        let line = format!("quorate: writes may be missing: {}{reason}", self.prefix());
         self.findings.remark(line);
     }
 
@@ -163,10 +184,15 @@ impl Search<'_> {
         let Some([first, last]) = self.found else {
             return;
         };
-        for (timeline, index) in [first].into_iter().chain((last != first).then_some(last)) {
-            let line = restore_advice(self.archive, timeline, index);
+        for (timeline, entry) in [first].into_iter().chain((last != first).then_some(last)) {
+            let line = restore_advice(self.archive, (timeline, self.shard), entry.index());
             self.findings.remark(line);
         }
+    }
+
+    /// Returns the words that name the shard at the beginning of a line.
+    fn prefix(&self) -> String {
+        (self.shard).map_or_else(String::new, |number| format!("shard {number}: "))
     }
 }
 
@@ -213,17 +239,23 @@ fn ends_by(filter: &Filter, entry: Position) -> bool {
     })
 }
 
-fn restore_advice(archive: &Archive, timeline: TimelineId, index: LogIndex) -> String {
+fn restore_advice(
+    archive: &Archive,
+    (timeline, shard): (TimelineId, Option<ShardId>),
+    index: LogIndex,
+) -> String {
+    let state = shard.map_or_else(|| "the state".to_owned(), |it| format!("shard {it}"));
+    let shard = shard.map_or_else(String::new, |it| format!(" --shard {it}"));
     let plan = |number| archive.catalog().plan(Point::Before(index), number);
     let flag = match (plan(None), plan(Some(timeline.number))) {
         (Ok(_), _) => String::new(),
         (_, Ok(_)) => format!(" --timeline {timeline}"),
-        _ => return format!("The archive cannot restore the state before entry {index}."),
+        _ => return format!("The archive cannot restore {state} before entry {index}."),
     };
     let address = shell_word(&archive.address().to_string());
     format!(
-        "To restore the state before entry {index}: \
-         quorate restore --from {address} --before {index}{flag}"
+        "To restore {state} before entry {index}: \
+         quorate restore --from {address}{shard} --before {index}{flag}"
     )
 }
 

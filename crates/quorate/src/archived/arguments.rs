@@ -22,7 +22,7 @@ pub(crate) struct PointArguments {
     /// Choose among several timelines of the archive. `quorate archive list` shows them.
     #[arg(long, value_name = "ID", value_parser = parse_timeline)]
     timeline: Option<u64>,
-    /// Take this shard from the backup or the archive of a sharded cluster.
+    /// Take only this shard from the backup or the archive of a sharded cluster.
     #[arg(long, value_name = "N")]
     shard: Option<u32>,
 }

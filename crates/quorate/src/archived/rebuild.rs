@@ -50,8 +50,16 @@ impl Archive {
         &self,
         arguments: &PointArguments,
     ) -> Result<(TimelineId, Replayed), Failure> {
-        let mut point = arguments.point();
-        let mut plan = self.plan(point, arguments.timeline())?;
+        self.state_in(arguments.timeline(), arguments.point())
+    }
+
+    /// Returns the state at a point of a timeline. `None` stands for the only timeline with that point.
+    pub(crate) fn state_in(
+        &self,
+        timeline: Option<u64>,
+        mut point: Point,
+    ) -> Result<(TimelineId, Replayed), Failure> {
+        let mut plan = self.plan(point, timeline)?;
         let timeline = plan.span.timeline;
         if plan.ends_early || point == Point::Latest {
             self.warn_of_end(&plan);

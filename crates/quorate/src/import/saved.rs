@@ -10,11 +10,13 @@ use std::{
     time::Instant,
 };
 
+use archive::{Point, Position};
 use kv::{
     Frozen,
     export::{Contents, Export, Survey},
 };
 use rdb::reader::{Item, Reader};
+use shards::ShardId;
 
 use super::{
     definitions,
@@ -24,7 +26,7 @@ use super::{
     target::Target,
 };
 use crate::{
-    archived::{PointArguments, position_text},
+    archived::{Archive, PointArguments, position_text},
     failure::Failure,
     progress::{Progress, reading},
     saved::{Saved, Snapshots, mention_lone_shard},
@@ -36,6 +38,17 @@ enum Keys {
     InMemory(Frozen),
 }
 
+/// A shard's state in an archive, as the first pass has found it.
+struct Part {
+    number: ShardId,
+    timeline: u64,
+    position: Position,
+    /// The argument of [`Survey::begin_part`] for the second pass.
+    has_departed_keys: Option<bool>,
+    /// It counts departed keys also if another shard has them.
+    survey: Survey,
+}
+
 /// Sends the selected keys to the cluster, and returns the time of the first key.
 pub(super) fn import(
     saved: Saved,
@@ -45,29 +58,103 @@ pub(super) fn import(
 ) -> Result<Instant, Failure> {
     target.disconnect();
     target.tally.expects_feeds = true;
+    let saved = match saved {
+        Saved::Archive(archive) if archive.has_several_shards() && point.timeline().is_none() => {
+            return import_shards(&archive, point.point(), selection, target);
+        }
+        saved => saved,
+    };
     let (keys, survey) = survey(saved, point, selection).map_err(nothing_imported)?;
     mention_lone_shard(&survey);
     let counts = survey.key_counts();
     target.prepare(&counts.keys().copied().map(u32::from).collect())?;
-    let pipe = std::io::pipe();
-    let (output, input) =
-        pipe.map_err(|error| Failure::running(format!("cannot create a pipe: {error}")))?;
     let started = Instant::now();
-    let (sent, exported) = thread::scope(|scope| {
-        let exporter = scope.spawn(|| export(keys, &survey, input));
-        let sent = send_keys(output, counts.values().sum(), target, started);
-        (sent, exporter.join().expect("a panic ends the process"))
-    });
-    match (sent, exported) {
-        (Err(Stopped::Sent(failure)), _) => return Err(failure),
-        (_, Err(Failure::Running(line) | Failure::Usage(line))) => return Err(partly(line)),
-        (_, Err(failure)) => return Err(failure),
-        (Err(Stopped::Read(error)), Ok(())) => return Err(partly(error)),
-        (Ok(()), Ok(())) => target.flush()?,
-    }
-    let libraries: Vec<Vec<u8>> = survey.libraries().map(Vec::from).collect();
-    definitions::send_libraries(target, &libraries)?;
+    send(keys, &survey, (counts.values().sum(), started), target)?;
+    send_libraries(&survey, target)?;
     Ok(started)
+}
+
+/// Imports the archives of all shards. It replays each twice, so that it holds only one state at a time.
+fn import_shards(
+    archive: &Archive,
+    point: Point,
+    selection: &Selection,
+    target: &mut Target,
+) -> Result<Instant, Failure> {
+    let parts = survey_shards(archive, point, selection).map_err(nothing_imported)?;
+    let counts = || parts.iter().flat_map(|it| it.survey.key_counts());
+    target.prepare(&counts().map(|(database, _)| database.into()).collect())?;
+    let (key_count, started) = (counts().map(|(_, count)| count).sum(), Instant::now());
+    for part in parts.iter().filter(|it| !it.survey.key_counts().is_empty()) {
+        let point = Point::Before(part.position.index().next());
+        let replayed = (archive.of_shard(part.number)).state_in(Some(part.timeline), point);
+        let (_, replayed) = replayed.map_err(|failure| partly(failure.into_line()))?;
+        let frozen = replayed.state.freeze().frozen;
+        let survey = survey_state(&frozen, part.has_departed_keys, selection);
+        send(
+            Keys::InMemory(frozen),
+            &survey,
+            (key_count, started),
+            target,
+        )?;
+    }
+    send_libraries(&parts[0].survey, target)?;
+    Ok(started)
+}
+
+/// Replays the shards that the first one lists at a point, and checks that they hold each slot once.
+fn survey_shards(
+    archive: &Archive,
+    point: Point,
+    selection: &Selection,
+) -> Result<Vec<Part>, Failure> {
+    if let Point::Before(_) = point {
+        return Err(Failure::usage(
+            "each shard has its own positions, so add --shard to --before, or use --time",
+        ));
+    }
+    let read = |number: ShardId| {
+        let replayed = archive.of_shard(number).state_in(None, point);
+        let (timeline, replayed) = replayed.map_err(|failure| {
+            let line = failure.into_line();
+            Failure::usage(format!("shard {number}: {line}; --shard imports one shard"))
+        })?;
+        let (position, state) = (replayed.position, replayed.state.store().shards().clone());
+        eprintln!(
+            "note: the state of shard {number} is of {}",
+            position_text(position)
+        );
+        let part = Part {
+            number,
+            timeline: timeline.number,
+            position,
+            has_departed_keys: None,
+            survey: survey_state(&replayed.state.freeze().frozen, None, selection),
+        };
+        Ok::<_, Failure>((part, state))
+    };
+    let (first, state) = read(ShardId::FIRST)?;
+    if !state.is_sharded() {
+        return Ok(vec![first]);
+    }
+    let others = state
+        .roster()
+        .shards()
+        .skip(1)
+        .map(|(number, _)| read(number));
+    let others: Vec<_> = others.collect::<Result<_, _>>()?;
+    let (mut parts, states): (Vec<_>, Vec<_>) = [(first, state)].into_iter().chain(others).unzip();
+    let shares = shards::shares(&states).map_err(|reason| {
+        Failure::usage(format!(
+            "at that point, {reason}; choose a --time that all shards have reached in `quorate \
+             archive list {}`, or import one shard with --shard",
+            archive.address()
+        ))
+    })?;
+    for (part, share) in parts.iter_mut().zip(shares) {
+        part.has_departed_keys = Some(share.has_departed_keys);
+    }
+    Ok(parts)
 }
 
 /// Reads the whole source once.
@@ -76,30 +163,67 @@ fn survey(
     point: &PointArguments,
     selection: &Selection,
 ) -> Result<(Keys, Survey), Failure> {
-    let contents = Contents {
-        has_libraries: selection.is_everything(),
-        ..Contents::ALL
-    };
-    let begin = |time_ms| Survey::new(contents, time_ms).matching(selection.patterns().to_vec());
     let snapshots = match saved {
         Saved::Archive(archive) => {
             let (_, replayed) = archive.state_at(point)?;
             eprintln!("note: the state is of {}", position_text(replayed.position));
             let frozen = replayed.state.freeze().frozen;
-            let mut survey = begin(replayed.position.time_ms);
-            survey.begin_part(None);
-            survey.add_frozen(&frozen);
+            let survey = survey_state(&frozen, None, selection);
             return Ok((Keys::InMemory(frozen), survey));
         }
         Saved::Backup(backup) => Snapshots::of_backup(backup),
         Saved::Set(set) => Snapshots::of_set(&set, point.shard())?,
     };
-    let mut survey = begin(snapshots.meta()?.time_ms);
+    let mut survey = begin_survey(snapshots.meta()?.time_ms, selection);
     snapshots.survey(&mut survey, &mut reading("checking"))?;
     if let Some(state) = survey.lone_shard() {
         point.check_shard(state.number())?;
     }
     Ok((Keys::Unread(snapshots), survey))
+}
+
+fn survey_state(frozen: &Frozen, has_departed_keys: Option<bool>, selection: &Selection) -> Survey {
+    let mut survey = begin_survey(frozen.time_ms(), selection);
+    survey.begin_part(has_departed_keys);
+    survey.add_frozen(frozen);
+    survey
+}
+
+fn begin_survey(time_ms: u64, selection: &Selection) -> Survey {
+    let contents = Contents {
+        has_libraries: selection.is_everything(),
+        ..Contents::ALL
+    };
+    Survey::new(contents, time_ms).matching(selection.patterns().to_vec())
+}
+
+/// Sends the keys of a survey. `key_count` and `started` are those of the whole import.
+fn send(
+    keys: Keys,
+    survey: &Survey,
+    (key_count, started): (u64, Instant),
+    target: &mut Target,
+) -> Result<(), Failure> {
+    let pipe = std::io::pipe();
+    let (output, input) =
+        pipe.map_err(|error| Failure::running(format!("cannot create a pipe: {error}")))?;
+    let (sent, exported) = thread::scope(|scope| {
+        let exporter = scope.spawn(|| export(keys, survey, input));
+        let sent = send_keys(output, key_count, target, started);
+        (sent, exporter.join().expect("a panic ends the process"))
+    });
+    match (sent, exported) {
+        (Err(Stopped::Sent(failure)), _) => Err(failure),
+        (_, Err(Failure::Running(line) | Failure::Usage(line))) => Err(partly(line)),
+        (_, Err(failure)) => Err(failure),
+        (Err(Stopped::Read(error)), Ok(())) => Err(partly(error)),
+        (Ok(()), Ok(())) => target.flush(),
+    }
+}
+
+fn send_libraries(survey: &Survey, target: &mut Target) -> Result<(), Failure> {
+    let libraries: Vec<Vec<u8>> = survey.libraries().map(Vec::from).collect();
+    definitions::send_libraries(target, &libraries)
 }
 
 /// Writes the keys into the pipe, until its reader has gone.
