@@ -6,9 +6,13 @@
 //!
 //! Every replica begins with a copy, because no stream is kept after its last replica has left.
 //! Nothing waits for a replica: one that falls too far behind is disconnected.
+//!
+//! On the ordinary port of a sharded cluster, a copy holds [all shards](crate::all_shards). No stream has the
+//! changes of all shards, so a replica is refused there.
 
 mod copy;
 mod handshake;
+mod origin;
 mod stream;
 
 use std::collections::BTreeMap;
@@ -18,15 +22,18 @@ use kv::export::Target;
 use kv::{ChangePart, ChangesLost, Store};
 use raft::Random;
 use resp::{Encoder, Protocol};
+use shards::{SLOT_COUNT, Standing};
 use tracing::{info, warn};
 
-use crate::client::ClientId;
+use crate::all_shards::AllShards;
+use crate::client::{ClientId, ClientPort};
 use crate::session::Sessions;
 use crate::session::output_limits::{Backlog, OutputLimits};
 
 use self::copy::Format;
 pub use self::copy::FullCopy;
 pub(crate) use self::handshake::Handshake;
+use self::origin::Origin;
 use self::stream::Stream;
 
 /// The unwritten output below which a replica gets more. The rest waits in the stream, or in the
@@ -50,6 +57,9 @@ const REFUSAL_PAUSE_US: u64 = 3_000_000;
 
 const MIXED_RELEASES: &str = "ERR the other replicas of this node get the expiries of hash fields, \
     which this one cannot hold; attach it to another node";
+
+const ONE_SHARD: &str = "ERR a replica of this node would get only one shard, no copy was sent; use \
+    \"quorate export\", or attach one replica to the direct port of each shard";
 
 const JSON_WRITTEN: &str = "a JSON document was written, and the replica may lack a JSON module; \
     CONFIG SET rdb-target if all replicas of this node have one";
@@ -206,7 +216,7 @@ impl AttachedReplicas {
     pub(crate) fn begin_copies(
         &mut self,
         sessions: &mut Sessions,
-        store: &Store,
+        (store, all_shards): (&Store, &mut AllShards),
         (chosen, now): (Option<Target>, Now),
         random: &mut Random,
         copies: &mut Vec<FullCopy>,
@@ -219,15 +229,36 @@ impl AttachedReplicas {
             it.phase == Phase::Waiting && (it.handshake.is_copy_only || !is_paused)
         });
         for (&client, replica) in waiting.take(room) {
+            let port = sessions.find(client).map(|it| it.info.port);
+            let needs_shards = port == Some(ClientPort::Data)
+                && replica.handshake.contents().has_keys
+                && !has_all_keys(store);
+            let cut = match needs_shards {
+                false => None,
+                true if !replica.handshake.is_copy_only => Some(Err(ONE_SHARD.to_owned())),
+                true if store.shards().standing() == Standing::Closed => {
+                    Some(Err(store.down_error()))
+                }
+                true => match all_shards.cut_for(client, random, now.mono_us) {
+                    Some(cut) => Some(cut.map_err(|reason| copy::incomplete(&reason))),
+                    None => continue,
+                },
+            };
+            let cut = match cut.transpose() {
+                Ok(cut) => cut,
+                Err(error) => {
+                    replica.refuse(sessions, client, &error);
+                    self.paused_until_us = now.mono_us + REFUSAL_PAUSE_US;
+                    continue;
+                }
+            };
             let mut format = Format::choose(&replica.handshake, chosen);
             if !replica.handshake.is_copy_only {
                 let recording = self
                     .stream
                     .open(format.recording(), store.applied(), random);
                 if !format.follow(recording) {
-                    warn!(replica = replica.address, "{}", &MIXED_RELEASES[4..]);
-                    send(sessions, client, |out| out.error(MIXED_RELEASES));
-                    sessions.close(client);
+                    replica.refuse(sessions, client, MIXED_RELEASES);
                     self.paused_until_us = now.mono_us + REFUSAL_PAUSE_US;
                     continue;
                 }
@@ -241,7 +272,7 @@ impl AttachedReplicas {
             copies.push(FullCopy {
                 client,
                 address: replica.address.clone(),
-                frozen: store.freeze(),
+                origin: cut.map_or_else(|| Origin::Own(store.freeze()), Origin::Shards),
                 contents: replica.handshake.contents(),
                 format,
                 end_mark: replica.handshake.has_eof.then(|| stream::new_id(random)),
@@ -443,6 +474,14 @@ impl Attached {
         matches!(self.phase, Phase::Preparing | Phase::Copying)
     }
 
+    /// Sends an error in place of the copy, and disconnects.
+    fn refuse(&self, sessions: &mut Sessions, client: ClientId, error: &str) {
+        let reason = error.split_once(' ').map_or(error, |(_, reason)| reason);
+        warn!(replica = self.address, "{reason}");
+        send(sessions, client, |out| out.error(error));
+        sessions.close(client);
+    }
+
     /// Sends what the phase calls for.
     fn advance(&mut self, sessions: &mut Sessions, client: ClientId, stream: &Stream, now: Now) {
         let may_stream = !self.handshake.has_eof || self.acknowledged.is_some();
@@ -541,6 +580,13 @@ impl Attached {
             }),
         }
     }
+}
+
+/// Returns true if no other shard has a key.
+fn has_all_keys(store: &Store) -> bool {
+    let state = store.shards();
+    let is_open_first = state.is_first() && state.standing() == Standing::Open;
+    !state.is_sharded() || (is_open_first && state.slots().count() == SLOT_COUNT)
 }
 
 fn has_room(sessions: &Sessions, client: ClientId) -> bool {

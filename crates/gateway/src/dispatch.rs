@@ -22,6 +22,7 @@ mod relay;
 mod routing;
 mod settings;
 mod unblock;
+mod whole;
 
 use std::ops::ControlFlow;
 
@@ -345,6 +346,9 @@ impl Node<'_> {
             Kind::Session(SessionCommand {
                 begin: Some(begin), ..
             }) => self.start_deferred(client, run, spec, begin, args),
+            Kind::Session(_) if commands::needs_counts(self, client, spec, args) => {
+                self.start_deferred(client, run, spec, commands::begin_counts, args)
+            }
             Kind::Session(command) => match self.start_unblock(client, run, spec, args) {
                 Some(taken) => taken,
                 None => self.start_session(client, run, spec, command.schedule, args),

@@ -20,6 +20,7 @@
 //! | `eviction` | reports of reads, and the leader's victims, under an LRU or LFU policy |
 //! | `blocked/` | clients that wait for keys, streams, copies or a deferred command |
 //! | `attached/` | Redis replicas of this node: their copies, and the stream of changes |
+//! | `all_shards/` | asks all shards for the counts of INFO, and for one copy of their keys |
 //! | `watch/` | subscribers, monitors, client-side caches, and the events of a Sentinel |
 //! | `users/` | confirmations of logins, and the users of this node's files |
 //! | `stats/` | counters, latencies and the slow log |
@@ -41,6 +42,7 @@
 
 pub mod report;
 
+mod all_shards;
 mod attached;
 mod blocked;
 mod client;

@@ -11,6 +11,7 @@ use kv::{CommandId, CommandTable, MemoryRoom, PausedCommand};
 use raft::{NodeId, Random};
 use resp::Encoder;
 
+use crate::all_shards::AllShards;
 use crate::attached::AttachedReplicas;
 use crate::blocked::{BlockedClients, Blocking};
 use crate::client::{BackupRequest, ClientId, HostStats, Shutdown};
@@ -58,6 +59,7 @@ pub struct Gateway {
     pub(crate) sessions: Sessions,
     pub(crate) watchers: Watchers,
     pub(crate) attached: AttachedReplicas,
+    pub(crate) all_shards: AllShards,
     /// The values that this node's configuration gives for settings of the cluster.
     cluster_settings: Vec<ClusterSetting>,
     /// The connections to peers, for CLUSTER LINKS.
@@ -158,6 +160,7 @@ impl Gateway {
             sessions: Sessions::new(config.node, config.incarnation),
             watchers: Watchers::new(commands, settings.tracked_keys_max),
             attached: AttachedReplicas::default(),
+            all_shards: AllShards::default(),
             cluster_settings: Vec::new(),
             links: BTreeMap::new(),
             outbox: Outbox::new(config.node, config.incarnation, patience_us),
@@ -252,6 +255,7 @@ impl Gateway {
         if let Some(relaying) = &mut self.relaying {
             links.append(&mut relaying.links);
         }
+        links.append(&mut self.all_shards.links);
         TurnOutput {
             orders: self.sessions.orders(),
             backups: &mut self.backups,

@@ -130,6 +130,7 @@ impl Gateway {
             || self.reads.has_resumable_run()
             || self.has_room_for_starved_read()
             || self.attached.has_work(&self.sessions)
+            || self.all_shards.has_work()
             || self.sessions.has_inner_orders()
             || self.relaying.as_ref().is_some_and(|it| it.relay.has_work())
     }

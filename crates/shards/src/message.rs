@@ -47,6 +47,8 @@ pub(crate) enum Body {
     Common(Note),
     /// Between any two nodes of different shards.
     Broadcast(Packet),
+    /// The same for the messages of SPUBLISH. Releases before feature level 6 drop it.
+    ShardBroadcast(Packet),
 }
 
 /// The facts that decide whether a group can be enrolled.

@@ -2,20 +2,20 @@
 
 use std::ops::ControlFlow;
 
-use kv::Frozen;
 use kv::export::{Contents, Export, Sink, Survey, Target};
 use tracing::{info, warn};
 
+use super::origin::{Fetch, Origin};
 use super::{Handshake, Recording};
 use crate::client::ClientId;
 
-/// A state that a client has asked for. The shell calls [`FullCopy::write`] on another thread, and
+/// A state that a client has asked for. The shell calls [`FullCopy::write_fetching`] on another thread, and
 /// passes the pieces back.
 #[derive(Debug)]
 pub struct FullCopy {
     pub(super) client: ClientId,
     pub(super) address: String,
-    pub(super) frozen: Frozen,
+    pub(super) origin: Origin,
     pub(super) contents: Contents,
     pub(super) format: Format,
     /// The text before and after the file. Without it, the length comes first.
@@ -38,36 +38,72 @@ impl FullCopy {
         self.client
     }
 
-    /// Produces the bytes for the client. Breaks if the sink breaks, or after it has taken an error
-    /// reply. An empty piece only asks whether the client is still there.
+    /// Like [`FullCopy::write_fetching`], for a shell that cannot fetch. It refuses a copy of all shards.
     pub fn write(self, sink: Sink<'_>) -> ControlFlow<()> {
-        let survey = Survey::of(self.contents, &self.frozen);
-        let target = match self.target(&survey) {
-            Ok(target) => target,
-            Err(reason) => {
+        self.write_fetching(sink, &mut || {
+            Err("this program reads no other shard".to_owned())
+        })
+    }
+
+    /// Produces the bytes for the client. Breaks if the sink breaks, if a shard fails, or after the sink has
+    /// taken an error reply. An empty piece only asks whether the client is still there.
+    ///
+    /// `fetch` waits for the next result of [`Gateway::take_copy_input`](crate::Gateway::take_copy_input).
+    pub fn write_fetching(
+        self,
+        sink: Sink<'_>,
+        fetch: &mut dyn FnMut() -> Result<Vec<u8>, String>,
+    ) -> ControlFlow<()> {
+        let (survey, target, head) = match self.prepare(sink, fetch) {
+            Ok(prepared) => prepared?,
+            Err(error) => {
+                let reason = error.split_once(' ').map_or("", |(_, reason)| reason);
                 warn!(client = self.address, "{reason}");
-                sink(format!("-ERR {reason}\r\n").as_bytes())?;
+                sink(format!("-{error}\r\n").as_bytes())?;
                 return ControlFlow::Break(());
             }
         };
-        let head = match &self.end_mark {
-            Some(mark) => format!("$EOF:{mark}\r\n"),
-            None => {
-                let mut length = 0;
-                write_file(&survey, target, self.frozen.clone(), &mut |piece| {
-                    length += piece.len();
-                    sink(&[])
-                })?;
-                format!("${length}\r\n")
-            }
-        };
         sink(head.as_bytes())?;
-        let index = self.frozen.applied();
-        let keys = write_file(&survey, target, self.frozen, sink)?;
-        sink(self.end_mark.unwrap_or_default().as_bytes())?;
         let (client, readers) = (self.address, target.readers());
+        let index = match &self.origin {
+            Origin::Own(frozen) => Some(frozen.applied()),
+            Origin::Shards(_) => None,
+        };
+        let keys =
+            write_file(&survey, target, self.origin, sink, fetch).unwrap_or_else(|reason| {
+                // The client misses the end of the file, and so reports a failure.
+                warn!(client, "an RDB file is cut off, because {reason}");
+                ControlFlow::Break(())
+            })?;
+        sink(self.end_mark.unwrap_or_default().as_bytes())?;
         info!(client, keys, index, "sent an RDB file for {readers}");
         ControlFlow::Continue(())
+    }
+
+    /// Makes the passes before the first byte, and returns the text before the file. The error is the reply.
+    fn prepare(
+        &self,
+        sink: Sink<'_>,
+        fetch: Fetch<'_>,
+    ) -> Result<ControlFlow<(), (Survey, Target, String)>, String> {
+        let survey = self.origin.survey(self.contents, fetch);
+        let survey = survey.map_err(|reason| incomplete(&reason))?;
+        let target = self.target(&survey).map_err(|it| format!("ERR {it}"))?;
+        if let Some(mark) = &self.end_mark {
+            return Ok(ControlFlow::Continue((
+                survey,
+                target,
+                format!("$EOF:{mark}\r\n"),
+            )));
+        }
+        let mut length = 0;
+        let mut measure = |piece: &[u8]| {
+            length += piece.len();
+            sink(&[])
+        };
+        let measured = write_file(&survey, target, self.origin.clone(), &mut measure, fetch);
+        let measured = measured.map_err(|reason| incomplete(&reason))?;
+        Ok(measured.map_continue(|_| (survey, target, format!("${length}\r\n"))))
     }
 
     /// Selects the target, and logs what it cannot hold. The error is the reason to send no copy.
@@ -124,12 +160,23 @@ impl FullCopy {
 fn write_file(
     survey: &Survey,
     target: Target,
-    frozen: Frozen,
+    origin: Origin,
     sink: Sink<'_>,
-) -> ControlFlow<(), u64> {
+    fetch: Fetch<'_>,
+) -> Result<ControlFlow<(), u64>, String> {
     let mut export = Export::new(survey, target, &mut *sink);
-    export.add_frozen(frozen)?;
-    export.finish()
+    Ok(match origin.export(&mut export, fetch)? {
+        ControlFlow::Continue(()) => export.finish(),
+        ControlFlow::Break(()) => ControlFlow::Break(()),
+    })
+}
+
+/// Returns the reply to a client whose copy would lack a shard.
+pub(super) fn incomplete(reason: &str) -> String {
+    format!(
+        "CLUSTERDOWN no copy was sent: it needs all shards at once, but {reason}; try again, or see \
+         \"quorate status\""
+    )
 }
 
 impl Format {

@@ -1,4 +1,4 @@
-//! Session commands that are answered later: SAVE, DEBUG SLEEP, SCRIPT KILL, PUBSUB, CLIENT LIST, MIGRATE, backups and changes of members.
+//! Session commands that are answered later: SAVE, INFO of all shards, DEBUG SLEEP, SCRIPT KILL, PUBSUB, CLIENT LIST, MIGRATE, backups and changes of members.
 //!
 //! Such a command gets a [`Deferred`]. It answers at once, or it waits for an [`Awaited`] event.
 
@@ -11,7 +11,7 @@ use crate::session::blocked::{Awaited, Blocked, Deadline, Deferred};
 
 use super::cluster::{backup, member_changes, migrate};
 use super::connection::answers;
-use super::node::{persistence, scripting};
+use super::node::{info, persistence, scripting};
 use super::replication::replicas;
 
 impl Gateway {
@@ -148,6 +148,7 @@ impl Node<'_> {
             }
             Awaited::Kill(script) => scripting::poll_kill(self, script, overdue_ms, out),
             Awaited::Drain(drain) => replicas::poll_drain(self, client, drain, is_overdue, out),
+            Awaited::Counts => info::poll_counts(self, client, out),
             Awaited::Migration(_) => return migrate::poll(self, client),
             Awaited::Nodes(_) => return answers::poll(self, client, is_overdue),
         }

@@ -3,7 +3,9 @@
 use group::Member;
 use kv::users::Sha256;
 use raft::{NodeId, Role};
+use shards::Standing;
 
+use crate::client::ClientPort;
 use crate::node::Gateway;
 
 use super::prelude::*;
@@ -103,6 +105,14 @@ pub(super) fn endpoint<'a>(node: &'a Node<'_>, client: ClientId, id: NodeId) -> 
 /// port ignores that setting, because it exists for cluster clients.
 pub(super) fn is_standalone(node: &Node, is_direct: bool) -> bool {
     !is_direct && node.group.store().setting(&kv::REDIS_MODE) != kv::REDIS_MODE.default
+}
+
+/// Returns true if a client takes this node for a whole sharded cluster: it has dialled an ordinary port.
+pub(crate) fn answers_for_cluster(node: &Node, client: ClientId) -> bool {
+    let port = node.gateway.sessions.find(client).map(|it| it.info.port);
+    let standing = node.group.store().shards().standing();
+    matches!(standing, Standing::Open | Standing::Retired)
+        && matches!(port, Some(ClientPort::Data | ClientPort::Relayed))
 }
 
 /// Returns the mode that INFO and HELLO report.

@@ -5,6 +5,8 @@ use std::fmt::{Display, Write as _};
 pub(super) use kv::number::parse_integer as integer;
 use resp::Encoder;
 
+use crate::all_shards::Counts;
+
 /// Options that do not parse or that contradict each other.
 pub(super) const SYNTAX: &str = "ERR syntax error";
 
@@ -17,6 +19,8 @@ pub(super) struct Fields {
     pub(super) lines: String,
     /// True if the client uses the direct port.
     pub(super) is_direct: bool,
+    /// The counts of all shards, or the reason why there are none. `None` shows those of this shard.
+    pub(super) of_cluster: Option<Result<Counts, String>>,
 }
 
 impl Fields {

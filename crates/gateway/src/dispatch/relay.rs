@@ -51,7 +51,7 @@ impl Node<'_> {
         let stays_here = holds_databases && session.db() != 0;
         let rule = spec.shard_rule();
         let begins_tracking = rule == ShardRule::Tracking && args[2].eq_ignore_ascii_case(b"on");
-        if rule == ShardRule::Direct || (begins_tracking && !stays_here) {
+        if begins_tracking && !stays_here {
             return Continue(Some(self.direct_port_error()));
         }
         let need = match self.need(client, spec, args) {
@@ -155,7 +155,7 @@ impl Node<'_> {
 
     fn direct_port_error(&self) -> String {
         format!(
-            "ERR on a sharded cluster, client-side caching and sharded channels need a cluster client on the \
+            "ERR on a sharded cluster, client-side caching needs a cluster client on the \
              direct port, such as {}; nothing was done",
             self.gateway.config.direct_addr
         )

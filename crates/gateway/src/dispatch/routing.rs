@@ -46,12 +46,13 @@ impl Node<'_> {
         args: &[&[u8]],
     ) -> ControlFlow<Taken> {
         let verdict = match self.group.store().shards().is_sharded() {
-            true if self.relays_for(client) => {
-                match self.offer_to_relay(client, run, spec, args)? {
+            true if self.relays_for(client) => match self.judge_for_cluster(client, spec) {
+                Break(refusal) => Continue(refusal),
+                Continue(()) => match self.offer_to_relay(client, run, spec, args)? {
                     None => self.judge_on_shard(client, run, spec, args),
                     refusal => Continue(refusal),
-                }
-            }
+                },
+            },
             true => self.judge_on_shard(client, run, spec, args),
             false => self.judge_before_sharding(client, run, spec, args),
         };

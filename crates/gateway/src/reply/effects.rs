@@ -100,7 +100,7 @@ impl Sink for Gateway {
 impl Effects for Delivery<'_> {
     fn publish(&mut self, sharded: bool, channel: &[u8], message: &[u8]) -> i64 {
         let pubsub = &mut self.watchers.pubsub;
-        if let Some(published) = pubsub.published.as_mut().filter(|_| !sharded) {
+        if let Some(published) = &mut pubsub.published[usize::from(sharded)] {
             published.push(channel, message);
         }
         pubsub.publish(self.sessions, sharded, channel, message)

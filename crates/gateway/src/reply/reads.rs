@@ -7,7 +7,7 @@ use raft::LogIndex;
 use resp::Encoder;
 
 use crate::commands::kinds::{Kind, is_push, kind};
-use crate::commands::{COMMANDS, Schedule, run_session_command};
+use crate::commands::{COMMANDS, Schedule, answers_for_cluster, run_session_command};
 use crate::node::{Gateway, Node};
 use crate::outbox::plan::{Plan, Step};
 use crate::session::Sessions;
@@ -250,6 +250,8 @@ impl<'a> Runner<'a> {
         if needs_log
             && let Some(spec) = COMMANDS.by_id(command.id)
             && let Some(error) = group.store().route_error(spec, command.db, &command.args)
+            && !(spec.shard_rule() == kv::ShardRule::ShardChannels
+                && answers_for_cluster(&Node::new(self.gateway, group), client))
         {
             self.encoder().error(error);
             return false;

@@ -45,6 +45,8 @@ pub(crate) enum Awaited {
     Kill(PausedCommand),
     /// PUBSUB, CLIENT LIST and CLIENT KILL wait for other nodes.
     Nodes(Inquiry),
+    /// INFO waits for the counts of all shards.
+    Counts,
     /// QUORATE DRAIN waits for writes, and then for Redis replicas.
     Drain(Drain),
 }

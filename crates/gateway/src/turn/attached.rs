@@ -18,7 +18,8 @@ impl Node<'_> {
         let (attached, sessions) = (&mut gateway.attached, &mut gateway.sessions);
         attached.add_changes(sessions, changes, store);
         let chosen = (gateway.settings.rdb_target, gateway.now);
-        attached.begin_copies(sessions, store, chosen, &mut gateway.random, copies);
+        let keys = (store, &mut gateway.all_shards);
+        attached.begin_copies(sessions, keys, chosen, &mut gateway.random, copies);
         attached.recording()
     }
 
@@ -57,6 +58,12 @@ impl Gateway {
     /// Returns true if a client has room for a piece of its copy, or `None` if it needs no more.
     pub fn copy_wants_piece(&self, client: ClientId) -> Option<bool> {
         self.attached.wants_piece(&self.sessions, client)
+    }
+
+    /// Returns the next bytes that a [`FullCopy`] of all shards reads, if they have arrived. The error is the
+    /// reason why no more come.
+    pub fn take_copy_input(&mut self, client: ClientId) -> Option<Result<Vec<u8>, String>> {
+        self.all_shards.take_piece(client)
     }
 
     /// Takes a piece of a [`FullCopy`].

@@ -1,73 +1,82 @@
-//! Exchanges the messages of PUBLISH with the other shards: see [`shards::Broadcast`].
+//! Exchanges the messages of PUBLISH and SPUBLISH with the other shards: see [`shards::Broadcast`].
 
-use shards::Published;
+use shards::{Broadcast, Published};
 
 use crate::node::Node;
+use crate::sharding::Sharding;
+
+/// The two streams of messages. That of SPUBLISH is `true`.
+const STREAMS: [bool; 2] = [false, true];
 
 impl Node<'_> {
     /// Delivers the messages of other shards, and sends this shard's. No command may be paused.
     #[inline]
     pub fn run_broadcast(&mut self) {
         if self.group.store().shards().is_sharded() {
-            self.exchange_messages();
+            for sharded in STREAMS {
+                self.exchange_messages(sharded);
+            }
+            self.gateway.sharding.send_broadcast(self.group);
         }
     }
 
     /// Keeps the messages of a complete entry of a sharded cluster for the other shards.
     pub(super) fn keep_published(&mut self) {
         let (gateway, store) = (&mut *self.gateway, self.group.store());
-        let (pubsub, broadcast) = (
-            &mut gateway.watchers.pubsub,
-            gateway.sharding.agent.broadcast(),
-        );
-        let published = pubsub.published.replace(Published::default());
-        if published.is_none() && pubsub.has_listeners() {
-            broadcast.inherit_subscribers();
+        let (pubsub, now_us) = (&mut gateway.watchers.pubsub, gateway.now.mono_us);
+        for sharded in STREAMS {
+            let broadcast = broadcast(&mut gateway.sharding, sharded);
+            let published = pubsub.published[usize::from(sharded)].replace(Published::default());
+            if published.is_none() && pubsub.has_listeners(sharded) {
+                broadcast.inherit_subscribers();
+            }
+            broadcast.end_entry(store.shards(), store.applied(), published, now_us);
         }
-        broadcast.end_entry(
-            store.shards(),
-            store.applied(),
-            published,
-            gateway.now.mono_us,
-        );
     }
 
     /// Follows a snapshot, which has skipped messages.
     pub(super) fn skip_published(&mut self) {
         let gateway = &mut *self.gateway;
-        gateway.watchers.pubsub.published = None;
-        gateway
-            .watchers
-            .pubsub
-            .disconnect_listeners(&mut gateway.sessions);
-        gateway.sharding.agent.broadcast().stop_listening();
+        let pubsub = &mut gateway.watchers.pubsub;
+        pubsub.published = [None, None];
+        for sharded in STREAMS {
+            pubsub.disconnect_listeners(&mut gateway.sessions, sharded);
+            broadcast(&mut gateway.sharding, sharded).stop_listening();
+        }
     }
 
     /// Returns true while confirmations must wait, because a message of another shard could still be missed.
     pub(super) fn awaits_other_shards(&mut self) -> bool {
         let gateway = &mut *self.gateway;
-        self.group.store().shards().is_sharded()
-            && gateway.watchers.pubsub.has_listeners()
-            && !gateway
-                .sharding
-                .agent
-                .broadcast()
-                .is_listening(gateway.now.mono_us)
+        let awaits = |sharded| {
+            gateway.watchers.pubsub.has_listeners(sharded)
+                && !broadcast(&mut gateway.sharding, sharded).is_listening(gateway.now.mono_us)
+        };
+        self.group.store().shards().is_sharded() && STREAMS.into_iter().any(awaits)
     }
 
-    fn exchange_messages(&mut self) {
+    fn exchange_messages(&mut self, sharded: bool) {
         let (gateway, state) = (&mut *self.gateway, self.group.store().shards());
         let (pubsub, sessions) = (&mut gateway.watchers.pubsub, &mut gateway.sessions);
-        let (broadcast, now_us) = (gateway.sharding.agent.broadcast(), gateway.now.mono_us);
+        let (broadcast, now_us) = (
+            broadcast(&mut gateway.sharding, sharded),
+            gateway.now.mono_us,
+        );
         broadcast.serve(state, self.group.is_current(), now_us);
         let deliver = |channel: &[u8], message: &[u8]| {
-            pubsub.pass_on(sessions, channel, message);
+            pubsub.pass_on(sessions, sharded, channel, message);
         };
-        if !pubsub.has_listeners() {
+        if !pubsub.has_listeners(sharded) {
             broadcast.stop_listening();
         } else if !broadcast.listen(state, now_us, deliver) {
-            pubsub.disconnect_listeners(sessions);
+            pubsub.disconnect_listeners(sessions, sharded);
         }
-        gateway.sharding.send_broadcast(self.group);
+    }
+}
+
+fn broadcast(sharding: &mut Sharding, sharded: bool) -> &mut Broadcast {
+    match sharded {
+        true => sharding.agent.shard_broadcast(),
+        false => sharding.agent.broadcast(),
     }
 }

@@ -3,6 +3,7 @@
 use kv::{CommandId, SHARD_COMMON, SHARD_STEP};
 use shards::{Output, Overview};
 
+use crate::all_shards::FOR_ALL_SHARDS;
 use crate::node::{Gateway, Node};
 use crate::relaying::{FOR_AGENT, FOR_RELAY, Relaying};
 
@@ -11,6 +12,7 @@ impl Gateway {
     pub fn link_message(&mut self, mut bytes: Vec<u8>) {
         match bytes.pop() {
             Some(FOR_AGENT) => self.sharding.push_message(bytes),
+            Some(FOR_ALL_SHARDS) => self.all_shards.receive(&bytes),
             Some(FOR_RELAY) => {
                 let relaying = self
                     .relaying

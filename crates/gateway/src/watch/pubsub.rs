@@ -28,8 +28,11 @@ pub(crate) struct PubSub {
     patterns: Listeners,
     shard_channels: Listeners,
     pub(crate) reported: Reported,
-    /// The messages of the current entry that other shards get too. `None` unless the cluster is sharded.
-    pub(crate) published: Option<Published>,
+    /// The subscriptions to shard channels on the ordinary port. They follow all shards.
+    ordinary_shard_count: usize,
+    /// The messages of PUBLISH and of SPUBLISH in the current entry, which other shards get too. `None` unless
+    /// the cluster is sharded.
+    pub(crate) published: [Option<Published>; 2],
 }
 
 /// Subscribers by channel or pattern. The order is deterministic, because the simulator compares
@@ -52,6 +55,7 @@ impl PubSub {
             clients.insert(client);
             let count = clients.len();
             self.reported.set(topic, &name, count);
+            self.ordinary_shard_count += usize::from(is_ordinary_shard(topic, session));
         }
         count_of(session, topic)
     }
@@ -65,7 +69,7 @@ impl PubSub {
         name: &[u8],
     ) -> usize {
         if names_of(session, topic).remove(name) {
-            self.forget(topic, client, name);
+            self.forget(topic, client, session, name);
         }
         count_of(session, topic)
     }
@@ -74,14 +78,18 @@ impl PubSub {
     pub(crate) fn remove_client(&mut self, client: ClientId, session: &mut Session) {
         for topic in [Topic::Channel, Topic::Pattern, Topic::ShardChannel] {
             for name in std::mem::take(names_of(session, topic)) {
-                self.forget(topic, client, &name);
+                self.forget(topic, client, session, &name);
             }
         }
     }
 
-    /// Disconnects the subscribers of channels and patterns, because they have missed messages.
-    pub(crate) fn disconnect_listeners(&mut self, sessions: &mut Sessions) {
-        for client in sessions.select(|session| session.subscription_count() > 0) {
+    /// Disconnects the clients that [`PubSub::has_listeners`] counts, because they have missed messages.
+    pub(crate) fn disconnect_listeners(&mut self, sessions: &mut Sessions, sharded: bool) {
+        let listens = |session: &Session| match sharded {
+            true => !session.shard_channels.is_empty() && !session.is_direct(),
+            false => session.subscription_count() > 0,
+        };
+        for client in sessions.select(listens) {
             if let Some(session) = sessions
                 .find_mut(client)
                 .filter(|it| !it.is_sentinel_client())
@@ -92,14 +100,14 @@ impl PubSub {
         }
     }
 
-    /// Ends the subscriptions to the shard channels of some slots, and tells their clients.
+    /// Ends the direct port's subscriptions to the shard channels of some slots, and tells their clients.
     pub(crate) fn end_shard_channels(&mut self, sessions: &mut Sessions, slots: &SlotSet) {
         let channels = self.shard_channels.iter();
         let ended = channels.filter(|(name, _)| slots.contains(kv::key_slot(name)));
         let ended: Vec<_> = ended.map(|(name, it)| (name.clone(), it.clone())).collect();
         for (name, clients) in ended {
             for client in clients {
-                let Some(session) = sessions.find_mut(client) else {
+                let Some(session) = sessions.find_mut(client).filter(|it| it.is_direct()) else {
                     continue;
                 };
                 let count = self.unsubscribe(Topic::ShardChannel, client, session, &name);
@@ -124,10 +132,17 @@ impl PubSub {
         self.publish_to(sessions, sharded, (channel, message), true)
     }
 
-    /// Delivers a message of another shard. A cluster client subscribes to the keyspace events of each shard itself.
-    pub(crate) fn pass_on(&self, sessions: &mut Sessions, channel: &[u8], message: &[u8]) {
+    /// Delivers a message of another shard. A cluster client subscribes to keyspace events and shard channels
+    /// at their own shard.
+    pub(crate) fn pass_on(
+        &self,
+        sessions: &mut Sessions,
+        sharded: bool,
+        channel: &[u8],
+        message: &[u8],
+    ) {
         let is_event = channel.starts_with(b"__keyspace@") || channel.starts_with(b"__keyevent@");
-        self.publish_to(sessions, false, (channel, message), !is_event);
+        self.publish_to(sessions, sharded, (channel, message), !sharded && !is_event);
     }
 
     fn publish_to(
@@ -180,9 +195,12 @@ impl PubSub {
         (self.listener_count(Topic::Channel, channel) + by_pattern) as i64
     }
 
-    /// Returns true if a client has subscribed to a channel or a pattern.
-    pub(crate) fn has_listeners(&self) -> bool {
-        !self.channels.is_empty() || !self.patterns.is_empty()
+    /// Returns true if a client needs the other shards' messages of PUBLISH, or with `sharded` of SPUBLISH.
+    pub(crate) fn has_listeners(&self, sharded: bool) -> bool {
+        match sharded {
+            true => self.ordinary_shard_count > 0,
+            false => !self.channels.is_empty() || !self.patterns.is_empty(),
+        }
     }
 
     /// Returns the subscribed names in order.
@@ -200,7 +218,8 @@ impl PubSub {
         self.listeners(topic).get(name).map_or(0, BTreeSet::len)
     }
 
-    fn forget(&mut self, topic: Topic, client: ClientId, name: &[u8]) {
+    fn forget(&mut self, topic: Topic, client: ClientId, session: &Session, name: &[u8]) {
+        self.ordinary_shard_count -= usize::from(is_ordinary_shard(topic, session));
         let listeners = self.listeners_mut(topic);
         if let Some(clients) = listeners.get_mut(name) {
             clients.remove(&client);
@@ -227,6 +246,10 @@ impl PubSub {
             Topic::ShardChannel => &mut self.shard_channels,
         }
     }
+}
+
+fn is_ordinary_shard(topic: Topic, session: &Session) -> bool {
+    topic == Topic::ShardChannel && !session.is_direct() && !session.is_sentinel_client()
 }
 
 /// The names that a session is subscribed to.

@@ -90,6 +90,13 @@ impl Group {
         Some(name)
     }
 
+    /// Ends a mark without a snapshot file. Returns its state if it was confirmed.
+    pub fn take_mark(&mut self, name: LogIndex) -> Option<kv::Frozen> {
+        let is_confirmed = matches!(self.mark_progress(name), MarkProgress::Confirmed(_));
+        let mark = self.mark.take_if(|it| it.entry.index == name)?;
+        is_confirmed.then_some(mark.snapshot?.frozen)
+    }
+
     pub fn mark_progress(&self, name: LogIndex) -> MarkProgress {
         let Some(mark) = self.valid_mark().filter(|it| it.entry.index == name) else {
             return MarkProgress::Void;

@@ -48,6 +48,12 @@ impl Store {
         is_function.then(|| self.state.functions().running())?
     }
 
+    /// Returns the digests of the stored scripts.
+    pub fn script_digests(&self) -> impl Iterator<Item = &[u8]> {
+        let entries = tables::SCRIPTS.entries(self.state.system());
+        entries.map(|(digest, _)| digest)
+    }
+
     pub fn script_count(&self) -> usize {
         tables::SCRIPTS.entries(self.state.system()).count()
     }

@@ -2,6 +2,7 @@
 
 mod restores;
 mod transfers;
+mod whole;
 
 use std::{collections::BTreeMap, fs::File, io::BufReader, path::Path};
 

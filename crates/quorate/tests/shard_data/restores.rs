@@ -206,7 +206,7 @@ fn a_recovered_first_shard_is_closed_until_another_shard_enrols_it() {
 }
 
 /// Returns the latest time that the archive has of each shard.
-fn archived_ms(archive: &str) -> BTreeMap<u64, u64> {
+pub(super) fn archived_ms(archive: &str) -> BTreeMap<u64, u64> {
     let listing: Value = serde_json::from_str(&run(&["archive", "list", archive, "--json"]).stdout)
         .unwrap_or_default();
     let clusters = listing["clusters"].as_array().into_iter().flatten();

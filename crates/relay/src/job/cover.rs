@@ -1,4 +1,4 @@
-//! DBSIZE, KEYS, SCAN, RANDOMKEY and the flushes, which concern all slots.
+//! DBSIZE, KEYS, SCAN, RANDOMKEY and the flushes, which concern all slots, and the commands on the keys of one slot.
 //!
 //! Each shard adds the slots that its answer has covered. The relay asks again until every slot is covered, and
 //! counts none twice. These commands are not atomic across shards.
@@ -32,6 +32,8 @@ enum Command {
     },
     /// Holds the client's cursor, and at the end the next one. `None` is malformed.
     Scan(Option<u64>),
+    /// Takes the reply of the shard that has covered the one slot.
+    OfSlot,
 }
 
 #[derive(Debug)]
@@ -52,8 +54,10 @@ pub(crate) struct Cover {
 impl Cover {
     pub(super) fn takes(spec: &CommandSpec) -> bool {
         let rule = spec.shard_rule();
-        matches!(rule, Rule::KeyCount | Rule::KeyList | Rule::KeyScan)
-            || matches!(rule, Rule::RandomKey | Rule::FlushDatabase | Rule::FlushAll)
+        matches!(
+            rule,
+            Rule::KeyCount | Rule::KeyList | Rule::KeyScan | Rule::OwnSlots
+        ) || matches!(rule, Rule::RandomKey | Rule::FlushDatabase | Rule::FlushAll)
     }
 
     pub(super) fn new(spec: &CommandSpec, args: &[&[u8]], random: u64) -> Cover {
@@ -63,14 +67,24 @@ impl Cover {
             Rule::KeyList => Command::Keys,
             Rule::RandomKey => Command::Random,
             Rule::KeyScan => Command::Scan(cursor()),
+            Rule::OwnSlots => Command::OfSlot,
             rule => Command::Flush {
                 all: rule == Rule::FlushAll,
             },
         };
+        // Any shard words the error for a slot that does not exist.
+        let slot = || u16::try_from(parse_i64(args[2])?).ok();
+        let range = match command {
+            Command::OfSlot => {
+                let slot = slot().filter(|it| *it < SLOT_COUNT).unwrap_or(0);
+                SlotRange::new(slot, slot)
+            }
+            _ => SlotRange::ALL,
+        };
         Cover {
             command,
             args: args.iter().map(|arg| arg.to_vec()).collect(),
-            uncovered: SlotRange::ALL.into(),
+            uncovered: range.into(),
             has_run: false,
             key_count: 0,
             unsorted: Vec::new(),
@@ -157,6 +171,7 @@ impl Cover {
                 }
             }
             Command::Random => {}
+            Command::OfSlot => self.keys = reply.to_vec(),
             Command::Flush { all } => *all &= shard != ShardId::FIRST,
             Command::Scan(cursor) => {
                 let slot = kv::cursor::slot(cursor.unwrap_or(0));
@@ -200,7 +215,7 @@ impl Cover {
             Command::Count => out.integer(self.key_count.cast_signed()),
             Command::Flush { .. } => out.ok(),
             Command::Random if self.keys.is_empty() => out.null(),
-            Command::Random => {}
+            Command::Random | Command::OfSlot => {}
             Command::Keys => out.array(self.listed_count),
             Command::Scan(cursor) => {
                 out.array(2);

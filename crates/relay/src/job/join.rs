@@ -23,6 +23,8 @@ pub(crate) enum Join {
     Least,
     /// Lists each element of the arrays once.
     Union,
+    /// Takes the reply of a shard that has something to tell.
+    Any,
     Cover(Box<Cover>),
 }
 
@@ -33,6 +35,7 @@ impl Join {
             Rule::EachSum | Rule::FlushScripts => Some(Join::Sum),
             Rule::EachLeast | Rule::EachWritten => Some(Join::Least),
             Rule::EachUnion => Some(Join::Union),
+            Rule::EachAny => Some(Join::Any),
             _ => None,
         }
     }
@@ -41,6 +44,10 @@ impl Join {
     pub(crate) fn reply(&self, parts: &[Part], is_write: bool, protocol: Protocol) -> Vec<u8> {
         if let (Join::Transaction, [part]) = (self, parts) {
             return reply_to_exec(part.reply());
+        }
+        if let Join::Any = self {
+            let best = parts.iter().map(Part::reply).min_by_key(|it| rank(it));
+            return best.unwrap_or_default().to_vec();
         }
         if let Some(error) = failure(parts, is_write, false) {
             return error;
@@ -93,6 +100,20 @@ pub(super) fn failure(parts: &[Part], is_write: bool, has_effect: bool) -> Optio
         )),
         false => first.to_vec(),
     })
+}
+
+/// Orders the replies of [`Join::Any`]. The cluster lacks a script only if every shard says so.
+fn rank(reply: &[u8]) -> u8 {
+    let is_null = |value: &[u8]| value == b"$-1\r\n" || value == b"_\r\n";
+    match reply {
+        // The shard has left.
+        [] => 3,
+        _ if reply.starts_with(b"-NOTBUSY") || reply.starts_with(b"-NOSCRIPT") => 2,
+        [b'-', ..] => 1,
+        // FUNCTION STATS begins with the function that runs.
+        [b'*' | b'%', ..] if replies::elements(reply).nth(1).is_some_and(is_null) => 2,
+        _ => 0,
+    }
 }
 
 /// The client's own session has answered MULTI and the queued commands already.

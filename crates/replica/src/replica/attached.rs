@@ -13,6 +13,11 @@ impl Replica {
         self.gateway.copy_wants_piece(client)
     }
 
+    /// Returns the next result for the `fetch` of a copy, if it has arrived.
+    pub fn take_copy_input(&mut self, client: ClientId) -> Option<Result<Vec<u8>, String>> {
+        self.gateway.take_copy_input(client)
+    }
+
     /// Appends a piece of a copy to its client's output.
     pub fn copy_produced(&mut self, now: Now, client: ClientId, piece: &[u8]) {
         self.set_now(now);

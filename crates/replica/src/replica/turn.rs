@@ -55,6 +55,7 @@ impl Replica {
         if !self.is_within_entry() {
             output.snapshot = self.group.cut_snapshot();
         }
+        self.gateway.ask_all_shards(&mut self.group);
         if self.gateway.has_attached() {
             self.serve_attached(output);
         }

@@ -12,6 +12,7 @@ mod relay;
 mod routing;
 mod topology;
 mod waits;
+mod whole;
 
 use std::collections::BTreeSet;
 

@@ -108,7 +108,7 @@ fn commands_on_many_keys_are_split_or_refused() {
             "{line}"
         );
     }
-    for line in ["CLIENT TRACKING on", "SSUBSCRIBE news"] {
+    for line in ["CLIENT TRACKING on", "DEBUG DIGEST"] {
         assert!(
             plain
                 .ask(&mut shards, line)

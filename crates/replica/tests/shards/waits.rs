@@ -206,7 +206,7 @@ fn an_element_that_returns_after_the_move_reaches_the_owners_clients() {
 }
 
 #[test]
-fn a_departure_empties_caches_and_ends_shard_channels() {
+fn a_departure_empties_caches_and_keeps_the_shard_channels_of_the_ordinary_port() {
     let mut shards = Shards::new(1, |_| {});
     let subscriber = begin(&mut shards, 1, "SSUBSCRIBE {a}\r\nSSUBSCRIBE {b}");
     let reader = begin(&mut shards, 1, "HELLO 3\r\nCLIENT TRACKING ON\r\nGET {a}");
@@ -214,7 +214,9 @@ fn a_departure_empties_caches_and_ends_shard_channels() {
     replies(&mut shards, reader);
     shards.add();
     shards.rest();
-    assert_eq!(replies(&mut shards, subscriber), "[sunsubscribe {a} 1]");
+    assert_eq!(replies(&mut shards, subscriber), "");
+    shards.show(2, "SPUBLISH {a} far");
+    assert_eq!(replies(&mut shards, subscriber), "[smessage {a} far]");
     assert!(replies(&mut shards, reader).starts_with("[invalidate nil]"));
     assert_eq!(shards.show(1, "SPUBLISH {b} hello"), "1");
     assert_eq!(replies(&mut shards, subscriber), "[smessage {b} hello]");

@@ -5,7 +5,7 @@
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, TryRecvError, sync_channel};
+use std::sync::mpsc::{Receiver, Sender, TryRecvError, channel, sync_channel};
 use std::thread;
 
 use mio::Waker;
@@ -16,13 +16,23 @@ use tracing::error;
 #[derive(Debug)]
 pub(crate) struct Copies {
     waker: Arc<Waker>,
-    /// A thread ends when its receiver is dropped.
-    running: Vec<(ClientId, Receiver<Message>)>,
+    running: Vec<Running>,
+}
+
+/// A thread ends when this is dropped.
+#[derive(Debug)]
+struct Running {
+    client: ClientId,
+    messages: Receiver<Message>,
+    /// Takes the bytes of all shards to the thread.
+    input: Sender<Result<Vec<u8>, String>>,
+    wants_input: bool,
 }
 
 #[derive(Debug)]
 enum Message {
     Piece(Vec<u8>),
+    WantsInput,
     End { is_whole: bool },
 }
 
@@ -37,7 +47,13 @@ impl Copies {
     /// Starts the thread of a copy.
     pub(super) fn start(&mut self, copy: FullCopy) {
         let (sender, receiver) = sync_channel(1);
-        self.running.push((copy.client(), receiver));
+        let (input, fetched) = channel();
+        self.running.push(Running {
+            client: copy.client(),
+            messages: receiver,
+            input,
+            wants_input: false,
+        });
         let waker = Arc::clone(&self.waker);
         let send = move |message| {
             if sender.send(message).is_err() {
@@ -49,7 +65,12 @@ impl Copies {
         };
         let started = thread::Builder::new().name("rdb".into()).spawn(move || {
             crate::snapshots::lower_priority();
-            let written = copy.write(&mut |piece| send(Message::Piece(piece.to_vec())));
+            let mut fetch = || {
+                let _ = send(Message::WantsInput);
+                (fetched.recv()).unwrap_or_else(|_| Err("its client has left".to_owned()))
+            };
+            let mut sink = |piece: &[u8]| send(Message::Piece(piece.to_vec()));
+            let written = copy.write_fetching(&mut sink, &mut fetch);
             let is_whole = written.is_continue();
             let _ = send(Message::End { is_whole });
         });
@@ -61,13 +82,15 @@ impl Copies {
     /// Passes one message of each thread to the replica, if its client has room.
     #[inline]
     pub(super) fn receive(&mut self, replica: &mut Replica, now: Now) {
-        self.running.retain(|&(client, ref messages)| {
+        self.running.retain_mut(|running| {
+            let client = running.client;
             match replica.copy_wants_piece(client) {
                 None => return false,
                 Some(false) => return true,
                 Some(true) => {}
             }
-            match messages.try_recv() {
+            match running.messages.try_recv() {
+                Ok(Message::WantsInput) => running.wants_input = true,
                 Ok(Message::Piece(piece)) => replica.copy_produced(now, client, &piece),
                 Err(TryRecvError::Empty) => {}
                 Ok(Message::End { is_whole }) => {
@@ -78,6 +101,13 @@ impl Copies {
                     replica.copy_ended(client, false);
                     return false;
                 }
+            }
+            if running.wants_input
+                && let Some(input) = replica.take_copy_input(client)
+            {
+                running.wants_input = false;
+                // A thread that has ended says so in the next turn.
+                let _ = running.input.send(input);
             }
             true
         });

@@ -108,6 +108,7 @@ pub struct Agent<C> {
     requests: Requests,
     common: Common,
     broadcast: Broadcast,
+    shard_broadcast: Broadcast,
     leader: Option<Leader<C>>,
     /// The last overview of this shard's leader, and the time at which it came.
     overview: Option<(Overview, u64)>,
@@ -133,6 +134,7 @@ impl<C: Default> Agent<C> {
             requests: Requests::default(),
             common: Common::new(random),
             broadcast: Broadcast::default(),
+            shard_broadcast: Broadcast::default(),
             leader: None,
             overview: None,
             waiting: BTreeMap::new(),
@@ -165,11 +167,19 @@ impl<C: Default> Agent<C> {
         &mut self.broadcast
     }
 
-    /// Takes the messages that the [`Broadcast`] sends, each with its peer address.
+    /// Returns the same for the messages of SPUBLISH.
+    pub fn shard_broadcast(&mut self) -> &mut Broadcast {
+        &mut self.shard_broadcast
+    }
+
+    /// Takes the messages that each [`Broadcast`] sends, each with its peer address.
     pub fn take_broadcast(&mut self, host: &impl Host) -> impl Iterator<Item = (String, Vec<u8>)> {
-        let packets = self.broadcast.take_packets().into_iter();
-        let packets = packets.filter(|(address, _)| !address.is_empty());
-        packets.map(|(address, packet)| (address, outbox::encode(host, Body::Broadcast(packet))))
+        let plain = self.broadcast.take_packets().into_iter();
+        let sharded = self.shard_broadcast.take_packets().into_iter();
+        let bodies = (plain.map(|(address, it)| (address, Body::Broadcast(it))))
+            .chain(sharded.map(|(address, it)| (address, Body::ShardBroadcast(it))));
+        let bodies = bodies.filter(|(address, _)| !address.is_empty());
+        bodies.map(|(address, body)| (address, outbox::encode(host, body)))
     }
 
     /// Returns the state of all shards, unless this shard's leader has been silent.
@@ -203,11 +213,15 @@ impl<C: Default> Agent<C> {
         let Ok(message) = borsh::from_slice::<Message>(bytes) else {
             return tracing::debug!("dropped a malformed message of another shard");
         };
-        if let Body::Broadcast(packet) = message.body {
+        let broadcast = match message.body {
+            Body::ShardBroadcast(_) => &mut self.shard_broadcast,
+            _ => &mut self.broadcast,
+        };
+        if let Body::Broadcast(packet) | Body::ShardBroadcast(packet) = message.body {
             let (state, sender) = (host.state(), message.sender);
             if sender.cluster != 0 && sender.cluster == state.cluster() {
                 let from = (sender.identity, message.address);
-                self.broadcast.receive(state, from, packet, now_us);
+                broadcast.receive(state, from, packet, now_us);
             }
             return;
         }

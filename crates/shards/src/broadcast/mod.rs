@@ -10,6 +10,9 @@
 //! for a silent shard. The listener later asks that shard for all messages since the subscription, and
 //! does the same for a new shard. If no node has the messages any more, the subscribers are disconnected.
 //! So a message can be late, but it is never left out silently.
+//!
+//! The messages of SPUBLISH form a second stream, for the subscribers on ordinary ports. A node has one
+//! [`Broadcast`] for each stream, so that a position in the first means the same in all releases.
 
 mod backlog;
 mod listener;

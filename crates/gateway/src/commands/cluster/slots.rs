@@ -4,9 +4,9 @@
 //! is one shard with all slots. Every node serves all keys of its shard.
 
 use raft::NodeId;
-use shards::SlotRange;
+use shards::{ShardId, SlotRange, Status};
 
-use crate::commands::facts::{peers, slot_owner};
+use crate::commands::facts::{answers_for_cluster, peers, slot_owner};
 use crate::commands::prelude::*;
 
 use super::topology::{self, Listed, Shard};
@@ -92,6 +92,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         cluster_row(713, "info", 2, "3.0.0")
             .tips(&["nondeterministic_output"])
             .docs("Reports the state of the cluster.", "O(1)", "")
+            .shards(kv::ShardRule::Health)
             .session(&in_place(info)),
         cluster_row(714, "keyslot", 3, "3.0.0")
             .docs(
@@ -244,9 +245,14 @@ fn readwrite(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encod
 fn info(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
     let shards = topology::of(node, client).unwrap_or_default();
     let slots = if shards.is_empty() { 0 } else { kv::SLOT_COUNT };
-    let (state, slots_ok) = match node.group.consensus().leader {
-        Some(_) if slots > 0 => ("ok", slots),
-        _ => ("fail", 0),
+    let slots_ok = match node.group.consensus().leader {
+        None => 0,
+        Some(_) if answers_for_cluster(node, client) => served_slot_count(node).min(slots),
+        Some(_) => slots,
+    };
+    let state = match slots_ok {
+        kv::SLOT_COUNT => "ok",
+        _ => "fail",
     };
     let epoch_max = shards.iter().map(|it| it.epoch).max().unwrap_or(0);
     let own = shards.iter().find(|it| it.is_own());
@@ -261,6 +267,20 @@ fn info(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_
         own.map_or(epoch_max, |it| it.epoch),
     );
     text(out, lines.as_bytes());
+}
+
+/// Counts the slots of the shards that are open and send reports.
+fn served_slot_count(node: &Node) -> u16 {
+    let (state, overview) = (node.group.store().shards(), node.gateway.shards_overview());
+    let is_heard = |number: ShardId| {
+        let mut views = overview.iter().flat_map(|it| &it.shards);
+        Some(number) == state.number() || views.any(|it| it.number == number && it.is_heard())
+    };
+    let serves =
+        |number| is_heard(number) && state.roster().status(number) != Some(Status::Pending);
+    let ranges = state.map().ranges().into_iter();
+    let served = ranges.filter(|(_, owner)| serves(*owner));
+    served.map(|(range, _)| range.count()).sum()
 }
 
 /// `CLUSTER NODES`

@@ -59,7 +59,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(N), N being the number of channels",
             "shardchannel [shardchannel ...]",
         )
-        .shards(kv::ShardRule::Direct)
+        .shards(kv::ShardRule::ShardChannels)
         .session(&push(read_alone(ssubscribe))),
     row(505, "sunsubscribe", -1, "7.0.0")
         .keys(&[keys(1, -1, 1, access::CHANNEL)])

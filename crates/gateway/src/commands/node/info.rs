@@ -3,11 +3,12 @@
 //! Every value is real. Fields for missing features, such as forks and AOF rewrites, appear only if
 //! tools require them.
 
-use crate::commands::facts::{is_standalone, peers};
+use crate::all_shards::{Census, Counts};
+use crate::commands::facts::{answers_for_cluster, is_standalone, peers};
 use crate::commands::modules;
 use crate::commands::prelude::*;
 use crate::commands::replication::{role, sentinel::reports};
-use crate::session::blocked::Blocked;
+use crate::session::blocked::{Awaited, Blocked};
 use crate::watch::pubsub::Topic;
 
 use super::memory::{client_bytes, percentage};
@@ -23,6 +24,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[command(408, "info", -1)
         "O(1)",
         "[section [section ...]]",
     )
+    .shards(kv::ShardRule::Counts)
     .session(&in_place(info))];
 
 /// A section: its heading, which is also its name in INFO's arguments, true if INFO shows it unasked,
@@ -63,27 +65,91 @@ static SENTINEL_SECTIONS: &[Section] = &[
     ("Sentinel", true, reports::sentinel_section),
 ];
 
-/// `INFO [section ...]`
+/// `INFO [section ...]`. With shards, [`begin_counts`] takes its place outside of a transaction.
 fn info(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let wanted = &args[1..];
-    let asks = |word: &str| wanted.iter().any(|arg| is(arg, word));
-    let everything = asks("all") || asks("everything");
-    let by_default = wanted.is_empty() || asks("default");
+    let reason = || Err("a transaction cannot wait for the other shards".to_owned());
+    let of_cluster = answers_for_cluster(node, client).then(reason);
+    report(node, client, args, of_cluster, out);
+}
+
+/// Returns true if a request must wait for the counts of all shards.
+pub(crate) fn needs_counts(
+    node: &Node,
+    client: ClientId,
+    spec: &CommandSpec,
+    args: &[&[u8]],
+) -> bool {
+    spec.shard_rule() == kv::ShardRule::Counts
+        && answers_for_cluster(node, client)
+        && (shows(args, "keyspace", true) || shows(args, "memory", true))
+}
+
+pub(crate) fn begin_counts(node: &mut Node, request: Deferred) {
+    let gateway = &mut *node.gateway;
+    let census = Census::new(gateway.random.next_u64(), gateway.now.mono_us);
+    gateway.all_shards.censuses.insert(request.client, census);
+    gateway.wait_for(request, Awaited::Counts, Some(Census::TIMEOUT_US));
+}
+
+/// Writes the reply if the shards have answered, or if their time is over.
+pub(crate) fn poll_counts(node: &mut Node, client: ClientId, out: &mut Encoder<'_>) {
+    let (gateway, store) = (&mut *node.gateway, node.group.store());
+    let now_us = gateway.now.mono_us;
+    let overview = gateway.sharding.agent.overview(now_us);
+    let total = match gateway.all_shards.censuses.get_mut(&client) {
+        Some(census) => census.total(store, overview, now_us),
+        None => Some(Err("the connection is closing".to_owned())),
+    };
+    if total.is_some()
+        && let Some(Blocked::Deferred(request, _)) = &gateway.session(client).blocked
+    {
+        let args = request.args.clone();
+        let args = Vec::from_iter(args.iter().map(Vec::as_slice));
+        gateway.all_shards.censuses.remove(&client);
+        report(node, client, &args, total, out);
+    }
+}
+
+/// Writes the reply. Without the counts of all shards, it fails only if the request names their section,
+/// because clients send a plain INFO when they connect.
+fn report(
+    node: &mut Node,
+    client: ClientId,
+    args: &[&[u8]],
+    of_cluster: Option<Result<Counts, String>>,
+    out: &mut Encoder<'_>,
+) {
+    if let Some(Err(reason)) = &of_cluster
+        && args[1..].iter().any(|arg| is(arg, "keyspace"))
+    {
+        return out.error(format!(
+            "CLUSTERDOWN the keys were not counted, because {reason}; send INFO again, or see \
+             \"quorate status\""
+        ));
+    }
     let mut fields = Fields {
         lines: String::new(),
         is_direct: node.session(client).is_direct(),
+        of_cluster,
     };
     let sections = match node.session(client).is_sentinel_client() {
         true => SENTINEL_SECTIONS,
         false => SECTIONS,
     };
     for (heading, is_default, write) in sections {
-        if everything || (by_default && *is_default) || asks(heading) {
+        if shows(args, heading, *is_default) {
             fields.heading(heading);
             write(node, &mut fields);
         }
     }
     text(out, fields.lines.as_bytes());
+}
+
+/// Returns true if a request selects a section.
+fn shows(args: &[&[u8]], heading: &str, is_default: bool) -> bool {
+    let asks = |word: &str| args[1..].iter().any(|arg| is(arg, word));
+    let by_default = args.len() == 1 || asks("default");
+    asks("all") || asks("everything") || (by_default && is_default) || asks(heading)
 }
 
 /// Bytes per second in the unit of `instantaneous_input_kbps`.
@@ -148,8 +214,13 @@ fn memory(node: &Node, fields: &mut Fields) {
     fields.add("mem_not_counted_for_evict", 0);
     fields.add_bytes("total_system_memory", host.system_memory_bytes);
     fields.add_bytes("used_memory_lua", 0);
-    let scripts = store.script_count();
-    fields.add("number_of_cached_scripts", scripts);
+    let script_count = match &fields.of_cluster {
+        None => Some(store.script_count() as u64),
+        Some(counts) => counts.as_ref().ok().map(|it| it.script_count),
+    };
+    if let Some(count) = script_count {
+        fields.add("number_of_cached_scripts", count);
+    }
     let (libraries, functions) = store.function_counts();
     fields.add("number_of_functions", functions);
     fields.add("number_of_libraries", libraries);
@@ -273,9 +344,12 @@ fn latencystats(node: &Node, fields: &mut Fields) {
 
 /// `avg_ttl` is 0: it is not kept.
 fn keyspace(node: &Node, fields: &mut Fields) {
-    let store = node.group.store();
-    for db in 0..kv::DATABASE_COUNT {
-        let (keys, expires) = (store.key_count(db), store.expires_count(db));
+    let databases = match &fields.of_cluster {
+        None => Counts::of_databases(node.group.store()),
+        Some(Ok(counts)) => counts.databases,
+        Some(Err(reason)) => return fields.add("keyspace_error", reason.clone()),
+    };
+    for (db, (keys, expires)) in databases.into_iter().enumerate() {
         if keys > 0 {
             fields.add(
                 format_args!("db{db}"),

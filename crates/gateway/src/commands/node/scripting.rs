@@ -21,6 +21,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                 "O(1)",
                 "",
             )
+            .shards(kv::ShardRule::EachAny)
             .session(&in_place(function_stats)),
         data_row("function", "load"),
         data_row("function", "delete"),
@@ -32,6 +33,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             .categories(&[category::SCRIPTING])
             .tips(&["request_policy:all_shards", "response_policy:one_succeeded"])
             .docs("Stops the function that runs.", "O(1)", "")
+            .shards(kv::ShardRule::EachAny)
             .session(&in_place(kill).deferring(begin_kill)),
     ]),
     data_row("", "script").subcommands(&[
@@ -46,6 +48,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             .categories(&[category::SCRIPTING])
             .tips(&["request_policy:all_shards", "response_policy:one_succeeded"])
             .docs("Stops the script that runs.", "O(1)", "")
+            .shards(kv::ShardRule::EachAny)
             .session(&in_place(kill).deferring(begin_kill)),
     ]),
 ];

@@ -13,6 +13,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(N), N being the size of the data",
             "",
         )
+        .shards(kv::ShardRule::FullCopy)
         .session(&read_alone(sync)),
     command(469, "psync", -3)
         .in_group(Group::Server, "2.8.0")
@@ -22,6 +23,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(N), N being the size of the data",
             "replicationid offset",
         )
+        .shards(kv::ShardRule::FullCopy)
         .session(&read_alone(sync)),
     command(479, "replconf", -1)
         .in_group(Group::Server, "3.0.0")

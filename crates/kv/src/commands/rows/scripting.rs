@@ -121,6 +121,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                 .level(5)
                 .flags(&[NOSCRIPT, STALE])
                 .docs("Returns the source of a stored script.", "O(1)", "sha1")
+                .shards(ShardRule::EachAny)
                 .reads(scripts::show),
             script_row(807, "flush", -2, "2.6.0")
                 .flags(&[NOSCRIPT])

@@ -72,6 +72,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                     "O(N), N being the size of the data set",
                     "",
                 )
+                .shards(ShardRule::Direct)
                 .reads(server_data::debug_digest),
             subcommand(449, "debug", "digest-value", -2)
                 .in_group(Group::Server, "5.0.0")

@@ -24,7 +24,8 @@ macro_rules! shard_rules {
 shard_rules! {
     /// The default: runs in the one slot of its keys. A new row without keys needs another rule.
     Keys,
-    /// Runs in the client's own shard, whatever its arguments name.
+    /// Runs in the client's own shard, whatever its arguments name. If its answer depends on that shard,
+    /// the manual must list it.
     Local,
 
     // The relay runs these once for each slot of their keys.
@@ -78,10 +79,10 @@ shard_rules! {
     FlushDatabase,
     /// Empties all databases.
     FlushAll,
+    /// Concerns the slot of database 0 that its first argument names. The relay covers only that.
+    OwnSlots,
 
     // Each shard answers these for its own slots too, but the relay asks no other shard.
-    /// Concerns database 0, whichever is selected.
-    OwnSlots,
     /// Concerns the selected database.
     OwnDatabase,
 
@@ -92,10 +93,22 @@ shard_rules! {
     EachLeast,
     /// Its reply lists each of the shards' elements once.
     EachUnion,
+    /// Its reply is that of a shard which has the script, or runs it.
+    EachAny,
     /// As [`ShardRule::EachSum`]. The relay also forgets its scripts.
     FlushScripts,
     /// As [`ShardRule::EachLeast`], but only in the shards to which the client may have written.
     EachWritten,
+
+    // On the ordinary port, the client's node asks the other shards without the relay.
+    /// Reports the keys and scripts of all shards, and otherwise this node.
+    Counts,
+    /// Reports the health of all shards.
+    Health,
+    /// Sends the keys of all shards. It refuses a replica.
+    FullCopy,
+    /// Follows the messages of all shards. On the direct port, it runs in the slot of its channels.
+    ShardChannels,
 
     // These change the state that all shards share, so they run in the first shard.
     /// Always changes it.
@@ -108,7 +121,7 @@ shard_rules! {
     // These run in the client's own shard, on a condition.
     /// Needs an open shard, which passes the message on to the others.
     Broadcast,
-    /// Needs the direct port, because the relay carries no pushes.
+    /// Needs the direct port, because the shards' replies cannot be joined.
     Direct,
     /// Needs the direct port with the argument ON, unless the client's database is in this shard.
     Tracking,

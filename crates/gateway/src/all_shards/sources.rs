@@ -1,0 +1,223 @@
+//! A leader's marks and frozen states, which [collectors](super::collector) read piece by piece.
+//!
+//! A confirmed state no longer depends on the group, so a change of leader does not end its copy.
+
+use std::collections::BTreeMap;
+
+use group::{Group, MarkProgress, MarkStep};
+use kv::{Blocks, Frozen};
+use raft::LogIndex;
+
+use super::collector::SILENT_US_MAX;
+use super::wire::{Answer, BLOCK_HEAD_BYTES, Body, Post, Question};
+
+/// The most states at a time. Each keeps old values alive.
+const SOURCES_MAX: usize = 4;
+
+/// The size of a piece. One turn encodes it, in about a millisecond.
+const PIECE_BYTES: usize = 256 << 10;
+
+/// The sources by the id of their attempt.
+#[derive(Debug, Default)]
+pub(super) struct Sources(BTreeMap<u64, Source>);
+
+#[derive(Debug)]
+struct Source {
+    /// The collector's peer address.
+    address: String,
+    heard_us: u64,
+    /// True if the collector waits for the end of the mark's last step.
+    is_asked: bool,
+    stage: Stage,
+}
+
+#[derive(Debug)]
+enum Stage {
+    Marked(LogIndex),
+    Released(LogIndex),
+    Frozen(Box<Pieces>),
+}
+
+/// Cuts a state into pieces, again and again.
+#[derive(Debug)]
+struct Pieces {
+    frozen: Frozen,
+    /// The rest of the present pass.
+    blocks: Option<Blocks>,
+    /// Encoded blocks, and the number of their bytes that earlier pieces have had.
+    encoded: Vec<u8>,
+    sent_bytes: usize,
+    next_number: u64,
+    /// The collector may have missed the last piece.
+    last: Option<Answer>,
+}
+
+impl Sources {
+    /// Takes a collector's question. `can_pause` is false during a long command. Returns true if the group
+    /// has new work.
+    pub(super) fn take(
+        &mut self,
+        group: &mut Group,
+        (id, address): (u64, String),
+        question: Question,
+        can_pause: bool,
+        post: &mut Post,
+    ) -> bool {
+        let Some(source) = self.0.get_mut(&id) else {
+            return self.begin(group, (id, address), question, can_pause, post);
+        };
+        source.heard_us = post.now_us;
+        match (question, &mut source.stage) {
+            (Question::Release, &mut Stage::Marked(name)) => {
+                group.step_mark(MarkStep::Release(name));
+                (source.stage, source.is_asked) = (Stage::Released(name), true);
+                return true;
+            }
+            (Question::Mark { .. } | Question::Release, _) => source.is_asked = true,
+            (Question::Read(number), Stage::Frozen(pieces)) => {
+                if let Some(piece) = pieces.piece(number) {
+                    post.send(&address, id, Body::Answer(piece));
+                }
+            }
+            (Question::End, stage) => {
+                if let Stage::Marked(name) | Stage::Released(name) = *stage {
+                    group.take_mark(name);
+                }
+                self.0.remove(&id);
+                return true;
+            }
+            _ => {}
+        }
+        false
+    }
+
+    /// Reports the steps that have ended, and drops the states of silent collectors.
+    pub(super) fn poll(&mut self, group: &mut Group, post: &mut Post) {
+        self.0.retain(|id, source| {
+            let answer = source.advance(group);
+            let is_void = matches!(answer, Some(Answer::Void));
+            if let Some(answer) = answer {
+                source.is_asked = false;
+                post.send(&source.address, *id, Body::Answer(answer));
+            }
+            !is_void && post.now_us < source.heard_us + SILENT_US_MAX
+        });
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Takes a question of an attempt that has no source here.
+    fn begin(
+        &mut self,
+        group: &mut Group,
+        (id, address): (u64, String),
+        question: Question,
+        can_pause: bool,
+        post: &mut Post,
+    ) -> bool {
+        let raft = group.raft();
+        let can_mark = can_pause && raft.is_leader() && raft.has_applied_current_term();
+        let name = match question {
+            Question::Find if can_mark => {
+                post.send(&address, id, Body::Answer(Answer::Leads));
+                return false;
+            }
+            Question::Count | Question::Find | Question::Keep | Question::End => return false,
+            Question::Mark { hold_ms } if can_mark && self.0.len() < SOURCES_MAX => {
+                group.step_mark(MarkStep::Set { hold_ms })
+            }
+            Question::Mark { .. } | Question::Release | Question::Read(_) => None,
+        };
+        let Some(name) = name else {
+            post.send(&address, id, Body::Answer(Answer::Void));
+            return false;
+        };
+        let source = Source {
+            address,
+            heard_us: post.now_us,
+            is_asked: true,
+            stage: Stage::Marked(name),
+        };
+        self.0.insert(id, source);
+        true
+    }
+}
+
+impl Source {
+    /// Follows the mark, and returns the answer that is due.
+    fn advance(&mut self, group: &mut Group) -> Option<Answer> {
+        let name = match &self.stage {
+            Stage::Marked(name) | Stage::Released(name) => *name,
+            Stage::Frozen(pieces) => {
+                let time_ms = pieces.frozen.time_ms();
+                return self.is_asked.then_some(Answer::Confirmed { time_ms });
+            }
+        };
+        match group.mark_progress(name) {
+            MarkProgress::Waiting => None,
+            // No batch passes, so the shard's state is still that of the mark.
+            MarkProgress::Set => {
+                let marked = || Answer::Marked(group.store().shards().to_bytes());
+                self.is_asked.then(marked)
+            }
+            MarkProgress::Confirmed(_) => {
+                let frozen = group.take_mark(name)?;
+                let time_ms = frozen.time_ms();
+                self.stage = Stage::Frozen(Box::new(Pieces::new(frozen)));
+                Some(Answer::Confirmed { time_ms })
+            }
+            MarkProgress::Snapshot(_) | MarkProgress::Void => Some(Answer::Void),
+        }
+    }
+}
+
+impl Pieces {
+    fn new(frozen: Frozen) -> Pieces {
+        Pieces {
+            frozen,
+            blocks: None,
+            encoded: Vec::new(),
+            sent_bytes: 0,
+            next_number: 0,
+            last: None,
+        }
+    }
+
+    /// Returns the next piece, or the last one again. Returns `None` for any other number.
+    fn piece(&mut self, number: u64) -> Option<Answer> {
+        if number == self.next_number {
+            self.fill();
+            let rest = &self.encoded[self.sent_bytes..];
+            let bytes = rest[..rest.len().min(PIECE_BYTES)].to_vec();
+            let is_last = self.blocks.is_none() && bytes.len() == rest.len();
+            self.sent_bytes += bytes.len();
+            self.next_number += 1;
+            self.last = Some(Answer::Piece {
+                number,
+                bytes,
+                is_last,
+            });
+        }
+        let is_known = self.next_number.checked_sub(1) == Some(number);
+        self.last.as_ref().filter(|_| is_known).cloned()
+    }
+
+    /// Encodes blocks if all bytes are sent.
+    fn fill(&mut self) {
+        if self.sent_bytes < self.encoded.len() {
+            return;
+        }
+        (self.encoded, self.sent_bytes) = (Vec::new(), 0);
+        let mut blocks = (self.blocks.take()).unwrap_or_else(|| self.frozen.clone().blocks());
+        while self.encoded.len() + kv::BLOCK_BYTES_TARGET < PIECE_BYTES {
+            let Some(block) = blocks.next() else {
+                return self.encoded.extend([0; BLOCK_HEAD_BYTES]);
+            };
+            self.encoded.extend((block.len() as u64).to_le_bytes());
+            self.encoded.extend(block);
+        }
+        self.blocks = Some(blocks);
+    }
+}

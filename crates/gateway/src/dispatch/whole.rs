@@ -1,0 +1,62 @@
+//! Keeps a command on the ordinary port of a sharded cluster from answering for one shard.
+
+use std::ops::ControlFlow::{self, Break, Continue};
+
+use kv::{CommandFlags, CommandSpec, ShardRule as Rule};
+
+use crate::all_shards::LEVEL;
+use crate::client::ClientId;
+use crate::node::Node;
+
+impl Node<'_> {
+    /// Breaks with the refusal of a request, or with `None` if it runs on this node although it has a rule.
+    pub(super) fn judge_for_cluster(
+        &mut self,
+        client: ClientId,
+        spec: &CommandSpec,
+    ) -> ControlFlow<Option<String>> {
+        let name = || spec.full_name().replace('|', " ").to_uppercase();
+        match spec.shard_rule() {
+            Rule::Direct => Break(Some(format!(
+                "ERR {} covers only one shard, nothing was read; send it to each shard's direct port, \
+                 such as {}",
+                name(),
+                self.gateway.config.direct_addr
+            ))),
+            Rule::EachSum
+            | Rule::EachLeast
+            | Rule::EachUnion
+            | Rule::EachAny
+            | Rule::FlushScripts
+            | Rule::ShardChannels
+                if self.session(client).multi().is_some() =>
+            {
+                Break(Some(format!(
+                    "ERR {} concerns all shards, and a transaction runs in one, nothing was done; send the \
+                     command alone",
+                    name()
+                )))
+            }
+            // Only this node knows a script that merely reads.
+            Rule::EachAny
+                if spec.flags.contains(CommandFlags::ALLOW_BUSY)
+                    && self.gateway.busy_script().is_some() =>
+            {
+                Break(None)
+            }
+            Rule::ShardChannels => Break(self.old_shard_error()),
+            _ => Continue(()),
+        }
+    }
+
+    /// Refuses a subscription that would miss the messages of an older release.
+    fn old_shard_error(&self) -> Option<String> {
+        let mut views = self.gateway.shards_overview()?.shards.iter();
+        let old = views.find(|it| it.level < LEVEL)?;
+        Some(format!(
+            "ERR sharded channels need feature level {LEVEL} on the ordinary port, and shard {} has {}, \
+             nothing was done; upgrade it, or use a cluster client on the direct port, such as {}",
+            old.number, old.level, self.gateway.config.direct_addr
+        ))
+    }
+}
