@@ -14,6 +14,7 @@
 mod access;
 mod catch_up;
 mod common;
+mod feeds;
 mod levels;
 mod limits;
 mod local;

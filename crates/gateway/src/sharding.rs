@@ -23,6 +23,8 @@ pub(crate) struct Sharding {
     /// The clients that wait for the agent's answer, by token.
     pub(crate) askers: BTreeMap<u64, ClientId>,
     last_token: u64,
+    /// The store's activity of feeds at the last poll.
+    feed_activity: u64,
     /// The reason why this node must stop, if it must.
     pub(crate) fatal: Option<String>,
 }
@@ -40,6 +42,7 @@ impl Sharding {
             askers: BTreeMap::new(),
             // A late answer to an earlier process must not match.
             last_token: random.next_u64() >> 1,
+            feed_activity: 0,
             fatal: None,
         }
     }
@@ -50,16 +53,18 @@ impl Sharding {
         self.agent.request(self.last_token, request, now_us);
     }
 
+    /// Returns the change's token.
     pub(crate) fn change(
         &mut self,
         client: ClientId,
         change: Change,
         (now_us, timeout_us): (u64, u64),
-    ) {
+    ) -> u64 {
         self.last_token += 1;
         self.askers.insert(self.last_token, client);
         self.agent
             .change(self.last_token, change, now_us, timeout_us);
+        self.last_token
     }
 
     pub(crate) fn push_message(&mut self, bytes: Vec<u8>) {
@@ -71,7 +76,9 @@ impl Sharding {
 
     #[inline]
     pub(crate) fn is_idle(&self, group: &Group, now_us: u64) -> bool {
-        self.inbox.is_empty() && self.agent.is_idle(group.store().shards(), now_us)
+        self.inbox.is_empty()
+            && self.feed_activity == group.store().feed_activity()
+            && self.agent.is_idle(group.store().shards(), now_us)
     }
 
     /// Sends the agent's questions and answers about published messages.
@@ -80,14 +87,20 @@ impl Sharding {
         self.links.extend(self.agent.take_broadcast(&host));
     }
 
-    /// Gives the agent its messages and its turn.
-    pub(crate) fn poll(&mut self, group: &Group, now_us: u64) {
+    /// Gives the agent its messages and its turn. Returns its entries about merged feeds.
+    pub(crate) fn poll(&mut self, group: &Group, now_us: u64) -> Vec<Vec<u8>> {
         let host = GroupHost(group);
         self.inbox_bytes = 0;
         for bytes in self.inbox.drain(..) {
             self.agent.receive(&host, &bytes, now_us);
         }
         self.agent.poll(&host, now_us);
+        self.feed_activity = group.store().feed_activity();
+        let (feeds, bytes_max) = (
+            group.store().merged_feeds(),
+            group.config().entry_bytes_max / 2,
+        );
+        self.agent.poll_feeds(&host, feeds, bytes_max, now_us)
     }
 }
 
@@ -156,6 +169,11 @@ impl Host for GroupHost<'_> {
 
     fn feeds(&self) -> Vec<u8> {
         self.0.store().encode_feeds()
+    }
+
+    fn has_unsent_changes(&self) -> bool {
+        let feeds = self.0.store().merged_feeds();
+        (feeds.progress().outboxes.keys()).any(|feed| !feeds.numbers(*feed).is_empty())
     }
 
     fn next_chunk(&self, copy: &mut RangeCopy, range: SlotRange, bytes_max: usize) -> Chunk {

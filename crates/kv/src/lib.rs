@@ -71,7 +71,7 @@ pub use commands::cursor;
 pub use commands::{
     DATA_COMMANDS, MIGRATE_DELETE, MIGRATE_READ, SHARD_STEP, by_id, lookup, lookup_request,
 };
-pub use commands::{SHARD_COMMON, changes_common_state};
+pub use commands::{SHARD_COMMON, SHARD_FEED, changes_common_state};
 pub use data::{Key, KeyEvent, SLOT_COUNT, key_slot};
 pub use data::{compression, tree};
 pub use runtime::{

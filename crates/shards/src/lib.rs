@@ -42,6 +42,7 @@
 //! | `cut` | the holder of each slot in a backup of all shards |
 //! | `message` | the messages between shards |
 //! | [`common`] | the rules for the users, functions and settings that all shards share |
+//! | [`feeds`] | the rules by which one stream gets the changes of all shards |
 //! | `broadcast/` | carries the messages of PUBLISH to the subscribers of other shards |
 //! | `state/` | the replicated state, and the steps that change it |
 //! | `roster`, `map` | the shards, and the last known owner of each slot |
@@ -55,6 +56,7 @@ mod balancer;
 mod broadcast;
 pub mod common;
 mod cut;
+pub mod feeds;
 mod map;
 mod message;
 mod overview;

@@ -49,6 +49,8 @@ pub(crate) enum Body {
     Broadcast(Packet),
     /// The same for the messages of SPUBLISH. Releases before feature level 6 drop it.
     ShardBroadcast(Packet),
+    /// A node below feature level 6 drops it as malformed.
+    Feed(crate::feeds::Note),
 }
 
 /// The facts that decide whether a group can be enrolled.

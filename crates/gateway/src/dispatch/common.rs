@@ -63,7 +63,8 @@ impl Node<'_> {
             && lacks_users(self.group)
             && self.gateway.requirepass().is_none();
         let is_refused = is_unguarded && !is_harmless(spec, args);
-        if !is_refused && !kv::changes_common_state(spec, args) {
+        let is_feed = self.changes_merged_feed(client, spec, args);
+        if !is_refused && !is_feed && !kv::changes_common_state(spec, args) {
             return None;
         }
         let refusal = match () {
@@ -87,9 +88,12 @@ impl Node<'_> {
                     args: args.iter().map(|arg| arg.to_vec()).collect(),
                     caller: self.gateway.caller(client),
                 };
+                let times_us = (self.gateway.now.mono_us, self.gateway.timeout_us());
+                match is_feed {
+                    true => self.start_feed_change(client, change),
+                    false => _ = self.gateway.sharding.change(client, change, times_us),
+                }
                 let gateway = &mut *self.gateway;
-                let times_us = (gateway.now.mono_us, gateway.timeout_us());
-                gateway.sharding.change(client, change, times_us);
                 let deferred = gateway.defer(client, sent, args);
                 gateway.wait_for(deferred, Awaited::Shards, None);
                 Taken::Yes

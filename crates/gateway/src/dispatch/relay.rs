@@ -21,6 +21,7 @@ use crate::node::Node;
 use crate::relaying::Relaying;
 use crate::sharding::place;
 
+use super::feeds::lists_feeds;
 use super::multi::leaves_queue;
 use super::{Run, Taken, Target};
 
@@ -57,6 +58,8 @@ impl Node<'_> {
         let need = match self.need(client, spec, args) {
             Err(Refusal::CrossSlot) if !in_transaction && relay::is_split(spec, args) => None,
             Err(refusal) => return Continue(Some(refusal.to_string())),
+            Ok(_) if !in_transaction && lists_feeds(spec, args) => Some(Need::Keyspace),
+            Ok(Need::Keyspace) if rule == ShardRule::Feeds => return Continue(None),
             Ok(Need::FirstShard) if holds_databases => return Continue(None),
             Ok(need @ (Need::Slot(_) | Need::FirstShard)) => Some(need),
             Ok(need) if !in_transaction && self.spans_shards(client, spec) => Some(need),
@@ -94,7 +97,11 @@ impl Node<'_> {
         args: &[&[u8]],
         need: Option<Need>,
     ) -> Taken {
-        let context = self.context(client);
+        let mut context = self.context(client);
+        if let Some(context) = context.as_mut().filter(|_| lists_feeds(spec, args)) {
+            // The list is the same in all databases, and later shards have only this one.
+            context.database = 0;
+        }
         let (gateway, store) = (&mut *self.gateway, self.group.store());
         let place = place(self.group, gateway.now);
         let Some(session) = gateway.sessions.find_mut(client) else {

@@ -46,6 +46,9 @@ impl Node<'_> {
         args: &[&[u8]],
     ) -> ControlFlow<Taken> {
         let verdict = match self.group.store().shards().is_sharded() {
+            true if self.changes_merged_feed(client, spec, args) => {
+                self.judge_merged_feed(client, run)
+            }
             true if self.relays_for(client) => match self.judge_for_cluster(client, spec) {
                 Break(refusal) => Continue(refusal),
                 Continue(()) => match self.offer_to_relay(client, run, spec, args)? {
@@ -121,7 +124,9 @@ impl Node<'_> {
     ) -> ControlFlow<(), Option<String>> {
         let error = unsharded_error(self, client);
         // A node that replays its log may find that it must relay the request.
-        let is_in_doubt = error.is_some() || self.is_catching_up();
+        // One that lags would create a feed for its own shard alone.
+        let is_in_doubt =
+            error.is_some() || self.is_catching_up() || spec.shard_rule() == ShardRule::Feeds;
         match is_in_doubt && self.need(client, spec, args) != Ok(Need::Nothing) {
             true => Continue(self.catch_up(client, run)?.or(error)),
             false => Continue(None),

@@ -1,6 +1,6 @@
 //! Runs the node's agent, and carries out its work: see [`shards`].
 
-use kv::{CommandId, SHARD_COMMON, SHARD_STEP};
+use kv::{CommandId, SHARD_COMMON, SHARD_FEED, SHARD_STEP};
 use shards::{Output, Overview};
 
 use crate::all_shards::FOR_ALL_SHARDS;
@@ -63,7 +63,10 @@ impl Node<'_> {
 
     fn poll_agent(&mut self) -> bool {
         let (gateway, mut has_written) = (&mut *self.gateway, false);
-        gateway.sharding.poll(self.group, gateway.now.mono_us);
+        for entry in gateway.sharding.poll(self.group, gateway.now.mono_us) {
+            gateway.push_step(SHARD_FEED.id, &entry);
+            has_written = true;
+        }
         for output in gateway.sharding.agent.take_outputs() {
             match output {
                 Output::Send { address, bytes } => gateway.sharding.links.push((address, bytes)),

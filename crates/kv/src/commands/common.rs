@@ -3,12 +3,14 @@
 use resp::{Encoder, Protocol};
 use shards::common::{Change, Entry, Outcome, Ticket};
 
+use super::feeds::change_merged;
 use super::sources::is_login;
 use crate::runtime::row::flag::{ADMIN, NOSCRIPT, SKIP_MONITOR, WRITE};
 use crate::runtime::row::subcommand;
 use crate::runtime::users::Context;
 use crate::runtime::{
-    Bound, CommandId, CommandSpec, Handler, ShardRule, State, WriteContext, error_text,
+    Bound, CommandId, CommandSpec, FEED_COMMAND, Handler, ShardRule, State, WriteContext,
+    error_text,
 };
 use crate::syntax::errors;
 use crate::system::tables;
@@ -56,8 +58,12 @@ fn apply_change(context: &mut WriteContext<'_>, ticket: Ticket, change: &Change)
     let mut reply = Vec::new();
     let out = &mut Encoder::new(&mut reply, Protocol::Resp2);
     context.state_mut().begin_record(&change.caller);
-    let admitted = admit(context.state(), change.command, &args);
+    // The change of a merged feed ends with the client's database, which is no argument of its command.
+    let is_feed = change.command == FEED_COMMAND.0;
+    let sent = &args[..args.len().saturating_sub(is_feed.into())];
+    let admitted = admit(context.state(), change.command, sent);
     match admitted.as_ref().map(|spec| (*spec, spec.handler)) {
+        Ok((spec, _)) if is_feed => context.call((spec, change_merged), &args, out),
         Ok((spec, Handler::Write(handler))) => context.call((spec, handler), &args, out),
         Ok(_) => out.error(errors::SYNTAX),
         Err(error) => out.error(error),
@@ -85,7 +91,9 @@ fn apply_change(context: &mut WriteContext<'_>, ticket: Ticket, change: &Change)
 fn admit(state: &State, command: u16, args: &[&[u8]]) -> Result<&'static CommandSpec, String> {
     let spec = state.commands().by_id(CommandId(command));
     let spec = spec.filter(|it| it.accepts_argument_count(args.len()));
-    let spec = spec.filter(|it| changes_common_state(it, args));
+    let merges_feeds = state.feature_level() >= shards::feeds::LEVEL;
+    let spec =
+        spec.filter(|it| changes_common_state(it, args) || (it.id == FEED_COMMAND && merges_feeds));
     let spec = spec.ok_or("ERR the first shard does not know this command; upgrade its nodes")?;
     let (level, denied) = (state.feature_level(), state.authorize_write(spec, args));
     denied.map_err(|denial| denial.error(Context::Request))?;

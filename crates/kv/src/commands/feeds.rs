@@ -1,11 +1,29 @@
 //! `QUORATE FEED`: creates, lists and deletes change feeds. Module `runtime::feeds` fills them.
 
 use resp::Encoder;
+use shards::feeds::Entry;
 
 use crate::data::{Expiry, KeyEvent, Stream, Value, Variant as _, key_slot};
-use crate::runtime::{FEEDS_MAX, Feed, State, WriteContext};
-use crate::syntax::or_reply;
-use crate::system::{FeedDefinition, SourceFeed, tables, tagged_stream};
+use crate::runtime::row::flag::{ADMIN, NOSCRIPT, SKIP_MONITOR, WRITE};
+use crate::runtime::row::subcommand;
+use crate::runtime::{Bound, CommandSpec, FEEDS_MAX, Feed, ShardRule, State, WriteContext};
+use crate::syntax::{errors, or_reply, parse_integer};
+use crate::system::{DATABASE_COUNT, FeedDefinition, SourceFeed, tables, tagged_stream};
+
+/// Applies the encoded [`Entry`] in its last argument. No client can send it, because it has only a number.
+pub static SHARD_FEED: CommandSpec = subcommand(797, "shard", "feed", 2)
+    .flags(&[WRITE, ADMIN, NOSCRIPT, SKIP_MONITOR])
+    .level(shards::feeds::LEVEL)
+    .bound(Bound::Exempt)
+    .shards(ShardRule::Local)
+    .writes(apply_entry);
+
+const UNKNOWN: &str = "ERR unknown subcommand or wrong number of arguments. Try QUORATE FEED HELP.";
+
+const MERGED_MEANWHILE: &str = "TRYAGAIN this feed has just begun to cover all shards, and was not changed; repeat the command";
+
+const OF_ONE_SHARD: &str = "ERR this feed has a stream on each shard, so its key lacks the other shards' changes, \
+    and nothing was changed; send the command to the direct ports, or delete the feed there and create it again";
 
 /// The longest name of a feed. Every write is compared with the names.
 const NAME_BYTES_MAX: usize = 1 << 10;
@@ -34,24 +52,67 @@ pub(crate) fn feed(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enc
         return out.error("ERR Command not allowed inside a transaction");
     }
     let is = |name: &str| args[2].eq_ignore_ascii_case(name.as_bytes());
+    let state = context.state();
     match &args[3..] {
+        [name, ..] if state.merged_feed(name).is_some() && state.feeds().find(name).is_none() => {
+            out.error(MERGED_MEANWHILE);
+        }
         [name, options @ ..] if is("create") => create(context, name, options, out),
         [name] if is("delete") => out.integer(delete(context, name).into()),
         [] if is("list") => {
-            let feeds = context.state().feeds().all();
-            out.array(feeds.len());
-            for feed in feeds {
-                describe(context.state(), feed, out);
-            }
+            let feeds = || state.feeds().all().iter().filter(|it| it.has_stream());
+            out.array(feeds().count());
+            feeds().for_each(|feed| describe(state, feed, out));
         }
         [] if is("help") => {
             out.array(HELP.len());
             HELP.iter().for_each(|line| out.simple(line));
         }
-        _ => {
-            out.error("ERR unknown subcommand or wrong number of arguments. Try QUORATE FEED HELP.")
-        }
+        _ => out.error(UNKNOWN),
     }
+}
+
+/// Creates or deletes a merged feed, on the first shard. The client's database follows the arguments.
+pub(super) fn change_merged(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
+    let [_, _, verb, name, options @ .., database] = args else {
+        return out.error(UNKNOWN);
+    };
+    let database = parse_integer(database).and_then(|it| u8::try_from(it).ok());
+    let database = database.filter(|it| *it < DATABASE_COUNT);
+    let state = context.state();
+    let old = state.merged_feed(name).map(|it| &it.definition);
+    match database {
+        Some(_) if state.feeds().own().any(|it| it.name() == *name) => out.error(OF_ONE_SHARD),
+        Some(database) if verb.eq_ignore_ascii_case(b"create") => {
+            let (definition, replaces) = or_reply!(out, FeedDefinition::parse(database, options));
+            match old {
+                Some(old) if *old == definition => return out.ok(),
+                Some(old) => or_reply!(out, check_replacement(old, &definition, replaces)),
+                None => or_reply!(
+                    out,
+                    check_new(state, name, name, state.merged_feeds().len())
+                ),
+            }
+            context.define_merged_feed(name, definition);
+            out.ok();
+        }
+        Some(_) if verb.eq_ignore_ascii_case(b"delete") && options.is_empty() => {
+            let exists = old.is_some();
+            if exists {
+                context.delete_merged_feed(name);
+            }
+            out.integer(exists.into());
+        }
+        _ => out.error(UNKNOWN),
+    }
+}
+
+fn apply_entry(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
+    match Entry::decode(args[1]).filter(|_| !context.state().is_in_transaction()) {
+        Some(entry) => context.apply_feed_entry(entry),
+        None => return out.error(errors::SYNTAX),
+    }
+    out.ok();
 }
 
 fn create(context: &mut WriteContext<'_>, name: &[u8], options: &[&[u8]], out: &mut Encoder<'_>) {
@@ -65,33 +126,39 @@ fn create(context: &mut WriteContext<'_>, name: &[u8], options: &[&[u8]], out: &
     definition.is_tagged = is_tagged;
     match old.map(Feed::definition) {
         Some(old) if *old == definition => return out.ok(),
-        Some(old) if old.database != definition.database => {
-            return out.error(format!(
-                "ERR a feed of this name exists in database {}, and was not changed; \
-                 select that database, or choose another name",
-                old.database
-            ));
+        Some(old) => or_reply!(out, check_replacement(old, &definition, replaces)),
+        None => {
+            let count = context.state().feeds().own().count();
+            or_reply!(out, check_new(context.state(), name, &stream, count));
         }
-        Some(_) if !replaces => {
-            return out.error(
-                "ERR this feed exists with other options, and was not changed; add REPLACE to change them",
-            );
-        }
-        Some(_) => {}
-        None => or_reply!(out, check_new(context.state(), name, &stream)),
     }
     define(context, &stream, &definition);
     out.ok();
+}
+
+fn check_replacement(
+    old: &FeedDefinition,
+    new: &FeedDefinition,
+    replaces: bool,
+) -> Result<(), String> {
+    if old.database != new.database {
+        Err(format!(
+            "ERR a feed of this name exists in database {}, and was not changed; \
+             select that database, or choose another name",
+            old.database
+        ))
+    } else if !replaces {
+        Err("ERR this feed exists with other options, and was not changed; add REPLACE to change them".into())
+    } else {
+        Ok(())
+    }
 }
 
 /// Creates the feeds that a range's source has and this shard lacks, so that they go on covering its keys.
 pub(crate) fn adopt_feeds(context: &mut WriteContext<'_>, sources: &[SourceFeed]) {
     // A restored shard may remember feeds whose streams have left it.
     let (feeds, slots) = (context.state().feeds(), context.state().shards().slots());
-    let streams = feeds
-        .all()
-        .iter()
-        .filter(|it| it.definition().database == 0);
+    let streams = feeds.own().filter(|it| it.definition().database == 0);
     let gone = streams.filter(|it| !slots.contains(key_slot(it.name())));
     for stream in Vec::from_iter(gone.map(|it| it.name().to_vec())) {
         delete(context, &stream);
@@ -110,7 +177,7 @@ pub(crate) fn adopt_feeds(context: &mut WriteContext<'_>, sources: &[SourceFeed]
         let known = context.entry(&stream);
         let is_free =
             known.is_none_or(|it| Stream::of(&it.value).is_some() && it.expire_at().is_none());
-        if is_free && state.feeds().all().len() < FEEDS_MAX {
+        if is_free && state.feeds().own().count() < FEEDS_MAX {
             let mut definition = source.definition.clone();
             (definition.database, definition.is_tagged) = (0, true);
             define(context, &stream, &definition);
@@ -143,7 +210,8 @@ fn define(context: &mut WriteContext<'_>, stream: &[u8], definition: &FeedDefini
     }
 }
 
-fn check_new(state: &State, name: &[u8], stream: &[u8]) -> Result<(), String> {
+/// Checks a feed that would join `count` others of its kind.
+fn check_new(state: &State, name: &[u8], stream: &[u8], count: usize) -> Result<(), String> {
     let mut databases = state.numbered().iter();
     if let Some(number) = databases.position(|database| database.raw(stream).is_some()) {
         Err(format!(
@@ -154,7 +222,7 @@ fn check_new(state: &State, name: &[u8], stream: &[u8]) -> Result<(), String> {
         Err(format!(
             "ERR the name of a feed has 1 to {NAME_BYTES_MAX} bytes; no feed was created"
         ))
-    } else if state.feeds().all().len() == FEEDS_MAX {
+    } else if count >= FEEDS_MAX {
         Err(format!(
             "ERR a cluster has at most {FEEDS_MAX} feeds, so none was created; \
              delete one, or share one between readers"

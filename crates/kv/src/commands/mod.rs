@@ -59,6 +59,7 @@ use crate::types::{bitmap, geo, hash, hyperloglog, json, list, set, stream, stri
 
 pub use self::common::{SHARD_COMMON, changes_common_state};
 pub(crate) use self::early_refusal::early_refusal;
+pub use self::feeds::SHARD_FEED;
 pub(crate) use self::feeds::adopt_feeds;
 pub use self::migrate::{MIGRATE_DELETE, MIGRATE_READ};
 pub use self::rows::quorate::SHARD_STEP;
@@ -95,6 +96,7 @@ pub static DATA_COMMANDS: CommandTable = CommandTable::of_families(FAMILIES).wit
     &REPORT,
     &SHARD_STEP,
     &SHARD_COMMON,
+    &SHARD_FEED,
     &MIGRATE_READ,
     &MIGRATE_DELETE,
 ]);

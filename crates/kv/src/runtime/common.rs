@@ -1,4 +1,4 @@
-//! The records of the [common state](shards::common): users, function libraries and settings.
+//! The records of the [common state](shards::common): users, function libraries, settings and merged feeds.
 
 use std::collections::BTreeMap;
 
@@ -69,14 +69,20 @@ impl WriteContext<'_> {
         if let Some(records) = records {
             self.replace_common(records);
             self.put(&tables::COMMON_VERSION, &(), &piece.version);
+            self.align_feeds();
         }
     }
 
     /// Writes only the differences, so that Redis replicas get only the changed libraries.
     fn replace_common(&mut self, Records(records): Records) {
         let mut old = self.state().common_records();
+        // A node that lacks the level of merged feeds skips their record.
+        let skipped = (self.state().feature_level() < shards::feeds::LEVEL)
+            .then(|| tables::MERGED_FEEDS.name(&()).to_vec());
         let changed = records.into_iter().filter(|(name, value)| {
-            tables::is_common(name) && old.remove(name).as_ref() != Some(value)
+            tables::is_common(name)
+                && skipped.as_ref() != Some(name)
+                && old.remove(name).as_ref() != Some(value)
         });
         let changed: Vec<_> = changed.collect();
         // A function may have moved from a deleted library to a new one.

@@ -1,5 +1,7 @@
 //! The definition of a change feed: the options of `QUORATE FEED CREATE`, and their record.
 
+use shards::feeds::{FeedId, Place};
+
 use super::DATABASE_COUNT;
 use super::fields::{Fields, push_bytes};
 use super::notifications::Notifications;
@@ -190,6 +192,51 @@ pub(crate) fn tagged_stream(name: &[u8], slot: u16) -> Vec<u8> {
     }
 }
 
+/// A feed whose one stream has the changes of all shards.
+#[derive(Debug)]
+pub(crate) struct MergedFeed {
+    pub(crate) id: FeedId,
+    pub(crate) place: Place,
+    pub(crate) definition: FeedDefinition,
+}
+
+impl MergedFeed {
+    pub(crate) fn new(id: FeedId, name: &[u8], definition: FeedDefinition) -> Self {
+        let place = Place {
+            database: definition.database,
+            name: name.to_vec(),
+            slot: key_slot(name),
+        };
+        MergedFeed {
+            id,
+            place,
+            definition,
+        }
+    }
+
+    /// `u64 id | name | definition`, for each feed
+    pub(crate) fn encode_all(feeds: &[MergedFeed]) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        for feed in feeds {
+            bytes.extend(feed.id.to_le_bytes());
+            push_bytes(&mut bytes, &feed.place.name);
+            push_bytes(&mut bytes, &feed.definition.encode_fields());
+        }
+        bytes
+    }
+
+    /// Decodes a series of feeds, up to the first malformed one.
+    pub(crate) fn decode_all(bytes: &[u8]) -> Vec<MergedFeed> {
+        let mut fields = Fields(bytes);
+        let next = || {
+            let (id, name) = (fields.u64()?, fields.bytes()?);
+            let definition = FeedDefinition::decode_fields(Fields(fields.bytes()?))?;
+            Some(MergedFeed::new(id, name, definition))
+        };
+        std::iter::from_fn(next).collect()
+    }
+}
+
 /// A feed of the shard that a range comes from.
 #[derive(Debug)]
 pub(crate) struct SourceFeed {
@@ -212,6 +259,24 @@ impl SourceFeed {
         ] {
             push_bytes(out, field);
         }
+    }
+
+    /// Ends a series of feeds with the [handover](shards::feeds::handover) of the merged ones. That is a
+    /// single field, so [`SourceFeed::decode_all`] of any release ignores it.
+    pub(crate) fn encode_handover(handover: &[u8], out: &mut Vec<u8>) {
+        if !handover.is_empty() {
+            push_bytes(out, handover);
+        }
+    }
+
+    pub(crate) fn handover_in(bytes: &[u8]) -> &[u8] {
+        let mut fields = Fields(bytes);
+        while let Some(first) = fields.bytes() {
+            if fields.bytes().and(fields.bytes()).is_none() {
+                return first;
+            }
+        }
+        &[]
     }
 
     /// Decodes a series of feeds, up to the first malformed one.

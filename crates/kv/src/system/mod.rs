@@ -21,7 +21,7 @@ mod victims;
 mod wait;
 
 pub(crate) use self::count::{counter_of, is_bookkeeping};
-pub(crate) use self::feed::{FeedDefinition, SourceFeed, tagged_stream};
+pub(crate) use self::feed::{FeedDefinition, MergedFeed, SourceFeed, tagged_stream};
 pub use self::notifications::Notifications;
 pub(crate) use self::parcel::{ELEMENT_BYTES, Moved, Parcel, Popped, PoppedMembers};
 pub(crate) use self::policy::{Order, Policy, USE_POLICY_LEVEL};

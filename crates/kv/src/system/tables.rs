@@ -62,6 +62,12 @@ pub(crate) const SOURCE_LOGIN: Table<Cluster, [u8], [u8]> = Table::new("source-l
 
 /// The options of each change feed, by the key of its stream.
 pub(crate) const FEEDS: Table<Cluster, [u8], FeedDefinition> = Table::new("feed:");
+/// The definitions of all [merged feeds](shards::feeds).
+pub(crate) const MERGED_FEEDS: Table<Cluster, (), [u8]> = Table::new("merged:feeds");
+/// This shard's [`Progress`](shards::feeds::Progress) with them.
+pub(crate) const FEED_PROGRESS: Table<Slot, (), [u8]> = Table::new("merged:progress");
+/// The entries that wait for each merged feed, by its id. These records are streams.
+pub(crate) const FEED_OUTBOXES: Table<Slot, u64, [u8]> = Table::new("merged:outbox:");
 
 /// The records of [`shards::State`], by name.
 pub(crate) const SHARD: Table<Slot, [u8], [u8]> = Table::new("shard:");
@@ -87,13 +93,14 @@ pub(crate) const PARTS: Table<Gateway, u64, [u8]> = Table::new("parts:");
 /// The bytes of any record, by its whole name.
 pub(crate) const ANY: Table<Cluster, [u8], [u8]> = Table::new("");
 
-/// Returns true if all shards have this record: it belongs to the users, the libraries or the settings.
+/// Returns true if all shards have this record: it belongs to the users, libraries, settings or merged feeds.
 pub(crate) fn is_common(name: &[u8]) -> bool {
     let lists = [REQUIREPASS, USER_FILES, USER_FILE_NAMES, USER_RESETS];
     [USERS, LIBRARIES].iter().any(|table| table.owns(name))
         || [SETTINGS, CONFIGURED].iter().any(|table| table.owns(name))
         || lists.iter().any(|table| table.owns(name))
         || LAST_USER_ID.owns(name)
+        || MERGED_FEEDS.owns(name)
 }
 
 #[cfg(test)]

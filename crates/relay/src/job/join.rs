@@ -34,7 +34,7 @@ impl Join {
         match spec.shard_rule() {
             Rule::EachSum | Rule::FlushScripts => Some(Join::Sum),
             Rule::EachLeast | Rule::EachWritten => Some(Join::Least),
-            Rule::EachUnion => Some(Join::Union),
+            Rule::EachUnion | Rule::Feeds => Some(Join::Union),
             Rule::EachAny => Some(Join::Any),
             _ => None,
         }

@@ -1,4 +1,4 @@
-//! Change feeds follow the slots that they cover.
+//! Change feeds with a stream on each shard follow the slots that they cover.
 
 use std::collections::BTreeMap;
 
@@ -69,7 +69,10 @@ impl Reader {
 
 #[test]
 fn a_reader_sees_each_change_once_and_in_order_while_a_shard_comes_and_goes() {
-    let mut shards = Shards::new(1, |config| config.shard_limits.range_keys = 2);
+    let mut shards = Shards::new(1, |config| {
+        config.shard_limits.range_keys = 2;
+        config.feature_level_max = 5;
+    });
     // The slot of this name would go to the second shard.
     assert_eq!(shards.show(1, "QUORATE FEED CREATE a VALUES 1kb"), "OK");
     let mut counts = BTreeMap::<String, Vec<String>>::new();

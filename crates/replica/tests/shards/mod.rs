@@ -6,6 +6,7 @@ mod backup;
 mod common;
 mod feeds;
 mod large;
+mod merged_feeds;
 mod moves;
 mod publish;
 mod relay;

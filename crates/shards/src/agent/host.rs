@@ -31,6 +31,11 @@ pub trait Host {
         Vec::new()
     }
 
+    /// Returns true if an outbox of a [merged feed](crate::feeds) has entries. The shard cannot leave then.
+    fn has_unsent_changes(&self) -> bool {
+        false
+    }
+
     /// Continues a *round* over the keys of the outgoing range, or begins the next.
     ///
     /// A round encodes every difference between those keys and `copy`, and records it there. The keys are in

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `requests` | adds and removes shards for the operator |
 //! | `common/` | passes changes of users, functions and settings on, and copies their state |
+//! | `feeds/` | sends and collects the entries of merged feeds |
 //! | `leader` | the duties of any shard's leader |
 //! | `first` | the further duties of the first shard's leader |
 //! | `source`, `range` | copy a range to another shard, and choose it |
@@ -11,6 +12,7 @@
 //! | `outbox`, `host` | the work for the node, and the view of it |
 
 mod common;
+mod feeds;
 mod first;
 mod host;
 mod leader;
@@ -107,6 +109,7 @@ pub struct Agent<C> {
     outbox: Outbox,
     requests: Requests,
     common: Common,
+    feeds: feeds::Feeds,
     broadcast: Broadcast,
     shard_broadcast: Broadcast,
     leader: Option<Leader<C>>,
@@ -133,6 +136,7 @@ impl<C: Default> Agent<C> {
             outbox: Outbox::default(),
             requests: Requests::default(),
             common: Common::new(random),
+            feeds: feeds::Feeds::default(),
             broadcast: Broadcast::default(),
             shard_broadcast: Broadcast::default(),
             leader: None,
@@ -260,6 +264,9 @@ impl<C: Default> Agent<C> {
                 let peers = self.leader.as_ref().map(|it| &it.peers);
                 let from = (sender, message.address.as_str());
                 self.common.receive(turn, peers, from, note, &self.limits);
+            }
+            Body::Feed(note) if is_current => {
+                self.feeds.inbox.push((sender, message.address, note))
             }
             _ if self.leader.is_none() => {}
             // A removed or replaced shard learns from the roster that it must retire.

@@ -259,7 +259,8 @@ fn own_report(turn: &Turn<'_, impl Host>, declined_weight: u64) -> Report {
         contact: state.contact().clone(),
         last_move: state.last_move(),
         transfer: state.transfer().copied(),
-        has_notices: state.notice_count() > 0,
+        has_notices: state.notice_count() > 0
+            || (state.slots().is_empty() && turn.host.has_unsent_changes()),
         posted_to: state.posted_to(),
         declined_weight,
         figures: turn.local.figures,

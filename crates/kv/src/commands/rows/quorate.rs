@@ -59,8 +59,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[container(750, "quorate", SUMMARY)
                 "<CREATE key [MATCH pattern [MATCH pattern ...]] [EVENTS letters] [MAXLEN count] [MAXAGE seconds] [MAXBYTES size] [VALUES size] [REPLACE] | DELETE key | LIST | HELP>",
             )
             .bound(Bound::Exempt)
-            // Each shard has its own stream of a feed.
-            .shards(ShardRule::OwnDatabase)
+            .shards(ShardRule::Feeds)
             .writes(feeds::feed),
         super::sources::FOLLOW,
         super::sources::SOURCES,

@@ -86,6 +86,9 @@ shard_rules! {
     /// Concerns the selected database.
     OwnDatabase,
 
+    /// Manages feeds. Its verb decides: LIST runs in each shard, and a merged feed is common state.
+    Feeds,
+
     // The relay runs these once in each shard.
     /// Its reply has the sums of the shards' numbers, or their common answer.
     EachSum,

@@ -1,5 +1,6 @@
 //! Appends the staged changes of a unit to the streams of their feeds, and keeps the bounds.
 
+use shards::feeds::Role;
 use smallvec::SmallVec;
 
 use super::pressure::{displacing_bytes_max, entry_bytes};
@@ -11,7 +12,7 @@ use crate::runtime::{Effects, State};
 use crate::system::{FeedDefinition, MAXMEMORY};
 use crate::work::{STORED_BYTES_PER_STEP, meter};
 
-const APPENDED: KeyEvent = KeyEvent::Stream("xadd");
+pub(super) const APPENDED: KeyEvent = KeyEvent::Stream("xadd");
 
 /// The bound of a feed that names none. Under `maxmemory`, it is at most a part of that limit.
 const DEFAULT_BYTES_MAX: u64 = 64 << 20;
@@ -21,7 +22,7 @@ const MAXMEMORY_PARTS: u64 = 10;
 /// entry would cost more than the entry.
 const SLACK_ENTRIES_MAX: u64 = 100;
 const SLACK_MS_MAX: u64 = 1_000;
-const SLACK_BYTES_MAX: u64 = 16 << 10;
+pub(super) const SLACK_BYTES_MAX: u64 = 16 << 10;
 
 /// The entries that one trim by size may visit, beyond those that make room for the new entry.
 const VISITED_MAX: usize = 1_000;
@@ -66,7 +67,8 @@ impl State {
                 feed.staged_count -= 1;
                 // The unit has paid for the entry when it staged the change.
                 meter::free(|| self.append_change(feed, &change, displaces));
-                if feed.staged_count == 0 {
+                let is_in_stream = feed.merged.is_none_or(|(_, role)| role == Role::Appends);
+                if feed.staged_count == 0 && is_in_stream {
                     let database = feed.definition.database;
                     self.waits.note_feed_change(database, &feed.name);
                     effects.key_event(APPENDED, database, &feed.name);
@@ -141,8 +143,22 @@ impl State {
         self.append_entry(feed, &fields, displaces);
     }
 
-    /// Adds an entry to a feed's stream, and trims the stream. With `displaces`, the stream does not grow.
     fn append_entry(&mut self, feed: &Feed, fields: &[&[u8]], displaces: bool) {
+        match feed.merged {
+            None => self.append_to_stream(feed, fields, displaces, false),
+            Some(_) => self.append_merged(feed, fields, displaces),
+        }
+    }
+
+    /// Adds an entry to a feed's stream, and trims the stream. With `displaces`, the stream does not grow.
+    /// With `jumps`, the entry leaves one number out.
+    pub(super) fn append_to_stream(
+        &mut self,
+        feed: &Feed,
+        fields: &[&[u8]],
+        displaces: bool,
+        jumps: bool,
+    ) {
         let (number, name) = (feed.definition.database, &feed.name);
         let (version, time_ms) = (self.current_version(), self.time_ms());
         let bytes_max = self.feed_bytes_max(&feed.definition);
@@ -150,7 +166,8 @@ impl State {
         let updated = database.update(name, version, time_ms, |stream: &mut Stream| {
             // The sequence number never starts again, so a reader can count the entries it has missed.
             let last = stream.counters().last_id;
-            let id = StreamId::new(time_ms.max(last.time_ms()), last.sequence() + 1);
+            let sequence = last.sequence() + 1 + u64::from(jumps);
+            let id = StreamId::new(time_ms.max(last.time_ms()), sequence);
             let kept_bytes = displaces.then(|| displacing_bytes_max(stream));
             stream.push(id, fields);
             let displaced = kept_bytes.map_or(0, |bytes| excess_by_bytes(stream, bytes, 0));
@@ -178,11 +195,15 @@ impl State {
     /// Returns a feed's bound in bytes, or 0 if it has only other bounds.
     pub(crate) fn feed_bytes_max(&self, feed: &FeedDefinition) -> u64 {
         match (feed.length_max, feed.age_seconds_max, feed.bytes_max) {
-            (0, 0, 0) => match self.setting(&MAXMEMORY) {
-                0 => DEFAULT_BYTES_MAX,
-                limit => limit.div_ceil(MAXMEMORY_PARTS).min(DEFAULT_BYTES_MAX),
-            },
+            (0, 0, 0) => self.default_feed_bytes(),
             (_, _, bytes_max) => bytes_max,
+        }
+    }
+
+    pub(super) fn default_feed_bytes(&self) -> u64 {
+        match self.setting(&MAXMEMORY) {
+            0 => DEFAULT_BYTES_MAX,
+            limit => limit.div_ceil(MAXMEMORY_PARTS).min(DEFAULT_BYTES_MAX),
         }
     }
 }
@@ -213,7 +234,7 @@ fn excess_by_age(stream: &Stream, age_ms_max: u64, time_ms: u64) -> usize {
     stream.places(first_kept, StreamId::MAX).start
 }
 
-fn excess_by_bytes(stream: &Stream, bytes_max: u64, spare_bytes: u64) -> usize {
+pub(super) fn excess_by_bytes(stream: &Stream, bytes_max: u64, spare_bytes: u64) -> usize {
     if bytes_max == 0 || entry_bytes(stream) <= bytes_max {
         return 0;
     }

@@ -5,6 +5,8 @@
 //! | `stage` | notes each change while its unit runs, and charges the unit for it |
 //! | `append` | appends those changes when the unit commits, and trims the streams |
 //! | `pressure` | makes values and old entries give way in a full store |
+//! | `merged` | the feeds that cover all shards: their definitions, and this shard's role |
+//! | `outbox` | takes their entries from each shard to the one stream |
 //! | `guard` | keeps other writes, flushes and swaps away from the streams |
 //!
 //! Staging has three uses. An undone unit only drops its changes. The last entry of a unit is known
@@ -15,11 +17,16 @@
 
 mod append;
 mod guard;
+mod merged;
+mod outbox;
 mod pressure;
 mod stage;
 
 use std::collections::VecDeque;
 
+use shards::feeds::{FeedId, Role};
+
+use self::merged::Merged;
 use self::stage::Staged;
 use super::command::CommandId;
 use super::state::State;
@@ -33,11 +40,11 @@ pub(crate) use self::stage::DatabaseChange;
 /// The number of `QUORATE FEED`.
 pub(crate) const FEED_COMMAND: CommandId = CommandId(785);
 
-/// The most feeds of a cluster. Each has one bit of a [`FeedSet`].
-pub(crate) const FEEDS_MAX: usize = FeedSet::BITS as usize;
+/// The most merged feeds, and the most other feeds of a shard. Each has one bit of a [`FeedSet`].
+pub(crate) const FEEDS_MAX: usize = FeedSet::BITS as usize / 2;
 
 /// Some feeds, by their places in [`Feeds::list`].
-type FeedSet = u16;
+type FeedSet = u32;
 
 /// A copy of the feeds in the system database, and the changes of the running unit.
 #[derive(Debug, Default)]
@@ -48,13 +55,16 @@ pub(crate) struct Feeds {
     staged: VecDeque<Staged>,
     /// The bytes that the staged changes will add to the streams.
     staged_bytes: u64,
+    merged: Merged,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Feed {
     /// The key of its stream.
     name: Key,
     definition: FeedDefinition,
+    /// `None` if the stream has only the changes of this group.
+    merged: Option<(FeedId, Role)>,
     /// The number of staged changes that belong in this feed.
     staged_count: usize,
 }
@@ -67,6 +77,11 @@ impl Feed {
     pub(crate) fn definition(&self) -> &FeedDefinition {
         &self.definition
     }
+
+    /// Returns false if the stream is on another shard.
+    pub(crate) fn has_stream(&self) -> bool {
+        !matches!(self.merged, Some((_, Role::Sends)))
+    }
 }
 
 impl Feeds {
@@ -75,16 +90,24 @@ impl Feeds {
             Some(Feed {
                 name: Key::new(name),
                 definition: tables::FEEDS.decode(entry)?,
+                merged: None,
                 staged_count: 0,
             })
         });
-        let mut list: Vec<Feed> = records.collect();
-        list.sort_by(|left, right| left.name.cmp(&right.name));
-        list.truncate(FEEDS_MAX);
-        Feeds {
-            list,
+        let mut feeds = Feeds {
+            merged: Merged::of(system),
             ..Feeds::default()
-        }
+        };
+        feeds.set_list(records.collect());
+        feeds
+    }
+
+    /// Lists this group's own feeds together with the merged ones.
+    fn set_list(&mut self, mut list: Vec<Feed>) {
+        list.extend(self.merged.recording());
+        list.sort_by(|left, right| left.name.cmp(&right.name));
+        list.truncate(FeedSet::BITS as usize);
+        self.list = list;
     }
 
     /// Drops the changes of a unit that was undone.
@@ -102,23 +125,29 @@ impl Feeds {
         &self.list
     }
 
+    /// Returns the feeds that are not merged.
+    pub(crate) fn own(&self) -> impl Iterator<Item = &Feed> {
+        self.list.iter().filter(|feed| feed.merged.is_none())
+    }
+
     /// Returns the feed that has reserved a name. It does so in all databases.
     #[inline]
     pub(crate) fn named(&self, key: &[u8]) -> Option<&Feed> {
         self.list.iter().find(|feed| *feed.name == *key)
     }
 
-    /// Returns the feed that has this name, or whose stream has this key. The two differ only on a shard.
+    /// Returns the own feed that has this name, or whose stream has this key. The two differ only on a shard.
     pub(crate) fn find(&self, name: &[u8]) -> Option<&Feed> {
         let has_name = |feed: &&Feed| feed.definition.name_of(&feed.name) == name;
-        self.named(name).or_else(|| self.list.iter().find(has_name))
+        let by_key = self.own().find(|feed| *feed.name == *name);
+        by_key.or_else(|| self.own().find(has_name))
     }
 
     /// Returns the names of the streams in one database.
     pub(super) fn names_in(&self, database: u8) -> impl Iterator<Item = &Key> {
         let feeds = self.list.iter();
         feeds
-            .filter(move |feed| feed.definition.database == database)
+            .filter(move |feed| feed.definition.database == database && feed.has_stream())
             .map(|feed| &feed.name)
     }
 

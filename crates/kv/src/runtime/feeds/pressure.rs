@@ -57,7 +57,8 @@ impl State {
             let entry = self.database(feed.definition.database).raw(&feed.name)?;
             Stream::of(&entry.value)
         });
-        meter::free(|| streams.map(entry_bytes).sum())
+        let outboxes = feeds.iter().filter_map(|feed| self.outbox(feed.merged?.0));
+        meter::free(|| streams.chain(outboxes).map(entry_bytes).sum())
     }
 }
 

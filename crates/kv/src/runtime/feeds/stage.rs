@@ -160,10 +160,13 @@ impl State {
         (steps / STEPS_PER_KEY) as usize
     }
 
-    /// Stages an entry for each feed that names a range, and the feed of that name at the range's source.
+    /// Stages an entry for each own feed that names a range, and the feed of that name at the range's source.
     pub(crate) fn stage_arrival(&mut self, range: SlotRange, mut sources: Vec<SourceFeed>) {
         for place in 0..self.feeds.list.len() {
             let feed = &self.feeds.list[place];
+            if feed.merged.is_some() {
+                continue;
+            }
             let name = feed.definition.name_of(&feed.name);
             let source = sources.iter().position(|it| it.name() == name);
             let source = source.map(|at| sources.remove(at));

@@ -1,10 +1,12 @@
 //! Carries change feeds along with the slots that they cover.
 //!
-//! Each shard has its own feeds, with streams in its home slot. The piece that opens a range lists the feeds
+//! A [merged feed](shards::feeds) hands its marks over with each range. A shard can also have its own feeds,
+//! with streams in its home slot. The piece that opens a range lists the feeds
 //! of its source. The target creates those that it lacks, in the same entry, so no change of the range is
 //! missed. Each of its feeds then gets an entry that names the end of the range's earlier changes.
 
 use shards::SlotRange;
+use shards::feeds::{Stored, handover};
 
 use crate::commands::adopt_feeds;
 use crate::data::{Stream, Variant as _};
@@ -14,10 +16,30 @@ use crate::system::{SourceFeed, TRANSIT_DATABASE};
 use crate::work::meter;
 
 impl Store {
+    /// Returns the merged feeds, for the shard's agent.
+    pub fn merged_feeds(&self) -> &dyn Stored {
+        &self.state
+    }
+
+    /// Returns a number that changes when the agent may have new work for those feeds.
+    #[inline]
+    pub fn feed_activity(&self) -> u64 {
+        self.state.feed_activity()
+    }
+
+    pub fn has_merged_feed(&self, name: &[u8]) -> bool {
+        self.state.merged_feed(name).is_some()
+    }
+
+    /// Returns true if a feed of this name has only this shard's changes.
+    pub fn has_own_feed(&self, name: &[u8]) -> bool {
+        self.state.feeds().find(name).is_some()
+    }
+
     /// See [`shards::Host::feeds`].
     pub fn encode_feeds(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
-        for feed in self.state.feeds().all() {
+        for feed in self.state.feeds().own() {
             // The stream departs with the last slot of a leaving shard.
             let mut databases = [feed.definition().database, TRANSIT_DATABASE].into_iter();
             let entry = databases.find_map(|it| self.state.database(it).raw(feed.name()));
@@ -30,7 +52,22 @@ impl Store {
                 source.encode(&mut bytes);
             }
         }
+        SourceFeed::encode_handover(&handover(self.shards(), &self.state), &mut bytes);
         bytes
+    }
+
+    /// Follows any step. With `is_founded`, the cluster has just become the first shard.
+    pub(super) fn align_feeds(&mut self, is_founded: bool, effects: &mut dyn Effects) {
+        let version = self.state.current_version();
+        meter::free(|| {
+            self.state.begin_changes(Propagation::Results);
+            let mut context = WriteContext::new(&mut self.state, 0, version, effects);
+            if is_founded {
+                context.merge_feeds();
+            }
+            context.align_feeds();
+            self.state.end_changes();
+        });
     }
 
     /// Follows the arrival of a range's keys in database 0. `feeds` are those of its source.
@@ -42,6 +79,7 @@ impl Store {
     ) {
         let (sources, version) = (SourceFeed::decode_all(feeds), self.state.current_version());
         meter::free(|| {
+            self.state.take_over_feeds(SourceFeed::handover_in(feeds));
             self.state.begin_changes(Propagation::Results);
             adopt_feeds(
                 &mut WriteContext::new(&mut self.state, 0, version, effects),

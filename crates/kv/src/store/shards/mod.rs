@@ -153,7 +153,10 @@ impl Store {
         let mut chores = Vec::new();
         match effect {
             Effect::None | Effect::Notice(_) => {}
-            Effect::Found => self.state.raise_common_version(0),
+            Effect::Found => {
+                self.state.raise_common_version(0);
+                self.align_feeds(true, effects);
+            }
             Effect::Discard | Effect::Retire => chores.push(Chore::Discard),
             Effect::Patch(bytes) => self.apply_patch(&bytes),
             Effect::Depart(range) => chores.push(Chore::Hide(range)),
@@ -194,6 +197,7 @@ impl Store {
             }
             self.transit.chores.pop();
         }
+        self.align_feeds(false, effects);
         self.settle(effects)
     }
 

@@ -1,0 +1,229 @@
+//! Keeps the records and streams of [merged feeds](shards::feeds) in line with this shard's state.
+
+use shards::feeds::{Collector, FeedId, LEVEL, Place, Progress, Role, Stored as _};
+
+use super::Feed;
+use super::outbox::{gap_fields, outbox_name};
+use crate::data::{Expiry, Key, KeyEvent, Stream, Value, Variant as _};
+use crate::runtime::{State, WriteContext};
+use crate::system::{FeedDefinition, MergedFeed, SYSTEM_DATABASE, System, tables};
+
+/// A copy of the records of merged feeds in the system database.
+#[derive(Debug, Default)]
+pub(super) struct Merged {
+    pub(super) defined: Vec<MergedFeed>,
+    pub(super) progress: Progress,
+    /// Rises when the agent may have new work. It is not replicated.
+    pub(super) activity: u64,
+}
+
+impl Merged {
+    pub(super) fn of(system: System<'_>) -> Merged {
+        let progress = tables::FEED_PROGRESS.get(system, &());
+        Merged {
+            defined: defined_in(system),
+            progress: progress.map_or_else(Progress::default, |it| Progress::decode(&it)),
+            activity: 0,
+        }
+    }
+
+    /// Returns the feeds for which this shard records changes.
+    pub(super) fn recording(&self) -> impl Iterator<Item = Feed> {
+        self.defined.iter().filter_map(|feed| {
+            let role = self.progress.outboxes.get(&feed.id)?.role;
+            (role != Role::Void).then(|| Feed {
+                name: Key::new(&feed.place.name),
+                definition: feed.definition.clone(),
+                merged: Some((feed.id, role)),
+                staged_count: 0,
+            })
+        })
+    }
+}
+
+impl State {
+    pub(crate) fn merged_feed(&self, name: &[u8]) -> Option<&MergedFeed> {
+        self.merged_feeds().iter().find(|it| it.place.name == name)
+    }
+
+    pub(crate) fn merged_feeds(&self) -> &[MergedFeed] {
+        &self.feeds.merged.defined
+    }
+
+    pub(crate) fn feed_activity(&self) -> u64 {
+        self.feeds.merged.activity
+    }
+
+    /// Takes the marks and the collectors that have come with a range.
+    pub(crate) fn take_over_feeds(&mut self, handover: &[u8]) {
+        if self.feature_level() >= LEVEL && !handover.is_empty() {
+            let mut progress = self.progress().clone();
+            progress.take_over(self.shards(), self, handover);
+            self.store_progress(progress);
+        }
+    }
+
+    pub(super) fn store_progress(&mut self, progress: Progress) {
+        if progress != self.feeds.merged.progress {
+            let bytes = (progress != Progress::default()).then(|| progress.encode());
+            self.set_record(&tables::FEED_PROGRESS, &(), bytes.as_deref());
+            self.feeds.merged.progress = progress;
+            self.feeds.merged.activity += 1;
+        }
+    }
+
+    /// Changes the definitions, on the first shard. `change` also gets the id for a new feed.
+    fn change_definitions(&mut self, change: impl FnOnce(&mut Vec<MergedFeed>, FeedId)) {
+        self.raise_common_version(0);
+        let mut defined = defined_in(self.system());
+        change(&mut defined, self.common_version());
+        let bytes = (!defined.is_empty()).then(|| MergedFeed::encode_all(&defined));
+        self.set_record(&tables::MERGED_FEEDS, &(), bytes.as_deref());
+    }
+
+    fn drop_outbox(&mut self, feed: FeedId) {
+        let time_ms = self.time_ms();
+        self.database_mut(SYSTEM_DATABASE)
+            .remove(&outbox_name(feed), time_ms);
+    }
+}
+
+impl WriteContext<'_> {
+    /// Creates a merged feed, or changes its options. Only the first shard does this.
+    pub(crate) fn define_merged_feed(&mut self, name: &[u8], definition: FeedDefinition) {
+        self.state_mut().change_definitions(|defined, id| {
+            match defined.iter_mut().find(|it| it.place.name == name) {
+                Some(known) => known.definition = definition,
+                None => defined.push(MergedFeed::new(id, name, definition)),
+            }
+        });
+        self.align_feeds();
+    }
+
+    pub(crate) fn delete_merged_feed(&mut self, name: &[u8]) {
+        self.state_mut()
+            .change_definitions(|defined, _| defined.retain(|it| it.place.name != name));
+        self.align_feeds();
+    }
+
+    /// Makes the feeds of a cluster merged ones when it becomes the first shard. Their streams go on.
+    pub(crate) fn merge_feeds(&mut self) {
+        let state = self.state_mut();
+        if state.feature_level() < LEVEL {
+            return;
+        }
+        let mut progress = state.progress().clone();
+        for feed in std::mem::take(&mut state.feeds.list) {
+            state.set_record(&tables::FEEDS, &feed.name[..], None);
+            state.change_definitions(|defined, id| {
+                let merged = MergedFeed::new(id, &feed.name, feed.definition);
+                let collector = Collector::new(merged.place.clone());
+                progress.collectors.insert(id, collector);
+                defined.push(merged);
+            });
+        }
+        state.store_progress(progress);
+    }
+
+    /// Follows a change of the definitions, of the shard's state, or of the feeds' progress.
+    pub(crate) fn align_feeds(&mut self) {
+        let state = self.state_mut();
+        let (defined, mut progress) = (defined_in(state.system()), state.progress().clone());
+        if defined.is_empty() && progress == Progress::default() {
+            return;
+        }
+        assert!(!state.feeds.has_staged(), "feeds change within a unit");
+        // Without the list, no feed reports the creation or the removal of a stream.
+        let mut list = std::mem::take(&mut state.feeds.list);
+        list.retain(|feed| feed.merged.is_none());
+        self.end_feeds(&defined, &mut progress);
+        for feed in &defined {
+            self.follow_replacements(feed, &mut progress);
+            let role = self.take_role(feed, &mut progress);
+            progress.outbox(self.state().shards(), feed.id).role = role;
+        }
+        let state = self.state_mut();
+        state.store_progress(progress);
+        state.feeds.merged.defined = defined;
+        state.feeds.set_list(list);
+    }
+
+    /// Drops the remains of deleted feeds, and the collectors whose streams have left.
+    fn end_feeds(&mut self, defined: &[MergedFeed], progress: &mut Progress) {
+        // A feed with a higher id is not deleted: its definition is still on its way.
+        let version = self.state().common_version();
+        let is_deleted = |id: FeedId| id <= version && defined.iter().all(|it| it.id != id);
+        progress.outboxes.retain(|id, _| {
+            if is_deleted(*id) {
+                self.state_mut().drop_outbox(*id);
+            }
+            !is_deleted(*id)
+        });
+        progress.collectors.retain(|id, collector| {
+            let (place, shards) = (&collector.place, self.state().shards());
+            if !place.is_held(shards) {
+                // The target needs the record, also to delete the stream.
+                return place.has_departed(shards);
+            }
+            if is_deleted(*id) && self.is_stream_at(place) == Some(true) {
+                self.in_database(place.database)
+                    .remove(KeyEvent::DEL, &place.name);
+            }
+            !is_deleted(*id)
+        });
+    }
+
+    /// Adds a gap after the replacement of a lost shard.
+    fn follow_replacements(&mut self, feed: &MergedFeed, progress: &mut Progress) {
+        let state = self.state_mut();
+        let outbox = progress.outbox(state.shards(), feed.id);
+        if outbox.follow_life(state.shards()) {
+            state.drop_outbox(feed.id);
+        }
+        if outbox.follow_grant(state.shards()) {
+            let position = state.applied().to_string();
+            let fields = gap_fields(position.as_bytes(), b"1");
+            state.append_to_outbox(feed.id, &feed.definition, &fields, false);
+        }
+    }
+
+    /// Returns this shard's role. The owner of the feed's name creates the stream.
+    fn take_role(&mut self, feed: &MergedFeed, progress: &mut Progress) -> Role {
+        let place = &feed.place;
+        if !place.is_served(self.state().shards()) {
+            return Role::Sends;
+        }
+        match self.is_stream_at(place) {
+            Some(true) if progress.collectors.contains_key(&feed.id) => {}
+            Some(_) => {
+                progress.collectors.remove(&feed.id);
+                return Role::Void;
+            }
+            None => {
+                let (event, value) = (KeyEvent::Stream("feed-create"), Stream::default());
+                let mut context = self.in_database(place.database);
+                context.set(event, &place.name, Value::from(value), Expiry::Clear);
+                let collector = Collector::new(place.clone());
+                progress.collectors.insert(feed.id, collector);
+            }
+        }
+        let numbers = self.state().numbers(feed.id);
+        match numbers.is_empty() && progress.may_append(self.state().shards(), feed.id, numbers.end)
+        {
+            true => Role::Appends,
+            false => Role::Queues,
+        }
+    }
+
+    /// Returns `None` if the key is absent.
+    fn is_stream_at(&self, place: &Place) -> Option<bool> {
+        let database = self.state().database(place.database);
+        let entry = database.live(&place.name, self.state().time_ms())?;
+        Some(Stream::of(&entry.value).is_some() && entry.expire_at().is_none())
+    }
+}
+
+fn defined_in(system: System<'_>) -> Vec<MergedFeed> {
+    let bytes = tables::MERGED_FEEDS.get(system, &());
+    bytes.map_or_else(Vec::new, |bytes| MergedFeed::decode_all(&bytes))
+}
