@@ -4,6 +4,7 @@
 //! so it is harmless to end or to repeat them.
 
 mod control;
+mod feeds;
 mod view;
 
 use std::{process::ExitCode, thread, time::Duration};
@@ -74,6 +75,7 @@ pub(crate) fn add(arguments: &AddArguments) -> Result<ExitCode, Failure> {
     let (seeds, login) = arguments.cluster.resolve()?;
     let mut control = Control::find(&seeds, &login, arguments.replace == Some(FIRST))?;
     if !arguments.force && !control.view()?.is_sharded() {
+        feeds::refuse_if_split(&seeds, &login)?;
         refuse_if_unfit(&seeds, &login)?;
     }
     let address = arguments.peer_address.to_string();

@@ -158,3 +158,21 @@ fn an_empty_shard_replaces_the_lost_first_one_only_with_consent() {
     assert_eq!((size(&shards, 1), count_keys(&shards)), (0, kept));
     succeeds(&run(&shards, 1, &replace), "shard 1 is open again");
 }
+
+#[test]
+fn a_feed_that_would_miss_changes_stops_the_first_shard() {
+    let mut shards = Shards::start(&Plan::of(1).set("feature-level-max", "5"));
+    let mut client = shards.node((1, 1)).connect();
+    assert!(
+        client
+            .call(&["QUORATE", "FEED", "CREATE", "changes"])
+            .is_ok()
+    );
+    let second = shards.start_group();
+    let refused = run(&shards, 1, &["add-shard", &shards.peer_address(second)]);
+    let reason = "the feed 'changes' would lack the changes of the new shard";
+    assert!(
+        refused.code == 2 && refused.stderr.contains(reason),
+        "{refused:?}"
+    );
+}

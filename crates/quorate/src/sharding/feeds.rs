@@ -1,0 +1,42 @@
+//! Keeps the first `add-shard` from dividing a change feed in silence.
+
+use server::config::Address;
+
+use crate::{
+    admin::{Admin, text},
+    failure::Failure,
+    login::Login,
+};
+
+/// Fails if the cluster has a feed, and its feature level gives each shard a stream of its own.
+pub(super) fn refuse_if_split(seeds: &[Address], login: &Login) -> Result<(), Failure> {
+    let mut admin = Admin::new(seeds.to_vec(), login.clone());
+    let mut ask = |request: &[&str]| {
+        admin.ask(request, true).map_err(|failure| {
+            let reason = failure.into_line();
+            Failure::usage(format!(
+                "cannot look for change feeds: {reason}. --force skips this check. Nothing was changed"
+            ))
+        })
+    };
+    let info = ask(&["INFO", "all"])?;
+    let info = String::from_utf8_lossy(info.as_bytes().unwrap_or_default());
+    let level = info
+        .lines()
+        .find_map(|it| it.strip_prefix("feature_level:"));
+    let level = level.and_then(|it| it.parse().ok());
+    if level.is_none_or(|it| !(shards::LEVEL..shards::feeds::LEVEL).contains(&it)) {
+        return Ok(());
+    }
+    let list = ask(&["QUORATE", "FEED", "LIST"])?;
+    let mut feeds = list.as_slice().unwrap_or_default().iter();
+    match feeds.find_map(|feed| text(feed, "name")) {
+        None => Ok(()),
+        Some(name) => Err(Failure::usage(format!(
+            "below feature level {}, the feed '{}' would lack the changes of the new shard; upgrade all \
+             nodes first, or add --force and read each shard's stream. Nothing was changed",
+            shards::feeds::LEVEL,
+            name.escape_debug()
+        ))),
+    }
+}
