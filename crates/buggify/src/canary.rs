@@ -318,6 +318,8 @@ canaries! {
     NoticeAppliedTwice = 87;
     /// A node that gets no answer skips some messages of the other shard.
     ListenerResumesLate = 88;
+    /// A feed takes a moved key's new changes before those of its old shard.
+    FeedOvertakesMove = 88;
     /// A change of users is answered before all shards have it.
     UsersAnsweredEarly = 88;
     /// A relay sends a write again after its gateway has died.

@@ -187,6 +187,8 @@ pub struct ShardCounts {
     pub redirects: u64,
     /// Requests on keys that a relay has answered.
     pub relayed: u64,
+    /// Entries of a feed across the shards.
+    pub fed: u64,
 }
 
 impl ShardCounts {
@@ -199,6 +201,7 @@ impl ShardCounts {
         self.notices += other.notices;
         self.redirects += other.redirects;
         self.relayed += other.relayed;
+        self.fed += other.fed;
     }
 }
 

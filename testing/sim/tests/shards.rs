@@ -23,7 +23,7 @@ fn ranges_move_with_their_keys_while_clients_follow() {
             "seed {seed}"
         );
         counts.merge(report.shards);
-        if counts.moves >= 20 && counts.items >= 200 && counts.redirects >= 20 {
+        if counts.moves >= 20 && counts.items >= 200 && counts.redirects >= 20 && counts.fed >= 20 {
             return;
         }
     }

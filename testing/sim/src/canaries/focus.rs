@@ -321,6 +321,10 @@ impl Focus {
             Canary::DepartKeepsWaits => (STEADY_MOVES, Some("liveness")),
             Canary::ListenerResumesLate => (&[CalmShards, With(F::ShardMessageLost)], None),
             Canary::UsersAnsweredEarly => (&[With(F::ShardsCut)], Some("users")),
+            Canary::FeedOvertakesMove => (
+                &[CalmShards, Feeds, With(F::ShardMessageLost)],
+                Some("feed"),
+            ),
             Canary::RelayRepeatsWrite => (STRUCK_MOVES, None),
             Canary::RelaySkipsMovingRange => (STEADY_MOVES, Some("whole keyspace")),
             Canary::DepartedMoveNotResumed => (STRUCK_MOVES, Some("liveness")),

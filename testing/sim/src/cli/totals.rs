@@ -107,14 +107,15 @@ fn restores(counts: &ArchiveCounts) -> String {
 
 fn shards(counts: &ShardCounts) -> String {
     format!(
-        "{} moves, {} aborted, {} resumed; {} items compared, {} notices, {} redirects, {} relayed",
+        "{} moves, {} aborted, {} resumed; {} items compared, {} notices, {} redirects, {} relayed, {} fed",
         count(counts.moves),
         count(counts.aborted),
         count(counts.resumed),
         count(counts.items),
         count(counts.notices),
         count(counts.redirects),
-        count(counts.relayed)
+        count(counts.relayed),
+        count(counts.fed)
     )
 }
 

@@ -8,6 +8,7 @@ use kv::{ReadEnv, ReadOutcome, Store, key_slot};
 use resp::{Encoder, Protocol, ReplyParser, Value};
 use shards::SlotRange;
 
+use crate::judges::shards::feed;
 use crate::judges::shards::queues::is_queue;
 
 /// The keys of a range. A hash has one item for each field, because fields expire by themselves.
@@ -28,7 +29,8 @@ impl Contents {
         let mut items = BTreeMap::new();
         for key in keys(store) {
             // A departure changes queues: it returns the elements that were set aside for waiting clients.
-            if !range.contains(key_slot(&key)) || is_queue(&key) {
+            // The feed has its own judge.
+            if !range.contains(key_slot(&key)) || is_queue(&key) || key == feed::NAME.as_bytes() {
                 continue;
             }
             let key_ms = expiry_ms(&ask(store, &[b"PEXPIRETIME", &key]));
@@ -100,7 +102,7 @@ fn parts(store: &Store, key: &[u8]) -> Vec<(Vec<u8>, Value, Option<u64>)> {
     vec![(Vec::new(), value, None)]
 }
 
-fn ask(store: &Store, args: &[&[u8]]) -> Value {
+pub(super) fn ask(store: &Store, args: &[&[u8]]) -> Value {
     let spec = kv::lookup_request(args).expect("the command exists");
     let env = ReadEnv {
         wall_ms: store.time_ms(),
@@ -116,7 +118,7 @@ fn ask(store: &Store, args: &[&[u8]]) -> Value {
     }
 }
 
-fn texts(value: &Value) -> Vec<Vec<u8>> {
+pub(super) fn texts(value: &Value) -> Vec<Vec<u8>> {
     let items = value.as_slice().unwrap_or_default().iter();
     items.filter_map(Value::as_bytes).map(Vec::from).collect()
 }

@@ -8,11 +8,12 @@
 //! |---|---|---|
 //! | `owners` | one owner, hand-over | every committed entry |
 //! | `keyspace` | whole keyspace, watch | end of the run |
-//! | `queues`, `deliveries`, `users` | the same names | end of the run |
+//! | `queues`, `deliveries`, `users`, `feed` | the same names | end of the run |
 //! | `follower`, `contents` | none: they replay a shard's committed log, and read its keys | |
 
 mod contents;
 pub mod deliveries;
+pub mod feed;
 mod follower;
 pub mod keyspace;
 mod owners;

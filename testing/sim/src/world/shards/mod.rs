@@ -8,11 +8,13 @@
 //! | `phases` | healing, what must follow, and the judges of the history |
 //! | `nemesis`, `operator`, `replacement` | faults of whole shards and of moves; shards that come, go and are lost |
 //! | `workload`, `requests`, `clients` | what clients do, send and hear |
+//! | `feed` | a change feed across the shards |
 //! | `links` | messages between shards |
 //! | `group` | one world as a shard |
 //! | `plan` | the options of a run |
 
 mod clients;
+mod feed;
 mod group;
 mod links;
 mod nemesis;

@@ -65,6 +65,8 @@ impl Cluster {
         self.demand(Cluster::missing_messages);
         self.demand(Cluster::missing_quiet);
         self.demand(Cluster::missing_rest);
+        self.demand(|it| it.missing_rest().or_else(|| it.missing_entries()));
+        self.judge_feed();
         self.judge_replicas();
         let sheltered = self.sheltered_pops();
         for tag in 0..self.plan.tags.len() {

@@ -42,6 +42,8 @@ pub(super) struct Plan {
     pub(super) aim_percent: u64,
     /// True if many of those acts push for a client that waits.
     pub(super) has_catcher: bool,
+    /// The time from which the operator creates a feed. At 0, that comes before the first shard.
+    pub(super) feed_us: Option<u64>,
     /// The points of `buggify` that may fire, in all groups.
     pub(super) points: Vec<Point>,
     rates_ppm: [u64; RATES.len()],
@@ -79,6 +81,7 @@ impl Plan {
             operator_gap_us: pick(11, &[150_000, 60_000, 400_000]),
             aim_percent: pick(12, &[60, 90]),
             has_catcher: pick(13, &[0, 0, 1]) == 1,
+            feed_us: pick(14, &[0, 0, 1, 1_000_001]).checked_sub(1),
             rates_ppm: std::array::from_fn(|index| pick(32 + index, RATES[index].1)),
         }
     }
@@ -117,6 +120,7 @@ pub(in crate::world) fn all_hold(conditions: &[Condition], seed: u64) -> bool {
         Condition::Without(class) => plan.rate_ppm(class) == 0,
         Condition::CalmShards => !plan.has_group_faults && plan.points.is_empty(),
         Condition::Consumers => plan.has_catcher,
+        Condition::Feeds => plan.feed_us.is_some(),
         _ => false,
     })
 }

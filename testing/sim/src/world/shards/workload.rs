@@ -176,7 +176,9 @@ impl Cluster {
             }
             Role::Catcher => {}
             Role::Operator => {
-                if let Some((group, command)) = self.operate(dice) {
+                if let Some(next) = self.operate(dice) {
+                    // The feed only delays that command, so every run gets a second shard.
+                    let (group, command) = self.create_feed(dice).unwrap_or(next);
                     self.ask_group(client, group, &command, dice);
                 }
             }
