@@ -11,7 +11,7 @@ mod routing;
 mod sink;
 
 use kv::users::{CHANGE, NodeChange};
-use kv::{CommandSpec, Effects, Estimate, Store, WAIT_NOTE, WaitNote, WriteOutcome};
+use kv::{CommandSpec, Effects, Estimate, Handler, Store, WAIT_NOTE, WaitNote, WriteOutcome};
 use raft::{Entry, EntryKind, LogIndex, NodeId};
 use resp::Encoder;
 
@@ -19,6 +19,7 @@ use crate::entry::batch::{BatchHeader, BatchReader, HEADER_LENGTH, Record, Watch
 use crate::entry::bootstrap::Bootstrap;
 use crate::entry::command::{Command, MalformedCommand};
 use crate::entry::parts::Part;
+use crate::entry::relayed::{self, Relayed};
 use crate::group::Group;
 use crate::state::Admission;
 
@@ -154,8 +155,7 @@ impl Group {
         store.end_due_waits(&mut effects);
     }
 
-    /// Decides whether a batch takes effect. The first batch of an incarnation ends the waits of the
-    /// previous one.
+    /// Decides whether a batch takes effect.
     fn begin_batch(
         &mut self,
         entry: &mut Entry,
@@ -168,17 +168,45 @@ impl Group {
         let admission = self.machine.admit(&header);
         if admission == Admission::Apply {
             self.machine.store.set_gateway(header.gateway.0);
-            if header.sequence == 1 {
-                let (store, mut effects) = with_effects(self, observer);
-                store.forget_gateway(header.gateway.0, &mut effects);
-            }
+            self.end_earlier_incarnation(&header, observer);
             observer.batch_begun(&header);
             if let Some(part) = Part::of(&entry.payload) {
                 let whole = part.join(&mut self.machine.store, &header);
                 entry.payload = whole.unwrap_or_else(|| entry.payload.slice(..HEADER_LENGTH));
+            } else if let Some(relayed) = Relayed::of(&entry.payload) {
+                entry.payload = match self.begin_relayed(&relayed, observer) {
+                    true => entry.payload.slice_ref(relayed.batch),
+                    false => entry.payload.slice(..HEADER_LENGTH),
+                };
             }
         }
         Some((header, admission))
+    }
+
+    /// Decides whether the records of a relayed batch run.
+    #[inline(never)]
+    fn begin_relayed(&mut self, relayed: &Relayed<'_>, observer: &mut impl Observer) -> bool {
+        let Relayed { head, header, .. } = relayed;
+        if self.machine.feature_level() < relayed::LEVEL
+            || self.machine.admit(header) != Admission::Apply
+        {
+            return false;
+        }
+        let store = &mut self.machine.store;
+        store.set_relay(header.gateway.0, head.style.protocol);
+        let epoch = store.shards().epoch();
+        self.end_earlier_incarnation(header, observer);
+        observer.relayed_batch_begun(relayed, epoch);
+        head.epoch.is_none_or(|it| it == epoch)
+    }
+
+    /// Ends the waits of a gateway's previous incarnation, if this is the first batch of a new one.
+    #[inline]
+    fn end_earlier_incarnation(&mut self, header: &BatchHeader, observer: &mut impl Observer) {
+        if header.sequence == 1 {
+            let (store, mut effects) = with_effects(self, observer);
+            store.forget_gateway(header.gateway.0, &mut effects);
+        }
     }
 }
 
@@ -316,7 +344,7 @@ fn begin_transaction(
     Ok(Start::Runs)
 }
 
-/// Begins or continues one write.
+/// Begins or continues one write, or a read of a relayed batch.
 fn write(group: &mut Group, command: &Command<'_>, sink: &mut impl Sink) -> WriteOutcome {
     let store = &group.machine.store;
     let spec = store.commands().by_id(command.id);
@@ -326,6 +354,12 @@ fn write(group: &mut Group, command: &Command<'_>, sink: &mut impl Sink) -> Writ
     {
         sink.deny(group, command, &denial);
         return WriteOutcome::Done;
+    }
+    if let Some(spec) = spec.filter(|spec| matches!(spec.handler, Handler::Read(_))) {
+        return match sink.read(group, spec, command) {
+            true => WriteOutcome::Done,
+            false => WriteOutcome::Paused,
+        };
     }
     let (observer, mut out) = sink.begin_write(group);
     let outcome = execute(group, observer, spec, command, &mut out);

@@ -6,5 +6,6 @@ pub(crate) mod bootstrap;
 pub mod command;
 pub mod features;
 pub mod parts;
+pub mod relayed;
 pub mod roster;
 pub(crate) mod verdict;

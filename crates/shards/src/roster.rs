@@ -157,6 +157,11 @@ impl Roster {
         shards.filter(|(_, shard)| shard.status != Status::Removed)
     }
 
+    /// Returns the shards that have left the cluster.
+    pub fn removed(&self) -> impl Iterator<Item = &Shard> {
+        (self.shards.values()).filter(|shard| shard.status == Status::Removed)
+    }
+
     /// Returns true if no shard waits for its grant.
     pub fn is_settled(&self) -> bool {
         self.shards().all(|(_, it)| it.status != Status::Pending)

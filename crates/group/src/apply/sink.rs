@@ -1,12 +1,13 @@
 //! The receivers of an entry's effects and replies. A gateway implements both traits.
 
 use kv::users::Denial;
-use kv::{Effects, KeyEvent, Notifications, PopId, WriteOutcome};
+use kv::{CommandSpec, Effects, KeyEvent, Notifications, PopId, WriteOutcome};
 use raft::LogIndex;
 use resp::Encoder;
 
 use crate::entry::batch::BatchHeader;
 use crate::entry::command::Command;
+use crate::entry::relayed::Relayed;
 use crate::group::Group;
 
 /// The receiver of the effects that entries have on this node's clients.
@@ -20,6 +21,9 @@ pub trait Observer {
 
     /// Notes a batch that takes effect, before its records.
     fn batch_begun(&mut self, header: &BatchHeader);
+
+    /// Follows [`Observer::batch_begun`] if that batch holds the next one of a relay. `epoch` is the shard's.
+    fn relayed_batch_begun(&mut self, _relayed: &Relayed<'_>, _epoch: u64) {}
 
     /// Notes that the log returns the elements of a pop.
     fn pop_returned(&mut self, pop: PopId);
@@ -50,6 +54,11 @@ pub trait Sink {
 
     /// Answers a write that its caller may not run.
     fn deny(&mut self, _group: &Group, _command: &Command<'_>, _denial: &Denial) {}
+
+    /// Begins or continues a read of a relayed batch. Returns false if it takes another turn.
+    fn read(&mut self, _group: &Group, _spec: &CommandSpec, _command: &Command<'_>) -> bool {
+        true
+    }
 
     /// Begins or continues a write. Returns the receivers of its effects and of its reply.
     fn begin_write(&mut self, group: &Group) -> (&mut Self::Observer, Encoder<'_>);

@@ -8,8 +8,8 @@
 //! Otherwise the caller is the default user. The first release skips that command, like any unknown
 //! one.
 //!
-//! A batch contains only writes. The reads between them run only at the gateway (see
-//! the gateway's plans), so they cost the other replicas nothing.
+//! A member's batch contains only writes. The reads between them run only at the gateway (see
+//! the gateway's plans), so they cost the other replicas nothing. A [relayed](super::relayed) batch has both.
 
 use bytes::Bytes;
 use kv::CommandId;

@@ -5,6 +5,7 @@
 
 use std::ops::Range;
 
+use resp::Protocol;
 use smallvec::SmallVec;
 
 use super::fields::{Fields, push_bytes};
@@ -13,9 +14,11 @@ use super::parcel::Parcel;
 /// The initial capacity for encoding. It holds a command with a small element.
 const USUAL_BYTES: usize = 256;
 
-/// The flags of a record. The second needs feature level 5.
+/// The flags of a record. The second needs feature level 5, and the others level 6.
 const HEARS_OF_LOSS: u8 = 1;
 const HAS_RETRY: u8 = 2;
+const IS_RELAYED: u8 = 4;
+const IS_RESP3: u8 = 8;
 
 /// The log position at which a wait began. Lower ids are served first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -26,6 +29,8 @@ pub struct WaitId(pub u64);
 pub(crate) struct Record<'a> {
     /// The node of the client.
     pub(crate) gateway: u64,
+    /// The client's protocol, if its node is a relay. Every replica then makes the reply.
+    pub(crate) relayed: Option<Protocol>,
     /// The log time at which the wait ends; 0 for never.
     pub(crate) until_ms: u64,
     /// The log time at which the command runs again although no key has changed.
@@ -50,9 +55,12 @@ impl<'a> Record<'a> {
         let mut out = Vec::with_capacity(USUAL_BYTES);
         out.extend_from_slice(&self.gateway.to_le_bytes());
         out.extend_from_slice(&self.until_ms.to_le_bytes());
-        out.push(
-            (u8::from(self.hears_of_loss) * HEARS_OF_LOSS) | self.retry_ms.map_or(0, |_| HAS_RETRY),
-        );
+        let relayed = self.relayed.map_or(0, |protocol| match protocol {
+            Protocol::Resp2 => IS_RELAYED,
+            Protocol::Resp3 => IS_RELAYED | IS_RESP3,
+        });
+        let retry = self.retry_ms.map_or(0, |_| HAS_RETRY);
+        out.push((u8::from(self.hears_of_loss) * HEARS_OF_LOSS) | retry | relayed);
         out.extend(self.retry_ms.iter().flat_map(|time| time.to_le_bytes()));
         out.push(self.database);
         out.extend_from_slice(&self.command_id.to_le_bytes());
@@ -93,6 +101,10 @@ impl<'a> Record<'a> {
         let is_whole = fields.0.is_empty() && end <= args.len();
         is_whole.then_some(Record {
             gateway,
+            relayed: (flags & IS_RELAYED != 0).then_some(match flags & IS_RESP3 {
+                0 => Protocol::Resp2,
+                _ => Protocol::Resp3,
+            }),
             until_ms,
             retry_ms,
             hears_of_loss: flags & HEARS_OF_LOSS != 0,

@@ -47,6 +47,11 @@ impl Denial {
         }
     }
 
+    /// Returns the name of the user whose rules have refused the command, unless the login has failed.
+    pub fn user(&self) -> Option<&[u8]> {
+        Some(&*self.user).filter(|name| !name.is_empty())
+    }
+
     pub(super) fn of_user(self, name: &[u8]) -> Denial {
         let user = name.into();
         Denial { user, ..self }

@@ -86,6 +86,8 @@ pub(crate) struct Waits {
     changed: VecDeque<(u8, Key)>,
     /// The node that the batch being applied comes from.
     pub(crate) gateway: u64,
+    /// The protocol of that batch's clients, if the node is a relay.
+    pub(crate) relayed: Option<Protocol>,
     /// True while a waiting command runs again.
     pub(crate) is_serving: bool,
     /// The command being executed wants to wait.

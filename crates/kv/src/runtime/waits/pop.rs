@@ -41,6 +41,7 @@ impl Pop<'_> {
     pub fn record(&self) -> Vec<u8> {
         let head = Record {
             gateway: self.gateway,
+            relayed: None,
             until_ms: 0,
             retry_ms: None,
             hears_of_loss: false,

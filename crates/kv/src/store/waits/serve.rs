@@ -54,7 +54,12 @@ enum Tried {
 impl Store {
     /// Sets the node that sent the following commands.
     pub fn set_gateway(&mut self, gateway: u64) {
-        self.state.waits.gateway = gateway;
+        (self.state.waits.gateway, self.state.waits.relayed) = (gateway, None);
+    }
+
+    /// Sets the relay that sent the following commands, and the protocol of their clients.
+    pub fn set_relay(&mut self, gateway: u64, protocol: Protocol) {
+        (self.state.waits.gateway, self.state.waits.relayed) = (gateway, Some(protocol));
     }
 
     /// Times out due waits, ordered by (time, id). Call it after [`Store::begin_entry`].
@@ -184,6 +189,7 @@ impl Store {
         }
         let record = Record {
             gateway: self.state.waits.gateway,
+            relayed: self.state.waits.relayed,
             until_ms: request.until_ms,
             retry_ms: request.retry_ms,
             hears_of_loss: request.hears_of_loss,
@@ -252,8 +258,8 @@ impl Store {
         loop {
             let cursor = self.state.waits.next_cursor()?;
             if cursor.lane.hears_of_loss || self.holds_elements(cursor.database, &cursor.key) {
-                let gateway = self.with_record(cursor.wait, |record| record.gateway);
-                let client = gateway.map(|gateway| effects.waiting_client(gateway, cursor.wait));
+                let wait = cursor.wait;
+                let client = self.with_record(wait, |record| client_of(record, wait, effects));
                 return Some(Attempt {
                     cursor,
                     client: client.unwrap_or(WaitingClient::Elsewhere),
@@ -316,7 +322,9 @@ impl Store {
             return Tried::FoundNothing;
         }
         record.parcel = self.state.waits.parcel.take();
-        if record.parcel.is_some() && self.setting(&CONFIRM_BLOCKING_POPS) != 0 {
+        // No replica knows whether a relay's client is still there.
+        let needs_claim = record.relayed.is_some() || self.setting(&CONFIRM_BLOCKING_POPS) != 0;
+        if record.parcel.is_some() && needs_claim {
             self.dequeue(wait, &record);
             self.state
                 .set_record(&tables::WAITS, &wait, Some(&record.encode()));
@@ -325,7 +333,7 @@ impl Store {
         }
         self.remove_record(wait, &record);
         // The client may have left during a pause.
-        let client = effects.waiting_client(record.gateway, wait);
+        let client = client_of(&record, wait, effects);
         let reply = WaitEvent::Answered(std::mem::take(&mut attempt.reply));
         let event = delivery(&record, client, None).unwrap_or(reply);
         effects.wait_event(record.gateway, wait, event);
@@ -339,10 +347,11 @@ impl Store {
         effects: &mut dyn Effects,
         reply_with: impl FnOnce(&mut Encoder<'_>),
     ) {
-        let gateway = self.with_record(wait, |record| record.gateway);
+        let found = self.with_record(wait, |it| (it.gateway, client_of(it, wait, effects)));
         self.take_record(wait);
-        let Some(gateway) = gateway else { return };
-        let client = effects.waiting_client(gateway, wait);
+        let Some((gateway, client)) = found else {
+            return;
+        };
         let mut reply = Vec::new();
         reply_with(&mut encoder(client, &mut reply));
         effects.wait_event(gateway, wait, WaitEvent::Answered(reply));
@@ -365,7 +374,7 @@ impl Store {
             effects.popped(pop);
         }
         let id = pop.map(|pop| pop.id);
-        if let Some(event) = delivery(&record, effects.waiting_client(gateway, wait), id) {
+        if let Some(event) = delivery(&record, client_of(&record, wait, effects), id) {
             effects.wait_event(gateway, wait, event);
         }
     }
@@ -401,6 +410,13 @@ impl Store {
 
     fn is_of_gateway(&self, wait: WaitId) -> bool {
         self.with_record(wait, |record| record.gateway) == Some(self.state.waits.gateway)
+    }
+}
+
+fn client_of(record: &Record<'_>, wait: WaitId, effects: &dyn Effects) -> WaitingClient {
+    match (effects.waiting_client(record.gateway, wait), record.relayed) {
+        (WaitingClient::Here(_), Some(protocol)) => WaitingClient::Here(protocol),
+        (client, _) => client,
     }
 }
 
