@@ -5,6 +5,7 @@
 
 mod copies;
 mod keys;
+mod lanes;
 mod pops;
 mod receipt;
 mod streams;
@@ -23,6 +24,7 @@ use crate::stats::Stats;
 
 use self::copies::CopyCounts;
 use self::keys::KeyWaits;
+use self::lanes::LanePops;
 use self::streams::StreamWaits;
 
 pub use self::receipt::RECEIPT_BYTES_MAX;
@@ -31,6 +33,9 @@ pub use self::receipt::RECEIPT_BYTES_MAX;
 #[derive(Debug)]
 pub(crate) struct BlockedClients {
     pub(crate) keys: KeyWaits,
+    pub(crate) lanes: LanePops,
+    /// The buffer for the encoded receipt.
+    receipt: Vec<u8>,
     pub(crate) streams: StreamWaits,
     pub(crate) copies: CopyCounts,
     /// The deferred commands whose event is checked in each turn.
@@ -42,6 +47,8 @@ impl BlockedClients {
     pub(crate) fn new(config: &Config) -> Self {
         BlockedClients {
             keys: KeyWaits::new(config),
+            lanes: LanePops::new(config.incarnation),
+            receipt: Vec::new(),
             streams: StreamWaits::default(),
             copies: CopyCounts::default(),
             polled: BTreeSet::new(),
@@ -128,6 +135,7 @@ pub(crate) struct Blocking<'a> {
     pub(crate) blocked: &'a mut BlockedClients,
     pub(crate) sessions: &'a mut Sessions,
     pub(crate) outbox: &'a mut Outbox,
+    pub(crate) reports: &'a mut relay::Reports,
     pub(crate) stats: &'a mut Stats,
     pub(crate) messages: &'a mut Vec<(raft::NodeId, PeerMessage)>,
     pub(crate) config: &'a Config,
@@ -139,13 +147,17 @@ impl Blocking<'_> {
     /// Answers a client that waits for keys or streams, which ends its run.
     fn answer(&mut self, client: ClientId, message: &mut Message, is_silent: bool) {
         let reply = message.bytes();
-        self.blocked.release(self.sessions, client);
+        let blocked = self.blocked.release(self.sessions, client);
         let Some(session) = self.sessions.find_mut(client) else {
             return;
         };
         if reply.starts_with(b"-MOVED") && session.info.port == ClientPort::Data && !is_silent {
             // The wait is older than the shards. The relay takes its request now.
-            session.repeat_blocking_request();
+            let resolved = match blocked {
+                Some(Blocked::Streams { wait, .. }) => Some(wait.args),
+                _ => None,
+            };
+            session.repeat_blocking_request(resolved);
             return self.sessions.wake(client);
         }
         let offset = session.output.end();

@@ -80,7 +80,7 @@ pub(crate) use connection::admission::{
     NOAUTH, allowed_in_subscriber_mode, allowed_while_busy, allowed_without_authentication,
     subscriber_mode_error,
 };
-pub(crate) use connection::client::{close_idle, unblocked_wait};
+pub(crate) use connection::client::{close_idle, unblocked_client};
 pub(crate) use connection::password::{is_wrong_login, log_denial};
 pub(crate) use connection::transaction;
 pub(crate) use connection::wait::waits_for_copies;

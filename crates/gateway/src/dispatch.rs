@@ -12,9 +12,11 @@
 //! while that buffer is full.
 
 mod access;
+mod caching;
 mod catch_up;
 mod common;
 mod feeds;
+mod intake;
 mod levels;
 mod limits;
 mod local;
@@ -438,6 +440,15 @@ impl Node<'_> {
         }
     }
 
+    /// Returns true if a write of this size must wait for earlier ones.
+    #[inline]
+    fn lacks_room_for(&self, bytes: usize) -> bool {
+        let outbox = &self.gateway.outbox;
+        let is_full = outbox.unapplied_bytes() + bytes > self.gateway.config.unapplied_bytes_max
+            && outbox.unapplied_count() > 0;
+        is_full || self.outruns_samples()
+    }
+
     /// Returns true if a write must wait until the memory that earlier ones take has been measured.
     #[inline]
     fn outruns_samples(&self) -> bool {
@@ -517,10 +528,7 @@ impl Node<'_> {
         }
         let now_us = self.gateway.now.mono_us;
         let timeout_us = self.gateway.timeout_us();
-        let outbox = &self.gateway.outbox;
-        let full = outbox.unapplied_bytes() + bytes > self.gateway.config.unapplied_bytes_max
-            && outbox.unapplied_count() > 0;
-        if full || self.outruns_samples() {
+        if self.lacks_room_for(bytes) {
             return Some(self.wait_for_room(client, run));
         }
         let gathered = self.gateway.outbox.gathering().bytes();

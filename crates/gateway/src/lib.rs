@@ -78,7 +78,7 @@ pub use metrics::{Figure, Metrics};
 pub use migration::{MigrateAnswer, MigrateError, MigrateRequest};
 pub use node::{Gateway, GroupRequest, Node, TurnOutput};
 pub use outbox::plan::Plan;
-pub use reply::{PausedPlan, Runner};
+pub use reply::{PausedPlan, Reporter, Runner};
 pub use session::Orders;
 pub use session::blocked::Deferred;
 pub use session::output_limits::{Backlog, OutputLimits};

@@ -42,6 +42,7 @@ metrics! {
     fn of(gateway, group) {
         let (consensus, store, stats) = (group.consensus(), group.store(), &gateway.stats);
         let (keyspace, last) = (store.stats(), group.compaction().last());
+        let relay = gateway.relaying.as_ref().map(|it| it.relay.counts()).unwrap_or_default();
     }
     gauges {
         /// Current Raft term
@@ -72,6 +73,10 @@ metrics! {
         "batches_unapplied" batches_unapplied: u64 = gateway.outbox.unapplied_count() as u64;
         /// Bytes in batches of this node not yet applied
         "unapplied_bytes" unapplied_bytes: u64 = gateway.outbox.unapplied_bytes() as u64;
+        /// Clients that wait for the relay
+        "relay_busy_clients" relay_busy_clients: u64 = relay.busy_clients;
+        /// Batches of the relay that no shard has answered yet
+        "relay_batches_unanswered" relay_batches_unanswered: u64 = relay.open_batches;
         /// Groups of reads that wait for a quorum
         "reads_waiting" reads_waiting: u64 = gateway.reads.waiting_count() as u64;
         /// Keys in all databases
@@ -108,6 +113,16 @@ metrics! {
         "batches_applied" batches_applied: u64 = stats.batches_applied;
         /// Batches resent to a leader
         "batches_resent" batches_resent: u64 = stats.batches_resent;
+        /// Requests that the relay has taken
+        "relay_requests" relay_requests: u64 = relay.requests;
+        /// Requests that the relay has repeated because their slot had moved
+        "relay_redirects" relay_redirects: u64 = relay.redirects;
+        /// Batches that the relay has sent to shards
+        "relay_batches_sent" relay_batches_sent: u64 = relay.sent_batches;
+        /// Batches that the relay has sent again
+        "relay_batches_resent" relay_batches_resent: u64 = relay.resent_batches;
+        /// Times that the relay has left a failing node of a shard
+        "relay_failovers" relay_failovers: u64 = relay.failovers;
         /// Groups of reads that a quorum confirmed
         "read_rounds" read_rounds: u64 = stats.read_rounds;
         /// Commands answered with NOQUORUM

@@ -14,16 +14,17 @@ use resp::Encoder;
 use crate::all_shards::AllShards;
 use crate::attached::AttachedReplicas;
 use crate::blocked::{BlockedClients, Blocking};
-use crate::client::{BackupRequest, ClientId, HostStats, Shutdown};
+use crate::client::{BackupRequest, ClientId, ClientPort, HostStats, Shutdown};
 use crate::errors::{BUSY_FUNCTION, BUSY_SCRIPT};
 use crate::eviction::{VictimWriter, report_reads};
 use crate::migration::{MigrateRequest, Migrations};
 use crate::outbox::Outbox;
 use crate::outbox::reads::Reads;
 use crate::relaying::{FOR_AGENT, Relaying};
+use crate::reply::RelayedReplies;
 use crate::session::blocked::Deferred;
 use crate::session::output_limits::{OutputLimits, OutputRoom};
-use crate::session::{Orders, Session, Sessions};
+use crate::session::{Multi, Orders, Session, Sessions};
 use crate::settings::{ClusterSetting, QUORATE_SET, Settings};
 use crate::sharding::Sharding;
 use crate::stats::Stats;
@@ -80,6 +81,11 @@ pub struct Gateway {
     pub(crate) migrations: Migrations,
     pub(crate) sharding: Sharding,
     pub(crate) relaying: Option<Box<Relaying>>,
+    /// The replies and events that this replica keeps for the relays of all shards.
+    pub(crate) reports: relay::Reports,
+    pub(crate) relayed_replies: RelayedReplies,
+    /// The relayed transactions whose session commands have yet to run, each with the reply of its shard.
+    pub(crate) relayed_execs: Vec<(ClientId, Box<Multi>, Vec<u8>)>,
     /// The number of the last batch that carries the members' free memory.
     room_sequence: u64,
     victim_writer: VictimWriter,
@@ -174,6 +180,9 @@ impl Gateway {
             migrations: Migrations::default(),
             sharding: Sharding::new(&config),
             relaying: None,
+            reports: relay::Reports::new(group.consensus().applied.0),
+            relayed_replies: RelayedReplies::default(),
+            relayed_execs: Vec::new(),
             room_sequence: 0,
             victim_writer: VictimWriter::default(),
             is_stopping: false,
@@ -188,6 +197,12 @@ impl Gateway {
             settings,
             config,
         }
+    }
+
+    /// Returns the relay, and starts it if needed.
+    pub(crate) fn relay(&mut self) -> &mut relay::Relay<ClientId> {
+        let config = &self.config;
+        &mut (self.relaying.get_or_insert_with(|| Relaying::new(config))).relay
     }
 
     /// Queues a request for the group.
@@ -449,6 +464,7 @@ impl Gateway {
         let late = self.sessions.select(|session| {
             !session.is_authenticated()
                 && !session.is_sentinel_client()
+                && session.info.port != ClientPort::Relayed
                 && !session.is_closing()
                 && now_us.saturating_sub(session.connected_us) > AUTHENTICATION_DEADLINE_US
         });
@@ -533,6 +549,7 @@ impl<'a> Node<'a> {
             blocked: &mut gateway.blocked,
             sessions: &mut gateway.sessions,
             outbox: &mut gateway.outbox,
+            reports: &mut gateway.reports,
             stats: &mut gateway.stats,
             messages: &mut gateway.messages,
             config: &gateway.config,

@@ -181,6 +181,16 @@ impl Outbox {
         self.unapplied_bytes + self.gathering.bytes()
     }
 
+    /// Returns the position after the last closed batch.
+    pub(crate) fn end(&self) -> u64 {
+        self.closed_bytes
+    }
+
+    /// Returns true if the batches before a position are applied or dropped.
+    pub(crate) fn has_ended(&self, position: u64) -> bool {
+        (self.unapplied.front()).is_none_or(|batch| batch.offset >= position)
+    }
+
     /// Returns the number of unapplied batches.
     pub(crate) fn unapplied_count(&self) -> usize {
         self.unapplied.len()

@@ -8,6 +8,7 @@ mod effects;
 mod pause;
 mod reads;
 mod relayed;
+mod reporter;
 mod transaction;
 mod writes;
 
@@ -29,6 +30,9 @@ use self::pause::PartialReply;
 use self::transaction::Transaction;
 
 pub use self::pause::PausedPlan;
+pub(crate) use self::reporter::RelayedReplies;
+pub use self::reporter::Reporter;
+
 impl Node<'_> {
     /// Answers the remaining steps of a plan whose batch or reads have failed.
     pub fn fail(&mut self, plan: &Plan, paused: Option<PausedPlan>, failure: Failure) {

@@ -125,6 +125,10 @@ pub(crate) struct Session {
     is_relayed: bool,
     /// True if the last of those may wait for a key.
     waits_at_relay: bool,
+    /// The transaction at the relay, if it has session commands.
+    pub(crate) relayed_exec: Option<Box<Multi>>,
+    /// True if the relay has options of this client's CLIENT TRACKING.
+    pub(crate) is_tracked_by_relay: bool,
     /// True for the far session of a relay that knows the marks of [`relay::Sessions::use_marks`].
     pub(crate) uses_marks: bool,
     /// True if the session is in the list of runnable sessions.
@@ -199,6 +203,11 @@ impl ReplyMode {
     /// reply and the rest of its transaction.
     pub(crate) fn is_silent(self) -> bool {
         matches!(self.0, Replies::Off | Replies::Skipping)
+    }
+
+    /// Returns true if the reply to the next command is dropped.
+    pub(crate) fn silences_next(self) -> bool {
+        self.0 != Replies::On
     }
 
     /// The command has run.
@@ -278,6 +287,15 @@ impl Session {
     pub(crate) fn end_relayed(&mut self) {
         (self.is_relayed, self.waits_at_relay) = (false, false);
         self.end_run();
+    }
+
+    /// Returns true if the relay may bring a reply that is older than an invalidation.
+    pub(crate) fn awaits_relayed_reads(&self) -> bool {
+        self.is_relayed && !self.waits_at_relay
+    }
+
+    pub(crate) fn waits_at_relay(&self) -> bool {
+        self.waits_at_relay
     }
 
     /// Returns true if the client waits for keys or streams, here or in another shard.

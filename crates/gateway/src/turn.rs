@@ -179,6 +179,7 @@ impl Node<'_> {
             self.gateway.write_memory_room(room);
         }
         self.gateway.tick_eviction(self.group, may_write);
+        self.recover_lanes();
         self.gateway.end_overdue_pause();
         self.gateway.sessions.wake_stalled();
     }
@@ -187,6 +188,7 @@ impl Node<'_> {
     pub fn check_clients(&mut self) {
         commands::close_idle(self);
         self.gateway.close_unauthenticated();
+        self.check_relays();
     }
 
     /// Moves the notes about waiting clients into batches.
@@ -201,6 +203,7 @@ impl Node<'_> {
     pub fn follow_leader(&mut self, has_changed: bool) {
         if has_changed {
             self.gateway.blocked.copies.forget();
+            self.gateway.reports.restart_silences();
             commands::note_master(self);
         }
         let consensus = self.group.consensus();
@@ -217,6 +220,9 @@ impl Node<'_> {
             blocking.answer_reads();
             self.gateway.send_invalidations();
             self.wake_held();
+            if self.gateway.reports.has_open() {
+                self.keep_reports();
+            }
             if self.group.store().shards().is_sharded() {
                 self.keep_published();
             }
@@ -273,6 +279,8 @@ impl Node<'_> {
     /// whose outcome it hides fail. Subscribers have missed messages, and are disconnected.
     pub fn snapshot_installed(&mut self, skipped: u64, old: &Store) {
         self.fail_changes();
+        self.gateway.reports = ::relay::Reports::new(self.group.store().applied());
+        self.gateway.relayed_replies = Default::default();
         let (gateway, contained) = (&mut *self.gateway, self.group.own_sequence().unwrap_or(0));
         gateway.stats.snapshots_installed += 1;
         gateway.stats.entries_by_snapshot += skipped;

@@ -12,6 +12,9 @@
 use borsh::{BorshDeserialize, BorshSerialize};
 use shards::SlotSet;
 
+use crate::lane::wire::{Offer, ToIntake, ToLane};
+use crate::tracking::{Changes, Tracking};
+
 /// The most bytes that are sent and not acknowledged.
 const WINDOW_BYTES: u64 = 4 << 20;
 const PACKET_BYTES_MAX: usize = 128 << 10;
@@ -98,6 +101,13 @@ pub(crate) struct Segment {
     bytes: Vec<u8>,
 }
 
+impl Segment {
+    /// Returns true if the sender has pushed no frame yet.
+    pub(crate) fn shows_empty_stream(&self) -> bool {
+        self.offset == 0 && self.bytes.is_empty()
+    }
+}
+
 /// The part of a client's session that its requests depend on.
 #[derive(Clone, Debug, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Context {
@@ -110,7 +120,7 @@ pub struct Context {
     pub address: String,
 }
 
-/// A frame about an inner connection.
+/// A frame about an inner connection, or about the connection of a lane.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub(crate) enum Control {
     /// Opens the connection, or changes the context of an idle one.
@@ -134,6 +144,19 @@ pub(crate) enum Control {
     /// Follows [`Control::Open`]. The relay marks the scripts whose source it [supplies](kv::users::supplied), and
     /// the endpoint marks the errors that are [a script's own](crate::SCRIPT_ERROR). Earlier releases do neither.
     UseMarks,
+    /// Concerns the whole channel. Release 295166c knows neither this frame nor the following ones.
+    Offer(Offer),
+    ToIntake(ToIntake),
+    ToLane(ToLane),
+    /// Adds a reply to that of the next request: the session's watches, which it then forgets.
+    Watches,
+    /// The client's last write in this shard has this index. WAIT counts its copies.
+    Written(u64),
+    /// The running read waits. It goes on with these arguments if it is sent again.
+    Resolved(Vec<Vec<u8>>),
+    /// Follows [`Control::Open`], and asks for [`Control::Changed`]. With true, the first names everything.
+    Track(Tracking, bool),
+    Changed(Changes),
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -186,14 +209,27 @@ impl Channel {
         self.acked == self.end()
     }
 
+    /// Returns a number that rises while bytes arrive on either side.
+    pub(crate) fn moved_bytes(&self) -> u64 {
+        self.acked + self.received
+    }
+
+    /// Returns true if several packets in one direction are on their way.
+    pub(crate) fn is_in_large_transfer(&self) -> bool {
+        self.held_bytes() > PACKET_BYTES_MAX
+    }
+
     /// Makes a packet due at once, with all bytes that are not acknowledged.
     pub(crate) fn hurry(&mut self) {
         (self.due_us, self.resend_at_us) = (0, 0);
     }
 
     pub(crate) fn push(&mut self, connection: u64, control: &Control) {
-        let body = borsh::to_vec(control).expect("a vector takes all bytes");
-        self.push_frame(connection, CONTROL, &body);
+        let start = self.out.len();
+        self.push_frame(connection, CONTROL, &[]);
+        borsh::to_writer(&mut self.out, control).expect("a vector takes all bytes");
+        let length = self.out.len() - start - HEADER_BYTES;
+        self.out[start..start + 4].copy_from_slice(&(length as u32).to_le_bytes());
         self.open_frame = None;
     }
 

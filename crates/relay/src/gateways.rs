@@ -1,16 +1,16 @@
-//! Chooses the node that serves this relay in each shard, and keeps a channel to it.
+//! Keeps the channels to other nodes, and chooses the node for the inner connections of each shard.
 //!
-//! Writes in flight become uncertain if that node dies. A node on the relay's own machine is best, because the two
-//! mostly fail together. A follower is next, because a leader's death is then a pause.
+//! A node on the relay's own machine is best. A follower is next, because that spares the leader the reads.
 
 use std::collections::BTreeMap;
 
 use shards::{Member, ShardId};
 
 use crate::channel::{Channel, Packet, Place};
+use crate::lane::wire::Offer;
 
 /// After this silence, a channel that is opening is given up, and an open one gets no new connections.
-const DOUBT_US: u64 = 1_000_000;
+pub(crate) const DOUBT_US: u64 = 1_000_000;
 
 /// The time for which a node that has failed is the last choice.
 const AVOIDED_US: u64 = 2_000_000;
@@ -19,19 +19,31 @@ const AVOIDED_US: u64 = 2_000_000;
 const CHOICE_US: u64 = 10_000;
 
 /// The time for which a channel outlives its last connection.
-const UNUSED_US: u64 = 10_000_000;
+pub(crate) const UNUSED_US: u64 = 10_000_000;
 
 /// A channel to one node.
 #[derive(Debug)]
 pub(crate) struct Outbound {
     pub(crate) channel: Channel,
     pub(crate) connection_count: usize,
+    /// The endpoint's last offer.
+    pub(crate) offer: Option<Offer>,
+    /// True if the endpoint has answered without one.
+    pub(crate) is_of_old_release: bool,
+    /// True if caches depend on the channel, so that its silence must end it soon.
+    pub(crate) has_tracking: bool,
     address: String,
     /// 0 until the endpoint has answered. No frame has left until then.
     token: u64,
     /// False if the node has said that it is unfit, or if its link has broken since it was last heard.
     is_fit: bool,
     used_us: u64,
+}
+
+impl Outbound {
+    pub(crate) fn is_fit(&self) -> bool {
+        self.is_fit
+    }
 }
 
 /// A channel that has ended.
@@ -52,6 +64,7 @@ pub(crate) struct Gateways {
     /// Spreads the relays over the followers.
     random: u64,
     last_id: u64,
+    last_connection: u64,
 }
 
 impl Gateways {
@@ -63,7 +76,24 @@ impl Gateways {
             chosen_us: 0,
             random,
             last_id: random >> 1,
+            last_connection: 0,
         }
+    }
+
+    pub(crate) fn new_connection(&mut self) -> u64 {
+        self.last_connection += 1;
+        self.last_connection
+    }
+
+    /// Makes a node the last choice for a while.
+    pub(crate) fn avoid(&mut self, address: &str, now_us: u64) {
+        self.avoided.insert(address.to_owned(), now_us + AVOIDED_US);
+        self.chosen.clear();
+    }
+
+    pub(crate) fn avoided_until_us(&self, address: &str, now_us: u64) -> Option<u64> {
+        let until_us = self.avoided.get(address).copied();
+        until_us.filter(|until_us| now_us < *until_us)
     }
 
     #[inline]
@@ -88,22 +118,29 @@ impl Gateways {
         if let Some(id) = self.chosen.get(&shard) {
             return Some(*id);
         }
-        let address = self.best_address(place, shard)?;
-        let id = self.find(address).unwrap_or_else(|| {
+        let id = self.open(self.best_address(place, shard)?, place.now_us);
+        self.chosen.insert(shard, id);
+        Some(id)
+    }
+
+    /// Returns the id of the channel to a peer address, and opens it if needed.
+    pub(crate) fn open(&mut self, address: &str, now_us: u64) -> u64 {
+        self.find(address).unwrap_or_else(|| {
             self.last_id += 1;
             let outbound = Outbound {
-                channel: Channel::new(place.now_us),
+                channel: Channel::new(now_us),
                 connection_count: 0,
+                offer: None,
+                is_of_old_release: false,
+                has_tracking: false,
                 address: address.to_owned(),
                 token: 0,
                 is_fit: true,
-                used_us: place.now_us,
+                used_us: now_us,
             };
             self.channels.insert(self.last_id, outbound);
             self.last_id
-        });
-        self.chosen.insert(shard, id);
-        Some(id)
+        })
     }
 
     fn best_address<'a>(&self, place: &Place<'a>, shard: ShardId) -> Option<&'a str> {
@@ -154,6 +191,7 @@ impl Gateways {
                     known.channel.hurry();
                 }
                 (known.token, known.is_fit) = (packet.token, packet.is_fit);
+                known.is_of_old_release |= segment.shows_empty_stream();
                 return Ok(known.channel.take(segment, place.now_us));
             }
             (Some(_), None) => return Err(self.end(packet.id, place.now_us)),
@@ -207,9 +245,9 @@ impl Gateways {
             if outbound.connection_count > 0 {
                 outbound.used_us = now_us;
             }
-            let patience_us = match outbound.token {
-                0 => DOUBT_US,
-                _ => place.timeout_us.max(DOUBT_US),
+            let patience_us = match outbound.token == 0 || outbound.has_tracking {
+                true => DOUBT_US,
+                false => place.timeout_us.max(DOUBT_US),
             };
             let is_unused = now_us >= outbound.used_us + UNUSED_US;
             if is_unused {

@@ -1,34 +1,37 @@
 //! The relay, sans-IO: it lets any node of a sharded cluster serve any key to a plain client.
 //!
 //! The client's own session still checks each request, queues transactions, and runs the commands without keys.
-//! It gives the others to the [`Relay`], which opens an *inner connection* to a node of each shard that the
-//! client needs, its own included. There an [`Endpoint`] feeds an ordinary session. The relay follows `MOVED`,
-//! and puts the replies in order.
+//! It gives the others to the [`Relay`], which follows `MOVED` and puts the replies in order. The relay has two ways
+//! to each shard, its own included:
+//!
+//! - A *lane* takes the writes of all clients, as numbered batches. Every replica of the shard makes their replies,
+//!   and keeps them as [`Reports`].
+//! - Each client has an *inner connection* for its reads. At its far end, an [`Endpoint`] feeds an ordinary session.
 //!
 //! # Promises
 //!
 //! - **Order.** Replies keep the order of the requests, and effects keep it within a slot. A command without
 //!   keys waits for all earlier ones, and holds the later ones.
-//! - **At most once.** The relay sends a write again only if the far node has said that it did not run. If that
-//!   node dies instead, the write gets `UNCERTAIN`. The client is then disconnected, because its next write could
-//!   overtake that one. Reads go to another node.
-//! - **Pauses, not errors.** The far node is a follower if possible, so it outlives a leader's death. A node that
-//!   stops answers its running requests, and hands the others back.
+//! - **Exactly once.** A lane sends a batch again through another node, and the log applies it once. Waits and
+//!   watches belong to the relay. So the death of any other node is a pause, while each shard has its majority.
 //! - **Bounds.** Each client has a window of requests, and each inner connection one of replies. So a slow client
 //!   or shard holds up nobody else. Large replies to reads wait at their shard until the client has read earlier ones.
 //!
-//! # What goes where
+//! MIGRATE, and all writes to a shard below feature level 6, use inner connections. If the far node dies, such a
+//! write gets `UNCERTAIN`. The client is then disconnected, because its next write could overtake that one.
 //!
-//! A module uses only those below it in this table.
+//! # What goes where
 //!
 //! | module | job |
 //! |---|---|
 //! | `relay` | the clients of this node, and the events that concern them |
-//! | `endpoint` | the far ends of other nodes' inner connections |
-//! | `client/` | one client's requests in flight: sending, redirects, failures, order |
+//! | `client/` | one client's requests in flight: their way, redirects, failures, order |
 //! | `job/` | cuts one request into parts for the shards, and joins their replies |
-//! | `gateways` | chooses the node of each shard, and keeps a channel to it |
-//! | `routes`, `scripts` | the believed owner of each slot; the sources of recent scripts |
+//! | `lanes`, `lane/` | the batches and waits of each shard, and the node that takes them |
+//! | `endpoint/` | the far ends of other nodes' channels |
+//! | `intake`, `reports` | the far end of a lane; the replies that every replica keeps |
+//! | `gateways` | the channels to other nodes, and the choice of one for reads |
+//! | `routes`, `scripts`, `tracking` | the believed owner of each slot; the sources of recent scripts; the options of caches |
 //! | `channel` | a reliable stream of frames over links, which may lose, repeat and reorder packets |
 //! | `replies` | finds the ends of replies without decoding them |
 
@@ -36,14 +39,23 @@ mod channel;
 mod client;
 mod endpoint;
 mod gateways;
+mod intake;
 mod job;
+mod lane;
+mod lanes;
 mod relay;
 mod replies;
+mod reports;
 mod routes;
 mod scripts;
+mod tracking;
 
 pub use channel::{Context, Packet, Place};
-pub use endpoint::{Activity, Endpoint, Sessions};
+pub use endpoint::{Activity, Endpoint, Sessions, cover_note};
+pub use intake::{Log, Verdict};
 pub use job::{Operation, is_split, spans_shards};
-pub use relay::{Clients, Relay, Request};
-pub use replies::SCRIPT_ERROR;
+pub use lane::PopEvent;
+pub use relay::{Clients, Counts, Relay, Request};
+pub use replies::{SCRIPT_ERROR, split_array};
+pub use reports::{FORGOTTEN_US, KEPT_BYTES_MAX, Reports};
+pub use tracking::{Changes, Tracking};

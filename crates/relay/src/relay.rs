@@ -2,18 +2,26 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kv::ScriptDigest;
 use kv::routing::Need;
+use kv::{PopId, ScriptDigest, UnblockReply, WaitNote};
+use shards::ShardId;
 
 use crate::channel::{self, Context, Control, Frame, Packet, Place};
 use crate::client::{Client, Shared};
 use crate::gateways::{Ended, Gateways};
 use crate::job::{Job, Operation};
+use crate::lane::PopEvent;
+use crate::lane::wire::{Offer, ToLane};
+use crate::lanes::{Lanes, Way};
 use crate::routes::Routes;
 use crate::scripts::Scripts;
+use crate::tracking::{Changes, Tracking};
 
 /// The interval of the work that only time brings.
 const TICK_US: u64 = 5_000;
+
+/// The interval at which clients that track prefixes connect to the shards that they lack.
+const LISTEN_US: u64 = 100_000;
 
 /// The sessions of the relay's clients. `K` names one.
 pub trait Clients<K> {
@@ -33,6 +41,9 @@ pub trait Clients<K> {
 
     /// Reports the bytes of requests and replies that the relay holds for a client.
     fn note_held(&mut self, _client: K, _bytes: usize) {}
+
+    /// Queues invalidations. They must not reach the client while it has requests in flight that do not block.
+    fn invalidate(&mut self, _client: K, _changes: Changes) {}
 
     /// Returns the size above which the replies that wait for one client are given up.
     fn reply_bytes_max(&self) -> usize;
@@ -61,6 +72,22 @@ impl Request<'_> {
     }
 }
 
+/// A relay's figures for monitoring.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Counts {
+    /// The clients that have requests in flight.
+    pub busy_clients: u64,
+    /// The batches that have no report yet.
+    pub open_batches: u64,
+    pub requests: u64,
+    pub redirects: u64,
+    pub sent_batches: u64,
+    pub resent_batches: u64,
+    /// The times that a lane has left a node that failed.
+    pub failovers: u64,
+}
+
 /// See the [crate] documentation. Call [`Relay::poll`] after each group of inputs, and at each tick.
 #[derive(Debug)]
 pub struct Relay<K> {
@@ -71,6 +98,12 @@ pub struct Relay<K> {
     waiting: BTreeSet<K>,
     /// The number of clients with requests in flight.
     busy_count: usize,
+    request_count: u64,
+    /// The clients that track prefixes, and so need a connection to every shard.
+    listeners: BTreeSet<K>,
+    listened_us: u64,
+    /// True if a stopping node should stay for the last notes of its lanes.
+    has_notes: bool,
     tick_us: u64,
     packets: Vec<(String, Packet)>,
 }
@@ -85,24 +118,50 @@ impl<K: Copy + Ord> Relay<K> {
                 routes: Routes::default(),
                 scripts: Scripts::default(),
                 connections: BTreeMap::new(),
-                last_connection: 0,
+                lanes: Lanes::new(),
+                redirect_count: 0,
             },
             touched: BTreeSet::new(),
             waiting: BTreeSet::new(),
             busy_count: 0,
+            request_count: 0,
+            listeners: BTreeSet::new(),
+            listened_us: 0,
+            has_notes: false,
             tick_us: 0,
             packets: Vec::new(),
         }
     }
 
-    /// Returns true if any client has a request in flight.
+    /// Lets the relay open lanes, as the node with this id and incarnation. The node must then follow
+    /// [`Relay::take_pops`].
+    #[must_use]
+    pub fn with_lanes(mut self, node: u64, incarnation: u64) -> Self {
+        self.shared.lanes.node = Some((node, incarnation));
+        self
+    }
+
+    /// Returns true if any client has a request in flight, or if notes about waits may soon arrive.
     pub fn is_busy(&self) -> bool {
-        self.busy_count > 0
+        self.busy_count > 0 || self.has_notes || self.shared.lanes.has_input()
+    }
+
+    pub fn counts(&self) -> Counts {
+        let lanes = &self.shared.lanes;
+        Counts {
+            busy_clients: self.busy_count as u64,
+            open_batches: lanes.open.values().map(|it| it.batch_count() as u64).sum(),
+            requests: self.request_count,
+            redirects: self.shared.redirect_count,
+            sent_batches: lanes.out.sent_count,
+            resent_batches: lanes.out.resent_count,
+            failovers: lanes.out.failover_count,
+        }
     }
 
     /// Returns true if [`Relay::poll`] has work without further input.
     pub fn has_work(&self) -> bool {
-        !self.touched.is_empty()
+        !self.touched.is_empty() || self.shared.lanes.has_input()
     }
 
     /// Returns the bytes in the channels' buffers. [`Clients::note_held`] reports those of each client.
@@ -110,7 +169,7 @@ impl<K: Copy + Ord> Relay<K> {
         self.shared.gateways.held_bytes()
     }
 
-    /// Returns true if a client has an inner connection, on which it may have written.
+    /// Returns true if a client may have written through the relay.
     pub fn is_connected(&self, client: K) -> bool {
         let client = self.clients.get(&client);
         client.is_some_and(|client| !client.connected_shards().is_empty())
@@ -121,9 +180,11 @@ impl<K: Copy + Ord> Relay<K> {
         let shared = &mut self.shared;
         shared.routes.follow(place.state);
         let client = self.clients.entry(key).or_insert_with(|| Client::new(key));
-        if !client.may_start(&shared.routes, request.runs_alone()) {
+        let is_write = matches!(request.operation, Operation::Command(spec, _) if spec.is_write());
+        if !client.may_start((shared, place), request.runs_alone(), is_write) {
             return false;
         }
+        self.request_count += 1;
         if client.is_idle() {
             let context = request.context.unwrap_or_default();
             client.follow_session(shared, context, request.has_watches);
@@ -141,6 +202,108 @@ impl<K: Copy + Ord> Relay<K> {
         true
     }
 
+    /// Takes the options of an idle client's CLIENT TRACKING. `is_reversed` is true if CLIENT CACHING concerns
+    /// its next request.
+    pub fn set_tracking(&mut self, key: K, tracking: Option<Tracking>, is_reversed: bool) {
+        let client = self.clients.entry(key).or_insert_with(|| Client::new(key));
+        client.set_tracking(&mut self.shared, tracking);
+        client.is_reversed = is_reversed;
+        if client.is_broadcast() {
+            self.listeners.insert(key);
+        } else if !self.listeners.is_empty() {
+            self.listeners.remove(&key);
+        }
+    }
+
+    /// Starts a request of an idle client that is answered with OK once all shards track its prefixes.
+    pub fn start_listening(
+        &mut self,
+        place: &Place<'_>,
+        key: K,
+        context: Context,
+        has_watches: bool,
+    ) {
+        self.start_alone(
+            place,
+            key,
+            (context, has_watches),
+            Job::greeting(place.state),
+        );
+    }
+
+    /// Makes all shards track the prefixes of an idle client, without a request. Its cache is emptied when they do.
+    pub fn listen(&mut self, key: K, context: Context, has_watches: bool) {
+        if let Some(client) = self.clients.get_mut(&key) {
+            client.follow_session(&mut self.shared, context, has_watches);
+            client.is_listening = true;
+        }
+    }
+
+    /// Returns true if a client has a wait in the log of a shard.
+    pub fn has_wait(&self, key: K) -> bool {
+        self.shared.lanes.wait_of(key).is_some()
+    }
+
+    /// Starts the CLIENT UNBLOCK of an idle client, for a client that [has a wait](Relay::has_wait). The log
+    /// decides whether it comes before an element.
+    pub fn start_unblock(
+        &mut self,
+        place: &Place<'_>,
+        (key, context, has_watches): (K, Context, bool),
+        blocked: K,
+        reply: UnblockReply,
+    ) {
+        if let Some((shard, wait)) = self.shared.lanes.wait_of(blocked) {
+            let job = Job::unblock(shard, &WaitNote::Unblock(wait, reply));
+            self.start_alone(place, key, (context, has_watches), job);
+        }
+    }
+
+    /// Ends a client's blocking command without waiting for a log. `encoded` is the `reply` in its protocol.
+    /// Returns false if the client does not wait.
+    pub fn unblock(&mut self, key: K, reply: UnblockReply, encoded: Vec<u8>) -> bool {
+        if let Some((shard, wait)) = self.shared.lanes.wait_of(key)
+            && let Some(lane) = self.shared.lanes.open.get_mut(&shard)
+        {
+            lane.push_note(WaitNote::Unblock(wait, reply));
+            return true;
+        }
+        self.touched.insert(key);
+        (self.clients.get_mut(&key)).is_some_and(|it| it.unblock(&mut self.shared, encoded))
+    }
+
+    /// Takes the news about popped elements, each with the identity of its shard. Call it before and after
+    /// [`Relay::poll`].
+    pub fn take_pops(&mut self) -> Vec<(u64, PopEvent<K>)> {
+        std::mem::take(&mut self.shared.lanes.out.pops)
+    }
+
+    /// Sends a note that returns elements to the shard with this identity.
+    pub fn give_back(&mut self, place: &Place<'_>, identity: u64, note: WaitNote) {
+        self.shared.lanes.give_back(place, identity, note);
+    }
+
+    /// Names the oldest pop of a shard that is neither delivered nor returned. The shard keeps it for a restart.
+    pub fn set_unsettled(&mut self, identity: u64, pop: Option<PopId>) {
+        if let Some(lane) = self.shared.lanes.by_identity(identity) {
+            lane.unsettled = pop;
+        }
+    }
+
+    /// Makes a shard end the waits of earlier incarnations, and report their pops. Returns false if that needs
+    /// another call later.
+    pub fn recover(&mut self, place: &Place<'_>, shard: ShardId) -> bool {
+        let Shared {
+            lanes, gateways, ..
+        } = &mut self.shared;
+        let way = lanes.way(place, gateways, shard);
+        if let Some(lane) = lanes.open.get_mut(&shard) {
+            // Any first batch does that.
+            lane.push_note(WaitNote::Forget(kv::WaitId(0)));
+        }
+        way != Way::Unknown
+    }
+
     /// Notes that a client has read all its replies, so that more may come.
     pub fn client_has_read(&mut self, key: K) {
         if self.waiting.remove(&key) {
@@ -153,6 +316,8 @@ impl<K: Copy + Ord> Relay<K> {
         if let Some(mut client) = self.clients.remove(&key) {
             self.busy_count -= usize::from(!client.is_idle());
             client.close_all(&mut self.shared);
+            self.listeners.remove(&key);
+            (self.shared.lanes.open.values_mut()).for_each(|lane| lane.leave(key));
         }
     }
 
@@ -168,10 +333,21 @@ impl<K: Copy + Ord> Relay<K> {
             Err(ended) => return self.end_channel(ended, place.now_us),
         };
         for (connection, frame) in channel::frames(&frames) {
-            if frame == Frame::Control(Control::Bye) {
-                self.shared.gateways.end(id, place.now_us);
-                return self.end_channel(Ended { id, is_clean: true }, place.now_us);
-            }
+            let frame = match frame {
+                Frame::Control(Control::Bye) => {
+                    self.shared.gateways.end(id, place.now_us);
+                    return self.end_channel(Ended { id, is_clean: true }, place.now_us);
+                }
+                Frame::Control(Control::Offer(offer)) => {
+                    self.take_offer(id, offer);
+                    continue;
+                }
+                Frame::Control(Control::ToLane(message)) => {
+                    self.take_lane_message(place, connection, message);
+                    continue;
+                }
+                other => other,
+            };
             let key = self.shared.connections.get(&connection).map(|it| it.0);
             let Some((key, client)) = key.and_then(|it| Some((it, self.clients.get_mut(&it)?)))
             else {
@@ -189,6 +365,8 @@ impl<K: Copy + Ord> Relay<K> {
                         outbound.channel.push(connection, &Control::Here);
                     }
                 }
+                Frame::Control(Control::Resolved(args)) => client.resolve(connection, &args),
+                Frame::Control(Control::Changed(changes)) => client.note_changes(changes),
                 Frame::Control(_) => {}
             }
         }
@@ -214,12 +392,78 @@ impl<K: Copy + Ord> Relay<K> {
                 self.end_channel(ended, place.now_us);
             }
             self.touched.append(&mut self.waiting);
+            self.shared.lanes.tick(place, &mut self.shared.gateways);
+            self.take_answers(place);
+            self.keep_listening(place);
         }
         for key in std::mem::take(&mut self.touched) {
             self.advance(place, key, sessions);
         }
+        self.shared.lanes.poll(place, &mut self.shared.gateways);
+        self.has_notes = self.shared.lanes.has_hopeful_notes(place.now_us);
         self.shared.gateways.transmit(place, &mut self.packets);
         std::mem::take(&mut self.packets)
+    }
+
+    fn start_alone(&mut self, place: &Place<'_>, key: K, session: (Context, bool), job: Job) {
+        self.shared.routes.follow(place.state);
+        let client = self.clients.entry(key).or_insert_with(|| Client::new(key));
+        client.follow_session(&mut self.shared, session.0, session.1);
+        client.add_job(&mut self.shared, place, job);
+        self.busy_count += 1;
+        self.touched.insert(key);
+    }
+
+    fn take_offer(&mut self, channel: u64, offer: Offer) {
+        let outbound = self.shared.gateways.get(channel);
+        if outbound.is_some_and(|it| it.offer.replace(offer).is_none()) {
+            // These clients may have waited for it.
+            for key in std::mem::take(&mut self.waiting) {
+                self.clients
+                    .get_mut(&key)
+                    .into_iter()
+                    .for_each(Client::hurry);
+                self.touched.insert(key);
+            }
+        }
+    }
+
+    fn take_lane_message(&mut self, place: &Place<'_>, connection: u64, message: ToLane) {
+        let Shared {
+            lanes, gateways, ..
+        } = &mut self.shared;
+        let mut open = lanes.open.values_mut();
+        if let Some(lane) = open.find(|it| it.has_connection(connection)) {
+            let has_client = |key| self.clients.contains_key(&key);
+            lane.receive((place, gateways), message, &has_client, &mut lanes.out);
+        }
+        self.take_answers(place);
+    }
+
+    /// Passes the answers of the lanes to their clients.
+    fn take_answers(&mut self, place: &Place<'_>) {
+        let mut answers = std::mem::take(&mut self.shared.lanes.out.answers);
+        let mut last = None;
+        for (shard, ticket, answer) in answers.drain(..) {
+            if let Some(client) = self.clients.get_mut(&ticket.client) {
+                client.take_answer((&mut self.shared, place), shard, ticket, answer);
+                if last.replace(ticket.client) != Some(ticket.client) {
+                    self.touched.insert(ticket.client);
+                }
+            }
+        }
+        self.shared.lanes.out.answers = answers;
+    }
+
+    fn keep_listening(&mut self, place: &Place<'_>) {
+        if place.now_us >= self.listened_us + LISTEN_US {
+            self.listened_us = place.now_us;
+            for key in &self.listeners {
+                if let Some(client) = self.clients.get_mut(key) {
+                    client.keep_listening(&mut self.shared, place);
+                }
+            }
+        }
     }
 
     fn advance(&mut self, place: &Place<'_>, key: K, sessions: &mut impl Clients<K>) {
@@ -232,6 +476,9 @@ impl<K: Copy + Ord> Relay<K> {
             has_delivered = true;
         });
         sessions.note_held(key, client.held_bytes());
+        if let Some(changes) = client.take_changes() {
+            sessions.invalidate(key, changes);
+        }
         if has_delivered {
             self.busy_count -= usize::from(client.is_idle());
             sessions.resume(key, client.is_idle());

@@ -62,6 +62,26 @@ pub(crate) fn elements(array: &[u8]) -> impl Iterator<Item = &[u8]> {
     split(body(array))
 }
 
+/// Returns the encoded elements of a reply, or `None` if it is no array.
+pub fn split_array(reply: &[u8]) -> Option<impl Iterator<Item = &[u8]>> {
+    (reply.starts_with(b"*") && !reply.starts_with(b"*-")).then(|| elements(reply))
+}
+
+/// Returns the arguments of a request that the relay has encoded.
+#[inline]
+pub(crate) fn arguments(request: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let mut rest = body(request);
+    std::iter::from_fn(move || {
+        let digits = rest.get(1..)?.iter().take_while(|it| it.is_ascii_digit());
+        let (count, length) = digits.fold((0, 0), |(count, length), digit| {
+            (count + 1, 10 * length + usize::from(digit - b'0'))
+        });
+        let (argument, after) = rest.get(count + 3..)?.split_at_checked(length)?;
+        rest = after.get(2..)?;
+        Some(argument)
+    })
+}
+
 /// Returns the bytes after an array's header.
 pub(crate) fn body(array: &[u8]) -> &[u8] {
     let header = array.iter().position(|byte| *byte == b'\n');

@@ -8,11 +8,13 @@ use group::entry::batch::{
     BatchHeader, BatchReader, HEADER_LENGTH, Record, Watch, push_transaction,
 };
 use group::entry::command::{Command, MalformedCommand, push_command};
+use group::entry::relayed;
 use kv::CommandId;
 use raft::{EntryKind, NodeId};
 
 pub use self::decoder::{DecodedBatch, DecodedWrite, DecoderLoader, LogDecoder, Remark};
 pub use group::entry::parts::{PART, Part};
+pub use group::entry::relayed::{RELAYED, is_relay};
 
 /// The writes of one gateway that entered the log together.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -95,9 +97,9 @@ impl BatchStart {
 
 impl<'a> Batch<'a> {
     /// Decodes a Batch entry's payload. Fails if any part is malformed, whereas a replica executes
-    /// the records before that part.
+    /// the records before that part. A relayed batch is returned in place of the member's batch that holds it.
     pub fn decode(payload: &'a [u8]) -> Result<Batch<'a>, MalformedBatch> {
-        let (header, mut reader) = BatchReader::open(payload)?;
+        let (header, mut reader) = BatchReader::open(relayed::unwrapped(payload))?;
         let mut records = Vec::new();
         while let Some((_, record)) = BatchRecord::read(&mut reader)? {
             records.push(record);

@@ -12,6 +12,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use group::Config;
+use group::entry::relayed::is_relay;
 use kv::{Pop, PopId, Store, UnblockReply, WaitEvent, WaitId, WaitNote, WaitingClient};
 use raft::NodeId;
 use resp::{Encoder, Protocol};
@@ -27,6 +28,9 @@ use super::{BlockedClients, Blocking};
 
 /// The interval at which the leader repeats its notes about dead nodes.
 const GONE_AGAIN_US: u64 = 1_000_000;
+
+/// The silence after which the leader drops the waits of a relay. A relay needs half of it to find the leader.
+const RELAY_SILENCE_US_MIN: u64 = 2_500_000;
 
 /// The waits of this node's clients.
 #[derive(Debug, Default)]
@@ -67,6 +71,10 @@ impl KeyWaits {
             pops: Pops::new(config.incarnation),
             ..KeyWaits::default()
         }
+    }
+
+    pub(crate) fn is_own(&self, gateway: u64) -> bool {
+        gateway == self.gateway
     }
 
     /// The client of a wait.
@@ -126,7 +134,7 @@ impl KeyWaits {
     pub(crate) fn popped(&mut self, pop: &Pop<'_>) {
         match pop.wait {
             _ if pop.gateway != self.gateway => {}
-            _ if !self.is_current => self.pops.replay(pop),
+            _ if !self.is_current => self.pops.replay(pop.id, || pop.record()),
             None => self.popped = Some((pop.id, pop.record())),
             Some(wait) => {
                 // Without a client, the event `Unclaimed` follows.
@@ -236,7 +244,11 @@ impl Blocking<'_> {
     pub(crate) fn recover_waits(&mut self, old: &Store) {
         let (waits, store) = (&mut self.blocked.keys, self.group.store());
         let notes = self.outbox.notes().chain(&waits.notes);
-        waits.pops.skip_to(store.applied(), notes);
+        let returning = notes.filter_map(|note| match note {
+            WaitNote::Return(pop, _) => *pop,
+            _ => None,
+        });
+        waits.pops.skip_to(store.applied(), returning);
         if !waits.is_current {
             return;
         }
@@ -315,8 +327,15 @@ impl Blocking<'_> {
         let quiet_ms_max = self.config.election_timeout_ms * 2;
         let waiting = group.store().waiting_gateways();
         for gateway in BTreeSet::from_iter(waiting.chain(group.store().subscriber_gateways())) {
-            let member = group.members().get(&NodeId(gateway));
-            if gateway != waits.gateway && member.is_none_or(|it| it.quiet_ms >= quiet_ms_max) {
+            let is_silent = match group.members().get(&NodeId(gateway)) {
+                Some(member) => member.quiet_ms >= quiet_ms_max,
+                None if is_relay(NodeId(gateway)) => {
+                    let silence_us = RELAY_SILENCE_US_MIN.max(quiet_ms_max * 1_000);
+                    self.reports.silent_us(gateway, now_us) >= silence_us
+                }
+                None => true,
+            };
+            if gateway != waits.gateway && is_silent {
                 let last = group.machine().last_batch(NodeId(gateway));
                 let incarnation = last.map_or(0, |last| last.incarnation);
                 waits.notes.push(WaitNote::Gone(gateway, incarnation));
@@ -324,7 +343,10 @@ impl Blocking<'_> {
             }
         }
         for node in group.store().dropped_gateways().map(NodeId) {
-            if !group.members().contains_key(&node)
+            let may_return =
+                is_relay(node) && self.reports.silent_us(node.0, now_us) < relay::FORGOTTEN_US;
+            if !may_return
+                && !group.members().contains_key(&node)
                 && !group.raft().conf_committed().1.contains(node)
             {
                 waits.notes.push(WaitNote::Removed(node.0));

@@ -12,14 +12,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use group::entry::batch::BatchHeader;
-use kv::{Pop, PopId, WaitNote};
+use kv::{PopId, WaitNote};
 
 use crate::client::ClientId;
 use crate::outbox::Outbox;
 
 use super::receipt::Receipt;
 
-/// The pops of this node that have not reached a socket.
+/// The pops of this node in one log that have not reached a socket.
 #[derive(Debug, Default)]
 pub(crate) struct Pops {
     /// This incarnation.
@@ -27,8 +27,6 @@ pub(crate) struct Pops {
     receipt: Receipt,
     /// True if the shell must store the receipt before it sends anything.
     is_changed: bool,
-    /// The buffer for the encoded receipt.
-    encoded: Vec<u8>,
     /// True if this turn has added a blocking command or a claim to a batch.
     is_expected: bool,
     /// The records of the pops whose replies wait in each client's output.
@@ -72,10 +70,10 @@ impl Pops {
     }
 
     /// Handles a pop of an earlier incarnation.
-    pub(super) fn replay(&mut self, pop: &Pop<'_>) {
+    pub(super) fn replay(&mut self, pop: PopId, record: impl FnOnce() -> Vec<u8>) {
         self.check_receipt();
-        if self.receipt.is_unsent(self.batch.0, pop.id) {
-            self.inherited.insert(pop.id, pop.record());
+        if self.receipt.is_unsent(self.batch.0, pop) {
+            self.inherited.insert(pop, record());
         }
     }
 
@@ -120,15 +118,11 @@ impl Pops {
         self.inherited.remove(&pop);
     }
 
-    /// Handles an installed snapshot that ends at `index`. `notes` are this incarnation's unapplied notes.
-    pub(super) fn skip_to<'a>(&mut self, index: u64, notes: impl Iterator<Item = &'a WaitNote>) {
+    /// Skips the entries up to `index`, as after a snapshot. Unapplied notes of this incarnation return the given pops.
+    pub(super) fn skip_to(&mut self, index: u64, returning: impl IntoIterator<Item = PopId>) {
         // The skipped entries may have returned these.
         self.inherited.clear();
-        let returning = notes.filter_map(|note| match note {
-            WaitNote::Return(pop, _) => *pop,
-            _ => None,
-        });
-        let mut unsent: BTreeSet<PopId> = returning.collect();
+        let mut unsent = BTreeSet::from_iter(returning);
         unsent.extend(self.due.keys());
         unsent.extend(self.buffered.values().flatten().map(|(pop, _)| *pop));
         self.receipt.unsent = unsent;
@@ -158,13 +152,30 @@ impl Pops {
         self.inherited.clear();
     }
 
-    fn take_receipt(&mut self) -> Option<&[u8]> {
-        if !std::mem::take(&mut self.is_changed) {
-            return None;
-        }
-        self.encoded.clear();
-        self.receipt.encode(&mut self.encoded);
-        Some(&self.encoded)
+    /// Returns true if the receipt has changed since the last call.
+    pub(super) fn take_change(&mut self) -> bool {
+        std::mem::take(&mut self.is_changed)
+    }
+
+    pub(super) fn receipt(&self) -> &Receipt {
+        &self.receipt
+    }
+
+    /// Returns true if no output has a pop, and the receipt is stored.
+    #[inline]
+    pub(super) fn is_at_rest(&self) -> bool {
+        self.buffered.is_empty() && !self.is_changed
+    }
+
+    /// Returns true if a pop waits for its socket or for its note.
+    pub(super) fn is_in_use(&self) -> bool {
+        !self.buffered.is_empty() || self.has_notes()
+    }
+
+    /// Returns the oldest pop that is neither sent nor returned.
+    pub(super) fn oldest_unsettled(&self) -> Option<PopId> {
+        let firsts = [self.receipt.unsent.first(), self.inherited.keys().next()];
+        firsts.into_iter().flatten().min().copied()
     }
 
     /// Takes the last receipt of earlier incarnations.
@@ -179,31 +190,20 @@ impl Pops {
         }
     }
 
-    /// Lists the batches of this turn in the receipt. Returns it if it has changed.
-    pub(crate) fn receipt_for_turn(&mut self, outbox: &Outbox) -> Option<&[u8]> {
+    /// Lists the outbox's batches in the receipt, if this turn has added one that may pop.
+    pub(super) fn announce_expected(&mut self, outbox: &Outbox) {
         if std::mem::take(&mut self.is_expected) {
-            let sequence = outbox.last_applied() + outbox.unapplied_count() as u64;
-            self.receipt.announce(self.incarnation, sequence);
-            self.is_changed = true;
+            self.announce(outbox.last_applied() + outbox.unapplied_count() as u64);
         }
-        self.take_receipt()
     }
 
-    /// Counts the pops in a client's output as sent, unless that output is dropped. Returns the receipt if it has changed.
-    #[inline]
-    pub(crate) fn receipt_for_output(
-        &mut self,
-        client: ClientId,
-        is_dropped: impl FnOnce() -> bool,
-    ) -> Option<&[u8]> {
-        if (self.buffered.is_empty() && !self.is_changed) || is_dropped() {
-            return None;
-        }
-        self.count_as_sent(client);
-        self.take_receipt()
+    /// Lists the batches up to this one in the receipt.
+    pub(super) fn announce(&mut self, sequence: u64) {
+        self.receipt.announce(self.incarnation, sequence);
+        self.is_changed = true;
     }
 
-    /// Like [`Pops::receipt_for_output`], but leaves the receipt to the end of the turn.
+    /// Counts the pops in a client's output as sent.
     pub(crate) fn count_as_sent(&mut self, client: ClientId) {
         for (pop, _) in self.buffered.remove(&client).unwrap_or_default() {
             self.mark_sent(pop);

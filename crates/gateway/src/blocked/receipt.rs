@@ -15,6 +15,58 @@ const UNSENT_MAX: usize = 400;
 /// The largest size of a receipt.
 pub const RECEIPT_BYTES_MAX: usize = 8 * (2 + 2 * INCARNATIONS_MAX + UNSENT_MAX);
 
+/// The last byte of a receipt that has parts for lanes. It makes the length odd, so earlier releases ignore it.
+const WITH_LANES: u8 = 2;
+
+/// The bytes before each of those parts, and the fewest that a useful part has.
+const HEAD_BYTES: usize = 10;
+const PART_BYTES_MIN: usize = 32;
+
+/// Encodes the receipts for the node's own log and for its lanes, each with the identity of its shard.
+pub(super) fn join<'a>(
+    own: &'a Receipt,
+    lanes: impl Iterator<Item = (u64, &'a Receipt)>,
+    out: &mut Vec<u8>,
+) {
+    let mut parts = Vec::from_iter(lanes.filter(|(_, it)| !it.incarnations.is_empty()));
+    if parts.is_empty() {
+        return own.encode(RECEIPT_BYTES_MAX, out);
+    }
+    parts.insert(0, (0, own));
+    parts.truncate((RECEIPT_BYTES_MAX - 1) / (HEAD_BYTES + PART_BYTES_MIN));
+    for (place, (identity, receipt)) in parts.iter().enumerate() {
+        let later_bytes = (parts.len() - place - 1) * (HEAD_BYTES + PART_BYTES_MIN);
+        out.extend(identity.to_le_bytes());
+        out.extend([0; 2]);
+        let start = out.len();
+        receipt.encode(RECEIPT_BYTES_MAX - 1 - start - later_bytes, out);
+        let length = (out.len() - start) as u16;
+        out[start - 2..start].copy_from_slice(&length.to_le_bytes());
+    }
+    out.push(WITH_LANES);
+}
+
+/// Returns the parts that [`join`] has encoded. The node's own has no identity.
+pub(super) fn split(bytes: &[u8]) -> Vec<(Option<u64>, &[u8])> {
+    let Some(mut rest) = bytes
+        .strip_suffix(&[WITH_LANES])
+        .filter(|_| bytes.len() % 2 == 1)
+    else {
+        return vec![(None, bytes)];
+    };
+    let next = || {
+        let (identity, tail) = rest.split_first_chunk()?;
+        let (length, tail) = tail.split_first_chunk()?;
+        let part;
+        (part, rest) = tail.split_at_checked(u16::from_le_bytes(*length).into())?;
+        Some((
+            Some(u64::from_le_bytes(*identity)).filter(|it| *it != 0),
+            part,
+        ))
+    };
+    std::iter::from_fn(next).collect()
+}
+
 /// Says which pops in this node's batches may have reached a client.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Receipt {
@@ -71,13 +123,18 @@ impl Receipt {
             .is_some_and(|(&known, &last)| (known, last) < (incarnation, sequence))
     }
 
-    pub(super) fn encode(&self, out: &mut Vec<u8>) {
-        let head = [self.last_sent.0, self.incarnations.len() as u64];
-        let incarnations = self
+    /// Leaves out the oldest incarnations and the newest pops that exceed `bytes_max`.
+    fn encode(&self, bytes_max: usize, out: &mut Vec<u8>) {
+        let words_max = bytes_max / 8 - 2;
+        let count = self.incarnations.len().min(words_max / 2);
+        let head = [self.last_sent.0, count as u64];
+        let incarnations = (self
             .incarnations
             .iter()
-            .flat_map(|(&incarnation, &last)| [incarnation, last]);
-        let unsent = self.unsent.range(..=self.last_sent).take(UNSENT_MAX);
+            .skip(self.incarnations.len() - count))
+        .flat_map(|(&incarnation, &last)| [incarnation, last]);
+        let unsent = self.unsent.range(..=self.last_sent);
+        let unsent = unsent.take(UNSENT_MAX.min(words_max - 2 * count));
         for word in head
             .into_iter()
             .chain(incarnations)
@@ -100,11 +157,33 @@ mod tests {
             incarnations: [(2, 5)].into(),
         };
         let mut bytes = Vec::new();
-        receipt.encode(&mut bytes);
+        join(&receipt, [].into_iter(), &mut bytes);
         assert_eq!(bytes, [9, 1, 2, 5, 7].map(u64::to_le_bytes).concat());
         assert_eq!(Receipt::decode(&bytes), Some(receipt));
         for length in [0, 8, 24, 39] {
             assert_eq!(Receipt::decode(&bytes[..length]), None);
+        }
+    }
+
+    #[test]
+    fn each_lane_gets_a_part_within_the_limit() {
+        let mut full = Receipt::default();
+        for number in 1..=1_000 {
+            full.announce(number, 1);
+            full.unsent.insert(PopId(number));
+        }
+        full.mark_sent(PopId(900));
+        for count in [1, 50, 500] {
+            let mut bytes = Vec::new();
+            join(&full, (1..=count).map(|it| (it, &full)), &mut bytes);
+            assert!(bytes.len() <= RECEIPT_BYTES_MAX && Receipt::decode(&bytes).is_none());
+            let parts = split(&bytes);
+            let identities = (0..=count.min(81)).map(|it| Some(it).filter(|it| *it > 0));
+            assert!(parts.iter().map(|it| it.0).eq(identities));
+            for (_, part) in parts {
+                let read = Receipt::decode(part).expect("a receipt");
+                assert!(read.is_unsent(1_000, PopId(901)) && !read.is_unsent(1_000, PopId(900)));
+            }
         }
     }
 
@@ -117,7 +196,7 @@ mod tests {
         }
         receipt.mark_sent(PopId(900));
         let mut bytes = Vec::new();
-        receipt.encode(&mut bytes);
+        join(&receipt, [].into_iter(), &mut bytes);
         assert_eq!(bytes.len(), RECEIPT_BYTES_MAX);
         let read = Receipt::decode(&bytes).expect("a receipt");
         let unsent = [400, 401, 900, 901].map(|pop| read.is_unsent(1_000, PopId(pop)));

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use kv::ReadWait;
 use resp::{Encoder, Protocol};
 
-use crate::client::ClientId;
+use crate::client::{ClientId, ClientPort};
 use crate::errors::UNBLOCKED;
 use crate::session::Sessions;
 use crate::session::account::Message;
@@ -88,6 +88,10 @@ impl BlockedClients {
             Blocked::Streams { wait, is_silent },
             deadline,
         );
+        if (sessions.find(client)).is_some_and(|it| it.info.port == ClientPort::Relayed) {
+            // The endpoint tells the relay the ids.
+            sessions.flush(client);
+        }
     }
 }
 

@@ -101,7 +101,7 @@ impl Node<'_> {
 
     /// Calls `run` for a client with no request in flight, and sends its reply. Counts `command` in
     /// the statistics.
-    pub(super) fn reply_now(
+    pub(crate) fn reply_now(
         &mut self,
         client: ClientId,
         command: Option<(&CommandSpec, &[&[u8]])>,

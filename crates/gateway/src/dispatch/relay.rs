@@ -49,11 +49,9 @@ impl Node<'_> {
         let holds_databases = state.is_first() && state.standing() == Standing::Open;
         let session = self.gateway.session(client);
         let (in_transaction, is_tracking) = (session.multi().is_some(), session.tracker.is_some());
-        let stays_here = holds_databases && session.db() != 0;
         let rule = spec.shard_rule();
-        let begins_tracking = rule == ShardRule::Tracking && args[2].eq_ignore_ascii_case(b"on");
-        if begins_tracking && !stays_here {
-            return Continue(Some(self.direct_port_error()));
+        if rule == ShardRule::Tracking {
+            self.start_listening(client, run, spec, args)?;
         }
         let need = match self.need(client, spec, args) {
             Err(Refusal::CrossSlot) if !in_transaction && relay::is_split(spec, args) => None,
@@ -65,11 +63,11 @@ impl Node<'_> {
             Ok(need) if !in_transaction && self.spans_shards(client, spec) => Some(need),
             Ok(_) => return Continue(None),
         };
-        if is_tracking && !spec.is_write() && need != Some(Need::Nothing) {
-            // No invalidation would reach the client's cache.
-            return Continue(Some(self.direct_port_error()));
-        }
-        if self.is_paused(client, spec, args) {
+        // Invalidations wait for the requests in flight, so those must end.
+        let holds_invalidations = is_tracking
+            && self.session(client).awaits_relayed_reads()
+            && self.gateway.watchers.tracking.has_queued(client);
+        if holds_invalidations || self.is_paused(client, spec, args) {
             return Break(Taken::No);
         }
         let (kind, session) = (kind(spec.id), self.gateway.session(client));
@@ -102,6 +100,11 @@ impl Node<'_> {
             // The list is the same in all databases, and later shards have only this one.
             context.database = 0;
         }
+        let session = self.session(client);
+        let is_tracking = session.tracker.is_some();
+        if (is_tracking || session.is_tracked_by_relay) && context.is_some() {
+            self.pass_tracking(client);
+        }
         let (gateway, store) = (&mut *self.gateway, self.group.store());
         let place = place(self.group, gateway.now);
         let Some(session) = gateway.sessions.find_mut(client) else {
@@ -109,7 +112,9 @@ impl Node<'_> {
         };
         let queued = session.multi().map(|multi| {
             let mut reader = Reader::new(&multi.commands);
-            let commands = std::iter::from_fn(|| reader.command().ok());
+            // The session commands run here, when the reply has come.
+            let commands = std::iter::from_fn(|| reader.command().ok())
+                .filter(|it| matches!(kind(it.id), Kind::Read | Kind::Write));
             let commands =
                 commands.filter_map(|it| Some((COMMANDS.by_id(it.id)?, it.args.to_vec())));
             commands.collect::<Vec<_>>()
@@ -124,6 +129,7 @@ impl Node<'_> {
             context,
             source_of: &|digest| store.script_source(digest),
         };
+        let relayed_count = queued.as_ref().map_or(0, Vec::len);
         let runs_alone = request.runs_alone();
         let relaying = gateway
             .relaying
@@ -132,9 +138,17 @@ impl Node<'_> {
             return Taken::No;
         }
         session.begin_relayed(runs_alone, spec.flags.contains(CommandFlags::BLOCKING));
+        if is_tracking {
+            self.note_tracked_request(client, spec, args);
+        }
+        let session = self.session(client);
         match kind(spec.id) {
-            Kind::Exec => _ = session.end_transaction(),
-            // The versions are in the far session. This one needs the keys to find the transaction's slot.
+            Kind::Exec => {
+                let (multi, _) = session.end_transaction();
+                session.relayed_exec =
+                    (multi.count as usize > relayed_count).then(|| Box::new(multi));
+            }
+            // The relay has the versions. This session needs the keys to find the transaction's slot.
             Kind::Watch => {
                 let (db, version) = (session.db(), 0);
                 let keys = args[1..].iter().map(|key| Bytes::copy_from_slice(key));
@@ -146,7 +160,7 @@ impl Node<'_> {
     }
 
     /// Returns a session's context, unless its requests in flight have it already.
-    fn context(&mut self, client: ClientId) -> Option<Context> {
+    pub(super) fn context(&mut self, client: ClientId) -> Option<Context> {
         if self.session(client).has_run_in_flight() {
             return None;
         }
@@ -158,13 +172,5 @@ impl Node<'_> {
             no_touch: session.no_touch,
             address: session.info.peer_addr.clone(),
         })
-    }
-
-    fn direct_port_error(&self) -> String {
-        format!(
-            "ERR on a sharded cluster, client-side caching needs a cluster client on the \
-             direct port, such as {}; nothing was done",
-            self.gateway.config.direct_addr
-        )
     }
 }

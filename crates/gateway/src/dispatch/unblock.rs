@@ -1,11 +1,13 @@
 //! CLIENT UNBLOCK of a client that waits for a key. The log decides whether it comes before an element.
 
 use group::entry::command::{encoded_length, push_command};
-use kv::{CommandSpec, WAIT_NOTE, WaitNote};
+use kv::{CommandSpec, UnblockReply, WAIT_NOTE, WaitNote};
 
 use crate::client::ClientId;
 use crate::commands;
 use crate::node::Node;
+use crate::session::blocked::Blocked;
+use crate::sharding::place;
 
 use super::{Run, Taken};
 
@@ -22,7 +24,11 @@ impl Node<'_> {
         if spec.name != "unblock" {
             return None;
         }
-        let (wait, reply) = commands::unblocked_wait(self, args)?;
+        let (blocked, reply) = commands::unblocked_client(self, args)?;
+        let session = self.gateway.sessions.find(blocked)?;
+        let Some(Blocked::Keys(wait)) = session.blocked else {
+            return self.start_relayed_unblock(client, run, blocked, reply);
+        };
         let args = WaitNote::Unblock(wait, reply).to_args();
         let args = args.iter().map(Vec::as_slice);
         if let Some(taken) = self.refuse_write(client, run, None, encoded_length(args.clone())) {
@@ -32,6 +38,25 @@ impl Node<'_> {
         let gathering = self.gateway.outbox.gathering();
         gathering.plan.write(client);
         push_command(gathering.records(), WAIT_NOTE, 0, args);
+        Some(Taken::Yes)
+    }
+
+    fn start_relayed_unblock(
+        &mut self,
+        client: ClientId,
+        run: &Run,
+        blocked: ClientId,
+        reply: UnblockReply,
+    ) -> Option<Taken> {
+        (self.gateway.relaying.as_ref()).filter(|it| it.relay.has_wait(blocked))?;
+        let Some(context) = self.context(client).filter(|_| self.is_alone(client, run)) else {
+            return Some(Taken::No);
+        };
+        let place = place(self.group, self.gateway.now);
+        let session = self.session(client);
+        session.begin_relayed(true, false);
+        let asker = (client, context, !session.watches().is_empty());
+        (self.gateway.relay()).start_unblock(&place, asker, blocked, reply);
         Some(Taken::Yes)
     }
 }

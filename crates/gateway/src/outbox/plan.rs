@@ -88,6 +88,19 @@ impl Plan {
         self.steps.push(step);
     }
 
+    /// Makes this the plan of a relayed batch. It names the session of its lane, and has no other step.
+    pub(crate) fn name(&mut self, session: ClientId, arrived_us: u64) {
+        self.steps.push(Step::Client(session));
+        self.arrived_us = Some(arrived_us);
+    }
+
+    pub(crate) fn first_client(&self) -> Option<ClientId> {
+        match self.steps.first()? {
+            Step::Client(client) => Some(*client),
+            _ => None,
+        }
+    }
+
     pub(crate) fn write(&mut self, client: ClientId) {
         self.push(client, Step::Write);
     }

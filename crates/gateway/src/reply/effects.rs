@@ -3,11 +3,12 @@
 
 use group::entry::batch::BatchHeader;
 use group::entry::command::Command;
+use group::entry::relayed::{Relayed, is_relay};
 use group::{Applied, Group, Observer, Sink};
 use kv::{
     Effects, KeyEvent, Notifications, Pop, PopId, WaitEvent, WaitId, WaitingClient, WriteOutcome,
 };
-use raft::LogIndex;
+use raft::{LogIndex, NodeId};
 use resp::{Encoder, Protocol};
 use shards::SlotSet;
 
@@ -23,8 +24,8 @@ struct Delivery<'a> {
     notifications: Notifications,
     watchers: &'a mut Watchers,
     sessions: &'a mut Sessions,
-
     blocked: &'a mut BlockedClients,
+    reports: &'a mut relay::Reports,
     applied: &'a mut Vec<Applied>,
 }
 
@@ -41,6 +42,7 @@ impl Observer for Gateway {
             watchers: &mut self.watchers,
             sessions: &mut self.sessions,
             blocked: &mut self.blocked,
+            reports: &mut self.reports,
             applied: &mut self.applied,
         }
     }
@@ -53,7 +55,12 @@ impl Observer for Gateway {
         }
     }
 
+    fn relayed_batch_begun(&mut self, relayed: &Relayed<'_>, epoch: u64) {
+        self.reports.begin_batch(relayed, epoch, self.now.mono_us);
+    }
+
     fn pop_returned(&mut self, pop: PopId) {
+        self.reports.returned(pop);
         self.blocked.keys.pops.returned(pop);
     }
 
@@ -94,6 +101,12 @@ impl Sink for Gateway {
         if outcome != WriteOutcome::Paused {
             self.blocked.note_began(&mut self.sessions, None, false);
         }
+    }
+}
+
+impl Delivery<'_> {
+    fn is_relay(&self, gateway: u64) -> bool {
+        is_relay(NodeId(gateway)) && !self.blocked.keys.is_own(gateway)
     }
 }
 
@@ -141,15 +154,25 @@ impl Effects for Delivery<'_> {
     }
 
     fn waiting_client(&self, gateway: u64, wait: WaitId) -> WaitingClient {
-        self.blocked.keys.client(gateway, wait)
+        match self.is_relay(gateway) {
+            // The wait has its own protocol.
+            true => WaitingClient::Here(Protocol::Resp2),
+            false => self.blocked.keys.client(gateway, wait),
+        }
     }
 
     fn wait_event(&mut self, gateway: u64, wait: WaitId, event: WaitEvent) {
-        self.blocked.keys.event(gateway, wait, event);
+        match self.is_relay(gateway) {
+            true => self.reports.wait_event(gateway, wait, event),
+            false => self.blocked.keys.event(gateway, wait, event),
+        }
     }
 
     fn popped(&mut self, pop: &Pop<'_>) {
-        self.blocked.keys.popped(pop);
+        match self.is_relay(pop.gateway) {
+            true => self.reports.popped(pop),
+            false => self.blocked.keys.popped(pop),
+        }
     }
 
     fn slots_lost(&mut self, slots: &SlotSet) {

@@ -1,29 +1,71 @@
-//! Tells a relay which errors it must not read. A script can return any text, such as that of `MOVED`.
+//! The replies to relayed requests that need more than the far shard's bytes.
 
-use group::entry::command::Command;
+use group::entry::command::{Command, Reader};
+use kv::users::Context;
 use kv::{Bound, ShardRule, Store};
 
-use crate::commands::COMMANDS;
+use crate::client::ClientId;
+use crate::commands::kinds::{Kind, kind};
+use crate::commands::{COMMANDS, run_session_command};
+use crate::node::Node;
+use crate::session::Multi;
 
 use super::Runner;
 
 impl Runner<'_> {
-    /// Marks the error at `start` if it answers a relayed script, unless this shard lacks the script or its slot.
-    /// A script changes neither, so the state after it tells.
+    /// Marks the error at `start` if it is a script's own, and a relay will read it.
     #[cold]
     pub(super) fn mark_script_error(&mut self, store: &Store, command: &Command<'_>, start: usize) {
         // The relay does not look into the reply to EXEC.
         let is_read = self.transaction.is_none() && self.session().is_some_and(|it| it.uses_marks);
-        let spec = COMMANDS.by_id(command.id);
-        let Some(spec) = spec.filter(|it| is_read && matches!(it.bound, Bound::Script)) else {
-            return;
-        };
-        let lacks_script = spec.shard_rule() == ShardRule::ScriptDigest
-            && store
-                .script_source(&kv::digest_of(command.args[1]))
-                .is_none();
-        if !lacks_script && store.route_error(spec, command.db, &command.args).is_none() {
+        if is_read && is_script_error(store, command) {
             self.out[start] = relay::SCRIPT_ERROR;
         }
     }
+}
+
+impl Node<'_> {
+    /// Answers a relayed EXEC that has session commands. The shard has run the others, and these run now.
+    pub(crate) fn complete_exec(&mut self, client: ClientId, multi: &Multi, reply: &[u8]) {
+        if self.gateway.sessions.find(client).is_none() {
+            return;
+        }
+        self.reply_now(client, None, |node, out| {
+            let Some(mut replies) = relay::split_array(reply) else {
+                return out.raw(reply);
+            };
+            out.array(multi.count as usize);
+            let mut reader = Reader::new(&multi.commands);
+            while let Ok(command) = reader.command() {
+                if matches!(kind(command.id), Kind::Read | Kind::Write) {
+                    out.raw(replies.next().unwrap_or_default());
+                } else if let Some(error) = node.denial_of(client, &command) {
+                    out.error(error);
+                } else {
+                    run_session_command(node, client, &command, out);
+                }
+            }
+        });
+    }
+
+    fn denial_of(&mut self, client: ClientId, command: &Command<'_>) -> Option<String> {
+        let (store, session) = (self.group.store(), self.session(client));
+        let user = store.users().by_id(session.login.user())?;
+        let denial = store.check_user(user, COMMANDS.by_id(command.id)?, &command.args);
+        Some(denial.err()?.error(Context::Transaction))
+    }
+}
+
+/// Returns true if a command's error comes from its script, which can return any text, such as that of `MOVED`.
+/// Otherwise this shard lacks the script or its slot. A script changes neither, so the state after it tells.
+#[cold]
+pub(super) fn is_script_error(store: &Store, command: &Command<'_>) -> bool {
+    let spec = COMMANDS.by_id(command.id);
+    let Some(spec) = spec.filter(|it| matches!(it.bound, Bound::Script)) else {
+        return false;
+    };
+    let digest = command.args.get(1).map(|it| kv::digest_of(it));
+    let lacks_script = spec.shard_rule() == ShardRule::ScriptDigest
+        && digest.is_none_or(|it| store.script_source(&it).is_none());
+    !lacks_script && store.route_error(spec, command.db, &command.args).is_none()
 }

@@ -25,6 +25,8 @@ pub(crate) struct Account {
     shared_bytes: Arc<AtomicUsize>,
     /// The bytes on their way between relays and endpoints. They belong to no single client.
     pub(crate) channel_bytes: usize,
+    /// The bytes of the reports that this node keeps for relays.
+    pub(crate) report_bytes: usize,
     pub(crate) bytes_max: usize,
     /// The number of clients that were disconnected for their bytes.
     pub(crate) evicted_count: u64,
@@ -36,6 +38,7 @@ impl Default for Account {
             own_bytes: 0,
             shared_bytes: Arc::default(),
             channel_bytes: 0,
+            report_bytes: 0,
             bytes_max: usize::MAX,
             evicted_count: 0,
         }
@@ -57,7 +60,10 @@ impl Account {
 
     #[inline]
     pub(crate) fn bytes(&self) -> usize {
-        self.own_bytes + self.channel_bytes + self.shared_bytes.load(Ordering::Relaxed)
+        self.own_bytes
+            + self.channel_bytes
+            + self.report_bytes
+            + self.shared_bytes.load(Ordering::Relaxed)
     }
 
     /// Returns the count above which the account is short. The rest of the limit holds one more reply of any size.

@@ -71,13 +71,15 @@ impl Session {
 
     /// Returns true if the client is sent data without another request.
     pub(crate) fn has_lasting_request(&self) -> bool {
-        self.is_subscribed() || self.waits_for_data() || self.login.feed.is_some()
+        self.is_subscribed() || self.waits_anywhere() || self.login.feed.is_some()
     }
 
-    /// Ends the run of a wait without a reply, and makes its request the next one again.
-    pub(crate) fn repeat_blocking_request(&mut self) {
+    /// Ends the run of a wait without a reply, and makes its request the next one again. XREAD passes the
+    /// form that has an id for each `$`.
+    pub(crate) fn repeat_blocking_request(&mut self, resolved: Option<Vec<Vec<u8>>>) {
         let mut request = Vec::new();
-        resp::encode_request(&mut request, &self.login.blocking_request);
+        let args = resolved.as_ref().unwrap_or(&self.login.blocking_request);
+        resp::encode_request(&mut request, args);
         self.input.push_front(request);
         self.end_run();
     }
@@ -87,7 +89,7 @@ impl Session {
         let request = Vec::from_iter(self.login.blocking_request.iter().map(Vec::as_slice));
         let waiting = commands
             .lookup_request(&request)
-            .filter(|_| self.waits_for_data());
+            .filter(|_| self.waits_anywhere());
         let mut channels = self.channels.iter().chain(&self.shard_channels);
         channels.all(|channel| user.allows_channel(channel, false))
             && self.patterns.iter().all(|it| user.allows_channel(it, true))

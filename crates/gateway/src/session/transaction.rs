@@ -77,6 +77,10 @@ impl Session {
         watches.dedup_by(|left, right| left.db == right.db && left.key == right.key);
     }
 
+    pub(crate) fn take_watches(&mut self) -> Vec<Watch> {
+        std::mem::take(&mut self.watches)
+    }
+
     pub(crate) fn unwatch(&mut self) {
         self.watches.clear();
     }

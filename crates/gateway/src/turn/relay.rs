@@ -1,14 +1,19 @@
 //! Runs the node's relay and its endpoint, which use the sessions as a shell does.
 
+use bytes::Bytes;
+use group::entry::batch::Watch;
 use kv::users::{Caller, Proof, UserId};
-use relay::{Activity, Clients, Context, Sessions};
+use raft::LogIndex;
+use relay::{Activity, Changes, Clients, Context, Sessions, Tracking};
 use resp::Protocol;
-use shards::SlotSet;
+use shards::{SlotSet, Standing};
 
 use crate::client::{ClientId, ClientInfo, ClientPort};
 use crate::node::{Gateway, Node};
 use crate::relaying::FOR_RELAY;
+use crate::session::blocked::Blocked;
 use crate::session::login::Round;
+use crate::session::tracker::{Mode, Tracker};
 use crate::sharding::place;
 use crate::users::shards::lacks_users;
 
@@ -37,6 +42,45 @@ impl Node<'_> {
         self.gateway.relaying.is_some() && self.poll_relay()
     }
 
+    /// Keeps the reports of an entry that is fully applied.
+    pub(super) fn keep_reports(&mut self) {
+        let (gateway, store) = (&mut *self.gateway, self.group.store());
+        let bytes_max = gateway.kept_bytes_max();
+        (gateway.reports).end_entry(store.applied(), store.time_ms(), bytes_max);
+        gateway.sessions.account.report_bytes = gateway.reports.counted_bytes();
+    }
+
+    /// Asks the shards for the elements that an earlier incarnation has popped, and never sent.
+    #[inline]
+    pub(super) fn recover_lanes(&mut self) {
+        if self.gateway.blocked.lanes.needs_recovery() {
+            self.check_lane_pops();
+        }
+    }
+
+    /// Does the work for relays that may wait for a second.
+    pub(super) fn check_relays(&mut self) {
+        let gateway = &mut *self.gateway;
+        gateway.reports.forget_silent(gateway.now.mono_us);
+        gateway.sessions.account.report_bytes = gateway.reports.counted_bytes();
+        if gateway.relaying.is_some() {
+            self.check_lane_pops();
+        }
+        if self.group.store().shards().is_sharded() {
+            self.keep_listening();
+        }
+    }
+
+    fn check_lane_pops(&mut self) {
+        let place = place(self.group, self.gateway.now);
+        let is_relaying = matches!(place.state.standing(), Standing::Open | Standing::Retired);
+        if is_relaying && self.is_ready() && self.group.raft().has_applied_current_term() {
+            let mut lanes = std::mem::take(&mut self.gateway.blocked.lanes);
+            lanes.recover(self.gateway.relay(), &place);
+            self.gateway.blocked.lanes = lanes;
+        }
+    }
+
     fn poll_relay(&mut self) -> bool {
         let Some(mut relaying) = self.gateway.relaying.take() else {
             return false;
@@ -59,7 +103,15 @@ impl Node<'_> {
         }
         let touched = self.gateway.sessions.take_inner_orders();
         touched.into_iter().for_each(|it| endpoint.touch(it));
+        let mut reports = std::mem::take(&mut self.gateway.reports);
+        has_requests |= endpoint.serve_lanes(place, (self.group, &mut reports), self);
+        self.gateway.sessions.account.report_bytes = reports.counted_bytes();
+        self.gateway.reports = reports;
+        let gateway = &mut *self.gateway;
+        (gateway.blocked.lanes).follow(relay, place, &gateway.sessions);
         let packets = [endpoint.poll(place, self), relay.poll(place, self.gateway)];
+        let gateway = &mut *self.gateway;
+        (gateway.blocked.lanes).follow(relay, place, &gateway.sessions);
         for (address, packet) in packets.into_iter().flatten() {
             if address == place.address {
                 relaying.inbox.push(packet);
@@ -72,6 +124,9 @@ impl Node<'_> {
         self.gateway.sessions.account.channel_bytes = relay.held_bytes() + endpoint.held_bytes();
         let has_more = has_requests || !relaying.inbox.is_empty();
         self.gateway.relaying = Some(relaying);
+        for (client, multi, reply) in std::mem::take(&mut self.gateway.relayed_execs) {
+            self.complete_exec(client, &multi, &reply);
+        }
         has_more
     }
 }
@@ -80,6 +135,9 @@ impl Clients<ClientId> for Gateway {
     #[inline]
     fn deliver(&mut self, client: ClientId, reply: &[u8]) {
         if let Some(session) = self.sessions.find_mut(client) {
+            if let Some(multi) = session.relayed_exec.take() {
+                return self.relayed_execs.push((client, multi, reply.to_vec()));
+            }
             session.reply_mode.begin();
             if !session.reply_mode.is_silent() {
                 session.output.push(reply);
@@ -113,6 +171,18 @@ impl Clients<ClientId> for Gateway {
 
     fn note_held(&mut self, client: ClientId, bytes: usize) {
         self.sessions.set_bytes_elsewhere(client, bytes);
+    }
+
+    fn invalidate(&mut self, client: ClientId, changes: Changes) {
+        if let Some(tracker) = self
+            .sessions
+            .find(client)
+            .and_then(|it| it.tracker.as_ref())
+        {
+            let tracking = &mut self.watchers.tracking;
+            tracking.queue_changes(client, changes, tracker.mode == Mode::Broadcast);
+            tracking.limit_queues(self.sessions.account.short_bytes());
+        }
     }
 
     fn reply_bytes_max(&self) -> usize {
@@ -166,6 +236,46 @@ impl Sessions for Node<'_> {
     fn use_marks(&mut self, client: ClientId) {
         if let Some(session) = self.gateway.sessions.find_mut(client) {
             session.uses_marks = true;
+        }
+    }
+
+    fn track(&mut self, client: ClientId, tracking: &Tracking) {
+        let (mode, prefixes) = match tracking {
+            Tracking::Reads => (Mode::Reads, &[][..]),
+            Tracking::OptIn => (Mode::OptIn, &[][..]),
+            Tracking::OptOut => (Mode::OptOut, &[][..]),
+            Tracking::Broadcast(prefixes) => (Mode::Broadcast, &prefixes[..]),
+        };
+        let tracker = Tracker {
+            mode,
+            prefixes: prefixes.iter().cloned().map(Bytes::from).collect(),
+            ..Tracker::default()
+        };
+        let gateway = &mut *self.gateway;
+        (gateway.watchers).start_tracking(&mut gateway.sessions, gateway.now, client, tracker);
+    }
+
+    fn take_changes(&mut self, client: ClientId) -> Changes {
+        let session = self.gateway.sessions.find_mut(client);
+        let tracker = session.and_then(|it| it.tracker.as_mut());
+        tracker.map_or_else(Changes::default, |it| std::mem::take(&mut it.relayed))
+    }
+
+    fn take_watches(&mut self, client: ClientId) -> Vec<Watch> {
+        let session = self.gateway.sessions.find_mut(client);
+        session.map(|it| it.take_watches()).unwrap_or_default()
+    }
+
+    fn set_written(&mut self, client: ClientId, index: u64) {
+        if let Some(session) = self.gateway.sessions.find_mut(client) {
+            session.last_logged = session.last_logged.max(LogIndex(index));
+        }
+    }
+
+    fn waiting_read(&self, client: ClientId) -> Option<&[Vec<u8>]> {
+        match &self.gateway.sessions.find(client)?.blocked {
+            Some(Blocked::Streams { wait, .. }) => Some(&wait.args),
+            _ => None,
         }
     }
 

@@ -33,6 +33,7 @@ impl Gateway {
         if let Some(mut session) = self.sessions.remove(client) {
             self.watchers.pubsub.remove_client(client, &mut session);
             self.blocked.keys.pops.remove_client(client);
+            self.blocked.lanes.remove_client(client);
         }
     }
 
@@ -135,20 +136,19 @@ impl Gateway {
 
     /// Takes the last receipt of this node's earlier incarnations.
     pub fn receipt_recovered(&mut self, bytes: &[u8]) {
-        self.blocked.keys.pops.recover(bytes);
+        self.blocked.recover_receipt(bytes);
     }
 
     /// Returns the receipt for this turn's batches, if it has changed.
     pub fn receipt_for_turn(&mut self) -> Option<&[u8]> {
-        self.blocked.keys.pops.receipt_for_turn(&self.outbox)
+        self.blocked.receipt_for_turn(&self.outbox)
     }
 
     /// Counts the pops in a client's output as sent. Returns the receipt if it has changed.
     #[inline]
     pub fn receipt_for_output(&mut self, client: ClientId) -> Option<&[u8]> {
         let is_dropped = || self.sessions.is_output_dropped(client);
-        let pops = &mut self.blocked.keys.pops;
-        let receipt = pops.receipt_for_output(client, is_dropped)?;
+        let receipt = self.blocked.receipt_for_output(client, is_dropped)?;
         // The receipt may count a pop that stands behind a held confirmation.
         if let Some(session) = self.sessions.find_mut(client) {
             session.output.release(None);

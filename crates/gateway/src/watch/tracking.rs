@@ -12,7 +12,7 @@ use kv::KeyEvent;
 use resp::{Encoder, Protocol};
 use smallvec::SmallVec;
 
-use crate::client::ClientId;
+use crate::client::{ClientId, ClientPort};
 use crate::session::Sessions;
 use crate::session::tracker::{Mode, Tracker};
 
@@ -150,6 +150,42 @@ impl Tracking {
         self.queued.entry(client).or_default().everything = true;
     }
 
+    /// Queues the invalidations that the relay has brought.
+    pub(crate) fn queue_changes(
+        &mut self,
+        client: ClientId,
+        changes: relay::Changes,
+        is_broadcast: bool,
+    ) {
+        if changes.is_empty() {
+            return;
+        }
+        let queued = self.queued.entry(client).or_default();
+        queued.everything |= changes.is_everything;
+        for key in changes.keys.into_iter().map(Bytes::from) {
+            self.queued_bytes += queued.count(&key);
+            match is_broadcast {
+                true => {
+                    _ = queued
+                        .by_prefix
+                        .entry(Bytes::new())
+                        .or_default()
+                        .insert(key)
+                }
+                false => queued.keys.push(key),
+            }
+        }
+    }
+
+    pub(crate) fn has_queued(&self, client: ClientId) -> bool {
+        self.queued.contains_key(&client)
+    }
+
+    /// Returns the clients that track prefixes.
+    pub(crate) fn listeners(&self) -> BTreeSet<ClientId> {
+        self.prefixes.values().flatten().copied().collect()
+    }
+
     /// Invalidates up to `count_max` keys while more than `keys_max` are tracked. A `keys_max` of 0
     /// means no limit.
     pub(crate) fn shrink(&mut self, keys_max: usize, count_max: usize) {
@@ -169,10 +205,23 @@ impl Tracking {
 
     /// Writes a client's queued invalidations. Returns the connection that received them.
     pub(crate) fn send(&mut self, client: ClientId, sessions: &mut Sessions) -> Option<ClientId> {
-        let mut queued = self.take_queued(client)?;
-        let tracker = sessions.find(client)?.tracker.as_ref()?;
+        let session = sessions.find_mut(client);
+        if session.as_ref().is_some_and(|it| it.awaits_relayed_reads()) {
+            return None;
+        }
+        let (mut queued, session) = (self.take_queued(client)?, session?);
+        let tracker = session.tracker.as_mut()?;
         if tracker.mode == Mode::Broadcast {
             queued.keys.clear();
+        }
+        if session.info.port == ClientPort::Relayed {
+            let keys = queued
+                .keys
+                .iter()
+                .chain(queued.by_prefix.values().flatten());
+            tracker.relayed.keys.extend(keys.map(|key| key.to_vec()));
+            tracker.relayed.is_everything |= queued.everything;
+            return Some(client);
         }
         let redirect = tracker.redirect;
         let receiver = redirect.map_or(client, |(receiver, _)| receiver);

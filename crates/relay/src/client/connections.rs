@@ -3,13 +3,11 @@
 use std::collections::VecDeque;
 
 use bytes::BytesMut;
-use resp::Encoder;
-use shards::{ShardId, Status};
+use shards::ShardId;
 
 use crate::channel::{CREDIT_BYTES, Control, Place};
-use crate::job::{Kind, Stage, Target, rewrite};
+use crate::job::{Kind, Stage};
 use crate::replies::Walk;
-use crate::routes::Routes;
 
 use super::{Client, Shared};
 
@@ -29,19 +27,27 @@ pub(super) struct Inbox {
 pub(super) struct Connection {
     pub(super) id: u64,
     pub(super) shard: ShardId,
-    channel: u64,
+    pub(super) channel: u64,
     /// The job's number and the index of each part in flight, the oldest first.
     pub(super) sent: VecDeque<(u64, usize)>,
     /// The time at which the last part was sent.
     pub(super) sent_us: u64,
     pub(super) inbox: Inbox,
-    has_context: bool,
+    pub(super) has_context: bool,
+    /// True if its session holds watches, as it does in a shard without a lane.
     pub(super) is_watching: bool,
     /// True if its gateway has answered `UNCERTAIN`. Only that gateway can keep later writes behind that one.
     pub(super) is_pinned: bool,
+    /// True if its session tracks keys for the client's cache.
+    pub(super) is_tracked: bool,
 }
 
 impl Connection {
+    /// Returns true if the client's next request for this shard must use this connection.
+    pub(super) fn is_bound(&self) -> bool {
+        !self.sent.is_empty() || self.is_watching || self.is_pinned
+    }
+
     pub(super) fn partial_bytes(&self) -> usize {
         self.inbox.bytes.len()
     }
@@ -55,72 +61,40 @@ impl Connection {
     }
 }
 
-impl<K: Copy> Client<K> {
-    pub(super) fn shard_of(&self, routes: &Routes, (job, part): (usize, usize)) -> ShardId {
-        match self.jobs[job].parts[part].target {
-            Target::Slot(slot) => routes.owner(slot),
-            Target::Shard(shard) => shard,
-        }
-    }
-
-    /// Sends a part. It bounces if its shard has no known node.
-    pub(super) fn send(
+impl<K: Copy + Ord> Client<K> {
+    /// Sends a part on the connection with this index.
+    pub(super) fn transmit(
         &mut self,
-        shared: &mut Shared<K>,
-        place: &Place<'_>,
+        (shared, place): (&mut Shared<K>, &Place<'_>),
+        index: usize,
         (job, part): (usize, usize),
-        is_repeated: bool,
+        adapted: Option<Vec<u8>>,
     ) {
-        let (kind, shard) = (
-            self.jobs[job].kind,
-            self.shard_of(&shared.routes, (job, part)),
-        );
-        let is_for_shard = matches!(self.jobs[job].parts[part].target, Target::Shard(_));
-        if is_for_shard && place.state.roster().status(shard) == Some(Status::Removed) {
-            // The shard has left since the job began, so it adds nothing to the reply.
-            return self.finish((job, part), Vec::new());
-        }
-        let index = match kind {
-            Kind::Transaction { has_watches: true } => match self.watching_connection() {
-                Some(index) => Some(index),
-                None => {
-                    let mut null = Vec::new();
-                    Encoder::new(&mut null, self.protocol()).null_array();
-                    return self.finish((job, part), null);
-                }
-            },
-            _ => self.connect(shared, place, shard),
-        };
-        let connection = index.map(|index| &mut self.connections[index]);
-        let found = connection.and_then(|it| Some((shared.gateways.get(it.channel)?, it)));
-        let Some((outbound, connection)) = found else {
+        self.open(shared, place, index);
+        let connection = &mut self.connections[index];
+        let Some(outbound) = shared.gateways.get(connection.channel) else {
             self.bounced_count += 1;
             return;
         };
-        let is_write = self.jobs[job].is_write;
+        let (kind, is_reversed) = (self.jobs[job].kind, self.jobs[job].is_reversed);
         let (channel, sent) = (&mut outbound.channel, &mut self.jobs[job].parts[part]);
-        if !std::mem::replace(&mut connection.has_context, true) {
-            channel.push(connection.id, &Control::Open(self.context.clone()));
-            channel.push(connection.id, &Control::UseMarks);
-        }
         if let Some(wanted) = &sent.wanted {
             channel.push(connection.id, &Control::Cover((**wanted).clone()));
+        } else if sent.has_watches {
+            channel.push(connection.id, &Control::Watches);
+        } else if kind == Kind::Copies
+            && let Some((_, index)) = self.written.iter().find(|it| it.0 == connection.shard)
+        {
+            channel.push(connection.id, &Control::Written(*index));
         }
-        let adapted = match kind {
-            Kind::Blocking(since_us, rule) if is_repeated => {
-                rewrite::with_less_time(&sent.request, rule, (place.now_us - since_us) / 1_000)
-            }
-            Kind::Script {
-                digest,
-                has_source: false,
-            } => {
-                let source = shared.scripts.source_for(&digest, shard);
-                source.map(|source| rewrite::with_source(&sent.request, source, is_write))
-            }
-            _ => None,
-        };
+        // A note follows the first reply.
+        let has_note = sent.wanted.is_some() || sent.has_watches;
+        let reversed = self.tracking.as_ref().filter(|_| is_reversed && !has_note);
+        if let Some(tracking) = reversed {
+            channel.push_data(connection.id, tracking.reversal());
+        }
         channel.push_data(connection.id, adapted.as_ref().unwrap_or(&sent.request));
-        sent.is_adapted = adapted.is_some();
+        (sent.is_adapted, sent.has_reversal) = (adapted.is_some(), reversed.is_some());
         connection
             .sent
             .push_back((self.first_job + job as u64, part));
@@ -128,24 +102,37 @@ impl<K: Copy> Client<K> {
         self.sent_count += 1;
     }
 
-    /// Returns the connection that has all of the client's watches.
-    fn watching_connection(&self) -> Option<usize> {
-        let mut watching =
-            (0..self.connections.len()).filter(|at| self.connections[*at].is_watching);
-        let first = watching.next().filter(|_| !self.has_lost_watch);
-        first.filter(|_| watching.next().is_none())
+    /// Gives a connection's session the client's context, unless it has that already.
+    #[inline]
+    pub(super) fn open(&mut self, shared: &mut Shared<K>, place: &Place<'_>, index: usize) {
+        let track = self
+            .tracking
+            .is_some()
+            .then(|| self.begin_tracking(place, index));
+        let (track, connection) = (track.flatten(), &mut self.connections[index]);
+        if (!connection.has_context || track.is_some())
+            && let Some(outbound) = shared.gateways.get(connection.channel)
+        {
+            if !std::mem::replace(&mut connection.has_context, true) {
+                (outbound.channel).push(connection.id, &Control::Open(self.context.clone()));
+                outbound.channel.push(connection.id, &Control::UseMarks);
+            }
+            if let Some(track) = track {
+                outbound.channel.push(connection.id, &track);
+                outbound.has_tracking = true;
+            }
+        }
     }
 
     /// Returns the connection to a shard. An idle one changes to the best node.
-    fn connect(
+    pub(super) fn connect(
         &mut self,
         shared: &mut Shared<K>,
         place: &Place<'_>,
         shard: ShardId,
     ) -> Option<usize> {
         let known = self.connections.iter().position(|it| it.shard == shard);
-        let is_bound = |it: &Connection| !it.sent.is_empty() || it.is_watching || it.is_pinned;
-        if known.is_some_and(|index| is_bound(&self.connections[index])) {
+        if known.is_some_and(|index| self.connections[index].is_bound()) {
             return known;
         }
         let channel = shared.gateways.choose(place, shard)?;
@@ -154,8 +141,7 @@ impl<K: Copy> Client<K> {
         }
         self.close_where(shared, |it| it.shard == shard);
         shared.gateways.get(channel)?.connection_count += 1;
-        shared.last_connection += 1;
-        let id = shared.last_connection;
+        let id = shared.gateways.new_connection();
         shared.connections.insert(id, (self.key, channel));
         self.connections.push(Connection {
             id,
@@ -167,6 +153,7 @@ impl<K: Copy> Client<K> {
             has_context: false,
             is_watching: false,
             is_pinned: false,
+            is_tracked: false,
         });
         Some(self.connections.len() - 1)
     }
@@ -202,6 +189,7 @@ impl<K: Copy> Client<K> {
     ) {
         for connection in self.connections.extract_if(.., |it| selects(it)) {
             self.is_doomed |= connection.is_pinned;
+            self.changes.is_everything |= connection.is_tracked;
             shared.connections.remove(&connection.id);
             if let Some(outbound) = shared.gateways.get(connection.channel) {
                 outbound.connection_count -= 1;

@@ -2,34 +2,43 @@
 //!
 //! # Order within a slot
 //!
-//! All parts of a slot that are in flight use one inner connection, so its gateway keeps their order. A client
+//! All parts of a slot that are in flight use one lane or one inner connection, which keeps their order. A client
 //! therefore starts nothing while the routes differ from those of its parts in flight.
 //!
 //! A part *bounces* if it is known not to have run. The client then starts nothing, waits until no part is in
-//! flight, and sends the bounced ones again in order. If a later part of the same slot has run meanwhile, the
-//! slot has left and returned, and the bounced part fails instead.
+//! flight, and sends the bounced ones again in order. A lane runs no later part of that slot meanwhile. A session
+//! may, if the slot has left and returned. The bounced part then fails instead.
 //!
-//! `connections` sends the parts, and `outcomes` takes their replies and failures.
+//! `route` chooses the way of each part, and `logged` or `connections` sends it. `outcomes` takes the replies and
+//! failures, and `caching` the invalidations.
 
+mod caching;
 mod connections;
+mod logged;
 mod outcomes;
+mod route;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
+use group::entry::batch::push_caller;
 use kv::ScriptDigest;
 use kv::routing::Need;
+use kv::users::Caller;
 use resp::Protocol;
 use shards::ShardId;
 
 use crate::channel::{Context, Place};
 use crate::gateways::Gateways;
 use crate::job::{Job, Join, Operation, Setting, Stage};
+use crate::lanes::Lanes;
 use crate::replies;
 use crate::routes::Routes;
 use crate::scripts::Scripts;
+use crate::tracking::{Changes, Tracking};
 
 use self::connections::Connection;
+use self::logged::Watched;
 
 /// A client starts nothing while it has this many parts, or bytes of requests, that are not answered.
 const PARTS_MAX: usize = 1_024;
@@ -50,13 +59,16 @@ pub(crate) struct Shared<K> {
     pub(crate) scripts: Scripts,
     /// The client and the channel of each inner connection.
     pub(crate) connections: BTreeMap<u64, (K, u64)>,
-    pub(crate) last_connection: u64,
+    pub(crate) lanes: Lanes<K>,
+    pub(crate) redirect_count: u64,
 }
 
 #[derive(Debug)]
 pub(crate) struct Client<K> {
     key: K,
     context: Context,
+    /// The bytes that name the client's user before each of its records.
+    caller: Vec<u8>,
     jobs: VecDeque<Job>,
     /// The number of the first job. Connections name their parts by these numbers.
     first_job: u64,
@@ -65,6 +77,11 @@ pub(crate) struct Client<K> {
     part_count: usize,
     sent_count: usize,
     bounced_count: usize,
+    /// The parts in flight that are in lanes, and the time at which the last was added.
+    logged_count: usize,
+    logged_us: u64,
+    /// The entry of the client's last write in each lane.
+    written: Vec<(ShardId, u64)>,
     request_bytes: usize,
     /// The replies that wait for earlier ones.
     reply_bytes: usize,
@@ -75,13 +92,21 @@ pub(crate) struct Client<K> {
     /// The time of the first attempt since the last progress, and that of the next one.
     failing_since_us: Option<u64>,
     retry_us: u64,
+    watched: Option<Watched>,
     /// True if a watch of this client is not in force.
     has_lost_watch: bool,
     /// True if a write may still take effect, after any later one. The client is closed after its replies.
     is_doomed: bool,
+    tracking: Option<Tracking>,
+    /// True once the client may rely on invalidations by these options.
+    pub(crate) is_listening: bool,
+    /// The invalidations that the client's node has not been given.
+    changes: Changes,
+    /// True if CLIENT CACHING came before the next request.
+    pub(crate) is_reversed: bool,
 }
 
-impl<K: Copy> Client<K> {
+impl<K: Copy + Ord> Client<K> {
     pub(crate) fn new(key: K) -> Self {
         Client {
             key,
@@ -100,6 +125,15 @@ impl<K: Copy> Client<K> {
             retry_us: 0,
             has_lost_watch: false,
             is_doomed: false,
+            caller: Vec::new(),
+            logged_count: 0,
+            logged_us: 0,
+            written: Vec::new(),
+            watched: None,
+            tracking: None,
+            is_listening: false,
+            changes: Changes::default(),
+            is_reversed: false,
         }
     }
 
@@ -143,14 +177,29 @@ impl<K: Copy> Client<K> {
         self.bounced_count > 0 || self.connections.iter().any(Connection::needs_credit)
     }
 
+    /// Returns the shards in which the client may have written.
     pub(crate) fn connected_shards(&self) -> Vec<ShardId> {
-        self.connections.iter().map(|it| it.shard).collect()
+        let written = self.written.iter().map(|it| it.0);
+        let shards = self.connections.iter().map(|it| it.shard).chain(written);
+        BTreeSet::from_iter(shards).into_iter().collect()
     }
 
-    pub(crate) fn may_start(&self, routes: &Routes, runs_alone: bool) -> bool {
+    pub(crate) fn may_start(
+        &self,
+        (shared, place): (&mut Shared<K>, &Place<'_>),
+        runs_alone: bool,
+        is_write: bool,
+    ) -> bool {
         let has_room = self.part_count < PARTS_MAX && self.request_bytes < REQUEST_BYTES_MAX;
-        let may_follow = self.bounced_count == 0 && self.routes_version == routes.version();
-        !self.is_doomed && (self.is_idle() || (has_room && may_follow && !runs_alone))
+        let is_on_course =
+            self.bounced_count == 0 && self.routes_version == shared.routes.version();
+        let may_add = has_room && is_on_course && !runs_alone;
+        !self.is_doomed && (self.is_idle() || (may_add && self.may_follow(shared, place, is_write)))
+    }
+
+    /// Lets the bounced parts go again at once.
+    pub(crate) fn hurry(&mut self) {
+        self.retry_us = 0;
     }
 
     /// Takes the state of the client's session. It changes only while the client is idle.
@@ -161,13 +210,17 @@ impl<K: Copy> Client<K> {
         has_watches: bool,
     ) {
         if context != self.context {
+            self.caller.clear();
+            if let Some(caller) = Caller::decode(&context.caller) {
+                push_caller(&mut self.caller, &caller);
+            }
             self.context = context;
             self.connections.iter_mut().for_each(Connection::outdate);
         }
         if !has_watches {
             self.close_where(shared, |it| it.is_watching);
-            self.has_lost_watch = false;
-        } else if !self.connections.iter().any(|it| it.is_watching) {
+            (self.watched, self.has_lost_watch) = (None, false);
+        } else if self.watched.is_none() && !self.connections.iter().any(|it| it.is_watching) {
             self.has_lost_watch = true;
         }
     }
@@ -189,12 +242,18 @@ impl<K: Copy> Client<K> {
             now_us: place.now_us,
         };
         let job = Job::new(operation, need, setting);
+        self.add_job(shared, place, job);
+    }
+
+    #[inline]
+    pub(crate) fn add_job(&mut self, shared: &mut Shared<K>, place: &Place<'_>, mut job: Job) {
+        job.is_reversed = std::mem::take(&mut self.is_reversed);
         let part_count = job.parts.len();
         self.count_parts(&job);
         self.jobs.push_back(job);
         self.routes_version = shared.routes.version();
         for part in 0..part_count {
-            self.send(shared, place, (self.jobs.len() - 1, part), false);
+            self.send((shared, place), (self.jobs.len() - 1, part), false, false);
         }
     }
 
@@ -216,6 +275,7 @@ impl<K: Copy> Client<K> {
         let waited_us = place.now_us - *self.failing_since_us.get_or_insert(place.now_us);
         let gives_up = self.is_doomed || waited_us >= place.timeout_us;
         (self.retry_us, self.routes_version) = (place.now_us + RETRY_US, shared.routes.version());
+        let has_write = (self.jobs.iter()).any(|job| job.is_write && job.open_count > 0);
         for job in 0..self.jobs.len() {
             for part in 0..self.jobs[job].parts.len() {
                 if !matches!(self.jobs[job].parts[part].stage, Stage::Unsent(_)) {
@@ -223,16 +283,11 @@ impl<K: Copy> Client<K> {
                 }
                 self.bounced_count -= 1;
                 if !gives_up {
-                    self.send(shared, place, (job, part), true);
+                    self.send((shared, place), (job, part), true, has_write);
                     continue;
                 }
                 let shard = self.shard_of(&shared.routes, (job, part));
-                let error = replies::error(format_args!(
-                    "CLUSTERDOWN shard {shard} did not take the request within {} ms, nothing was read or \
-                     written; try again, or see \"quorate status\"",
-                    waited_us / 1_000
-                ));
-                self.finish((job, part), error);
+                self.finish((job, part), unsent_error(shard, waited_us / 1_000));
             }
         }
     }
@@ -264,7 +319,7 @@ impl<K: Copy> Client<K> {
                 },
                 (join, _) => deliver(&join.reply(&job.parts, job.is_write, protocol)),
             }
-            self.first_job += 1;
+            (self.first_job, self.is_listening) = (self.first_job + 1, true);
             (self.failing_since_us, self.retry_us) = (None, 0);
         }
     }
@@ -288,4 +343,11 @@ impl<K: Copy> Client<K> {
             false => Protocol::Resp2,
         }
     }
+}
+
+fn unsent_error(shard: ShardId, waited_ms: u64) -> Vec<u8> {
+    replies::error(format_args!(
+        "CLUSTERDOWN shard {shard} did not take the request within {waited_ms} ms, nothing was read or \
+         written; try again, or see \"quorate status\""
+    ))
 }

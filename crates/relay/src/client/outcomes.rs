@@ -1,9 +1,11 @@
-//! Takes the replies of a client's inner connections, and the news of their ends.
+//! Takes the replies to a client's parts, and the news that an inner connection has ended.
 
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
+use kv::ShardRule;
+use shards::ShardId;
 
 use crate::channel::Place;
-use crate::job::{Kind, Stage, Target};
+use crate::job::{Kind, Stage, Target, rewrite};
 use crate::replies::{self, SCRIPT_ERROR, Walk};
 
 use super::{Client, Shared};
@@ -14,7 +16,7 @@ const OVERTAKEN: &str = "TRYAGAIN the key's slot has moved away and back during 
 /// A blocking command that has waited this long has reached its shard. A later failure gets a new deadline.
 const SETTLED_US: u64 = 1_000_000;
 
-impl<K: Copy> Client<K> {
+impl<K: Copy + Ord> Client<K> {
     /// Takes bytes of the replies of a connection.
     pub(crate) fn receive(
         &mut self,
@@ -31,7 +33,9 @@ impl<K: Copy> Client<K> {
         inbox.bytes.extend_from_slice(bytes);
         while let Some(&(number, part)) = self.connections[index].sent.front() {
             let job = (number - self.first_job) as usize;
-            let walk = Walk::over(self.jobs[job].parts[part].reply_count);
+            let sent = &self.jobs[job].parts[part];
+            let added_count = u32::from(sent.has_reversal) + u32::from(sent.has_watches);
+            let walk = Walk::over(sent.reply_count + added_count);
             let Some(length) = inbox.walk.get_or_insert(walk).end(&inbox.bytes) else {
                 break;
             };
@@ -39,7 +43,7 @@ impl<K: Copy> Client<K> {
             self.jobs[job].parts[part].note_at = inbox.walk.take().map_or(0, |it| it.last_at);
             self.connections[index].sent.pop_front();
             self.sent_count -= 1;
-            self.take_reply((shared, place), index, (job, part), reply);
+            self.take_session_reply((shared, place), index, (job, part), reply);
         }
         if inbox.bytes.is_empty() {
             // The replies share this buffer, and an idle connection must not keep it.
@@ -48,48 +52,109 @@ impl<K: Copy> Client<K> {
         self.connections[index].inbox = inbox;
     }
 
-    fn take_reply(
+    /// Lets the read that waits on a connection keep its place in its streams, wherever it is sent next.
+    pub(crate) fn resolve(&mut self, id: u64, args: &[Vec<u8>]) {
+        let connection = self.connections.iter().find(|it| it.id == id);
+        let Some(&(number, part)) = connection.and_then(|it| it.sent.front()) else {
+            return;
+        };
+        let job = &mut self.jobs[(number - self.first_job) as usize];
+        if let Kind::Blocking(_, ShardRule::StreamRead) = job.kind
+            && let Some(request) = rewrite::with_ids(&job.parts[part].request, args)
+        {
+            self.request_bytes += request.len();
+            self.request_bytes -= std::mem::replace(&mut job.parts[part].request, request).len();
+        }
+    }
+
+    /// Ends a blocking command with a reply, if it has no wait in a log. Returns false if there is no such command.
+    pub(crate) fn unblock(&mut self, shared: &mut Shared<K>, reply: Vec<u8>) -> bool {
+        let Some(job) = self
+            .jobs
+            .front()
+            .filter(|it| matches!(it.kind, Kind::Blocking(..)))
+        else {
+            return false;
+        };
+        match job.parts[0].stage {
+            Stage::Unsent(_) => self.bounced_count -= 1,
+            Stage::Sent if !job.is_write => {
+                self.sent_count -= 1;
+                self.close_where(shared, |it| !it.sent.is_empty());
+            }
+            Stage::Sent | Stage::Done(_) => return false,
+        }
+        self.finish((0, 0), reply);
+        true
+    }
+
+    fn take_session_reply(
         &mut self,
         (shared, place): (&mut Shared<K>, &Place<'_>),
         index: usize,
         (job, part): (usize, usize),
         mut reply: BytesMut,
     ) {
+        let (kind, sent) = (self.jobs[job].kind, &self.jobs[job].parts[part]);
+        let (shard, has_watches) = (self.connections[index].shard, sent.has_watches);
+        let note = has_watches.then(|| reply.split_off(sent.note_at));
+        if sent.has_reversal {
+            let length = replies::split(&reply).next().map_or(0, <[u8]>::len);
+            reply.advance(length);
+        }
         let is_of_script = reply[0] == SCRIPT_ERROR;
         if is_of_script {
             reply[0] = b'-';
         }
-        let reply = reply.freeze();
-        let (kind, target) = (self.jobs[job].kind, self.jobs[job].parts[part].target);
-        let (is_write, connection) = (self.jobs[job].is_write, &mut self.connections[index]);
+        let (reply, connection) = (reply.freeze(), &mut self.connections[index]);
         if !is_of_script && (kind != Kind::Plain || replies::is_error(&reply)) {
             connection.is_watching &= !matches!(kind, Kind::Transaction { .. });
             connection.is_pinned |= replies::split(&reply).any(replies::is_uncertain);
-            let sent_us = connection.sent_us;
-            if let Target::Slot(slot) = target
-                && let Some(address) = replies::split(&reply).find_map(|it| redirect(it, slot))
-            {
-                shared.routes.redirect(place.state, slot, address);
-                let error = replies::error(OVERTAKEN).into();
-                return self.bounce((job, part), Some(error), place.now_us - sent_us);
-            }
+        }
+        let source = (shard, connection.sent_us);
+        match note {
+            _ if kind != Kind::Watch || replies::is_error(&reply) => {}
+            Some(note) => self.take_watches(shared, shard, &note),
+            None => connection.is_watching = true,
+        }
+        self.take_reply((shared, place), source, (job, part), (reply, is_of_script));
+    }
+
+    /// Takes the reply that a shard has made to a part that was sent at `sent_us`.
+    pub(super) fn take_reply(
+        &mut self,
+        (shared, place): (&mut Shared<K>, &Place<'_>),
+        (shard, sent_us): (ShardId, u64),
+        (job, part): (usize, usize),
+        (reply, is_of_script): (Bytes, bool),
+    ) {
+        let (kind, target) = (self.jobs[job].kind, self.jobs[job].parts[part].target);
+        let is_write = self.jobs[job].is_write;
+        if !is_of_script
+            && (kind != Kind::Plain || replies::is_error(&reply))
+            && let Target::Slot(slot) = target
+            && let Some(address) = replies::split(&reply).find_map(|it| redirect(it, slot))
+        {
+            shared.routes.redirect(place.state, slot, address);
+            shared.redirect_count += 1;
+            let error = replies::error(OVERTAKEN).into();
+            return self.bounce((job, part), Some(error), place.now_us - sent_us);
         }
         match kind {
             Kind::Script { digest, has_source } => {
                 let had_source = has_source || self.jobs[job].parts[part].is_adapted;
                 if !had_source && !is_of_script && reply.starts_with(b"-NOSCRIPT") {
-                    shared.scripts.set_loaded(&digest, connection.shard, false);
+                    shared.scripts.set_loaded(&digest, shard, false);
                     if shared.scripts.source(&digest).is_some() {
                         return self.bounce((job, part), Some(reply), 0);
                     }
                 }
                 // A shard stores no script that only reads.
                 if had_source && is_write && !replies::is_error(&reply) {
-                    shared.scripts.set_loaded(&digest, connection.shard, true);
+                    shared.scripts.set_loaded(&digest, shard, true);
                 }
             }
             Kind::Watch if replies::is_error(&reply) => self.has_lost_watch = true,
-            Kind::Watch => connection.is_watching = true,
             _ => {}
         }
         if self.bounced_count > 0 {
@@ -99,7 +164,12 @@ impl<K: Copy> Client<K> {
     }
 
     /// Notes that a part has not run. `waited_us` is the time since it was sent.
-    fn bounce(&mut self, (job, part): (usize, usize), error: Option<Bytes>, waited_us: u64) {
+    pub(super) fn bounce(
+        &mut self,
+        (job, part): (usize, usize),
+        error: Option<Bytes>,
+        waited_us: u64,
+    ) {
         if matches!(self.jobs[job].kind, Kind::Blocking(..)) && waited_us >= SETTLED_US {
             self.failing_since_us = None;
         }

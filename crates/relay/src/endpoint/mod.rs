@@ -1,11 +1,18 @@
-//! The far ends of inner connections. Each is an ordinary session of this node, which the endpoint feeds and reads.
+//! The far ends of channels. An inner connection ends in an ordinary session of this node, which the endpoint feeds
+//! and reads. `lanes` serves the connections of lanes.
+
+mod lanes;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use group::entry::batch::Watch;
 use resp::{Encoder, Protocol};
 use shards::{SlotSet, Standing, State};
 
 use crate::channel::{self, CREDIT_BYTES, Channel, Context, Control, Frame, Packet, Place};
+use crate::intake::Intake;
+use crate::lane::wire::Offer;
+use crate::tracking::{Changes, Tracking};
 
 /// The time for which a session that the node has closed may still answer its running requests.
 const CLOSING_US: u64 = 1_000_000;
@@ -31,6 +38,27 @@ pub trait Sessions {
 
     /// Makes a session trust the [marks of scripts](kv::users::supplied), and write [`SCRIPT_ERROR`](crate::SCRIPT_ERROR).
     fn use_marks(&mut self, _session: Self::Id) {}
+
+    /// Turns client-side caching on for a session.
+    fn track(&mut self, _session: Self::Id, _tracking: &Tracking) {}
+
+    /// Takes the invalidations of such a session.
+    fn take_changes(&mut self, _session: Self::Id) -> Changes {
+        Changes::default()
+    }
+
+    /// Ends a session's watches, and returns them.
+    fn take_watches(&mut self, _session: Self::Id) -> Vec<Watch> {
+        Vec::new()
+    }
+
+    /// Makes WAIT count the copies of the entry with this index.
+    fn set_written(&mut self, _session: Self::Id, _index: u64) {}
+
+    /// Returns the request of a session that waits for streams. It names an id for each `$`.
+    fn waiting_read(&self, _session: Self::Id) -> Option<&[Vec<u8>]> {
+        None
+    }
 
     fn receive(&mut self, session: Self::Id, bytes: &[u8]);
 
@@ -68,6 +96,10 @@ struct Inbound<S> {
     token: u64,
     /// The session of each connection.
     sessions: BTreeMap<u64, S>,
+    /// The intake of each connection of a lane.
+    intakes: BTreeMap<u64, Intake<S>>,
+    /// The last offer that was sent.
+    offer: Option<Offer>,
     has_said_bye: bool,
 }
 
@@ -77,18 +109,24 @@ struct Guest {
     channel: u64,
     connection: u64,
     credit: u64,
-    cover: Option<Cover>,
+    note: Option<Note>,
+    /// True once the running request has made output.
+    is_answered: bool,
+    /// True once the relay knows the arguments of the read that waits.
+    is_resolved: bool,
     has_asked: bool,
     closing_since_us: Option<u64>,
 }
 
 /// The note that must follow the reply to the running request.
 #[derive(Debug)]
-struct Cover {
-    wanted: SlotSet,
-    /// The [`stamp`] before the request.
-    before: (u64, u16),
-    is_answered: bool,
+enum Note {
+    Cover {
+        wanted: SlotSet,
+        /// The [`stamp`] before the request.
+        before: (u64, u16),
+    },
+    Watches,
 }
 
 /// Serves the relays of all nodes, this one included. `S` names a session.
@@ -122,10 +160,9 @@ impl<S: Copy + Ord> Endpoint<S> {
 
     /// Returns the bytes in the channels' buffers. The sessions have their own.
     pub fn held_bytes(&self) -> usize {
-        self.channels
-            .values()
-            .map(|it| it.channel.held_bytes())
-            .sum()
+        let intakes = self.channels.values().flat_map(|it| it.intakes.values());
+        let channels = self.channels.values().map(|it| it.channel.held_bytes());
+        channels.chain(intakes.map(Intake::held_bytes)).sum()
     }
 
     /// Notes that a session has output, or is closing.
@@ -146,6 +183,8 @@ impl<S: Copy + Ord> Endpoint<S> {
                 address: packet.address,
                 token: self.last_token,
                 sessions: BTreeMap::new(),
+                intakes: BTreeMap::new(),
+                offer: None,
                 has_said_bye: false,
             });
             return inbound.channel.hurry();
@@ -177,6 +216,9 @@ impl<S: Copy + Ord> Endpoint<S> {
         let Some(inbound) = self.channels.get_mut(&id).filter(|it| !it.has_said_bye) else {
             return;
         };
+        let Some(frame) = inbound.take_lane_frame(connection, frame, node) else {
+            return;
+        };
         if let Frame::Control(Control::Open(context)) = &frame {
             let entry = inbound.sessions.entry(connection);
             let session = *entry.or_insert_with(|| node.open(context));
@@ -184,7 +226,9 @@ impl<S: Copy + Ord> Endpoint<S> {
                 channel: id,
                 connection,
                 credit: CREDIT_BYTES,
-                cover: None,
+                note: None,
+                is_answered: false,
+                is_resolved: false,
                 has_asked: false,
                 closing_since_us: None,
             });
@@ -199,15 +243,32 @@ impl<S: Copy + Ord> Endpoint<S> {
             return;
         };
         match frame {
-            Frame::Data(bytes) => return node.receive(session, bytes),
+            Frame::Data(bytes) => {
+                guest.is_resolved = false;
+                return node.receive(session, bytes);
+            }
+            Frame::Control(Control::Written(index)) => return node.set_written(session, index),
+            Frame::Control(Control::Track(tracking, is_everything)) => {
+                node.track(session, &tracking);
+                if is_everything {
+                    let keys = Vec::new();
+                    let changed = Control::Changed(Changes {
+                        keys,
+                        is_everything,
+                    });
+                    inbound.channel.push(connection, &changed);
+                }
+                return;
+            }
+            Frame::Control(Control::Watches) => {
+                (guest.note, guest.is_answered) = (Some(Note::Watches), false);
+                return;
+            }
             Frame::Control(Control::UseMarks) => return node.use_marks(session),
             Frame::Control(Control::Close) => return self.end_session(session, None, node),
             Frame::Control(Control::Cover(wanted)) => {
-                guest.cover = Some(Cover {
-                    wanted,
-                    before: stamp(place.state),
-                    is_answered: false,
-                });
+                let before = stamp(place.state);
+                (guest.note, guest.is_answered) = (Some(Note::Cover { wanted, before }), false);
                 return;
             }
             Frame::Control(Control::Credit(bytes)) => {
@@ -245,7 +306,9 @@ impl<S: Copy + Ord> Endpoint<S> {
         }
         let is_fit = node.is_fit() && !is_stopping;
         for (id, inbound) in &mut self.channels {
-            if is_stopping && inbound.sessions.is_empty() && !inbound.has_said_bye {
+            let is_idle =
+                inbound.sessions.is_empty() && inbound.intakes.values().all(Intake::is_idle);
+            if is_stopping && is_idle && !inbound.has_said_bye {
                 inbound.channel.push(0, &Control::Bye);
                 inbound.has_said_bye = true;
             }
@@ -266,6 +329,15 @@ impl<S: Copy + Ord> Endpoint<S> {
             return;
         };
         let channel = &mut inbound.channel;
+        let changes = node.take_changes(session);
+        if !changes.is_empty() {
+            channel.push(guest.connection, &Control::Changed(changes));
+        }
+        if let Some(args) = node.waiting_read(session)
+            && !std::mem::replace(&mut guest.is_resolved, true)
+        {
+            channel.push(guest.connection, &Control::Resolved(args.to_vec()));
+        }
         if node.has_pops(session) {
             // The relay may have died without a trace, and the elements would be lost with it.
             if !std::mem::replace(&mut guest.has_asked, true) {
@@ -276,7 +348,7 @@ impl<S: Copy + Ord> Endpoint<S> {
         let output = node.output(session);
         let count = output.len().min(guest.credit as usize);
         if count > 0 {
-            guest.cover.iter_mut().for_each(|it| it.is_answered = true);
+            guest.is_answered = true;
             channel.push_data(guest.connection, &output[..count]);
             guest.credit -= count as u64;
             node.written(session, count);
@@ -285,14 +357,15 @@ impl<S: Copy + Ord> Endpoint<S> {
             return;
         }
         let activity = node.activity(session);
-        if let Some(cover) = guest
-            .cover
-            .take_if(|it| it.is_answered && activity == Activity::Idle)
-        {
-            let note = covered(place.state, &cover.wanted, cover.before, node);
+        let is_done = guest.is_answered && activity == Activity::Idle;
+        if let Some(note) = guest.note.take_if(|_| is_done) {
+            let note = match note {
+                Note::Cover { wanted, before } => covered(place.state, &wanted, before, node),
+                Note::Watches => watched(&node.take_watches(session)),
+            };
             channel.push_data(guest.connection, &note);
             guest.credit = guest.credit.saturating_sub(note.len() as u64);
-        } else if guest.cover.as_ref().is_some_and(|it| it.is_answered) {
+        } else if guest.note.is_some() && guest.is_answered {
             // A run can end after its last output, and nothing announces that.
             self.touched.insert(session);
         }
@@ -342,8 +415,11 @@ impl<S: Copy + Ord> Endpoint<S> {
     }
 
     fn end_channel(&mut self, id: u64, node: &mut impl Sessions<Id = S>) {
-        let sessions = self.channels.remove(&id).map(|it| it.sessions);
-        for session in sessions.unwrap_or_default().into_values() {
+        let Some(inbound) = self.channels.remove(&id) else {
+            return;
+        };
+        let intakes = inbound.intakes.into_values().map(|it| it.session);
+        for session in inbound.sessions.into_values().chain(intakes) {
             self.end_session(session, None, node);
         }
     }
@@ -360,7 +436,22 @@ fn covered(state: &State, wanted: &SlotSet, before: (u64, u16), node: &impl Sess
         true => wanted.within(state.slots()),
         false => SlotSet::default(),
     };
-    let note = borsh::to_vec(&(&slots, node.count_keys(&slots))).expect("a vector takes all bytes");
+    cover_note(&slots, node.count_keys(&slots))
+}
+
+/// Encodes the slots that a request has covered, and the number of their keys.
+pub fn cover_note(slots: &SlotSet, key_count: u64) -> Vec<u8> {
+    encoded_note(&(slots, key_count))
+}
+
+/// Encodes the reply that [`Control::Watches`] asks for.
+fn watched(watches: &[Watch]) -> Vec<u8> {
+    let watches = watches.iter().map(|it| (it.db, &it.key[..], it.version));
+    encoded_note(&Vec::from_iter(watches))
+}
+
+fn encoded_note(note: &impl borsh::BorshSerialize) -> Vec<u8> {
+    let note = borsh::to_vec(note).expect("a vector takes all bytes");
     let mut reply = Vec::new();
     Encoder::new(&mut reply, Protocol::Resp2).bulk(&note);
     reply

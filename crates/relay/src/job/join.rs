@@ -13,7 +13,7 @@ use super::{Cover, Part};
 pub(crate) enum Join {
     /// The job has one part.
     Only,
-    /// The part has the replies to MULTI, the queued commands and EXEC.
+    /// The part has the reply to EXEC. From a session, those to MULTI and the queued commands come first.
     Transaction,
     /// MGET. Holds the part of each key.
     Values(Vec<usize>),
@@ -25,6 +25,8 @@ pub(crate) enum Join {
     Union,
     /// Takes the reply of a shard that has something to tell.
     Any,
+    /// Answers OK, unless a shard was not reached.
+    Reached,
     Cover(Box<Cover>),
 }
 
@@ -44,6 +46,12 @@ impl Join {
     pub(crate) fn reply(&self, parts: &[Part], is_write: bool, protocol: Protocol) -> Vec<u8> {
         if let (Join::Transaction, [part]) = (self, parts) {
             return reply_to_exec(part.reply());
+        }
+        if let Join::Reached = self {
+            let mut replies = parts.iter().map(Part::reply);
+            let error =
+                replies.find(|it| it.starts_with(b"-CLUSTERDOWN") || it.starts_with(b"-ERR"));
+            return error.unwrap_or(b"+OK\r\n").to_vec();
         }
         if let Join::Any = self {
             let best = parts.iter().map(Part::reply).min_by_key(|it| rank(it));
@@ -120,7 +128,7 @@ fn rank(reply: &[u8]) -> u8 {
 fn reply_to_exec(all: &[u8]) -> Vec<u8> {
     let all: Vec<&[u8]> = replies::split(all).collect();
     let [multi, queued @ .., exec] = &all[..] else {
-        // The relay has given the transaction up.
+        // A lane has run the transaction, or the relay has given it up.
         return all.concat();
     };
     let refusal = [multi].into_iter().chain(queued).find(|it| is_error(it));

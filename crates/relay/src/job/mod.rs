@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use kv::routing::Need;
-use kv::{CommandFlags, CommandSpec, ScriptDigest, ShardRule as Rule, key_slot};
+use kv::{CommandFlags, CommandSpec, Handler, ScriptDigest, ShardRule as Rule, WaitNote, key_slot};
 use resp::encode_request;
 use shards::{ShardId, SlotSet};
 use smallvec::{SmallVec, smallvec};
@@ -70,6 +70,9 @@ pub(crate) struct Part {
     pub(crate) note_at: usize,
     /// True if the last attempt has sent the request in another form.
     pub(crate) is_adapted: bool,
+    /// True if that attempt has sent CLIENT CACHING before it, and true if it has asked for the watches after it.
+    pub(crate) has_reversal: bool,
+    pub(crate) has_watches: bool,
     pub(crate) stage: Stage,
 }
 
@@ -86,6 +89,8 @@ impl Part {
             wanted: None,
             note_at: 0,
             is_adapted: false,
+            has_reversal: false,
+            has_watches: false,
             stage: Stage::Unsent(None),
         }
     }
@@ -115,12 +120,20 @@ pub(crate) enum Kind {
     Transaction {
         has_watches: bool,
     },
+    /// WAIT or WAITAOF.
+    Copies,
+    /// The note of CLIENT UNBLOCK.
+    Unblock,
 }
 
 #[derive(Debug)]
 pub(crate) struct Job {
     pub(crate) kind: Kind,
     pub(crate) is_write: bool,
+    /// True if the log can run it. Otherwise it needs a session.
+    pub(crate) is_data: bool,
+    /// True if CLIENT CACHING came before it.
+    pub(crate) is_reversed: bool,
     pub(crate) join: Join,
     pub(crate) parts: SmallVec<[Part; 1]>,
     /// The parts that are not done.
@@ -134,7 +147,7 @@ pub(crate) struct Setting<'a> {
     /// Finds a script in the node's own shard.
     pub(crate) source_of: &'a dyn Fn(&ScriptDigest) -> Option<Vec<u8>>,
     pub(crate) state: &'a shards::State,
-    /// The shards to which the client has an inner connection.
+    /// The shards in which the client may have written.
     pub(crate) connected: &'a dyn Fn() -> Vec<ShardId>,
     pub(crate) has_watches: bool,
     pub(crate) now_us: u64,
@@ -145,7 +158,7 @@ impl Job {
     pub(crate) fn runs_alone(operation: &Operation<'_>, need: Option<Need>) -> bool {
         match (operation, need) {
             (Operation::Command(spec, _), Some(Need::Slot(_) | Need::FirstShard)) => {
-                spec.flags.contains(CommandFlags::BLOCKING) || spec.shard_rule() == Rule::Watch
+                spec.flags.contains(CommandFlags::BLOCKING) || !is_data(spec)
             }
             (Operation::Command(..), None) => false,
             _ => true,
@@ -172,11 +185,43 @@ impl Job {
                 let part = Part::new(target, args);
                 (kind_of(spec, args, setting), (Join::Only, smallvec![part]))
             }
+            Some(_) if spec.shard_rule() == Rule::EachWritten => {
+                (Kind::Copies, spread(spec, args, setting))
+            }
             Some(_) => (Kind::Plain, spread(spec, args, setting)),
         };
         Job {
             kind,
             is_write: spec.is_write() || spec.shard_rule() == Rule::Migrate,
+            is_data: is_data(spec),
+            ..Job::of_parts(join, parts)
+        }
+    }
+
+    /// Makes the job that ends a wait for CLIENT UNBLOCK.
+    pub(crate) fn unblock(shard: ShardId, note: &WaitNote) -> Job {
+        let part = Part::new(Target::Shard(shard), &note.to_args());
+        Job {
+            kind: Kind::Unblock,
+            is_write: true,
+            is_data: true,
+            ..Job::of_parts(Join::Only, smallvec![part])
+        }
+    }
+
+    /// Makes a job that ends once the client has a connection to every shard.
+    pub(crate) fn greeting(state: &shards::State) -> Job {
+        let shards = state.roster().shards();
+        let parts = shards.map(|(shard, _)| Part::new(Target::Shard(shard), &["PING"]));
+        Job::of_parts(Join::Reached, parts.collect())
+    }
+
+    fn of_parts(join: Join, parts: SmallVec<[Part; 1]>) -> Job {
+        Job {
+            kind: Kind::Plain,
+            is_write: false,
+            is_data: false,
+            is_reversed: false,
             join,
             open_count: parts.len(),
             parts,
@@ -210,11 +255,14 @@ impl Job {
         Job {
             kind: Kind::Transaction { has_watches },
             is_write: commands.iter().any(|(spec, _)| spec.is_write()),
-            join: Join::Transaction,
-            parts: smallvec![part],
-            open_count: 1,
+            is_data: commands.iter().all(|(spec, _)| is_data(spec)),
+            ..Job::of_parts(Join::Transaction, smallvec![part])
         }
     }
+}
+
+fn is_data(spec: &CommandSpec) -> bool {
+    !matches!(spec.handler, Handler::Session)
 }
 
 fn kind_of(spec: &CommandSpec, args: &[&[u8]], setting: &mut Setting<'_>) -> Kind {

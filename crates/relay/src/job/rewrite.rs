@@ -33,6 +33,20 @@ pub(crate) fn with_less_time(request: &[u8], rule: ShardRule, waited_ms: u64) ->
     Some(encoded(&args))
 }
 
+/// Gives an XREAD the stream ids of `resolved`, which is the same command with an id for each `$`.
+pub(crate) fn with_ids(request: &[u8], resolved: &[Vec<u8>]) -> Option<Vec<u8>> {
+    let mut args: Vec<&[u8]> = elements(request).map(contents).collect();
+    let streams = args
+        .iter()
+        .position(|it| it.eq_ignore_ascii_case(b"streams"))?;
+    let first = args.len() - (args.len() - streams - 1) / 2;
+    let ids = resolved
+        .get(first..)
+        .filter(|_| resolved.len() == args.len())?;
+    args.splice(first.., ids.iter().map(Vec::as_slice));
+    Some(encoded(&args))
+}
+
 /// Returns the place of the value of BLOCK among the options from `first` on.
 fn place_of_block(args: &[&[u8]], first: usize) -> Option<usize> {
     let is = |at: &usize, name: &[u8]| args[*at].eq_ignore_ascii_case(name);

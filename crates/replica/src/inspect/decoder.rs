@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 
 use gateway::COMMANDS;
 use group::SnapshotError;
-use group::entry::batch::{BatchHeader, BatchReader};
+use group::entry::batch::{BatchHeader, BatchReader, HEADER_LENGTH};
+use group::entry::relayed::Relayed;
 use kv::users::{CHANGE, Caller, DEFAULT_NAME, Proof};
 use kv::{Effects, PARTS_KEPT_MS, SHARD_COMMON, Store};
 use raft::{Entry, EntryKind, NodeId};
@@ -35,7 +36,7 @@ pub struct LogDecoder {
 /// The content of a Batch entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DecodedBatch<'a> {
-    /// The node that holds the clients.
+    /// The node that holds the clients, or that has logged the batch of their relay.
     pub gateway: NodeId,
     pub writes: Vec<DecodedWrite<'a>>,
     /// The reason why the writes have no effect or are incomplete, if there is one.
@@ -137,9 +138,14 @@ impl LogDecoder {
                 return Some(batch);
             }
             reader = BatchReader::at_record(&self.joined);
+        } else if let Some(relayed) = Relayed::of(&entry.payload) {
+            if batch.remark.is_none() && !self.admit(&relayed.header) {
+                batch.remark = Some(Remark::Skipped);
+            }
+            reader = BatchReader::at_record(&relayed.batch[HEADER_LENGTH..]);
         }
         loop {
-            let (caller, record) = match BatchRecord::read(&mut reader) {
+            let (caller, mut record) = match BatchRecord::read(&mut reader) {
                 Ok(Some(read)) => read,
                 Ok(None) => return Some(batch),
                 Err(_) => {
@@ -147,6 +153,11 @@ impl LogDecoder {
                     return Some(batch);
                 }
             };
+            let had_commands = !record.commands.is_empty();
+            record.commands.retain(|it| !is_read(it.id));
+            if had_commands && record.commands.is_empty() {
+                continue;
+            }
             // The outcome of such an entry depends on the state of the shard, which is not followed here.
             let is_common = record.commands.iter().any(|it| it.id == SHARD_COMMON.id);
             self.follows_users &= !(is_common && is_after_snapshot);
@@ -289,6 +300,11 @@ impl Load for DecoderLoader {
     fn finish(self) -> Result<LogDecoder, Unloadable> {
         Ok(LogDecoder::new(self.0.finish()))
     }
+}
+
+/// Returns true for the reads that a relayed batch has among its writes.
+fn is_read(id: kv::CommandId) -> bool {
+    (COMMANDS.by_id(id)).is_some_and(|spec| matches!(spec.handler, kv::Handler::Read(_)))
 }
 
 #[cfg(test)]

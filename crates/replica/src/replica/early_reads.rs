@@ -14,6 +14,7 @@
 
 use gateway::{COMMANDS, Node};
 use group::entry::batch::{BatchReader, Record};
+use group::entry::relayed;
 use kv::Footprint;
 use raft::{Entry, EntryKind, LogIndex};
 
@@ -96,7 +97,7 @@ impl Lookahead {
 
     /// Adds the writes of a batch. Returns `None` if one of them has unknown effects.
     fn add_batch(&mut self, payload: &[u8]) -> Option<()> {
-        let (_, mut batch) = BatchReader::open(payload).ok()?;
+        let (_, mut batch) = BatchReader::open(relayed::unwrapped(payload)).ok()?;
         while let Some(record) = batch.next_record().ok()? {
             // The writes of a transaction follow its head as ordinary commands.
             if let Record::Command(command) = record

@@ -3,7 +3,7 @@
 //! Requests come in, batches go to the leader, committed entries are applied, and replies go out.
 //! Every replica makes the same changes. The client's node also produces the replies.
 
-use gateway::{ClientId, GroupRequest, PausedPlan, Plan, Runner};
+use gateway::{ClientId, GroupRequest, PausedPlan, Plan, Reporter, Runner};
 use group::{Admission, Cursor, Now};
 use raft::{Entry, EntryKind, LogIndex};
 
@@ -187,6 +187,10 @@ impl Replica {
                 let plan = is_own
                     .then(|| self.gateway.take_plan(header.sequence))
                     .flatten();
+                if self.gateway.is_in_relayed_batch() {
+                    self.gateway.begin_relayed_replies(plan.as_ref());
+                    return self.apply_batch(entry, None, None);
+                }
                 self.apply_batch(entry, None, plan.map(|plan| (plan, None)));
             }
             Admission::Seen if is_own && self.gateway.is_unapplied(header.sequence) => {
@@ -206,6 +210,14 @@ impl Replica {
     ) {
         let (gateway, group) = (&mut self.gateway, &mut self.group);
         let (cursor, own) = match own {
+            None if gateway.is_in_relayed_batch() => {
+                let mut reporter = Reporter::new(gateway);
+                let Some(cursor) = group.apply_batch(&entry.payload, cursor, &mut reporter) else {
+                    return reporter.finish();
+                };
+                reporter.pause();
+                (Some(cursor), None)
+            }
             None => (group.apply_batch(&entry.payload, cursor, gateway), None),
             Some((plan, paused)) => {
                 let mut runner = Runner::for_batch(gateway, &plan, paused);

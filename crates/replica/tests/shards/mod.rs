@@ -3,11 +3,14 @@
 #![allow(unreachable_pub, reason = "nothing of a test is public")]
 
 mod backup;
+mod caching;
 mod common;
 mod feeds;
+mod lanes;
 mod large;
 mod merged_feeds;
 mod moves;
+mod plain;
 mod publish;
 mod relay;
 mod routing;

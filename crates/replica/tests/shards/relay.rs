@@ -5,63 +5,8 @@ use std::collections::BTreeSet;
 use resp::Value;
 
 use super::Shards;
-use crate::common::{Client, show};
-
-/// A connection to the ordinary port of a node.
-#[derive(Clone, Copy)]
-struct Plain(usize, Client);
-
-impl Plain {
-    fn new(shards: &mut Shards, group: usize) -> Plain {
-        Plain(group, shards.group(group).client(1))
-    }
-
-    /// Sends the requests of a text, which has semicolons between them.
-    fn send(self, shards: &mut Shards, text: &str) {
-        let requests: Vec<Vec<&str>> = text.split(';').map(|it| it.split(' ').collect()).collect();
-        let requests: Vec<&[&str]> = requests.iter().map(Vec::as_slice).collect();
-        shards.group(self.0).send(self.1, &requests);
-    }
-
-    fn value(self, shards: &mut Shards) -> Value {
-        shards.reply(self.0, self.1)
-    }
-
-    fn reply(self, shards: &mut Shards) -> String {
-        show(&self.value(shards))
-    }
-
-    /// Sends a pipeline, and returns its replies with semicolons between them.
-    fn ask(self, shards: &mut Shards, text: &str) -> String {
-        self.send(shards, text);
-        let replies: Vec<String> = text.split(';').map(|_| self.reply(shards)).collect();
-        replies.join(";")
-    }
-
-    fn is_closed(self, shards: &mut Shards) -> bool {
-        shards.group(self.0).node(1).closed.contains(&self.1.id)
-    }
-}
-
-fn key_of(shards: &mut Shards, group: usize) -> String {
-    let mut keys = (0..).map(|number| format!("key{number}"));
-    keys.find(|key| shards.owner(key) == group).expect("one")
-}
-
-fn lines(count: usize, line: impl Fn(usize) -> String) -> String {
-    Vec::from_iter((0..count).map(line)).join(";")
-}
-
-/// Returns the node of shard 2 whose session has last run SET.
-fn gateway_of_set(shards: &mut Shards) -> u64 {
-    let list = shards.show(2, "CLIENT LIST");
-    let line = list.lines().find(|line| line.contains("cmd=set "));
-    let is_it = |id: &u64| {
-        line.expect("one")
-            .contains(&format!("laddr=127.0.0.2:700{id} "))
-    };
-    (1..=3).find(is_it).expect("one")
-}
+use super::plain::{Plain, key_of, lines};
+use crate::common::show;
 
 #[test]
 fn any_node_serves_any_key_in_the_order_of_a_pipeline() {
@@ -108,13 +53,8 @@ fn commands_on_many_keys_are_split_or_refused() {
             "{line}"
         );
     }
-    for line in ["CLIENT TRACKING on", "DEBUG DIGEST"] {
-        assert!(
-            plain
-                .ask(&mut shards, line)
-                .contains("direct port, such as 127.0.0.3:9001")
-        );
-    }
+    let refusal = plain.ask(&mut shards, "DEBUG DIGEST");
+    assert!(refusal.contains("direct port, such as 127.0.0.3:9001"));
     shards.cut.insert((3, 2));
     let (near, far) = (key_of(&mut shards, 3), key_of(&mut shards, 2));
     shards.run_ms(6_000);
@@ -359,19 +299,6 @@ fn a_blocked_client_follows_its_slot_with_the_rest_of_its_timeout() {
 }
 
 #[test]
-fn a_relay_that_is_cut_off_swallows_no_element() {
-    let mut shards = Shards::resting(2, 1);
-    let (plain, key) = (Plain::new(&mut shards, 1), key_of(&mut shards, 2));
-    plain.send(&mut shards, &format!("BLPOP {key} 0"));
-    shards.run_ms(200);
-    shards.cut.extend([(1, 2), (2, 1)]);
-    assert_eq!(shards.show(2, &format!("RPUSH {key} job")), "1");
-    assert!(plain.reply(&mut shards).starts_with("-UNCERTAIN"));
-    shards.run_ms(1_000);
-    assert_eq!(shards.show(2, &format!("LRANGE {key} 0 -1")), "[job]");
-}
-
-#[test]
 fn a_leaders_death_and_a_short_cut_are_pauses() {
     let mut shards = Shards::resting(2, 3);
     let (plain, key) = (Plain::new(&mut shards, 1), key_of(&mut shards, 2));
@@ -385,31 +312,6 @@ fn a_leaders_death_and_a_short_cut_are_pauses() {
     shards.run_ms(2_000);
     shards.cut.clear();
     assert!((21..=40).all(|count| plain.reply(&mut shards) == count.to_string()));
-}
-
-#[test]
-fn a_gateways_death_repeats_reads_and_makes_writes_uncertain() {
-    let mut shards = Shards::resting(2, 3);
-    let [reader, writer, idle] = [(); 3].map(|()| Plain::new(&mut shards, 1));
-    let key = key_of(&mut shards, 2);
-    for plain in [reader, writer, idle] {
-        plain.ask(&mut shards, &format!("SET {key} 1"));
-    }
-    let gateway = gateway_of_set(&mut shards);
-    reader.send(&mut shards, &format!("GET {key}"));
-    writer.send(&mut shards, &format!("INCR {key}"));
-    shards.group(2).crash(gateway);
-    assert_eq!(reader.reply(&mut shards), "1");
-    assert!(
-        writer
-            .reply(&mut shards)
-            .starts_with("-UNCERTAIN the node that served this request in shard 2")
-    );
-    assert_eq!(idle.ask(&mut shards, &format!("INCR {key}")), "2");
-    assert_eq!(
-        [reader, writer, idle].map(|it| it.is_closed(&mut shards)),
-        [false, true, false]
-    );
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! The CLIENT command. LIST and KILL have their own modules.
 
-use kv::{UnblockReply, WaitId};
+use kv::UnblockReply;
 
 use crate::commands::prelude::*;
 use crate::session::Label;
@@ -280,6 +280,15 @@ fn unblock(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder
     };
     let is_freed = match find_by_id(node, id) {
         None => false,
+        Some((client, None))
+            if node
+                .gateway
+                .sessions
+                .find(client)
+                .is_some_and(|it| it.waits_at_relay()) =>
+        {
+            unblock_relayed(node, client, end)
+        }
         Some((client, None | Some(Blocked::Copies(_) | Blocked::Deferred(..)))) => {
             node.blocking().end_copy_wait(client, end)
         }
@@ -295,13 +304,22 @@ fn unblock(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder
     out.integer(i64::from(is_freed));
 }
 
-/// The wait in the log that a request of CLIENT UNBLOCK ends, and the reply to its client.
-pub(crate) fn unblocked_wait(node: &Node, args: &[&[u8]]) -> Option<(WaitId, UnblockReply)> {
-    let end = unblock_end(args).filter(|_| args.len() <= 4)?;
-    match find_by_id(node, integer(args[2])?)? {
-        (_, Some(&Blocked::Keys(wait))) => Some((wait, unblock_reply(end))),
-        _ => None,
+/// Ends a blocking command at the relay. Returns false if it does not wait.
+fn unblock_relayed(node: &mut Node, client: ClientId, end: WaitEnd) -> bool {
+    let mut reply = Vec::new();
+    let out = &mut Encoder::new(&mut reply, node.session(client).protocol);
+    match end {
+        WaitEnd::Timeout => out.null_array(),
+        WaitEnd::Error => out.error(crate::errors::UNBLOCKED),
     }
+    (node.gateway.relay()).unblock(client, unblock_reply(end), reply)
+}
+
+/// Returns the client that a request of CLIENT UNBLOCK names, and the reply to that client.
+pub(crate) fn unblocked_client(node: &Node, args: &[&[u8]]) -> Option<(ClientId, UnblockReply)> {
+    let end = unblock_end(args).filter(|_| args.len() <= 4)?;
+    let (client, _) = find_by_id(node, integer(args[2])?)?;
+    Some((client, unblock_reply(end)))
 }
 
 /// Parses the TIMEOUT or ERROR option.

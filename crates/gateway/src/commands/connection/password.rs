@@ -63,7 +63,7 @@ pub(crate) fn log_denial(
     denial: &Denial,
     context: Context,
 ) {
-    log_entry(gateway, client, denial, context, None);
+    log_entry(gateway, client, denial, context, denial.user());
 }
 
 fn log_entry(

@@ -28,10 +28,12 @@ impl NoLeaks {
 /// gateway resends a batch after its timeout, even if the client is long gone.
 pub fn left_over(replica: &Replica, shadow: &Shadow) -> Option<String> {
     let status = replica.raft().status();
-    // The dropped waits of a member that is down stay until it returns or is removed.
+    // The dropped waits of a member that is down stay until it returns or is removed. Those of a relay
+    // that has restarted or stopped stay for a quarter of an hour.
     let may_stay = |node: NodeId| {
         let is_member = replica.raft().conf_committed().1.contains(node);
-        is_member && !shadow.node(node).up && !replica.has_active_waits(node)
+        let is_away = replica::inspect::is_relay(node) || (is_member && !shadow.node(node).up);
+        is_away && !replica.has_active_waits(node)
     };
     if let Some(gateway) = replica.waiting_gateways().find(|&node| !may_stay(node)) {
         return Some(format!(
@@ -65,6 +67,7 @@ fn waiting(status: &Status, metrics: &Metrics, held: usize) -> Option<String> {
         ("reads at the gateway", metrics.reads_waiting),
         ("batches at the gateway", metrics.batches_unapplied),
         ("bytes of batches", metrics.unapplied_bytes),
+        ("clients at the relay", metrics.relay_busy_clients),
         ("messages for the disk", held as u64),
         ("bytes of uncommitted entries", uncommitted as u64),
     ];

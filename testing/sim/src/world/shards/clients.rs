@@ -348,10 +348,7 @@ impl Cluster {
         if let Some(connection) = connection.filter(|it| it.process == process) {
             let open = connection.open.iter();
             let abandoned = open.map(|(_, op, _)| (*op, connection.place, connection.life));
-            // A relay that has confirmed its client loses the element if that client then leaves.
-            if !self.records.plain.contains_key(&process) {
-                self.records.abandoned.extend(abandoned);
-            }
+            self.records.abandoned.extend(abandoned);
             self.disconnected(client);
         }
     }

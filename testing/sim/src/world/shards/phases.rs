@@ -240,10 +240,7 @@ impl Cluster {
     /// Returns the pops that lose no element, because their nodes had the time to return it.
     fn sheltered_pops(&self) -> BTreeSet<usize> {
         if self.plan.spares_nodes() {
-            // A relay loses an element that is on its way when the client leaves.
-            let operations = self.records.others.operations.iter().enumerate();
-            let direct = operations.filter(|(_, it)| !self.records.plain.contains_key(&it.process));
-            return direct.map(|(op, _)| op).collect();
+            return (0..self.records.others.operations.len()).collect();
         }
         let abandoned = self.records.abandoned.iter().filter(|(_, place, life)| {
             let world = &self.groups[place.group].world;

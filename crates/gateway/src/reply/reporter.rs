@@ -1,0 +1,315 @@
+//! Makes the replies to a relayed batch. Every replica does that, so that any of them can send them.
+//!
+//! The node that has logged the batch also counts its commands, and shows them to its monitors.
+
+use group::entry::command::Command;
+use group::entry::relayed::Style;
+use group::{Group, Sink, Start};
+use kv::routing::{self, Need};
+use kv::users::{Context, Denial};
+use kv::{CommandSpec, ReadEnv, ReadOutcome, Store, WAIT_NOTE, WriteOutcome};
+use resp::Encoder;
+use shards::{SlotSet, Standing};
+
+use crate::client::ClientId;
+use crate::commands::transaction::refused_exec;
+use crate::commands::{COMMANDS, log_denial};
+use crate::errors;
+use crate::node::Gateway;
+use crate::outbox::plan::Plan;
+use crate::session::account::FREE_BYTES;
+
+use super::relayed::is_script_error;
+
+/// The replies to the relayed batch that is being applied. They outlast a pause.
+#[derive(Debug, Default)]
+pub(crate) struct RelayedReplies {
+    style: Style,
+    /// The session of the batch's lane, and the batch's arrival, if this node has logged it.
+    counted: Option<(ClientId, u64)>,
+    /// The length above which replies that are not small are given up.
+    bytes_max: usize,
+    out: Vec<u8>,
+    ends: Vec<u64>,
+    /// The offset of the current command's reply.
+    command_start: usize,
+    /// True if the current record's reply is too large, and true if that record has a write.
+    is_cut: bool,
+    has_write: bool,
+    /// The replies so far of the open transaction, and the steps of its reads.
+    transaction: Option<(usize, u64)>,
+}
+
+/// The sink of a relayed batch.
+#[derive(Debug)]
+pub struct Reporter<'a> {
+    gateway: &'a mut Gateway,
+    replies: RelayedReplies,
+}
+
+impl Gateway {
+    /// Returns true if the entry that is being applied holds a relayed batch that takes effect.
+    #[inline]
+    pub fn is_in_relayed_batch(&self) -> bool {
+        self.reports.current_style().is_some()
+    }
+
+    /// Prepares the replies to that batch. It comes with a plan if this node has logged it.
+    pub fn begin_relayed_replies(&mut self, plan: Option<&Plan>) {
+        let counted = plan.and_then(|plan| plan.first_client().zip(plan.arrived_us));
+        let account = &self.sessions.account;
+        let room_bytes = match counted {
+            Some(_) => account.bytes_max.saturating_sub(account.bytes()),
+            None => self.kept_bytes_max(),
+        };
+        self.relayed_replies = RelayedReplies {
+            style: self.reports.current_style().unwrap_or_default(),
+            counted,
+            bytes_max: room_bytes.min(self.reply_bytes_max()),
+            ..RelayedReplies::default()
+        };
+    }
+
+    /// Returns the most bytes of reports that this node keeps. They alone never make the account short.
+    pub(crate) fn kept_bytes_max(&self) -> usize {
+        relay::KEPT_BYTES_MAX.min(self.sessions.account.bytes_max / 4)
+    }
+}
+
+impl<'a> Reporter<'a> {
+    /// Begins or continues the batch. End it with [`Reporter::pause`] or [`Reporter::finish`].
+    pub fn new(gateway: &'a mut Gateway) -> Self {
+        let replies = std::mem::take(&mut gateway.relayed_replies);
+        Reporter { gateway, replies }
+    }
+
+    pub fn pause(self) {
+        self.gateway.relayed_replies = self.replies;
+    }
+
+    pub fn finish(self) {
+        let RelayedReplies { out, ends, .. } = self.replies;
+        self.gateway.reports.end_batch(out, ends);
+    }
+
+    fn client(&self) -> Option<ClientId> {
+        self.replies.counted.map(|(client, _)| client)
+    }
+
+    fn before_command(&mut self, store: &Store) {
+        // Only one replica counts a read as a use of its key.
+        store.set_no_touch(self.replies.style.no_touch || self.client().is_none());
+        if let Some(client) = self.client() {
+            let gateway = &mut *self.gateway;
+            (gateway.watchers).before_command(&gateway.sessions, Some(client), store);
+        }
+    }
+
+    /// Counts a command that has its reply, and ends it.
+    fn after_command(&mut self, store: &Store, command: &Command<'_>) {
+        let (replies, gateway) = (&mut self.replies, &mut *self.gateway);
+        let reply = replies.out.get(replies.command_start..).unwrap_or_default();
+        if let Some((client, arrived_us)) = replies.counted {
+            if command.id != WAIT_NOTE
+                && let Some(session) = gateway.sessions.find_mut(client)
+            {
+                session.select(command.db.into());
+                for denial in store.take_script_denials() {
+                    log_denial(gateway, client, &denial, Context::Script);
+                }
+                let duration_us = gateway.now.since_us(arrived_us);
+                gateway.note_call(client, command.id, &command.args, reply, duration_us);
+            }
+            let (sessions, now) = (&mut gateway.sessions, gateway.now);
+            (gateway.watchers).after_command(sessions, now, Some(client), &command.args, store);
+        }
+        // The relay does not look into the reply to EXEC.
+        if reply.starts_with(b"-")
+            && replies.transaction.is_none()
+            && is_script_error(store, command)
+        {
+            replies.out[replies.command_start] = relay::SCRIPT_ERROR;
+        }
+    }
+
+    fn end_command(&mut self) {
+        match &mut self.replies.transaction {
+            Some((count, _)) => *count += 1,
+            None => self.end_record(),
+        }
+        self.replies.command_start = self.replies.out.len();
+    }
+
+    fn end_record(&mut self) {
+        let replies = &mut self.replies;
+        let has_write = std::mem::take(&mut replies.has_write);
+        if replies.is_cut {
+            replies.fail_record(errors::reply_too_large(has_write).as_bytes());
+        }
+        replies.ends.push(replies.out.len() as u64);
+        (replies.command_start, replies.transaction) = (replies.out.len(), None);
+        self.gateway.reports.end_record();
+    }
+
+    /// Adds the slots that a flush of database 0 has covered.
+    fn note_cover(&mut self, store: &Store, command: &Command<'_>) {
+        let spec = COMMANDS.by_id(command.id);
+        let is_flush = spec.is_some_and(|spec| {
+            spec.key_specs.is_empty()
+                && spec.accepts_argument_count(command.args.len())
+                && routing::need(spec, command.db, &command.args) == Ok(Need::Flush)
+        });
+        if is_flush && self.replies.transaction.is_none() {
+            let note = match store.shards().standing() {
+                Standing::Open => relay::cover_note(store.shards().slots(), 0),
+                _ => relay::cover_note(&SlotSet::default(), 0),
+            };
+            self.replies.out.extend(note);
+        }
+    }
+}
+
+impl RelayedReplies {
+    fn record_start(&self) -> usize {
+        self.ends.last().map_or(0, |end| *end as usize)
+    }
+
+    #[inline]
+    fn encoder(&mut self) -> Encoder<'_> {
+        let bytes_max = match self.is_cut {
+            true => 0,
+            false => self.bytes_max.max(self.record_start() + FREE_BYTES),
+        };
+        Encoder::limited(&mut self.out, self.style.protocol, bytes_max)
+    }
+
+    /// Replaces the current record's reply.
+    fn fail_record(&mut self, error: &[u8]) {
+        (self.command_start, self.is_cut) = (self.record_start(), false);
+        self.fail_command(error);
+    }
+
+    /// Replaces the current command's reply.
+    fn fail_command(&mut self, error: &[u8]) {
+        self.out.truncate(self.command_start);
+        self.is_cut &= self.transaction.is_some();
+        Encoder::new(&mut self.out, self.style.protocol).error(error);
+    }
+}
+
+impl Sink for Reporter<'_> {
+    type Observer = Gateway;
+
+    fn observer(&mut self) -> &mut Gateway {
+        self.gateway
+    }
+
+    fn begin_transaction(&mut self, start: Start) {
+        let replies = &mut self.replies;
+        match start {
+            Start::Runs => {
+                replies.transaction = Some((0, 0));
+                if let Some(client) = self.client() {
+                    let gateway = &mut *self.gateway;
+                    (gateway.watchers).watch_transaction(
+                        &mut gateway.sessions,
+                        gateway.now,
+                        client,
+                    );
+                }
+                return;
+            }
+            Start::Overtaken => replies.encoder().null_array(),
+            Start::OutOfMemory(reason) => replies.fail_record(&refused_exec(reason.as_bytes())),
+            Start::Refused(error) => replies.fail_record(error.as_bytes()),
+        }
+        self.end_record();
+    }
+
+    fn end_transaction(&mut self, _: &Group) {
+        let (replies, mut head) = (&mut self.replies, Vec::new());
+        if let Some((count, _)) = replies.transaction {
+            Encoder::new(&mut head, replies.style.protocol).array(count);
+            let start = replies.record_start();
+            replies.out.splice(start..start, head);
+        }
+        if let Some(client) = self.client() {
+            let gateway = &mut *self.gateway;
+            (gateway.watchers).watch_transaction_end(&mut gateway.sessions, gateway.now, client);
+        }
+        self.end_record();
+    }
+
+    fn deny(&mut self, _: &Group, command: &Command<'_>, denial: &Denial) {
+        let context = match self.replies.transaction {
+            Some(_) => Context::Transaction,
+            None => Context::Request,
+        };
+        let error = denial.error(context);
+        self.replies.fail_command(error.as_bytes());
+        if let Some(client) = self.client() {
+            (self.gateway.stats).count_rejection(command.id, error.as_bytes());
+            log_denial(self.gateway, client, denial, context);
+        }
+        self.end_command();
+    }
+
+    fn read(&mut self, group: &Group, spec: &CommandSpec, command: &Command<'_>) -> bool {
+        let store = group.store();
+        self.before_command(store);
+        let env = ReadEnv {
+            wall_ms: store.time_ms(),
+            seed: self.gateway.random.next_u64(),
+        };
+        let replies = &mut self.replies;
+        let mut steps = replies.transaction.map_or(0, |(_, steps)| steps);
+        let out = &mut replies.encoder();
+        let outcome = store.read_after(&mut steps, spec, command.db, &command.args, &env, out);
+        replies.is_cut |= out.is_cut();
+        replies.transaction.iter_mut().for_each(|it| it.1 = steps);
+        match outcome {
+            ReadOutcome::Paused => return false,
+            ReadOutcome::Stopped => replies.fail_command(store.take_stop_error().as_bytes()),
+            ReadOutcome::Done | ReadOutcome::DueByClock => {}
+        }
+        // A read in a transaction never blocks.
+        store.take_read_wait();
+        self.after_command(store, command);
+        self.end_command();
+        true
+    }
+
+    #[inline]
+    fn begin_write(&mut self, group: &Group) -> (&mut Gateway, Encoder<'_>) {
+        self.before_command(group.store());
+        (self.gateway, self.replies.encoder())
+    }
+
+    #[inline]
+    fn end_write(
+        &mut self,
+        group: &Group,
+        command: &Command<'_>,
+        outcome: WriteOutcome,
+        is_cut: bool,
+    ) {
+        let (store, replies) = (group.store(), &mut self.replies);
+        (replies.is_cut, replies.has_write) = (replies.is_cut | is_cut, true);
+        let error = match outcome {
+            WriteOutcome::Paused => return,
+            WriteOutcome::Done => None,
+            WriteOutcome::Stopped => Some(store.take_stop_error()),
+        };
+        error
+            .iter()
+            .for_each(|it| replies.fail_command(it.as_bytes()));
+        self.after_command(store, command);
+        if let Some(error) = error.filter(|_| self.replies.transaction.is_some()) {
+            self.replies.transaction = None;
+            self.replies.fail_record(&refused_exec(error.as_bytes()));
+            return self.end_transaction(group);
+        }
+        self.note_cover(store, command);
+        self.end_command();
+    }
+}

@@ -1,0 +1,180 @@
+//! Gives a client's parts to the lanes of their shards, and takes the lanes' answers.
+
+use bytes::{Bytes, BytesMut};
+use group::entry::batch::{Watch, push_transaction};
+use group::entry::command::push_command;
+use group::entry::relayed::Style;
+use kv::{CommandId, WAIT_NOTE};
+use shards::ShardId;
+use smallvec::SmallVec;
+
+use crate::channel::Place;
+use crate::job::{Kind, Stage};
+use crate::lane::{Answer, Failure, Ticket};
+use crate::replies::{self, SCRIPT_ERROR, contents, elements};
+
+use super::{Client, Shared};
+
+/// The bytes that a record, and each of its watches, may have beyond those of its request.
+const HEAD_BYTES: usize = 16;
+
+/// The keys that a client watches in a shard that has a lane. A version is valid on every replica.
+#[derive(Debug)]
+pub(super) struct Watched {
+    pub(super) shard: ShardId,
+    pub(super) identity: u64,
+    watches: Vec<Watch>,
+}
+
+impl<K: Copy + Ord> Client<K> {
+    /// Adds a part to the open lane of its shard.
+    pub(super) fn log(
+        &mut self,
+        (shared, place): (&mut Shared<K>, &Place<'_>),
+        shard: ShardId,
+        (job, part): (usize, usize),
+        adapted: Option<Vec<u8>>,
+    ) {
+        let (kind, style) = (self.jobs[job].kind, self.style());
+        let ticket = Ticket {
+            client: self.key,
+            job: self.first_job + job as u64,
+            part,
+        };
+        let watches = match (kind, &self.watched) {
+            (Kind::Transaction { has_watches: true }, Some(watched)) => &watched.watches[..],
+            _ => &[],
+        };
+        // No session tracks the keys of a read in the log.
+        self.changes.is_everything |= self.tracking.is_some()
+            && !self.jobs[job].is_write
+            && !matches!(kind, Kind::Transaction { .. });
+        let sent = &mut self.jobs[job].parts[part];
+        let request = adapted.as_ref().unwrap_or(&sent.request);
+        let watch_bytes = watches.iter().map(|it| HEAD_BYTES + it.key.len());
+        let bytes = HEAD_BYTES + self.caller.len() + request.len() + watch_bytes.sum::<usize>();
+        let lane = shared.lanes.open.get_mut(&shard).expect("the lane is open");
+        let may_pop = matches!(kind, Kind::Blocking(..));
+        let records = lane.add(ticket, (style, may_pop), bytes, place.now_us);
+        records.extend_from_slice(&self.caller);
+        let database = self.context.database;
+        match kind {
+            Kind::Transaction { .. } => {
+                let count = sent.reply_count - 2;
+                push_transaction(records, watches, count);
+                for request in replies::split(request).skip(1).take(count as usize) {
+                    push_request(records, request, database);
+                }
+            }
+            Kind::Unblock => {
+                let args = Vec::from_iter(elements(request).map(contents));
+                push_command(records, WAIT_NOTE, 0, args.into_iter());
+            }
+            _ => push_request(records, request, database),
+        }
+        (sent.stage, sent.is_adapted) = (Stage::Sent, adapted.is_some());
+        (self.logged_us, self.logged_count) = (place.now_us, self.logged_count + 1);
+        self.sent_count += 1;
+    }
+
+    /// Takes the end of a part that a lane has had.
+    pub(crate) fn take_answer(
+        &mut self,
+        (shared, place): (&mut Shared<K>, &Place<'_>),
+        shard: ShardId,
+        ticket: Ticket<K>,
+        answer: Answer,
+    ) {
+        let (job, part) = ((ticket.job - self.first_job) as usize, ticket.part);
+        (self.sent_count, self.logged_count) = (self.sent_count - 1, self.logged_count - 1);
+        let is_write = self.jobs[job].is_write;
+        match answer {
+            Answer::Reply(reply, index) => {
+                if is_write {
+                    self.note_written(shard, index);
+                }
+                let sent = &mut self.jobs[job].parts[part];
+                if sent.wanted.is_some() {
+                    sent.note_at = replies::split(&reply).next().map_or(0, <[u8]>::len);
+                }
+                let is_of_script = reply[0] == SCRIPT_ERROR;
+                let reply = if is_of_script {
+                    unmarked(&reply)
+                } else {
+                    reply
+                };
+                let source = (shard, self.logged_us);
+                self.take_reply((shared, place), source, (job, part), (reply, is_of_script));
+            }
+            Answer::Bounced => self.bounce((job, part), None, place.now_us - self.logged_us),
+            Answer::Failed(failure) => self.finish((job, part), error(&failure, shard, is_write)),
+        }
+    }
+
+    /// Takes the versions that a WATCH has seen. Watches in two shards, or two lives of one, cannot hold.
+    pub(super) fn take_watches(&mut self, shared: &Shared<K>, shard: ShardId, note: &[u8]) {
+        let identity = shared.lanes.open.get(&shard).map_or(0, |it| it.identity());
+        let watched = self.watched.get_or_insert(Watched {
+            shard,
+            identity,
+            watches: Vec::new(),
+        });
+        let seen: Option<Vec<(u8, Vec<u8>, u64)>> = borsh::from_slice(contents(note)).ok();
+        self.has_lost_watch |= seen.is_none() || watched.identity != identity;
+        let watches = &mut watched.watches;
+        watches.extend(seen.into_iter().flatten().map(|(db, key, version)| Watch {
+            db,
+            key: key.into(),
+            version,
+        }));
+        // A key keeps its first version, because the sort is stable.
+        watches.sort_by(|left, right| (left.db, &left.key).cmp(&(right.db, &right.key)));
+        watches.dedup_by(|left, right| left.db == right.db && left.key == right.key);
+    }
+
+    fn note_written(&mut self, shard: ShardId, index: u64) {
+        match self.written.iter_mut().find(|it| it.0 == shard) {
+            Some((_, last)) => *last = index,
+            None => self.written.push((shard, index)),
+        }
+    }
+
+    fn style(&self) -> Style {
+        Style {
+            protocol: self.protocol(),
+            no_touch: self.context.no_touch,
+        }
+    }
+}
+
+/// Appends an encoded request as a command of a batch.
+#[inline]
+fn push_request(records: &mut Vec<u8>, request: &[u8], database: u8) {
+    let args: SmallVec<[&[u8]; 8]> = replies::arguments(request).collect();
+    // Every replica refuses an id that no command has.
+    let id = kv::lookup_request(&args).map_or(CommandId(CommandId::LIMIT), |spec| spec.id);
+    push_command(records, id, database, args.iter().copied());
+}
+
+fn unmarked(reply: &[u8]) -> Bytes {
+    let mut reply = BytesMut::from(reply);
+    reply[0] = b'-';
+    reply.freeze()
+}
+
+fn error(failure: &Failure, shard: ShardId, is_write: bool) -> Vec<u8> {
+    let (code, outcome) = match is_write {
+        true => ("UNCERTAIN", "the command may or may not take effect"),
+        false => ("CLUSTERDOWN", "nothing was read"),
+    };
+    match failure {
+        Failure::Unsent { waited_ms } => super::unsent_error(shard, *waited_ms),
+        Failure::Unconfirmed { waited_ms } => replies::error(format_args!(
+            "{code} shard {shard} did not confirm the request within {waited_ms} ms, {outcome}; see \"quorate status\""
+        )),
+        Failure::Lost => replies::error(format_args!(
+            "{code} no running node of shard {shard} has the reply to the request, {outcome}"
+        )),
+        Failure::Refused(error) => replies::error(error),
+    }
+}

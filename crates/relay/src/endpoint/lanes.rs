@@ -1,0 +1,96 @@
+//! Serves the connections of lanes, and tells each relay how this shard takes writes.
+
+use group::Group;
+use group::entry::relayed;
+
+use crate::channel::{Context, Control, Frame, Place};
+use crate::intake::{Intake, Log};
+use crate::lane::wire::{Offer, Terms, ToIntake};
+use crate::reports::Reports;
+
+use super::{Endpoint, Inbound, Sessions};
+
+impl<S: Copy + Ord> Endpoint<S> {
+    /// Logs the batches that have come, and sends the new reports. Call it before [`Endpoint::poll`].
+    /// Returns true if it has logged a batch.
+    pub fn serve_lanes(
+        &mut self,
+        place: &Place<'_>,
+        (group, reports): (&Group, &mut Reports),
+        node: &mut impl Log<Id = S>,
+    ) -> bool {
+        let (offer, mut has_logged) = (offer(group, node), false);
+        for inbound in self.channels.values_mut().filter(|it| !it.has_said_bye) {
+            if inbound.offer.replace(offer) != Some(offer) {
+                inbound.channel.push(0, &Control::Offer(offer));
+            }
+            // Another relay takes its batches to a node that stays.
+            let takes_batches = !node.is_stopping() || inbound.address == place.address;
+            for (connection, intake) in &mut inbound.intakes {
+                if !takes_batches {
+                    intake.drop_queue();
+                }
+                let channel = (&mut inbound.channel, *connection);
+                has_logged |= intake.serve(channel, (group, reports), node, place.now_us);
+            }
+        }
+        let intakes = self.channels.values().flat_map(|inbound| {
+            let heard_us = place.now_us - inbound.channel.silent_us(place.now_us);
+            inbound
+                .intakes
+                .values()
+                .map(move |it| (it.gateway, heard_us))
+        });
+        reports.set_intakes(intakes, node.kept_bytes_max());
+        has_logged
+    }
+}
+
+impl<S: Copy> Inbound<S> {
+    /// Takes a frame of a lane. Returns any other.
+    pub(super) fn take_lane_frame<'a>(
+        &mut self,
+        connection: u64,
+        frame: Frame<'a>,
+        node: &mut impl Sessions<Id = S>,
+    ) -> Option<Frame<'a>> {
+        match frame {
+            Frame::Control(Control::ToIntake(ToIntake::Resume {
+                gateway,
+                incarnation,
+                after,
+            })) => {
+                let context = Context {
+                    address: self.address.clone(),
+                    ..Context::default()
+                };
+                (self.intakes.entry(connection)).or_insert_with(|| {
+                    Intake::new(gateway, incarnation, after, node.open(&context))
+                });
+            }
+            Frame::Control(Control::ToIntake(ToIntake::Batch { record, may_refuse })) => {
+                self.intakes.get_mut(&connection)?.push(record, may_refuse);
+            }
+            Frame::Control(Control::Close) if self.intakes.contains_key(&connection) => {
+                node.close(self.intakes.remove(&connection)?.session);
+            }
+            other => return Some(other),
+        }
+        None
+    }
+}
+
+fn offer(group: &Group, node: &impl Log) -> Offer {
+    let (state, config) = (group.store().shards(), group.config());
+    match group.machine().feature_level() >= relayed::LEVEL {
+        true if node.has_users() => Offer::Lane(Terms {
+            identity: state.identity(),
+            epoch: state.epoch(),
+            leader: group.raft().leader().map(|leader| leader.0),
+            batch_bytes_max: config.batch_bytes_max.min(config.entry_bytes_max) as u64,
+        }),
+        // The rest of the log may raise the level.
+        false if group.raft().has_applied_current_term() => Offer::Sessions,
+        _ => Offer::Wait,
+    }
+}

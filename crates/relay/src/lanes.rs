@@ -1,0 +1,156 @@
+//! This node's lanes, one for each shard that its clients write to.
+
+use std::collections::BTreeMap;
+
+use group::entry::relayed::RELAY_BIT;
+use kv::{WaitId, WaitNote};
+use shards::{ShardId, Status};
+
+use crate::channel::Place;
+use crate::gateways::Gateways;
+use crate::lane::wire::Offer;
+use crate::lane::{Lane, Outcomes};
+
+/// The way in which a shard takes writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Way {
+    Lane,
+    /// The shard is below the feature level of lanes, so inner sessions run the writes.
+    Sessions,
+    /// No node of the shard has said it yet.
+    Unknown,
+}
+
+#[derive(Debug)]
+pub(crate) struct Lanes<K> {
+    /// This node's id and incarnation. A relay that lacks them opens no lane.
+    pub(crate) node: Option<(u64, u64)>,
+    pub(crate) open: BTreeMap<ShardId, Lane<K>>,
+    pub(crate) out: Outcomes<K>,
+    /// The notes that return elements of shards that are gone. The first shard passes them to the new owners.
+    orphans: Vec<WaitNote>,
+}
+
+impl<K: Copy + Ord> Lanes<K> {
+    pub(crate) fn new() -> Self {
+        Lanes {
+            node: None,
+            open: BTreeMap::new(),
+            out: Outcomes::default(),
+            orphans: Vec::new(),
+        }
+    }
+
+    /// Returns the way to a shard, and opens its lane if that is possible.
+    #[inline]
+    pub(crate) fn way(&mut self, place: &Place<'_>, far: &mut Gateways, shard: ShardId) -> Way {
+        match self.open.contains_key(&shard) {
+            true => Way::Lane,
+            false => self.find_way(place, far, shard),
+        }
+    }
+
+    fn find_way(&mut self, place: &Place<'_>, far: &mut Gateways, shard: ShardId) -> Way {
+        let Some((node, incarnation)) = self.node else {
+            return Way::Sessions;
+        };
+        let outbound = far.choose(place, shard).and_then(|id| far.get(id));
+        match outbound.map(|it| (it.offer, it.is_of_old_release)) {
+            Some((Some(Offer::Lane(terms)), _)) if is_listed(place, shard, terms.identity) => {
+                let gateway = gateway_id(place.state.identity(), node, terms.identity);
+                (self.open).insert(shard, Lane::new(shard, terms, gateway, incarnation));
+                Way::Lane
+            }
+            Some((Some(Offer::Sessions), _) | (None, true)) => Way::Sessions,
+            _ => Way::Unknown,
+        }
+    }
+
+    /// Returns the shard and the wait of a blocked client.
+    pub(crate) fn wait_of(&self, client: K) -> Option<(ShardId, WaitId)> {
+        let mut lanes = self.open.iter();
+        lanes.find_map(|(shard, lane)| Some((*shard, lane.wait_of(client)?)))
+    }
+
+    pub(crate) fn by_identity(&mut self, identity: u64) -> Option<&mut Lane<K>> {
+        self.open.values_mut().find(|it| it.identity() == identity)
+    }
+
+    /// Sends a note that returns elements which the shard with this identity has handed out.
+    pub(crate) fn give_back(&mut self, place: &Place<'_>, identity: u64, note: WaitNote) {
+        let is_it = |(shard, lane): &(&ShardId, &mut Lane<K>)| {
+            lane.identity() == identity && is_listed(place, **shard, identity)
+        };
+        match self.open.iter_mut().find(is_it) {
+            Some((_, lane)) => lane.push_note(note),
+            None if was_removed(place, identity) => self.orphans.push(note),
+            // The data of a replaced shard is older than the pop, or lost.
+            None => {}
+        }
+    }
+
+    pub(crate) fn has_input(&self) -> bool {
+        self.open.values().any(Lane::has_input)
+    }
+
+    /// Returns true if a stopping node should stay for its last notes.
+    pub(crate) fn has_hopeful_notes(&self, now_us: u64) -> bool {
+        self.open.values().any(|it| it.has_hopeful_notes(now_us))
+    }
+
+    pub(crate) fn poll(&mut self, place: &Place<'_>, far: &mut Gateways) {
+        for lane in self.open.values_mut() {
+            lane.poll(place, far, &mut self.out);
+        }
+    }
+
+    /// Does the work that only time brings, and ends the lanes of shards that are gone.
+    pub(crate) fn tick(&mut self, place: &Place<'_>, far: &mut Gateways) {
+        let is_over = |shard: &ShardId, lane: &Lane<K>| {
+            let is_removed = was_removed(place, lane.identity());
+            !is_listed(place, *shard, lane.identity()) && (!is_removed || lane.may_end(place))
+        };
+        let over = self
+            .open
+            .iter()
+            .filter(|(shard, lane)| is_over(shard, lane));
+        for shard in Vec::from_iter(over.map(|(shard, _)| *shard)) {
+            let lane = self.open.remove(&shard).expect("it was found");
+            let is_removed = was_removed(place, lane.identity());
+            let returns = lane.end(far, &mut self.out);
+            self.orphans
+                .extend(returns.into_iter().filter(|_| is_removed));
+        }
+        if !self.orphans.is_empty()
+            && self.way(place, far, ShardId::FIRST) == Way::Lane
+            && let Some(lane) = self.open.get_mut(&ShardId::FIRST)
+        {
+            for note in self.orphans.drain(..) {
+                // The pop's position means nothing in another log.
+                if let WaitNote::Return(_, elements) = note {
+                    lane.push_note(WaitNote::Return(None, elements));
+                }
+            }
+        }
+        for lane in self.open.values_mut() {
+            lane.tick(place, far, &mut self.out);
+        }
+    }
+}
+
+/// Returns true if a shard is part of the cluster, in the life with this identity.
+fn is_listed(place: &Place<'_>, shard: ShardId, identity: u64) -> bool {
+    let listed = place.state.roster().get(shard);
+    listed.is_some_and(|it| it.identity == identity && it.status != Status::Removed)
+}
+
+fn was_removed(place: &Place<'_>, identity: u64) -> bool {
+    let mut removed = place.state.roster().removed();
+    removed.any(|shard| shard.identity == identity)
+}
+
+/// Names a node in the log of a shard. A new life of either shard gets a new name, because its numbers start again.
+fn gateway_id(own_identity: u64, node: u64, far_identity: u64) -> u64 {
+    let mix = |sum: u64, part: u64| raft::Random::new(sum ^ part).next_u64();
+    [own_identity, node, far_identity].into_iter().fold(0, mix) | RELAY_BIT
+}

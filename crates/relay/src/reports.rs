@@ -1,0 +1,249 @@
+//! The *reports* that a replica keeps for relays: the replies to their batches, and the events of their waits.
+//!
+//! Every replica makes them, so a lane can go on at any node. They are no part of the state. A later batch of
+//! the relay confirms them, and frees them on all replicas. Those about popped elements stay until the relay has
+//! delivered or returned the elements, because its next incarnation needs them after a kill.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use group::entry::relayed::{Head, Relayed, Style};
+use kv::{Pop, PopId, WaitEvent, WaitId};
+
+use crate::lane::wire::{Event, Report};
+
+/// The most bytes that a node keeps for all relays together.
+pub const KEPT_BYTES_MAX: usize = 64 << 20;
+
+/// A lane confirms its reports by an empty batch once they have this size.
+pub(crate) const UNCONFIRMED_BYTES_MAX: usize = 64 << 10;
+
+/// The silence after which a relay counts as gone for good.
+pub const FORGOTTEN_US: u64 = 15 * 60 * 1_000_000;
+
+/// The reports of one replica.
+#[derive(Debug, Default)]
+pub struct Reports {
+    relays: BTreeMap<u64, Kept>,
+    /// The node has made the reports of all entries after this index.
+    complete_after: u64,
+    /// The reports of the entry that is being applied.
+    open: BTreeMap<u64, Report>,
+    /// The relay and the style of that entry's batch, if it is relayed.
+    current: Option<(u64, Style)>,
+    /// The records of that batch that have ended.
+    record_count: u32,
+    bytes: usize,
+}
+
+/// The reports for one relay, the oldest first.
+#[derive(Debug, Default)]
+struct Kept {
+    /// Those that it has received, with only the events of pops.
+    pops: VecDeque<Report>,
+    unconfirmed: VecDeque<Report>,
+    bytes: usize,
+    /// The last unconfirmed report that was dropped.
+    lost_index: u64,
+    /// True if the lane reads at this node. Its reports then outlast the limit until they are sent.
+    has_intake: bool,
+    /// The time of its last sign of life.
+    heard_us: Option<u64>,
+}
+
+impl Reports {
+    /// Begins at a state that has applied this index.
+    pub fn new(applied: u64) -> Reports {
+        Reports {
+            complete_after: applied,
+            ..Reports::default()
+        }
+    }
+
+    /// Begins a relayed batch that takes effect. `epoch` is the shard's.
+    pub fn begin_batch(&mut self, relayed: &Relayed<'_>, epoch: u64, now_us: u64) {
+        let Relayed { head, header, .. } = relayed;
+        let gateway = header.gateway.0;
+        let kept = self.relays.entry(gateway).or_default();
+        self.bytes -= kept.bytes;
+        kept.confirm(head);
+        self.bytes += kept.bytes;
+        kept.heard_us = Some(now_us);
+        (self.current, self.record_count) = (Some((gateway, head.style)), 0);
+        let batch = Event::Batch {
+            incarnation: header.incarnation,
+            sequence: header.sequence,
+            epoch,
+        };
+        self.push(gateway, batch);
+    }
+
+    /// Returns the style of the relayed batch that is being applied.
+    #[inline]
+    pub fn current_style(&self) -> Option<Style> {
+        self.current.map(|(_, style)| style)
+    }
+
+    pub fn end_record(&mut self) {
+        self.record_count += 1;
+    }
+
+    /// Takes the replies to that batch's records, and the end of each.
+    pub fn end_batch(&mut self, replies: Vec<u8>, ends: Vec<u64>) {
+        if let Some(report) = self.current.and_then(|it| self.open.get_mut(&it.0)) {
+            (report.replies, report.ends) = (replies, ends);
+        }
+    }
+
+    pub fn wait_event(&mut self, gateway: u64, WaitId(wait): WaitId, event: WaitEvent) {
+        let event = match event {
+            WaitEvent::Began(until_ms) => Event::Began {
+                record: self.record_count,
+                wait,
+                until_ms,
+            },
+            WaitEvent::SetAside => Event::SetAside { wait },
+            WaitEvent::Answered(reply) => Event::Answered { wait, reply },
+            WaitEvent::Dropped(renewal) => Event::Dropped { wait, renewal },
+            // Only the relay knows whether a client has left.
+            WaitEvent::Unclaimed(..) => return,
+        };
+        self.push(gateway, event);
+    }
+
+    pub fn popped(&mut self, pop: &Pop<'_>) {
+        let event = Event::Popped {
+            record: self.record_count,
+            wait: pop.wait.map(|wait| wait.0),
+            pop: pop.id.0,
+            elements: pop.record(),
+        };
+        self.push(pop.gateway, event);
+    }
+
+    /// Notes that the current batch returns a pop. Does nothing unless that batch is relayed.
+    pub fn returned(&mut self, PopId(pop): PopId) {
+        if let Some((gateway, _)) = self.current {
+            self.push(gateway, Event::Returned { pop });
+        }
+    }
+
+    /// Returns true if the entry that is being applied concerns a relay.
+    #[inline]
+    pub fn has_open(&self) -> bool {
+        !self.open.is_empty()
+    }
+
+    /// Keeps the reports of an entry that is fully applied, within `bytes_max`.
+    pub fn end_entry(&mut self, index: u64, time_ms: u64, bytes_max: usize) {
+        self.current = None;
+        while let Some((gateway, mut report)) = self.open.pop_first() {
+            (report.index, report.time_ms) = (index, time_ms);
+            let (kept, bytes) = (self.relays.entry(gateway).or_default(), report.memory());
+            (kept.bytes, self.bytes) = (kept.bytes + bytes, self.bytes + bytes);
+            kept.unconfirmed.push_back(report);
+        }
+        self.trim(bytes_max, |kept| !kept.has_intake);
+    }
+
+    /// Returns the bytes beyond those that idle relays leave behind.
+    pub fn counted_bytes(&self) -> usize {
+        let idle_bytes = UNCONFIRMED_BYTES_MAX * self.relays.len();
+        self.bytes.saturating_sub(idle_bytes)
+    }
+
+    /// Returns the time since a relay's last sign of life, or since the first such question.
+    pub fn silent_us(&mut self, gateway: u64, now_us: u64) -> u64 {
+        let heard_us = &mut self.relays.entry(gateway).or_default().heard_us;
+        now_us.saturating_sub(*heard_us.get_or_insert(now_us))
+    }
+
+    /// Gives all relays time to find a new leader.
+    pub fn restart_silences(&mut self) {
+        self.relays.values_mut().for_each(|it| it.heard_us = None);
+    }
+
+    /// Frees the reports of the relays that are gone for good.
+    pub fn forget_silent(&mut self, now_us: u64) {
+        for kept in self.relays.values_mut() {
+            if now_us >= *kept.heard_us.get_or_insert(now_us) + FORGOTTEN_US {
+                self.bytes -= kept.bytes;
+                while kept.drop_oldest() {}
+            }
+        }
+    }
+
+    /// Notes the relays that read at this node, each with its last sign of life. They have all their reports.
+    pub(crate) fn set_intakes(
+        &mut self,
+        intakes: impl Iterator<Item = (u64, u64)>,
+        bytes_max: usize,
+    ) {
+        (self.relays.values_mut()).for_each(|it| it.has_intake = false);
+        for (gateway, heard_us) in intakes {
+            let kept = self.relays.entry(gateway).or_default();
+            (kept.has_intake, kept.heard_us) = (true, kept.heard_us.max(Some(heard_us)));
+        }
+        self.trim(bytes_max, |_| true);
+    }
+
+    /// Returns true if this node has all of a relay's reports after an index.
+    pub(crate) fn is_complete(&self, gateway: u64, after: u64) -> bool {
+        let lost_index = self.relays.get(&gateway).map_or(0, |it| it.lost_index);
+        after >= self.complete_after.max(lost_index)
+    }
+
+    /// Returns a relay's reports after an index.
+    pub(crate) fn after(&self, gateway: u64, index: u64) -> impl Iterator<Item = &Report> {
+        let kept = self.relays.get(&gateway).into_iter();
+        let lists = kept.flat_map(|it| [&it.pops, &it.unconfirmed]);
+        lists.flat_map(move |list| list.range(list.partition_point(|it| it.index <= index)..))
+    }
+
+    fn push(&mut self, gateway: u64, event: Event) {
+        self.open.entry(gateway).or_default().events.push(event);
+    }
+
+    /// Drops the oldest reports of the relay that has the most.
+    fn trim(&mut self, bytes_max: usize, selects: impl Fn(&Kept) -> bool) {
+        while self.bytes > bytes_max {
+            let relays = self.relays.values_mut().filter(|it| selects(it));
+            let Some(kept) = relays.max_by_key(|it| it.bytes).filter(|it| it.bytes > 0) else {
+                return;
+            };
+            self.bytes -= kept.bytes;
+            kept.drop_oldest();
+            self.bytes += kept.bytes;
+        }
+    }
+}
+
+impl Kept {
+    fn confirm(&mut self, head: &Head) {
+        while (self.unconfirmed.front()).is_some_and(|it| it.index <= head.received)
+            && let Some(mut report) = self.unconfirmed.pop_front()
+        {
+            self.bytes -= report.memory();
+            let is_pop = |it: &Event| matches!(it, Event::Popped { .. } | Event::Returned { .. });
+            if report.events.iter().any(is_pop) {
+                (report.events).retain(|it| is_pop(it) || matches!(it, Event::Batch { .. }));
+                (report.replies, report.ends) = (Vec::new(), Vec::new());
+                self.bytes += report.memory();
+                self.pops.push_back(report);
+            }
+        }
+        while (self.pops.front()).is_some_and(|it| PopId::end_of_entry(it.index) <= head.settled) {
+            self.drop_oldest();
+        }
+    }
+
+    /// Returns false if there is no report.
+    fn drop_oldest(&mut self) -> bool {
+        let oldest = self.pops.pop_front().or_else(|| {
+            let report = self.unconfirmed.pop_front()?;
+            self.lost_index = report.index;
+            Some(report)
+        });
+        self.bytes -= oldest.as_ref().map_or(0, Report::memory);
+        oldest.is_some()
+    }
+}
