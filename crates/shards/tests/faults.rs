@@ -96,6 +96,22 @@ fn no_range_moves_between_clocks_that_differ_too_much() {
 }
 
 #[test]
+fn no_range_departs_from_a_source_that_restarts_an_hour_ahead() {
+    let mut model = Model::new(1, spread(64, 100_000));
+    model.add();
+    model.run_until("a move begins", |it| {
+        it.groups[0].disk.state.outgoing().is_some()
+    });
+    model.groups[0].clock_off_ms = 3_600_000;
+    model.groups[0].term += 1;
+    model.run_ms(5_000);
+    let source = &model.groups[0].disk.state;
+    assert_eq!((source.outgoing(), source.slots().count()), (None, 16_384));
+    model.groups[1].clock_off_ms = 3_600_000;
+    model.rest();
+}
+
+#[test]
 fn a_move_ends_at_once_when_its_target_begins_to_leave() {
     let mut model = Model::new(1, spread(64, 100_000));
     let second = model.add();

@@ -34,8 +34,8 @@ pub struct Group {
     pub is_current: bool,
     pub clock_off_ms: u64,
     pub room_bytes: u64,
+    pub term: u64,
     address: String,
-    term: u64,
     time_ms: u64,
     /// Steps on their way through the log.
     log: VecDeque<Vec<u8>>,

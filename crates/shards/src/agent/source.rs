@@ -25,6 +25,11 @@ const QUICK_ROUND_US: u64 = 50_000;
 const RESEND_US: u64 = 300_000;
 const ABORT_US: u64 = 10_000_000;
 
+/// An undecided move ends if the target's log is further behind in time, because a departed range is down until
+/// that log catches up. A shard that restarts with wrong clocks can be hours ahead. A late report looks the same,
+/// so the limit is as wide as [`ABORT_US`].
+const BEHIND_MS_MAX: i64 = 10_000;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
     /// The next round begins when the target has applied all pieces.
@@ -111,7 +116,8 @@ impl<C: Default> Source<C> {
         // A leaving target refuses the first piece. The timeout alone would not do: each new leader restarts it.
         let is_unfit = heard.is_some_and(|it| !can_take(it, &turn.local.figures))
             || turn.state.roster().status(outgoing.to) != Some(Status::Active);
-        if !has_departed && (is_stuck || is_unfit) {
+        let is_behind = heard.is_some_and(|it| it.clock_off_ms < -BEHIND_MS_MAX);
+        if !has_departed && (is_stuck || is_unfit || is_behind) {
             // The copy goes on until the log has decided between this step and an earlier `Depart`.
             turn.propose(&Step::Abort { id });
         }
