@@ -27,7 +27,7 @@ pub enum Profile {
     Feeds,
     /// An archive in every run, with the faults of its store, the network, processes and members.
     Archive,
-    /// Several shards that come and go, with faults of their links, networks, processes and disks.
+    /// Several shards that come and go, with faults of their links and most faults of a single cluster.
     Shards,
     /// One shard grows to a hundred and shrinks to forty, without faults.
     ManyShards,
@@ -107,11 +107,11 @@ impl Profile {
                 let is_other = matches!(class, F::DiskFull | F::ClockJump | F::Buggify);
                 class.is_of_store() || is_network || is_process || is_members || is_other
             }
-            // Clocks that jump would stop all moves, as they should.
+            // The clients of shards have their own faults. A single node on an old or empty directory is
+            // a lost shard, which the cluster of shards injects itself.
             Profile::Shards => {
-                let is_failing_disk = (F::SlowDisk..=F::DiskFull).contains(&class);
-                let is_other = matches!(class, F::SlowReader | F::Buggify);
-                class.is_of_shards() || is_network || is_process || is_failing_disk || is_other
+                let is_mislaid = matches!(class, F::OldDisk | F::Unmounted | F::DirectoriesSwapped);
+                class == F::SlowReader || !(is_client || is_mislaid)
             }
         }
     }

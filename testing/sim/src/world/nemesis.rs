@@ -69,7 +69,7 @@ impl World {
         for &class in FaultClass::ALL {
             let rate = self.swarm.rates[class as usize];
             let site = Site::new(SiteKind::FaultGap, class as usize);
-            if rate > 0 && self.tape.chance(site, rate) {
+            if rate > 0 && self.may_strike(class) && self.tape.chance(site, rate) {
                 self.inject(class);
             }
         }

@@ -416,7 +416,7 @@ impl Node {
         };
         if let Some(shard) = swarm.shard {
             config.shard_limits = shard.limits;
-            config.shard_of = shard.first_host.map(|host| first_address(host, NodeId(1)));
+            config.shard_of = shard.shard_of.map(|address| address.to_string());
         }
         config
     }

@@ -73,7 +73,7 @@ impl Request {
     }
 
     /// The words of the command.
-    fn words(&self, machine: u64) -> Vec<String> {
+    fn words(&self, host: u8, machine: u64) -> Vec<String> {
         let words = match self {
             Request::Add {
                 peer_addr,
@@ -81,7 +81,7 @@ impl Request {
                 replaces,
                 id,
             } => {
-                let own = || format!("127.0.0.1:{}", 9_000 + machine);
+                let own = || format!("127.0.0.{host}:{}", 9_000 + machine);
                 let address = peer_addr.clone().unwrap_or_else(own);
                 // Every second machine asks to join by itself, and reports its feature level.
                 let joins = (machine.is_multiple_of(2) || replaces.is_some()) && id.is_none();
@@ -274,7 +274,7 @@ impl World {
             return;
         };
         self.operator.machines += u64::from(is_add);
-        let words = request.words(self.operator.machines);
+        let words = request.words(self.swarm.host(), self.operator.machines);
         if let Some(id) = leaver {
             *self.operator.leaving.entry(id).or_default() += 1;
         }
@@ -513,11 +513,11 @@ mod tests {
             id: None,
         };
         assert_eq!(
-            add.words(3).join(" "),
+            add.words(1, 3).join(" "),
             "QUORATE ADD-NODE 127.0.0.1:9003 LEARNER"
         );
         assert_eq!(
-            add.words(4).join(" "),
+            add.words(1, 4).join(" "),
             format!("QUORATE JOIN 127.0.0.1:9004 4 LEARNER{levels}")
         );
         let replace = Request::Add {
@@ -527,7 +527,7 @@ mod tests {
             id: None,
         };
         assert_eq!(
-            replace.words(11).join(" "),
+            replace.words(1, 11).join(" "),
             format!("QUORATE JOIN h:1 b REPLACE 2{levels}")
         );
         assert_eq!(replace.leaver(), Some(NodeId(2)));
@@ -538,7 +538,7 @@ mod tests {
             id: Some(NodeId(3)),
         };
         assert_eq!(
-            again.words(4).join(" "),
+            again.words(1, 4).join(" "),
             "QUORATE ADD-NODE 127.0.0.1:9004 ID 3"
         );
         assert_eq!(Request::Promote(NodeId(2)).leaver(), None);

@@ -82,7 +82,8 @@ fn load(contents: &Contents, name: &Name) -> Result<LoadedSnapshot, String> {
     let (vfs, path) = (MemVfs::new(0), Path::new("/snapshot"));
     let written = (vfs.create(path)).and_then(|mut file| file.write_all_at(0, bytes));
     written.map_err(|error| error.to_string())?;
-    let owner = (name.timeline.origin.cluster, name.timeline.origin.shard);
+    // Each shard is group 1 of its own cluster.
+    let owner = (name.timeline.origin.cluster, 1);
     let loaded = snapshot::load::<SnapshotLoader>(&vfs, path, owner, &mut |_, _| true);
     let (state, _) = loaded.map_err(|error| format!("{name}: {error}"))?;
     Ok(state)

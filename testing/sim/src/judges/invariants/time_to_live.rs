@@ -255,7 +255,8 @@ impl Judge for TimeToLive {
                 self.clocks = Clocks {
                     real_us,
                     ahead_us: ahead_us.collect(),
-                    drift_too_much: drift_ppm > DRIFT_PPM_MAX,
+                    // The judge cannot resume after the facts that it has missed.
+                    drift_too_much: self.clocks.drift_too_much || drift_ppm > DRIFT_PPM_MAX,
                 };
                 for (node, &ahead_us) in (1..).map(NodeId).zip(&self.clocks.ahead_us) {
                     if !is_right((ahead_us, ahead_us)) {

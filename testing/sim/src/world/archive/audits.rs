@@ -63,11 +63,7 @@ impl World {
             }
         }
         self.demand(0, |world| world.missing_archive(core, end));
-        self.audit_statuses();
-        self.restore_latest();
-        for _ in 0..FINAL_RESTORES {
-            self.restore_any_point();
-        }
+        self.audit_finally();
         // Without retention, an hour may pass until a listing finds the objects that came late.
         if config.keep_ms.is_some() {
             let horizon_ms = self.archive.as_ref().map_or(0, |it| it.judge.horizon_ms());
@@ -77,6 +73,15 @@ impl World {
         let idle_ms = 2 * config.lag_ms + keep_ms.min(WATCHED_KEEP_MS_MAX);
         self.demand_idle_archive(idle_ms * 1_000, core);
         self.demand_equality(election_us, core);
+    }
+
+    /// Checks what the nodes report, and restores several points. The archive must have caught up.
+    pub(in crate::world) fn audit_finally(&mut self) {
+        self.audit_statuses();
+        self.restore_latest();
+        for _ in 0..FINAL_RESTORES {
+            self.restore_any_point();
+        }
     }
 
     /// A cluster without new entries uploads no segment. It may upload a snapshot because of its long log,
@@ -105,7 +110,11 @@ impl World {
     }
 
     /// Describes what is missing until all nodes know that the archive reaches `end`.
-    fn missing_archive(&self, core: &[usize], end: LogIndex) -> Option<String> {
+    pub(in crate::world) fn missing_archive(
+        &self,
+        core: &[usize],
+        end: LogIndex,
+    ) -> Option<String> {
         let is_done = |status: &Status| {
             let reaches = (status.spans.last()).is_some_and(|span| span.to.index() >= end);
             reaches && status.state == State::Running

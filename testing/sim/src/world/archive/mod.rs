@@ -70,7 +70,7 @@ impl ArchiveOptions {
             choices[tape.below(site, choices.len() as u64) as usize]
         };
         match profile {
-            Profile::Archive => {}
+            Profile::Archive | Profile::Shards => {}
             Profile::Default | Profile::Feeds | Profile::Ruin if pick(0, &[0, 0, 0, 1]) == 1 => {}
             _ => return None,
         }

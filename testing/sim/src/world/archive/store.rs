@@ -136,7 +136,7 @@ impl World {
     }
 
     /// Lets all requests that their nodes have given up take effect now.
-    pub(super) fn land_late_requests(&mut self) {
+    pub(in crate::world) fn land_late_requests(&mut self) {
         let calls = self.archive.iter().flat_map(|it| &it.store.calls);
         let late = calls.filter(|(_, call)| call.id.is_none());
         for number in late.map(|(number, _)| *number).collect::<Vec<u32>>() {

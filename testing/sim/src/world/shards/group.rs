@@ -1,5 +1,7 @@
 //! One world as a shard: its start and stop, and its connection to the cluster.
 
+use std::net::SocketAddrV4;
+
 use raft::NodeId;
 use replica::LoadedSnapshot;
 use shards::{Limits, ShardId, State};
@@ -10,14 +12,17 @@ use crate::judges::shards::NODES_PER_GROUP;
 use crate::profile::Profile;
 use crate::report::{FaultClass, TraceKind};
 use crate::tape::{Site, SiteKind, Tape};
-use crate::world::node::Down;
-use crate::world::shards::Cluster;
+use crate::world::node::{Down, first_address};
 use crate::world::shards::plan::Plan;
+use crate::world::shards::{Cluster, faults};
 use crate::world::swarm::Swarm;
 use crate::world::{World, queue, tape_of};
 
 /// The most that a skewed shard's clocks are ahead. No range moves above 250 ms.
 const SKEW_MS_MAX: u64 = 150;
+
+/// The first members of a group that has several.
+const FOUNDERS: usize = 3;
 
 pub(super) struct Group {
     pub(super) world: World,
@@ -48,11 +53,13 @@ pub(super) struct Place {
 pub(in crate::world) struct ShardOptions {
     /// The last byte of its nodes' addresses.
     pub(in crate::world) host: u8,
-    /// The same of the first shard. `None` for the group that becomes the first shard.
-    pub(in crate::world) first_host: Option<u8>,
+    /// `None` for the group that becomes the first shard.
+    pub(in crate::world) shard_of: Option<SocketAddrV4>,
     pub(in crate::world) limits: Limits,
     /// True if its log begins at a snapshot, which the judges of single steps cannot follow.
     pub(in crate::world) is_restored: bool,
+    /// True once it has served as a shard.
+    pub(super) has_opened: bool,
 }
 
 /// Something that leaves a world.
@@ -81,7 +88,7 @@ pub(in crate::world) enum Outside {
 }
 
 impl Place {
-    /// Finds the node of any of its addresses.
+    /// Finds the node of a client address. Of a peer address, only the group is certain.
     pub(super) fn of(address: &str) -> Option<Place> {
         let (host, port) = address.strip_prefix("127.0.0.")?.split_once(':')?;
         Some(Place {
@@ -112,7 +119,9 @@ impl World {
     pub(super) fn stop_all(&mut self, why: &str) {
         for node in 0..self.nodes.len() {
             self.crash(node, Crash::Process, why);
-            self.nodes[node].down = Down::Frozen;
+            if self.nodes[node].down == Down::Restarts {
+                self.nodes[node].down = Down::Frozen;
+            }
         }
     }
 
@@ -135,18 +144,19 @@ impl Cluster {
         let group = self.groups.len();
         let host = group as u8 + 1;
         let mut tape = tape_of(&self.options).of_shard(host);
-        let mut swarm = self
-            .plan
-            .swarm(Swarm::draw(self.options.profile, &mut tape), &mut tape);
+        let drawn = Swarm::draw(self.options.profile, &mut tape);
+        let mut swarm = self.plan.swarm(drawn, restored.is_some(), &mut tape);
         if self.options.profile == Profile::ManyShards {
             // One entry holds the roster and the map.
             (swarm.segment_bytes, swarm.snapshot_log_bytes) = (256 << 10, (1 << 20, 1 << 20));
         }
+        let first = first_address(self.first as u8 + 1, NodeId(1));
         swarm.shard = Some(ShardOptions {
             host,
-            first_host: (group > 0).then_some(self.first as u8 + 1),
+            shard_of: first.parse().ok().filter(|_| group > 0),
             limits: self.plan.limits,
             is_restored: restored.is_some(),
+            has_opened: false,
         });
         let mut world = World::new(self.options.clone(), swarm, tape);
         if let Some(mut dice) = self.strikes(FaultClass::ShardSkewed) {
@@ -172,7 +182,7 @@ impl Cluster {
     pub(super) fn stop_group(&mut self, group: usize, why: &str) {
         self.groups[group].stage = Stage::Gone;
         self.with_world(group, |world| {
-            world.is_healing = true;
+            (world.is_healing, world.archive) = (true, None);
             world.stop_all(why);
         });
     }
@@ -270,12 +280,20 @@ impl Cluster {
 
 impl Plan {
     /// Narrows the options of a single cluster to those in which many moves are cheap.
-    fn swarm(&self, drawn: Swarm, tape: &mut Tape) -> Swarm {
+    fn swarm(&self, drawn: Swarm, is_restored: bool, tape: &mut Tape) -> Swarm {
         let is_single = tape.below(Site::new(SiteKind::Shards, 0), 100) < self.single_percent;
-        let nodes = if is_single { 1 } else { NODES_PER_GROUP };
+        let nodes = if is_single { 1 } else { FOUNDERS };
+        // The judges of members and of the archive need a log from its beginning.
+        let churns = drawn.churns && self.has_group_faults && !is_restored;
+        let archive = drawn.archive.zip(self.archive).filter(|_| !is_restored);
         let mut swarm = Swarm {
             nodes,
-            places: nodes,
+            churns,
+            places: if churns { NODES_PER_GROUP } else { nodes },
+            archive: archive.map(|(mut archive, terms)| {
+                (archive.config.lag_ms, archive.config.keep_ms) = terms;
+                archive
+            }),
             latency_us: self.latency_us,
             jitter_us: drawn.jitter_us.min(self.latency_us),
             client_latency_us: drawn.client_latency_us.min(self.latency_us),
@@ -294,8 +312,14 @@ impl Plan {
             points: self.points.clone(),
             ..drawn
         };
+        for &class in FaultClass::ALL {
+            let is_off = !self.has_group_faults
+                || (faults::is_lasting(class) && is_restored)
+                || (faults::OF_CLOCKS.contains(&class) && !self.has_clock_faults)
+                || (class.is_of_store() && swarm.archive.is_none());
+            swarm.rates[class as usize] *= u64::from(!is_off);
+        }
         if !self.has_group_faults {
-            swarm.rates.fill(0);
             swarm.fates.clear();
         }
         swarm
@@ -335,5 +359,29 @@ fn move_to_lanes(kind: &mut TraceKind, group: usize) {
         | TraceKind::Client { node, .. } => shift(node),
         TraceKind::Fault { nodes, .. } => nodes.iter_mut().for_each(shift),
         TraceKind::Phase { .. } => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn shards_meet_the_faults_of_a_single_cluster() {
+        let swarms = Vec::from_iter((1..=500).map(|seed| {
+            let mut tape = Tape::new(seed);
+            let plan = Plan::draw(&mut tape);
+            plan.swarm(Swarm::draw(Profile::Shards, &mut tape), false, &mut tape)
+        }));
+        for class in [
+            FaultClass::BitFlip,
+            FaultClass::WipedDisk,
+            FaultClass::MemberReplaced,
+            FaultClass::ClockJump,
+            FaultClass::MemoryShort,
+            FaultClass::StoreAbsent,
+        ] {
+            assert!(swarms.iter().any(|it| it.is_on(class)), "{class:?}");
+        }
     }
 }

@@ -33,7 +33,9 @@ impl Links {
 
 impl Cluster {
     pub(super) fn send(&mut self, from: Place, address: &str, bytes: Vec<u8>) {
-        let to = Place::of(address).unwrap_or_else(|| panic!("no node has the address {address}"));
+        let Some(to) = self.place_at(address) else {
+            return;
+        };
         let (site, latency_us) = (
             Site::new(SiteKind::PacketDelay, from.group),
             self.plan.latency_us,
@@ -69,6 +71,15 @@ impl Cluster {
         if let Some(at_us) = arrives_us {
             self.queue.push(at_us, Event::Message { from, to, bytes });
         }
+    }
+
+    /// Returns the latest node with a peer address. `None` for a member that has no machine yet.
+    fn place_at(&self, address: &str) -> Option<Place> {
+        let place = Place::of(address);
+        let Place { group, .. } = place.unwrap_or_else(|| panic!("no group has {address:?}"));
+        let mut nodes = self.groups[group].world.nodes.iter();
+        let node = nodes.rposition(|it| it.peer_addr == address)?;
+        Some(Place { group, node })
     }
 
     /// Gives a message to its node. A paused process reads it when it goes on.

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `phases` | healing, what must follow, and the judges of the history |
 //! | `nemesis`, `operator`, `replacement` | faults of whole shards and of moves; shards that come, go and are lost |
+//! | `faults` | the faults of a single cluster in a shard |
 //! | `workload`, `requests`, `clients` | what clients do, send and hear |
 //! | `feed` | a change feed across the shards |
 //! | `links` | messages between shards |
@@ -14,6 +15,7 @@
 //! | `plan` | the options of a run |
 
 mod clients;
+mod faults;
 mod feed;
 mod group;
 mod links;
@@ -246,6 +248,9 @@ impl Cluster {
             report.elections += own.elections;
             report.transfers += own.transfers;
             report.installs += own.installs;
+            report.healed_starts += own.healed_starts;
+            report.changes += own.changes;
+            report.archive.merge(own.archive);
             report.choices.extend(own.choices);
             report.fingerprint = report.fingerprint.rotate_left(7) ^ own.fingerprint;
         }

@@ -18,6 +18,7 @@ impl Cluster {
     /// Returns the operator's next command, and the group that gets it.
     pub(super) fn operate(&mut self, dice: &mut Dice) -> Option<(usize, String)> {
         self.survey();
+        self.tend_groups();
         let joining = self
             .groups
             .iter()
@@ -67,11 +68,11 @@ impl Cluster {
         Some((self.first, format!("QUORATE SHARD REMOVE {number}")))
     }
 
-    fn enrolment(&self, group: usize, dice: &mut Dice) -> (usize, String) {
-        let nodes = &self.groups[group].world.nodes;
-        let address = &nodes[dice.below(nodes.len() as u64) as usize].peer_addr;
+    fn enrolment(&mut self, group: usize, dice: &mut Dice) -> (usize, String) {
+        let world = &self.groups[group].world;
+        let address = &world.nodes[dice.below(world.swarm.nodes as u64) as usize].peer_addr;
         let command = format!("QUORATE SHARD ADD {address}");
-        match self.groups[group].stage {
+        let (asked, command) = match self.groups[group].stage {
             Stage::Joining(Some(lost)) => {
                 let asked = self.deputy().filter(|_| lost == ShardId::FIRST);
                 (
@@ -80,7 +81,31 @@ impl Cluster {
                 )
             }
             _ => (self.first, command),
+        };
+        self.correct_shard_of(group, asked);
+        (asked, command)
+    }
+
+    /// Restarts a new group with a node of the `asked` shard in `shard-of`, if the node there has left the cluster.
+    fn correct_shard_of(&mut self, group: usize, asked: usize) {
+        let state = self.owners.state(asked);
+        let own = state.number().and_then(|it| state.roster().get(it));
+        let node = own.and_then(|it| it.contact.leader());
+        let shard = self.groups[group].world.swarm.shard.as_mut();
+        let Some((shard, node)) = shard.zip(node).filter(|_| state.is_member()) else {
+            return;
+        };
+        let is_listed = (state.roster().shards())
+            .flat_map(|(_, it)| &it.contact.members)
+            .any(|it| it.peer_address.parse().ok() == shard.shard_of);
+        if shard.is_restored || is_listed {
+            return;
         }
+        shard.shard_of = node.peer_address.parse().ok();
+        self.with_world(group, |world| {
+            world.stop_all("it gets another shard-of");
+            world.start_all();
+        });
     }
 
     fn deputy(&self) -> Option<usize> {

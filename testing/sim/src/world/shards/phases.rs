@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use kv::key_slot;
 use replica::Replica;
-use shards::Status;
+use shards::{SLOT_COUNT, Status};
 
 use crate::clients::dice::Dice;
 use crate::history::{History, Outcome};
@@ -67,6 +67,7 @@ impl Cluster {
         self.demand(Cluster::missing_rest);
         self.demand(|it| it.missing_rest().or_else(|| it.missing_entries()));
         self.judge_feed();
+        self.demand_archives();
         self.judge_replicas();
         let sheltered = self.sheltered_pops();
         for tag in 0..self.plan.tags.len() {
@@ -93,8 +94,40 @@ impl Cluster {
                 Stage::Spare => self.stop_group(group, "it is not needed"),
                 Stage::Joining(_) | Stage::Listed(_) => self.with_world(group, |world| {
                     world.heal();
+                    world.give_up_damaged();
                     world.start_all();
                 }),
+            }
+        }
+        // Wrong clocks may stop new moves, but they may keep no slot down.
+        self.demand(Cluster::missing_owner);
+        self.outwait_clocks();
+    }
+
+    /// Describes the slots that no shard serves.
+    fn missing_owner(&self) -> Option<String> {
+        let listed = self.listed().into_iter();
+        let served_count: u16 = listed.map(|it| self.owners.served(it).count()).sum();
+        let is_sharded = self.owners.state(self.first).is_sharded();
+        (is_sharded && served_count < SLOT_COUNT)
+            .then(|| format!("{} slots have no owner", SLOT_COUNT - served_count))
+    }
+
+    /// Demands that each shard's archive catches up, and restores from it.
+    fn demand_archives(&mut self) {
+        for group in self.listed() {
+            if self.groups[group].world.archive.is_none() {
+                continue;
+            }
+            self.with_world(group, World::land_late_requests);
+            let end = self.groups[group].world.shadow.ledger().last();
+            self.demand(|cluster| {
+                let world = &cluster.groups[group].world;
+                let missing = world.missing_archive(&world.living(), end)?;
+                Some(format!("group {group}: {missing}"))
+            });
+            if self.report.failure.is_none() {
+                self.with_world(group, World::audit_finally);
             }
         }
     }
@@ -215,7 +248,7 @@ impl Cluster {
     fn missing_quiet(&self) -> Option<String> {
         self.listed().into_iter().find_map(|group| {
             let world = &self.groups[group].world;
-            let all = Vec::from_iter(0..world.nodes.len());
+            let all = world.living();
             let missing = world
                 .missing_calm(&all)
                 .or_else(|| world.missing_equality(&all));

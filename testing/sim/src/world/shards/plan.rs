@@ -33,6 +33,10 @@ pub(super) struct Plan {
     pub(super) latency_us: u64,
     /// True if each group has a nemesis of its own.
     pub(super) has_group_faults: bool,
+    /// True if that nemesis also moves clocks, which soon stops all moves.
+    pub(super) has_clock_faults: bool,
+    /// The `lag_ms` and `keep_ms` of every group's archive. `None` if the groups have none.
+    pub(super) archive: Option<(u64, Option<u64>)>,
     /// The chance that a group has a single node, which is cheaper than three.
     pub(super) single_percent: u64,
     /// The mean time between two acts of a client, and of the operator.
@@ -76,6 +80,10 @@ impl Plan {
             },
             latency_us: pick(7, &[500, 100, 2_000]),
             has_group_faults: pick(8, &[0, 1]) == 1,
+            has_clock_faults: pick(24, &[0, 0, 1]) == 1,
+            archive: Some(pick(25, &[0, 0, 0, 0, 300, 1_000]))
+                .filter(|lag_ms| *lag_ms > 0)
+                .map(|lag_ms| (lag_ms, Some(pick(26, &[0, 3_000])).filter(|ms| *ms > 0))),
             single_percent: pick(9, &[70, 30, 100]),
             client_gap_us: pick(10, &[100_000, 200_000]),
             operator_gap_us: pick(11, &[150_000, 60_000, 400_000]),
@@ -89,7 +97,7 @@ impl Plan {
     /// Ends all faults, gives each group one node, and hurries the operator.
     pub(super) fn fit_many_shards(&mut self) {
         (self.has_group_faults, self.single_percent) = (false, 100);
-        self.operator_gap_us = 20_000;
+        (self.operator_gap_us, self.archive) = (20_000, None);
         self.points.clear();
         self.rates_ppm.fill(0);
     }

@@ -302,7 +302,9 @@ impl Cluster {
     }
 
     pub(super) fn node_of(&self, group: usize, dice: &mut Dice) -> Place {
-        let node = dice.below(self.groups[group].world.nodes.len() as u64) as usize;
+        let living = self.groups[group].world.living();
+        let node = living.get(dice.below(living.len().max(1) as u64) as usize);
+        let node = node.copied().unwrap_or(0);
         Place { group, node }
     }
 }
