@@ -262,6 +262,29 @@ fn two_clusters_run_a_thousand_ports_apart_and_find_their_data_again() {
 }
 
 #[test]
+fn a_cluster_without_shards_gains_some() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let base = free_dev_ports();
+    let with_shards = |count: &str| {
+        let mut command = dev(base, &["--nodes", "1", "--shards", count]);
+        command.current_dir(directory.path());
+        command
+    };
+    for (count, expected) in [("1", ":1\r\n"), ("2", ":2\r\n"), ("2", ":3\r\n")] {
+        let mut cluster = Running::start(&mut with_shards(count));
+        cluster.wait_for("Ctrl-C stops all nodes");
+        for key in ["a", "b", "c", "d"] {
+            let reply = ask(base, &format!("INCR {key}"));
+            assert_eq!(reply.expect("an answer"), expected);
+        }
+        signal(cluster.child.id(), Signal::INT);
+        assert_eq!(cluster.wait(), 0, "{:#?}", cluster.lines());
+    }
+    let run = output(&mut with_shards("1"));
+    assert!(run.stderr.contains("use as many or more"), "{run:?}");
+}
+
+#[test]
 fn shards_are_enrolled_and_find_their_data_again() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let base = free_dev_ports();

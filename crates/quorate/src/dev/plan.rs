@@ -150,16 +150,10 @@ impl Plan {
     /// Fails if the directory holds another cluster's data. A node would refuse it too, but its
     /// message would mention flags that the user never typed.
     pub(super) fn check_data(&self) -> Result<(), Failure> {
-        let others = match self.is_sharded() {
-            true => vec![
-                "node-1".to_owned(),
-                format!("shard-{}", self.shards().count() + 1),
-            ],
-            false => vec!["shard-1".to_owned()],
-        };
-        if others.iter().any(|name| self.directory.join(name).exists()) {
+        let next = format!("shard-{}", self.shards().count() + 1);
+        if self.directory.join(next).exists() {
             return Err(Failure::usage(format!(
-                "{} was made with other --shards: use the same, or choose another --data-dir, or remove it",
+                "{} was made with other --shards: use as many or more, or choose another --data-dir, or remove it",
                 self.directory.display()
             )));
         }
@@ -253,16 +247,28 @@ fn plan_nodes(
     let (size, is_sharded) = (arguments.nodes, arguments.shards > 1);
     let places = || (1..=arguments.shards).flat_map(|shard| (1..=size).map(move |id| (shard, id)));
     let client_of = |(shard, id): (u16, u16)| arguments.port + (shard - 1) * size + (id - 1);
-    let directory_of = |(shard, id): (u16, u16)| match is_sharded {
-        true => directory.join(format!("shard-{shard}/node-{id}")),
-        false => directory.join(format!("node-{id}")),
+    // A cluster that began without shards becomes the first shard, and its files stay in place.
+    let began_unsharded = !is_sharded || directory.join("node-1").exists();
+    let is_original = |shard: u16| shard == 1 && began_unsharded;
+    let directory_of = |(shard, id): (u16, u16)| match is_original(shard) {
+        true => directory.join(format!("node-{id}")),
+        false => directory.join(format!("shard-{shard}/node-{id}")),
     };
+    // A single node began without a list of members, so it has no peer port of its own and may take any.
+    let has_list = |shard: u16| size > 1 || !is_original(shard);
     let data_of = |place| directory_of(place).join(DEV_DATA_DIRECTORY);
     let mut ports = Ports::beside(places().map(client_of));
+    let recorded = places().map(|place @ (shard, id)| {
+        let data_dirs = (1..=size).map(|id| data_of((shard, id)));
+        let data_dirs = data_dirs.filter(|_| has_list(shard));
+        (
+            place,
+            ports.recorded_peer(id.into(), client_of(place), data_dirs),
+        )
+    });
     let mut peers = BTreeMap::new();
-    for place @ (shard, id) in places() {
-        let data_dirs: Vec<_> = (1..=size).map(|id| data_of((shard, id))).collect();
-        let port = ports.peer(id.into(), client_of(place), &data_dirs)?;
+    for (place, port) in Vec::from_iter(recorded) {
+        let port = port.map_or_else(|| ports.peer(client_of(place)), Ok)?;
         peers.insert(place, Address::new(HOST, port));
     }
     let mut nodes = Vec::new();
@@ -278,11 +284,11 @@ fn plan_nodes(
             ("admin-bind", admin.to_string()),
             ("data-dir", data_of(place).to_string_lossy().into_owned()),
         ];
-        if size > 1 || is_sharded {
+        if has_list(shard) {
             let members = (1..=size).map(|id| format!("{id}={}", peers[&(shard, id)]));
             flags.push(("cluster", Vec::from_iter(members).join(",")));
-            flags.push(("peer-bind", peer.to_string()));
         }
+        flags.extend((size > 1 || is_sharded).then(|| ("peer-bind", peer.to_string())));
         flags.extend(direct.iter().map(|it| ("direct-bind", it.to_string())));
         flags.extend((shard > 1).then(|| ("shard-of", peers[&(1, 1)].to_string())));
         nodes.push(NodePlan {

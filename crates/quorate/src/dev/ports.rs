@@ -33,18 +33,22 @@ impl Ports {
         }
     }
 
-    /// Returns the peer port of node `id`: the one in the data directory of any node, or a free one.
-    pub(super) fn peer(
+    /// Returns the peer port of node `id`: the one in the data directory of any node. Take these before
+    /// any free port.
+    pub(super) fn recorded_peer(
         &mut self,
         id: u64,
         client: u16,
-        data_dirs: &[impl AsRef<Path>],
-    ) -> Result<u16, Failure> {
-        let recorded = data_dirs
-            .iter()
-            .find_map(|dir| recorded_peer(dir.as_ref(), id, client));
+        mut data_dirs: impl Iterator<Item = impl AsRef<Path>>,
+    ) -> Option<u16> {
+        let recorded = data_dirs.find_map(|dir| recorded_peer(dir.as_ref(), id, client));
         self.given.extend(recorded);
-        recorded.map_or_else(|| self.free(None, client), Ok)
+        recorded
+    }
+
+    /// Returns a free peer port.
+    pub(super) fn peer(&mut self, client: u16) -> Result<u16, Failure> {
+        self.free(None, client)
     }
 
     /// Returns the usual metrics port, or a free one if that is taken.

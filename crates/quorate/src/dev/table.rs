@@ -49,6 +49,10 @@ fn next_steps(plan: &Plan, leader_process: u32) -> String {
     let login = plan.login.password.as_ref().map_or("", |_| " -a PASSWORD");
     let (directory, node) = (plan.directory.display(), &plan.nodes[0]);
     let status = format!("quorate status --cluster {list}{login}");
+    let original = match node.directory.parent() == Some(&plan.directory) {
+        true => format!("{directory}/node-*/log "),
+        false => String::new(),
+    };
     match &node.direct {
         None => format!(
             "logs: {directory}/node-*/log\n\n  redis-cli -p {}{login}\n  quorate cli --cluster {list}{login}\n  \
@@ -56,7 +60,7 @@ fn next_steps(plan: &Plan, leader_process: u32) -> String {
             node.client.port
         ),
         Some(direct) => format!(
-            "logs: {directory}/shard-*/node-*/log\n\nGive a Redis Cluster client any DIRECT address.\n\n  \
+            "logs: {original}{directory}/shard-*/node-*/log\n\nGive a Redis Cluster client any DIRECT address.\n\n  \
              redis-cli -c -p {}{login}\n  {status}\n  kill -9 {leader_process}   # the leader of shard 1",
             direct.port
         ),
