@@ -12,7 +12,7 @@ use server::peer::frame::{begin_frame, finish_frame};
 use server::peer::handshake::{Hello, Purpose, RefusalReason};
 use tempfile::TempDir;
 
-use crate::common::{Node, bulk, config, ok, options, wait_until};
+use crate::common::{Node, bulk, config, http_get, ok, options, wait_until};
 use crate::handshake::{Wire, hello_of_two};
 use crate::tls::{Pki, text};
 
@@ -214,6 +214,46 @@ fn a_node_can_dial_itself() {
         harness::text(&reply).contains("belongs to a cluster of its own"),
         "{reply:?}"
     );
+}
+
+#[test]
+fn the_metrics_count_the_traffic_and_the_failures_of_links() {
+    let first = Single::start("127.0.0.1", &[("admin-bind", "127.0.0.1:0")]);
+    let second = Single::start("127.0.0.1", &[("shard-of", &first.address)]);
+    let mut client = first.node.client();
+    assert_eq!(client.call(&["SET", "k", "v"]), ok());
+    let added = client.call(&["QUORATE", "SHARD", "ADD", &second.address]);
+    assert_eq!(added, Value::Integer(2));
+    let await_values = |wanted: &[(&str, bool)]| {
+        wait_until("the metrics follow", || {
+            let (_, text) = http_get(first.node.admin_addr.expect("configured"), "/metrics");
+            wanted.iter().all(|(name, is_positive)| {
+                let value = |line: &str| {
+                    let rest = line
+                        .strip_prefix("quorate_shard_link")?
+                        .strip_prefix(name)?;
+                    rest.trim().parse::<u64>().ok()
+                };
+                text.lines().find_map(value).map(|it| it > 0) == Some(*is_positive)
+            })
+        });
+    };
+    await_values(&[
+        ("s{state=\"up\"}", true),
+        ("s{state=\"accepted\"}", true),
+        ("s{state=\"failing\"}", false),
+        ("_messages_sent_total", true),
+        ("_sent_bytes_total", true),
+        ("_messages_received_total", true),
+        ("_received_bytes_total", true),
+    ]);
+    drop(second);
+    await_values(&[
+        ("s{state=\"up\"}", false),
+        ("s{state=\"failing\"}", true),
+        ("_failures_total", true),
+        ("_messages_dropped_total", true),
+    ]);
 }
 
 #[test]

@@ -21,6 +21,7 @@ macro_rules! families {
 
 mod archive;
 mod cluster;
+mod links;
 mod process;
 mod shards;
 mod traffic;
@@ -70,6 +71,9 @@ impl Collector for SnapshotCollector {
         if let Some(own) = &snapshot.own {
             archive::encode(encoder, own)?;
             shards::encode(encoder, own)?;
+            if own.is_sharded() {
+                links::encode(encoder, &snapshot.links)?;
+            }
         }
         traffic::encode(encoder, &snapshot.traffic)?;
         role_and_peers(encoder, snapshot.replica.role, &snapshot.peers)

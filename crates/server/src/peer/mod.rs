@@ -68,6 +68,7 @@ use self::outbound::Outbound;
 use self::resolver::Resolver;
 use self::stream::{Stream, is_reset};
 
+pub(crate) use self::links::LinkStatistics;
 pub(crate) use self::stream::{Detached, next_greeting};
 
 /// The minimum interval between log lines for the same refusal.
@@ -489,6 +490,10 @@ impl Peers {
     /// Queues a message for the node of any shard at a peer address, or drops it.
     pub(crate) fn send_on_link(&mut self, address: &str, message: Vec<u8>, now_us: u64) {
         self.links.send(address, message, now_us);
+    }
+
+    pub(crate) fn link_statistics(&self) -> LinkStatistics {
+        self.links.statistics()
     }
 
     /// Tells the links if this node belongs to a shard.

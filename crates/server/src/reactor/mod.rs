@@ -532,6 +532,7 @@ impl Reactor {
         let mut snapshot = Snapshot {
             replica: metrics,
             peers: self.parts.peers.statistics(),
+            links: self.parts.peers.link_statistics(),
             snapshots: self.parts.snapshots.statistics(),
             host: self.host,
             turns: self.turns,

@@ -7,7 +7,7 @@ use replica::{HostStats, Traffic};
 use shards::Standing;
 
 use super::{NodeInfo, Row, Status};
-use crate::peer::PeerStatistics;
+use crate::peer::{LinkStatistics, PeerStatistics};
 use crate::snapshots::SnapshotStatistics;
 
 /// An older snapshot means that the reactor is stuck and the node cannot serve.
@@ -18,6 +18,7 @@ const STALE_AFTER: Duration = Duration::from_secs(2);
 pub(crate) struct Snapshot {
     pub(crate) replica: replica::Metrics,
     pub(crate) peers: Vec<PeerStatistics>,
+    pub(crate) links: LinkStatistics,
     pub(crate) snapshots: SnapshotStatistics,
     pub(crate) host: HostStats,
     pub(crate) turns: u64,

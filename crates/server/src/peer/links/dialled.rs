@@ -16,7 +16,7 @@ use crate::peer::handshake::{Purpose, judge_protocol};
 use crate::peer::stream::{Fill, invalid_data, next_greeting};
 use crate::peer::{PeerContext, PeerEvent};
 
-use super::{IDLE_US, greeting};
+use super::{IDLE_US, LinkStatistics, greeting};
 
 const CONNECT_TIMEOUT_US: u64 = 1_000_000;
 
@@ -38,6 +38,8 @@ pub(super) struct Dialled {
     has_complained: bool,
     /// A failure that the replica has not heard of. It is true if the connection was refused.
     unreported: Option<bool>,
+    /// Holds only the counters.
+    pub(super) counted: LinkStatistics,
 }
 
 impl Dialled {
@@ -51,6 +53,7 @@ impl Dialled {
             failing_since_us: None,
             has_complained: false,
             unreported: None,
+            counted: LinkStatistics::default(),
         }
     }
 
@@ -62,6 +65,8 @@ impl Dialled {
             return self.waiting.push(message);
         };
         self.owed_since_us.get_or_insert(now_us);
+        self.counted.messages_sent += 1;
+        self.counted.sent_bytes += message.len() as u64;
         let header = frame_header(&message);
         if message.len() >= LARGE_BYTES {
             stream.push_shared(&header, message.into());
@@ -106,6 +111,15 @@ impl Dialled {
 
     pub(super) fn queued_bytes(&self) -> usize {
         self.waiting_bytes + self.dialler.queued_bytes()
+    }
+
+    pub(super) fn statistics(&self) -> LinkStatistics {
+        LinkStatistics {
+            up: self.dialler.is_up().into(),
+            failing: self.failing_since_us.is_some().into(),
+            queued_bytes: self.queued_bytes() as u64,
+            ..self.counted
+        }
     }
 
     /// Returns true if the link can go. The resolver's answer names its index, so it awaits that.
@@ -185,6 +199,8 @@ impl Dialled {
         } else {
             debug!(address, %reason, "a link has failed");
         }
+        self.counted.failures += 1;
+        self.counted.messages_dropped += self.waiting.len() as u64;
         (self.waiting, self.waiting_bytes, self.owed_since_us) = (Vec::new(), 0, None);
         self.dialler.forget_resolved();
         self.dialler.back_off(context, now_us);

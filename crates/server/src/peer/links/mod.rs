@@ -16,6 +16,7 @@
 
 mod accepted;
 mod dialled;
+mod statistics;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -34,6 +35,8 @@ use super::handshake::{Hello, PROTOCOL_VERSION_LINK, Purpose, TEXT_BYTES_MAX};
 use super::resolver::Lookup;
 use super::stream::Stream;
 use super::{PeerContext, PeerEvent};
+
+pub(crate) use self::statistics::LinkStatistics;
 
 /// The dialler closes a link that has had no message for this long.
 const IDLE_US: u64 = 30_000_000;
@@ -88,6 +91,8 @@ pub(super) struct ShardLinks {
     ready: Vec<Source>,
     /// The dialled links with messages of this turn.
     unflushed: Vec<usize>,
+    /// The counters that no link in `dialled` holds.
+    counted: LinkStatistics,
 }
 
 impl ShardLinks {
@@ -100,6 +105,7 @@ impl ShardLinks {
             accepted: Vec::new(),
             ready: Vec::new(),
             unflushed: Vec::new(),
+            counted: LinkStatistics::default(),
         }
     }
 
@@ -117,12 +123,16 @@ impl ShardLinks {
     pub(super) fn send(&mut self, address: &str, message: Vec<u8>, now_us: u64) {
         let index = self.indexes.get(address).copied();
         let Some(index) = index.or_else(|| self.add(address)) else {
+            self.counted.messages_dropped += 1;
             return;
         };
         let has_room = message.len() <= FRAME_BYTES_MAX && self.has_room(index);
         match self.dialled[index].as_mut().filter(|_| has_room) {
             Some(link) => link.send(message, now_us),
-            None => return debug!(address, "dropped a message for a full link"),
+            None => {
+                self.counted.messages_dropped += 1;
+                return debug!(address, "dropped a message for a full link");
+            }
         }
         self.unflushed.push(index);
     }
@@ -220,7 +230,11 @@ impl ShardLinks {
                 let Some(link) = slot(&mut self.accepted, index) else {
                     return false;
                 };
-                let mut deliver = |message| events.push(PeerEvent::Link(message));
+                let mut deliver = |message: Vec<u8>| {
+                    self.counted.messages_received += 1;
+                    self.counted.received_bytes += message.len() as u64;
+                    events.push(PeerEvent::Link(message));
+                };
                 match link.drive(now_us, bytes_max, scratch, &mut deliver) {
                     Ok(has_more) => has_more,
                     Err(error) => {
@@ -239,6 +253,7 @@ impl ShardLinks {
         for place in &mut self.dialled {
             if let Some(link) = place.take_if(|link| link.is_idle(now_us)) {
                 self.indexes.remove(link.dialler.address());
+                self.counted.add(link.counted);
             } else if let Some(link) = place {
                 link.advance(context, now_us);
                 events.extend(link.take_failure());
@@ -252,6 +267,15 @@ impl ShardLinks {
     /// Returns true if another turn is needed without waiting for a poll event.
     pub(super) fn has_work(&self) -> bool {
         !self.ready.is_empty()
+    }
+
+    pub(super) fn statistics(&self) -> LinkStatistics {
+        let mut sums = self.counted;
+        sums.accepted = self.accepted.iter().flatten().count() as u64;
+        for link in self.dialled.iter().flatten() {
+            sums.add(link.statistics());
+        }
+        sums
     }
 
     fn limits(&self) -> Limits {
