@@ -34,8 +34,15 @@ impl Sharding {
         let mut random = raft::Random::new(config.seed ^ config.cluster.0.rotate_left(32));
         let mut limits = config.shard_limits;
         limits.piece_bytes = limits.piece_bytes.min(config.entry_bytes_max / 2);
+        let mut agent = Agent::new(random.next_u64(), config.shard_of.clone(), limits);
+        let terms = agent.terms_mut();
+        terms.entry_bytes_max = config.entry_bytes_max as u64;
+        terms.archive = config.archive.map(|it| shards::ArchiveTerms {
+            keep_ms: it.keep_ms.unwrap_or(u64::MAX),
+            lag_ms: it.lag_ms,
+        });
         Sharding {
-            agent: Agent::new(random.next_u64(), config.shard_of.clone(), limits),
+            agent,
             inbox: VecDeque::new(),
             inbox_bytes: 0,
             links: Vec::new(),

@@ -46,6 +46,7 @@
 //! | `broadcast/` | carries the messages of PUBLISH to the subscribers of other shards |
 //! | `state/` | the replicated state, and the steps that change it |
 //! | `roster`, `map` | the shards, and the last known owner of each slot |
+//! | `terms` | the settings that no shard may have weaker than the others |
 //! | `slots` | ranges and sets of slots |
 //!
 //! Stored records, steps and messages use [Borsh](https://borsh.io), which has no field tags. After a release,
@@ -63,6 +64,7 @@ mod overview;
 mod roster;
 mod slots;
 mod state;
+mod terms;
 mod verdict;
 
 pub use agent::{Agent, Chunk, Host, Limits, Local, Output, Request, SlotSize};
@@ -77,6 +79,7 @@ pub use state::{
     Attempt, Catalog, Content, Digest, Effect, Facts, Incoming, News, Outgoing, Piece, Posting,
     Record, Route, Standing, State, Step, Transfer,
 };
+pub use terms::{ArchiveTerms, Protection, Terms};
 
 /// The feature level that sharding needs.
 pub const LEVEL: u32 = 5;

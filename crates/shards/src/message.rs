@@ -1,4 +1,7 @@
 //! The messages between shards. Each names its sender, so links need no state of their own.
+//!
+//! A shard may return at the old address of another. So a message that concerns only one shard ends with
+//! a *seal*: the identity of that shard. Releases before [`SEAL_LEVEL`] drop a sealed message.
 
 use borsh::{BorshDeserialize, BorshSerialize};
 
@@ -8,6 +11,10 @@ use crate::overview::Overview;
 use crate::roster::{Contact, ShardId};
 use crate::slots::SlotSet;
 use crate::state::{Catalog, Partner, Piece, Posting, Standing, Transfer};
+use crate::terms::Terms;
+
+/// The first feature level whose releases read a seal.
+pub(crate) const SEAL_LEVEL: u32 = 6;
 
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub(crate) struct Message {
@@ -15,6 +22,14 @@ pub(crate) struct Message {
     /// The peer address of the node that sent it.
     pub(crate) address: String,
     pub(crate) body: Body,
+}
+
+impl Message {
+    /// Returns `None` if the bytes are malformed, or sealed for another identity.
+    pub(crate) fn decode(mut bytes: &[u8], identity: u64) -> Option<Message> {
+        let message = Message::deserialize(&mut bytes).ok()?;
+        (bytes.is_empty() || bytes == identity.to_le_bytes()).then_some(message)
+    }
 }
 
 /// A life of a shard. Its cluster is 0 if the group is not enrolled.
@@ -51,6 +66,36 @@ pub(crate) enum Body {
     ShardBroadcast(Packet),
     /// A node below feature level 6 drops it as malformed.
     Feed(crate::feeds::Note),
+    /// Asks any node for its [`Body::Terms`].
+    AskTerms {
+        token: u64,
+    },
+    /// Answers that.
+    Terms {
+        token: u64,
+        terms: Terms,
+        shard_of: Option<String>,
+    },
+    Offer(Offer),
+    Search(Search),
+}
+
+/// A leader's terms, for the leader of another shard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub(crate) struct Offer {
+    /// The sender's Raft term.
+    pub(crate) leads_in: u64,
+    pub(crate) terms: Terms,
+    /// The `leads_in` of the offer that this one answers. `None` asks for an answer.
+    pub(crate) answers: Option<u64>,
+}
+
+/// A leader's request for a [`Catalog`] with newer addresses.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub(crate) struct Search {
+    pub(crate) roster_hash: u64,
+    /// The silent shards, each with the version of its known contact.
+    pub(crate) versions: Vec<(ShardId, u64)>,
 }
 
 /// The facts that decide whether a group can be enrolled.

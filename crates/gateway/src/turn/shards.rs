@@ -33,6 +33,16 @@ impl Gateway {
         self.sharding.agent.waiting(self.now.mono_us)
     }
 
+    /// Tells the agent how the shell protects the client ports.
+    pub fn set_protection(&mut self, protection: shards::Protection) {
+        self.sharding.agent.terms_mut().protection = protection;
+    }
+
+    /// Returns the shards that promise less than another, each with the name of such a setting.
+    pub fn weak_shards(&self) -> impl Iterator<Item = (shards::ShardId, &'static str)> {
+        self.sharding.agent.weak_shards()
+    }
+
     /// Returns true if a move can go on without new input.
     #[inline]
     pub fn has_shard_work(&self) -> bool {

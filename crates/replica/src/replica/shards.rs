@@ -1,7 +1,7 @@
 //! The shell's calls for the links to other shards.
 
 use group::Now;
-use shards::{Overview, State};
+use shards::{Overview, Protection, ShardId, State};
 
 use super::Replica;
 
@@ -17,6 +17,17 @@ impl Replica {
     pub fn link_broken(&mut self, now: Now, address: String, is_gone: bool) {
         self.set_now(now);
         self.gateway.link_broken(address, is_gone);
+    }
+
+    /// Reports how the shell protects the client ports. A new shard must protect its own as well.
+    pub fn set_protection(&mut self, protection: Protection) {
+        self.gateway.set_protection(protection);
+    }
+
+    /// Returns the shards that promise less than another, each with the name of such a setting. Only a leader
+    /// knows them.
+    pub fn weak_shards(&self) -> impl Iterator<Item = (ShardId, &'static str)> {
+        self.gateway.weak_shards()
     }
 
     /// Returns this shard's replicated state.

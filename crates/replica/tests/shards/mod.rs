@@ -6,6 +6,7 @@ mod backup;
 mod caching;
 mod common;
 mod feeds;
+mod joining;
 mod lanes;
 mod large;
 mod merged_feeds;

@@ -2,7 +2,9 @@
 
 use std::net::SocketAddr;
 
-use super::{Address, Config, ConfigError, Problem};
+use shards::Protection;
+
+use super::{Address, Config, ConfigError, Problem, TlsClientAuth};
 
 impl Config {
     /// Returns the direct address that clients are told, or an empty text if there is none. `bound`
@@ -22,6 +24,15 @@ impl Config {
             true => &client.host,
         };
         Address::new(host, bound.port()).to_string()
+    }
+
+    /// Returns the protection of the client ports.
+    pub(crate) fn protection(&self) -> Protection {
+        match (self.has_client_tls(), self.tls_client_auth) {
+            (false, _) => Protection::None,
+            (true, TlsClientAuth::Required) => Protection::Certificates,
+            (true, _) => Protection::Tls,
+        }
     }
 }
 

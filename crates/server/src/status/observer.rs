@@ -84,6 +84,10 @@ record! {
     /// The peer addresses of the new shards that wait to be added, with spaces between them.
     "shards_waiting" pub(super) waiting_shards: Option<String> =
         Some(Vec::from_iter(replica.shards_waiting()).join(" ")).filter(|it| !it.is_empty());
+    /// The shards that promise less than another, as `NUMBER/SETTING` with spaces between them.
+    "shards_weak" pub(super) weak_shards: Option<String> =
+        Some(Vec::from_iter(replica.weak_shards().map(|(number, name)| format!("{number}/{name}"))).join(" "))
+            .filter(|it| !it.is_empty());
     /// The node's view of all shards. Pings lack it, because it can be long and peers have their own.
     "" pub(crate) shard_table: Option<ShardTable> = None;
 }

@@ -4,8 +4,10 @@ use crate::message::{Body, Message, Order};
 use crate::overview::{Overview, ShardView};
 use crate::roster::ShardId;
 use crate::state::{Attempt, Content, Piece, Posting, Standing, Step, Transfer};
+use crate::terms::Terms;
 
 use super::Turn;
+use super::comparison::Comparison;
 use super::first::{self, First};
 use super::host::{Host, Limits};
 use super::peers::Peers;
@@ -22,6 +24,7 @@ const NOTICE_US: u64 = 200_000;
 pub(super) struct Leader<C> {
     pub(super) term: u64,
     pub(super) peers: Peers,
+    pub(super) comparison: Comparison,
     first: First,
     source: Option<Source<C>>,
     attempt_count: u64,
@@ -34,10 +37,11 @@ pub(super) struct Leader<C> {
 }
 
 impl<C: Default> Leader<C> {
-    pub(super) fn new(term: u64) -> Self {
+    pub(super) fn new(term: u64, terms: Terms) -> Self {
         Leader {
             term,
             peers: Peers::default(),
+            comparison: Comparison::new(term, terms),
             first: First::default(),
             source: None,
             attempt_count: 0,
@@ -65,6 +69,10 @@ impl<C: Default> Leader<C> {
         let from = message.sender.number;
         match message.body {
             Body::Report(..) => self.peers.hear(turn, message),
+            Body::Offer(offer) => {
+                let sender = (message.sender, message.address.as_str());
+                self.comparison.hear(turn, sender, offer);
+            }
             Body::Order(order) if from == ShardId::FIRST => self.obey(turn, &order, limits),
             Body::Piece(piece) if piece.attempt.from == from => self.take_piece(turn, piece),
             Body::Notice(posting) if posting.from == from => self.take_notice(turn, posting),

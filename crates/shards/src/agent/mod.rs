@@ -3,15 +3,18 @@
 //! | module | job |
 //! |---|---|
 //! | `requests` | adds and removes shards for the operator |
+//! | `strangers`, `vetting` | answer groups that are not listed, and check a new one |
 //! | `common/` | passes changes of users, functions and settings on, and copies their state |
 //! | `feeds/` | sends and collects the entries of merged feeds |
 //! | `leader` | the duties of any shard's leader |
 //! | `first` | the further duties of the first shard's leader |
 //! | `source`, `range` | copy a range to another shard, and choose it |
+//! | `search`, `comparison` | find shards at new addresses, and compare their settings |
 //! | `peers` | exchanges reports |
 //! | `outbox`, `host` | the work for the node, and the view of it |
 
 mod common;
+mod comparison;
 mod feeds;
 mod first;
 mod host;
@@ -20,7 +23,10 @@ mod outbox;
 mod peers;
 mod range;
 mod requests;
+mod search;
 mod source;
+mod strangers;
+mod vetting;
 
 use std::collections::BTreeMap;
 
@@ -31,6 +37,7 @@ use crate::message::{Addressee, Body, Introduction, Message};
 use crate::overview::{Overview, ShardView};
 use crate::roster::{Contact, ShardId, Status};
 use crate::state::{Standing, State, Step};
+use crate::terms::Terms;
 
 use self::common::Common;
 use self::leader::Leader;
@@ -105,6 +112,7 @@ pub struct Agent<C> {
     /// The identity that this node proposes for its shard.
     identity: u64,
     shard_of: Option<String>,
+    terms: Terms,
     limits: Limits,
     outbox: Outbox,
     requests: Requests,
@@ -123,6 +131,7 @@ pub struct Agent<C> {
     logged: (Standing, u64),
     poll_us: u64,
     survey_us: u64,
+    search_us: u64,
 }
 
 impl<C: Default> Agent<C> {
@@ -132,6 +141,7 @@ impl<C: Default> Agent<C> {
         Agent {
             identity: random.max(1),
             shard_of,
+            terms: Terms::default(),
             limits,
             outbox: Outbox::default(),
             requests: Requests::default(),
@@ -146,7 +156,13 @@ impl<C: Default> Agent<C> {
             logged: (Standing::Unsharded, 0),
             poll_us: 0,
             survey_us: 0,
+            search_us: 0,
         }
+    }
+
+    /// Returns this node's terms. Set them before the first poll.
+    pub fn terms_mut(&mut self) -> &mut Terms {
+        &mut self.terms
     }
 
     /// Returns true if [`Agent::poll`] would do nothing, as on most nodes of an unsharded cluster.
@@ -199,9 +215,17 @@ impl<C: Default> Agent<C> {
         waiting.map(|(address, _)| address.as_str())
     }
 
+    /// Returns the shards that promise less than another, each with the name of such a setting. Only a
+    /// leader knows them.
+    pub fn weak_shards(&self) -> impl Iterator<Item = (ShardId, &'static str)> {
+        self.leader
+            .iter()
+            .flat_map(|it| it.comparison.weak_shards())
+    }
+
     /// Begins a request. An [`Output::Answer`] with the same token follows within ten seconds. The token is not 0.
     pub fn request(&mut self, token: u64, request: Request, now_us: u64) {
-        self.requests.add(token, request, now_us);
+        self.requests.add(token, request, self.terms, now_us);
         self.polled_version = None;
     }
 
@@ -214,8 +238,8 @@ impl<C: Default> Agent<C> {
 
     /// Takes the bytes of another node's [`Output::Send`]. Malformed messages are dropped.
     pub fn receive<H: Host<Copy = C>>(&mut self, host: &H, bytes: &[u8], now_us: u64) {
-        let Ok(message) = borsh::from_slice::<Message>(bytes) else {
-            return tracing::debug!("dropped a malformed message of another shard");
+        let Some(message) = Message::decode(bytes, host.state().identity()) else {
+            return tracing::debug!("dropped a malformed or misdirected message of another shard");
         };
         let broadcast = match message.body {
             Body::ShardBroadcast(_) => &mut self.shard_broadcast,
@@ -230,8 +254,11 @@ impl<C: Default> Agent<C> {
             return;
         }
         self.polled_version = None;
+        let Some(message) = self.meet(host, message, now_us) else {
+            return;
+        };
         let turn = &mut Turn::new(host, now_us, &mut self.outbox);
-        follow_term(&mut self.leader, turn);
+        follow_term(&mut self.leader, turn, self.terms);
         let (state, sender) = (turn.state, message.sender);
         let is_same_cluster = sender.cluster != 0 && sender.cluster == state.cluster();
         let listed = state.roster().get(sender.number);
@@ -240,20 +267,6 @@ impl<C: Default> Agent<C> {
         let is_current = is_listed && state.roster().is_current(sender.number, sender.life);
         let is_over = !is_current && listed.is_some_and(|it| it.life >= sender.life);
         match message.body {
-            Body::Ask { token } => {
-                let about = introduction(turn, self.shard_of.is_some());
-                turn.send(
-                    [message.address.as_str()],
-                    Body::Introduction { token, about },
-                );
-            }
-            Body::Introduction { token: 0, .. } => {
-                self.waiting.retain(|_, at_us| is_recent(*at_us, now_us));
-                if self.waiting.len() < WAITING_MAX {
-                    self.waiting.insert(message.address, now_us);
-                }
-            }
-            Body::Introduction { token, about } => self.requests.introduce(token, sender, about),
             Body::Overview(overview) if is_same_cluster && sender.identity == state.identity() => {
                 self.overview = Some((overview, now_us));
             }
@@ -276,6 +289,7 @@ impl<C: Default> Agent<C> {
             Body::Catalog(catalog) if !is_over && state.gains_from(&catalog) => {
                 turn.propose(&Step::Merge(catalog));
             }
+            Body::Catalog(catalog) if is_current => search::learn(turn, &catalog),
             _ => {
                 if let Some(leader) = self.leader.as_mut().filter(|_| is_current) {
                     leader.receive(turn, message, &self.limits);
@@ -293,7 +307,7 @@ impl<C: Default> Agent<C> {
         self.poll_us = now_us + POLL_US;
         self.log_changes(host.state());
         let turn = &mut Turn::new(host, now_us, &mut self.outbox);
-        if follow_term(&mut self.leader, turn) {
+        if follow_term(&mut self.leader, turn, self.terms) {
             self.survey_us = now_us;
         }
         let overview = self.overview.as_ref();
@@ -321,6 +335,11 @@ impl<C: Default> Agent<C> {
             let followers = addresses.filter(|it| *it != host.address());
             turn.send(followers, Body::Overview(overview.clone()));
             self.overview = Some((overview, now_us));
+            leader.comparison.poll(turn, &leader.peers);
+            if now_us >= self.search_us {
+                self.search_us = now_us + search::SEARCH_US;
+                search::ask(turn, &leader.peers, self.shard_of.as_deref());
+            }
         } else if let Some(address) = self.shard_of.as_deref().filter(|_| turn.state.is_sharded()) {
             let (token, about) = (0, introduction(turn, true));
             turn.send([address], Body::Introduction { token, about });
@@ -351,14 +370,18 @@ fn is_recent(at_us: u64, now_us: u64) -> bool {
 }
 
 /// Begins or ends the duties of a leader. Returns true if they have begun.
-fn follow_term<C: Default>(leader: &mut Option<Leader<C>>, turn: &Turn<'_, impl Host>) -> bool {
+fn follow_term<C: Default>(
+    leader: &mut Option<Leader<C>>,
+    turn: &Turn<'_, impl Host>,
+    terms: Terms,
+) -> bool {
     let figures = turn.local.figures;
     let is_able = figures.time_ms != 0 && figures.level >= LEVEL;
     let is_able = is_able && turn.state.standing() != Standing::Retired;
     let term = turn.local.leads_in.filter(|_| is_able);
     let is_new = leader.as_ref().map(|it| it.term) != term;
     if is_new {
-        *leader = term.map(Leader::new);
+        *leader = term.map(|term| Leader::new(term, terms));
     }
     is_new && term.is_some()
 }

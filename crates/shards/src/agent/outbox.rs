@@ -70,7 +70,23 @@ impl Outbox {
         addresses: impl IntoIterator<Item = &'a str>,
         body: Body,
     ) {
-        let bytes = encode(host, body);
+        self.send_bytes(addresses, encode(host, body));
+    }
+
+    /// Sends a message that only the shard with this identity takes.
+    pub(super) fn send_sealed<'a>(
+        &mut self,
+        host: &impl Host,
+        addresses: impl IntoIterator<Item = &'a str>,
+        body: Body,
+        identity: u64,
+    ) {
+        let mut bytes = encode(host, body);
+        bytes.extend(identity.to_le_bytes());
+        self.send_bytes(addresses, bytes);
+    }
+
+    fn send_bytes<'a>(&mut self, addresses: impl IntoIterator<Item = &'a str>, bytes: Vec<u8>) {
         let addresses: Vec<&str> = addresses.into_iter().filter(|it| !it.is_empty()).collect();
         let copies = std::iter::repeat_n(bytes, addresses.len());
         for (address, bytes) in addresses.into_iter().zip(copies) {

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::map::Claim;
-use crate::message::{Addressee, Body, Figures, Message, Report};
+use crate::message::{Addressee, Body, Figures, Message, Report, SEAL_LEVEL};
 use crate::overview::ShardView;
 use crate::roster::{Shard, ShardId};
 use crate::slots::SlotSet;
@@ -84,12 +84,21 @@ impl Peers {
 
     /// Sends a message to the leader of a shard.
     pub(super) fn send(&self, turn: &mut Turn<'_, impl Host>, to: ShardId, body: Body) {
+        let Some(shard) = turn.state.roster().get(to) else {
+            return;
+        };
         let heard = self.get(turn.state, to);
-        if let Some(heard) = heard.filter(|it| turn.now_us < it.at_us + LEADER_SILENT_US) {
-            turn.send([heard.address.as_str()], body);
-        } else if let Some(shard) = turn.state.roster().get(to) {
-            let members = shard.contact.members.iter();
-            turn.send(members.map(|it| it.peer_address.as_str()), body);
+        let leader = heard.filter(|it| turn.now_us < it.at_us + LEADER_SILENT_US);
+        let members = shard.contact.members.iter().filter(|_| leader.is_none());
+        let addresses = members.map(|it| it.peer_address.as_str());
+        let addresses = addresses.chain(leader.map(|it| it.address.as_str()));
+        // A report names its addressee, and a catalog suits any shard. Both must reach a shard whose
+        // release is still unknown.
+        let is_open = matches!(body, Body::Report(..) | Body::Catalog(_))
+            || heard.is_some_and(|it| it.report.figures.level_max < SEAL_LEVEL);
+        match is_open {
+            true => turn.send(addresses, body),
+            false => (turn.outbox).send_sealed(turn.host, addresses, body, shard.identity),
         }
     }
 
@@ -100,7 +109,8 @@ impl Peers {
         };
         let from = message.sender.number;
         let known = self.get(turn.state, from);
-        if known.is_some_and(|known| known.report.version > report.version) {
+        let is_misdirected = Some(addressee.number) != turn.state.number();
+        if is_misdirected || known.is_some_and(|known| known.report.version > report.version) {
             return;
         }
         if known.is_none_or(|known| known.address != message.address) {

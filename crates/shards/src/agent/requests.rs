@@ -5,10 +5,12 @@ use crate::message::{Body, Introduction, Sender};
 use crate::overview::Overview;
 use crate::roster::{Contact, ShardId, Status};
 use crate::state::{Standing, State, Step};
+use crate::terms::Terms;
 
 use super::Turn;
 use super::host::Host;
 use super::outbox::Output;
+use super::vetting::Vetting;
 
 const TIMEOUT_US: u64 = 10_000_000;
 const ASK_US: u64 = 200_000;
@@ -35,6 +37,7 @@ struct Open {
     ask_us: u64,
     /// The last answer of the group that should be added.
     candidate: Option<(Sender, Introduction)>,
+    vetting: Vetting,
     /// The steps that carry the request out, once it has passed all checks.
     steps: Vec<Step>,
 }
@@ -49,13 +52,14 @@ impl Requests {
         self.open.is_empty()
     }
 
-    pub(super) fn add(&mut self, token: u64, request: Request, now_us: u64) {
+    pub(super) fn add(&mut self, token: u64, request: Request, terms: Terms, now_us: u64) {
         self.open.push(Open {
             token,
             request,
             deadline_us: now_us + TIMEOUT_US,
             ask_us: now_us,
             candidate: None,
+            vetting: Vetting::new(token, terms),
             steps: Vec::new(),
         });
     }
@@ -65,6 +69,10 @@ impl Requests {
         if let Some(open) = open.find(|it| it.token == token && it.steps.is_empty()) {
             open.candidate = Some((sender, about));
         }
+    }
+
+    pub(super) fn vettings(&mut self) -> impl Iterator<Item = &mut Vetting> {
+        self.open.iter_mut().map(|open| &mut open.vetting)
     }
 
     /// `identity` is the one that this group takes if it becomes the first shard.
@@ -151,6 +159,7 @@ impl Open {
         if turn.now_us >= self.ask_us {
             self.ask_us = turn.now_us + ASK_US;
             let token = self.token;
+            self.vetting.ask(turn, address);
             turn.send([address.as_str()], Body::Ask { token });
         }
         let Some((sender, about)) = self.candidate.as_ref().filter(|it| it.1.is_current) else {
@@ -170,14 +179,13 @@ impl Open {
             return Ok(Vec::new());
         }
         if !is_known || about.standing != Standing::Closed {
-            check_candidate(state, (sender, about), turn.local.figures.level, replaces)
-                .map_err(|reason| format!("the group of {address} {reason}"))?;
-            let mut views = overview.iter().flat_map(|it| &it.shards);
-            if let Some(view) = views.find(|it| Some(it.number) == replaces && it.is_heard()) {
-                let number = view.number;
-                return Err(format!(
-                    "shard {number} still runs; stop all its nodes before you replace it"
-                ));
+            let is_fit =
+                check_candidate(state, (sender, about), turn.local.figures.level, replaces)
+                    .and_then(|()| self.vetting.check(turn, about, replaces.is_some(), is_late))
+                    .map_err(|reason| format!("the group of {address} {reason}"))?;
+            check_lost(overview, replaces)?;
+            if !is_fit {
+                return Ok(Vec::new());
             }
         }
         let found = Step::Found {
@@ -302,6 +310,17 @@ fn check_candidate(
     match lacks_port(&about.contact) {
         Some(id) => Err(format!(
             "has node {id} down or without a direct port; start it with --direct-bind"
+        )),
+        None => Ok(()),
+    }
+}
+
+fn check_lost(overview: Option<&Overview>, replaces: Option<ShardId>) -> Result<(), String> {
+    let mut views = overview.iter().flat_map(|it| &it.shards);
+    match views.find(|it| Some(it.number) == replaces && it.is_heard()) {
+        Some(view) => Err(format!(
+            "shard {} still runs; stop all its nodes before you replace it",
+            view.number
         )),
         None => Ok(()),
     }

@@ -28,6 +28,7 @@ impl Status {
             problems.extend(clocks(table));
             problems.extend(levels(table));
         }
+        problems.extend(self.weak_settings());
         problems.extend(self.waiting_shards().into_iter().map(|address| {
             Severity::Warning.problem(
                 format!("the new shard of {address} waits to be added"),
@@ -36,6 +37,20 @@ impl Status {
             )
         }));
         problems
+    }
+
+    /// Names the settings in which a shard promises less than another.
+    fn weak_settings(&self) -> impl Iterator<Item = Problem> {
+        let texts = self.authority().into_iter();
+        let texts = texts.flat_map(|node| &node.shell.weak_shards);
+        let pairs = texts.flat_map(|it| it.split_whitespace());
+        pairs.filter_map(|it| it.split_once('/')).map(|(number, setting)| {
+            Severity::Warning.problem(
+                format!("shard {number} does not have the setting {setting} of the other shards"),
+                "The cluster keeps only the guarantees of its weakest shard. Restart one node at a time with their value",
+                format!("--{setting} VALUE"),
+            )
+        })
     }
 
     /// Explains why this shard serves nothing, unless it only waits for its grant.

@@ -107,6 +107,12 @@ fn each_fault_of_a_shard_is_one_problem() {
             "--direct-bind",
         ),
         (
+            of("shards_weak:2/archive"),
+            true,
+            "shard 2 does not have the setting archive",
+            "--archive",
+        ),
+        (
             of("shards_waiting:c:2"),
             true,
             "the new shard of c:2 waits",

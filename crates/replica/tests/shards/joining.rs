@@ -1,0 +1,190 @@
+//! The groups that a cluster enrols, and shards that return at other addresses.
+
+use replica::Config;
+use shards::{Protection, ShardId};
+
+use super::Shards;
+
+/// Gives a node a peer address on the host 127.0.0.`HOST`, and `shard-of` on the host `FIRST`, unless that is 0.
+fn at<const HOST: u8, const FIRST: u8>(config: &mut Config) {
+    let address = format!("127.0.0.{HOST}:8001");
+    config.members.insert(config.node, address);
+    config.shard_of = (FIRST > 0).then(|| format!("127.0.0.{FIRST}:8001"));
+}
+
+fn archiving<const KEEP_MS: u64, const LAG_MS: u64>(config: &mut Config) {
+    config.archive = Some(archive::Config {
+        lag_ms: LAG_MS,
+        keep_ms: Some(KEEP_MS),
+        log_bytes_max: 1 << 20,
+        segment_bytes: 1 << 20,
+        snapshot_log_bytes_min: 1 << 20,
+    });
+}
+
+impl Shards {
+    /// Restarts a group of one node with other settings.
+    fn reconfigure(&mut self, group: usize, config: fn(&mut Config)) {
+        let world = self.group(group);
+        world.crash(1);
+        world.config = config;
+        world.start(1);
+    }
+
+    /// Starts a group of one node that has had these settings from the beginning.
+    fn start_with(&mut self, config: fn(&mut Config)) -> usize {
+        self.config = config;
+        self.start_group()
+    }
+
+    fn ask_to_add(&mut self, group: usize, asked: usize) -> String {
+        self.show(asked, &format!("QUORATE SHARD ADD 127.0.0.{group}:8001"))
+    }
+
+    /// Takes a group to the host of another, which stays down.
+    fn relocate(&mut self, from: usize, to: usize, config: fn(&mut Config)) {
+        self.group(to).crash(1);
+        self.groups.swap(from - 1, to - 1);
+        self.reconfigure(to, config);
+    }
+
+    /// Runs until the shards rest, and the log of each lists them at these hosts.
+    fn await_hosts(&mut self, hosts: &[usize]) {
+        let expected = Vec::from_iter(hosts.iter().map(|it| format!("127.0.0.{it}:8001")));
+        self.run_until("each log has all addresses", |shards| {
+            hosts.iter().all(|group| {
+                let listed = shards.state(*group).roster().shards();
+                let addresses = listed.map(|(_, it)| &it.contact.members[0].peer_address);
+                addresses.eq(&expected)
+            })
+        });
+        self.rest();
+    }
+
+    fn weak_shards(&mut self, group: usize) -> Vec<(ShardId, &'static str)> {
+        self.group(group).replica(1).weak_shards().collect()
+    }
+}
+
+#[track_caller]
+fn assert_refused(reply: &str, reason: &str) {
+    assert!(
+        reply.contains(reason) && reply.contains("Nothing was changed"),
+        "{reply}"
+    );
+}
+
+#[test]
+fn a_shard_joins_only_the_cluster_that_it_names() {
+    let mut shards = Shards::new(1, |_| {});
+    let other = shards.start_with(at::<2, 0>);
+    let new = shards.start_with(|_| {});
+    let elsewhere = "names 127.0.0.1:8001 in --shard-of, which belongs to another cluster";
+    assert_refused(&shards.ask_to_add(new, other), elsewhere);
+    assert!(!shards.state(other).is_sharded());
+
+    let lost = shards.start_with(at::<4, 9>);
+    assert_refused(&shards.ask_to_add(lost, 1), "where no node answers");
+    assert!(!shards.state(1).is_sharded());
+
+    assert_eq!(shards.ask_to_add(new, 1), "2");
+    shards.reconfigure(lost, at::<4, 2>);
+    assert_refused(&shards.ask_to_add(lost, 1), "belongs to another cluster");
+    // Any node of the cluster will do, under any of its names.
+    shards.reconfigure(lost, |it| it.shard_of = Some("127.0.0.03:8001".to_owned()));
+    assert_eq!(shards.ask_to_add(lost, 1), "3");
+}
+
+#[test]
+fn a_shard_joins_only_with_the_settings_that_keep_the_guarantees() {
+    let mut shards = Shards::new(1, archiving::<60_000, 1_000>);
+    let new = shards.start_with(|_| {});
+    let refuses = |shards: &mut Shards, config: fn(&mut Config), setting: &str| {
+        shards.reconfigure(new, config);
+        assert_refused(&shards.ask_to_add(new, 1), &format!("--{setting}."));
+    };
+    refuses(&mut shards, |_| {}, "archive");
+    refuses(&mut shards, archiving::<59_000, 1_000>, "archive-keep");
+    refuses(&mut shards, archiving::<60_000, 2_000>, "archive-lag");
+    let larger = |config: &mut Config| {
+        archiving::<60_000, 1_000>(config);
+        config.entry_bytes_max *= 2;
+    };
+    refuses(&mut shards, larger, "max-entry-size");
+
+    shards.reconfigure(new, archiving::<90_000, 500>);
+    let protect = |shards: &mut Shards, group, protection| {
+        shards.group(group).replica(1).set_protection(protection);
+    };
+    protect(&mut shards, 1, Protection::Certificates);
+    assert_refused(&shards.ask_to_add(new, 1), "--tls-cert");
+    protect(&mut shards, new, Protection::Tls);
+    assert_refused(&shards.ask_to_add(new, 1), "--tls-client-auth");
+    assert!(!shards.state(1).is_sharded());
+    protect(&mut shards, new, Protection::Certificates);
+    assert_eq!(shards.ask_to_add(new, 1), "2");
+}
+
+#[test]
+fn all_leaders_name_a_shard_that_restarts_without_its_archive() {
+    let mut shards = Shards::new(1, archiving::<60_000, 1_000>);
+    shards.add();
+    shards.add();
+    for (config, expected) in [
+        ((|_| {}) as fn(&mut Config), &[(ShardId(2), "archive")][..]),
+        (archiving::<60_000, 1_000>, &[]),
+    ] {
+        shards.reconfigure(2, config);
+        shards.run_until("all agree", |shards| {
+            (1..=3).all(|group| shards.weak_shards(group) == expected)
+        });
+    }
+}
+
+#[test]
+fn all_shards_return_at_new_addresses() {
+    let mut shards = Shards::resting(3, 1);
+    for _ in 4..=6 {
+        shards.start_group();
+    }
+    shards.relocate(1, 4, at::<4, 0>);
+    shards.relocate(2, 5, at::<5, 4>);
+    shards.relocate(3, 6, at::<6, 4>);
+    shards.await_hosts(&[4, 5, 6]);
+}
+
+#[test]
+fn all_shards_return_at_the_addresses_of_each_other() {
+    let mut shards = Shards::resting(3, 1);
+    shards.groups.rotate_right(1);
+    shards.reconfigure(2, at::<2, 0>);
+    shards.reconfigure(3, at::<3, 2>);
+    shards.reconfigure(1, at::<1, 2>);
+    shards.await_hosts(&[2, 3, 1]);
+}
+
+#[test]
+fn a_shard_that_moves_before_it_hears_of_its_enrolment_still_opens() {
+    let mut shards = Shards::new(1, |_| {});
+    let (new, later) = (shards.start_group(), shards.start_group());
+    assert_eq!(shards.ask_to_add(new, 1), "2");
+    assert!(!shards.state(new).is_member());
+    shards.relocate(new, later, at::<3, 1>);
+    shards.run_until("it has slots", |it| !it.state(later).slots().is_empty());
+}
+
+#[test]
+fn a_shard_at_the_address_of_another_takes_none_of_its_pieces() {
+    let mut shards = Shards::resting(2, 1);
+    let target = shards.add();
+    let sends = |shards: &Shards, group| shards.state(group).outgoing().is_some();
+    shards.run_until("a move begins", |it| sends(it, 1) || sends(it, 2));
+    match sends(&shards, 1) {
+        true => shards.relocate(2, target, at::<3, 1>),
+        false => shards.relocate(1, target, at::<3, 0>),
+    }
+    for _ in 0..300 {
+        shards.run_ms(10);
+        assert_eq!(shards.state(target).incoming(), None);
+    }
+}

@@ -1,0 +1,67 @@
+//! The messages by which groups meet. Any node takes them, also from a group that it does not list.
+
+use crate::message::{Body, Message};
+
+use super::host::Host;
+use super::{Agent, Turn, WAITING_MAX, introduction, is_recent, search};
+
+impl<C> Agent<C> {
+    /// Handles such a message, and returns any other.
+    pub(super) fn meet(
+        &mut self,
+        host: &impl Host,
+        message: Message,
+        now_us: u64,
+    ) -> Option<Message> {
+        let turn = &mut Turn::new(host, now_us, &mut self.outbox);
+        let (state, sender) = (turn.state, message.sender);
+        let is_enrolled =
+            || state.is_member() && state.roster().number_of(sender.identity).is_some();
+        let reply = match message.body {
+            Body::Ask { token } => {
+                let about = introduction(turn, self.shard_of.is_some());
+                Some(Body::Introduction { token, about })
+            }
+            // The group has missed its enrolment, perhaps because it has moved.
+            Body::Introduction { token: 0, .. } if is_enrolled() => {
+                Some(Body::Catalog(state.catalog()))
+            }
+            Body::Introduction { token: 0, .. } => {
+                self.waiting.retain(|_, at_us| is_recent(*at_us, now_us));
+                if self.waiting.len() < WAITING_MAX {
+                    self.waiting.insert(message.address.clone(), now_us);
+                }
+                None
+            }
+            Body::Introduction { token, about } => {
+                for vetting in self.requests.vettings() {
+                    vetting.hear_introduction(token, sender, &message.address);
+                }
+                self.requests.introduce(token, sender, about);
+                None
+            }
+            Body::AskTerms { token } => Some(Body::Terms {
+                token,
+                terms: self.terms,
+                shard_of: self.shard_of.clone(),
+            }),
+            Body::Terms {
+                token,
+                terms,
+                shard_of,
+            } => {
+                for vetting in self.requests.vettings() {
+                    vetting.hear_terms(token, terms, shard_of.as_deref());
+                }
+                None
+            }
+            Body::Search(search) => {
+                let is_own = state.is_member() && sender.cluster == state.cluster();
+                (is_own && search::has_news(state, &search)).then(|| Body::Catalog(state.catalog()))
+            }
+            _ => return Some(message),
+        };
+        turn.send([message.address.as_str()], reply?);
+        None
+    }
+}
