@@ -198,9 +198,12 @@ pub(crate) fn place(group: &Group, now: Now) -> relay::Place<'_> {
     }
 }
 
+/// A new node takes clients before its log lists it, and other shards must be able to answer it.
 fn own_address(group: &Group) -> &str {
-    let own = group.members().get(&group.config().node);
-    own.map_or("", peer_address)
+    let config = group.config();
+    let listed = group.members().get(&config.node).map(peer_address);
+    let initial = || config.members.get(&config.node).map(String::as_str);
+    listed.or_else(initial).unwrap_or_default()
 }
 
 /// A member that has moved announces its address before the log has it.
