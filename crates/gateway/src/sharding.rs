@@ -170,6 +170,10 @@ impl Host for GroupHost<'_> {
         }
     }
 
+    fn space(&self) -> shards::Space {
+        self.0.store().space_for_slots()
+    }
+
     fn measure(&self, slot: u16, bytes_max: u64) -> SlotSize {
         self.0.store().measure_slot(slot, bytes_max)
     }

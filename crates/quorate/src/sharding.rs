@@ -5,6 +5,7 @@
 
 mod control;
 mod feeds;
+mod removal;
 mod view;
 
 use std::{process::ExitCode, thread, time::Duration};
@@ -14,6 +15,7 @@ use serde_json::json;
 use server::config::Address;
 
 pub(crate) use self::control::{Control, ask_view};
+use self::removal::Removal;
 use self::view::{FIRST, View};
 use crate::{
     failure::Failure,
@@ -29,6 +31,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 #[derive(Debug, Args)]
 pub(crate) struct AddArguments {
     /// Peer address of a node of the new shard. Start its nodes with --shard-of and --direct-bind.
+    ///
+    /// If the node belongs to a leaving shard, the command takes that removal back.
     #[arg(value_name = "PEER-HOST:PORT")]
     peer_address: Address,
     /// Put a recovered, restored or empty shard in the place of this lost one.
@@ -52,7 +56,9 @@ pub(crate) struct AddArguments {
 /// Arguments of `quorate remove-shard`.
 #[derive(Debug, Args)]
 pub(crate) struct RemoveArguments {
-    /// The shard. The first shard cannot leave.
+    /// The shard. The first shard cannot leave, and the keys must fit into the other shards.
+    ///
+    /// To take the removal back while slots still move, run add-shard with a peer address of the shard.
     #[arg(value_parser = value_parser!(u32).range(1..))]
     shard: u32,
     /// Do not wait for the slots to move.
@@ -136,13 +142,8 @@ pub(crate) fn remove(arguments: &RemoveArguments) -> Result<ExitCode, Failure> {
         format!("shard {shard} is leaving; keep its nodes running while `quorate status` lists it")
     } else {
         eprintln!("shard {shard} is leaving; Ctrl-C leaves the work running");
-        watch(&mut control, |_, view| match view.shard(shard) {
-            None => Stage::Done(format!("shard {shard} is removed; stop its nodes")),
-            Some(_) => Stage::Pending(format!(
-                "shard {shard} has {} left",
-                slots_text(view, shard)
-            )),
-        })?
+        let removal = Removal::of(shard);
+        watch(&mut control, |control, view| removal.stage(control, view))?
     };
     report(&mut control, shard, &line, arguments.format)
 }

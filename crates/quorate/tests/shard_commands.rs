@@ -114,6 +114,32 @@ fn a_removal_names_the_shard_that_is_cut_off_and_ends_once_it_is_back() {
 }
 
 #[test]
+fn a_removal_that_cannot_fit_is_refused_and_one_that_is_stuck_is_taken_back() {
+    let shards = Shards::of(2, &Plan::of(1).proxied());
+    let (mut client, value) = (shards.node((1, 1)).connect(), "x".repeat(50_000));
+    for key in keys() {
+        client.call(&["SET", &key, &value]);
+    }
+    client.call(&["CONFIG", "SET", "maxmemory", "2500000"]);
+    fails(
+        &run(&shards, 1, &["remove-shard", "2"]),
+        "raise maxmemory, delete keys or add a shard. Nothing was changed",
+    );
+    client.call(&["CONFIG", "SET", "maxmemory", "0"]);
+    shards.isolate_group(2);
+    let mut removal = Running::start(&mut command(&shards, 1, &["remove-shard", "2"]));
+    removal.wait_for("shard 2 is leaving");
+    client.call(&["CONFIG", "SET", "maxmemory", "2500000"]);
+    shards.heal();
+    removal.wait_for("or take the removal back with add-shard");
+    let added = run(&shards, 1, &["add-shard", &shards.peer_address(2)]);
+    succeeds(&added, "; the slots rest");
+    assert_eq!(removal.wait(), 1);
+    removal.wait_for("shard 2 stays, because its removal was taken back");
+    assert_eq!(size(&shards, 1) + size(&shards, 2), 60);
+}
+
+#[test]
 fn the_first_addition_is_refused_while_clients_cross_slots() {
     let mut shards = Shards::start(&Plan::of(1));
     let second = shards.start_group();

@@ -146,7 +146,7 @@ fn is_listed(place: &Place<'_>, shard: ShardId, identity: u64) -> bool {
 
 fn was_removed(place: &Place<'_>, identity: u64) -> bool {
     let mut removed = place.state.roster().removed();
-    removed.any(|shard| shard.identity == identity)
+    removed.any(|(_, shard)| shard.identity == identity)
 }
 
 /// Names a node in the log of a shard. A new life of either shard gets a new name, because its numbers start again.

@@ -1,7 +1,10 @@
 //! Decides which shards give slots to which.
 //!
 //! The balancer empties leaving shards first. It then levels the shards' *weights* to within 10 %, and never
-//! makes a target the heavier of the two. It ignores load, because one hot slot cannot be divided.
+//! makes a target the heavier of the two. It prefers the lightest target that has enough room, and else takes
+//! the one with the most room. It ignores load, because one hot slot cannot be divided.
+
+use std::cmp::Reverse;
 
 use crate::roster::ShardId;
 
@@ -13,6 +16,8 @@ pub(crate) const SLOT_WEIGHT: u64 = 1_024;
 pub(crate) struct Load {
     pub(crate) shard: ShardId,
     pub(crate) weight: u64,
+    pub(crate) bytes: u64,
+    pub(crate) room_bytes: u64,
     pub(crate) has_slots: bool,
     pub(crate) is_leaving: bool,
     /// True if it takes part in a move.
@@ -39,17 +44,29 @@ pub(crate) fn plan(loads: &[Load]) -> Vec<Wish> {
     let mut idle: Vec<&Load> = loads.iter().filter(|load| !load.is_busy).collect();
     let mut is_quiet = idle.len() == loads.len();
     // Sources come from the front, and targets from the back.
-    idle.sort_by_key(|load| std::cmp::Reverse((load.is_leaving, load.weight, load.shard)));
+    idle.sort_by_key(|load| Reverse((load.is_leaving, load.weight, load.shard)));
     let mut wishes = Vec::new();
     while !idle.is_empty() {
         let source = idle.remove(0);
-        let Some(at) = idle.iter().rposition(|it| it.can_take && !it.is_leaving) else {
-            break;
+        let targets = idle.iter().copied().enumerate().rev();
+        let targets = targets.filter(|(_, it)| it.can_take && !it.is_leaving);
+        // A heavier target never gets more.
+        let offers = targets.map_while(|(at, it)| Some((at, it, share(source, it, mean)?)));
+        // One slot of a leaving shard can exceed the share.
+        let needed_bytes = |weight: u64| match source.is_leaving {
+            true => source.bytes,
+            false => source.bytes.min(weight),
         };
-        let target = idle[at];
+        let mut fitting = offers.clone();
+        let fitting = fitting.find(|(_, it, weight)| it.room_bytes > needed_bytes(*weight));
+        let offers = offers.filter(|_| is_quiet);
+        let roomiest = || offers.min_by_key(|(_, it, _)| Reverse(it.room_bytes));
+        let Some((at, target, weight)) = fitting.or_else(roomiest) else {
+            continue;
+        };
         // Other pairs would move data twice, unless the better partners are unable rather than busy.
         let is_direct = target.weight < mean && (source.is_leaving || source.weight > mean);
-        if let Some(weight) = share(source, target, mean).filter(|_| is_direct || is_quiet) {
+        if is_direct || is_quiet {
             let (from, to) = (source.shard, idle.remove(at).shard);
             wishes.push(Wish { from, to, weight });
             is_quiet = false;

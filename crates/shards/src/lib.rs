@@ -47,6 +47,7 @@
 //! | `state/` | the replicated state, and the steps that change it |
 //! | `roster`, `map` | the shards, and the last known owner of each slot |
 //! | `terms` | the settings that no shard may have weaker than the others |
+//! | `space` | decides whether the keys of leaving shards fit into the others |
 //! | `slots` | ranges and sets of slots |
 //!
 //! Stored records, steps and messages use [Borsh](https://borsh.io), which has no field tags. After a release,
@@ -63,6 +64,7 @@ mod message;
 mod overview;
 mod roster;
 mod slots;
+mod space;
 mod state;
 mod terms;
 mod verdict;
@@ -75,6 +77,7 @@ pub use message::Figures;
 pub use overview::{Move, Overview, ShardView};
 pub use roster::{Contact, Member, Roster, Shard, ShardId, Status};
 pub use slots::{SLOT_COUNT, SlotRange, SlotSet};
+pub use space::Space;
 pub use state::{
     Attempt, Catalog, Content, Digest, Effect, Facts, Incoming, News, Outgoing, Piece, Posting,
     Record, Route, Standing, State, Step, Transfer,
@@ -83,6 +86,9 @@ pub use terms::{ArchiveTerms, Protection, Terms};
 
 /// The feature level that sharding needs.
 pub const LEVEL: u32 = 5;
+
+/// The feature level at which a removal can be taken back, and notices outlast restores and removals.
+const LASTING_LEVEL: u32 = 6;
 
 fn encode(value: &impl borsh::BorshSerialize) -> Vec<u8> {
     borsh::to_vec(value).expect("a vector takes all bytes")

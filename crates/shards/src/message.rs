@@ -10,6 +10,7 @@ use crate::common::Note;
 use crate::overview::Overview;
 use crate::roster::{Contact, ShardId};
 use crate::slots::SlotSet;
+use crate::space::Space;
 use crate::state::{Catalog, Partner, Piece, Posting, Standing, Transfer};
 use crate::terms::Terms;
 
@@ -78,6 +79,8 @@ pub(crate) enum Body {
     },
     Offer(Offer),
     Search(Search),
+    /// Releases before feature level 6 drop it.
+    Removal(Removal),
 }
 
 /// A leader's terms, for the leader of another shard.
@@ -96,6 +99,21 @@ pub(crate) struct Search {
     pub(crate) roster_hash: u64,
     /// The silent shards, each with the version of its known contact.
     pub(crate) versions: Vec<(ShardId, u64)>,
+}
+
+/// The messages around the removal of a shard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub(crate) enum Removal {
+    /// Asks a shard's leader for its [`Space`].
+    Ask {
+        token: u64,
+    },
+    Space {
+        token: u64,
+        space: Space,
+    },
+    /// Answers the notice of a removed shard, which gets no reports.
+    Answer(Partner),
 }
 
 /// The facts that decide whether a group can be enrolled.
@@ -151,7 +169,7 @@ pub struct Figures {
     pub key_count: u64,
     /// The size of those keys, as `maxmemory` counts it.
     pub bytes: u64,
-    /// The bytes that can arrive before memory or disk is full. Eviction counts as room.
+    /// The bytes that can arrive before memory or disk is full. Keys that the policy may evict count as room.
     pub room_bytes: u64,
     pub level: u32,
     /// The highest feature level that all its members support.

@@ -1,7 +1,10 @@
 //! The shards of a cluster, and the addresses of their nodes.
 //!
 //! Every field of an entry only grows, so rosters merge in any order and any shard can pass one on.
-//! A shard other than the first can therefore enrol the first one's replacement.
+//! A shard other than the first can therefore enrol the first one's replacement. Only a status can fall,
+//! when a removal is taken back. A count then rises, and outranks the status.
+
+mod bytes;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -98,13 +101,15 @@ pub(crate) struct Grant {
 }
 
 /// An entry of the [`Roster`].
-#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Shard {
     /// Rises each time that the shard is replaced.
     pub life: u64,
     /// The random number that the shard drew for this life. It is 0 while a restored cluster waits for the shard.
     pub identity: u64,
     pub status: Status,
+    /// The number of removals that were taken back in this life.
+    pub(crate) stay_count: u32,
     /// True if the operator lets the shard take slots whose data nobody has.
     pub(crate) accepts_loss: bool,
     pub(crate) grant: Grant,
@@ -117,6 +122,7 @@ impl Shard {
             life,
             identity,
             status,
+            stay_count: 0,
             accepts_loss: false,
             grant: Grant::default(),
             contact,
@@ -128,7 +134,8 @@ impl Shard {
         if others > own {
             *self = other.clone();
         } else if others == own {
-            self.status = self.status.max(other.status);
+            (self.stay_count, self.status) =
+                (self.stay_count, self.status).max((other.stay_count, other.status));
             self.accepts_loss |= other.accepts_loss;
             if other.grant.epoch > self.grant.epoch {
                 self.grant = other.grant.clone();
@@ -157,14 +164,15 @@ impl Roster {
         shards.filter(|(_, shard)| shard.status != Status::Removed)
     }
 
-    /// Returns the shards that have left the cluster.
-    pub fn removed(&self) -> impl Iterator<Item = &Shard> {
-        (self.shards.values()).filter(|shard| shard.status == Status::Removed)
-    }
-
     /// Returns true if no shard waits for its grant.
     pub fn is_settled(&self) -> bool {
         self.shards().all(|(_, it)| it.status != Status::Pending)
+    }
+
+    /// Returns the shards that were removed, in ascending order.
+    pub fn removed(&self) -> impl Iterator<Item = (ShardId, &Shard)> {
+        let shards = self.shards.iter().map(|(number, shard)| (*number, shard));
+        shards.filter(|(_, shard)| shard.status == Status::Removed)
     }
 
     pub(crate) fn number_of(&self, identity: u64) -> Option<ShardId> {
@@ -206,7 +214,7 @@ impl Roster {
     /// Hashes everything but the contacts, which each shard reports itself.
     pub(crate) fn hash(&self) -> u64 {
         let entries = self.shards.iter().map(|(number, shard)| {
-            let stage = (shard.status, shard.accepts_loss, shard.grant.epoch);
+            let stage = (shard.stage(), shard.accepts_loss, shard.grant.epoch);
             (number, shard.life, shard.identity, stage)
         });
         xxh3_64(&crate::encode(&entries.collect::<Vec<_>>()))

@@ -80,6 +80,44 @@ fn a_full_shard_gets_nothing() {
     assert_level(&weights(&model));
 }
 
+#[test]
+fn a_large_slot_of_a_leaving_shard_goes_to_the_shard_that_has_room_for_it() {
+    for roomy in [0, 2] {
+        let mut model = Model::new(1, Counters::new());
+        model.add();
+        model.add();
+        model.rest();
+        let slot = model.groups[1].disk.state.home().expect("it has slots");
+        model.groups[1].disk.keys.insert(slot, 1 << 30);
+        model.truth.insert(slot, 1 << 30);
+        model.groups[2 - roomy].room_bytes = 3 << 28;
+        model.groups[roomy].room_bytes = 5 << 28;
+        model
+            .request(0, &Request::Remove(ShardId(2)))
+            .expect("it leaves");
+        model.rest();
+        assert!(model.groups[roomy].disk.keys.contains_key(&slot));
+    }
+}
+
+#[test]
+fn a_removal_that_runs_out_of_room_says_so_and_goes_on_when_there_is_more() {
+    let mut model = Model::new(1, spread(64, 100_000));
+    model.add();
+    model.rest();
+    model
+        .request(0, &Request::Remove(ShardId(2)))
+        .expect("it leaves");
+    model.groups[0].room_bytes = 1_000;
+    model.run_until("the first shard counts as full", |model| {
+        let overview = model.overview(0);
+        overview.is_some_and(|it| !it.is_resting && !it.shards[0].has_room)
+    });
+    model.groups[0].room_bytes = 1 << 30;
+    model.run_ms(5_000);
+    assert!(model.groups[1].disk.keys.is_empty());
+}
+
 /// The simulator's profile `many-shards` does this with a hundred.
 #[test]
 fn many_shards_rest_after_growth_and_after_shrinking() {

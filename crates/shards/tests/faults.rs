@@ -124,3 +124,38 @@ fn a_move_ends_at_once_when_its_target_begins_to_leave() {
     model.run_ms(100);
     assert_eq!(model.groups[0].disk.state.outgoing(), None);
 }
+
+#[test]
+fn a_removal_is_taken_back_at_any_moment_and_can_begin_again() {
+    let (second, mut stay_count) = (ShardId(2), 0);
+    let stay = Request::Add {
+        address: "1".to_owned(),
+        replaces: None,
+        accepts_loss: false,
+    };
+    for seed in 0..12 {
+        let mut model = Model::new(seed, spread(64, 100_000));
+        model.add();
+        model.add();
+        model.rest();
+        for _ in 0..2 {
+            model.faults = Faults {
+                message: seed % 4 * 50,
+                leader: seed % 3 * 5,
+            };
+            assert_eq!(model.request(0, &Request::Remove(second)), Ok(second));
+            let tick_count = model.draw(80);
+            work(&mut model, tick_count, false);
+            let stays = model.request(0, &stay).is_ok();
+            model.faults = Faults::default();
+            model.rest();
+            assert_eq!(model.open_groups().count(), 2 + usize::from(stays));
+            if !stays {
+                break;
+            }
+            assert!(model.groups[1].disk.keys.len() > 15, "seed {seed}");
+            stay_count += 1;
+        }
+    }
+    assert!(stay_count >= 12, "{stay_count}");
+}

@@ -1,7 +1,8 @@
 //! The stored bytes never change, and no bytes cause a panic.
 
 use shards::{
-    Contact, Effect, Facts, Member, Record, Route, ShardId, SlotRange, Standing, State, Step,
+    Contact, Effect, Facts, Member, Record, Route, ShardId, SlotRange, Standing, State, Status,
+    Step,
 };
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -65,6 +66,27 @@ fn a_repeated_or_late_step_changes_no_owner() {
         assert_eq!(state.route(5), Route::Elsewhere(ShardId(2)));
         assert_eq!(state.route(4), Route::Here);
     }
+}
+
+#[test]
+fn a_late_step_does_not_repeat_a_removal_that_was_taken_back() {
+    let (shard, life) = (ShardId(2), 1);
+    let leave = Step::Advance {
+        shard,
+        life,
+        status: Status::Leaving,
+    };
+    let stay = Step::Restage {
+        shard,
+        life,
+        stay_count: 0,
+        status: Status::Active,
+    };
+    assert_eq!((leave.level(), stay.level()), (5, 6));
+    let mut state = applied(steps().into_iter().chain([leave.clone(), stay, leave]));
+    assert_eq!(state.roster().status(shard), Some(Status::Active));
+    state.take_changes();
+    assert_eq!(State::from_bytes(&state.to_bytes()), Some(state));
 }
 
 #[test]

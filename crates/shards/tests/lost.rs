@@ -5,7 +5,7 @@ use shards::{Request, ShardId, Standing};
 use crate::faults::work;
 use crate::model::{Counters, Disk, Faults, Model, spread};
 
-fn replace(model: &mut Model, at: usize, group: usize, shard: u32, accepts_loss: bool) {
+pub(crate) fn replace(model: &mut Model, at: usize, group: usize, shard: u32, accepts_loss: bool) {
     let request = Request::Add {
         address: group.to_string(),
         replaces: Some(ShardId(shard)),
@@ -15,7 +15,7 @@ fn replace(model: &mut Model, at: usize, group: usize, shard: u32, accepts_loss:
 }
 
 /// Stops a group for good, and waits until the others miss it.
-fn lose(model: &mut Model, group: usize) {
+pub(crate) fn lose(model: &mut Model, group: usize) {
     model.groups[group].is_down = true;
     model.run_ms(7_000);
 }

@@ -5,4 +5,5 @@ mod faults;
 mod formats;
 mod lost;
 mod model;
+mod notices;
 mod slots;

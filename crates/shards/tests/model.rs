@@ -8,12 +8,13 @@ use std::collections::{BTreeMap, VecDeque};
 
 use shards::common::{Ledger, Records, Stored};
 use shards::{
-    Agent, Chunk, Contact, Digest, Effect, Facts, Figures, Host, LEVEL, Limits, Local, Member,
-    Output, Record, Request, Route, SLOT_COUNT, ShardId, SlotRange, SlotSize, Standing, State,
-    Status, Step,
+    Agent, Chunk, Contact, Digest, Effect, Facts, Figures, Host, Limits, Local, Member, Output,
+    Record, Request, Route, SLOT_COUNT, ShardId, SlotRange, SlotSize, Standing, State, Status,
+    Step,
 };
 
 const TICK_US: u64 = 10_000;
+const LEVEL: u32 = 6;
 
 /// The counter of each slot that has one. It stands for as many bytes.
 pub type Counters = BTreeMap<u16, u64>;

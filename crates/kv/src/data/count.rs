@@ -30,6 +30,8 @@ pub(crate) struct Count {
     pub(crate) overhead_bytes: u64,
     /// The part of `bytes` that may grow in a full store: scripts and consumer groups.
     pub(crate) reserve_bytes: u64,
+    /// The part of `bytes` and `overhead_bytes` that belongs to keys with a time to live.
+    pub(crate) volatile_bytes: u64,
 }
 
 impl Count {
@@ -60,13 +62,20 @@ impl Count {
         apply: impl Fn(&mut u64, u64),
     ) {
         let count = match (&entry.value, counter) {
-            (Value::String(_), None) => return apply(&mut self.bytes, entry_bytes(entry)),
+            (Value::String(_), None) => {
+                let bytes = entry_bytes(entry);
+                if entry.expire_at.is_some() {
+                    apply(&mut self.volatile_bytes, bytes);
+                }
+                return apply(&mut self.bytes, bytes);
+            }
             (Value::String(record), Some(count)) => count(entry, record),
             _ => Count::of_collection(entry),
         };
         apply(&mut self.bytes, count.bytes);
         apply(&mut self.overhead_bytes, count.overhead_bytes);
         apply(&mut self.reserve_bytes, count.reserve_bytes);
+        apply(&mut self.volatile_bytes, count.volatile_bytes);
     }
 
     fn of_collection(entry: &Entry) -> Count {
@@ -85,6 +94,7 @@ impl Count {
             bytes,
             overhead_bytes: overhead_bytes as u64,
             reserve_bytes,
+            volatile_bytes: entry.expire_at.map_or(0, |_| bytes + overhead_bytes as u64),
         }
     }
 }

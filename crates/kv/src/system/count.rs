@@ -34,6 +34,7 @@ fn count(entry: &Entry, record: &StringValue) -> Count {
         } else {
             0
         },
+        volatile_bytes: 0,
     }
 }
 

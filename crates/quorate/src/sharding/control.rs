@@ -97,6 +97,11 @@ impl Control {
         leader.is_some_and(|it| ask_view(it, &self.login).is_ok_and(|view| view.is_closed()))
     }
 
+    /// Returns the view of one node of any shard, if it answers.
+    pub(super) fn view_of(&self, address: &Address) -> Option<View> {
+        ask_view(address, &self.login).ok()
+    }
+
     fn learn(&mut self, view: &View) {
         let own = view.shard(view.own).filter(|_| view.is_enrolled);
         add_new(&mut self.addresses, own.iter().flat_map(|it| &it.addresses));

@@ -19,6 +19,9 @@ pub(crate) struct View {
     /// The ranges of slots whose data no shard has.
     pub(super) lacking: String,
     pub(super) shards: Vec<Shard>,
+    pub(super) removed: Vec<Shard>,
+    /// The returned elements that the node's shard, once removed, has not passed on yet.
+    pub(super) late_notice_count: u64,
 }
 
 #[derive(Debug, Default)]
@@ -45,7 +48,15 @@ impl View {
     /// Reads the reply; `None` if it is something else.
     pub(super) fn parse(value: &Value) -> Option<View> {
         let shards = field(value, "shards")?.as_slice()?;
+        // A node of feature level 5 may lack these fields.
+        let removed = field(value, "removed").and_then(Value::as_slice);
         Some(View {
+            removed: removed
+                .into_iter()
+                .flatten()
+                .filter_map(Shard::parse)
+                .collect(),
+            late_notice_count: number(value, "late-notices").unwrap_or(0),
             standing: text(value, "standing")?,
             own: number(value, "shard")?,
             is_enrolled: number::<u8>(value, "enrolled")? == 1,
@@ -65,6 +76,10 @@ impl View {
 
     pub(super) fn is_closed(&self) -> bool {
         self.standing == "closed"
+    }
+
+    pub(super) fn is_retired(&self) -> bool {
+        self.standing == "retired"
     }
 
     /// Returns false if the node has not heard its own leader, so that the view may be old.
@@ -124,8 +139,12 @@ impl View {
         let first = self.shard(FIRST)?.report?;
         let named = |test: &dyn Fn(Report) -> bool| self.name(|it| it.report.is_some_and(test));
         if let Some(full) = named(&|it| !it.has_room) {
+            let remedy = match self.shards.iter().any(Shard::is_leaving) {
+                true => "free the disk, or take the removal back with add-shard",
+                false => "or free the disk",
+            };
             return Some(format!(
-                "no room for slots on {full}: raise maxmemory, or free the disk"
+                "no room for slots on {full}: raise maxmemory, {remedy}"
             ));
         }
         if let Some(other) = named(&|it| it.level != first.level) {
@@ -162,6 +181,14 @@ impl Shard {
             addresses: nodes.into_iter().filter_map(address).collect(),
             report: Report::parse(value),
         })
+    }
+
+    pub(super) fn is_active(&self) -> bool {
+        self.status == Status::Active.name()
+    }
+
+    pub(super) fn is_leaving(&self) -> bool {
+        self.status == Status::Leaving.name()
     }
 
     pub(super) fn is_pending(&self) -> bool {

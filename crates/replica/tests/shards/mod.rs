@@ -14,6 +14,7 @@ mod moves;
 mod plain;
 mod publish;
 mod relay;
+mod removal;
 mod routing;
 mod topology;
 mod waits;

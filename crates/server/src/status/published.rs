@@ -36,8 +36,10 @@ pub(crate) struct Snapshot {
 }
 
 impl Snapshot {
-    fn standing(&self) -> Option<Standing> {
-        Some(self.own.as_ref()?.shell.membership?.standing)
+    /// Returns true if the node's shard has left its cluster, and has nothing more to pass on.
+    fn has_retired(&self) -> bool {
+        let membership = self.own.as_ref().and_then(|it| it.shell.membership);
+        membership.is_some_and(|it| it.standing == Standing::Retired && it.late_notice_count == 0)
     }
 }
 
@@ -78,7 +80,7 @@ impl Published {
             Some(format!("stuck: no progress for {:?}", published.elapsed()))
         } else if snapshot.is_stopping {
             Some("stopping".into())
-        } else if snapshot.standing() == Some(Standing::Retired) {
+        } else if snapshot.has_retired() {
             Some("this shard was removed or replaced: stop its nodes".into())
         } else if metrics.ready {
             // A closed shard is ready too: `add-shard` and joining nodes must reach it.

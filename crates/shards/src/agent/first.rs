@@ -111,11 +111,7 @@ fn next_removal(state: &State, reports: &[(ShardId, &Report)]) -> Option<Step> {
             Status::Drained if is_empty && !is_addressed() => Status::Removed,
             _ => return None,
         };
-        Some(Step::Advance {
-            shard: *shard,
-            life: listed.life,
-            status,
-        })
+        Some(Step::restage(*shard, listed, status))
     })
 }
 
@@ -130,6 +126,8 @@ fn loads(state: &State, reports: &[(ShardId, &Report)]) -> Vec<Load> {
         Load {
             shard: *shard,
             weight: figures.bytes.saturating_add(slot_count * SLOT_WEIGHT),
+            bytes: figures.bytes,
+            room_bytes: figures.room_bytes,
             has_slots: slot_count > 0,
             is_leaving: state.roster().status(*shard) != Some(Status::Active),
             is_busy: report.transfer.is_some() || partners.contains(shard),
@@ -142,7 +140,12 @@ fn loads(state: &State, reports: &[(ShardId, &Report)]) -> Vec<Load> {
 
 pub(super) fn overview(state: &State, peers: &Peers, now_us: u64) -> Overview {
     let mut overview = Overview::default();
-    for (number, _) in state.roster().shards() {
+    // A leaving shard declines an order only if even the roomiest shard lacks the room for a slot.
+    let is_removal_stuck = state.roster().shards().any(|(number, shard)| {
+        let report = peers.report(state, number);
+        shard.status == Status::Leaving && report.is_some_and(|it| it.declined_weight > 0)
+    });
+    for (number, shard) in state.roster().shards() {
         let Some(heard) = peers.get(state, number) else {
             continue;
         };
@@ -152,7 +155,8 @@ pub(super) fn overview(state: &State, peers: &Peers, now_us: u64) -> Overview {
             silent_ms: now_us.saturating_sub(heard.at_us) / 1_000,
             key_count: figures.key_count,
             bytes: figures.bytes,
-            has_room: figures.room_bytes > 0,
+            has_room: figures.room_bytes > 0
+                && !(is_removal_stuck && shard.status == Status::Active),
             level: figures.level,
             common_version: figures.common_version,
             clock_off_ms: heard.clock_off_ms,

@@ -4,6 +4,7 @@ use crate::common::Stored;
 use crate::message::Figures;
 use crate::roster::Contact;
 use crate::slots::SlotRange;
+use crate::space::Space;
 use crate::state::{Digest, State};
 
 /// A node between two entries of its log.
@@ -22,6 +23,19 @@ pub trait Host {
 
     /// Returns the members of this node's group as they are now. The version is ignored.
     fn contact(&self) -> Contact;
+
+    /// Returns the sizes that decide whether another shard's keys fit here.
+    fn space(&self) -> Space {
+        let figures = self.local().figures;
+        Space {
+            limit_bytes: None,
+            evicts: false,
+            key_bytes: figures.bytes,
+            evictable_bytes: 0,
+            other_bytes: 0,
+            memory_room_bytes: figures.room_bytes,
+        }
+    }
 
     /// Measures a slot of database 0. It may stop counting once the slot exceeds `bytes_max`.
     fn measure(&self, slot: u16, bytes_max: u64) -> SlotSize;

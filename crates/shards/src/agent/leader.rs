@@ -18,7 +18,7 @@ use super::source::{Source, can_take};
 const DECLINED_US: u64 = 30_000_000;
 
 /// The least interval between two attempts to pass a refused or unanswered notice on.
-const NOTICE_US: u64 = 200_000;
+pub(super) const NOTICE_US: u64 = 200_000;
 
 #[derive(Debug)]
 pub(super) struct Leader<C> {
@@ -30,10 +30,19 @@ pub(super) struct Leader<C> {
     attempt_count: u64,
     /// A [`Content::Open`] that waits for the log's time.
     early: Option<Piece>,
-    /// The weight of an order that no slot could meet, and the time of that.
-    declined: Option<(u64, u64)>,
+    declined: Option<Declined>,
     /// The time of the next attempt to post or send a notice.
     notice_us: u64,
+}
+
+/// An order that no slot could meet, and its circumstances.
+#[derive(Clone, Copy, Debug)]
+struct Declined {
+    order: Order,
+    at_us: u64,
+    roster_hash: u64,
+    /// The room of its target.
+    room_bytes: u64,
 }
 
 impl<C: Default> Leader<C> {
@@ -81,9 +90,13 @@ impl<C: Default> Leader<C> {
     }
 
     pub(super) fn poll<H: Host<Copy = C>>(&mut self, turn: &mut Turn<'_, H>, limits: &Limits) {
-        let now_us = turn.now_us;
-        self.declined.take_if(|(_, at)| now_us >= *at + DECLINED_US);
-        let declined_weight = self.declined.map_or(0, |(weight, _)| weight);
+        self.declined.take_if(|it| {
+            let target = self.peers.report(turn.state, it.order.to);
+            turn.now_us >= it.at_us + DECLINED_US
+                || it.roster_hash != turn.state.roster_hash()
+                || target.is_some_and(|target| target.figures.room_bytes / 2 > it.room_bytes)
+        });
+        let declined_weight = self.declined.map_or(0, |it| it.order.weight);
         self.peers.tell(turn, declined_weight);
         self.peers.learn(turn);
         if turn.state.is_first() {
@@ -113,15 +126,25 @@ impl<C: Default> Leader<C> {
         if is_skewed || order.last_move != state.last_move() || !state.may_move_to(order.to) {
             return;
         }
-        // The other half is for the writes that arrive during the move.
-        let room_bytes = target.report.figures.room_bytes / 2;
+        // A move would replace the target's memory of the notices of this shard's earlier life.
+        if state.doubted_life().is_some() {
+            return;
+        }
+        let room_bytes = target.report.figures.room_bytes;
         let (id, to) = (order.last_move + 1, order.to);
         match range::choose(turn.host, order, room_bytes, limits) {
             Some(range) => {
                 self.declined = None;
                 turn.propose(&Step::Begin { id, to, range });
             }
-            None => self.declined = Some((order.weight, turn.now_us)),
+            None => {
+                self.declined = Some(Declined {
+                    order: *order,
+                    at_us: turn.now_us,
+                    roster_hash: state.roster_hash(),
+                    room_bytes,
+                });
+            }
         }
     }
 
@@ -188,12 +211,31 @@ impl<C: Default> Leader<C> {
     }
 
     fn take_notice(&mut self, turn: &mut Turn<'_, impl Host>, posting: Posting) {
-        if turn.state.answers(&posting) {
+        if turn.state.answers(&posting, turn.local.figures.level) {
             turn.propose(&Step::Deliver(posting));
         }
     }
 
+    /// Collects the last answers to a restored shard's earlier lives, from `life` on.
+    fn resume_notices(&self, turn: &mut Turn<'_, impl Host>, life: u64) {
+        let state = turn.state;
+        // A shard that knows this life takes nothing more from the earlier ones.
+        let answers = state.roster().shards().map(|(number, _)| {
+            let heard = self.peers.get(state, number)?;
+            (heard.report.roster_hash == state.roster_hash()).then_some(heard.last_partner)
+        });
+        if let Some(answers) = answers.collect::<Option<Vec<_>>>() {
+            let answers = answers.iter().filter(|it| it.life >= life);
+            let last = answers.map(|it| (it.notice, it.is_taken)).max();
+            let (number, is_taken) = last.unwrap_or_default();
+            turn.propose(&Step::Resume { number, is_taken });
+        }
+    }
+
     fn pass_notice(&mut self, turn: &mut Turn<'_, impl Host>) {
+        if let Some(life) = turn.state.doubted_life() {
+            return self.resume_notices(turn, life);
+        }
         let (state, number) = (turn.state, turn.state.last_notice());
         let is_due = turn.now_us >= self.notice_us;
         let Some(to) = state.posted_to() else {

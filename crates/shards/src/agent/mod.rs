@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `requests` | adds and removes shards for the operator |
 //! | `strangers`, `vetting` | answer groups that are not listed, and check a new one |
+//! | `removal`, `late` | check that a shard may leave or stay, and carry its notices once it is removed |
 //! | `common/` | passes changes of users, functions and settings on, and copies their state |
 //! | `feeds/` | sends and collects the entries of merged feeds |
 //! | `leader` | the duties of any shard's leader |
@@ -18,10 +19,12 @@ mod comparison;
 mod feeds;
 mod first;
 mod host;
+mod late;
 mod leader;
 mod outbox;
 mod peers;
 mod range;
+mod removal;
 mod requests;
 mod search;
 mod source;
@@ -33,13 +36,14 @@ use std::collections::BTreeMap;
 use crate::LEVEL;
 use crate::broadcast::Broadcast;
 use crate::common::Change;
-use crate::message::{Addressee, Body, Introduction, Message};
+use crate::message::{Addressee, Body, Introduction, Message, Removal};
 use crate::overview::{Overview, ShardView};
 use crate::roster::{Contact, ShardId, Status};
 use crate::state::{Standing, State, Step};
 use crate::terms::Terms;
 
 use self::common::Common;
+use self::late::LateNotices;
 use self::leader::Leader;
 use self::outbox::Outbox;
 use self::requests::Requests;
@@ -121,6 +125,7 @@ pub struct Agent<C> {
     broadcast: Broadcast,
     shard_broadcast: Broadcast,
     leader: Option<Leader<C>>,
+    late_notices: LateNotices,
     /// The last overview of this shard's leader, and the time at which it came.
     overview: Option<(Overview, u64)>,
     /// The peer addresses of new shards that wait to be added, each with the time of its last message.
@@ -150,6 +155,7 @@ impl<C: Default> Agent<C> {
             broadcast: Broadcast::default(),
             shard_broadcast: Broadcast::default(),
             leader: None,
+            late_notices: LateNotices::default(),
             overview: None,
             waiting: BTreeMap::new(),
             polled_version: None,
@@ -281,7 +287,21 @@ impl<C: Default> Agent<C> {
             Body::Feed(note) if is_current => {
                 self.feeds.inbox.push((sender, message.address, note))
             }
+            Body::Removal(Removal::Space { token, space }) if is_current => {
+                self.requests.hear_space(token, sender.number, space);
+            }
+            Body::Removal(Removal::Answer(answer)) if listed.is_some() => {
+                late::settle(turn, sender.number, answer);
+            }
+            Body::Notice(posting) if is_listed && is_over && posting.from == sender.number => {
+                late::take(turn, posting, &message.address);
+            }
             _ if self.leader.is_none() => {}
+            Body::Removal(Removal::Ask { token }) if is_current => {
+                let space = host.space();
+                let answer = Body::Removal(Removal::Space { token, space });
+                turn.send([message.address.as_str()], answer);
+            }
             // A removed or replaced shard learns from the roster that it must retire.
             Body::Report(..) if is_over => {
                 turn.send([message.address.as_str()], Body::Catalog(state.catalog()));
@@ -316,6 +336,7 @@ impl<C: Default> Agent<C> {
             .poll(turn, overview.map(|(it, _)| it), self.identity);
         let peers = self.leader.as_mut().map(|it| &mut it.peers);
         self.common.poll(turn, peers, overview.map(|(it, _)| it));
+        self.late_notices.poll(turn);
         let Some(leader) = &mut self.leader else {
             return;
         };

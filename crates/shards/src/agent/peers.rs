@@ -32,6 +32,8 @@ pub(super) struct Heard {
     pub(super) report: Report,
     /// The part of its state that concerns this shard.
     pub(super) partner: Partner,
+    /// The same, or else the part that concerns an earlier life of this shard.
+    pub(super) last_partner: Partner,
     pub(super) at_us: u64,
     /// The lead of its log's time over that of this shard.
     pub(super) clock_off_ms: i64,
@@ -123,6 +125,7 @@ impl Peers {
             partner: Some(addressee.partner)
                 .filter(|_| is_about_this_life)
                 .unwrap_or_default(),
+            last_partner: addressee.partner,
             at_us: turn.now_us,
             clock_off_ms: times[0].wrapping_sub(times[1]).cast_signed(),
             life: message.sender.life,
@@ -161,6 +164,7 @@ impl Peers {
         let heard = Heard {
             report,
             partner: Partner::default(),
+            last_partner: Partner::default(),
             at_us: turn.now_us,
             clock_off_ms: 0,
             life: state.life(),
@@ -175,7 +179,7 @@ impl Peers {
         (number, shard): (ShardId, &Shard),
         report: &Report,
     ) {
-        let partner = turn.state.partner(number, shard.life);
+        let partner = turn.state.last_partner(number, shard.life);
         let transfer = report.transfer.filter(|it| it.partner() == number);
         let told = self.told.entry(number).or_default();
         let interval_us = match told.news == self.news {

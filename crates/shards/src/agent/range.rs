@@ -8,8 +8,8 @@ use crate::state::State;
 
 use super::host::{Host, Limits};
 
-/// Returns adjacent slots that weigh no more than the order says, and fit into the target's room. A leaving
-/// shard gives one slot of any weight.
+/// Returns adjacent slots that weigh no more than the order says, and fit into half of the target's room.
+/// The other half is for the writes during the move. A leaving shard gives any one slot that fits into all of it.
 pub(super) fn choose(
     host: &impl Host,
     order: &Order,
@@ -29,10 +29,10 @@ pub(super) fn choose(
     for slot in above.chain(below) {
         let slot_count = range.map_or(0, |range| u64::from(range.count())) + 1;
         let bytes_max = match (range, order.weight.checked_sub(slot_count * SLOT_WEIGHT)) {
-            (None, _) if is_leaving => room_bytes,
-            (None, weight) => weight?.min(room_bytes),
+            (None, _) if is_leaving => room_bytes.saturating_sub(1),
+            (None, weight) => weight?.min(room_bytes / 2),
             (Some(range), Some(weight)) if range.last() + 1 == slot => {
-                weight.min(room_bytes).min(limits.range_bytes)
+                weight.min(room_bytes / 2).min(limits.range_bytes)
             }
             (Some(_), _) => break,
         };

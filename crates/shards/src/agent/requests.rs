@@ -4,12 +4,14 @@ use crate::LEVEL;
 use crate::message::{Body, Introduction, Sender};
 use crate::overview::Overview;
 use crate::roster::{Contact, ShardId, Status};
+use crate::space::Space;
 use crate::state::{Standing, State, Step};
 use crate::terms::Terms;
 
 use super::Turn;
 use super::host::Host;
 use super::outbox::Output;
+use super::removal::{self, Survey};
 use super::vetting::Vetting;
 
 const TIMEOUT_US: u64 = 10_000_000;
@@ -18,7 +20,8 @@ const ASK_US: u64 = 200_000;
 /// A request of the operator. Its answer comes when the log has it, and the slots move afterwards.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
-    /// Enrols the group of the node at a peer address. Repeating it is harmless.
+    /// Enrols the group of the node at a peer address. Repeating it is harmless. If the group is a
+    /// leaving shard, its removal is taken back.
     Add {
         address: String,
         /// The lost shard whose place the group takes.
@@ -26,6 +29,7 @@ pub enum Request {
         /// True if the group may take the slots whose data no shard has.
         accepts_loss: bool,
     },
+    /// Empties and removes a shard, if its keys fit into the others.
     Remove(ShardId),
 }
 
@@ -38,6 +42,7 @@ struct Open {
     /// The last answer of the group that should be added.
     candidate: Option<(Sender, Introduction)>,
     vetting: Vetting,
+    survey: Survey,
     /// The steps that carry the request out, once it has passed all checks.
     steps: Vec<Step>,
 }
@@ -60,6 +65,7 @@ impl Requests {
             ask_us: now_us,
             candidate: None,
             vetting: Vetting::new(token, terms),
+            survey: Survey::default(),
             steps: Vec::new(),
         });
     }
@@ -73,6 +79,12 @@ impl Requests {
 
     pub(super) fn vettings(&mut self) -> impl Iterator<Item = &mut Vetting> {
         self.open.iter_mut().map(|open| &mut open.vetting)
+    }
+
+    pub(super) fn hear_space(&mut self, token: u64, shard: ShardId, space: Space) {
+        if let Some(open) = self.open.iter_mut().find(|it| it.token == token) {
+            open.survey.hear(shard, space);
+        }
     }
 
     /// `identity` is the one that this group takes if it becomes the first shard.
@@ -109,7 +121,11 @@ impl Open {
         }
         if self.steps.is_empty() {
             self.steps = match self.request {
-                Request::Remove(shard) => vec![removal(turn.state, shard)?],
+                Request::Remove(shard) => {
+                    let step = removal(turn.state, shard)?;
+                    let fits = self.survey.poll(turn, overview, (self.token, shard))?;
+                    Vec::from_iter(fits.then_some(step))
+                }
                 Request::Add { .. } => self.enrolment(turn, overview, own_identity)?,
             };
         }
@@ -170,6 +186,12 @@ impl Open {
                 "{address} belongs to a cluster of its own; start the nodes of a new shard with --shard-of"
             ));
         }
+        if let Some(number) = state.roster().number_of(sender.identity)
+            && let Some(Status::Leaving | Status::Drained) = state.roster().status(number)
+            && replaces.is_none()
+        {
+            return removal::stay(state, overview, number).map(Vec::from_iter);
+        }
         // A new group needs a moment to draw its identity, and to learn the ports of its nodes.
         let is_late = turn.now_us + TIMEOUT_US / 2 >= self.deadline_us;
         let is_known = state.roster().number_of(sender.identity).is_some();
@@ -215,6 +237,9 @@ impl Open {
                 "ERR the group of {address} has no leader or holds keys, or this shard has no leader; see \
                  \"quorate status\" of both. Nothing was changed"
             ),
+            (Request::Remove(_), _) if self.steps.is_empty() => {
+                "ERR this shard has no leader; see \"quorate status\". Nothing was changed".to_owned()
+            }
             _ => "UNCERTAIN the change has not reached the log in time, and may still take effect; repeat \
                   the command"
                 .to_owned(),
@@ -236,11 +261,7 @@ fn removal(state: &State, shard: ShardId) -> Result<Step, String> {
             "shard {shard} still waits for its slots; see \"quorate status\""
         ));
     }
-    Ok(Step::Advance {
-        shard,
-        life: listed.life,
-        status: Status::Leaving,
-    })
+    Ok(Step::restage(shard, listed, Status::Leaving))
 }
 
 fn check_own(

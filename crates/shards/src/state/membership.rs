@@ -101,6 +101,12 @@ impl State {
         status >= Some(Status::Drained)
     }
 
+    /// Returns true if this shard has retired because it was removed, not replaced.
+    pub(crate) fn is_removed(&self) -> bool {
+        let listed = self.own.number.and_then(|own| self.roster.get(own));
+        listed.is_some_and(|it| it.identity == self.own.identity && it.status == Status::Removed)
+    }
+
     /// Only the first shard adds shards. Any open shard can replace the first, unless it is drained.
     pub(crate) fn may_enrol(&self, replaces: Option<ShardId>) -> bool {
         let is_open = self.own.standing == Standing::Open;
@@ -128,18 +134,24 @@ impl State {
         self.list_own_contact();
     }
 
-    pub(super) fn advance(&mut self, number: ShardId, life: u64, status: Status) -> Option<Effect> {
+    pub(super) fn advance(
+        &mut self,
+        number: ShardId,
+        (life, stay_count): (u64, u32),
+        status: Status,
+    ) -> Option<Effect> {
         let may_leave = self.is_first() && number != ShardId::FIRST;
         let shard = self.roster.get_mut(number)?;
         let is_next = matches!(
             (shard.status, status),
             (Status::Active, Status::Leaving)
-                | (Status::Leaving, Status::Drained)
+                | (Status::Leaving, Status::Active | Status::Drained)
                 | (Status::Drained, Status::Removed)
         );
-        if !may_leave || shard.life != life || !is_next {
+        if !may_leave || (shard.life, shard.stay_count) != (life, stay_count) || !is_next {
             return None;
         }
+        shard.stay_count = stay_count.checked_add(u32::from(status == Status::Active))?;
         shard.status = status;
         Some(self.follow_roster())
     }

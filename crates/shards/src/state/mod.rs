@@ -11,11 +11,12 @@ use std::collections::{BTreeMap, VecDeque};
 
 use borsh::{BorshDeserialize, BorshSerialize};
 
+use crate::LASTING_LEVEL;
 use crate::map::SlotMap;
-use crate::roster::{Contact, Roster, ShardId};
+use crate::roster::{Contact, Roster, ShardId, Status};
 use crate::slots::SlotSet;
 
-use self::notices::{Notice, Posted};
+use self::notices::{Delivery, Notice};
 
 pub use self::moves::{Incoming, Outgoing, Transfer};
 pub use self::step::{Attempt, Catalog, News, Posting};
@@ -112,7 +113,7 @@ struct Own {
     partners: BTreeMap<ShardId, Partner>,
     notices: VecDeque<Notice>,
     last_notice: u64,
-    posted: Option<Posted>,
+    delivery: Delivery,
 }
 
 /// The state of one shard. The default is that of an unsharded cluster, which stores nothing.
@@ -177,16 +178,24 @@ impl State {
         records.map(|it| (it, self.record(it))).collect()
     }
 
-    /// Applies a step. Store [`State::take_changes`] afterwards.
+    /// Applies a step by the newest rules. Store [`State::take_changes`] afterwards.
     pub fn apply(&mut self, step: Step, facts: &Facts) -> Effect {
+        self.apply_at(u32::MAX, step, facts)
+    }
+
+    /// Applies a step by the rules of a feature level. The caller skips a step of a higher [`Step::level`].
+    pub fn apply_at(&mut self, level: u32, step: Step, facts: &Facts) -> Effect {
+        let has_late_notices = level >= LASTING_LEVEL && self.late_notice_count() > 0;
         let is_open = self.own.standing == Standing::Open;
         let effect = match step {
             Step::Found { identity, contact } => self.found(identity, contact),
             Step::Identify { identity, contact } => self.identify(identity, contact, facts),
             Step::Close => {
-                self.close();
+                self.close_at(level);
                 None
             }
+            Step::Post { number } if has_late_notices => self.post(number, level),
+            Step::Settle { number, is_taken } if has_late_notices => self.settle(number, is_taken),
             _ if self.own.identity == 0 || self.own.standing == Standing::Retired => None,
             Step::Contact(contact) => self.set_contact(contact),
             Step::Enrol {
@@ -196,10 +205,20 @@ impl State {
                 accepts_loss,
             } => self.enrol(identity, contact, replaces, accepts_loss),
             Step::Advance {
+                status: Status::Active,
+                ..
+            } => None,
+            Step::Advance {
                 shard,
                 life,
                 status,
-            } => self.advance(shard, life, status),
+            } => self.advance(shard, (life, 0), status),
+            Step::Restage {
+                shard,
+                life,
+                stay_count,
+                status,
+            } => self.advance(shard, (life, stay_count), status),
             Step::Grant {
                 roster_hash,
                 epoch,
@@ -214,8 +233,9 @@ impl State {
             Step::Finish { id, opened_ms } => self.finish(id, opened_ms, facts),
             Step::Piece(piece) => self.take_piece(piece, facts),
             Step::Drop { from, id } => self.drop_incoming(from, id, facts),
-            Step::Post { number } => self.post(number),
-            Step::Deliver(posting) => self.deliver(posting),
+            Step::Post { number } => self.post(number, level),
+            Step::Deliver(posting) => self.deliver(posting, level),
+            Step::Resume { number, is_taken } => self.resume(number, is_taken),
             Step::Settle { number, is_taken } => self.settle(number, is_taken),
         };
         if effect.is_some() {
@@ -226,9 +246,15 @@ impl State {
 
     /// Closes the state of a recovered or restored shard. It contacts nobody until it is enrolled again.
     pub fn close(&mut self) {
+        self.close_at(u32::MAX);
+    }
+
+    /// Closes the state by the rules of a feature level.
+    pub fn close_at(&mut self, level: u32) {
         if matches!(self.own.standing, Standing::Open | Standing::Closed) {
             (self.own.standing, self.own.cluster) = (Standing::Closed, 0);
-            (self.own.identity, self.own.posted) = (0, None);
+            self.own.identity = 0;
+            self.doubt_notices(level);
             self.touch(Record::Own);
         }
     }
@@ -347,6 +373,12 @@ impl State {
             life,
             ..Partner::default()
         })
+    }
+
+    /// Returns the record of a shard's last life that has dealt with this shard.
+    pub(crate) fn last_partner(&self, shard: ShardId, life: u64) -> Partner {
+        let known = self.own.partners.get(&shard).copied();
+        known.unwrap_or_else(|| self.partner(shard, life))
     }
 
     fn record(&self, record: Record) -> Vec<u8> {

@@ -3,8 +3,9 @@
 use borsh::{BorshDeserialize, BorshSerialize};
 
 use crate::map::SlotMap;
-use crate::roster::{Contact, Roster, ShardId, Status};
+use crate::roster::{Contact, Roster, Shard, ShardId, Status};
 use crate::slots::{SlotRange, SlotSet};
+use crate::{LASTING_LEVEL, LEVEL};
 
 /// A change of the [`State`](super::State). A repeated or outdated step has no effect.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
@@ -62,9 +63,51 @@ pub enum Step {
     Settle { number: u64, is_taken: bool },
     /// Ends the log of a recovered shard: see [`State::close`](super::State::close). No agent proposes it.
     Close,
+    /// Like [`Step::Advance`], for a shard whose removal was taken back `stay_count` times. It also takes a
+    /// leaving shard back to [`Status::Active`].
+    Restage {
+        shard: ShardId,
+        life: u64,
+        stay_count: u32,
+        status: Status,
+    },
+    /// Drops the restored notices that an earlier life has delivered. The highest notice that any shard
+    /// has answered had this number.
+    Resume { number: u64, is_taken: bool },
 }
 
 impl Step {
+    /// Returns the step that gives a listed shard its next status.
+    pub(crate) fn restage(shard: ShardId, listed: &Shard, status: Status) -> Step {
+        let (life, stay_count) = (listed.life, listed.stay_count);
+        match stay_count == 0 && status != Status::Active {
+            true => Step::Advance {
+                shard,
+                life,
+                status,
+            },
+            false => Step::Restage {
+                shard,
+                life,
+                stay_count,
+                status,
+            },
+        }
+    }
+
+    /// Returns the lowest feature level whose nodes can read the step.
+    pub fn level(&self) -> u32 {
+        let has_stayed = |roster: &Roster| {
+            let mut shards = roster.shards().chain(roster.removed());
+            shards.any(|(_, it)| it.stay_count > 0)
+        };
+        match self {
+            Step::Restage { .. } | Step::Resume { .. } => LASTING_LEVEL,
+            Step::Merge(catalog) if has_stayed(&catalog.roster) => LASTING_LEVEL,
+            _ => LEVEL,
+        }
+    }
+
     pub fn encode(&self) -> Vec<u8> {
         crate::encode(self)
     }

@@ -97,12 +97,14 @@ fn parse(args: &[&[u8]]) -> Result<Option<Request>, &'static str> {
 /// | `enrolled` | 0 for a new, recovered or restored shard that no cluster has taken yet |
 /// | `resting`, `lacking` | see [`Overview`] |
 /// | `shards` | a map for each shard that is not removed |
+/// | `removed` | the same for each removed shard |
+/// | `late-notices` | the returned elements that this shard, once removed, has not passed on yet |
 /// | `moves` | maps with `from`, `to`, `slots` and `departed` |
 /// | `waiting` | the peer addresses of new shards that name this node in `shard-of` |
 fn status(node: &Node, out: &mut Encoder<'_>) {
     let (state, unknown) = (node.group.store().shards(), Overview::default());
     let overview = node.gateway.shards_overview().unwrap_or(&unknown);
-    out.map(8);
+    out.map(10);
     text_field(out, "standing", state.standing().name());
     integer_field(out, "shard", state.number().map_or(0, |number| number.0));
     integer_field(out, "enrolled", state.cluster() != 0);
@@ -113,6 +115,12 @@ fn status(node: &Node, out: &mut Encoder<'_>) {
     for shard in state.roster().shards() {
         describe_shard(state, shard, overview, out);
     }
+    key(out, "removed");
+    out.array(state.roster().removed().count());
+    for shard in state.roster().removed() {
+        describe_shard(state, shard, &unknown, out);
+    }
+    integer_field(out, "late-notices", state.late_notice_count() as i64);
     key(out, "moves");
     out.array(overview.moves.len());
     for moving in &overview.moves {

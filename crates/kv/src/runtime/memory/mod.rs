@@ -15,6 +15,7 @@
 //! keys. The leader's [`chooser`] ranks a [`sample`] of them, and writes the coldest to the log.
 //! Eviction takes them from that replicated [`queue`].
 
+mod arrivals;
 mod chooser;
 mod groups;
 mod queue;

@@ -10,12 +10,14 @@
 //! | `feeds` | change feeds, which follow the slots |
 //! | `held` | the clones of large values that a source keeps |
 //! | `patch` | the encoding of changes, and its reader at the target |
+//! | `room` | the room for arriving keys |
 //! | `waits` | blocked clients and their elements |
 
 mod copy;
 mod feeds;
 mod held;
 mod patch;
+mod room;
 mod waits;
 
 use std::cell::OnceCell;
@@ -26,7 +28,7 @@ use super::Store;
 use super::unit::Ending;
 use crate::data::{Entry, Key, Keyspace, Position, entry_bytes};
 use crate::runtime::{Effects, VERSION_OPERATION_BITS, WriteOutcome};
-use crate::system::{MAXMEMORY, MAXMEMORY_POLICY, TRANSIT_DATABASE, tables};
+use crate::system::{TRANSIT_DATABASE, tables};
 use crate::work::steps;
 
 pub use self::copy::RangeCopy;
@@ -69,7 +71,8 @@ impl Store {
     pub fn close_shard(&mut self) {
         // The record gets the entry's last version. A replay and a snapshot have counted its writes differently.
         self.state.count_operations(1 << VERSION_OPERATION_BITS);
-        self.state.change_shards(shards::State::close);
+        let level = self.feature_level();
+        self.state.change_shards(|state| state.close_at(level));
     }
 
     /// Returns the count and the size of the keys that clients can reach.
@@ -82,16 +85,6 @@ impl Store {
                 bytes + keys.count().bytes,
             )
         })
-    }
-
-    /// Returns the bytes that can arrive before writes are refused. Eviction counts as room.
-    pub fn room_for_slots(&self) -> u64 {
-        const NO_EVICTION: u64 = 0;
-        let below_limit = match (self.setting(&MAXMEMORY), self.setting(&MAXMEMORY_POLICY)) {
-            (limit @ 1.., NO_EVICTION) => limit.saturating_sub(self.data_bytes()),
-            _ => u64::MAX,
-        };
-        below_limit.min(self.memory_room().unwrap_or(u64::MAX))
     }
 
     /// Returns the digest of the keys that are arriving or have departed.
@@ -137,8 +130,8 @@ impl Store {
     ) -> WriteOutcome {
         let step = args.last().and_then(|bytes| Step::decode(bytes));
         // A source's writes ignore slots, so a cluster that follows one stays unsharded.
-        let may_shard = self.feature_level() >= shards::LEVEL && !self.state.follows();
-        let Some(step) = step.filter(|_| may_shard) else {
+        let level = self.feature_level();
+        let Some(step) = step.filter(|step| step.level() <= level && !self.state.follows()) else {
             return WriteOutcome::Done;
         };
         self.state.count_operations(1);
@@ -148,7 +141,9 @@ impl Store {
             transit: self.transit_digest(),
         };
         self.transit.feeds = step.feeds().to_vec();
-        let effect = self.state.change_shards(|state| state.apply(step, &facts));
+        let effect = self
+            .state
+            .change_shards(|state| state.apply_at(level, step, &facts));
         self.adapt_waits(&effect, effects);
         let mut chores = Vec::new();
         match effect {

@@ -14,6 +14,8 @@ record! {
     "shard_enrolled" pub(super) is_enrolled: bool = state.cluster() != 0;
     /// `None` for a new shard. A recovered or restored one remembers its number.
     "shard_number" pub(crate) number: Option<ShardId> = state.number();
+    /// The returned elements that a removed shard has not passed on yet.
+    "shard_late_notices" pub(crate) late_notice_count: u64 = state.late_notice_count() as u64;
 }
 
 record! {

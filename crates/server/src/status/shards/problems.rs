@@ -21,7 +21,7 @@ impl Status {
                 if self.membership().and_then(|it| it.number) != Some(shard.number) {
                     problems.extend(nodes_down(shard));
                 }
-                problems.extend(fullness(shard));
+                problems.extend(fullness(table, shard));
                 problems.extend(old_users(shard));
                 problems.extend(missing_ports(shard));
             }
@@ -59,6 +59,11 @@ impl Status {
         let own = node.members.get(&node.id);
         let address = own.map_or("PEER-ADDRESS", |member| &member.peer_addr);
         Some(match (membership.standing, membership.number) {
+            (Standing::Retired, _) if membership.late_notice_count > 0 => Severity::Warning.problem(
+                format!("{} was removed, but still holds popped elements", membership.name()),
+                "Keep its nodes running until the first shard has taken them. To wait for that",
+                format!("quorate remove-shard {} --cluster FIRST-SHARD", membership.number?),
+            ),
             (Standing::Retired, _) => Severity::Warning.problem(
                 format!("{} was removed or replaced", membership.name()),
                 "It serves nothing for good. Stop its nodes. On each machine",
@@ -152,11 +157,20 @@ fn nodes_down(shard: &ShardInfo) -> Option<Problem> {
     ))
 }
 
-fn fullness(shard: &ShardInfo) -> Option<Problem> {
+fn fullness(table: &ShardTable, shard: &ShardInfo) -> Option<Problem> {
+    let mut shards = table.shards.values();
+    let advice = match shards.any(|it| it.status == shards::Status::Leaving) {
+        true => {
+            "Raise maxmemory, give its nodes more memory or disk, or take the removal back with add-shard. To see what it lacks"
+        }
+        false => {
+            "Raise maxmemory, give its nodes more memory or disk, or add a shard. To see what it lacks"
+        }
+    };
     shard.is_full().then(|| {
         Severity::Warning.problem(
             format!("shard {} is full, so no slots move to it", shard.number),
-            "Raise maxmemory, give its nodes more memory or disk, or add a shard. To see what it lacks",
+            advice,
             tool(shard, "status"),
         )
     })

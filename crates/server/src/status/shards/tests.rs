@@ -131,6 +131,12 @@ fn each_fault_of_a_shard_is_one_problem() {
             "p:1 --replace 2",
         ),
         (
+            of("shard_standing:retired\nshard_number:2\nshard_late_notices:1"),
+            false,
+            "still holds popped elements",
+            "remove-shard 2",
+        ),
+        (
             of("shard_standing:retired\nshard_number:2"),
             false,
             "shard 2 was removed",

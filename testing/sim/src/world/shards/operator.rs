@@ -135,7 +135,7 @@ impl Cluster {
             let state = self.owners.state(group);
             // The news of a removal can be lost with the first shard. The operator has it from the new one.
             let is_replaced = self.has_lost_shard() && self.owners.state(self.first).is_member();
-            let is_done = state.standing() == Standing::Retired
+            let is_done = (state.standing() == Standing::Retired && state.late_notice_count() == 0)
                 || (self.is_healing && is_replaced && state.is_drained());
             match (self.groups[group].stage, listed) {
                 (Stage::Joining(_), Some(number)) if state.cluster() != 0 => {
