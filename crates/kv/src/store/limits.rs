@@ -37,11 +37,12 @@ impl Store {
         self.state.exceeds_maxmemory() || self.memory_room() == Some(0)
     }
 
-    /// Returns true if the store is full, unless a new room is likely to end that at once. This costs
-    /// nothing without `maxmemory`, so gateways check every write with it.
+    /// Returns true if the store is full, unless a new room or a paused eviction is likely to end that at
+    /// once. This costs nothing without `maxmemory`, so gateways check every write with it.
     #[inline]
     pub fn stays_full(&self) -> bool {
-        self.state.exceeds_maxmemory() || self.measured_room().is_some_and(|room| room.bytes == 0)
+        (self.state.exceeds_maxmemory() && !self.is_making_room())
+            || self.measured_room().is_some_and(|room| room.bytes == 0)
     }
 
     /// Returns the reply to a write that a full store refuses.

@@ -4,6 +4,7 @@ use replica::Config;
 use shards::{ShardId, Standing, Status};
 
 use super::Shards;
+use crate::common::show;
 
 const REMOVE: &str = "QUORATE SHARD REMOVE 2";
 const STAY: &str = "QUORATE SHARD ADD 127.0.0.2:8001";
@@ -134,6 +135,24 @@ fn level_5_takes_no_removal_back() {
     assert!(reply.contains("needs feature level 6"), "{reply}");
     shards.run_until("it retires", has_retired);
     assert_eq!(key_count(&mut shards, 1), 200);
+}
+
+#[test]
+fn a_full_cache_takes_every_write_while_slots_arrive() {
+    for policy in ["allkeys-lru", "volatile-random"] {
+        // One piece has more keys than an entry may evict.
+        let mut shards = filled(|_| {}, 12_000, &["1", "EX", "9000"]);
+        limit(&mut shards, policy, 99);
+        assert_eq!(shards.show(1, REMOVE), "2");
+        let (client, mut number) = (shards.client(1, 1), 0);
+        shards.run_until("it retires", |shards| {
+            number += 1;
+            let request = ["SET", &format!("{{b}}{number}"), "1", "EX", "9000"];
+            assert_eq!(show(&shards.call(1, client, &request)), "OK", "{policy}");
+            has_retired(shards)
+        });
+        assert!(key_count(&mut shards, 1) > 5_000, "{policy}");
+    }
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use shards::Space;
 
 use crate::data::entry_bytes;
-use crate::runtime::State;
+use crate::runtime::{Effects, State};
 use crate::system::MAXMEMORY;
 
 impl State {
@@ -33,5 +33,20 @@ impl State {
             other_bytes: self.data_bytes().saturating_sub(key_bytes),
             memory_room_bytes: self.memory_room().unwrap_or(u64::MAX),
         }
+    }
+
+    /// Evicts one key if the data exceeds both `maxmemory` and `bytes_max`, without using up the entry's
+    /// allowance. `number` counts the calls of one step. Returns false if no key was evicted.
+    pub(crate) fn evict_for_arrivals(
+        &mut self,
+        bytes_max: u64,
+        number: usize,
+        effects: &mut dyn Effects,
+    ) -> bool {
+        // The allowance also seeds the random choice, which must differ between calls.
+        let allowance = std::mem::replace(&mut self.memory.evictions_left, number + 1);
+        let has_evicted = self.data_bytes() > bytes_max && self.evict_one(effects).is_some();
+        self.memory.evictions_left = allowance;
+        has_evicted
     }
 }

@@ -10,7 +10,7 @@
 //! | `feeds` | change feeds, which follow the slots |
 //! | `held` | the clones of large values that a source keeps |
 //! | `patch` | the encoding of changes, and its reader at the target |
-//! | `room` | the room for arriving keys |
+//! | `room` | the room for arriving keys, and the evictions that make it |
 //! | `waits` | blocked clients and their elements |
 
 mod copy;
@@ -34,6 +34,7 @@ use crate::work::steps;
 pub use self::copy::RangeCopy;
 use self::held::Bin;
 use self::patch::Reader;
+use self::room::Eviction;
 
 /// The part of a move that a store keeps beside its databases.
 #[derive(Debug, Default)]
@@ -46,6 +47,8 @@ pub(super) struct Transit {
     feeds: Vec<u8>,
     /// The clones that moves from this node have dropped.
     bin: OnceCell<Bin>,
+    /// The eviction that follows the chores.
+    eviction: Option<Eviction>,
 }
 
 /// Work on many keys. It pauses when the turn is used up.
@@ -59,6 +62,8 @@ enum Chore {
     Feed(SlotRange),
     /// Empties the transit database.
     Discard,
+    /// Adapts the merged feeds to the shard's new state.
+    Align,
 }
 
 impl Store {
@@ -141,6 +146,7 @@ impl Store {
             transit: self.transit_digest(),
         };
         self.transit.feeds = step.feeds().to_vec();
+        self.plan_eviction();
         let effect = self
             .state
             .change_shards(|state| state.apply_at(level, step, &facts));
@@ -164,6 +170,7 @@ impl Store {
                 chores.push(Chore::Discard);
             }
         }
+        chores.push(Chore::Align);
         chores.reverse();
         self.transit.chores = chores;
         self.continue_shard_step(effects)
@@ -186,13 +193,19 @@ impl Store {
                     self.transit.reader = None;
                     true
                 }
+                Chore::Align => {
+                    self.align_feeds(false, effects);
+                    true
+                }
             };
             if !is_done {
                 return self.pause_at(Ending::Move);
             }
             self.transit.chores.pop();
         }
-        self.align_feeds(false, effects);
+        if !self.make_room(effects) {
+            return self.pause_at(Ending::Move);
+        }
         self.settle(effects)
     }
 

@@ -1,8 +1,24 @@
 //! The room for arriving keys.
+//!
+//! One step of a move can add more than an entry may evict, and the next write would find the store full. So
+//! each step evicts as much as it has added, as a client's write does.
 
 use shards::Space;
 
+use crate::runtime::Effects;
 use crate::store::Store;
+use crate::work::steps;
+
+/// The lowest feature level at which a step evicts.
+const EVICTION_LEVEL: u32 = 6;
+
+/// The eviction at the end of a step.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Eviction {
+    /// The size of the data before the step. Later entries evict any older excess.
+    bytes_max: u64,
+    evicted_count: usize,
+}
 
 impl Store {
     /// See [`shards::Host::space`].
@@ -14,5 +30,35 @@ impl Store {
     pub fn room_for_slots(&self) -> u64 {
         let space = self.space_for_slots();
         space.lasting_room_bytes().min(space.memory_room_bytes)
+    }
+
+    /// Returns true while a step has paused, and will evict before it ends.
+    pub(in crate::store) fn is_making_room(&self) -> bool {
+        self.transit.eviction.is_some()
+    }
+
+    /// Notes the size of the data before a step changes it.
+    pub(super) fn plan_eviction(&mut self) {
+        self.transit.eviction = (self.feature_level() >= EVICTION_LEVEL).then(|| Eviction {
+            bytes_max: self.data_bytes(),
+            evicted_count: 0,
+        });
+    }
+
+    /// Evicts as many keys as the turn has room for. Returns true if the step needs no more.
+    pub(super) fn make_room(&mut self, effects: &mut dyn Effects) -> bool {
+        let Some(mut eviction) = self.transit.eviction.take() else {
+            return true;
+        };
+        for _ in 0..self.state.work().elements_left(steps::CHANGE, true) {
+            let (bytes_max, number) = (eviction.bytes_max, eviction.evicted_count);
+            if !self.state.evict_for_arrivals(bytes_max, number, effects) {
+                return true;
+            }
+            self.state.work().finish_write(steps::CHANGE);
+            eviction.evicted_count += 1;
+        }
+        self.transit.eviction = Some(eviction);
+        false
     }
 }
