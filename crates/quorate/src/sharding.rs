@@ -12,7 +12,7 @@ use std::{process::ExitCode, thread, time::Duration};
 
 use clap::{Args, value_parser};
 use serde_json::json;
-use server::config::Address;
+use server::{config::Address, status::uneven_text};
 
 pub(crate) use self::control::{Control, ask_view};
 use self::removal::Removal;
@@ -107,7 +107,10 @@ fn filling(view: &View, number: u32) -> Stage {
     match view.shard(number) {
         None if view.is_resting() => Stage::Failed(format!("shard {number} was removed meanwhile")),
         Some(_) if view.is_resting() => {
-            Stage::Done(format!("shard {number} serves {slots}; the slots rest"))
+            let rest = view
+                .uneven_pair()
+                .map_or("the slots rest".into(), uneven_text);
+            Stage::Done(format!("shard {number} serves {slots}; {rest}"))
         }
         _ => Stage::Pending(format!("shard {number} serves {slots}")),
     }

@@ -56,7 +56,9 @@ enum Condition {
     Ready,
     /// Every node answers and has caught up, so the next one may be restarted.
     CaughtUp,
-    /// All shards are active, and no slot has to move.
+    /// All shards are active, and no slot can move any more.
+    Resting,
+    /// The slots rest, and the shards have about the same size.
     Balanced,
 }
 
@@ -141,6 +143,7 @@ fn wait(
         let obstacle = match (status.is_healthy(), condition) {
             (false, _) => Some(status.sentence()),
             (true, Condition::Ready) => None,
+            (true, Condition::Resting) => status.unrest(),
             (true, Condition::Balanced) => status.imbalance(),
             (true, Condition::CaughtUp) => status.obstacle(goal.unwrap_or(status.commit())),
         };

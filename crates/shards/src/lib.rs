@@ -74,7 +74,7 @@ pub use broadcast::{Broadcast, Published};
 pub use cut::{Share, shares};
 pub use map::SlotMap;
 pub use message::Figures;
-pub use overview::{Move, Overview, ShardView};
+pub use overview::{Move, Overview, ShardView, uneven_pair};
 pub use roster::{Contact, Member, Roster, Shard, ShardId, Status};
 pub use slots::{SLOT_COUNT, SlotRange, SlotSet};
 pub use space::Space;

@@ -13,7 +13,8 @@ pub struct Overview {
     pub moves: Vec<Move>,
     /// The slots whose data no shard has. Pending shards stay closed until the operator accepts that loss.
     pub lacking: SlotSet,
-    /// True if all shards are active and heard, and the balancer has nothing to do.
+    /// True if all shards are active and heard, and the balancer can do nothing more. Their sizes may
+    /// still differ: see [`uneven_pair`].
     pub is_resting: bool,
 }
 
@@ -42,6 +43,19 @@ impl ShardView {
     pub fn is_heard(&self) -> bool {
         self.silent_ms <= Self::SILENT_MS_MAX
     }
+}
+
+/// Returns the smallest and the largest of these shards, each with its bytes, unless they count as *balanced*.
+///
+/// The balancer levels weights to within 10 %. Those include the slots, so the bytes may differ by twice as
+/// much, and by more in a small cluster.
+pub fn uneven_pair(
+    sizes: impl Iterator<Item = (ShardId, u64)> + Clone,
+) -> Option<[(ShardId, u64); 2]> {
+    const SLACK_BYTES: u64 = 1 << 20;
+    let least = sizes.clone().min_by_key(|(_, bytes)| *bytes)?;
+    let most = sizes.max_by_key(|(_, bytes)| *bytes)?;
+    (most.1 - least.1 > least.1 / 5 + SLACK_BYTES).then_some([least, most])
 }
 
 /// A move in progress.

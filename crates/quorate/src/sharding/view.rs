@@ -38,6 +38,7 @@ pub(super) struct Shard {
 #[derive(Debug, Default, Clone, Copy)]
 struct Report {
     silent_ms: u64,
+    bytes: u64,
     has_room: bool,
     level: u64,
     common_version: u64,
@@ -91,6 +92,12 @@ impl View {
     pub(crate) fn is_resting(&self) -> bool {
         let is_settled = |it: &Shard| it.status == Status::Active.name() && it.report.is_some();
         self.is_resting && self.shards.iter().all(is_settled)
+    }
+
+    /// See [`shards::uneven_pair`].
+    pub(super) fn uneven_pair(&self) -> Option<[(ShardId, u64); 2]> {
+        let shards = self.shards.iter();
+        shards::uneven_pair(shards.filter_map(|it| Some((ShardId(it.number), it.report?.bytes))))
     }
 
     pub(super) fn shard(&self, number: u32) -> Option<&Shard> {
@@ -200,6 +207,7 @@ impl Report {
     fn parse(value: &Value) -> Option<Report> {
         Some(Report {
             silent_ms: number(value, "silent-ms")?,
+            bytes: number(value, "bytes")?,
             has_room: number::<u8>(value, "has-room")? == 1,
             level: number(value, "feature-level")?,
             common_version: number::<i64>(value, "common-version")?.cast_unsigned(),

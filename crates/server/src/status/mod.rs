@@ -29,6 +29,7 @@ use self::load::Load;
 pub use self::node_info::{LongScript, MemberInfo, NodeInfo};
 pub(crate) use self::observer::Observer;
 pub(crate) use self::published::{Published, Snapshot};
+pub use self::shards::uneven_text;
 pub(crate) use self::shards::{ShardInfo, ShardTable};
 pub use self::text::{aligned, grouped};
 use crate::config::Address;

@@ -58,7 +58,7 @@ fn all_shards(encoder: &mut DescriptorEncoder<'_>, table: &ShardTable) -> fmt::R
         Gauge shards_outdated: count(ShardInfo::has_old_users),
         /// Shards with a node that has no direct port
         Gauge shards_without_direct_port: count(|it| !it.without_direct.is_empty()),
-        /// 1 while all shards are active and no slot has to move
+        /// 1 while all shards are active and of about the same size, and no slot has to move
         Gauge shards_balanced: table.is_balanced(),
         /// Slots of silent or pending shards
         Gauge slots_down: table.slots_down(),

@@ -44,6 +44,7 @@ impl Status {
             "shard": membership.and_then(|it| it.number).map(|number| number.0),
             "standing": membership.map_or(Standing::Unsharded, |it| it.standing).name(),
             "balanced": table.is_some_and(ShardTable::is_balanced),
+            "resting": table.is_some_and(ShardTable::is_resting),
             "shards": shards.map(shard_json).collect::<Value>(),
             "moves": moves.map(move_json).collect::<Value>(),
             "lacking_slots": table.map_or(json!([]), |table| ranges_json(&table.lacking())),
@@ -72,6 +73,9 @@ impl Status {
 impl ShardTable {
     /// Returns a line for each move, or one that says why there is none.
     pub(super) fn notes(&self) -> Vec<String> {
+        if let Some(pair) = self.uneven_pair().filter(|_| self.is_resting()) {
+            return vec![uneven_text(pair)];
+        }
         let line = match self.moves.is_empty() {
             false => return self.moves.values().map(move_text).collect(),
             true if !self.is_current() => "the state of the shards is unknown without a leader",
@@ -83,6 +87,15 @@ impl ShardTable {
         };
         vec![line.to_owned()]
     }
+}
+
+/// Describes resting shards that are not balanced. The argument is from [`shards::uneven_pair`].
+pub fn uneven_text(pair: [(ShardId, u64); 2]) -> String {
+    let [(small, least), (large, most)] = pair.map(|(number, bytes)| (number, size_text(bytes)));
+    format!(
+        "the slots rest, but shard {large} holds {most} and shard {small} only {least}: a few slots hold \
+         most keys, or a shard lacks room"
+    )
 }
 
 fn cells(shard: &ShardInfo) -> [String; COLUMNS.len()] {

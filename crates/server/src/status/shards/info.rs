@@ -90,8 +90,19 @@ impl ShardTable {
         self.lacking.clone().unwrap_or_default()
     }
 
-    /// Returns true if all shards are active and heard, and no slot has to move.
+    /// Returns true if the slots rest, and the shards have about the same size.
     pub(crate) fn is_balanced(&self) -> bool {
+        self.is_resting() && self.uneven_pair().is_none()
+    }
+
+    /// See [`shards::uneven_pair`].
+    pub(super) fn uneven_pair(&self) -> Option<[(ShardId, u64); 2]> {
+        let shards = self.shards.values();
+        shards::uneven_pair(shards.filter_map(|it| Some((it.number, it.heard()?.bytes))))
+    }
+
+    /// Returns true if all shards are active and heard, and the balancer can do nothing more.
+    pub(super) fn is_resting(&self) -> bool {
         // The leader's overview may be older than the roster.
         let is_settled = |it: &ShardInfo| it.status == Status::Active && it.heard().is_some();
         self.is_resting == Some(true) && self.shards.values().all(is_settled)

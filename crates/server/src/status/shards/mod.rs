@@ -19,6 +19,7 @@ use std::collections::BTreeSet;
 
 use shards::{SLOT_COUNT, ShardId, Standing};
 
+pub use self::faces::uneven_text;
 pub(crate) use self::info::{Membership, ShardInfo, ShardTable};
 pub(super) use self::watch::ShardWatch;
 use super::{NodeInfo, Status, grouped};
@@ -31,13 +32,22 @@ impl Status {
         self.is_healthy() && is_open && down_count == 0
     }
 
-    /// Returns the reason why slots move or still have to, if there is one.
+    /// Returns the reason why slots move or the shards differ in size, if there is one.
     pub fn imbalance(&self) -> Option<String> {
+        self.reason_against(ShardTable::is_balanced)
+    }
+
+    /// Returns the reason why slots move or still have to, if there is one.
+    pub fn unrest(&self) -> Option<String> {
+        self.reason_against(ShardTable::is_resting)
+    }
+
+    fn reason_against(&self, goal: fn(&ShardTable) -> bool) -> Option<String> {
         let membership = self.membership()?;
         let Some(table) = self.shard_table().filter(|_| membership.is_open()) else {
             return Some(self.sentence());
         };
-        if table.is_balanced() {
+        if goal(table) {
             return None;
         }
         let problem = self.shard_problems().into_iter().next();

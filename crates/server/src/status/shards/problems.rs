@@ -143,7 +143,7 @@ fn pending(table: &ShardTable, shard: &ShardInfo) -> Option<Problem> {
                 shard.number
             ),
             "It opens once every shard answers, so start or replace the silent ones. To wait for it",
-            "quorate status --wait balanced",
+            "quorate status --wait resting",
         )
     })
 }

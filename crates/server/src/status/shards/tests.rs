@@ -48,6 +48,23 @@ fn each_shard_and_move_has_a_line() {
 }
 
 #[test]
+fn shards_of_very_different_sizes_rest_but_are_not_balanced() {
+    let status = two("bytes=5242880", "");
+    let reason = "the slots rest, but shard 2 holds 5.0MiB and shard 1 only 2.0KiB";
+    assert!(status.imbalance().is_some_and(|it| it.starts_with(reason)));
+    assert_eq!(status.unrest(), None);
+    for face in [status.shards_text(200), status.shards_html()] {
+        assert!(
+            face.contains(reason) && !face.contains("balanced"),
+            "{face}"
+        );
+    }
+    let json = &status.to_json()["sharding"];
+    assert!(json["balanced"] == false && json["resting"] == true);
+    assert_eq!(two("bytes=1000000", "").imbalance(), None);
+}
+
+#[test]
 fn each_fault_of_a_shard_is_one_problem() {
     let closed = "shard_standing:closed\nmember_1:peer=p:1\n";
     for (status, is_serving, text, command) in [
@@ -67,7 +84,7 @@ fn each_fault_of_a_shard_is_one_problem() {
             two("status=pending", ""),
             false,
             "waits for its slots",
-            "--wait balanced",
+            "--wait resting",
         ),
         (
             two("status=pending", "shards_lacking:5-9 11"),
