@@ -99,6 +99,8 @@ pub struct Relay<K> {
     /// The number of clients with requests in flight.
     busy_count: usize,
     request_count: u64,
+    /// The number of redirects at the last poll.
+    sorted_count: u64,
     /// The clients that track prefixes, and so need a connection to every shard.
     listeners: BTreeSet<K>,
     listened_us: u64,
@@ -125,6 +127,7 @@ impl<K: Copy + Ord> Relay<K> {
             waiting: BTreeSet::new(),
             busy_count: 0,
             request_count: 0,
+            sorted_count: 0,
             listeners: BTreeSet::new(),
             listened_us: 0,
             has_notes: false,
@@ -188,6 +191,7 @@ impl<K: Copy + Ord> Relay<K> {
         if client.is_idle() {
             let context = request.context.unwrap_or_default();
             client.follow_session(shared, context, request.has_watches);
+            client.turn = self.request_count;
             self.busy_count += 1;
             // The request may end at once.
             self.touched.insert(key);
@@ -386,7 +390,8 @@ impl<K: Copy + Ord> Relay<K> {
         sessions: &mut impl Clients<K>,
     ) -> Vec<(String, Packet)> {
         self.shared.routes.follow(place.state);
-        if place.now_us >= self.tick_us {
+        let is_tick = place.now_us >= self.tick_us;
+        if is_tick {
             self.tick_us = place.now_us + TICK_US;
             for ended in self.shared.gateways.expire(place, &mut self.packets) {
                 self.end_channel(ended, place.now_us);
@@ -396,7 +401,15 @@ impl<K: Copy + Ord> Relay<K> {
             self.take_answers(place);
             self.keep_listening(place);
         }
-        for key in std::mem::take(&mut self.touched) {
+        let mut touched = Vec::from_iter(std::mem::take(&mut self.touched));
+        if is_tick
+            || std::mem::replace(&mut self.sorted_count, self.shared.redirect_count)
+                != self.shared.redirect_count
+        {
+            // Waiting clients keep their order when they follow a slot.
+            touched.sort_by_cached_key(|key| self.clients.get(key).map(|it| it.turn));
+        }
+        for key in touched {
             self.advance(place, key, sessions);
         }
         self.shared.lanes.poll(place, &mut self.shared.gateways);

@@ -70,6 +70,8 @@ pub(crate) struct Client<K> {
     /// The bytes that name the client's user before each of its records.
     caller: Vec<u8>,
     jobs: VecDeque<Job>,
+    /// The place of its last pipeline among those of all clients.
+    pub(crate) turn: u64,
     /// The number of the first job. Connections name their parts by these numbers.
     first_job: u64,
     connections: Vec<Connection>,
@@ -112,6 +114,7 @@ impl<K: Copy + Ord> Client<K> {
             key,
             context: Context::default(),
             jobs: VecDeque::new(),
+            turn: 0,
             first_job: 0,
             connections: Vec::new(),
             part_count: 0,

@@ -95,6 +95,23 @@ fn workers_keep_their_turns_and_their_jobs_while_far_nodes_die() {
 }
 
 #[test]
+fn the_workers_of_one_node_keep_their_turns_when_their_slot_moves() {
+    let mut shards = Shards::resting(2, 1);
+    let key = key_of(&mut shards, 2);
+    let [a, b, c, d] = [(); 4].map(|()| Plain::new(&mut shards, 1));
+    for worker in [c, a, d, b] {
+        worker.send(&mut shards, &format!("BLPOP {key} 0"));
+        shards.run_ms(100);
+    }
+    shards.show(1, "QUORATE SHARD REMOVE 2");
+    shards.run_until("the key moves", |it| it.owner(&key) == 1);
+    shards.run_ms(200);
+    shards.show(1, &format!("RPUSH {key} 1 2 3 4"));
+    let jobs = [c, a, d, b].map(|it| it.reply(&mut shards));
+    assert_eq!(jobs, [1, 2, 3, 4].map(|job| format!("[{key} {job}]")));
+}
+
+#[test]
 fn a_watch_outlives_every_far_node() {
     let (mut shards, plain, key) = started();
     for (is_changed, reply) in [(false, "[1]"), (true, "nil")] {
