@@ -322,8 +322,14 @@ canaries! {
     FeedOvertakesMove = 88;
     /// A change of users is answered before all shards have it.
     UsersAnsweredEarly = 88;
-    /// A relay sends a write again after its gateway has died.
+    /// A lane gives a batch a new number when it changes its node.
     RelayRepeatsWrite = 88;
+    /// A replica keeps replies only for the lanes that read at it.
+    ReplyKeptOnlyAtIntake = 88;
+    /// A shard runs a relayed batch of an earlier epoch.
+    RelayedBatchIgnoresEpoch = 88;
+    /// A relay does not return the element of a client that has left.
+    RelayKeepsPop = 88;
     /// A relay takes the slots that it asked a shard for as covered.
     RelaySkipsMovingRange = 88;
     /// A new leader does not resume a move whose range has departed.

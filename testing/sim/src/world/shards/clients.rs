@@ -294,6 +294,14 @@ impl Cluster {
         let (is_last, place) = (connection.open.is_empty(), connection.place);
         let is_relayed = self.records.plain.get(&connection.process) == Some(&true);
         self.report.shards.relayed += u64::from(is_relayed && of.tag.is_some());
+        if is_relayed {
+            let operation = self.records.of(&request).operations[op].clone();
+            if let Err(violation) = self.check_pause(place.group, &operation) {
+                return self.fail(violation);
+            }
+        }
+        let of = &mut self.clients[client];
+        let connection = of.connection.as_mut().expect("it is connected");
         if of.role == Role::Administrator && matches!(outcome, Outcome::Done(_)) {
             return self.administer(client, place, &request.commands[0][0]);
         }

@@ -9,6 +9,7 @@
 //! | `nemesis`, `operator`, `replacement` | faults of whole shards and of moves; shards that come, go and are lost |
 //! | `faults` | the faults of a single cluster in a shard |
 //! | `workload`, `requests`, `clients` | what clients do, send and hear |
+//! | `pauses` | the errors that a relayed client must not get |
 //! | `feed` | a change feed across the shards |
 //! | `links` | messages between shards |
 //! | `group` | one world as a shard |
@@ -21,6 +22,7 @@ mod group;
 mod links;
 mod nemesis;
 mod operator;
+mod pauses;
 mod phases;
 mod plan;
 mod replacement;
