@@ -26,8 +26,6 @@ class Application:
     redelivers: bool = False
     # The library drops the job that it has just received if its node dies. The worker records each receipt.
     drops_received_job: bool = False
-    # The worker's connections that take jobs with BRPOP. Each loses a job that is on its way when its relay dies.
-    popping_connections: int = 0
     # The worker calls a script instead of a blocking command.
     polls: bool = False
     # The client has the roles `prepare` and `verify`.
@@ -84,7 +82,7 @@ APPLICATIONS = {
     "same-as-redis": Application(node("same-as-redis"), spans_slots=True),
     "celery": Application(
         python("celery_jobs"), celery_worker("celery_jobs", "threads"), queue_keys="celery", dies_with_node=True,
-        spans_slots=True, popping_connections=1,
+        spans_slots=True,
     ),
     "celery-acks-late": Application(
         python("celery_acks_late"),
@@ -94,7 +92,6 @@ APPLICATIONS = {
         dies_with_node=True,
         redelivers=True,
         drops_received_job=True,
-        popping_connections=1,
     ),
     "rq": Application(
         python("rq_jobs"),
@@ -106,7 +103,7 @@ APPLICATIONS = {
     ),
     "sidekiq": Application(
         ["ruby", SIDEKIQ], ["sidekiq", "-c", "3", "-r", SIDEKIQ], queue_keys="queue:default", dies_with_node=True,
-        spans_slots=True, popping_connections=3,
+        spans_slots=True,
     ),
     "dramatiq": Application(
         python("dramatiq_jobs"),
@@ -122,7 +119,6 @@ APPLICATIONS = {
         python("huey_jobs"),
         "python -m huey.bin.huey_consumer huey_jobs.huey -w 2".split(),
         queue_keys="huey.redis.huey",
-        popping_connections=2,
         dies_with_node=True,
     ),
     "socket.io": Application(node("socket-io"), has_data=True),

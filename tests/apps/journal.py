@@ -38,13 +38,6 @@ class Journal:
                 held.add(latest.pop(event.node))
         return held
 
-    def skipped_at_kills(self, jobs):
-        """Returns those of the jobs that never reached a worker, although a later one began before a node restarted."""
-        events = self.events("received", "begin", "node-restarts")
-        restart = max((place for place, event in enumerate(events) if event.kind == "node-restarts"), default=0)
-        passed = max((event.job for event in events[:restart] if event.job in jobs), default=0)
-        return {job for job in jobs if job < passed} - {event.job for event in events}
-
     def check_no_overlap(self):
         """Fails if a job began between the beginning and the end of another run of it."""
         running = {}

@@ -71,7 +71,6 @@ class Scenario:
         self.journal = Journal(folder)
         self.cluster = RelayingCluster(folder) if is_relayed else Cluster(folder)
         self.database = int(is_relayed and application.spans_slots)
-        self.losses_per_kill = application.popping_connections if is_relayed else 0
         self.clients = []
         self.workers = {}
         # The node that was killed during each job's round.
@@ -105,7 +104,7 @@ class Scenario:
             self.journal.check_no_overlap()
             summary += f" ({self.busy_kills} under a busy worker), {len(repeated)} repeated"
         if dropped:
-            summary += f"; the library{' or the killed relay' * bool(self.losses_per_kill)} received and dropped jobs {sorted(dropped)}"
+            summary += f"; the library received and dropped jobs {sorted(dropped)}"
         return summary
 
     def round(self, victim, jobs):
@@ -197,9 +196,6 @@ class Scenario:
 
         def owed():
             excused = self.journal.held_at_kills() if self.application.drops_received_job else set()
-            skipped = self.journal.skipped_at_kills(jobs)
-            if len(skipped) <= self.losses_per_kill:
-                excused |= skipped
             return self.journal.missing(jobs) - excused
 
         try:
