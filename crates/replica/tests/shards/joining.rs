@@ -1,9 +1,11 @@
-//! The groups that a cluster enrols, and shards that return at other addresses.
+//! The groups that a cluster enrols, the nodes that a shard gains, and shards that return at other addresses.
 
-use replica::Config;
+use raft::Message;
+use replica::{Config, PeerMessage};
 use shards::{Protection, ShardId};
 
 use super::Shards;
+use crate::common::{Fate, show};
 
 /// Gives a node a peer address on the host 127.0.0.`HOST`, and `shard-of` on the host `FIRST`, unless that is 0.
 fn at<const HOST: u8, const FIRST: u8>(config: &mut Config) {
@@ -187,4 +189,33 @@ fn a_shard_at_the_address_of_another_takes_none_of_its_pieces() {
         shards.run_ms(10);
         assert_eq!(shards.state(target).incoming(), None);
     }
+}
+
+#[test]
+fn a_new_node_relays_before_its_log_lists_it() {
+    let mut shards = Shards::resting(2, 1);
+    assert_eq!((shards.owner("b"), shards.owner("a")), (1, 2));
+    // These values fill an append, so that the later entries need another.
+    let set = format!("SET b {}", "x".repeat(250_000));
+    for _ in 0..5 {
+        assert_eq!(shards.show(1, &set), "OK");
+    }
+    let end = shards.group(1).replica(1).raft().last_index().0;
+    let added = shards.show(1, "QUORATE ADD-NODE 127.0.0.1:8002 LEARNER");
+    assert_eq!(added, "2");
+    shards.group(1).fate = Box::new(move |_, _, message| match message {
+        PeerMessage::Raft(Message::AppendEntries(append))
+            if append.prev.index.0 + append.entries.len() as u64 > end =>
+        {
+            Fate::IsLost
+        }
+        _ => Fate::Arrives,
+    });
+    let node = shards.group(1).join();
+    shards.run_until("it knows the shards", |shards| {
+        let state = shards.group(1).replica(node).shards();
+        !state.map().slots_of(ShardId(2)).is_empty()
+    });
+    let client = shards.group(1).client(node);
+    assert_eq!(show(&shards.call(1, client, &["INCR", "a"])), "1");
 }
