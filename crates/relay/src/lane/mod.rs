@@ -180,9 +180,9 @@ impl<K: Copy + Ord> Lane<K> {
         !self.gathering.is_empty() || !self.notes.is_empty()
     }
 
-    /// Returns true if notes are on their way, and may still arrive soon.
+    /// Returns true if notes or pops are on their way, and may still arrive soon. A pop may need a note.
     pub(crate) fn has_hopeful_notes(&self, now_us: u64) -> bool {
-        self.pending_notes().next().is_some()
+        (self.pending_notes().next().is_some() || self.batches.iter().any(|it| it.may_pop))
             && (self.has_input() || now_us < self.closed_us.max(self.progress_us) + PARTING_US)
     }
 
