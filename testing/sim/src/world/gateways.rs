@@ -19,7 +19,7 @@ pub(super) struct Connection {
     pub(super) node: usize,
     /// The run of the node's process that accepted it.
     life: u32,
-    session: Option<ClientId>,
+    pub(super) session: Option<ClientId>,
     /// When the last bytes arrive, each way: later ones do not overtake them.
     to_gateway_us: u64,
     to_client_us: u64,

@@ -5,6 +5,7 @@ use shards::{ShardId, Standing, Status};
 
 use crate::clients::dice::Dice;
 use crate::report::FaultClass;
+use crate::world::World;
 use crate::world::shards::Cluster;
 use crate::world::shards::group::{Place, Stage};
 
@@ -141,11 +142,34 @@ impl Cluster {
                 (Stage::Joining(_), Some(number)) if state.cluster() != 0 => {
                     self.groups[group].stage = Stage::Listed(number);
                 }
-                (Stage::Listed(_), None) if is_done => {
+                (Stage::Listed(_), None)
+                    if is_done && self.groups[group].world.has_settled_pops() =>
+                {
                     self.stop_group(group, "its shard was removed");
                 }
                 _ => {}
             }
         }
+    }
+}
+
+impl World {
+    /// Returns true if no node can still have an element to put back. An operator stops a removed shard a
+    /// little later than that.
+    fn has_settled_pops(&self) -> bool {
+        self.nodes.iter().enumerate().all(|(node, place)| {
+            let connections = self.connections.iter();
+            let count = connections
+                .filter(|it| it.node == node && it.session.is_some())
+                .count();
+            place
+                .process
+                .as_ref()
+                .map(|it| it.replica.metrics())
+                .is_none_or(|it| {
+                    it.clients == count as u64
+                        && it.batches_unapplied + it.relay_batches_unanswered == 0
+                })
+        })
     }
 }
