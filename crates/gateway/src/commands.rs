@@ -84,7 +84,7 @@ pub(crate) use connection::client::{close_idle, unblocked_client};
 pub(crate) use connection::password::{is_wrong_login, log_denial};
 pub(crate) use connection::transaction;
 pub(crate) use connection::wait::waits_for_copies;
-pub(crate) use facts::answers_for_cluster;
+pub(crate) use facts::{answers_for_cluster, is_only_shard};
 pub use node::config::NodeParameter;
 pub(crate) use node::config::{apply_local_config, check_config};
 pub(crate) use node::info::{begin_counts, needs_counts};

@@ -107,12 +107,19 @@ pub(super) fn is_standalone(node: &Node, is_direct: bool) -> bool {
     !is_direct && node.group.store().setting(&kv::REDIS_MODE) != kv::REDIS_MODE.default
 }
 
-/// Returns true if a client takes this node for a whole sharded cluster: it has dialled an ordinary port.
+/// Returns true if an answer must cover other shards too, because the client has dialled an ordinary port.
 pub(crate) fn answers_for_cluster(node: &Node, client: ClientId) -> bool {
     let port = node.gateway.sessions.find(client).map(|it| it.info.port);
     let standing = node.group.store().shards().standing();
     matches!(standing, Standing::Open | Standing::Retired)
         && matches!(port, Some(ClientPort::Data | ClientPort::Relayed))
+        && !is_only_shard(node)
+}
+
+/// Returns true if all other shards have left. This shard's answers are then those of the cluster.
+pub(crate) fn is_only_shard(node: &Node) -> bool {
+    let state = node.group.store().shards();
+    state.is_first() && state.roster().shards().nth(1).is_none()
 }
 
 /// Returns the mode that INFO and HELLO report.

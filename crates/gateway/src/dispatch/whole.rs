@@ -6,6 +6,7 @@ use kv::{CommandFlags, CommandSpec, ShardRule as Rule};
 
 use crate::all_shards::LEVEL;
 use crate::client::ClientId;
+use crate::commands::is_only_shard;
 use crate::node::Node;
 
 impl Node<'_> {
@@ -16,33 +17,28 @@ impl Node<'_> {
         spec: &CommandSpec,
     ) -> ControlFlow<Option<String>> {
         let name = || spec.full_name().replace('|', " ").to_uppercase();
-        match spec.shard_rule() {
-            Rule::Direct => Break(Some(format!(
-                "ERR {} covers only one shard, nothing was read; send it to each shard's direct port, \
-                 such as {}",
-                name(),
-                self.gateway.config.direct_addr
-            ))),
-            Rule::EachSum
-            | Rule::EachLeast
-            | Rule::EachUnion
-            | Rule::EachAny
-            | Rule::FlushScripts
-            | Rule::ShardChannels
-                if self.session(client).multi().is_some() =>
-            {
-                Break(Some(format!(
-                    "ERR {} concerns all shards, and a transaction runs in one, nothing was done; send the \
-                     command alone",
-                    name()
-                )))
-            }
+        let rule = spec.shard_rule();
+        match rule {
             // Only this node knows a script that merely reads.
             Rule::EachAny
                 if spec.flags.contains(CommandFlags::ALLOW_BUSY)
                     && self.gateway.busy_script().is_some() =>
             {
                 Break(None)
+            }
+            _ if rule != Rule::ShardChannels && is_only_shard(self) => Continue(()),
+            Rule::Direct => Break(Some(format!(
+                "ERR {} covers only one shard, nothing was read; send it to each shard's direct port, \
+                 such as {}",
+                name(),
+                self.gateway.config.direct_addr
+            ))),
+            _ if rule.needs_all_shards() && self.session(client).multi().is_some() => {
+                Break(Some(format!(
+                    "ERR {} concerns all shards, and a transaction runs in one, nothing was done; send the \
+                     command alone",
+                    name()
+                )))
             }
             Rule::ShardChannels => Break(self.old_shard_error()),
             _ => Continue(()),

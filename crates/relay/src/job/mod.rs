@@ -237,6 +237,10 @@ impl Job {
         for (spec, args) in commands {
             let start = part.request.len();
             encode_request(&mut part.request, args);
+            if spec.shard_rule() == Rule::LoadScript {
+                let digest = kv::digest_of_source(args[2]);
+                setting.scripts.note(digest, || Some(args[2].to_vec()));
+            }
             // NOSCRIPT within a transaction cannot be mended afterwards.
             if let Kind::Script {
                 digest,

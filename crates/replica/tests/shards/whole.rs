@@ -159,12 +159,7 @@ fn the_commands_on_scripts_reach_every_shard_or_are_refused() {
     let digest = String::from_utf8_lossy(&kv::digest_of_source(source.as_bytes())).into_owned();
     let request = format!("SCRIPT SHOW {digest}");
     assert_eq!(ask(&mut shards, 1, &request), source);
-    for line in [
-        "SCRIPT FLUSH",
-        "SCRIPT KILL",
-        "PUBSUB NUMPAT",
-        "SSUBSCRIBE a",
-    ] {
+    for line in ["SCRIPT FLUSH", "PUBSUB NUMPAT", "SSUBSCRIBE a"] {
         let replies = ask(&mut shards, 1, &format!("MULTI;{line};EXEC"));
         assert_has(&replies, "concerns all shards");
         assert_has(&replies, "-EXECABORT");
@@ -179,6 +174,53 @@ fn the_commands_on_scripts_reach_every_shard_or_are_refused() {
         &ask(&mut shards, 1, "DEBUG DIGEST"),
         "covers only one shard",
     );
+}
+
+#[test]
+fn a_transaction_loads_a_script_for_all_slots() {
+    let mut shards = Shards::resting(3, 1);
+    let [near, far, other] = [1, 2, 3].map(|group| key_of(&mut shards, group));
+    for (count, key) in [(1, &near), (2, &far)] {
+        let source = format!("return({count})");
+        let digest = kv::digest_of_source(source.as_bytes());
+        let digest = String::from_utf8_lossy(&digest);
+        let requests = format!(
+            "MULTI;SCRIPT LOAD {source};SCRIPT EXISTS {digest};GET {key};EXEC;EVALSHA {digest} 1 {other}"
+        );
+        let replies = ask(&mut shards, 1, &requests);
+        assert_has(&replies, &format!(";[{digest} [1] nil];{count}"));
+    }
+}
+
+#[test]
+fn a_function_is_shown_and_killed_from_another_shard() {
+    let mut shards = Shards::resting(2, 1);
+    let (far, loader) = (key_of(&mut shards, 2), shards.group(1).client(1));
+    let library = "#!lua name=l\nredis.register_function('spin', function() while true do end end)";
+    shards.call(1, loader, &["FUNCTION", "LOAD", library]);
+    let caller = shards.client(2, 1);
+    send(&mut shards, 2, caller, &format!("FCALL spin 1 {far}"));
+    shards.run_until("it runs", |it| it.group(2).replica(1).is_busy());
+    assert_has(&ask(&mut shards, 1, "FUNCTION STATS"), "name spin");
+    assert_has(&ask(&mut shards, 1, "SCRIPT KILL"), "-BUSY");
+    assert_eq!(ask(&mut shards, 1, "FUNCTION KILL"), "OK");
+    assert_has(&show(&shards.reply(2, caller)), "killed by user");
+    assert_has(&ask(&mut shards, 1, "FUNCTION KILL"), "-NOTBUSY");
+}
+
+#[test]
+fn the_last_shard_answers_for_the_cluster() {
+    let mut shards = Shards::resting(2, 1);
+    fill(&mut shards, 10, "v");
+    shards.show(1, "QUORATE SHARD REMOVE 2");
+    shards.run_until("it is gone", |it| {
+        it.state(1).roster().shards().count() == 1
+    });
+    let digest = shards.show(1, "DEBUG DIGEST");
+    assert_eq!(ask(&mut shards, 1, "DEBUG DIGEST"), digest);
+    let requests = "MULTI;SCRIPT FLUSH;PUBSUB NUMPAT;INFO keyspace;EXEC";
+    let replies = ask(&mut shards, 1, requests);
+    assert_has(&replies, "[OK 0 # Keyspace\r\ndb0:keys=10,");
 }
 
 #[test]

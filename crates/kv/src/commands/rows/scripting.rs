@@ -143,7 +143,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                     "script",
                 )
                 .level(2)
-                .shards(ShardRule::EachSum)
+                .shards(ShardRule::LoadScript)
                 .writes(scripts::load),
         ]),
     row(809, "eval", -3, "2.6.0")

@@ -98,6 +98,8 @@ shard_rules! {
     EachUnion,
     /// Its reply is that of a shard which has the script, or runs it.
     EachAny,
+    /// As [`ShardRule::EachSum`]. A transaction runs it in one shard, and the relay keeps the source.
+    LoadScript,
     /// As [`ShardRule::EachSum`]. The relay also forgets its scripts.
     FlushScripts,
     /// As [`ShardRule::EachLeast`], but only in the shards to which the client may have written.
@@ -134,6 +136,17 @@ shard_rules! {
     Follow,
     /// Is served even before the shard has its users, if it has no argument or STATUS.
     Status,
+}
+
+impl ShardRule {
+    /// Returns true if a transaction on the ordinary port refuses the command. A transaction runs in one
+    /// shard, where the command would report success for a part.
+    pub fn needs_all_shards(self) -> bool {
+        matches!(
+            self,
+            Self::EachSum | Self::EachUnion | Self::FlushScripts | Self::ShardChannels
+        )
+    }
 }
 
 impl CommandSpec {
