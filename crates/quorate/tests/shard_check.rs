@@ -111,6 +111,26 @@ fn the_check_lists_what_shards_would_refuse_on_any_node() {
 }
 
 #[test]
+fn the_check_lists_what_would_get_only_one_shard() {
+    let cluster = Cluster::start(&Plan::of(2));
+    let [mut client, mut replica] = [1, 2].map(|id| cluster.node(id).connect());
+    send(&mut replica, "PSYNC ? -1");
+    let mut check = start(&cluster, &["--json"]);
+    send(&mut client, "MULTI; SET a 1; PUBSUB NUMPAT; EXEC");
+    send(&mut client, "MULTI; SCRIPT LOAD return; EXEC; SCRIPT FLUSH");
+
+    assert_eq!(interrupt(&mut check), 1);
+    let report: Value = serde_json::from_str(&check.wait_for("\"findings\"")).expect("JSON");
+    assert_eq!(
+        findings(&report),
+        [
+            "1 all-shards 127.0.0.1 0 transaction with PUBSUB NUMPAT: PUBSUB NUMPAT",
+            "1 replica 127.0.0.1 0 PSYNC: PSYNC",
+        ]
+    );
+}
+
+#[test]
 fn the_exit_code_is_zero_only_for_a_clean_and_complete_check() {
     let mut cluster = Cluster::start(&Plan::of(1));
     let mut client = cluster.node(1).connect();

@@ -150,8 +150,10 @@ impl Judge {
             }
             _ => transaction.need.with(spec, database, args),
         };
-        let refusal = match need {
-            Err(refusal) => refusal,
+        let needs_all_shards = spec.shard_rule().needs_all_shards();
+        let verdict = match need {
+            _ if needs_all_shards => Verdict::AllShards,
+            Err(refusal) => Verdict::Refused(refusal),
             Ok(need) => {
                 if need != transaction.need {
                     (transaction.need, transaction.anchor) = (need, Some(Excerpt::new(spec, args)));
@@ -160,11 +162,12 @@ impl Judge {
             }
         };
         transaction.is_refused = true;
-        let anchor = transaction.anchor.take().filter(|_| own.is_ok());
+        let anchor = transaction.anchor.take();
+        let anchor = anchor.filter(|_| own.is_ok() && !needs_all_shards);
         let steps = Vec::from_iter(anchor.into_iter().chain([Excerpt::new(spec, args)]));
         let names = Vec::from_iter(steps.iter().map(Excerpt::name));
         let finding = Finding {
-            verdict: Verdict::Refused(refusal),
+            verdict,
             client: self.label(line.caller),
             database,
             subject: format!("transaction with {}", names.join(" and ")),
@@ -239,6 +242,22 @@ impl Judge {
             Some(name) => format!("{host} ({name})"),
             None => host.to_owned(),
         }
+    }
+}
+
+/// Reports the Redis replicas in a node's `INFO replication`, because MONITOR does not show them.
+pub(super) fn take_replicas(info: &[u8], report: &mut Report) {
+    let info = String::from_utf8_lossy(info);
+    // The lines of the cluster's own members lack this field.
+    let replicas = info.lines().filter(|line| line.contains(",pending="));
+    for (host, _) in replicas.filter_map(|line| line.split_once(":ip=")?.1.split_once(',')) {
+        let finding = Finding {
+            verdict: Verdict::Replica,
+            client: host.to_owned(),
+            database: 0,
+            subject: "PSYNC".to_owned(),
+        };
+        report.add(finding, || "PSYNC".to_owned());
     }
 }
 

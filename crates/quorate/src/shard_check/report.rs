@@ -14,6 +14,10 @@ const FINDINGS_MAX: usize = 1_000;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Verdict {
     Refused(Refusal),
+    /// A transaction has a command that [needs all shards](kv::ShardRule::needs_all_shards).
+    AllShards,
+    /// A Redis replica is attached.
+    Replica,
     /// The relay runs it once for each slot, so it is not atomic.
     Split,
 }
@@ -50,8 +54,8 @@ impl Report {
 
     pub(super) fn add(&mut self, finding: Finding, example: impl FnOnce() -> String) {
         match finding.verdict {
-            Verdict::Refused(_) => self.refused_count += 1,
             Verdict::Split => self.split_count += 1,
+            _ => self.refused_count += 1,
         }
         if let Some((count, _)) = self.findings.get_mut(&finding) {
             *count += 1;
@@ -131,7 +135,7 @@ impl Report {
         let findings = self.sorted().into_iter().map(|(finding, count, example)| {
             let (reason, _, advice) = finding.verdict.words();
             json!({
-                "refused": matches!(finding.verdict, Verdict::Refused(_)),
+                "refused": finding.verdict != Verdict::Split,
                 "reason": reason,
                 "client": finding.client,
                 "database": finding.database,
@@ -211,6 +215,16 @@ impl Verdict {
                 "following",
                 "Refused, because a sharded cluster cannot follow a Redis",
                 "Finish the switch from Redis first.",
+            ),
+            Verdict::AllShards => (
+                "all-shards",
+                "Refused, because a transaction runs in one shard, and this command concerns all",
+                "Send that command outside of MULTI.",
+            ),
+            Verdict::Replica => (
+                "replica",
+                "Refused, because a Redis replica would get only one shard",
+                "Stop the replica, or plan one for the direct port of each shard.",
             ),
             Verdict::Split => (
                 "split",

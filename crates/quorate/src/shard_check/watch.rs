@@ -11,7 +11,10 @@ use std::{
 
 use server::{config::Address, status::Status};
 
-use super::{judge::Judge, report::Report};
+use super::{
+    judge::{Judge, take_replicas},
+    report::Report,
+};
 use crate::{
     client::{ClientError, Connection},
     failure::Failure,
@@ -37,6 +40,8 @@ pub(super) struct Nodes<'a> {
 struct Monitor {
     connection: Connection,
     judge: Judge,
+    /// The node's `INFO replication` at the start.
+    replication: resp::Value,
 }
 
 impl<'a> Nodes<'a> {
@@ -140,9 +145,14 @@ impl Monitor {
         // Without the right to this command, older connections merely lack their names.
         let clients = connection.call(&["CLIENT", "LIST"], NODE_TIMEOUT)?;
         let judge = Judge::new(clients.as_bytes().unwrap_or_default());
+        let replication = connection.call(&["INFO", "replication"], NODE_TIMEOUT)?;
         connection.set_line_bytes_max(LINE_BYTES_MAX);
         match connection.call(&["MONITOR"], NODE_TIMEOUT)?.as_error() {
-            None => Ok(Monitor { connection, judge }),
+            None => Ok(Monitor {
+                connection,
+                judge,
+                replication,
+            }),
             Some(error) => Err(ClientError::Refused {
                 address: address.clone(),
                 what: "MONITOR",
@@ -153,6 +163,8 @@ impl Monitor {
 
     /// Returns the reason if the connection ends before `stop` is set.
     fn read(mut self, report: &Mutex<Report>, stop: &AtomicBool) -> Option<String> {
+        let replication = self.replication.as_bytes().unwrap_or_default();
+        take_replicas(replication, &mut lock(report));
         let mut take = |line: &resp::Value| {
             let line = line.as_bytes().unwrap_or_default();
             self.judge.take(line, &mut lock(report));
