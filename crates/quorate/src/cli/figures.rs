@@ -34,6 +34,10 @@ pub(super) fn stat(session: &mut Session, interval: Duration) -> Result<(), Fail
                 .parse()
                 .ok()
         });
+        let keys = match fields.contains_key("keyspace_error") {
+            true => "-".to_owned(),
+            false => key_counts.fold(0, u64::saturating_add).to_string(),
+        };
         let requests: u64 = field("total_commands_processed").parse().unwrap_or(0);
         let rise = requests.saturating_sub(requests_before.replace(requests).unwrap_or(requests));
         if line_count % LINES_PER_HEADING == 0 {
@@ -42,7 +46,7 @@ pub(super) fn stat(session: &mut Session, interval: Duration) -> Result<(), Fail
         writeln!(
             std::io::stdout(),
             "{:<10} {:<8} {:<7} {:<7} {:<19} {}",
-            key_counts.fold(0, u64::saturating_add),
+            keys,
             field("used_memory_human"),
             field("connected_clients"),
             field("blocked_clients"),
