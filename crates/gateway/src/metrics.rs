@@ -87,6 +87,8 @@ metrics! {
         "max_memory_bytes" max_memory_bytes: u64 = store.setting(&kv::MAXMEMORY);
         /// Keys that will expire
         "keys_with_expiry" keys_with_expiry: u64 = keys_with_expiry(group);
+        /// Changes of this shard that wait for the stream of their feed
+        "feed_outbox_entries" feed_outbox_entries: u64 = store.feed_outbox_count();
         /// 1 while writes are refused for lack of space
         "disk_full" disk_full: bool = consensus.disk_full;
         /// 1 while the cluster refuses new data because this node's memory is nearly full

@@ -259,13 +259,16 @@ fn an_outbox_keeps_its_bound_and_the_reader_sees_the_gap() {
     }
     // The cut loses the shipments that are on their way.
     shards.run_ms(20);
+    let waiting = |it: &mut Shards| it.group(2).replica(1).metrics().feed_outbox_entries;
+    let waiting_count = waiting(&mut shards);
     shards.cut.clear();
-    await_lines(&mut shards, ON_FIRST, 2, &[]);
+    shards.run_until("the outbox is empty", |it| waiting(it) == 0);
     let fed = entries(&mut shards, ON_FIRST);
     assert_eq!((fed[0].0, &fed[0].1["event"][..]), (2, "lost"));
     let values = fed[1..].iter().map(|it| it.1["value"].parse::<usize>());
     let values = Vec::from_iter(values.flatten());
     assert!((10..30).contains(&values.len()), "{values:?}");
+    assert_eq!(values.len() as u64, waiting_count);
     assert_eq!(values, Vec::from_iter(400 - values.len()..400));
 }
 

@@ -27,6 +27,13 @@ impl Store {
         self.state.feed_activity()
     }
 
+    /// Counts the entries in the outboxes of all feeds.
+    pub fn feed_outbox_count(&self) -> u64 {
+        let feeds = self.state.merged_feeds().iter();
+        let numbers = feeds.map(|feed| self.state.numbers(feed.id));
+        numbers.map(|it| it.end - it.start).sum()
+    }
+
     pub fn has_merged_feed(&self, name: &[u8]) -> bool {
         self.state.merged_feed(name).is_some()
     }
