@@ -4,8 +4,10 @@
 //! By default `test-feature-level` makes this binary pose as an older release. `tests/upgrade/run`
 //! uses the real binary of an older commit.
 
+mod sharded;
+
 use std::{
-    path::{Path, PathBuf},
+    path::PathBuf,
     process::{Command, Output},
     sync::mpsc::{Sender, TryRecvError, channel},
     thread::{self, JoinHandle},
@@ -81,9 +83,10 @@ fn make_old(node: &mut harness::Node) {
     }
 }
 
-/// Makes a node run this release from its next start on.
+/// Makes a node run this release, or the given new program, from its next start on.
 fn make_new(node: &mut harness::Node) {
-    node.set_program(Path::new(env!("CARGO_BIN_EXE_quorate")));
+    let given = std::env::var_os("QUORATE_NEW_PROGRAM").map(PathBuf::from);
+    node.set_program(&given.unwrap_or_else(|| env!("CARGO_BIN_EXE_quorate").into()));
     node.unset("test-feature-level");
     // An older peer must still get uncompressed batches.
     node.set("peer-compression", "yes");
@@ -357,9 +360,10 @@ fn a_cluster_becomes_the_first_shard_without_a_stop() {
 fn a_cluster_of_shards_is_upgraded_while_its_relays_serve_and_its_slots_move() {
     // Releases before level 5 have no shards, so this one stands in for them.
     let has_shards = old_level().parse::<u32>().expect("a level") >= 5;
-    let plan = Plan {
-        program: old_program().filter(|_| has_shards),
-        ..Plan::of(3)
+    let plan = match old_program().filter(|_| has_shards) {
+        None => Plan::of(3),
+        // Slots move only between shards of one level.
+        Some(_) => old_plan(Plan::of(3)).set("feature-level-max", &old_level()),
     };
     let mut shards = Shards::of(2, &plan);
     let mut rounds = 0;
