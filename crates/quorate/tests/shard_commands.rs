@@ -129,7 +129,8 @@ fn a_removal_that_cannot_fit_is_refused_and_one_that_is_stuck_is_taken_back() {
     shards.isolate_group(2);
     let mut removal = Running::start(&mut command(&shards, 1, &["remove-shard", "2"]));
     removal.wait_for("shard 2 is leaving");
-    client.call(&["CONFIG", "SET", "maxmemory", "2500000"]);
+    let reply = client.ask(&["CONFIG", "SET", "maxmemory", "2500000"]);
+    assert!(text(&reply.expect("a reply")).contains("it took effect on all other shards"));
     shards.heal();
     removal.wait_for("or take the removal back with add-shard");
     let added = run(&shards, 1, &["add-shard", &shards.peer_address(2)]);
