@@ -333,10 +333,10 @@ fn wait_counts_the_copies_of_a_relayed_write() {
 
 #[test]
 fn a_shard_refuses_a_write_that_exceeds_its_own_limit_and_takes_the_others() {
-    let mut shards = Shards::new(1, |_| {});
-    shards.config = |config| config.entry_bytes_max = 64 << 10;
-    shards.add();
-    shards.rest();
+    let mut shards = Shards::resting(2, 1);
+    shards.group(2).config = |config| config.entry_bytes_max = 64 << 10;
+    shards.group(2).kill(1);
+    shards.group(2).start(1);
     let (plain, key) = (Plain::new(&mut shards, 1), key_of(&mut shards, 2));
     let large = "x".repeat(70_000);
     let replies = plain.ask(

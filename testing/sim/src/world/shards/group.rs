@@ -27,6 +27,8 @@ const FOUNDERS: usize = 3;
 pub(super) struct Group {
     pub(super) world: World,
     pub(super) stage: Stage,
+    /// The time at which the operator first saw that it may stop.
+    pub(super) done_us: Option<u64>,
 }
 
 /// The operator's view of a group.
@@ -173,7 +175,11 @@ impl Cluster {
             0 => Stage::Listed(ShardId::FIRST),
             _ => Stage::Spare,
         };
-        self.groups.push(Group { world, stage });
+        self.groups.push(Group {
+            done_us: None,
+            world,
+            stage,
+        });
         self.with_world(group, World::begin);
         group
     }
@@ -262,7 +268,7 @@ impl Cluster {
 
     /// Describes a group that still runs, and its nodes.
     pub(super) fn describe(&self, group: usize) -> Vec<String> {
-        let Group { world, stage } = &self.groups[group];
+        let Group { world, stage, .. } = &self.groups[group];
         if *stage == Stage::Gone {
             return Vec::new();
         }

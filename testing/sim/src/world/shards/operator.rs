@@ -15,6 +15,9 @@ const SHARDS_MAX: usize = 4;
 /// The most groups that the operator starts. A trace has room for their nodes.
 pub(super) const GROUPS_MAX: usize = 20;
 
+/// The longest time for which a removed shard runs on. It hears no news, so it may relay to shards that are gone.
+const LINGER_US: u64 = 5_000_000;
+
 impl Cluster {
     /// Returns the operator's next command, and the group that gets it.
     pub(super) fn operate(&mut self, dice: &mut Dice) -> Option<(usize, String)> {
@@ -142,10 +145,12 @@ impl Cluster {
                 (Stage::Joining(_), Some(number)) if state.cluster() != 0 => {
                     self.groups[group].stage = Stage::Listed(number);
                 }
-                (Stage::Listed(_), None)
-                    if is_done && self.groups[group].world.has_settled_pops() =>
-                {
-                    self.stop_group(group, "its shard was removed");
+                (Stage::Listed(_), None) if is_done => {
+                    let removed = &mut self.groups[group];
+                    let done_us = *removed.done_us.get_or_insert(self.now_us);
+                    if removed.world.has_settled_pops() || self.now_us >= done_us + LINGER_US {
+                        self.stop_group(group, "its shard was removed");
+                    }
                 }
                 _ => {}
             }
