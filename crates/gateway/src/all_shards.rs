@@ -17,11 +17,11 @@ mod wire;
 
 use std::collections::BTreeMap;
 
-use group::Group;
+use group::{Group, Now};
 use raft::Random;
 
 use crate::client::ClientId;
-use crate::node::Gateway;
+use crate::session::Sessions;
 
 pub(crate) use self::census::{Census, Counts, LEVEL};
 use self::collector::Collector;
@@ -71,63 +71,59 @@ impl AllShards {
     }
 
     #[inline]
-    fn is_idle(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         let is_asking = !self.censuses.is_empty() || !self.collectors.is_empty();
         !self.has_work() && !is_asking && self.sources.is_empty()
     }
-}
 
-impl Gateway {
-    /// Asks and answers the questions that concern all shards. Call it after the group has cut its snapshot.
-    #[inline]
-    pub fn ask_all_shards(&mut self, group: &mut Group) {
-        if !self.all_shards.is_idle() {
-            self.exchange_questions(group);
-        }
-    }
-
-    fn exchange_questions(&mut self, group: &mut Group) {
-        let (can_pause, now_us) = (!self.holds_requests(), self.now.mono_us);
-        let (all, sessions) = (&mut self.all_shards, &self.sessions);
-        let mut post = Post::new(group, self.now);
-        all.needs_turn = false;
-        for message in std::mem::take(&mut all.inbox) {
+    /// Asks and answers the questions. `can_pause` is false while a long command holds requests.
+    pub(crate) fn exchange(
+        &mut self,
+        group: &mut Group,
+        sessions: &Sessions,
+        now: Now,
+        can_pause: bool,
+    ) {
+        let (now_us, mut post) = (now.mono_us, Post::new(group, now));
+        self.needs_turn = false;
+        for message in std::mem::take(&mut self.inbox) {
             let (id, from) = (message.id, (message.shard, message.address));
             match message.body {
                 _ if !post.is_of_cluster(message.cluster) => {}
                 Body::Question(Question::Count) => census::answer(group, &mut post, &from.1, id),
                 Body::Question(question) => {
                     let asker = (id, from.1);
-                    all.needs_turn |=
-                        (all.sources).take(group, asker, question, can_pause, &mut post);
+                    self.needs_turn |= self
+                        .sources
+                        .take(group, asker, question, can_pause, &mut post);
                 }
                 Body::Counts(counts) => {
-                    if let Some(census) = all.censuses.values_mut().find(|it| it.id() == id) {
+                    if let Some(census) = self.censuses.values_mut().find(|it| it.id() == id) {
                         census.take(from.0, *counts);
                     }
                 }
                 Body::Answer(answer) => {
-                    if let Some(collector) = all.collectors.values_mut().find(|it| it.id() == id) {
+                    if let Some(collector) = self.collectors.values_mut().find(|it| it.id() == id) {
                         collector.take(from, answer, now_us);
-                        all.needs_turn = true;
+                        self.needs_turn = true;
                     }
                 }
             }
         }
-        all.sources.poll(group, &mut post);
+        self.sources.poll(group, &mut post);
         let is_open = |client: &ClientId| sessions.find(*client).is_some_and(|it| !it.is_closing());
         let state = group.store().shards();
-        all.censuses.retain(|client, _| is_open(client));
-        for census in all.censuses.values_mut() {
+        self.censuses.retain(|client, _| is_open(client));
+        for census in self.censuses.values_mut() {
             census.poll(state, &mut post);
         }
-        all.collectors.retain(|client, collector| {
+        self.collectors.retain(|client, collector| {
             match is_open(client) {
                 true => collector.poll(state, &mut post),
                 false => collector.end(&mut post),
             }
             is_open(client)
         });
-        post.finish(&mut all.inbox, &mut all.links);
+        post.finish(&mut self.inbox, &mut self.links);
     }
 }

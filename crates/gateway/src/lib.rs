@@ -26,7 +26,7 @@
 //! | `stats/` | counters, latencies and the slow log |
 //! | `session/` | a connection: its state, its input and its output |
 //! | `outbox/` | writes and reads on their way to the group, with the plans of their replies |
-//! | `sharding`, `relaying` | the agent that deals with the other shards; the relay for plain clients |
+//! | `sharding`, `relaying`, `relayed_replies` | the agent that deals with the other shards; the relay for plain clients; the replies to a relayed batch |
 //! | `migration` | the requests of MIGRATE for the shell |
 //! | [`report`] | records of a node's state, and their text in INFO |
 //! | `client`, `errors`, `settings` | plain values |
@@ -55,6 +55,7 @@ mod metrics;
 mod migration;
 mod node;
 mod outbox;
+mod relayed_replies;
 mod relaying;
 mod reply;
 mod session;

@@ -12,8 +12,8 @@
 use borsh::{BorshDeserialize, BorshSerialize};
 use shards::SlotSet;
 
-use crate::lane::wire::{Offer, ToIntake, ToLane};
 use crate::tracking::{Changes, Tracking};
+use crate::wire::{Offer, ToIntake, ToLane};
 
 /// The most bytes that are sent and not acknowledged.
 const WINDOW_BYTES: u64 = 4 << 20;

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use shards::{Member, ShardId};
 
 use crate::channel::{Channel, Packet, Place};
-use crate::lane::wire::Offer;
+use crate::wire::Offer;
 
 /// After this silence, a channel that is opening is given up, and an open one gets no new connections.
 pub(crate) const DOUBT_US: u64 = 1_000_000;

@@ -8,8 +8,8 @@ use shards::{ShardId, Status};
 
 use crate::channel::Place;
 use crate::gateways::Gateways;
-use crate::lane::wire::Offer;
 use crate::lane::{Lane, Outcomes};
+use crate::wire::Offer;
 
 /// The way in which a shard takes writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -22,24 +22,26 @@
 //!
 //! # What goes where
 //!
+//! A module uses only those below it in this table.
+//!
 //! | module | job |
 //! |---|---|
 //! | `relay` | the clients of this node, and the events that concern them |
 //! | `client/` | one client's requests in flight: their way, redirects, failures, order |
 //! | `job/` | cuts one request into parts for the shards, and joins their replies |
 //! | `lanes`, `lane/` | the batches and waits of each shard, and the node that takes them |
-//! | `endpoint/` | the far ends of other nodes' channels |
-//! | `intake`, `reports` | the far end of a lane; the replies that every replica keeps |
+//! | `endpoint/` | the far ends of other nodes' inner connections and lanes |
+//! | `reports` | the replies that every replica keeps |
 //! | `gateways` | the channels to other nodes, and the choice of one for reads |
-//! | `routes`, `scripts`, `tracking` | the believed owner of each slot; the sources of recent scripts; the options of caches |
+//! | `routes`, `scripts` | the believed owner of each slot; the sources of recent scripts |
 //! | `channel` | a reliable stream of frames over links, which may lose, repeat and reorder packets |
+//! | `wire`, `tracking` | the messages of lanes; those of client-side caches |
 //! | `replies` | finds the ends of replies without decoding them |
 
 mod channel;
 mod client;
 mod endpoint;
 mod gateways;
-mod intake;
 mod job;
 mod lane;
 mod lanes;
@@ -49,10 +51,10 @@ mod reports;
 mod routes;
 mod scripts;
 mod tracking;
+mod wire;
 
 pub use channel::{Context, Packet, Place};
-pub use endpoint::{Activity, Endpoint, Sessions, cover_note};
-pub use intake::{Log, Verdict};
+pub use endpoint::{Activity, Endpoint, Log, Sessions, Verdict, cover_note};
 pub use job::{Operation, is_split, spans_shards};
 pub use lane::PopEvent;
 pub use relay::{Clients, Counts, Relay, Request};

@@ -11,11 +11,11 @@ use crate::client::{Client, Shared};
 use crate::gateways::{Ended, Gateways};
 use crate::job::{Job, Operation};
 use crate::lane::PopEvent;
-use crate::lane::wire::{Offer, ToLane};
 use crate::lanes::{Lanes, Way};
 use crate::routes::Routes;
 use crate::scripts::Scripts;
 use crate::tracking::{Changes, Tracking};
+use crate::wire::{Offer, ToLane};
 
 /// The interval of the work that only time brings.
 const TICK_US: u64 = 5_000;

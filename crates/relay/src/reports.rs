@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 use group::entry::relayed::{Head, Relayed, Style};
 use kv::{Pop, PopId, WaitEvent, WaitId};
 
-use crate::lane::wire::{Event, Report};
+use crate::wire::{Event, Report};
 
 /// The most bytes that a node keeps for all relays together.
 pub const KEPT_BYTES_MAX: usize = 64 << 20;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use proc_macro2::{Delimiter, Ident, TokenStream, TokenTree};
 
 /// The crates whose top-level modules must form no circle.
-const LAYERED_CRATES: &[&str] = &["gateway", "group", "kv", "server"];
+const LAYERED_CRATES: &[&str] = &["gateway", "group", "kv", "relay", "server"];
 
 #[test]
 fn top_level_modules_form_no_circle() {

@@ -3,7 +3,6 @@
 //! The node that has logged the batch also counts its commands, and shows them to its monitors.
 
 use group::entry::command::Command;
-use group::entry::relayed::Style;
 use group::{Group, Sink, Start};
 use kv::routing::{self, Need};
 use kv::users::{Context, Denial};
@@ -17,28 +16,9 @@ use crate::commands::{COMMANDS, log_denial};
 use crate::errors;
 use crate::node::Gateway;
 use crate::outbox::plan::Plan;
-use crate::session::account::FREE_BYTES;
+use crate::relayed_replies::RelayedReplies;
 
 use super::relayed::is_script_error;
-
-/// The replies to the relayed batch that is being applied. They outlast a pause.
-#[derive(Debug, Default)]
-pub(crate) struct RelayedReplies {
-    style: Style,
-    /// The session of the batch's lane, and the batch's arrival, if this node has logged it.
-    counted: Option<(ClientId, u64)>,
-    /// The length above which replies that are not small are given up.
-    bytes_max: usize,
-    out: Vec<u8>,
-    ends: Vec<u64>,
-    /// The offset of the current command's reply.
-    command_start: usize,
-    /// True if the current record's reply is too large, and true if that record has a write.
-    is_cut: bool,
-    has_write: bool,
-    /// The replies so far of the open transaction, and the steps of its reads.
-    transaction: Option<(usize, u64)>,
-}
 
 /// The sink of a relayed batch.
 #[derive(Debug)]
@@ -166,34 +146,6 @@ impl<'a> Reporter<'a> {
             };
             self.replies.out.extend(note);
         }
-    }
-}
-
-impl RelayedReplies {
-    fn record_start(&self) -> usize {
-        self.ends.last().map_or(0, |end| *end as usize)
-    }
-
-    #[inline]
-    fn encoder(&mut self) -> Encoder<'_> {
-        let bytes_max = match self.is_cut {
-            true => 0,
-            false => self.bytes_max.max(self.record_start() + FREE_BYTES),
-        };
-        Encoder::limited(&mut self.out, self.style.protocol, bytes_max)
-    }
-
-    /// Replaces the current record's reply.
-    fn fail_record(&mut self, error: &[u8]) {
-        (self.command_start, self.is_cut) = (self.record_start(), false);
-        self.fail_command(error);
-    }
-
-    /// Replaces the current command's reply.
-    fn fail_command(&mut self, error: &[u8]) {
-        self.out.truncate(self.command_start);
-        self.is_cut &= self.transaction.is_some();
-        Encoder::new(&mut self.out, self.style.protocol).error(error);
     }
 }
 

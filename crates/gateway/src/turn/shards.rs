@@ -8,6 +8,15 @@ use crate::node::{Gateway, Node};
 use crate::relaying::{FOR_AGENT, FOR_RELAY, Relaying};
 
 impl Gateway {
+    /// Asks and answers the questions that concern all shards. Call it after the group has cut its snapshot.
+    #[inline]
+    pub fn ask_all_shards(&mut self, group: &mut group::Group) {
+        if !self.all_shards.is_idle() {
+            let can_pause = !self.holds_requests();
+            (self.all_shards).exchange(group, &self.sessions, self.now, can_pause);
+        }
+    }
+
     /// Takes a message of another shard.
     pub fn link_message(&mut self, mut bytes: Vec<u8>) {
         match bytes.pop() {

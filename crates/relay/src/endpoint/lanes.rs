@@ -4,10 +4,10 @@ use group::Group;
 use group::entry::relayed;
 
 use crate::channel::{Context, Control, Frame, Place};
-use crate::intake::{Intake, Log};
-use crate::lane::wire::{Offer, Terms, ToIntake};
 use crate::reports::Reports;
+use crate::wire::{Offer, Terms, ToIntake};
 
+use super::intake::{Intake, Log};
 use super::{Endpoint, Inbound, Sessions};
 
 impl<S: Copy + Ord> Endpoint<S> {

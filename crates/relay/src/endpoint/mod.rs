@@ -1,6 +1,7 @@
 //! The far ends of channels. An inner connection ends in an ordinary session of this node, which the endpoint feeds
-//! and reads. `lanes` serves the connections of lanes.
+//! and reads. `lanes` gives the connection of each lane an `intake`.
 
+mod intake;
 mod lanes;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,9 +11,12 @@ use resp::{Encoder, Protocol};
 use shards::{SlotSet, Standing, State};
 
 use crate::channel::{self, CREDIT_BYTES, Channel, Context, Control, Frame, Packet, Place};
-use crate::intake::Intake;
-use crate::lane::wire::Offer;
 use crate::tracking::{Changes, Tracking};
+use crate::wire::Offer;
+
+use self::intake::Intake;
+
+pub use self::intake::{Log, Verdict};
 
 /// The time for which a session that the node has closed may still answer its running requests.
 const CLOSING_US: u64 = 1_000_000;

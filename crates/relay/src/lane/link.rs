@@ -8,8 +8,8 @@ use shards::Member;
 use crate::channel::{Control, Place};
 use crate::gateways::{DOUBT_US, Gateways, UNUSED_US};
 
-use super::wire::{Offer, ToIntake};
 use super::{Lane, Outcomes};
+use crate::wire::{Offer, ToIntake};
 
 /// The pause after a batch has not reached the log, and between attempts while all nodes have failed lately.
 const ATTEMPT_US: u64 = 50_000;

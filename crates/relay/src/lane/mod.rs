@@ -10,7 +10,6 @@ mod batch;
 mod link;
 mod news;
 mod waits;
-pub(crate) mod wire;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -28,7 +27,7 @@ use crate::reports::UNCONFIRMED_BYTES_MAX;
 use self::batch::Batch;
 use self::link::Link;
 use self::waits::Wait;
-use self::wire::{Offer, Terms, ToIntake};
+use crate::wire::{Offer, Terms, ToIntake};
 
 /// The most bytes of batches that are sent and not answered.
 const SENT_BYTES_MAX: usize = 4 << 20;

@@ -11,8 +11,8 @@ use crate::channel::Place;
 use crate::gateways::Gateways;
 
 use super::batch::Batch;
-use super::wire::{Event, Gap, Report, ToLane};
 use super::{Answer, Failure, Lane, Outcomes, PopEvent, Ticket};
+use crate::wire::{Event, Gap, Report, ToLane};
 
 impl<K: Copy + Ord> Lane<K> {
     /// Takes a message. `has_client` tells whether a client is still connected.

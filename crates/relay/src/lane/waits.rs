@@ -9,8 +9,8 @@ use kv::{PopId, WaitId, WaitNote};
 
 use crate::channel::Place;
 
-use super::wire::{Event, Gap};
 use super::{Answer, Failure, Lane, Outcomes, PopEvent, Ticket};
+use crate::wire::{Event, Gap};
 
 #[derive(Debug)]
 pub(super) struct Wait<K> {

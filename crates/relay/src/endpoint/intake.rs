@@ -9,9 +9,10 @@ use group::entry::relayed::Relayed;
 use raft::NodeId;
 
 use crate::channel::{Channel, Control};
-use crate::endpoint::Sessions;
-use crate::lane::wire::{Gap, ToLane};
 use crate::reports::Reports;
+use crate::wire::{Gap, ToLane};
+
+use super::Sessions;
 
 /// The interval at which a lane hears that its batches wait for a long command.
 const WORKING_US: u64 = 100_000;
