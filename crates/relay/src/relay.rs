@@ -99,8 +99,6 @@ pub struct Relay<K> {
     /// The number of clients with requests in flight.
     busy_count: usize,
     request_count: u64,
-    /// The number of redirects at the last poll.
-    sorted_count: u64,
     /// The clients that track prefixes, and so need a connection to every shard.
     listeners: BTreeSet<K>,
     listened_us: u64,
@@ -127,7 +125,6 @@ impl<K: Copy + Ord> Relay<K> {
             waiting: BTreeSet::new(),
             busy_count: 0,
             request_count: 0,
-            sorted_count: 0,
             listeners: BTreeSet::new(),
             listened_us: 0,
             has_notes: false,
@@ -390,8 +387,7 @@ impl<K: Copy + Ord> Relay<K> {
         sessions: &mut impl Clients<K>,
     ) -> Vec<(String, Packet)> {
         self.shared.routes.follow(place.state);
-        let is_tick = place.now_us >= self.tick_us;
-        if is_tick {
+        if place.now_us >= self.tick_us {
             self.tick_us = place.now_us + TICK_US;
             for ended in self.shared.gateways.expire(place, &mut self.packets) {
                 self.end_channel(ended, place.now_us);
@@ -401,15 +397,16 @@ impl<K: Copy + Ord> Relay<K> {
             self.take_answers(place);
             self.keep_listening(place);
         }
-        let mut touched = Vec::from_iter(std::mem::take(&mut self.touched));
-        if is_tick
-            || std::mem::replace(&mut self.sorted_count, self.shared.redirect_count)
-                != self.shared.redirect_count
-        {
-            // Waiting clients keep their order when they follow a slot.
-            touched.sort_by_cached_key(|key| self.clients.get(key).map(|it| it.turn));
+        let mut due = Vec::new();
+        for key in std::mem::take(&mut self.touched) {
+            due.extend(self.advance(place, key, sessions).map(|turn| (turn, key)));
         }
-        for key in touched {
+        // Waiting clients keep their order when they follow a slot.
+        due.sort_unstable();
+        for (_, key) in due {
+            if let Some(client) = self.clients.get_mut(&key) {
+                client.retry(&mut self.shared, place);
+            }
             self.advance(place, key, sessions);
         }
         self.shared.lanes.poll(place, &mut self.shared.gateways);
@@ -479,12 +476,16 @@ impl<K: Copy + Ord> Relay<K> {
         }
     }
 
-    fn advance(&mut self, place: &Place<'_>, key: K, sessions: &mut impl Clients<K>) {
-        let Some(client) = self.clients.get_mut(&key) else {
-            return;
-        };
+    /// Delivers a client's finished replies. Returns its turn if its bounced parts must be sent again now.
+    fn advance(
+        &mut self,
+        place: &Place<'_>,
+        key: K,
+        sessions: &mut impl Clients<K>,
+    ) -> Option<u64> {
+        let client = self.clients.get_mut(&key)?;
         let mut has_delivered = false;
-        client.advance(&mut self.shared, place, |reply| {
+        client.deliver_finished(&self.shared, &mut |reply| {
             sessions.deliver(key, reply);
             has_delivered = true;
         });
@@ -504,7 +505,8 @@ impl<K: Copy + Ord> Relay<K> {
         }
         if is_too_large || (client.is_doomed() && client.is_idle()) {
             sessions.close(key);
-            return self.remove(key);
+            self.remove(key);
+            return None;
         }
         if client.is_joining() {
             self.touched.insert(key);
@@ -515,6 +517,7 @@ impl<K: Copy + Ord> Relay<K> {
         if client.needs_tick() {
             self.waiting.insert(key);
         }
+        client.must_retry(place.now_us).then_some(client.turn)
     }
 
     fn end_channel(&mut self, ended: Ended, now_us: u64) {

@@ -106,7 +106,11 @@ impl<K: Copy + Ord> Client<K> {
                 let source = (shard, self.logged_us);
                 self.take_reply((shared, place), source, (job, part), (reply, is_of_script));
             }
-            Answer::Bounced => self.bounce((job, part), None, place.now_us - self.logged_us),
+            Answer::Bounced => {
+                // The lane knows the new epoch, and a pause would let it change again.
+                self.hurry();
+                self.bounce((job, part), None, place.now_us - self.logged_us);
+            }
             Answer::Failed(failure) => self.finish((job, part), error(&failure, shard, is_write)),
         }
     }

@@ -260,21 +260,12 @@ impl<K: Copy + Ord> Client<K> {
         }
     }
 
-    /// Sends the bounced parts again if that is due, or gives them up. Passes the finished replies to `deliver`.
-    pub(crate) fn advance(
-        &mut self,
-        shared: &mut Shared<K>,
-        place: &Place<'_>,
-        mut deliver: impl FnMut(&[u8]),
-    ) {
-        self.deliver_finished(shared, &mut deliver);
-        if self.bounced_count > 0 && self.sent_count == 0 && place.now_us >= self.retry_us {
-            self.retry(shared, place);
-            self.deliver_finished(shared, &mut deliver);
-        }
+    pub(crate) fn must_retry(&self, now_us: u64) -> bool {
+        self.bounced_count > 0 && self.sent_count == 0 && now_us >= self.retry_us
     }
 
-    fn retry(&mut self, shared: &mut Shared<K>, place: &Place<'_>) {
+    /// Sends the bounced parts again, or gives them up.
+    pub(crate) fn retry(&mut self, shared: &mut Shared<K>, place: &Place<'_>) {
         let waited_us = place.now_us - *self.failing_since_us.get_or_insert(place.now_us);
         let gives_up = self.is_doomed || waited_us >= place.timeout_us;
         (self.retry_us, self.routes_version) = (place.now_us + RETRY_US, shared.routes.version());
@@ -295,7 +286,8 @@ impl<K: Copy + Ord> Client<K> {
         }
     }
 
-    fn deliver_finished(&mut self, shared: &Shared<K>, deliver: &mut impl FnMut(&[u8])) {
+    /// Passes the finished replies to `deliver`.
+    pub(crate) fn deliver_finished(&mut self, shared: &Shared<K>, deliver: &mut impl FnMut(&[u8])) {
         let protocol = self.protocol();
         while self.is_joining()
             && let Some(mut job) = self.jobs.pop_front()

@@ -75,6 +75,8 @@ fn prefixes_cover_all_shards_also_new_ones() {
     let early = tracking(&mut shards, " BCAST PREFIX key");
     shards.add();
     shards.rest();
+    // A node looks for such clients once a second.
+    shards.run_ms(1_200);
     let late = tracking(&mut shards, " BCAST PREFIX key");
     for group in [2, 1, 3] {
         if group == 3 {
