@@ -242,10 +242,13 @@ impl<K: Copy + Ord> Lane<K> {
         }
     }
 
-    /// Returns true if the lane has no work, or if its shard has been silent for the timeout of a request.
+    /// Returns true if the lane expects no report, or if its shard has been silent for the timeout of a request.
     pub(crate) fn may_end(&self, place: &Place<'_>) -> bool {
-        let is_idle = !self.has_input() && self.batches.is_empty() && self.waits.is_empty();
-        is_idle || place.now_us >= self.link.heard_us + place.timeout_us
+        let sent = self.batches.iter().filter(|it| it.sent_count > 0);
+        let sent_us = sent.map(|it| it.created_us).max();
+        let heard_us = self.link.heard_us.max(self.progress_us);
+        (sent_us.is_none() && self.waits.is_empty())
+            || place.now_us >= heard_us.max(sent_us.unwrap_or(0)) + place.timeout_us
     }
 
     /// Ends the lane of a shard that is gone. Returns the notes that put elements back, and were never sent.
