@@ -38,7 +38,7 @@ pub struct Reports {
 /// The reports for one relay, the oldest first.
 #[derive(Debug, Default)]
 struct Kept {
-    /// Those that it has received, with only the events of pops.
+    /// The received reports that concern pops, with only those events.
     pops: VecDeque<Report>,
     unconfirmed: VecDeque<Report>,
     bytes: usize,
