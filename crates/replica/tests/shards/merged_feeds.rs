@@ -168,6 +168,43 @@ fn a_key_keeps_its_order_while_its_old_shard_cannot_reach_the_stream() {
 }
 
 #[test]
+fn a_range_brings_the_feed_that_its_target_has_not_heard_of() {
+    let mut shards = Shards::new(1, |config| config.shard_limits.range_keys = 100);
+    shards.add();
+    shards.rest();
+    shards.add();
+    shards.run_until("a move to the third", |it| {
+        (it.state(2).outgoing()).is_some_and(|it| it.to.0 == 3 && it.departed_ms.is_none())
+    });
+    shards.cut.extend([(1, 3), (3, 1), (2, 3)]);
+    let is_second_ahead = |shards: &mut Shards| {
+        let views = shards.group(2).replica(1).shards_overview();
+        let versions = views
+            .iter()
+            .flat_map(|it| &it.shards)
+            .map(|it| it.common_version);
+        matches!(Vec::from_iter(versions)[..], [_, second, third] if second > third)
+    };
+    let range = shards.state(2).outgoing().expect("it moves").range;
+    let mut keys = (0..).map(|number| format!("key{number}"));
+    let key = keys.find(|it| range.contains(kv::key_slot(it.as_bytes())));
+    let key = key.expect("one");
+    let creator = plain(&mut shards, 1);
+    let request = Vec::from_iter("QUORATE FEED CREATE b VALUES 1kb".split(' '));
+    shards.group(1).send(creator, &[&request]);
+    shards.run_until("the second records", is_second_ahead);
+    assert_eq!(shards.show(2, &format!("SET {key} old")), "OK");
+
+    shards.cut.remove(&(2, 3));
+    shards.run_until("it arrives", |it| it.owner(&key) == 3);
+    assert_eq!(shards.show(3, &format!("SET {key} new")), "OK");
+    assert!(is_second_ahead(&mut shards));
+    shards.cut.clear();
+    let lines = await_lines(&mut shards, "b", 2, &["value", "shard"]);
+    assert_eq!(lines, ["1 old 2", "2 new 3"]);
+}
+
+#[test]
 fn the_stream_outlives_its_shard_and_restarts_from_snapshots() {
     let mut shards = Shards::new(1, small_moves);
     shards.add();

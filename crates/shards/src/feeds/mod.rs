@@ -9,7 +9,8 @@
 //!
 //! A range arrives with *marks*: the last number of its source, and the marks that the source still waits for.
 //! The collector takes the target's later entries only after those numbers. So the changes of a key keep
-//! their order, and no move waits for the collector.
+//! their order, and no move waits for the collector. The range also brings its source's [`Definitions`], because
+//! its target may not have copied them yet. So a feed that has one change of a key has all later ones.
 //!
 //! # Gaps
 //!
@@ -236,9 +237,17 @@ impl Outbox {
 /// A shard's replicated state of all merged feeds, apart from their definitions and entries.
 #[derive(Clone, Debug, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Progress {
-    /// A range can bring marks and a collector before this shard has the feed's definition.
     pub outboxes: BTreeMap<FeedId, Outbox>,
     pub collectors: BTreeMap<FeedId, Collector>,
+    /// The definitions that a range has brought. They hold until this shard's common state is as new.
+    pub early: Option<Definitions>,
+}
+
+/// The encoded definitions of all feeds in one version of the common state.
+#[derive(Clone, Debug, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub struct Definitions {
+    pub version: u64,
+    pub bytes: Vec<u8>,
 }
 
 /// The part of a source's [`Progress`] that goes with a departed range.
@@ -246,6 +255,7 @@ pub struct Progress {
 struct Handover {
     marks: BTreeMap<FeedId, Vec<Mark>>,
     collectors: BTreeMap<FeedId, Collector>,
+    definitions: Definitions,
 }
 
 impl Progress {
@@ -273,6 +283,8 @@ impl Progress {
                 .wait_for(others, &stored.numbers(feed));
         }
         self.collectors.extend(handover.collectors);
+        let known = self.early.take().into_iter().chain([handover.definitions]);
+        self.early = known.max_by_key(|it| it.version);
     }
 
     /// Applies an [`Entry::Confirm`] to an outbox with these numbers. Returns the count of entries to drop.
@@ -301,8 +313,8 @@ impl Progress {
     }
 }
 
-/// Encodes the marks and the collectors for the target of a departed range. Returns nothing without feeds.
-pub fn handover(state: &State, stored: &dyn Stored) -> Vec<u8> {
+/// Encodes what the target of a departed range needs to continue the feeds. Returns nothing without feeds.
+pub fn handover(state: &State, stored: &dyn Stored, definitions: Definitions) -> Vec<u8> {
     let progress = stored.progress();
     let Some(shard) = state.number().filter(|_| *progress != Progress::default()) else {
         return Vec::new();
@@ -319,8 +331,11 @@ pub fn handover(state: &State, stored: &dyn Stored) -> Vec<u8> {
     });
     let mut collectors = progress.collectors.clone();
     collectors.retain(|_, it| it.place.has_departed(state));
-    let marks = marks.collect();
-    crate::encode(&Handover { marks, collectors })
+    crate::encode(&Handover {
+        marks: marks.collect(),
+        collectors,
+        definitions,
+    })
 }
 
 /// Packs the entries of an outbox from number `first` on. It ends with a whole unit if one fits into `bytes_max`.

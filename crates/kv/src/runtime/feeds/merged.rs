@@ -1,6 +1,8 @@
 //! Keeps the records and streams of [merged feeds](shards::feeds) in line with this shard's state.
 
-use shards::feeds::{Collector, FeedId, LEVEL, Place, Progress, Role, Stored as _};
+use shards::feeds::{
+    Collector, Definitions, FeedId, LEVEL, Place, Progress, Role, Stored as _, handover,
+};
 
 use super::Feed;
 use super::outbox::{gap_fields, outbox_name};
@@ -20,9 +22,10 @@ pub(super) struct Merged {
 impl Merged {
     pub(super) fn of(system: System<'_>) -> Merged {
         let progress = tables::FEED_PROGRESS.get(system, &());
+        let progress = progress.map_or_else(Progress::default, |it| Progress::decode(&it));
         Merged {
-            defined: defined_in(system),
-            progress: progress.map_or_else(Progress::default, |it| Progress::decode(&it)),
+            defined: MergedFeed::decode_all(&newest_definitions(system, &progress).bytes),
+            progress,
             activity: 0,
         }
     }
@@ -54,7 +57,13 @@ impl State {
         self.feeds.merged.activity
     }
 
-    /// Takes the marks and the collectors that have come with a range.
+    /// Encodes the marks, the collectors and the definitions that go with the departed range.
+    pub(crate) fn hand_feeds_over(&self) -> Vec<u8> {
+        let definitions = newest_definitions(self.system(), self.progress());
+        handover(self.shards(), self, definitions)
+    }
+
+    /// Takes the result of [`State::hand_feeds_over`] when its range opens.
     pub(crate) fn take_over_feeds(&mut self, handover: &[u8]) {
         if self.feature_level() >= LEVEL && !handover.is_empty() {
             let mut progress = self.progress().clone();
@@ -75,7 +84,7 @@ impl State {
     /// Changes the definitions, on the first shard. `change` also gets the id for a new feed.
     fn change_definitions(&mut self, change: impl FnOnce(&mut Vec<MergedFeed>, FeedId)) {
         self.raise_common_version(0);
-        let mut defined = defined_in(self.system());
+        let mut defined = MergedFeed::decode_all(&own_definitions(self.system()).bytes);
         change(&mut defined, self.common_version());
         let bytes = (!defined.is_empty()).then(|| MergedFeed::encode_all(&defined));
         self.set_record(&tables::MERGED_FEEDS, &(), bytes.as_deref());
@@ -128,15 +137,18 @@ impl WriteContext<'_> {
     /// Follows a change of the definitions, of the shard's state, or of the feeds' progress.
     pub(crate) fn align_feeds(&mut self) {
         let state = self.state_mut();
-        let (defined, mut progress) = (defined_in(state.system()), state.progress().clone());
-        if defined.is_empty() && progress == Progress::default() {
+        let mut progress = state.progress().clone();
+        let Definitions { version, bytes } = newest_definitions(state.system(), &progress);
+        if bytes.is_empty() && progress == Progress::default() {
             return;
         }
+        (progress.early).take_if(|it| it.version <= state.common_version());
+        let defined = MergedFeed::decode_all(&bytes);
         assert!(!state.feeds.has_staged(), "feeds change within a unit");
         // Without the list, no feed reports the creation or the removal of a stream.
         let mut list = std::mem::take(&mut state.feeds.list);
         list.retain(|feed| feed.merged.is_none());
-        self.end_feeds(&defined, &mut progress);
+        self.end_feeds(&defined, version, &mut progress);
         for feed in &defined {
             self.follow_replacements(feed, &mut progress);
             let role = self.take_role(feed, &mut progress);
@@ -149,9 +161,8 @@ impl WriteContext<'_> {
     }
 
     /// Drops the remains of deleted feeds, and the collectors whose streams have left.
-    fn end_feeds(&mut self, defined: &[MergedFeed], progress: &mut Progress) {
+    fn end_feeds(&mut self, defined: &[MergedFeed], version: u64, progress: &mut Progress) {
         // A feed with a higher id is not deleted: its definition is still on its way.
-        let version = self.state().common_version();
         let is_deleted = |id: FeedId| id <= version && defined.iter().all(|it| it.id != id);
         progress.outboxes.retain(|id, _| {
             if is_deleted(*id) {
@@ -223,7 +234,21 @@ impl WriteContext<'_> {
     }
 }
 
-fn defined_in(system: System<'_>) -> Vec<MergedFeed> {
+/// Returns the definitions in this shard's common state.
+fn own_definitions(system: System<'_>) -> Definitions {
     let bytes = tables::MERGED_FEEDS.get(system, &());
-    bytes.map_or_else(Vec::new, |bytes| MergedFeed::decode_all(&bytes))
+    Definitions {
+        version: tables::COMMON_VERSION.get(system, &()).unwrap_or(0),
+        bytes: bytes.map_or_else(Vec::new, |it| it.to_vec()),
+    }
+}
+
+/// Returns the definitions that hold here: the shard's own, or later ones that a range has brought.
+fn newest_definitions(system: System<'_>, progress: &Progress) -> Definitions {
+    let own = own_definitions(system);
+    let early = progress
+        .early
+        .as_ref()
+        .filter(|it| it.version > own.version);
+    early.cloned().unwrap_or(own)
 }

@@ -6,7 +6,7 @@
 //! missed. Each of its feeds then gets an entry that names the end of the range's earlier changes.
 
 use shards::SlotRange;
-use shards::feeds::{Stored, handover};
+use shards::feeds::Stored;
 
 use crate::commands::adopt_feeds;
 use crate::data::{Stream, Variant as _};
@@ -59,7 +59,7 @@ impl Store {
                 source.encode(&mut bytes);
             }
         }
-        SourceFeed::encode_handover(&handover(self.shards(), &self.state), &mut bytes);
+        SourceFeed::encode_handover(&self.state.hand_feeds_over(), &mut bytes);
         bytes
     }
 
