@@ -33,6 +33,16 @@ fn serve(node: &mut Node, dir: &Path) {
     wait_until("the new cluster serves", || node.is_ready());
 }
 
+/// Takes a snapshot, and drops the log before it. A leader keeps that log while it waits for a follower.
+fn save_and_cut(node: &Node) {
+    wait_until("the log is cut", || {
+        node.ask(&["SAVE"]);
+        let fields = node.info().expect("the node runs").fields;
+        let index = |name: &str| fields[name].parse::<u64>().expect("an index");
+        index("log_first_index") > index("snapshot_index")
+    });
+}
+
 /// Returns every file below a directory.
 fn image(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut files = BTreeMap::new();
@@ -50,7 +60,7 @@ fn a_mistaken_flushall_is_undone() {
     let mut cluster = Cluster::start(&plan(3).set("log-tail-size", "0"));
     let mut client = cluster.node(1).connect();
     client.call(&["SET", "in the snapshot", "1"]);
-    client.call(&["SAVE"]);
+    save_and_cut(cluster.node(1));
     client.call(&["SET", "in the log", "2"]);
     client.call(&["FLUSHALL"]);
     client.call(&["SET", "later", "3"]);
@@ -59,7 +69,7 @@ fn a_mistaken_flushall_is_undone() {
     cluster.node_mut(1).kill();
     cluster.leader_among(&[2, 3]);
     cluster.node(3).ask(&["SET", "last", "4"]);
-    cluster.node(3).ask(&["SAVE"]);
+    save_and_cut(cluster.node(3));
     cluster.node(3).ask(&["SET", "last", "5"]);
     cluster.nodes.iter_mut().for_each(Node::kill);
     let [first, third] = [1, 3].map(|id| cluster.node(id).data_dir().to_owned());
