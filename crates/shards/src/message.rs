@@ -97,7 +97,7 @@ pub(crate) struct Offer {
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub(crate) struct Search {
     pub(crate) roster_hash: u64,
-    /// The silent shards, each with the version of its known contact.
+    /// The shards that it misses, each with the version of its known contact.
     pub(crate) versions: Vec<(ShardId, u64)>,
 }
 
@@ -114,6 +114,8 @@ pub(crate) enum Removal {
     },
     /// Answers the notice of a removed shard, which gets no reports.
     Answer(Partner),
+    /// Invites a removed shard to send a [`Search`] to this node.
+    Farewell,
 }
 
 /// The facts that decide whether a group can be enrolled.

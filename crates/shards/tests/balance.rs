@@ -133,6 +133,11 @@ fn many_shards_rest_after_growth_and_after_shrinking() {
     }
     model.rest();
     assert_level(&weights(&model));
+    // A removed shard asks for news while it runs. Once it has stopped, nobody dials it.
+    model.run_ms(2_000);
+    for group in &mut model.groups {
+        group.is_down = !group.disk.state.is_member();
+    }
     let message_count = model.message_count;
     model.run_ms(10_000);
     let pair_count = u64::from(kept * (kept - 1));

@@ -113,3 +113,23 @@ fn a_shard_passes_notices_on_at_each_stage_of_its_removal() {
         assert_delivered(&mut model, &kept, seed);
     }
 }
+
+#[test]
+fn the_last_notices_of_a_leaving_shard_need_only_the_first_shard() {
+    let (mut model, mut kept) = (three_shards(1), Vec::new());
+    assert_eq!(
+        model.request(0, &Request::Remove(ShardId(2))),
+        Ok(ShardId(2))
+    );
+    model.run_until("it is removed", |model| {
+        model.groups[0].disk.state.roster().status(ShardId(2)) == Some(Status::Removed)
+    });
+    assert_eq!(model.groups[1].disk.state.standing(), Standing::Open);
+    model.groups[2].is_down = true;
+    keep(&mut model, (1, 2), 2, &mut kept);
+    model.run_until("the first shard has them", |it| {
+        it.groups[1].disk.state.notice_count() == 0
+    });
+    model.groups[2].is_down = false;
+    assert_delivered(&mut model, &kept, 1);
+}

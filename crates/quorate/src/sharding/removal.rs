@@ -58,7 +58,11 @@ fn retiring(control: &Control, shard: Option<&Shard>, number: u32) -> Stage {
         }
     }
     match awaited {
-        Some(reason) => Stage::Pending(format!("shard {number} is removed, but {reason}")),
+        Some(reason) => {
+            // The first shard then calls that shard, which may know none of its addresses.
+            _ = control.change(&["REMOVE", &number.to_string()]);
+            Stage::Pending(format!("shard {number} is removed, but {reason}"))
+        }
         None if silent.is_empty() => {
             Stage::Done(format!("shard {number} is removed; stop its nodes"))
         }

@@ -8,7 +8,7 @@ use super::Shards;
 use crate::common::{Fate, show};
 
 /// Gives a node a peer address on the host 127.0.0.`HOST`, and `shard-of` on the host `FIRST`, unless that is 0.
-fn at<const HOST: u8, const FIRST: u8>(config: &mut Config) {
+pub(super) fn at<const HOST: u8, const FIRST: u8>(config: &mut Config) {
     let address = format!("127.0.0.{HOST}:8001");
     config.members.insert(config.node, address);
     config.shard_of = (FIRST > 0).then(|| format!("127.0.0.{FIRST}:8001"));
@@ -26,7 +26,7 @@ fn archiving<const KEEP_MS: u64, const LAG_MS: u64>(config: &mut Config) {
 
 impl Shards {
     /// Restarts a group of one node with other settings.
-    fn reconfigure(&mut self, group: usize, config: fn(&mut Config)) {
+    pub(super) fn reconfigure(&mut self, group: usize, config: fn(&mut Config)) {
         let world = self.group(group);
         world.crash(1);
         world.config = config;
@@ -34,7 +34,7 @@ impl Shards {
     }
 
     /// Starts a group of one node that has had these settings from the beginning.
-    fn start_with(&mut self, config: fn(&mut Config)) -> usize {
+    pub(super) fn start_with(&mut self, config: fn(&mut Config)) -> usize {
         self.config = config;
         self.start_group()
     }
@@ -44,7 +44,7 @@ impl Shards {
     }
 
     /// Takes a group to the host of another, which stays down.
-    fn relocate(&mut self, from: usize, to: usize, config: fn(&mut Config)) {
+    pub(super) fn relocate(&mut self, from: usize, to: usize, config: fn(&mut Config)) {
         self.group(to).crash(1);
         self.groups.swap(from - 1, to - 1);
         self.reconfigure(to, config);

@@ -5,6 +5,7 @@
 mod backup;
 mod caching;
 mod common;
+mod farewell;
 mod feeds;
 mod joining;
 mod lanes;

@@ -1,13 +1,12 @@
 //! Carries the notices of a removed shard, which exchanges no more reports.
 
-use crate::LASTING_LEVEL;
 use crate::message::{Body, Removal};
 use crate::roster::ShardId;
 use crate::state::{Partner, Posting, Step};
 
-use super::Turn;
 use super::host::Host;
 use super::leader::NOTICE_US;
+use super::{Turn, farewell};
 
 /// The removed shard's side.
 #[derive(Debug, Default)]
@@ -68,7 +67,5 @@ pub(super) fn take(turn: &mut Turn<'_, impl Host>, posting: Posting, address: &s
 
 /// Returns true if this node leads a removed shard that has notices.
 fn is_due(turn: &Turn<'_, impl Host>) -> bool {
-    turn.state.late_notice_count() > 0
-        && turn.local.leads_in.is_some()
-        && turn.local.figures.level >= LASTING_LEVEL
+    turn.state.late_notice_count() > 0 && farewell::is_following(turn)
 }

@@ -8,6 +8,7 @@ use crate::terms::Terms;
 
 use super::Turn;
 use super::comparison::Comparison;
+use super::farewell::Farewells;
 use super::first::{self, First};
 use super::host::{Host, Limits};
 use super::peers::Peers;
@@ -25,6 +26,7 @@ pub(super) struct Leader<C> {
     pub(super) term: u64,
     pub(super) peers: Peers,
     pub(super) comparison: Comparison,
+    pub(super) farewells: Farewells,
     first: First,
     source: Option<Source<C>>,
     attempt_count: u64,
@@ -51,6 +53,7 @@ impl<C: Default> Leader<C> {
             term,
             peers: Peers::default(),
             comparison: Comparison::new(term, terms),
+            farewells: Farewells::default(),
             first: First::default(),
             source: None,
             attempt_count: 0,

@@ -5,6 +5,7 @@
 //! | `requests` | adds and removes shards for the operator |
 //! | `strangers`, `vetting` | answer groups that are not listed, and check a new one |
 //! | `removal`, `late` | check that a shard may leave or stay, and carry its notices once it is removed |
+//! | `farewell` | tells a removed shard of its removal, and of later changes |
 //! | `common/` | passes changes of users, functions and settings on, and copies their state |
 //! | `feeds/` | sends and collects the entries of merged feeds |
 //! | `leader` | the duties of any shard's leader |
@@ -16,6 +17,7 @@
 
 mod common;
 mod comparison;
+mod farewell;
 mod feeds;
 mod first;
 mod host;
@@ -43,6 +45,7 @@ use crate::state::{Standing, State, Step};
 use crate::terms::Terms;
 
 use self::common::Common;
+use self::farewell::Inquiries;
 use self::late::LateNotices;
 use self::leader::Leader;
 use self::outbox::Outbox;
@@ -126,6 +129,7 @@ pub struct Agent<C> {
     shard_broadcast: Broadcast,
     leader: Option<Leader<C>>,
     late_notices: LateNotices,
+    inquiries: Inquiries,
     /// The last overview of this shard's leader, and the time at which it came.
     overview: Option<(Overview, u64)>,
     /// The peer addresses of new shards that wait to be added, each with the time of its last message.
@@ -156,6 +160,7 @@ impl<C: Default> Agent<C> {
             shard_broadcast: Broadcast::default(),
             leader: None,
             late_notices: LateNotices::default(),
+            inquiries: Inquiries::default(),
             overview: None,
             waiting: BTreeMap::new(),
             polled_version: None,
@@ -272,6 +277,7 @@ impl<C: Default> Agent<C> {
         let is_listed = listed.is_some_and(|it| it.identity == sender.identity);
         let is_current = is_listed && state.roster().is_current(sender.number, sender.life);
         let is_over = !is_current && listed.is_some_and(|it| it.life >= sender.life);
+        let is_heeded = is_same_cluster && !is_over;
         match message.body {
             Body::Overview(overview) if is_same_cluster && sender.identity == state.identity() => {
                 self.overview = Some((overview, now_us));
@@ -295,6 +301,13 @@ impl<C: Default> Agent<C> {
             }
             Body::Notice(posting) if is_listed && is_over && posting.from == sender.number => {
                 late::take(turn, posting, &message.address);
+            }
+            Body::Catalog(catalog) if is_heeded && farewell::is_following(turn) => {
+                farewell::follow(turn, catalog);
+            }
+            // The news of this shard's removal can be lost with the first shard.
+            Body::Report(..) if is_heeded && state.is_removed() => {
+                turn.send([message.address.as_str()], Body::Catalog(state.catalog()));
             }
             _ if self.leader.is_none() => {}
             Body::Removal(Removal::Ask { token }) if is_current => {
@@ -337,6 +350,7 @@ impl<C: Default> Agent<C> {
         let peers = self.leader.as_mut().map(|it| &mut it.peers);
         self.common.poll(turn, peers, overview.map(|(it, _)| it));
         self.late_notices.poll(turn);
+        self.inquiries.poll(turn, self.shard_of.as_deref());
         let Some(leader) = &mut self.leader else {
             return;
         };
@@ -357,6 +371,7 @@ impl<C: Default> Agent<C> {
             turn.send(followers, Body::Overview(overview.clone()));
             self.overview = Some((overview, now_us));
             leader.comparison.poll(turn, &leader.peers);
+            leader.farewells.poll(turn);
             if now_us >= self.search_us {
                 self.search_us = now_us + search::SEARCH_US;
                 search::ask(turn, &leader.peers, self.shard_of.as_deref());

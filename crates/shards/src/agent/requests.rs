@@ -8,11 +8,11 @@ use crate::space::Space;
 use crate::state::{Standing, State, Step};
 use crate::terms::Terms;
 
-use super::Turn;
 use super::host::Host;
 use super::outbox::Output;
 use super::removal::{self, Survey};
 use super::vetting::Vetting;
+use super::{Turn, farewell};
 
 const TIMEOUT_US: u64 = 10_000_000;
 const ASK_US: u64 = 200_000;
@@ -117,6 +117,11 @@ impl Open {
         own_identity: u64,
     ) -> Result<Option<ShardId>, String> {
         if let Some(number) = self.outcome(turn.state) {
+            // The operator repeats a removal that the shard itself may have missed.
+            let removed = turn.state.roster().get(number);
+            if let Some(removed) = removed.filter(|it| it.status == Status::Removed) {
+                farewell::send(turn, removed);
+            }
             return Ok(Some(number));
         }
         if self.steps.is_empty() {

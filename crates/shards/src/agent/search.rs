@@ -38,6 +38,15 @@ pub(super) fn ask(turn: &mut Turn<'_, impl Host>, peers: &Peers, shard_of: Optio
     turn.send(shard_of, search);
 }
 
+/// Returns a search for the news of all shards.
+pub(super) fn for_all(state: &State) -> Body {
+    let shards = state.roster().shards();
+    Body::Search(Search {
+        roster_hash: state.roster_hash(),
+        versions: shards.map(|(id, it)| (id, it.contact.version)).collect(),
+    })
+}
+
 /// Returns true if this shard's catalog may help the shard that searches.
 pub(super) fn has_news(state: &State, search: &Search) -> bool {
     search.roster_hash != state.roster_hash()

@@ -1,9 +1,9 @@
 //! The messages by which groups meet. Any node takes them, also from a group that it does not list.
 
-use crate::message::{Body, Message};
+use crate::message::{Body, Message, Removal};
 
 use super::host::Host;
-use super::{Agent, Turn, WAITING_MAX, introduction, is_recent, search};
+use super::{Agent, Turn, WAITING_MAX, farewell, introduction, is_recent, search};
 
 impl<C> Agent<C> {
     /// Handles such a message, and returns any other.
@@ -55,10 +55,12 @@ impl<C> Agent<C> {
                 }
                 None
             }
-            Body::Search(search) => {
-                let is_own = state.is_member() && sender.cluster == state.cluster();
-                (is_own && search::has_news(state, &search)).then(|| Body::Catalog(state.catalog()))
+            Body::Search(search) if state.is_member() && sender.cluster == state.cluster() => {
+                farewell::confirm(turn, sender, &search);
+                search::has_news(state, &search).then(|| Body::Catalog(state.catalog()))
             }
+            Body::Search(_) => None,
+            Body::Removal(Removal::Farewell) => turn.local.leads_in.map(|_| search::for_all(state)),
             _ => return Some(message),
         };
         turn.send([message.address.as_str()], reply?);

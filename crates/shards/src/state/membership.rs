@@ -195,6 +195,35 @@ impl State {
         Some(self.follow_roster())
     }
 
+    /// Merges a catalog into the state of a removed shard.
+    pub(super) fn follow(&mut self, catalog: &Catalog) -> Option<Effect> {
+        self.gains_from(catalog).then(|| {
+            self.roster.merge(&catalog.roster);
+            self.map.merge(&catalog.map);
+            self.touch(Record::Roster);
+            self.touch(Record::Map);
+            self.recall_notice();
+            Effect::None
+        })
+    }
+
+    pub(super) fn dismiss(&mut self, number: ShardId) -> Option<Effect> {
+        let shard = self.roster.get(number)?;
+        if shard.status != Status::Removed || self.has_dismissed(number) {
+            return None;
+        }
+        let mut partner = self.partner(number, shard.life);
+        partner.ended_move = u64::MAX;
+        self.own.partners.insert(number, partner);
+        Some(Effect::None)
+    }
+
+    /// Returns true if a removed shard needs no more farewells.
+    pub(crate) fn has_dismissed(&self, number: ShardId) -> bool {
+        let partner = self.own.partners.get(&number);
+        partner.is_some_and(|it| it.ended_move == u64::MAX)
+    }
+
     pub(super) fn learn(&mut self, news: Vec<News>) -> Option<Effect> {
         let mut effect = None;
         for news in news {

@@ -82,7 +82,8 @@ impl Record {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub(crate) struct Partner {
     pub(crate) life: u64,
-    /// The last move that was opened or dropped here, and the log time of that.
+    /// The last move that was opened or dropped here, and the log time of that. After a
+    /// [`Step::Dismiss`], the move is `u64::MAX`.
     pub(crate) ended_move: u64,
     pub(crate) ended_ms: u64,
     /// The last notice that was answered here, and its answer.
@@ -185,7 +186,7 @@ impl State {
 
     /// Applies a step by the rules of a feature level. The caller skips a step of a higher [`Step::level`].
     pub fn apply_at(&mut self, level: u32, step: Step, facts: &Facts) -> Effect {
-        let has_late_notices = level >= LASTING_LEVEL && self.late_notice_count() > 0;
+        let is_following = level >= LASTING_LEVEL && self.is_removed();
         let is_open = self.own.standing == Standing::Open;
         let effect = match step {
             Step::Found { identity, contact } => self.found(identity, contact),
@@ -194,8 +195,10 @@ impl State {
                 self.close_at(level);
                 None
             }
-            Step::Post { number } if has_late_notices => self.post(number, level),
-            Step::Settle { number, is_taken } if has_late_notices => self.settle(number, is_taken),
+            Step::Post { number } if is_following => self.post(number, level),
+            Step::Settle { number, is_taken } if is_following => self.settle(number, is_taken),
+            Step::Merge(catalog) if is_following => self.follow(&catalog),
+            Step::Learn(news) if is_following => self.learn(news),
             _ if self.own.identity == 0 || self.own.standing == Standing::Retired => None,
             Step::Contact(contact) => self.set_contact(contact),
             Step::Enrol {
@@ -226,6 +229,7 @@ impl State {
             } => self.grant(roster_hash, epoch, slots),
             Step::Merge(catalog) => self.merge(catalog),
             Step::Learn(news) => self.learn(news),
+            Step::Dismiss(shard) => self.dismiss(shard),
             _ if !is_open => None,
             Step::Begin { id, to, range } => self.begin(id, to, range),
             Step::Depart { id } => self.depart(id, facts),

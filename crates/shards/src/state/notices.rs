@@ -10,7 +10,8 @@
 //! - A posted notice waits for the next life of a lost receiver, which may remember its answer.
 //! - A restored sender first collects all shards' last answers, and drops the notices that they cover. If its
 //!   state is older than a refusal, it drops one too many: a lost element is better than a second delivery.
-//! - A removed shard learns no more owners. It posts its *late* notices to the first shard, which adopts them.
+//! - A drained shard posts its *late* notices to the first shard, which adopts them. Any other receiver could
+//!   leave without answering, because no removal waits for a sender that is removed.
 
 use borsh::{BorshDeserialize, BorshSerialize};
 
@@ -103,17 +104,18 @@ impl State {
 
     /// Returns true if [`Step::Deliver`](super::Step::Deliver) has an effect at this feature level.
     pub(crate) fn answers(&self, posting: &Posting, level: u32) -> bool {
-        let is_heard = self.roster.is_current(posting.from, posting.life)
-            || (level >= LASTING_LEVEL && self.is_late(posting));
+        let is_heard =
+            self.roster.is_current(posting.from, posting.life) || self.is_late(posting, level);
         self.own.standing == Standing::Open
             && is_heard
             && self.partner(posting.from, posting.life).notice < posting.number
             && !matches!(self.route(posting.slot), Route::Arriving(_))
     }
 
-    fn is_late(&self, posting: &Posting) -> bool {
+    fn is_late(&self, posting: &Posting, level: u32) -> bool {
         let sender = self.roster.get(posting.from);
-        sender.is_some_and(|it| it.life == posting.life && it.status == Status::Removed)
+        level >= LASTING_LEVEL
+            && sender.is_some_and(|it| it.life == posting.life && it.status >= Status::Drained)
     }
 
     pub(super) fn post(&mut self, number: u64, level: u32) -> Option<Effect> {
@@ -121,9 +123,9 @@ impl State {
             return None;
         }
         let (slot, is_lasting) = (self.own.notices.front()?.slot, level >= LASTING_LEVEL);
-        let route = match self.own.standing {
-            Standing::Retired => Route::Elsewhere(ShardId::FIRST),
-            _ => self.route(slot),
+        let route = match is_lasting && self.is_drained() {
+            true => Route::Elsewhere(ShardId::FIRST),
+            false => self.route(slot),
         };
         let effect = match route {
             Route::Here => Effect::Notice(self.own.notices.pop_front()?.bytes),
@@ -155,7 +157,7 @@ impl State {
         }
         let (is_here, is_late) = (
             self.route(posting.slot) == Route::Here,
-            self.is_late(&posting),
+            self.is_late(&posting, level),
         );
         let partner = Partner {
             notice: posting.number,

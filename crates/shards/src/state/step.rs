@@ -74,6 +74,8 @@ pub enum Step {
     /// Drops the restored notices that an earlier life has delivered. The highest notice that any shard
     /// has answered had this number.
     Resume { number: u64, is_taken: bool },
+    /// Records that a removed shard knows of its removal, or has stopped.
+    Dismiss(ShardId),
 }
 
 impl Step {
@@ -102,7 +104,7 @@ impl Step {
             shards.any(|(_, it)| it.stay_count > 0)
         };
         match self {
-            Step::Restage { .. } | Step::Resume { .. } => LASTING_LEVEL,
+            Step::Restage { .. } | Step::Resume { .. } | Step::Dismiss(_) => LASTING_LEVEL,
             Step::Merge(catalog) if has_stayed(&catalog.roster) => LASTING_LEVEL,
             _ => LEVEL,
         }
