@@ -15,7 +15,7 @@ const SHARDS_MAX: usize = 4;
 /// The most groups that the operator starts. A trace has room for their nodes.
 pub(super) const GROUPS_MAX: usize = 20;
 
-/// The longest time for which a removed shard runs on. It hears no news, so it may relay to shards that are gone.
+/// The longest time for which a removed shard runs on.
 const LINGER_US: u64 = 5_000_000;
 
 impl Cluster {
@@ -95,6 +95,8 @@ impl Cluster {
         let state = self.owners.state(asked);
         let own = state.number().and_then(|it| state.roster().get(it));
         let node = own.and_then(|it| it.contact.leader());
+        // Restored data names its cluster, unless it is older than the shard's enrolment.
+        let names_cluster = self.owners.state(group).number().is_some();
         let shard = self.groups[group].world.swarm.shard.as_mut();
         let Some((shard, node)) = shard.zip(node).filter(|_| state.is_member()) else {
             return;
@@ -102,7 +104,7 @@ impl Cluster {
         let is_listed = (state.roster().shards())
             .flat_map(|(_, it)| &it.contact.members)
             .any(|it| it.peer_address.parse().ok() == shard.shard_of);
-        if shard.is_restored || is_listed {
+        if names_cluster || is_listed {
             return;
         }
         shard.shard_of = node.peer_address.parse().ok();
@@ -137,10 +139,7 @@ impl Cluster {
             let listed = listed.map(|(number, _)| number);
             drop(shards);
             let state = self.owners.state(group);
-            // The news of a removal can be lost with the first shard. The operator has it from the new one.
-            let is_replaced = self.has_lost_shard() && self.owners.state(self.first).is_member();
-            let is_done = (state.standing() == Standing::Retired && state.late_notice_count() == 0)
-                || (self.is_healing && is_replaced && state.is_drained());
+            let is_done = state.standing() == Standing::Retired && state.late_notice_count() == 0;
             match (self.groups[group].stage, listed) {
                 (Stage::Joining(_), Some(number)) if state.cluster() != 0 => {
                     self.groups[group].stage = Stage::Listed(number);
