@@ -53,6 +53,7 @@ pub struct Place<'a> {
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Packet {
     pub(crate) is_for_endpoint: bool,
+    /// The cluster's identity. An endpoint adds that of its shard by XOR, except in release 295166c.
     pub(crate) cluster: u64,
     /// The sender's peer address.
     pub(crate) address: String,
@@ -79,11 +80,16 @@ impl Packet {
         self.is_for_endpoint
     }
 
+    /// Returns true if an endpoint's packet may come from the shard with this identity.
+    pub(crate) fn may_be_from(&self, place: &Place<'_>, identity: u64) -> bool {
+        [identity, 0].contains(&(self.cluster ^ place.state.cluster()))
+    }
+
     /// Makes a packet that ends a channel. Give it a segment to continue the channel instead.
     pub(crate) fn reset(place: &Place<'_>, is_for_endpoint: bool, id: u64, token: u64) -> Packet {
         Packet {
             is_for_endpoint,
-            cluster: place.state.cluster(),
+            cluster: place.state.cluster() ^ (place.state.identity() * u64::from(!is_for_endpoint)),
             address: place.address.to_owned(),
             id,
             token,

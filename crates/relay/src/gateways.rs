@@ -33,6 +33,8 @@ pub(crate) struct Outbound {
     /// True if caches depend on the channel, so that its silence must end it soon.
     pub(crate) has_tracking: bool,
     address: String,
+    /// The identity of the shard that must answer. Another shard may have returned at the address.
+    identity: u64,
     /// 0 until the endpoint has answered. No frame has left until then.
     token: u64,
     /// False if the node has said that it is unfit, or if its link has broken since it was last heard.
@@ -118,14 +120,20 @@ impl Gateways {
         if let Some(id) = self.chosen.get(&shard) {
             return Some(*id);
         }
-        let id = self.open(self.best_address(place, shard)?, place.now_us);
+        let identity = match place.state.number() == Some(shard) {
+            true => place.state.identity(),
+            false => place.state.roster().get(shard)?.identity,
+        };
+        let id = self.open(self.best_address(place, shard)?, identity, place.now_us);
         self.chosen.insert(shard, id);
         Some(id)
     }
 
-    /// Returns the id of the channel to a peer address, and opens it if needed.
-    pub(crate) fn open(&mut self, address: &str, now_us: u64) -> u64 {
-        self.find(address).unwrap_or_else(|| {
+    /// Returns the id of the channel to a peer address of the shard with this identity, and opens it if needed.
+    pub(crate) fn open(&mut self, address: &str, identity: u64, now_us: u64) -> u64 {
+        let mut channels = self.channels.iter();
+        let known = channels.find(|(_, it)| it.identity == identity && it.address == address);
+        known.map(|(id, _)| *id).unwrap_or_else(|| {
             self.last_id += 1;
             let outbound = Outbound {
                 channel: Channel::new(now_us),
@@ -134,6 +142,7 @@ impl Gateways {
                 is_of_old_release: false,
                 has_tracking: false,
                 address: address.to_owned(),
+                identity,
                 token: 0,
                 is_fit: true,
                 used_us: now_us,
@@ -184,7 +193,9 @@ impl Gateways {
         out: &mut Vec<(String, Packet)>,
     ) -> Result<Vec<u8>, Ended> {
         let known = self.channels.get_mut(&packet.id);
-        let known = known.filter(|it| it.token == 0 || it.token == packet.token);
+        let known = known.filter(|it| {
+            it.token == packet.token || (it.token == 0 && packet.may_be_from(place, it.identity))
+        });
         match (known, packet.segment) {
             (Some(known), Some(segment)) => {
                 if known.token == 0 {

@@ -195,7 +195,7 @@ impl<K: Copy + Ord> Lane<K> {
         if self.link.leads || far.avoided_until_us(address, place.now_us).is_some() {
             return;
         }
-        let channel = far.open(address, place.now_us);
+        let channel = far.open(address, self.terms.identity, place.now_us);
         let offer = far.get(channel).filter(|it| it.is_fit());
         if let Some(Offer::Lane(terms)) = offer.and_then(|it| it.offer)
             && terms.leader == Some(leader.id)
@@ -207,7 +207,8 @@ impl<K: Copy + Ord> Lane<K> {
     fn attach_to(&mut self, address: &str, now_us: u64, far: &mut Gateways) {
         self.link.detach(far);
         self.link.attempt_us = now_us;
-        let (channel, connection) = (far.open(address, now_us), far.new_connection());
+        let channel = far.open(address, self.terms.identity, now_us);
+        let connection = far.new_connection();
         let Some(outbound) = far.get(channel) else {
             return;
         };

@@ -192,6 +192,26 @@ fn a_shard_at_the_address_of_another_takes_none_of_its_pieces() {
 }
 
 #[test]
+fn a_shard_at_the_address_of_another_serves_none_of_its_relayed_requests() {
+    let mut shards = Shards::resting(3, 1);
+    let client = shards.group(1).client(1);
+    shards.call(1, client, &["SELECT", "1"]);
+    shards.call(1, client, &["SET", "key", "first"]);
+    shards.groups.swap(0, 1);
+    shards.reconfigure(1, at::<1, 2>);
+    shards.reconfigure(2, at::<2, 0>);
+    // The third shard still takes host 1 for the first shard.
+    shards.cut.insert((2, 3));
+    shards.run_ms(1_000);
+    let client = shards.group(3).client(1);
+    shards.call(3, client, &["SELECT", "1"]);
+    shards.group(3).send(client, &[&["GET", "key"]]);
+    shards.run_ms(300);
+    shards.cut.clear();
+    assert_eq!(show(&shards.reply(3, client)), "first");
+}
+
+#[test]
 fn a_new_node_relays_before_its_log_lists_it() {
     let mut shards = Shards::resting(2, 1);
     assert_eq!((shards.owner("b"), shards.owner("a")), (1, 2));
