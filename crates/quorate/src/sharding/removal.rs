@@ -23,6 +23,10 @@ impl Removal {
 
     pub(super) fn stage(&self, control: &Control, view: &View) -> Stage {
         let number = self.number;
+        // A restored first shard may be older than the shard, and then lacks it too.
+        if !view.is_open() {
+            return Stage::Pending("the first shard is not open".to_owned());
+        }
         let Some(shard) = view.shard(number) else {
             let removed = view.removed.iter().find(|it| it.number == number);
             return retiring(control, removed, number);

@@ -212,6 +212,13 @@ fn a_shard_at_the_address_of_another_serves_none_of_its_relayed_requests() {
 }
 
 #[test]
+fn a_listed_shard_replaces_no_other() {
+    let mut shards = Shards::resting(3, 1);
+    let reply = shards.show(1, "QUORATE SHARD ADD 127.0.0.3:8001 REPLACE 2");
+    assert_refused(&reply, "is shard 3 of this cluster");
+}
+
+#[test]
 fn a_new_node_relays_before_its_log_lists_it() {
     let mut shards = Shards::resting(2, 1);
     assert_eq!((shards.owner("b"), shards.owner("a")), (1, 2));

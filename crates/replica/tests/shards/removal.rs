@@ -199,3 +199,22 @@ fn an_element_that_returns_after_the_removal_reaches_the_slots_owner() {
         assert!(lists.iter().any(|(owner, _)| *owner == 3), "{lists:?}");
     }
 }
+
+#[test]
+fn a_request_to_stay_gets_a_certain_answer_at_each_moment_of_a_removal() {
+    let mut answers = std::collections::BTreeSet::new();
+    for delay_ms in (0..80).step_by(10) {
+        let mut shards = Shards::resting(2, 1);
+        assert_eq!(shards.show(1, REMOVE), "2");
+        shards.run_until("it has no slots", |it| it.state(2).slots().is_empty());
+        shards.run_ms(delay_ms);
+        let reply = shards.show(1, STAY);
+        let stays = status(&shards) == Some(Status::Active);
+        match stays {
+            true => assert_eq!(reply, "2"),
+            false => assert!(reply.ends_with("Nothing was changed"), "{reply}"),
+        }
+        answers.insert(stays);
+    }
+    assert!(answers.contains(&false));
+}

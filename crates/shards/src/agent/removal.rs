@@ -109,9 +109,7 @@ pub(super) fn stay(
 ) -> Result<Option<Step>, String> {
     let listed = state.roster().get(shard);
     let Some(listed) = listed.filter(|it| it.status == Status::Leaving) else {
-        return Err(format!(
-            "shard {shard} is empty already, so its removal ends; start a new shard on empty disks"
-        ));
+        return Err(too_late(shard));
     };
     let Some(overview) = overview else {
         return Ok(None);
@@ -125,4 +123,9 @@ pub(super) fn stay(
         ));
     }
     Ok(Some(Step::restage(shard, listed, Status::Active)))
+}
+
+/// Returns the reason why the removal of a drained shard cannot be taken back.
+pub(super) fn too_late(shard: ShardId) -> String {
+    format!("shard {shard} is empty already, so its removal ends; start a new shard on empty disks")
 }

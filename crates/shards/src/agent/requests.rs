@@ -124,6 +124,11 @@ impl Open {
             }
             return Ok(Some(number));
         }
+        if let [Step::Restage { shard, .. }] = self.steps[..]
+            && turn.state.roster().status(shard) >= Some(Status::Drained)
+        {
+            return Err(removal::too_late(shard));
+        }
         if self.steps.is_empty() {
             self.steps = match self.request {
                 Request::Remove(shard) => {
@@ -155,7 +160,8 @@ impl Open {
                 let lacks_consent =
                     accepts_loss && !shard.accepts_loss && shard.status == Status::Pending;
                 let is_new = number != ShardId::FIRST || shard.life > 1;
-                (is_new && !lacks_consent && shard.status < Status::Leaving).then_some(number)
+                let is_wanted = is_new && replaces.is_none_or(|lost| lost == number);
+                (is_wanted && !lacks_consent && shard.status < Status::Leaving).then_some(number)
             }
         }
     }
@@ -191,21 +197,28 @@ impl Open {
                 "{address} belongs to a cluster of its own; start the nodes of a new shard with --shard-of"
             ));
         }
-        if let Some(number) = state.roster().number_of(sender.identity)
-            && let Some(Status::Leaving | Status::Drained) = state.roster().status(number)
-            && replaces.is_none()
-        {
-            return removal::stay(state, overview, number).map(Vec::from_iter);
+        let known = state.roster().number_of(sender.identity);
+        if let Some(number) = known {
+            match (replaces, state.roster().status(number)) {
+                (None, Some(Status::Leaving | Status::Drained)) => {
+                    return removal::stay(state, overview, number).map(Vec::from_iter);
+                }
+                (Some(lost), _) if lost != number => {
+                    return Err(format!(
+                        "the group of {address} is shard {number} of this cluster, or was; it cannot replace shard {lost}"
+                    ));
+                }
+                _ => {}
+            }
         }
         // A new group needs a moment to draw its identity, and to learn the ports of its nodes.
         let is_late = turn.now_us + TIMEOUT_US / 2 >= self.deadline_us;
-        let is_known = state.roster().number_of(sender.identity).is_some();
         let awaits_overview = replaces.is_some() && state.cluster() != 0 && overview.is_none();
         let is_early = !is_late && lacks_port(&about.contact).is_some();
         if sender.identity == 0 || awaits_overview || is_early {
             return Ok(Vec::new());
         }
-        if !is_known || about.standing != Standing::Closed {
+        if known.is_none() || about.standing != Standing::Closed {
             let is_fit =
                 check_candidate(state, (sender, about), turn.local.figures.level, replaces)
                     .and_then(|()| self.vetting.check(turn, about, replaces.is_some(), is_late))
