@@ -405,6 +405,8 @@ fault_classes! {
     ShardLost = "shard lost";
     /// A shard is lost, and an earlier state of it takes its place.
     ShardRestored = "shard restored";
+    /// An operator takes the removal of a shard back.
+    ShardKept = "shard kept";
 }
 
 /// How often each class of faults was injected.
@@ -430,7 +432,7 @@ impl FaultClass {
 
     /// Returns true if it needs several shards.
     pub fn is_of_shards(self) -> bool {
-        (FaultClass::ShardMessageLost..=FaultClass::ShardRestored).contains(&self)
+        (FaultClass::ShardMessageLost..=FaultClass::ShardKept).contains(&self)
     }
 }
 

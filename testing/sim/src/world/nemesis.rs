@@ -209,6 +209,7 @@ impl World {
             | F::ShardDown
             | F::ShardAdded
             | F::ShardRemoved
+            | F::ShardKept
             | F::ShardLost
             | F::ShardRestored => unreachable!("the cluster of shards injects {class:?}"),
             F::SlowReader => self.inject_slow_reader(),

@@ -18,6 +18,9 @@ pub(super) const GROUPS_MAX: usize = 20;
 /// The longest time for which a removed shard runs on.
 const LINGER_US: u64 = 5_000_000;
 
+/// The chance that the operator's next act takes a removal back, if a shard leaves.
+const STAY_PERCENT: u64 = 15;
+
 impl Cluster {
     /// Returns the operator's next command, and the group that gets it.
     pub(super) fn operate(&mut self, dice: &mut Dice) -> Option<(usize, String)> {
@@ -31,7 +34,10 @@ impl Cluster {
             return Some(self.enrolment(group, dice));
         }
         if self.is_healing {
-            return None;
+            return self.repeated_removal();
+        }
+        if let Some(command) = self.taken_back_removal(dice) {
+            return Some((self.first, command));
         }
         let spare = self.groups.iter().position(|it| it.stage == Stage::Spare);
         if spare.is_none() && self.groups.len() < GROUPS_MAX {
@@ -69,6 +75,26 @@ impl Cluster {
             return None;
         }
         self.struck(FaultClass::ShardRemoved, || format!("shard {number}"));
+        Some((self.first, format!("QUORATE SHARD REMOVE {number}")))
+    }
+
+    /// Sometimes returns the command that keeps a leaving shard after all.
+    fn taken_back_removal(&mut self, dice: &mut Dice) -> Option<String> {
+        let shards = self.owners.state(self.first).roster().shards();
+        let leaving = Vec::from_iter(shards.filter(|(_, it)| it.status >= Status::Leaving));
+        if leaving.is_empty() || self.wanted_count.is_some() || !dice.percent(STAY_PERCENT) {
+            return None;
+        }
+        let (number, shard) = dice.pick(&leaving);
+        let command = format!("QUORATE SHARD ADD {}", shard.contact.leader()?.peer_address);
+        self.struck(FaultClass::ShardKept, || format!("shard {number}"));
+        Some(command)
+    }
+
+    /// Repeats the removal of a retired shard that still holds notices, as `remove-shard` does.
+    fn repeated_removal(&self) -> Option<(usize, String)> {
+        let mut states = self.listed().into_iter().map(|it| self.owners.state(it));
+        let number = states.find(|it| it.late_notice_count() > 0)?.number()?;
         Some((self.first, format!("QUORATE SHARD REMOVE {number}")))
     }
 
