@@ -1,10 +1,10 @@
 //! A shard leaves only if its keys fit, it can stay after all, and its last elements arrive.
 
-use replica::Config;
+use replica::{Config, PeerMessage};
 use shards::{ShardId, Standing, Status};
 
 use super::Shards;
-use crate::common::show;
+use crate::common::{Fate, show};
 
 const REMOVE: &str = "QUORATE SHARD REMOVE 2";
 const STAY: &str = "QUORATE SHARD ADD 127.0.0.2:8001";
@@ -201,20 +201,25 @@ fn an_element_that_returns_after_the_removal_reaches_the_slots_owner() {
 }
 
 #[test]
-fn a_request_to_stay_gets_a_certain_answer_at_each_moment_of_a_removal() {
-    let mut answers = std::collections::BTreeSet::new();
-    for delay_ms in (0..80).step_by(10) {
-        let mut shards = Shards::resting(2, 1);
-        assert_eq!(shards.show(1, REMOVE), "2");
-        shards.run_until("it has no slots", |it| it.state(2).slots().is_empty());
-        shards.run_ms(delay_ms);
-        let reply = shards.show(1, STAY);
-        let stays = status(&shards) == Some(Status::Active);
-        match stays {
-            true => assert_eq!(reply, "2"),
-            false => assert!(reply.ends_with("Nothing was changed"), "{reply}"),
-        }
-        answers.insert(stays);
-    }
-    assert!(answers.contains(&false));
+fn a_request_to_stay_that_the_removal_overtakes_is_refused() {
+    let mut shards = Shards::resting(2, 3);
+    let follower = shards.group(1).follower();
+    assert_eq!(shards.show(1, REMOVE), "2");
+    shards.run_until("the follower knows it", |it| {
+        let roster = it.group(1).replica(follower).shards().roster();
+        roster.status(ShardId(2)) == Some(Status::Leaving)
+    });
+    // The follower's step does not reach the leader.
+    shards.group(1).fate = Box::new(move |from, _, message| match message {
+        PeerMessage::Forward(_) if from == follower => Fate::IsLost,
+        _ => Fate::Arrives,
+    });
+    let client = shards.client(1, follower);
+    let request = Vec::from_iter(STAY.split(' '));
+    shards.group(1).send(client, &[&request]);
+    let reply = show(&shards.reply(1, client));
+    assert!(
+        reply.starts_with("-ERR shard 2 is empty already"),
+        "{reply}"
+    );
 }
