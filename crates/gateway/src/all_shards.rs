@@ -1,33 +1,39 @@
-//! Asks all shards for the answers that the relay cannot join: the counts of INFO, and one RDB file.
+//! Asks all shards for the answers that the relay cannot join: the counts of INFO, one RDB file, and clients.
 //!
-//! INFO must answer although a shard is down, and a copy needs the leader of each shard. So both use their
-//! own messages. Links may lose those, and the asking node repeats a question until it has the answer.
+//! INFO and PUBLISH must answer although a shard is down. A copy needs the leader of each shard, and CLIENT LIST
+//! every node. So they use their own messages. Links may lose those, and the asking node repeats a question.
 //!
 //! | module | job |
 //! |---|---|
 //! | `census` | adds up the keys and scripts of all shards |
 //! | `collector` | freezes all shards at one moment for a client, and then reads them in turn |
 //! | `sources` | a leader's frozen states, which collectors read |
+//! | `subscribers` | tells every node how many subscribers the other shards have |
 //! | `wire` | the messages |
 
 mod census;
 mod collector;
 mod sources;
+mod subscribers;
 mod wire;
 
 use std::collections::BTreeMap;
 
-use group::{Group, Now};
-use raft::Random;
+use group::{AskSubscribers, Group, Now, Subscribers};
+use raft::{NodeId, Random};
 
 use crate::client::ClientId;
 use crate::session::Sessions;
+use crate::session::blocked::{Inquiry, Peer};
+use crate::watch::reported::Reported;
 
 pub(crate) use self::census::{Census, Counts, LEVEL};
 use self::collector::Collector;
 pub(crate) use self::collector::Cut;
-use self::sources::Sources;
-pub(crate) use self::wire::{BLOCK_HEAD_BYTES, FOR_ALL_SHARDS};
+use self::sources::{Request, Sources};
+use self::subscribers::Announcer;
+pub(crate) use self::subscribers::FarSubscribers;
+pub(crate) use self::wire::{BLOCK_HEAD_BYTES, FOR_ALL_SHARDS, bytes_max, other_nodes};
 use self::wire::{Body, Message, Post, Question};
 
 /// This node's open questions, and the states that it keeps for other nodes. None of it is replicated.
@@ -39,8 +45,17 @@ pub(crate) struct AllShards {
     pub(crate) censuses: BTreeMap<ClientId, Census>,
     collectors: BTreeMap<ClientId, Collector>,
     sources: Sources,
+    pub(crate) announcer: Announcer,
+    pub(crate) subscribers: FarSubscribers,
     /// True if the last turn has left work for the group or the shell.
     needs_turn: bool,
+}
+
+/// A message of CLIENT LIST or CLIENT KILL. The module of those commands takes it.
+pub(crate) enum ForClients {
+    /// Holds the asking node's peer address.
+    Inquiry(String, AskSubscribers),
+    Answer(Peer, Subscribers),
 }
 
 impl AllShards {
@@ -65,49 +80,51 @@ impl AllShards {
         self.collectors.get_mut(&client)?.take_piece()
     }
 
+    /// Sends an inquiry to the nodes of other shards that it waits for.
+    pub(crate) fn inquire(&mut self, group: &Group, now: Now, inquiry: &Inquiry) {
+        let mut post = Post::new(group, now);
+        for (shard, member) in other_nodes(group.store().shards()) {
+            if (inquiry.unanswered).contains(&Peer::Far(shard, NodeId(member.id))) {
+                let body = Body::Inquiry(inquiry.command.to_vec());
+                post.send(&member.peer_address, inquiry.id, body);
+            }
+        }
+        post.finish(&mut self.inbox, &mut self.links);
+    }
+
+    /// Sends the answer to the inquiry of the node at a peer address.
+    pub(crate) fn answer(&mut self, group: &Group, now: Now, address: &str, answer: Subscribers) {
+        let mut post = Post::new(group, now);
+        let body = Body::InquiryAnswer(group.config().node.0, answer.counts.map(Vec::from));
+        post.send(address, answer.id, body);
+        post.finish(&mut self.inbox, &mut self.links);
+    }
+
     #[inline]
     pub(crate) fn has_work(&self) -> bool {
         self.needs_turn || !self.inbox.is_empty()
     }
 
     #[inline]
-    pub(crate) fn is_idle(&self) -> bool {
+    pub(crate) fn is_idle(&self, now_us: u64) -> bool {
         let is_asking = !self.censuses.is_empty() || !self.collectors.is_empty();
-        !self.has_work() && !is_asking && self.sources.is_empty()
+        let is_due = self.announcer.is_due(now_us) || self.subscribers.is_due(now_us);
+        !self.has_work() && !is_asking && !is_due && self.sources.is_empty()
     }
 
     /// Asks and answers the questions. `can_pause` is false while a long command holds requests.
     pub(crate) fn exchange(
         &mut self,
         group: &mut Group,
-        sessions: &Sessions,
+        (sessions, reported): (&Sessions, &Reported),
         now: Now,
         can_pause: bool,
-    ) {
-        let (now_us, mut post) = (now.mono_us, Post::new(group, now));
+    ) -> Vec<ForClients> {
+        let (mut post, mut for_clients) = (Post::new(group, now), Vec::new());
         self.needs_turn = false;
         for message in std::mem::take(&mut self.inbox) {
-            let (id, from) = (message.id, (message.shard, message.address));
-            match message.body {
-                _ if !post.is_of_cluster(message.cluster) => {}
-                Body::Question(Question::Count) => census::answer(group, &mut post, &from.1, id),
-                Body::Question(question) => {
-                    let asker = (id, from.1);
-                    self.needs_turn |= self
-                        .sources
-                        .take(group, asker, question, can_pause, &mut post);
-                }
-                Body::Counts(counts) => {
-                    if let Some(census) = self.censuses.values_mut().find(|it| it.id() == id) {
-                        census.take(from.0, *counts);
-                    }
-                }
-                Body::Answer(answer) => {
-                    if let Some(collector) = self.collectors.values_mut().find(|it| it.id() == id) {
-                        collector.take(from, answer, now_us);
-                        self.needs_turn = true;
-                    }
-                }
+            if post.is_of_cluster(message.cluster) {
+                for_clients.extend(self.take(group, message, can_pause, &mut post));
             }
         }
         self.sources.poll(group, &mut post);
@@ -124,6 +141,59 @@ impl AllShards {
             }
             is_open(client)
         });
+        self.announcer.poll(state, reported, &mut post);
+        self.subscribers.expire(now.mono_us);
         post.finish(&mut self.inbox, &mut self.links);
+        for_clients
+    }
+
+    /// Passes a message to its module, or returns it.
+    fn take(
+        &mut self,
+        group: &mut Group,
+        message: Message,
+        can_pause: bool,
+        post: &mut Post,
+    ) -> Option<ForClients> {
+        let (id, shard, address) = (message.id, message.shard, message.address);
+        match message.body {
+            Body::Question(Question::Count) => census::answer(group, post, &address, id),
+            Body::Question(question) => {
+                let request = Request {
+                    id,
+                    address,
+                    question,
+                    can_pause,
+                };
+                self.needs_turn |= self.sources.take(group, request, post);
+            }
+            Body::Counts(counts) => {
+                let census = self.censuses.values_mut().find(|it| it.id() == id)?;
+                census.take(shard, *counts);
+            }
+            Body::Answer(answer) => {
+                let collector = self.collectors.values_mut().find(|it| it.id() == id)?;
+                collector.take((shard, address), answer, post.now_us);
+                self.needs_turn = true;
+            }
+            Body::Inquiry(command) => {
+                let command = command.into();
+                return Some(ForClients::Inquiry(address, AskSubscribers { id, command }));
+            }
+            Body::InquiryAnswer(node, answer) => {
+                let (from, counts) = (Peer::Far(shard, NodeId(node)), answer.map(Into::into));
+                return Some(ForClients::Answer(from, Subscribers { id, counts }));
+            }
+            Body::Announcement(news) => {
+                let version = self.subscribers.take(&address, id, news, post.now_us);
+                post.send(&address, id, Body::Announced(version));
+            }
+            Body::Announced(version) => {
+                self.announcer.take(&address, id, version);
+                // Confirmations may have waited for it.
+                self.needs_turn = true;
+            }
+        }
+        None
     }
 }

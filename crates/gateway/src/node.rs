@@ -23,6 +23,7 @@ use crate::outbox::reads::Reads;
 use crate::relayed_replies::RelayedReplies;
 use crate::relaying::{FOR_AGENT, Relaying};
 use crate::session::blocked::Deferred;
+use crate::session::ids::UNNUMBERED;
 use crate::session::output_limits::{OutputLimits, OutputRoom};
 use crate::session::{Multi, Orders, Session, Sessions};
 use crate::settings::{ClusterSetting, QUORATE_SET, Settings};
@@ -155,6 +156,8 @@ impl Gateway {
         let (config, commands) = (group.config().clone(), group.store().commands());
         let settings = Settings::new(&config);
         let patience_us = (config.election_timeout_ms * 4).max(1000) * 1000;
+        let unnumbered = config.shard_of.as_ref().map(|_| UNNUMBERED);
+        let shard = group.store().shards().number().or(unnumbered);
         Gateway {
             commands,
             expects_shards: config.shard_of.is_some() || !config.direct_addr.is_empty(),
@@ -163,7 +166,7 @@ impl Gateway {
             now,
             started: now,
             access: Access::default(),
-            sessions: Sessions::new(config.node, config.incarnation),
+            sessions: Sessions::new(shard, config.node, config.incarnation),
             watchers: Watchers::new(commands, settings.tracked_keys_max),
             attached: AttachedReplicas::default(),
             all_shards: AllShards::default(),

@@ -3,6 +3,7 @@
 pub(crate) mod account;
 pub(crate) mod blocked;
 mod capture;
+pub(crate) mod ids;
 mod input;
 pub(crate) mod login;
 mod output;
@@ -44,6 +45,8 @@ const BUFFER_RETAINED_MAX: usize = 64 << 10;
 pub(crate) struct Session {
     /// The id shown by CLIENT ID. No other client of the cluster has it.
     pub(crate) id: u64,
+    /// Its id when it connected. That differs if the node has learnt the number of its shard since.
+    first_id: u64,
     pub(crate) info: ClientInfo,
     /// The time at which the client connected.
     pub(crate) connected_us: u64,
@@ -222,6 +225,7 @@ impl Session {
     fn new(id: u64, info: ClientInfo, now_us: u64, authenticated: bool) -> Self {
         Session {
             id,
+            first_id: id,
             info,
             connected_us: now_us,
             active_us: now_us,

@@ -225,6 +225,9 @@ impl Node<'_> {
             }
             if self.group.store().shards().is_sharded() {
                 self.keep_published();
+                if let Some(shard) = self.group.store().shards().number() {
+                    self.gateway.sessions.set_shard(shard);
+                }
             }
         }
     }

@@ -21,6 +21,16 @@ const PIECE_BYTES: usize = 256 << 10;
 #[derive(Debug, Default)]
 pub(super) struct Sources(BTreeMap<u64, Source>);
 
+/// A collector's question, as it has arrived.
+pub(super) struct Request {
+    /// The id of the attempt, and the collector's peer address.
+    pub(super) id: u64,
+    pub(super) address: String,
+    pub(super) question: Question,
+    /// False while a long command holds requests.
+    pub(super) can_pause: bool,
+}
+
 #[derive(Debug)]
 struct Source {
     /// The collector's peer address.
@@ -53,21 +63,14 @@ struct Pieces {
 }
 
 impl Sources {
-    /// Takes a collector's question. `can_pause` is false during a long command. Returns true if the group
-    /// has new work.
-    pub(super) fn take(
-        &mut self,
-        group: &mut Group,
-        (id, address): (u64, String),
-        question: Question,
-        can_pause: bool,
-        post: &mut Post,
-    ) -> bool {
+    /// Takes a collector's question. Returns true if the group has new work.
+    pub(super) fn take(&mut self, group: &mut Group, request: Request, post: &mut Post) -> bool {
+        let id = request.id;
         let Some(source) = self.0.get_mut(&id) else {
-            return self.begin(group, (id, address), question, can_pause, post);
+            return self.begin(group, request, post);
         };
         source.heard_us = post.now_us;
-        match (question, &mut source.stage) {
+        match (request.question, &mut source.stage) {
             (Question::Release, &mut Stage::Marked(name)) => {
                 group.step_mark(MarkStep::Release(name));
                 (source.stage, source.is_asked) = (Stage::Released(name), true);
@@ -76,7 +79,7 @@ impl Sources {
             (Question::Mark { .. } | Question::Release, _) => source.is_asked = true,
             (Question::Read(number), Stage::Frozen(pieces)) => {
                 if let Some(piece) = pieces.piece(number) {
-                    post.send(&address, id, Body::Answer(piece));
+                    post.send(&request.address, id, Body::Answer(piece));
                 }
             }
             (Question::End, stage) => {
@@ -109,17 +112,10 @@ impl Sources {
     }
 
     /// Takes a question of an attempt that has no source here.
-    fn begin(
-        &mut self,
-        group: &mut Group,
-        (id, address): (u64, String),
-        question: Question,
-        can_pause: bool,
-        post: &mut Post,
-    ) -> bool {
-        let raft = group.raft();
-        let can_mark = can_pause && raft.is_leader() && raft.has_applied_current_term();
-        let name = match question {
+    fn begin(&mut self, group: &mut Group, request: Request, post: &mut Post) -> bool {
+        let (id, address, raft) = (request.id, request.address, group.raft());
+        let can_mark = request.can_pause && raft.is_leader() && raft.has_applied_current_term();
+        let name = match request.question {
             Question::Find if can_mark => {
                 post.send(&address, id, Body::Answer(Answer::Leads));
                 return false;

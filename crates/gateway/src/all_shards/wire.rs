@@ -2,11 +2,12 @@
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use group::{Group, Now};
-use shards::ShardId;
+use shards::{Member, ShardId, State};
 
 use crate::sharding::place;
 
 use super::Counts;
+use super::subscribers::Announcement;
 
 /// The last byte of these messages on a link. Releases that do not know it drop them.
 pub(crate) const FOR_ALL_SHARDS: u8 = 7;
@@ -20,7 +21,7 @@ pub(super) struct Message {
     pub(super) cluster: u64,
     pub(super) shard: ShardId,
     pub(super) address: String,
-    /// Names a census, or an attempt of a collector. The asking node draws it.
+    /// Names a census, an attempt of a collector, an inquiry or an announcer. The asking node draws it.
     pub(super) id: u64,
     pub(super) body: Body,
 }
@@ -30,6 +31,13 @@ pub(super) enum Body {
     Question(Question),
     Counts(Box<Counts>),
     Answer(Answer),
+    /// Holds [`group::AskSubscribers::command`].
+    Inquiry(Vec<u8>),
+    /// Holds the answering node, and [`group::Subscribers::counts`].
+    InquiryAnswer(u64, Option<Vec<u8>>),
+    Announcement(Announcement),
+    /// Names the version of the announcer's counts that the answering node has.
+    Announced(u64),
 }
 
 /// All but the first are the steps of a collector, in their order.
@@ -69,6 +77,8 @@ pub(super) enum Answer {
 /// The messages of one turn.
 pub(super) struct Post {
     pub(super) now_us: u64,
+    /// See [`bytes_max`].
+    pub(super) bytes_max: usize,
     cluster: u64,
     shard: ShardId,
     address: String,
@@ -80,6 +90,7 @@ impl Post {
         let place = place(group, now);
         Post {
             now_us: now.mono_us,
+            bytes_max: bytes_max(group),
             cluster: place.state.cluster(),
             shard: place.state.number().unwrap_or(ShardId(0)),
             address: place.address.to_owned(),
@@ -116,4 +127,20 @@ impl Post {
     pub(super) fn is_of_cluster(&self, cluster: u64) -> bool {
         cluster != 0 && cluster == self.cluster
     }
+}
+
+/// Returns the size of the largest body. A link takes an entry and 4 MiB more.
+pub(crate) fn bytes_max(group: &Group) -> usize {
+    group.config().entry_bytes_max + (3 << 20)
+}
+
+/// Returns the nodes of all other shards, except those that their leaders miss.
+pub(crate) fn other_nodes(state: &State) -> impl Iterator<Item = (ShardId, &Member)> {
+    let shards = state.roster().shards();
+    let others = shards.filter(|(number, _)| Some(*number) != state.number());
+    others.flat_map(|(number, shard)| {
+        let members = shard.contact.members.iter();
+        let up = members.filter(|it| !it.is_down && !it.peer_address.is_empty());
+        up.map(move |member| (number, member))
+    })
 }

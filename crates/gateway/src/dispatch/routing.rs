@@ -125,10 +125,12 @@ impl Node<'_> {
         let error = unsharded_error(self, client);
         // A node that replays its log may find that it must relay the request.
         // One that lags would create a feed for its own shard alone.
-        let is_in_doubt =
-            error.is_some() || self.is_catching_up() || spec.shard_rule() == ShardRule::Feeds;
+        let (rule, is_catching_up) = (spec.shard_rule(), self.is_catching_up());
+        let is_in_doubt = error.is_some() || is_catching_up || rule == ShardRule::Feeds;
+        let may_span_shards = rule.needs_all_shards() || rule == ShardRule::Clients;
         match is_in_doubt && self.need(client, spec, args) != Ok(Need::Nothing) {
             true => Continue(self.catch_up(client, run)?.or(error)),
+            false if is_catching_up && may_span_shards => self.catch_up(client, run),
             false => Continue(None),
         }
     }

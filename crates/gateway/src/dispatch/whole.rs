@@ -47,8 +47,7 @@ impl Node<'_> {
 
     /// Refuses a subscription that would miss the messages of an older release.
     fn old_shard_error(&self) -> Option<String> {
-        let mut views = self.gateway.shards_overview()?.shards.iter();
-        let old = views.find(|it| it.level < LEVEL)?;
+        let old = self.gateway.old_shard()?;
         Some(format!(
             "ERR sharded channels need feature level {LEVEL} on the ordinary port, and shard {} has {}, \
              nothing was done; upgrade it, or use a cluster client on the direct port, such as {}",

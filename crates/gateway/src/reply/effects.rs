@@ -12,6 +12,7 @@ use raft::{LogIndex, NodeId};
 use resp::{Encoder, Protocol};
 use shards::SlotSet;
 
+use crate::all_shards::FarSubscribers;
 use crate::blocked::BlockedClients;
 use crate::node::{Gateway, Node};
 use crate::session::Sessions;
@@ -23,6 +24,7 @@ struct Delivery<'a> {
     changes: &'a mut u64,
     notifications: Notifications,
     watchers: &'a mut Watchers,
+    far_subscribers: &'a FarSubscribers,
     sessions: &'a mut Sessions,
     blocked: &'a mut BlockedClients,
     reports: &'a mut relay::Reports,
@@ -40,6 +42,7 @@ impl Observer for Gateway {
             changes,
             notifications,
             watchers: &mut self.watchers,
+            far_subscribers: &self.all_shards.subscribers,
             sessions: &mut self.sessions,
             blocked: &mut self.blocked,
             reports: &mut self.reports,
@@ -121,6 +124,10 @@ impl Effects for Delivery<'_> {
 
     fn receivers(&self, sharded: bool, channel: &[u8]) -> i64 {
         self.watchers.pubsub.receivers(sharded, channel)
+    }
+
+    fn far_receivers(&self, sharded: bool, channel: &[u8]) -> i64 {
+        self.far_subscribers.receivers(sharded, channel)
     }
 
     fn key_event(&mut self, event: KeyEvent, database: u8, key: &[u8]) {

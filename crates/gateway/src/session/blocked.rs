@@ -1,11 +1,13 @@
 //! The one form of a waiting client: the event that its command waits for, and its deadline.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 
 use bytes::Bytes;
 use group::{Answer, Goal};
 use kv::{CommandSpec, PausedCommand, ReadWait, WaitId};
 use raft::{LogIndex, NodeId};
+use shards::ShardId;
 
 use crate::client::ClientId;
 
@@ -76,11 +78,49 @@ pub(crate) struct Inquiry {
     pub(crate) id: u64,
     /// The request, encoded like a command in a batch.
     pub(crate) command: Bytes,
+    /// True if it goes to other shards too, and the time at which it goes there again.
+    pub(crate) spans_shards: bool,
+    pub(crate) repeat_us: Option<u64>,
     /// This node's answer.
     pub(crate) own: Bytes,
     /// An answer is `None` if it was too large to send.
-    pub(crate) answers: BTreeMap<NodeId, Option<Bytes>>,
-    pub(crate) unanswered: BTreeSet<NodeId>,
+    pub(crate) answers: BTreeMap<Peer, Option<Bytes>>,
+    pub(crate) unanswered: BTreeSet<Peer>,
+}
+
+impl Inquiry {
+    /// Returns another shard that was asked, and of which no node has answered.
+    pub(crate) fn silent_shard(&self) -> Option<ShardId> {
+        let answering = BTreeSet::from_iter(self.answers.keys().filter_map(Peer::far_shard));
+        let mut asked = self.unanswered.iter().filter_map(Peer::far_shard);
+        asked.find(|shard| !answering.contains(shard))
+    }
+}
+
+/// A node that an [`Inquiry`] asks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Peer {
+    /// A node of this shard, or of a cluster without shards.
+    Member(NodeId),
+    Far(ShardId, NodeId),
+}
+
+impl Peer {
+    fn far_shard(&self) -> Option<ShardId> {
+        match *self {
+            Peer::Member(_) => None,
+            Peer::Far(shard, _) => Some(shard),
+        }
+    }
+}
+
+impl fmt::Display for Peer {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Peer::Member(node) => write!(formatter, "node {}", node.0),
+            Peer::Far(shard, node) => write!(formatter, "node {} of shard {shard}", node.0),
+        }
+    }
 }
 
 /// The progress of a MIGRATE.

@@ -4,20 +4,13 @@ use std::cmp::Reverse;
 use std::collections::{BTreeSet, VecDeque};
 
 use raft::NodeId;
+use shards::ShardId;
 
 use crate::client::{ClientId, ClientInfo, ClientPort, Witness};
 
 use super::Session;
 use super::account::{Account, Message};
-
-/// Each node has this many client ids of its own, so an id names one client of the whole cluster.
-const IDS_PER_NODE: u64 = 1_000_000_000_000;
-
-/// Each start of a node begins this much later in its range, so an old id names no new client.
-const IDS_PER_START: u64 = 1_000_000_000;
-
-/// The number of ranges. It keeps all ids below 2^53, where JavaScript's numbers are exact.
-const ID_RANGES: u64 = 9_000;
+use super::ids::Ids;
 
 /// The sessions of this node, found by slot.
 #[derive(Debug, Default)]
@@ -27,10 +20,7 @@ pub(crate) struct Sessions {
     count: usize,
     /// The number of sessions since the start.
     total: u64,
-    /// The number of this node's range of ids.
-    id_range: u64,
-    /// The position of this process's first id in that range.
-    first_id: u64,
+    ids: Ids,
     /// Clients whose next request may start now. Invariant: exactly these have `is_runnable`.
     runnable: VecDeque<ClientId>,
     /// Clients whose next request waits for time or for room. Each tick wakes them.
@@ -51,18 +41,26 @@ struct Slot {
 }
 
 impl Sessions {
-    pub(crate) fn new(node: NodeId, incarnation: u64) -> Self {
-        let start = incarnation.saturating_sub(1) % (IDS_PER_NODE / IDS_PER_START);
+    pub(crate) fn new(shard: Option<ShardId>, node: NodeId, incarnation: u64) -> Self {
         Sessions {
-            id_range: id_range(node),
-            first_id: start * IDS_PER_START,
+            ids: Ids::new(shard, node, incarnation),
             ..Sessions::default()
         }
     }
 
-    /// Returns true if a CLIENT ID lies in a node's range.
-    pub(crate) fn is_id_of(node: NodeId, id: u64) -> bool {
-        id > 0 && (id - 1) / IDS_PER_NODE == id_range(node)
+    /// Takes the number of this node's shard. If that changes its range of ids, all clients get new ones.
+    pub(crate) fn set_shard(&mut self, shard: ShardId) {
+        if self.ids.shard == Some(shard) {
+            return;
+        }
+        let before = self.ids.range();
+        self.ids.shard = Some(shard);
+        if self.ids.range() != before {
+            let sessions = self.slots.iter_mut().filter_map(|it| it.session.as_mut());
+            let mut sessions = Vec::from_iter(sessions);
+            sessions.sort_unstable_by_key(|it| it.id);
+            sessions.into_iter().for_each(|it| it.id = self.ids.take());
+        }
     }
 
     /// Adds a session and returns its id.
@@ -72,7 +70,7 @@ impl Sessions {
         now_us: u64,
         authenticated: bool,
     ) -> ClientId {
-        let id = self.id_range * IDS_PER_NODE + (self.first_id + self.total) % IDS_PER_NODE + 1;
+        let id = self.ids.take();
         self.total += 1;
         self.inner_count += usize::from(info.port == ClientPort::Relayed);
         let session = Box::new(Session::new(id, info, now_us, authenticated));
@@ -142,6 +140,23 @@ impl Sessions {
                 session,
             ))
         })
+    }
+
+    /// Returns the clients that have a socket on this node. Commands see no session of a relay.
+    pub(crate) fn clients(&self) -> impl Iterator<Item = (ClientId, &Session)> {
+        self.iter()
+            .filter(|(_, it)| it.info.port != ClientPort::Relayed)
+    }
+
+    /// Finds a client by its CLIENT ID. It may not know that its node has changed that since.
+    pub(crate) fn find_by_id(&self, id: u64) -> Option<(ClientId, &Session)> {
+        self.clients()
+            .find(|(_, it)| it.id == id || it.first_id == id)
+    }
+
+    /// Returns the shard whose ids the clients have.
+    pub(crate) fn shard(&self) -> Option<ShardId> {
+        self.ids.shard
     }
 
     /// Counts the clients that have a socket on this node.
@@ -358,10 +373,6 @@ impl Sessions {
         }
         &mut self.orders
     }
-}
-
-fn id_range(node: NodeId) -> u64 {
-    node.0.saturating_sub(1) % ID_RANGES
 }
 
 /// The shell's work on connections.

@@ -24,6 +24,10 @@ impl Node<'_> {
     pub(super) fn keep_published(&mut self) {
         let (gateway, store) = (&mut *self.gateway, self.group.store());
         let (pubsub, now_us) = (&mut gateway.watchers.pubsub, gateway.now.mono_us);
+        if pubsub.published[0].is_none() && pubsub.reported.counts().next().is_some() {
+            // These subscribers are older than the shards.
+            (gateway.all_shards.announcer).note(None, &mut gateway.random, now_us);
+        }
         for sharded in STREAMS {
             let broadcast = broadcast(&mut gateway.sharding, sharded);
             let published = pubsub.published[usize::from(sharded)].replace(Published::default());

@@ -1,9 +1,9 @@
 //! Runs the node's agent, and carries out its work: see [`shards`].
 
 use kv::{CommandId, SHARD_COMMON, SHARD_FEED, SHARD_STEP};
-use shards::{Output, Overview};
+use shards::{Output, Overview, ShardView};
 
-use crate::all_shards::FOR_ALL_SHARDS;
+use crate::all_shards::{FOR_ALL_SHARDS, ForClients, LEVEL};
 use crate::node::{Gateway, Node};
 use crate::relaying::{FOR_AGENT, FOR_RELAY, Relaying};
 
@@ -11,9 +11,8 @@ impl Gateway {
     /// Asks and answers the questions that concern all shards. Call it after the group has cut its snapshot.
     #[inline]
     pub fn ask_all_shards(&mut self, group: &mut group::Group) {
-        if !self.all_shards.is_idle() {
-            let can_pause = !self.holds_requests();
-            (self.all_shards).exchange(group, &self.sessions, self.now, can_pause);
+        if !self.all_shards.is_idle(self.now.mono_us) {
+            self.exchange_with_all_shards(group);
         }
     }
 
@@ -56,6 +55,28 @@ impl Gateway {
     #[inline]
     pub fn has_shard_work(&self) -> bool {
         self.sharding.agent.has_work()
+    }
+
+    /// Returns a shard that may still have a node of an older release, as far as this node knows.
+    pub(crate) fn old_shard(&self) -> Option<&ShardView> {
+        let mut views = self.shards_overview()?.shards.iter();
+        views.find(|it| it.level < LEVEL)
+    }
+
+    fn exchange_with_all_shards(&mut self, group: &mut group::Group) {
+        let (now, can_pause) = (self.now, !self.holds_requests());
+        let clients = (&self.sessions, &self.watchers.pubsub.reported);
+        for message in self.all_shards.exchange(group, clients, now, can_pause) {
+            let mut node = Node::new(self, group);
+            match message {
+                ForClients::Answer(from, answer) => node.take_inquiry_answer(from, &answer),
+                ForClients::Inquiry(address, ask) => {
+                    if let Some(answer) = node.answer_inquiry(&ask) {
+                        self.all_shards.answer(group, now, &address, answer);
+                    }
+                }
+            }
+        }
     }
 
     /// Adds a step to the open batch. The agent proposes it again if it is lost.

@@ -1,4 +1,4 @@
-//! Decides when this node [reports](crate::watch::reported) its subscribers to the log.
+//! Decides when this node [reports](crate::watch::reported) its subscribers to the log and to other shards.
 
 use kv::{SUBSCRIBERS_LEVEL, WaitNote};
 
@@ -32,11 +32,16 @@ impl Node<'_> {
         // A paused entry may hold a note that has left the outbox.
         let is_within_entry = group.store().applied() > group.consensus().applied.0;
         let is_report = |note: &WaitNote| matches!(note, WaitNote::Subscribers { .. });
-        if !may_write || is_within_entry || gateway.outbox.notes().any(is_report) {
+        let announcer = &mut gateway.all_shards.announcer;
+        let is_under_way = gateway.outbox.notes().any(is_report) || announcer.is_under_way(now_us);
+        if !may_write || is_within_entry || is_under_way {
             return false;
         }
         let notes = reported.next_notes(&mut gateway.sessions, stored_count);
         let has_notes = !notes.is_empty();
+        if has_notes && group.store().shards().is_sharded() {
+            announcer.note(Some(&notes), &mut gateway.random, now_us);
+        }
         for note in notes {
             gateway.outbox.push_note(note, &gateway.config, now_us);
         }

@@ -119,6 +119,12 @@ impl Reported {
             && stored_count == self.counts.len()
     }
 
+    /// Returns the counts after all notes so far.
+    pub(crate) fn counts(&self) -> impl Iterator<Item = (Topic, &[u8], u32)> {
+        let counts = self.counts.iter();
+        counts.map(|((topic, name), count)| (*topic, &name[..], *count))
+    }
+
     /// Returns true if a client has been held for too long.
     pub(crate) fn is_overdue(&self, now_us: u64) -> bool {
         let since_us = self.covered_since_us.or(self.waiting_since_us);

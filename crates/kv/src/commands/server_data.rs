@@ -77,7 +77,8 @@ pub(crate) fn spublish(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut
 /// Publishes a message, and replies with the number of its receivers at all nodes.
 ///
 /// A script runs on every replica, so it sees only the counts in the log. Otherwise only the client's
-/// node makes the reply. That node knows its own subscribers better, and must charge nothing.
+/// node makes the reply. That node knows its own subscribers better, also knows those of other shards,
+/// and must charge nothing.
 fn send_message(
     context: &mut WriteContext<'_>,
     sharded: bool,
@@ -90,7 +91,15 @@ fn send_message(
     if state.is_in_script() {
         out.integer(logged(None));
     } else if !out.is_discarding() {
-        out.integer(here + meter::free(|| logged(Some(state.waits.gateway))));
+        // The gateway of a relayed batch is no member, so the logged counts include this node's.
+        let here = if state.waits.relayed.is_some() {
+            0
+        } else {
+            here
+        };
+        let elsewhere =
+            || logged(Some(state.waits.gateway)) + context.far_receivers(sharded, args[1]);
+        out.integer(here + meter::free(elsewhere));
     }
 }
 

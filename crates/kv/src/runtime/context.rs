@@ -33,6 +33,11 @@ pub trait Effects {
         0
     }
 
+    /// Returns the number of receivers that a message has in other shards, as far as this node knows.
+    fn far_receivers(&self, _sharded: bool, _channel: &[u8]) -> i64 {
+        0
+    }
+
     /// Reports that a key was changed, created or expired.
     fn key_event(&mut self, event: KeyEvent, database: u8, key: &[u8]) {
         let _ = (event, database, key);
@@ -659,6 +664,11 @@ impl<'a> WriteContext<'a> {
             true => 0,
             false => meter::free(|| self.effects.receivers(sharded, channel)),
         }
+    }
+
+    /// See [`Effects::far_receivers`]. The number differs between nodes, so no script may see it.
+    pub(crate) fn far_receivers(&self, sharded: bool, channel: &[u8]) -> i64 {
+        self.effects.far_receivers(sharded, channel)
     }
 
     /// Returns the key's value as a `T`, or `None` if the key is absent. Replies WRONGTYPE for

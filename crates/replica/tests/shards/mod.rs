@@ -4,6 +4,7 @@
 
 mod backup;
 mod caching;
+mod clients;
 mod common;
 mod farewell;
 mod feeds;
@@ -14,6 +15,7 @@ mod merged_feeds;
 mod moves;
 mod plain;
 mod publish;
+mod receivers;
 mod relay;
 mod removal;
 mod routing;

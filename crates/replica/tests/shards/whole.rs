@@ -63,10 +63,7 @@ fn every_row_answers_for_the_cluster_or_the_manual_lists_it() {
     let rows = Vec::from_iter(rows);
     let stays_here = |spec: &CommandSpec| match spec.shard_rule() {
         ShardRule::Keys => spec.key_specs.is_empty(),
-        rule => matches!(
-            rule,
-            ShardRule::Local | ShardRule::Status | ShardRule::Broadcast
-        ),
+        rule => matches!(rule, ShardRule::Local | ShardRule::Status),
     };
     let undecided = rows.iter().filter(|spec| {
         let is_container = !spec.subcommands.is_empty() && spec.session.is_none();

@@ -1,23 +1,41 @@
 //! Answers the requests of [other nodes](super::other_nodes), and collects their answers.
 
+use bytes::Bytes;
 use group::entry::command::Reader;
 use group::{AskSubscribers, PeerMessage, Subscribers};
 use raft::NodeId;
 
 use crate::commands::prelude::*;
-use crate::session::blocked::{Awaited, Blocked};
+use crate::session::blocked::{Awaited, Blocked, Peer};
 
-use super::other_nodes::MESSAGE_BYTES_MAX;
-use super::{client_kill, client_list, subscriber_counts};
+use super::{client_kill, client_list, other_nodes, subscriber_counts};
 
 /// Continues a client's request if all connected nodes have answered, or if it is overdue.
 pub(crate) fn poll(node: &mut Node, client: ClientId, is_overdue: bool) {
     let (gateway, members) = (&mut *node.gateway, node.group.members());
-    let is_connected = |peer: &NodeId| members.get(peer).is_some_and(|it| it.connected);
-    if let Some(Awaited::Nodes(inquiry)) = gateway.awaited(client)
-        && (is_overdue || !inquiry.unanswered.iter().any(is_connected))
-        && let Some(Blocked::Deferred(request, Awaited::Nodes(inquiry))) =
-            gateway.blocked.release(&mut gateway.sessions, client)
+    let may_answer = |peer: &Peer| match peer {
+        Peer::Member(id) => members.get(id).is_some_and(|it| it.connected),
+        Peer::Far(..) => true,
+    };
+    let now_us = gateway.now.mono_us;
+    let Some(Awaited::Nodes(inquiry)) = gateway.awaited(client) else {
+        return;
+    };
+    if is_overdue || !inquiry.unanswered.iter().any(may_answer) {
+        finish(node, client);
+    } else if inquiry.repeat_us.is_some_and(|it| now_us >= it) {
+        let mut inquiry = inquiry.clone();
+        other_nodes::ask_other_shards(node, &mut inquiry);
+        if let Some(awaited) = node.gateway.awaited(client) {
+            *awaited = Awaited::Nodes(inquiry);
+        }
+    }
+}
+
+fn finish(node: &mut Node, client: ClientId) {
+    let gateway = &mut *node.gateway;
+    if let Some(Blocked::Deferred(request, Awaited::Nodes(inquiry))) =
+        gateway.blocked.release(&mut gateway.sessions, client)
     {
         match request.spec.name {
             "list" => client_list::finish(node, *request, &inquiry),
@@ -28,30 +46,40 @@ pub(crate) fn poll(node: &mut Node, client: ClientId, is_overdue: bool) {
 }
 
 impl Node<'_> {
-    /// Answers another node's request.
+    /// Answers the request of another node of this shard.
     pub fn on_ask_subscribers(&mut self, from: NodeId, ask: &AskSubscribers) {
-        let Ok(command) = Reader::new(&ask.command).command() else {
-            return;
-        };
+        if let Some(answer) = self.answer_inquiry(ask) {
+            self.gateway
+                .send_to_peer(from, PeerMessage::Subscribers(answer));
+        }
+    }
+
+    /// Takes the answer of another node of this shard.
+    pub fn on_subscribers(&mut self, from: NodeId, answer: &Subscribers) {
+        self.take_inquiry_answer(Peer::Member(from), answer);
+    }
+
+    /// Returns `None` if the request is malformed.
+    pub(crate) fn answer_inquiry(&mut self, ask: &AskSubscribers) -> Option<Subscribers> {
+        let command = Reader::new(&ask.command).command().ok()?;
         let args = &command.args[..];
         let spec = COMMANDS.by_id(command.id);
-        let spec = spec.filter(|spec| spec.accepts_argument_count(args.len()));
-        let answer = match spec.map(|spec| (spec.container, spec.name)) {
-            Some(("client", "list")) => client_list::answer_peer(self, args),
-            Some(("client", "kill")) => client_kill::answer_peer(self, args),
-            Some(("pubsub", _)) => subscriber_counts::answer_peer(self, args),
-            _ => return,
+        let spec = spec.filter(|spec| spec.accepts_argument_count(args.len()))?;
+        let answer = match (spec.container, spec.name) {
+            ("client", "list") => client_list::answer_peer(self, args),
+            ("client", "kill") => client_kill::answer_peer(self, args),
+            ("pubsub", _) => subscriber_counts::answer_peer(self, args),
+            _ => return None,
         };
-        let answer = Subscribers {
+        let fits = answer.len() <= other_nodes::bytes_max(self);
+        Some(Subscribers {
             id: ask.id,
-            counts: (answer.len() <= MESSAGE_BYTES_MAX).then(|| answer.into()),
-        };
-        self.gateway
-            .send_to_peer(from, PeerMessage::Subscribers(answer));
+            counts: fits.then(|| Bytes::from(answer)),
+        })
     }
 
     /// Adds another node's answer to the requests that wait for it.
-    pub fn on_subscribers(&mut self, from: NodeId, answer: &Subscribers) {
+    pub(crate) fn take_inquiry_answer(&mut self, from: Peer, answer: &Subscribers) {
         for client in self.gateway.blocked.polled().clone() {
             if let Some(Awaited::Nodes(inquiry)) = self.gateway.awaited(client)
                 && inquiry.id == answer.id

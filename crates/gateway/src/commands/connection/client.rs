@@ -70,6 +70,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                     "O(N), N being the number of connections",
                     concat!("ip:port | ", filters!()),
                 )
+                .shards(kv::ShardRule::Clients)
                 .session(&alone(client_kill::kill).deferring(client_kill::begin)),
             client_row(314, "list", -2, "2.4.0").flags(&[ADMIN])
                 .tips(&["nondeterministic_output"])
@@ -78,6 +79,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                     "O(N), N being the number of connections",
                     concat!("[LOCAL] ", filters!()),
                 )
+                .shards(kv::ShardRule::Clients)
                 .session(&in_place(client_list::list).deferring(client_list::begin)),
             client_row(315, "no-evict", 3, "7.0.0").flags(&[ADMIN])
                 .docs(
@@ -343,7 +345,6 @@ fn unblock_reply(end: WaitEnd) -> UnblockReply {
 
 /// Finds a client by its CLIENT ID, and returns its wait too.
 fn find_by_id<'a>(node: &'a Node, id: i64) -> Option<(ClientId, Option<&'a Blocked>)> {
-    let mut sessions = node.gateway.sessions.iter();
-    let found = sessions.find(|(_, session)| i64::try_from(session.id) == Ok(id))?;
+    let found = node.gateway.sessions.find_by_id(id.cast_unsigned())?;
     Some((found.0, found.1.blocked.as_ref()))
 }

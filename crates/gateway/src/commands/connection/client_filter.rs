@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use group::Now;
 use kv::users::UserId;
-use raft::NodeId;
 
 use crate::commands::prelude::*;
+use crate::session::ids::IdRange;
 use crate::session::tracker::Mode;
-use crate::session::{Label, Session, Sessions};
+use crate::session::{Label, Session};
 
 /// The flags that a filter may name. No client of Quorate has some of them.
 const FLAG_LETTERS: &[u8] = b"OSMPxbtRBdcuAUreTIiEN";
@@ -102,7 +102,7 @@ impl<'a> Filter<'a> {
         node: &'n Node,
         caller: ClientId,
     ) -> Vec<(ClientId, &'n Session)> {
-        let fitting = node.gateway.sessions.iter().filter(|(client, session)| {
+        let fitting = node.gateway.sessions.clients().filter(|(client, session)| {
             let mut tests = self.tests.values();
             (self.with_self || *client != caller)
                 && !self.excluded_ids.contains(&session.id)
@@ -123,9 +123,9 @@ impl<'a> Filter<'a> {
         self.tests.contains_key(&b"addr"[..])
     }
 
-    /// Returns false if no client of a node has one of the wanted ids.
-    pub(super) fn may_select_at(&self, node: NodeId) -> bool {
-        !self.has_ids() || self.ids.iter().any(|id| Sessions::is_id_of(node, *id))
+    /// Returns false if the range of a node has none of the wanted ids.
+    pub(super) fn may_select_in(&self, range: IdRange) -> bool {
+        !self.has_ids() || self.ids.iter().any(|id| range.contains(*id))
     }
 }
 

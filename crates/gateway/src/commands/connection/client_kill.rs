@@ -9,13 +9,16 @@ use group::entry::command::Reader;
 
 use crate::client::NOBODY;
 use crate::commands::prelude::*;
-use crate::session::Sessions;
 use crate::session::blocked::Inquiry;
+use crate::session::ids::IdRange;
 
 use super::client_filter::{Filter, Purpose};
 use super::other_nodes;
 
 const AMBIGUOUS: &str = "ERR several clients of the cluster have this address, none was disconnected; use CLIENT KILL ID";
+
+const TOO_LARGE: &str = "ERR the request does not fit into a message to the other nodes, no client was \
+    disconnected; name fewer ids";
 
 const UNANSWERED: &str =
     "UNCERTAIN the client's node did not answer, the client may or may not be disconnected";
@@ -51,14 +54,18 @@ pub(super) fn kill(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut 
 pub(super) fn begin(node: &mut Node, request: Deferred) {
     let args = request.args();
     let filter = parse(node, &args).unwrap_or_default();
-    if !other_nodes::fits(&args) || !(filter.has_ids() || filter.has_addr()) {
+    if !(filter.has_ids() || filter.has_addr()) {
         return kill_here(node, request);
     }
+    if !other_nodes::fits(node, &args) {
+        return node.gateway.answer(request, |out| out.error(TOO_LARGE));
+    }
     let own = encode(&select(node, &filter, request.client));
-    let may_hold = |peer| filter.may_select_at(peer);
-    let inquiry = other_nodes::ask(node, request.spec, &args, own, may_hold);
+    let may_hold = |range| filter.may_select_in(range);
+    let inquiry = other_nodes::ask(node, &request, &args, own, may_hold);
     match inquiry.unanswered.is_empty() {
         true => kill_here(node, request),
+        false if filter.has_ids() => wait_for_kill(node, request, inquiry),
         false => other_nodes::wait(node, request, inquiry),
     }
 }
@@ -91,17 +98,29 @@ pub(super) fn finish(node: &mut Node, request: Deferred, inquiry: &Inquiry) {
             }
         });
     }
-    match ids[..] {
-        [] => kill_here(node, request),
-        [id] if inquiry.own.is_empty() => {
+    match (&ids[..], inquiry.silent_shard()) {
+        ([], Some(shard)) if inquiry.own.is_empty() => node.gateway.answer(request, |out| {
+            out.error(format!(
+                "CLUSTERDOWN no node of shard {shard} has answered, and no other has such a client, so none \
+                 was disconnected; try again, or see \"quorate status\""
+            ));
+        }),
+        ([], _) => kill_here(node, request),
+        (&[id], _) if inquiry.own.is_empty() => {
             let digits = id.to_string();
             let args: [&[u8]; 4] = [b"CLIENT", b"KILL", b"ID", digits.as_bytes()];
-            let holds = |peer| Sessions::is_id_of(peer, id);
-            let inquiry = other_nodes::ask(node, request.spec, &args, Vec::new(), holds);
-            other_nodes::wait(node, request, inquiry);
+            let holds = |range: IdRange| range.contains(id);
+            let inquiry = other_nodes::ask(node, &request, &args, Vec::new(), holds);
+            wait_for_kill(node, request, inquiry);
         }
         _ => node.gateway.answer(request, |out| out.error(AMBIGUOUS)),
     }
+}
+
+/// Waits for the nodes that disconnect clients. They are asked once, because a second answer would count none.
+fn wait_for_kill(node: &mut Node, request: Deferred, mut inquiry: Inquiry) {
+    inquiry.repeat_us = None;
+    other_nodes::wait(node, request, inquiry);
 }
 
 fn kill_here(node: &mut Node, request: Deferred) {

@@ -67,17 +67,19 @@ pub(super) fn begin(node: &mut Node, request: Deferred) {
     if is_local(&args) || node.session(request.client).is_replica_connection {
         return node.gateway.answer(request, |out| text(out, &own));
     }
-    if !other_nodes::fits(&args) {
-        let error = "ERR the ids take more than 8 MiB: ask CLIENT LIST for fewer";
+    if !other_nodes::fits(node, &args) {
+        let error =
+            "ERR the ids do not fit into a message to the other nodes: ask CLIENT LIST for fewer";
         return node.gateway.answer(request, |out| out.error(error));
     }
-    let may_hold = |peer| filter.may_select_at(peer);
+    let may_hold = |range| filter.may_select_in(range);
     let inquiry = match other_nodes::find_shared(node, &request, SHARED_FROM) {
         Some(shared) => Inquiry {
             own: own.into(),
+            repeat_us: None,
             ..shared
         },
-        None => other_nodes::ask(node, request.spec, &args, own, may_hold),
+        None => other_nodes::ask(node, &request, &args, own, may_hold),
     };
     other_nodes::wait(node, request, inquiry);
 }
@@ -90,12 +92,17 @@ pub(super) fn answer_peer(node: &Node, args: &[&[u8]]) -> Vec<u8> {
 /// Replies with this node's lines, followed by those of the other nodes.
 pub(super) fn finish(node: &mut Node, request: Deferred, inquiry: &Inquiry) {
     node.gateway.answer(request, |out| {
+        if let Some(shard) = inquiry.silent_shard() {
+            return out.error(format!(
+                "CLUSTERDOWN no node of shard {shard} has answered, so the list would lack its clients; try \
+                 again, or send CLIENT LIST to a direct port for the clients of one shard"
+            ));
+        }
         let mut lines = inquiry.own.to_vec();
         for (peer, answer) in &inquiry.answers {
             let Some(answer) = answer else {
                 return out.error(format!(
-                    "ERR the list of node {} takes more than 8 MiB: send CLIENT LIST LOCAL to each node",
-                    peer.0
+                    "ERR the list of {peer} does not fit into one message: send CLIENT LIST LOCAL to each node"
                 ));
             };
             lines.extend_from_slice(answer);

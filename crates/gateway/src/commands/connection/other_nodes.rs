@@ -2,68 +2,113 @@
 //!
 //! Connections are not in the log. The client's node sends the request as a peer message, and the
 //! command's own module makes the reply from the answers. The messages are named after PUBSUB.
+//!
+//! The two CLIENT commands also go to the nodes of [other shards](crate::all_shards). The relay cannot take
+//! them, because they depend on the calling session, and one address must be unique among all shards.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use group::entry::command::{encoded_length, push_command};
 use group::{AskSubscribers, PeerMessage};
+use kv::ShardRule;
 use raft::NodeId;
 
+use crate::all_shards::{self, LEVEL};
+use crate::commands::answers_for_cluster;
 use crate::commands::prelude::*;
-use crate::session::blocked::{Awaited, Blocked, Inquiry};
+use crate::session::blocked::{Awaited, Blocked, Inquiry, Peer};
+use crate::session::ids::IdRange;
 
 /// A node that has not answered after this time is left out.
 const ANSWER_MS_MAX: u64 = 1_000;
 
-/// The largest request or answer. They share a connection with Raft's heartbeats.
-pub(super) const MESSAGE_BYTES_MAX: usize = 8 << 20;
+/// The interval at which a request goes to the silent nodes of other shards again. Links may lose it.
+const REPEAT_US: u64 = 300_000;
 
-/// Returns true if a request is small enough for [`ask`].
-pub(super) fn fits(args: &[&[u8]]) -> bool {
-    encoded_length(args.iter().copied()) <= MESSAGE_BYTES_MAX
+/// The largest request or answer. They share a connection with Raft's heartbeats.
+const MESSAGE_BYTES_MAX: usize = 8 << 20;
+
+/// Returns the size of the largest request or answer that this node may send.
+pub(super) fn bytes_max(node: &Node) -> usize {
+    match node.group.store().shards().is_sharded() {
+        true => MESSAGE_BYTES_MAX.min(all_shards::bytes_max(node.group)),
+        false => MESSAGE_BYTES_MAX,
+    }
 }
 
-/// Sends a request to the connected nodes that `selects` accepts. `own` is this node's answer.
+/// Returns true if a request is small enough for [`ask`].
+pub(super) fn fits(node: &Node, args: &[&[u8]]) -> bool {
+    encoded_length(args.iter().copied()) <= bytes_max(node)
+}
+
+/// Sends `args` to the connected nodes whose client ids `selects` accepts. `own` is this node's answer.
 pub(super) fn ask(
     node: &mut Node,
-    spec: &CommandSpec,
+    request: &Deferred,
     args: &[&[u8]],
     own: Vec<u8>,
-    selects: impl Fn(NodeId) -> bool,
+    selects: impl Fn(IdRange) -> bool,
 ) -> Inquiry {
+    let spec = request.spec;
     // Older releases would not answer.
     let level_min = if spec.container == "pubsub" { 2 } else { 5 };
     // A random id cannot match a late answer to an earlier incarnation of this node.
     let id = node.gateway.random.next_u64();
-    let command = encode(spec, args);
+    let (command, spans_shards) = (encode(spec, args), spans_shards(node, request));
+    let own_shard = node.gateway.sessions.shard();
+    let may_be_old = node.group.machine().feature_level() < LEVEL;
     let mut unanswered = BTreeSet::new();
     for (&peer, member) in node.group.members() {
         let can_answer = member.connected && member.feature_level >= level_min;
-        if can_answer && peer != node.gateway.config.node && selects(peer) {
-            unanswered.insert(peer);
+        // The ids of an older release do not depend on the shard.
+        let is_selected = selects(IdRange::new(own_shard, peer))
+            || (may_be_old && selects(IdRange::new(None, peer)));
+        if can_answer && peer != node.gateway.config.node && is_selected {
+            unanswered.insert(Peer::Member(peer));
             let command = command.clone();
             let message = PeerMessage::AskSubscribers(AskSubscribers { id, command });
             node.gateway.send_to_peer(peer, message);
         }
     }
-    Inquiry {
+    if spans_shards {
+        let far = all_shards::other_nodes(node.group.store().shards());
+        let far = far.map(|(shard, member)| (shard, NodeId(member.id)));
+        let far = far.filter(|&(shard, peer)| selects(IdRange::new(Some(shard), peer)));
+        unanswered.extend(far.map(|(shard, peer)| Peer::Far(shard, peer)));
+    }
+    let mut inquiry = Inquiry {
         id,
         command,
+        spans_shards,
+        repeat_us: None,
         own: own.into(),
         answers: BTreeMap::new(),
         unanswered,
+    };
+    if spans_shards {
+        ask_other_shards(node, &mut inquiry);
     }
+    inquiry
+}
+
+/// Sends an inquiry to the nodes of other shards that have not answered it.
+pub(super) fn ask_other_shards(node: &mut Node, inquiry: &mut Inquiry) {
+    let gateway = &mut *node.gateway;
+    inquiry.repeat_us = Some(gateway.now.mono_us + REPEAT_US);
+    (gateway.all_shards).inquire(node.group, gateway.now, inquiry);
 }
 
 /// Returns an open inquiry for a new request to share, if at least `count_min` clients wait with the
 /// same request. So many clients at once cause few large answers.
 pub(super) fn find_shared(node: &Node, request: &Deferred, count_min: usize) -> Option<Inquiry> {
     let command = encode(request.spec, &request.args());
+    let spans_shards = spans_shards(node, request);
+    let is_same = |it: &Inquiry| it.command == command && it.spans_shards == spans_shards;
     let clients = node.gateway.blocked.polled().iter();
     let same = clients.filter_map(
         |client| match &node.gateway.sessions.find(*client)?.blocked {
-            Some(Blocked::Deferred(_, Awaited::Nodes(it))) if it.command == command => Some(it),
+            Some(Blocked::Deferred(_, Awaited::Nodes(it))) if is_same(it) => Some(it),
             _ => None,
         },
     );
@@ -75,6 +120,15 @@ pub(super) fn wait(node: &mut Node, request: Deferred, inquiry: Inquiry) {
     let timeout_ms = request.waited_ms(node.gateway.now.mono_us) + ANSWER_MS_MAX;
     node.gateway
         .wait_for(request, Awaited::Nodes(inquiry), Some(timeout_ms * 1000));
+}
+
+/// Returns true if a request goes to the other shards too. An older release would not answer, and its
+/// client ids repeat in each shard.
+fn spans_shards(node: &Node, request: &Deferred) -> bool {
+    request.spec.shard_rule() == ShardRule::Clients
+        && answers_for_cluster(node, request.client)
+        && node.group.machine().feature_level() >= LEVEL
+        && node.gateway.old_shard().is_none()
 }
 
 fn encode(spec: &CommandSpec, args: &[&[u8]]) -> Bytes {

@@ -79,11 +79,11 @@ impl<'a> Query<'a> {
 /// Passes a valid PUBSUB request on to the other nodes.
 pub(super) fn begin(node: &mut Node, request: Deferred) {
     let args = request.args();
-    if !other_nodes::fits(&args) {
+    if !other_nodes::fits(node, &args) {
         return node.gateway.answer(request, |out| out.error(TOO_LARGE));
     }
     let own = answer_peer(node, &args);
-    let inquiry = other_nodes::ask(node, request.spec, &args, own, |_| true);
+    let inquiry = other_nodes::ask(node, &request, &args, own, |_| true);
     other_nodes::wait(node, request, inquiry);
 }
 

@@ -61,7 +61,7 @@ impl<'a> Options<'a> {
                         return Err("ERR A client can only redirect to a single other client");
                     }
                     let id = integer(id).ok_or(NOT_AN_INTEGER)?.cast_unsigned();
-                    let found = sessions.iter().find(|(_, session)| session.id == id);
+                    let found = sessions.find_by_id(id);
                     let (receiver, _) =
                         found.ok_or("ERR The client ID you want redirect to does not exist")?;
                     options.redirect = Some((receiver, id));

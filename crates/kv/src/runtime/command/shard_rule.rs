@@ -110,6 +110,8 @@ shard_rules! {
     Counts,
     /// Reports the health of all shards.
     Health,
+    /// Lists or ends the clients of all shards.
+    Clients,
     /// Sends the keys of all shards. It refuses a replica.
     FullCopy,
     /// Follows the messages of all shards. On the direct port, it runs in the slot of its channels.
