@@ -75,12 +75,9 @@ pub fn need(spec: &CommandSpec, database: u8, args: &[&[u8]]) -> Result<Need, Re
         })
     };
     match spec.shard_rule() {
-        Rule::KeyCount
-        | Rule::KeyList
-        | Rule::KeyScan
-        | Rule::RandomKey
-        | Rule::OwnDatabase
-        | Rule::Feeds => whole(Need::Keyspace),
+        Rule::KeyCount | Rule::KeyList | Rule::KeyScan | Rule::RandomKey | Rule::Feeds => {
+            whole(Need::Keyspace)
+        }
         Rule::OwnSlots => Ok(Need::Keyspace),
         Rule::FlushDatabase => whole(Need::Flush),
         Rule::FlushAll => Ok(Need::Flush),

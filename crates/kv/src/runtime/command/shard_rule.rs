@@ -82,10 +82,6 @@ shard_rules! {
     /// Concerns the slot of database 0 that its first argument names. The relay covers only that.
     OwnSlots,
 
-    // Each shard answers these for its own slots too, but the relay asks no other shard.
-    /// Concerns the selected database.
-    OwnDatabase,
-
     /// Manages feeds. Its verb decides: LIST runs in each shard, and a merged feed is common state.
     Feeds,
 
@@ -130,7 +126,7 @@ shard_rules! {
     Broadcast,
     /// Needs the direct port, because the shards' replies cannot be joined.
     Direct,
-    /// Needs the direct port with the argument ON, unless the client's database is in this shard.
+    /// With BCAST, it is answered once all shards report their changes.
     Tracking,
     /// Is refused, unless its arguments are NO ONE.
     ReplicaOf,
