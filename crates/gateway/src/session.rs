@@ -132,6 +132,8 @@ pub(crate) struct Session {
     pub(crate) relayed_exec: Option<Box<Multi>>,
     /// True if the relay has options of this client's CLIENT TRACKING.
     pub(crate) is_tracked_by_relay: bool,
+    /// The id of the client whose relayed writes cause no invalidation in this session.
+    pub(crate) quiet_id: Option<u64>,
     /// True for the far session of a relay that knows the marks of [`relay::Sessions::use_marks`].
     pub(crate) uses_marks: bool,
     /// True if the session is in the list of runnable sessions.

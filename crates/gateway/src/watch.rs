@@ -9,7 +9,7 @@ pub(crate) mod reported;
 pub(crate) mod sentinel;
 pub(crate) mod tracking;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use group::Now;
 use kv::{CommandFlags, CommandId, CommandSpec, CommandTable, KeyEvent, Store, Trace};
@@ -43,6 +43,8 @@ pub(crate) struct Watchers {
     pub(crate) pubsub: PubSub,
     pub(crate) masters: Masters,
     pub(crate) tracking: Tracking,
+    /// The newest session with each [`quiet_id`](crate::session::Session::quiet_id).
+    quiet_sessions: BTreeMap<u64, ClientId>,
     /// The clients that have sent MONITOR.
     pub(crate) monitors: BTreeSet<ClientId>,
     /// The client whose transaction is running.
@@ -61,6 +63,7 @@ impl Watchers {
             pubsub: PubSub::default(),
             masters: Masters::default(),
             tracking: Tracking::default(),
+            quiet_sessions: BTreeMap::new(),
             monitors: BTreeSet::new(),
             in_transaction: None,
             fresh_us: 0,
@@ -97,7 +100,26 @@ impl Watchers {
     pub(crate) fn stop_tracking(&mut self, sessions: &mut Sessions, client: ClientId) {
         if let Some(tracker) = sessions.find_mut(client).and_then(|it| it.tracker.take()) {
             self.tracking.remove_client(client, &tracker);
+            self.set_quiet_id(sessions, client, None);
         }
+    }
+
+    /// Makes the relayed writes of the client with this id cause no invalidation in a tracking session.
+    pub(crate) fn set_quiet_id(
+        &mut self,
+        sessions: &mut Sessions,
+        client: ClientId,
+        id: Option<u64>,
+    ) {
+        let Some(session) = sessions.find_mut(client).filter(|it| it.quiet_id != id) else {
+            return;
+        };
+        if let Some(old) = std::mem::replace(&mut session.quiet_id, id)
+            && self.quiet_sessions.get(&old) == Some(&client)
+        {
+            self.quiet_sessions.remove(&old);
+        }
+        self.quiet_sessions.extend(id.map(|id| (id, client)));
     }
 
     /// Ends tracking and monitoring for a client that leaves or sends RESET.
@@ -129,6 +151,12 @@ impl Watchers {
         let has_no_loop =
             |client: &ClientId| tracker(sessions, *client).is_some_and(|it| it.no_loop);
         self.tracking.quiet_writer = client.filter(has_no_loop);
+    }
+
+    /// As [`Self::note_writer`], for a relayed batch with this [`quiet_id`](group::entry::relayed::Style::quiet_id).
+    #[inline]
+    pub(crate) fn note_relayed_writer(&mut self, id: Option<u64>) {
+        self.tracking.quiet_writer = id.and_then(|id| self.quiet_sessions.get(&id).copied());
     }
 
     /// Follows [`Self::before_command`]. `client` is `None` if the command made no reply.

@@ -60,4 +60,4 @@ pub use lane::PopEvent;
 pub use relay::{Clients, Counts, Relay, Request};
 pub use replies::{SCRIPT_ERROR, split_array};
 pub use reports::{FORGOTTEN_US, KEPT_BYTES_MAX, Reports};
-pub use tracking::{Changes, Tracking};
+pub use tracking::{Changes, TrackedKeys, Tracking};

@@ -5,9 +5,17 @@
 
 use borsh::{BorshDeserialize, BorshSerialize};
 
+/// The options of a client's CLIENT TRACKING.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub struct Tracking {
+    pub keys: TrackedKeys,
+    /// The client's id, if it has NOLOOP. The batches with its writes name it too.
+    pub quiet_id: Option<u64>,
+}
+
 /// The keys for which a client wants invalidations.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub enum Tracking {
+pub enum TrackedKeys {
     /// All keys that it reads.
     Reads,
     /// The keys that it reads after CLIENT CACHING YES.
@@ -29,8 +37,8 @@ pub struct Changes {
 impl Tracking {
     /// Returns the request that reverses the mode's default for the next one.
     pub(crate) fn reversal(&self) -> &'static [u8] {
-        match self {
-            Tracking::OptOut => b"*3\r\n$6\r\nCLIENT\r\n$7\r\nCACHING\r\n$2\r\nNO\r\n",
+        match self.keys {
+            TrackedKeys::OptOut => b"*3\r\n$6\r\nCLIENT\r\n$7\r\nCACHING\r\n$2\r\nNO\r\n",
             _ => b"*3\r\n$6\r\nCLIENT\r\n$7\r\nCACHING\r\n$3\r\nYES\r\n",
         }
     }

@@ -4,7 +4,7 @@ use std::ops::ControlFlow::{self, Break, Continue};
 
 use group::entry::command::{Command, Reader};
 use kv::{Bound, CommandSpec};
-use relay::{Changes, Tracking};
+use relay::{Changes, TrackedKeys, Tracking};
 use resp::{Encoder, Protocol};
 
 use crate::client::ClientId;
@@ -73,10 +73,14 @@ impl Node<'_> {
         let session = gateway.session(client);
         let tracker = session.tracker.as_deref();
         let (tracking, is_reversed) = (
-            tracker.map(options),
+            tracker.map(|it| options(it, session.id)),
             tracker.is_some_and(|it| it.is_reversed),
         );
         session.is_tracked_by_relay = tracking.is_some();
+        // No inner session tracks the prefixes of the client's own shard.
+        let own = (tracking.as_ref()).filter(|it| matches!(it.keys, TrackedKeys::Broadcast(_)));
+        let quiet_id = own.and_then(|it| it.quiet_id);
+        (gateway.watchers).set_quiet_id(&mut gateway.sessions, client, quiet_id);
         let relaying = (gateway.relaying).get_or_insert_with(|| Relaying::new(&gateway.config));
         relaying.relay.set_tracking(client, tracking, is_reversed);
     }
@@ -124,13 +128,15 @@ impl Node<'_> {
     }
 }
 
-fn options(tracker: &Tracker) -> Tracking {
-    match tracker.mode {
-        Mode::Reads => Tracking::Reads,
-        Mode::OptIn => Tracking::OptIn,
-        Mode::OptOut => Tracking::OptOut,
+fn options(tracker: &Tracker, client_id: u64) -> Tracking {
+    let keys = match tracker.mode {
+        Mode::Reads => TrackedKeys::Reads,
+        Mode::OptIn => TrackedKeys::OptIn,
+        Mode::OptOut => TrackedKeys::OptOut,
         Mode::Broadcast => {
-            Tracking::Broadcast(tracker.prefixes.iter().map(|it| it.to_vec()).collect())
+            TrackedKeys::Broadcast(tracker.prefixes.iter().map(|it| it.to_vec()).collect())
         }
-    }
+    };
+    let quiet_id = tracker.no_loop.then_some(client_id);
+    Tracking { keys, quiet_id }
 }

@@ -83,6 +83,11 @@ impl<'a> Reporter<'a> {
             let gateway = &mut *self.gateway;
             (gateway.watchers).before_command(&gateway.sessions, Some(client), store);
         }
+        self.note_writer();
+    }
+
+    fn note_writer(&mut self) {
+        (self.gateway.watchers).note_relayed_writer(self.replies.style.quiet_id);
     }
 
     /// Counts a command that has its reply, and ends it.
@@ -114,7 +119,11 @@ impl<'a> Reporter<'a> {
 
     fn end_command(&mut self) {
         match &mut self.replies.transaction {
-            Some((count, _)) => *count += 1,
+            Some((count, _)) => {
+                *count += 1;
+                // The store may hold the events until the transaction ends.
+                self.note_writer();
+            }
             None => self.end_record(),
         }
         self.replies.command_start = self.replies.out.len();
@@ -129,6 +138,7 @@ impl<'a> Reporter<'a> {
         replies.ends.push(replies.out.len() as u64);
         (replies.command_start, replies.transaction) = (replies.out.len(), None);
         self.gateway.reports.end_record();
+        self.gateway.watchers.note_relayed_writer(None);
     }
 
     /// Adds the slots that a flush of database 0 has covered.

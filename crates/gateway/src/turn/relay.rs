@@ -4,7 +4,7 @@ use bytes::Bytes;
 use group::entry::batch::Watch;
 use kv::users::{Caller, Proof, UserId};
 use raft::LogIndex;
-use relay::{Activity, Changes, Clients, Context, Sessions, Tracking};
+use relay::{Activity, Changes, Clients, Context, Sessions, TrackedKeys, Tracking};
 use resp::Protocol;
 use shards::{SlotSet, Standing};
 
@@ -240,11 +240,11 @@ impl Sessions for Node<'_> {
     }
 
     fn track(&mut self, client: ClientId, tracking: &Tracking) {
-        let (mode, prefixes) = match tracking {
-            Tracking::Reads => (Mode::Reads, &[][..]),
-            Tracking::OptIn => (Mode::OptIn, &[][..]),
-            Tracking::OptOut => (Mode::OptOut, &[][..]),
-            Tracking::Broadcast(prefixes) => (Mode::Broadcast, &prefixes[..]),
+        let (mode, prefixes) = match &tracking.keys {
+            TrackedKeys::Reads => (Mode::Reads, &[][..]),
+            TrackedKeys::OptIn => (Mode::OptIn, &[][..]),
+            TrackedKeys::OptOut => (Mode::OptOut, &[][..]),
+            TrackedKeys::Broadcast(prefixes) => (Mode::Broadcast, &prefixes[..]),
         };
         let tracker = Tracker {
             mode,
@@ -253,6 +253,7 @@ impl Sessions for Node<'_> {
         };
         let gateway = &mut *self.gateway;
         (gateway.watchers).start_tracking(&mut gateway.sessions, gateway.now, client, tracker);
+        (gateway.watchers).set_quiet_id(&mut gateway.sessions, client, tracking.quiet_id);
     }
 
     fn take_changes(&mut self, client: ClientId) -> Changes {

@@ -1,7 +1,8 @@
 //! A *relayed batch*: the requests of a relay's clients for one shard, numbered by that relay.
 //!
 //! A member of the shard logs it as the only record of one of its own batches. That record is a command with id
-//! [`RELAYED`] and two arguments. The first is `u64 epoch | u64 received | u64 settled | u8 flags`, little-endian.
+//! [`RELAYED`] and two arguments. The first is `u64 epoch | u64 received | u64 settled | u8 flags`, little-endian,
+//! and with the flag `IS_QUIET` also `u64 quiet_id`.
 //! The second is an ordinary [batch](super::batch), which may also contain reads. Its numbers are admitted like a
 //! member's, so the relay can send it again through any member.
 
@@ -26,6 +27,7 @@ const ANY_EPOCH: u64 = u64::MAX;
 
 const IS_RESP3: u8 = 1;
 const NO_TOUCH: u8 = 2;
+const IS_QUIET: u8 = 4;
 
 /// The options that all clients of a relayed batch share.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -33,6 +35,8 @@ pub struct Style {
     pub protocol: Protocol,
     /// CLIENT NO-TOUCH.
     pub no_touch: bool,
+    /// The id of the batch's one client, if it tracks keys with NOLOOP. Its writes do not invalidate its cache.
+    pub quiet_id: Option<u64>,
 }
 
 /// The facts about a relayed batch that an ordinary one lacks.
@@ -66,8 +70,13 @@ impl Head {
             self.settled.0,
         ];
         let mut head = numbers.map(u64::to_le_bytes).concat();
-        let is_resp3 = self.style.protocol == Protocol::Resp3;
-        head.push((u8::from(is_resp3) * IS_RESP3) | (u8::from(self.style.no_touch) * NO_TOUCH));
+        let flags = [
+            (self.style.protocol == Protocol::Resp3, IS_RESP3),
+            (self.style.no_touch, NO_TOUCH),
+            (self.style.quiet_id.is_some(), IS_QUIET),
+        ];
+        head.push(flags.iter().filter(|it| it.0).map(|it| it.1).sum());
+        head.extend(self.style.quiet_id.into_iter().flat_map(u64::to_le_bytes));
         let mut record = Vec::with_capacity(64 + batch.len() + batch.len() / 1024);
         push_command(&mut record, RELAYED, 0, [&head[..], batch].into_iter());
         record
@@ -82,11 +91,19 @@ impl Head {
             _ => Protocol::Resp3,
         };
         let no_touch = flags & NO_TOUCH != 0;
+        let quiet_id = match flags & IS_QUIET {
+            0 => None,
+            _ => Some(reader.u64().ok()?),
+        };
         Some(Head {
             epoch: (epoch != ANY_EPOCH).then_some(epoch),
             received,
             settled,
-            style: Style { protocol, no_touch },
+            style: Style {
+                protocol,
+                no_touch,
+                quiet_id,
+            },
         })
     }
 }
@@ -143,6 +160,7 @@ mod tests {
             style: Style {
                 protocol: Protocol::Resp3,
                 no_touch: true,
+                quiet_id: None,
             },
         };
         let header = BatchHeader {

@@ -2,7 +2,7 @@
 
 use crate::channel::{Control, Place};
 use crate::replies;
-use crate::tracking::{Changes, Tracking};
+use crate::tracking::{Changes, TrackedKeys, Tracking};
 
 use super::{Client, Shared};
 
@@ -26,7 +26,8 @@ impl<K: Copy + Ord> Client<K> {
 
     /// Returns true if the client needs a connection to every shard.
     pub(crate) fn is_broadcast(&self) -> bool {
-        matches!(self.tracking, Some(Tracking::Broadcast(_)))
+        let keys = self.tracking.as_ref().map(|it| &it.keys);
+        matches!(keys, Some(TrackedKeys::Broadcast(_)))
     }
 
     /// Connects a client with prefixes to the shards that it lacks, after a failure or for a new shard.

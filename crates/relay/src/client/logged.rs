@@ -147,6 +147,7 @@ impl<K: Copy + Ord> Client<K> {
         Style {
             protocol: self.protocol(),
             no_touch: self.context.no_touch,
+            quiet_id: self.tracking.as_ref().and_then(|it| it.quiet_id),
         }
     }
 }

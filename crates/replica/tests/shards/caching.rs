@@ -111,3 +111,28 @@ fn the_cache_is_emptied_when_invalidations_could_get_lost() {
         );
     }
 }
+
+#[test]
+fn noloop_silences_only_the_clients_own_writes() {
+    let mut shards = Shards::resting(2, 3);
+    for (group, mode) in [(1, ""), (2, ""), (1, " BCAST"), (2, " BCAST")] {
+        let key = key_of(&mut shards, group);
+        let options = format!("{mode} NOLOOP");
+        let [writer, other] = [(); 2].map(|()| tracking(&mut shards, &options));
+        let invalidation = format!("[invalidate [{key}]]");
+        for write in [
+            format!("SET {key} 1"),
+            format!("MULTI;SET {key} 2;INCR {key};EXEC"),
+        ] {
+            for plain in [writer, other] {
+                plain.ask(&mut shards, &format!("GET {key}"));
+            }
+            assert!(!writer.ask(&mut shards, &write).contains("invalidate"));
+            assert_eq!(pushes(&mut shards, writer), "", "{options}: {write}");
+            assert_eq!(pushes(&mut shards, other), invalidation);
+        }
+        writer.ask(&mut shards, &format!("GET {key}"));
+        shards.show(group, &format!("DEL {key}"));
+        assert_eq!(pushes(&mut shards, writer), invalidation);
+    }
+}
