@@ -284,10 +284,10 @@ impl Group {
     /// Handles a new connection to a peer.
     pub fn peer_connected(&mut self, peer: NodeId, info: PeerInfo) {
         self.ask_for_clock(peer, info.feature_level);
-        match self.members.get_mut(&peer) {
-            Some(member) => member.connect(info),
-            None => self.non_member_connected(peer, info),
+        if let Some(member) = self.members.get_mut(&peer) {
+            member.connect(info.clone());
         }
+        self.changes.handshakes.insert(peer, info);
         self.changes.note_connected();
         self.raft.peer_connected(peer);
     }
@@ -298,7 +298,7 @@ impl Group {
             member.connected = false;
             member.stopping = None;
         }
-        self.non_member_disconnected(peer);
+        self.changes.handshakes.remove(&peer);
         if reason == Disconnect::Reset {
             self.raft.peer_reset(peer);
         }

@@ -127,6 +127,24 @@ fn a_cluster_grows_from_one_to_five_and_shrinks_to_three_under_load() {
 }
 
 #[test]
+fn a_new_node_keeps_its_connection_to_a_member_that_its_snapshot_lacks() {
+    let mut world = World::ready_with(1, |config| {
+        // A node that joins is told the present members.
+        let members =
+            (1..=config.node.0).map(|id| (raft::NodeId(id), format!("127.0.0.1:{}", 8000 + id)));
+        (config.members, config.log_tail_bytes) = (members.collect(), 0);
+    });
+    // The second node comes after this snapshot, which the third gets first.
+    ask(&mut world, &["SET", "k", "v"]);
+    assert_eq!(ask(&mut world, &["SAVE"]), "OK");
+    grow(&mut world);
+    let last = grow(&mut world);
+    let client = world.client(last);
+    let others = world.show(client, &["SENTINEL", "CKQUORUM", "mymaster"]);
+    assert!(others.starts_with("OK 3 usable"), "{others}");
+}
+
+#[test]
 fn a_leader_that_is_removed_hands_over_and_is_gone() {
     let mut world = World::ready(3);
     grow(&mut world);

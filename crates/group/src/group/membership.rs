@@ -32,8 +32,8 @@ pub(crate) struct Changes {
     is_told: bool,
     /// True if a member's announced address may differ from the roster.
     may_have_moved: bool,
-    /// Connected peers that are not known as members yet.
-    strangers: BTreeMap<NodeId, PeerInfo>,
+    /// The handshakes of all connected peers. One may become a member later, or again while the log is replayed.
+    pub(super) handshakes: BTreeMap<NodeId, PeerInfo>,
 }
 
 impl Changes {
@@ -44,7 +44,7 @@ impl Changes {
             told: Membership::default(),
             is_told: false,
             may_have_moved: true,
-            strangers: BTreeMap::new(),
+            handshakes: BTreeMap::new(),
         }
     }
 
@@ -227,18 +227,8 @@ impl Group {
     fn new_member(&mut self, id: NodeId) -> Member {
         Member::new(match id == self.config.node {
             true => Some(super::start::own_info(&self.config)),
-            false => self.changes.strangers.remove(&id),
+            false => self.changes.handshakes.get(&id).cloned(),
         })
-    }
-
-    /// Records a connected peer that is not known as a member yet.
-    pub(super) fn non_member_connected(&mut self, peer: NodeId, info: PeerInfo) {
-        self.changes.strangers.insert(peer, info);
-    }
-
-    /// Forgets a disconnected non-member.
-    pub(super) fn non_member_disconnected(&mut self, peer: NodeId) {
-        self.changes.strangers.remove(&peer);
     }
 
     /// Returns true while a change is uncommitted or the configuration is joint.
