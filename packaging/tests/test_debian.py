@@ -95,6 +95,7 @@ class Debian(Case):
         self.assertEqual(machine.sh(f"stat -c '%a %U:%G' {CONFIG} /var/lib/quorate"),
                          "640 root:quorate\n750 quorate:quorate\n")
         self.check_files(machine)
+        self.check_mounts(machine)
         self.check_lost_password(machine)
         self.assertRegex(machine.sh(*guide("Rehearse a full disk")), "(?s)DISKFULL.*ALARM.*\nOK\n")
 
@@ -128,6 +129,21 @@ class Debian(Case):
         settings = machine.sh("""sed 's/^# \\(.* = "[a-z0-9][^|]*$\\)/\\1/' /usr/share/quorate/quorate.toml >sample.toml
             quorate serve --config sample.toml --print-config""")
         self.assertRegex(settings, "election-timeout = .*sample.toml")
+
+    def check_mounts(self, machine: Machine) -> None:
+        """Asks systemd which mounts each unit requires and follows, with the manual's drop-in file."""
+        archive, state = "/var/lib/quorate-archive", "/var/lib/quorate"
+        needs = {"quorate": {archive, f"{state}/data", "/srv", "/mnt/archive"},
+                 "quorate@a": {archive, f"{state}/a/quorate-data"}, "quorate-backup": {f"{state}-backups"}}
+        paths = {path[1:].replace("-", r"\x2d").replace("/", "-") + ".mount": path for path in set().union(*needs.values())}
+        for unit, path in paths.items():
+            (machine.root / "run/systemd/system" / unit).write_text(f"[Mount]\nWhat=disk\nWhere={path}\nType=tmpfs\n")
+        machine.sh(*guide("Disks"))
+        for name, needed in needs.items():
+            dump = machine.sh(f"SYSTEMD_LOG_LEVEL=debug systemd-analyze verify --man=no {name}.service 2>/dev/null")
+            for relation in ("Requires", "After"):
+                self.assertEqual({path for unit, path in paths.items() if f"\t{relation}: {unit} " in dump}, needed, name)
+        machine.sh("rm -r /etc/systemd/system/quorate.service.d")
 
     def check_lost_password(self, machine):
         """Follows the manual's recipe, and leaves the node without a password again."""
