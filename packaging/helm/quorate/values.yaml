@@ -57,6 +57,15 @@ backup:
   # The backups that stay: a number, an age such as 30d, or forever.
   keep: 7
 
+# The Jobs that write backups, add shards and create the Secret.
+jobs:
+  # A Job that is still pending or running after this time fails. The next backup waits until then.
+  deadlineSeconds: 10800
+  # Empty: requests of 100m and 128Mi, and the limit `memory`.
+  resources: {}
+  # Jobs have the pods' priorityClassName, nodeSelector, tolerations and node affinity.
+  # To replace one, set it here, such as `nodeSelector: {}` or `affinity: {...}`.
+
 # The store behind both addresses.
 s3:
   # A Secret whose keys become variables: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and,
@@ -71,6 +80,7 @@ memory: 1Gi
 # Request of each pod. There is no limit, because throttling causes elections.
 cpu: 500m
 
+# See docs/starting/kubernetes.md before you change these in a running release.
 storage:
   size: 8Gi
   # Empty: the default class. Choose one with volumeBindingMode WaitForFirstConsumer.

@@ -12,16 +12,27 @@ one is a danger. A cluster that has not started, or whose highest pod is broken,
   {{- $broken := list }}
   {{- range $ordinal := until (min .spec.replicas $.Values.replicas | int) }}
     {{- $podName := printf "%s-%d" $name $ordinal }}
-    {{- $pod := lookup "v1" "Pod" $.Release.Namespace $podName }}
-    {{- $isReady := false }}
-    {{- range dig "status" "conditions" list $pod }}
-      {{- $isReady = or $isReady (and (eq .type "Ready") (eq .status "True")) }}
-    {{- end }}
-    {{- if or (not $isReady) (dig "metadata" "deletionTimestamp" "" $pod) }}
+    {{- if not (include "quorate.isReady" (lookup "v1" "Pod" $.Release.Namespace $podName)) }}
       {{- $broken = append $broken $podName }}
     {{- else if $broken }}
       {{- $pods := join " " $broken }}
       {{- fail (printf "nothing was changed, because the upgrade would stop %s while another pod is not ready: %s. Wait for it. If this upgrade is its repair, add --set updateStrategy=OnDelete, run `kubectl -n %s delete pod %s`, and upgrade again with --set updateStrategy=RollingUpdate" $podName $pods $.Release.Namespace $pods) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+{{- end }}
+
+{{/*
+Refuses an upgrade that would delete a member, which would go on counting as a failed voter.
+A removed node exits, so its pod is not ready.
+*/}}
+{{- define "quorate.memberGuard" -}}
+{{- $name := include "quorate.shardName" . }}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+  {{- range $ordinal := untilStep (int $.Values.replicas) (int .spec.replicas) 1 }}
+    {{- $podName := printf "%s-%d" $name $ordinal }}
+    {{- if include "quorate.isReady" (lookup "v1" "Pod" $.Release.Namespace $podName) }}
+      {{- fail (printf "nothing was changed, because the upgrade would delete %s, which is still a member. Read its id from `kubectl -n %s exec %s-0 -- quorate status`, run `quorate remove-node ID` there, and wait until the pod is not ready" $podName $.Release.Namespace $name) }}
     {{- end }}
   {{- end }}
 {{- end }}
@@ -41,6 +52,34 @@ Refuses an upgrade that would delete a shard that may have slots. The pods of a 
     {{- if dig "status" "readyReplicas" 0 $pods }}
       {{- fail (printf "nothing was changed, because the upgrade would delete %s, which still serves. Run `quorate remove-shard` for it, and wait until its pods are not ready. If it was never added, run `kubectl -n %s scale statefulset %s --replicas=0`" $name $.Release.Namespace $name) }}
     {{- end }}
+  {{- end }}
+{{- end }}
+{{- end }}
+
+{{/*
+Refuses other volumes. Kubernetes would refuse them too, but only after Helm has changed the other objects.
+The server rewrites a size such as 1024Mi, so this compares whole Mi, Gi and Ti, and leaves other forms to it.
+*/}}
+{{- define "quorate.storageGuard" -}}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (include "quorate.shardName" .) }}
+  {{- $old := (first .spec.volumeClaimTemplates).spec }}
+  {{- $sizes := list }}
+  {{- range list $old.resources.requests.storage $.Values.storage.size }}
+    {{- if regexMatch "^[1-9][0-9]*[MGT]i$" . }}
+      {{- $sizes = append $sizes (include "quorate.mebibytes" .) }}
+    {{- end }}
+  {{- end }}
+  {{- if or (gt (uniq $sizes | len) 1) (ne ($old.storageClassName | default "") ($.Values.storage.className | default "")) }}
+    {{- fail (printf "nothing was changed, because a StatefulSet cannot change its storage. Run `kubectl -n %s delete statefulset --cascade=orphan %s`, which keeps the pods. Do so for each shard, and upgrade again. Only new volumes get the new values, so enlarge the existing claims yourself" $.Release.Namespace .metadata.name) }}
+  {{- end }}
+{{- end }}
+{{- end }}
+
+{{/* Yields "true" for a ready pod that is not being deleted, and otherwise nothing. */}}
+{{- define "quorate.isReady" -}}
+{{- if not (dig "metadata" "deletionTimestamp" "" .) }}
+  {{- range dig "status" "conditions" list . }}
+    {{- if and (eq .type "Ready") (eq .status "True") }}true{{ end }}
   {{- end }}
 {{- end }}
 {{- end }}

@@ -70,9 +70,12 @@ labels:
 {{- end }}
 {{- end }}
 
+{{- define "quorate.mebibytes" -}}
+{{ mul (regexFind "[0-9]+" .) (get (dict "Mi" 1 "Gi" 1024 "Ti" 1048576) (trunc -2 .)) }}
+{{- end }}
+
 {{- define "quorate.maxmemory" -}}
-{{- $mebibytes := mul (regexFind "[0-9]+" .Values.memory) (hasSuffix "Gi" .Values.memory | ternary 1024 1) }}
-{{- div (mul $mebibytes 40) 100 }}MiB
+{{ div (mul (include "quorate.mebibytes" .Values.memory) 40) 100 }}MiB
 {{- end }}
 
 {{- define "quorate.tlsSecret" -}}
@@ -80,15 +83,4 @@ labels:
   {{- fail "peers need certificates: set either tls.existingSecret or tls.issuerRef (see docs/starting/kubernetes.md)" }}
 {{- end }}
 {{- .Values.tls.existingSecret | default (print (include "quorate.name" .) "-tls") }}
-{{- end }}
-
-{{/* The image and the confinement of a container that runs a tool. */}}
-{{- define "quorate.tool" -}}
-image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
-imagePullPolicy: {{ .Values.image.pullPolicy }}
-{{ include "quorate.confinement" . }}
-{{- end }}
-
-{{- define "quorate.confinement" -}}
-securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
 {{- end }}

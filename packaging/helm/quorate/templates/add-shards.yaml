@@ -16,13 +16,13 @@ metadata:
 {{- define "quorate.addShards" -}}
 spec:
   backoffLimit: 12
+  {{- include "quorate.jobDeadline" . | nindent 2 }}
   template:
+    metadata:
+      {{- include "quorate.jobLabels" . | nindent 6 }}
     spec:
-      restartPolicy: Never
+      {{- include "quorate.jobPod" . | nindent 6 }}
       automountServiceAccountToken: false
-      enableServiceLinks: false
-      securityContext: {{ toJson .Values.podSecurityContext }}
-      imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
       {{- range $shard := untilStep 2 (add1 .Values.shards | int) 1 }}
       {{- if eq $shard (int $.Values.shards) }}
       containers:
@@ -43,7 +43,6 @@ spec:
             {{- if $.Values.forceShards }}
             - --force
             {{- end }}
-          terminationMessagePolicy: FallbackToLogsOnError
           volumeMounts:
             - {name: certs, mountPath: /certs, readOnly: true}
             - {name: auth, mountPath: /auth, readOnly: true}

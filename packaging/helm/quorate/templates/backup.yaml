@@ -13,15 +13,16 @@ spec:
   concurrencyPolicy: Forbid
   jobTemplate:
     spec:
+      {{- include "quorate.jobDeadline" . | nindent 6 }}
       template:
+        metadata:
+          {{- include "quorate.jobLabels" . | nindent 10 }}
         spec:
-          restartPolicy: OnFailure
+          {{- include "quorate.jobPod" . | nindent 10 }}
           automountServiceAccountToken: false
           {{- with .Values.serviceAccountName }}
           serviceAccountName: {{ . | quote }}
           {{- end }}
-          securityContext: {{ toJson .Values.podSecurityContext }}
-          imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
           containers:
             - name: backup
               {{- include "quorate.tool" . | nindent 14 }}

@@ -39,12 +39,13 @@ metadata:
   annotations: {{ toJson (merge (dict "helm.sh/hook-weight" "1") $hook) }}
 spec:
   backoffLimit: 1
+  {{- include "quorate.jobDeadline" . | nindent 2 }}
   template:
+    metadata:
+      {{- include "quorate.jobLabels" . | nindent 6 }}
     spec:
-      restartPolicy: Never
+      {{- include "quorate.jobPod" . | nindent 6 }}
       serviceAccountName: {{ $name }}
-      securityContext: {{ toJson .Values.podSecurityContext }}
-      imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
       initContainers:
         - name: generate
           {{- include "quorate.tool" . | nindent 10 }}
@@ -54,14 +55,13 @@ spec:
             - --with-password
             - --host=*.{{ include "quorate.peerDomain" . }}
             - --host={{ include "quorate.serviceHost" . }}
-            {{- if .Values.shards }}
+            # The authority's key is discarded, so shards could not add this name later.
             - --host={{ include "quorate.allHost" . }}
-            {{- end }}
           volumeMounts: [{name: certs, mountPath: /certs}]
       containers:
         - name: store
           image: {{ required "set createSecret.kubectlImage to an image that has kubectl" .Values.createSecret.kubectlImage | quote }}
-          {{- include "quorate.confinement" . | nindent 10 }}
+          {{- include "quorate.jobContainer" . | nindent 10 }}
           command: [kubectl, create, secret, generic, {{ .Values.tls.existingSecret | quote }}]
           args:
             - --from-file=password=/certs/password

@@ -3,6 +3,8 @@
 
 {{- define "quorate.statefulSet" }}
 {{- $name := include "quorate.shardName" . }}
+{{- include "quorate.memberGuard" . }}
+{{- include "quorate.storageGuard" . }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
