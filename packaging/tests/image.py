@@ -13,9 +13,9 @@ from support import PACKAGING, QUORATE, Host, run
 
 
 class Image:
-    def __init__(self, directory):
+    def __init__(self, directory, program=QUORATE):
         context, self.root = directory / "context", directory / "image"
-        run(PACKAGING / "container/build", QUORATE, context)
+        run(PACKAGING / "container/build", program, context)
         self.instructions = re.findall(r"^([A-Z]+) (.*)", (context / "Containerfile").read_text(), re.M)
         self.root.mkdir()
         for copy in self.all("COPY"):
@@ -23,12 +23,11 @@ class Image:
             for flag in flags:
                 run("chown", "-R", flag.removeprefix("--chown="), context / source)
             run("cp", "-al", *(context / source).iterdir(), f"{self.root}{target}")
-        run("cp", "--parents", *re.findall(r"/\S+", run("ldd", QUORATE)), self.root)
+        run("cp", "--parents", *re.findall(r"/\S+", run("ldd", program)), self.root)
         for name in ("etc", "proc", "auth"):
             (self.root / name).mkdir()
         (self.root / "etc/nsswitch.conf").write_text("hosts: files\n")
-        self.names = {}
-        self.publish("localhost", "127.0.0.1")
+        self.publish_only({})
         self.entrypoint = json.loads(self.all("ENTRYPOINT")[0])
         self.healthcheck = json.loads(self.all("HEALTHCHECK")[0].split("CMD")[1])
 
@@ -37,7 +36,10 @@ class Image:
 
     def publish(self, name, address):
         """Makes a name resolve in all containers, running ones included."""
-        self.names[name] = address
+        self.publish_only(self.names | {name: address})
+
+    def publish_only(self, names):
+        self.names = {"localhost": "127.0.0.1"} | names
         new = self.root / "etc/hosts.new"
         new.write_text("".join(f"{address} {name}\n" for name, address in self.names.items()))
         new.rename(self.root / "etc/hosts")

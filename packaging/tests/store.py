@@ -12,15 +12,16 @@ KEY_ID, SECRET_KEY = "test-key-id", "test-secret-key"
 
 
 class Store:
-    """rclone with one bucket, on the loopback interface of a host."""
+    """rclone with one bucket, at the address of a host."""
 
     def __init__(self, case: Any, host: Any) -> None:
         self.objects: Path = case.directory / "s3" / ADDRESS.removeprefix("s3://")
         self.objects.parent.mkdir(parents=True)
-        self.variables = {"AWS_ENDPOINT_URL": f"http://127.0.0.1:{PORT}", "AWS_ACCESS_KEY_ID": KEY_ID, "AWS_SECRET_ACCESS_KEY": SECRET_KEY}
-        case.spawn("s3", [*host.enter, "rclone", "serve", "s3", "--config=/dev/null", f"--addr=127.0.0.1:{PORT}",
+        self.variables = {"AWS_ENDPOINT_URL": f"http://{host.address}:{PORT}",
+                          "AWS_ACCESS_KEY_ID": KEY_ID, "AWS_SECRET_ACCESS_KEY": SECRET_KEY}
+        case.spawn("s3", [*host.enter, "rclone", "serve", "s3", "--config=/dev/null", f"--addr={host.address}:{PORT}",
                           f"--auth-key={KEY_ID},{SECRET_KEY}", case.directory / "s3"])
-        connect = f"import socket; socket.create_connection(('127.0.0.1', {PORT}))"
+        connect = f"import socket; socket.create_connection(('{host.address}', {PORT}))"
         wait_for(lambda: attempt(*host.enter, sys.executable, "-c", connect).returncode == 0)
 
     def wait_for_archive(self) -> None:

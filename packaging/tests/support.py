@@ -1,5 +1,6 @@
 """Processes, networks and waiting, for all suites."""
 
+import functools
 import itertools
 import json
 import os
@@ -23,10 +24,10 @@ DOCS = PACKAGING.parent / "docs"
 PATIENCE_SECONDS = 90
 
 
-def attempt(*command, **options):
+def attempt(*command, timeout=2 * PATIENCE_SECONDS, **options):
     """Runs a command. Its `stdout` includes standard error."""
     return subprocess.run([str(word) for word in command], text=True, stdout=subprocess.PIPE,
-                          stderr=subprocess.STDOUT, timeout=2 * PATIENCE_SECONDS, **options)
+                          stderr=subprocess.STDOUT, timeout=timeout, **options)
 
 
 def run(*command, code=0, **options):
@@ -90,14 +91,18 @@ class Case(unittest.TestCase):
 class Host:
     """A network namespace on a bridge that the test is connected to as well."""
 
+    HUB = "192.0.2.1"
     numbers = itertools.count(2)
+
+    @staticmethod
+    @functools.cache
+    def make_hub():
+        run("ip", "-batch", "-", input=f"link add hub address 02:00:00:00:00:01 up type bridge\naddress add {Host.HUB}/24 dev hub\n")
 
     def __init__(self):
         number = next(Host.numbers)
         self.name, self.address = f"host{number}", f"192.0.2.{number}"
-        if number == 2:
-            run("ip", "-batch", "-", input="link add hub address 02:00:00:00:00:01 up type bridge\n"
-                "address add 192.0.2.1/24 dev hub\n")
+        Host.make_hub()
         run("ip", "-batch", "-", input=f"netns add {self.name}\n"
             f"link add {self.name} up master hub type veth peer eth0 netns {self.name}\n")
         run("ip", "-n", self.name, "-batch", "-",

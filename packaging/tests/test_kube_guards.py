@@ -1,0 +1,75 @@
+"""The chart's guards, and the fields that cannot change. The API server runs alone, so the test sets the state of each pod."""
+
+from kube.release import CHART, Release
+
+
+class Guards(Release):
+    def setUp(self) -> None:
+        super().setUp()
+        self.api.create("serviceaccounts", "default")
+        self.install("--no-hooks")
+
+    def set_pods(self, states: str, name: str = "quorate") -> None:
+        """`states` has a letter for each pod: Ready, Broken, Pending, Terminating or Missing."""
+        self.api.call("DELETE", "pods", {"gracePeriodSeconds": 0})
+        self.api.call("PATCH", f"statefulsets/{name}", {"spec": {"replicas": len(states)}})
+        for ordinal, state in enumerate(states):
+            pod = f"{name}-{ordinal}"
+            if state != "M":
+                self.api.create("pods", pod, spec={"nodeName": "a", "containers": [{"name": "quorate", "image": "quorate"}]})
+            if state in "RBT":
+                self.api.call("PATCH", f"pods/{pod}/status", {"status": {"conditions": [{"type": "Ready", "status": str(state != "B")}]}})
+            if state == "T":
+                self.api.call("DELETE", f"pods/{pod}")
+
+    def rehearse(self, code: int = 0, **values: object) -> str:
+        return self.upgrade("--dry-run=server", code=code, **values)
+
+    def test_no_pod_stops_while_a_lower_one_is_down(self) -> None:
+        for states, named in [("BRR", 0), ("RBR", 1), ("RPR", 1), ("TRR", 0), ("RMR", 1), ("BRB", 0), ("RRRBR", 3)]:
+            self.set_pods(states)
+            refusal = self.rehearse(1, replicas=len(states))
+            self.assertIn(f"is not ready: quorate-{named}.", refusal, states)
+            self.assertIn(f"add --set updateStrategy=OnDelete, run `kubectl -n shop delete pod quorate-{named}`", refusal)
+            self.rehearse(replicas=len(states), updateStrategy="OnDelete")
+
+    def test_a_first_start_a_broken_highest_pod_and_scaling_pass(self) -> None:
+        for states, replicas in [("", 3), ("PPP", 3), ("BBB", 3), ("RRR", 3), ("RRB", 3), ("RRR", 5), ("RRRBB", 3), ("RRRPM", 3)]:
+            self.set_pods(states)
+            self.rehearse(replicas=replicas)
+
+    def test_only_a_removed_node_is_deleted(self) -> None:
+        self.upgrade(shards=2)
+        for name, states, named in [("quorate", "RRRRR", 3), ("quorate", "RRRBR", 4), ("quorate-s2", "RRRR", 3)]:
+            self.set_pods(states, name)
+            for strategy in ("RollingUpdate", "OnDelete"):
+                self.assertIn(f"would delete {name}-{named}, which is still a member", self.rehearse(1, updateStrategy=strategy))
+
+    def test_only_a_removed_shard_is_deleted(self) -> None:
+        self.upgrade(shards=3)
+        self.api.call("PATCH", "statefulsets/quorate-s3/status", {"status": {"replicas": 3, "readyReplicas": 3}})
+        for count in (0, 1, 2):
+            self.assertIn("would delete quorate-s3, which still serves", self.upgrade(shards=count, code=1))
+        self.api.call("PATCH", "statefulsets/quorate-s3/status", {"status": {"readyReplicas": 0}})
+        self.upgrade(shards=2)
+        self.assertEqual(set(self.api.items("statefulsets")), {"quorate", "quorate-s2"})
+
+    def test_other_volumes_are_refused_before_anything_changes(self) -> None:
+        for storage in ({"size": "9Gi"}, {"size": "8Ti"}, {"className": "fast"}):
+            self.assertIn("--cascade=orphan", self.upgrade(storage=storage, shards=2, code=1))
+        self.assertEqual(set(self.api.items("statefulsets")), {"quorate"})
+        # The server stores each of these as 8Gi.
+        for size in ("8192Mi", "8.0Gi", "8388608Ki", "8Gi"):
+            self.upgrade(storage={"size": size})
+
+    def test_the_server_accepts_each_change_of_the_values(self) -> None:
+        for values in [{"updateStrategy": "OnDelete"}, {"updateStrategy": "RollingUpdate"}, {"shards": 1}, {"shards": 3},
+                       {"forceShards": True}, {"image": {"tag": "9"}}, {"jobs": {"deadlineSeconds": 10**7}}, {"memory": "64Mi"},
+                       {"backup": {"existingClaim": "b"}}, {"backup": {"existingClaim": "", "address": "s3://b/c"}},
+                       {"nodeSelector": {"pool": "db"}}, {"tls": {"clients": True}}, {"podAnnotations": {"a": "b"}}, {"cpu": 2}]:
+            with self.subTest(values):
+                self.upgrade(**values)
+
+    def test_the_server_accepts_the_longest_name(self) -> None:
+        self.api.helm("install", "x" * 53, CHART, "--no-hooks", "--set=image.repository=q,auth.existingSecret=a,tls.existingSecret=t",
+                      "--set=shards=10,backup.existingClaim=b")

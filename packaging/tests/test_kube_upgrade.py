@@ -1,0 +1,61 @@
+"""Upgrades from the chart and the program of the last release, in a real cluster. QUORATE_OLD_PROGRAM names that program."""
+
+import os
+
+from kube.release import Client, Release
+from store import ADDRESS
+from support import PACKAGING, QUORATE, run
+
+LAST_RELEASE = "295166cba498a89453360b11c0a6b5e639448ae9"
+
+
+class Upgrade(Release):
+    programs = [QUORATE, os.environ["QUORATE_OLD_PROGRAM"]]
+
+    def setUp(self) -> None:
+        super().setUp()
+        run("git", "-C", PACKAGING.parent, "archive", f"--output={self.directory}/old.tar", LAST_RELEASE, "packaging/helm")
+        run("tar", "-C", self.directory, "-xf", self.directory / "old.tar")
+        self.old_chart = self.directory / "packaging/helm/quorate"
+
+    def test_no_immutable_field_changes(self) -> None:
+        for values in ({}, {"backup": {"existingClaim": "b"}, "storage": {"className": "fast"}},
+                       {"shards": 3, "backup": {"address": ADDRESS}}, {"updateStrategy": "OnDelete"}):
+            for flag in ("--reuse-values", "--reset-then-reuse-values"):
+                # With a fixed tag, a Job changes only by its template.
+                self.install("--no-hooks", chart=self.old_chart, image={"repository": "quorate", "tag": "1"}, **values)
+                self.api.helm("upgrade", "quorate", PACKAGING / "helm/quorate", flag)
+                self.api.helm("rollback", "quorate")
+                self.api.helm("uninstall", "quorate")
+
+    def test_two_shards_keep_their_data_and_the_backups_resume(self) -> None:
+        self.start_cluster()
+        store = self.start_store()
+        self.install("--wait", "--wait-for-jobs", chart=self.old_chart, shards=2, s3={"existingSecret": "s3"}, archive={"address": ADDRESS})
+        self.quorate("status", "--wait", "balanced", "--timeout=10m")
+        client = Client(self, uses_tls=False)
+        client.check()
+
+        self.step("the old chart's backup stays pending on tainted machines")
+        self.taint()
+        self.api.helm("upgrade", "quorate", self.old_chart, "--reuse-values", f"--set=backup.address={ADDRESS},backup.schedule=* * * * *")
+        [stuck] = self.api.wait("a backup", lambda: self.api.call("GET", "cronjobs/quorate-backup")["status"].get("active"))
+
+        self.step("upgrade")
+        with self.rolling():
+            self.upgrade("--wait", "--wait-for-jobs")
+        client.check()
+        for pod in ("quorate-0", "quorate-s2-0"):
+            self.assertEqual({node["version"] for node in self.status(pod=pod)["nodes"]}, {run(QUORATE, "--version").split()[1]})
+
+        self.step("a pending backup of the new chart ends at its deadline")
+        self.assertEqual(self.jobs("quorate-backup", "Complete"), set())
+        self.upgrade(jobs={"deadlineSeconds": 5}, backup={"address": "", "existingClaim": "missing"})
+        self.api.kubectl("delete", "job", stuck["name"])
+        self.api.wait("a backup to fail", lambda: self.jobs("quorate-backup", "Failed"))
+
+        self.step("the next backup completes")
+        self.upgrade(jobs={"deadlineSeconds": 600}, backup={"address": ADDRESS, "existingClaim": ""})
+        self.api.wait("a backup", lambda: self.jobs("quorate-backup", "Complete"))
+        self.assertTrue(list(store.objects.glob("backups/*.shards/shards.json")))
+        client.check()

@@ -1,0 +1,16 @@
+"""The short form of the suites kube_*: the chart is installed in a real cluster, serves a client and writes a backup."""
+
+from kube.release import Client, Release
+
+
+class Installation(Release):
+    def test_a_restricted_namespace_runs_the_pods_and_the_jobs(self) -> None:
+        self.start_cluster()
+        self.restrict()
+        self.create_claim("backups")
+        self.install(tls={"existingSecret": "quorate", "clients": True}, backup={"existingClaim": "backups"})
+        self.settle()
+        self.assertEqual(self.status()["voters"], 3)
+        Client(self, uses_tls=True).check()
+        self.assertIn("good", self.back_up("first"))
+        self.assertIn("quorate-2, which is still a member", self.upgrade(replicas=2, founders=2, code=1))
