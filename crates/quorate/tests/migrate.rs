@@ -4,7 +4,8 @@ use std::io::{ErrorKind, Read as _};
 use std::net::TcpListener;
 
 use harness::{
-    Cluster, Connection, FakeServer, PATIENCE, Plan, Redis, Reply, encode, text, wait_until,
+    Cluster, Connection, FakeServer, PATIENCE, Plan, Redis, Reply, encode, free_ports, text,
+    wait_until,
 };
 use resp::Value;
 
@@ -80,6 +81,30 @@ fn keys_of_every_type_move_to_redis_with_its_replies() {
         [say(here, "GET string"), say(there, "GET string")],
         ["new"; 2]
     );
+}
+
+#[test]
+fn a_redis_cluster_moves_its_keys_here() {
+    let bus_port = free_ports(1)[0].to_string();
+    let Some(redis) = Redis::start(&["--cluster-enabled", "yes", "--cluster-port", &bus_port])
+    else {
+        return;
+    };
+    let cluster = Cluster::start(&Plan::of(1));
+    let (mut source, mut target) = (redis.connect(), cluster.node(1).connect());
+    call(&mut source, "CLUSTER ADDSLOTSRANGE 0 16383");
+    wait_until("Redis serves its slots", || {
+        say(&mut source, "CLUSTER INFO").contains("cluster_state:ok")
+    });
+    call(&mut source, "SET k v EX 1000");
+    let migrate = format!("MIGRATE 127.0.0.1 {} k 0 60000", cluster.node(1).port);
+
+    call(&mut target, "ACL SETUSER default -restore");
+    assert!(say(&mut source, &migrate).contains("NOPERM"));
+    call(&mut target, "ACL SETUSER default +restore");
+    assert_eq!(say(&mut source, &migrate), "OK");
+    assert_eq!(say(&mut target, "GET k"), "v");
+    assert!(call(&mut target, "TTL k").as_integer() > Some(0));
 }
 
 #[test]

@@ -251,7 +251,7 @@ pub(crate) fn below(state: &mut u64, end: usize) -> usize {
 fn argument(spec: &CommandSpec, name: &str) -> &'static str {
     match (spec.group, spec.name, name) {
         (_, "mset" | "msetnx" | "msetex", "key") => "k# new# LARGE",
-        (_, "restore" | "upload", "key") => "new KEY",
+        (_, "restore" | "restore-asking" | "upload", "key") => "new KEY",
         (_, "upload", "count") => "0",
         (_, "set", "parameter") => "command-steps-max",
         (Group::Cluster, "set", "value") => "300000000",

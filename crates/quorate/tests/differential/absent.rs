@@ -16,7 +16,7 @@ const ABSENT: &[&str] = &[
     "arnext arop arring arscan arseek arset",
     "vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim",
     // One shard owns every slot, so no slot moves.
-    "cluster|migration cluster|syncslots trimslots restore-asking cluster|flushslot",
+    "cluster|migration cluster|syncslots trimslots cluster|flushslot",
     "cluster|migrateslots cluster|getslotmigrations cluster|cancelslotmigrations",
     // Every replica runs a script, so none can stop in a debugger.
     "script|debug",

@@ -64,7 +64,8 @@ fn every_row_that_redis_lacks_names_its_equivalents() {
     let is_of_redis = |name: &str| fixture.lines().any(|it| it.split(' ').next() == Some(name));
     for spec in rows_of(&COMMANDS) {
         let name = spec.full_name();
-        let is_known = is_of_redis(&name)
+        // Redis has this second name of RESTORE, but lets it pass a rule against the first.
+        let is_known = (is_of_redis(&name) && name != "restore-asking")
             || spec.group == Group::Json
             || spec.container == "debug"
             || (spec.container == "sentinel" && !spec.flags.contains(CommandFlags::ADMIN));

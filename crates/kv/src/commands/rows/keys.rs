@@ -1,9 +1,10 @@
 //! Keys of every type: existence, names, iteration, expiry.
 
 use crate::commands::{dump, expire, keys, scan, server_data, sort};
-use crate::runtime::row::flag::{DENYOOM, FAST, MOVABLEKEYS, READONLY, WRITE};
+use crate::runtime::row::flag::{ASKING, DENYOOM, FAST, MOVABLEKEYS, READONLY, WRITE};
 use crate::runtime::row::{
-    access, category, command, container, help_row, key, keys, noted, subcommand, unknown_keys,
+    Equivalent, access, category, command, container, help_row, key, keys, noted, subcommand,
+    unknown_keys,
 };
 use crate::runtime::{AclCategories, Bound, CommandSpec, Group, Propagation, ShardRule};
 use crate::syntax::KeySpec;
@@ -312,6 +313,18 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .shards(ShardRule::Sort)
         .reads(sort::sort_read_only),
+    command(234, "restore-asking", -4)
+        .level(6)
+        .like(Equivalent::Restore)
+        .in_group(Group::Server, "3.0.0")
+        .flags(&[DENYOOM, ASKING])
+        .categories(&[category::DANGEROUS, category::KEYSPACE])
+        .docs(
+            "Does the same as RESTORE. MIGRATE of a Redis Cluster sends it.",
+            "O(N), N being the size of the value, and O(N*log(N)) for sorted sets",
+            "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]",
+        )
+        .writes_key(key::OVERWRITE, Propagation::Results, dump::restore),
 ];
 
 /// The categories of SORT.

@@ -148,6 +148,7 @@ pub mod flag {
     pub const STALE: CommandFlags = CommandFlags::STALE;
     pub const SKIP_SLOWLOG: CommandFlags = CommandFlags::SKIP_SLOWLOG;
     pub const FAST: CommandFlags = CommandFlags::FAST;
+    pub const ASKING: CommandFlags = CommandFlags::ASKING;
     pub const NO_AUTH: CommandFlags = CommandFlags::NO_AUTH;
     pub const NO_ASYNC_LOADING: CommandFlags = CommandFlags::NO_ASYNC_LOADING;
     pub const NO_MULTI: CommandFlags = CommandFlags::NO_MULTI;
