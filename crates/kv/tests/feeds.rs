@@ -101,13 +101,99 @@ fn each_feed_has_the_values_that_fit_its_own_limit() {
         [
             format!("{string} value abc"),
             format!("{string} omitted 1"),
-            "type none".to_owned(),
+            "type none old-type string old-expires 1000007 old-omitted 1".to_owned(),
             format!("{list} omitted 1"),
         ]
     );
     let large = values(&mut replica, "large");
     assert_eq!(large[1], format!("{string} value abcd"));
     assert_starts(&large[3], &format!("{list} value "));
+}
+
+/// Returns the event, the key and the fields of VALUES of each entry of the feed `f`.
+fn with_values(replica: &mut Replica) -> Vec<String> {
+    let line = |it: &Vec<String>| format!("{} {} {}", it[6], it[2], it[11..].join(" "));
+    entries(replica, "f").iter().map(line).collect()
+}
+
+#[test]
+fn a_removal_has_the_last_value_from_level_6() {
+    for level in [5, 6] {
+        let mut replica = Replica::new();
+        replica.store.set_feature_level(level);
+        run_all(
+            &mut replica,
+            "SET due 1 PX 5; MSET del 2 got 3 past 4; RPUSH list a; \
+             QUORATE FEED CREATE f EVENTS gx VALUES 1kb; DEL del; GETDEL got; PEXPIREAT past 1; LPOP list",
+        );
+        replica.advance(5);
+        let line = |start: &str, expires: u64, value: u8| match level {
+            5 => format!("{start} type none"),
+            _ => {
+                format!("{start} type none old-type string old-expires {expires} old-value {value}")
+            }
+        };
+        let expected = [
+            line("del del", 0, 2),
+            line("del got", 0, 3),
+            line("del past", 0, 4),
+            "del list type none".to_owned(),
+            line("expired due", 1_000_005, 1),
+        ];
+        assert_eq!(with_values(&mut replica), expected);
+    }
+}
+
+#[test]
+fn a_write_that_finds_an_expired_key_reports_its_value() {
+    for write in ["SET z new", "APPEND z new", "RPUSH z new", "DEL z"] {
+        let mut replica = with_feed("MATCH z EVENTS x VALUES 1kb");
+        // An entry removes only so many expired keys before its writes run.
+        eval(
+            &mut replica,
+            "for i = 1, 5000 do redis.call('set', i, 1, 'px', 4) end",
+        );
+        replica.run("SET z old PX 5");
+        replica.time_ms += 5;
+        replica.run(write);
+        assert!(replica.store.next_expiry().is_some());
+        let line = "expired z type none old-type string old-expires 1000005 old-value old";
+        assert_eq!(with_values(&mut replica), [line], "{write}");
+    }
+}
+
+#[test]
+fn old_values_never_keep_a_deletion_from_its_budget() {
+    let mut replica = with_feed("EVENTS g VALUES 1mb");
+    let keys = Vec::from_iter((0..40).map(|number| format!("k{number}")));
+    for key in &keys {
+        replica.run(&format!("SETRANGE {key} 999999 v"));
+    }
+    replica.run("QUORATE SET command-bytes-max 16mb");
+    assert_eq!(replica.run(&format!("DEL {}", keys.join(" "))), ":40|");
+    let entries = entries(&mut replica, "f");
+    let omitted = entries.iter().filter(|it| it[17] == "old-omitted");
+    assert_eq!((entries.len(), omitted.count()), (40, 32));
+}
+
+#[test]
+fn evicted_values_neither_refuse_a_write_nor_empty_the_cache() {
+    let value = "v".repeat(1_000);
+    for (bound, omitted_share) in [("", 0..5), ("MAXAGE 3600", 50..100)] {
+        let mut replica = with_feed(&format!("EVENTS e VALUES 2kb {bound}"));
+        replica.run("QUORATE SET maxmemory 8mb maxmemory-policy allkeys-random");
+        let mut omitted_count = 0;
+        for number in 0..12_000 {
+            run_all(&mut replica, &format!("SET k{number} {value}"));
+            omitted_count +=
+                u32::from(number >= 8_000 && newest(&mut replica).ends_with("old-omitted|$1|1|"));
+        }
+        assert!(
+            omitted_share.contains(&(omitted_count * 99 / 4_000)),
+            "{omitted_count}"
+        );
+        assert!(replica.store.key_count(0) > 4_000, "{bound}");
+    }
 }
 
 #[test]

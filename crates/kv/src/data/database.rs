@@ -42,6 +42,8 @@ pub(crate) struct ExpiredFirst {
     /// The number of keys, or of parts of a value, that were removed.
     pub(crate) count: usize,
     pub(crate) events: &'static [KeyEvent],
+    /// The entry, if the key is gone. The caller discards its value.
+    pub(crate) removed: Option<Entry>,
 }
 
 /// The keys of one database.
@@ -57,8 +59,8 @@ pub(crate) struct Database {
     expiries: Expiries,
     /// The number of expired keys removed. Not replicated.
     expired_count: Cell<u64>,
-    /// Expired keys that commands have removed since [`Database::take_expired`]. Not replicated.
-    expired: Vec<Key>,
+    /// Expired entries that commands have removed since [`Database::take_expired`]. Not replicated.
+    expired: Vec<Entry>,
     /// Removed data that is not yet freed. Not replicated.
     garbage: GarbageQueue,
 }
@@ -96,14 +98,14 @@ impl Database {
                     Expiry::Keep => kept,
                     Expiry::At(time) => NonZeroU64::new(time).map(NonZeroU64::get),
                 };
+                if expired {
+                    *self.expired_count.get_mut() += 1;
+                    self.expired.push(entry.clone());
+                }
                 value.replace(&mut entry.value, &mut self.garbage);
                 entry.version = version;
                 entry.expire_at = after.and_then(NonZeroU64::new);
                 let after = Due::of(entry);
-                if expired {
-                    let key = entry.key.clone();
-                    self.note_expired(key);
-                }
                 self.expiries.update(key, before, after);
                 expired
             }
@@ -192,7 +194,7 @@ impl Database {
                 .update(key, first(expiry_before), first(expiry));
         }
         if is_removed {
-            drop(self.remove_at(place));
+            self.remove_at(place);
         }
         Some(Updated {
             result,
@@ -253,8 +255,10 @@ impl Database {
         if entry.is_expired(time_ms) {
             let is_due = entry.expire_at().is_some_and(|at| at <= time_ms);
             *self.expired_count.get_mut() += 1;
+            let entry = self.take_at(place);
             return Some(ExpiredFirst {
-                key: self.remove_at(place),
+                key: entry.key.clone(),
+                removed: Some(entry),
                 count: 1,
                 events: match is_due {
                     true => &[KeyEvent::Expired],
@@ -272,6 +276,7 @@ impl Database {
             key,
             count,
             events: &[KeyEvent::HEXPIRED],
+            removed: None,
         })
     }
 
@@ -280,15 +285,17 @@ impl Database {
         !self.expired.is_empty()
     }
 
-    /// Returns the expired keys that commands have removed since the last call.
-    pub(crate) fn take_expired(&mut self) -> Vec<Key> {
+    /// Returns the expired entries that commands have removed since the last call. The caller discards their values.
+    pub(crate) fn take_expired(&mut self) -> Vec<Entry> {
         std::mem::take(&mut self.expired)
     }
 
     /// Restores an earlier entry of a key.
     pub(crate) fn restore(&mut self, key: &[u8], entry: Option<Entry>) {
         // The stopped command may have left the event of an expired key behind.
-        self.expired.clear();
+        for entry in self.expired.drain(..) {
+            self.garbage.add_value(entry.value);
+        }
         if let Ok(place) = self.keys.find(key) {
             self.remove_at(place);
         }
@@ -402,22 +409,17 @@ impl Database {
     fn find_live(&mut self, key: &[u8], time_ms: u64) -> Option<Place> {
         let place = self.keys.find(key).ok()?;
         if self.keys.entry(place).is_expired(time_ms) {
-            let key = self.remove_at(place);
-            self.note_expired(key);
+            let entry = self.take_at(place);
+            *self.expired_count.get_mut() += 1;
+            self.expired.push(entry);
             return None;
         }
         Some(place)
     }
 
-    fn note_expired(&mut self, key: Key) {
-        *self.expired_count.get_mut() += 1;
-        self.expired.push(key);
-    }
-
-    fn remove_at(&mut self, place: Place) -> Key {
+    fn remove_at(&mut self, place: Place) {
         let entry = self.take_at(place);
         self.garbage.add_value(entry.value);
-        entry.key
     }
 
     fn take_at(&mut self, place: Place) -> Entry {

@@ -480,13 +480,13 @@ impl<'a> WriteContext<'a> {
     /// Removes a key. Returns true if it existed.
     pub(crate) fn remove(&mut self, event: KeyEvent, key: &[u8]) -> bool {
         let time_ms = self.expired_by_ms();
-        let is_removed = self.changing(key).remove(key, time_ms);
+        let removed = self.changing(key).take(key, time_ms);
         self.note_use(key, false);
-        self.changed(key, is_removed.then_some(Change::Value));
-        if is_removed {
-            self.notify(event, key);
-        }
-        is_removed
+        self.changed(key, removed.is_some().then_some(Change::Value));
+        removed.is_some_and(|entry| {
+            self.notify_removal(event, entry);
+            true
+        })
     }
 
     /// Removes a key and returns its entry.
@@ -547,9 +547,9 @@ impl<'a> WriteContext<'a> {
 
     #[cold]
     fn report_change(&mut self, key: &[u8], change: Option<Change>) {
-        for key in self.state.database_mut(self.database).take_expired() {
-            self.state.record_removal(self.database, &key);
-            self.notify(KeyEvent::Expired, &key);
+        for entry in self.state.database_mut(self.database).take_expired() {
+            self.state.record_removal(self.database, &entry.key);
+            self.notify_removal(KeyEvent::Expired, entry);
         }
         if let Some(change) = change.filter(|_| self.is_recording()) {
             self.state.record_change(self.database, key, change);
@@ -622,10 +622,22 @@ impl<'a> WriteContext<'a> {
         if event != KeyEvent::Hidden {
             self.state.waits.note_change(self.database, key);
             if !self.state.feeds.is_empty() {
-                self.state.stage_change(event, self.database, key);
+                self.state.stage_change(event, self.database, key, None);
             }
             self.raise(event, key);
         }
+    }
+
+    /// Raises the event of a removed entry, and discards its value.
+    fn notify_removal(&mut self, event: KeyEvent, entry: Entry) {
+        if event != KeyEvent::Hidden {
+            self.state.waits.note_change(self.database, &entry.key);
+            if !self.state.feeds.is_empty() {
+                (self.state).stage_change(event, self.database, &entry.key, Some(&entry));
+            }
+            self.raise(event, &entry.key);
+        }
+        (self.state.database_mut(self.database)).discard_value(entry.value);
     }
 
     /// Raises the event for the expiry that a key has got with its new value. A feed has one entry

@@ -180,14 +180,14 @@ impl State {
             };
             self.record(number, |changes| changes.first_expired(left));
             let database = &mut self.databases[usize::from(number)];
-            let Some(removed) = database.remove_first_expired(version, self.time_ms, left) else {
+            let Some(first) = database.remove_first_expired(version, self.time_ms, left) else {
                 return;
             };
-            self.waits.note_change(number, &removed.key);
-            let feed_cost = self.stage_removal(removed.events, number, &removed.key);
-            left = left.saturating_sub(removed.count + feed_cost);
-            let events = removed.events.iter();
-            let events = events.map(|event| (*event, number, removed.key.clone()));
+            self.waits.note_change(number, &first.key);
+            let feed_cost = self.stage_removal(first.events, number, &first.key, first.removed);
+            left = left.saturating_sub(first.count + feed_cost);
+            let events = first.events.iter();
+            let events = events.map(|event| (*event, number, first.key.clone()));
             expired.extend(events);
             self.append_to_feeds(&mut Listed(expired), false);
             self.release_changes();

@@ -141,7 +141,23 @@ impl Run {
                 let keys = std::mem::take(&mut self.keys).into_iter();
                 self.keys = keys.map(|((db, key), it)| ((1 - db, key), it)).collect();
             }
-            _ if fields["type"] == b"none" => drop(self.keys.remove(&key())),
+            _ if fields["type"] == b"none" => {
+                let known = self.keys.remove(&key());
+                let old =
+                    ["old-type", "old-expires", "old-value"].map(|it| fields.get(it).cloned());
+                match (old, known) {
+                    // No feed reports the deliveries of a stream.
+                    ([Some(kind), ..], _) if kind == b"stream" => {}
+                    // The expiry of the last field comes before the deletion.
+                    ([Some(kind), ..], None) => assert_eq!(kind, b"hash"),
+                    ([Some(kind), Some(expires), value], Some(known)) => {
+                        assert_eq!(value.is_none(), fields.contains_key("old-omitted"));
+                        let value = value.unwrap_or_else(|| known[2].clone());
+                        assert_eq!([kind, expires, value], known);
+                    }
+                    _ => assert!(event != "expired" && event != "evicted"),
+                }
+            }
             _ => {
                 let content = ["type", "expires", "value"].map(|name| fields[name].clone());
                 self.keys.insert(key(), content);

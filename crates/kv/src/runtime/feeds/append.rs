@@ -30,6 +30,28 @@ const VISITED_MAX: usize = 1_000;
 /// The staged changes that keep their memory from one unit to the next.
 const KEPT_CHANGES: usize = 64;
 
+/// The names of the fields that describe a key.
+pub(super) struct Names {
+    kind: &'static [u8],
+    expires: &'static [u8],
+    pub(super) value: &'static [u8],
+    pub(super) omitted: &'static [u8],
+}
+
+/// The names for a key after its change, and for a key before its removal.
+pub(super) const NEW: Names = Names {
+    kind: b"type",
+    expires: b"expires",
+    value: b"value",
+    omitted: b"omitted",
+};
+pub(super) const OLD: Names = Names {
+    kind: b"old-type",
+    expires: b"old-expires",
+    value: b"old-value",
+    omitted: b"old-omitted",
+};
+
 /// Collects the events at the start of an entry, which has no [`Effects`] yet.
 pub(in crate::runtime) struct Listed<'a>(pub(in crate::runtime) &'a mut Vec<(KeyEvent, u8, Key)>);
 
@@ -92,7 +114,7 @@ impl State {
         let database = database.format(change.database.map_or(-1, i16::from));
         let end: &[u8] = if feed.staged_count == 0 { b"1" } else { b"0" };
         let slots;
-        let mut fields = SmallVec::<[&[u8]; 16]>::from_slice(&[
+        let mut fields = SmallVec::<[&[u8]; 18]>::from_slice(&[
             b"key",
             &change.key,
             b"db",
@@ -118,27 +140,32 @@ impl State {
                 }
             }
             After::Absent if value_bytes_max > 0 => fields.extend_from_slice(&[b"type", b"none"]),
-            After::Present(content) if value_bytes_max > 0 => {
+            After::Present(content) | After::Removed(content) if value_bytes_max > 0 => {
+                let mut names = &NEW;
+                if matches!(change.after, After::Removed(_)) {
+                    fields.extend_from_slice(&[b"type", b"none"]);
+                    names = &OLD;
+                }
                 let (type_name, expiry) = (content.type_name, number.format(content.expiry_ms));
                 fields.extend([
-                    &b"type"[..],
+                    names.kind,
                     type_name.as_bytes(),
-                    b"expires",
+                    names.expires,
                     expiry.as_bytes(),
                 ]);
                 match content.value(value_bytes_max) {
-                    None => fields.extend_from_slice(&[b"omitted", b"1"]),
-                    Some(Copied::Payload(payload)) => fields.extend([&b"value"[..], payload]),
+                    None => fields.extend_from_slice(&[names.omitted, b"1"]),
+                    Some(Copied::Payload(payload)) => fields.extend([names.value, payload]),
                     Some(Copied::String(string)) => {
                         return string.with_bytes(|bytes| {
-                            let mut fields = SmallVec::<[&[u8]; 16]>::from_slice(&fields);
-                            fields.extend_from_slice(&[b"value", bytes]);
+                            let mut fields = SmallVec::<[&[u8]; 18]>::from_slice(&fields);
+                            fields.extend_from_slice(&[names.value, bytes]);
                             self.append_entry(feed, &fields, displaces);
                         });
                     }
                 }
             }
-            After::Unknown | After::Absent | After::Present(_) => {}
+            After::Unknown | After::Absent | After::Present(_) | After::Removed(_) => {}
         }
         self.append_entry(feed, &fields, displaces);
     }

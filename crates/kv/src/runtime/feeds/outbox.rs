@@ -10,7 +10,7 @@ use shards::{SLOT_COUNT, ShardId};
 use smallvec::SmallVec;
 
 use super::Feed;
-use super::append::{APPENDED, SLACK_BYTES_MAX, excess_by_bytes};
+use super::append::{APPENDED, NEW, OLD, SLACK_BYTES_MAX, excess_by_bytes};
 use super::pressure::displacing_bytes_max;
 use crate::data::values::stream::StreamId;
 use crate::data::{Stream, Variant as _};
@@ -204,9 +204,9 @@ fn item_of(mut fields: Fields<'_>, bytes_max: usize) -> Item {
     let is_large = |fields: &[&[u8]]| fields.iter().map(|it| it.len()).sum::<usize>() > bytes_max;
     if is_large(&fields)
         && let [.., name, value] = &mut fields[..]
-        && *name == b"value"
+        && let Some(names) = [NEW, OLD].iter().find(|it| it.value == *name)
     {
-        (*name, *value) = (b"omitted", b"1");
+        (*name, *value) = (names.omitted, b"1");
     }
     if is_large(&fields) {
         fields = Fields::from_slice(&gap_fields(fields[POSITION], fields[END]));

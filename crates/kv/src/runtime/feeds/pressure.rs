@@ -3,6 +3,8 @@
 //! A full store still pops, deletes, expires and evicts, and each such change makes an entry. No
 //! change is refused for that. New entries omit their values first. If the data still grows, each
 //! new entry displaces old ones. A reader sees both: an entry says `omitted`, and its number jumps.
+//!
+//! An eviction frees nothing if its value goes to a feed that still grows. So such values give way early.
 
 use super::Feed;
 use crate::data::{DataType as _, Stream, Variant as _};
@@ -24,6 +26,9 @@ const WITH_VALUES_BYTES_MIN: u64 = 2 << 20;
 const ALL_FEEDS_BYTES_MIN: u64 = 4 << 20;
 const FEED_BYTES_MIN: u64 = 1 << 20;
 
+/// Evicted values may fill the feeds up to this part of `maxmemory`.
+const EVICTED_PARTS: u64 = 4;
+
 impl State {
     /// Returns true if the feeds limit their own growth, so that no write is refused for it.
     pub(in crate::runtime) fn feeds_give_way(&self) -> bool {
@@ -35,6 +40,12 @@ impl State {
         let added_bytes = self.feeds.staged_bytes + bytes;
         self.is_overrun(added_bytes, VALUE_SLACK_PARTS)
             && self.feed_bytes(&self.feeds.list) + added_bytes > WITH_VALUES_BYTES_MIN
+    }
+
+    /// Returns true if an evicted value must leave the store.
+    pub(super) fn omits_evicted_value(&self) -> bool {
+        self.is_short_of_evictions()
+            || self.feed_bytes(&self.feeds.list) > self.setting(&MAXMEMORY) / EVICTED_PARTS
     }
 
     /// Returns true if a new entry must displace old ones.

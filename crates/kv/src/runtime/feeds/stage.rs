@@ -5,7 +5,7 @@ use shards::SlotRange;
 use super::{FeedSet, Feeds, members};
 use crate::data::{Entry, Key, KeyEvent, StringValue, Value};
 use crate::runtime::{Estimate, State};
-use crate::system::{SYSTEM_DATABASE, SourceFeed};
+use crate::system::{COMMAND_BYTES_MAX, COMMAND_STEPS_MAX, SYSTEM_DATABASE, SourceFeed};
 use crate::work::{Meter, STORED_BYTES_PER_STEP, meter};
 
 /// The steps and the bytes of one entry, apart from its key and its value.
@@ -20,6 +20,12 @@ const STEPS_PER_KEY: u64 = 4_096;
 
 /// More than the events of a command for each of its arguments: an expiry, a change and a removal.
 const EVENTS_PER_ARGUMENT: u64 = 3;
+
+/// The feature level from which the entry of a removal has the key's last value.
+const OLD_VALUES_LEVEL: u32 = 6;
+
+/// The size of a unit's entries beyond which they omit old values.
+const WITH_OLD_VALUES_BYTES_MAX: u64 = 8 << 20;
 
 /// A change that is not in its feeds yet.
 #[derive(Debug)]
@@ -43,9 +49,11 @@ pub(super) enum After {
     Arrived(Box<(SlotRange, Option<SourceFeed>)>),
     Absent,
     Present(Content),
+    /// The key is absent, and had this content.
+    Removed(Content),
 }
 
-/// A key right after its change.
+/// A key right after its change, or right before its removal.
 #[derive(Debug)]
 pub(super) struct Content {
     pub(super) type_name: &'static str,
@@ -102,9 +110,16 @@ impl Content {
 }
 
 impl State {
-    /// Stages the change of a key for the feeds that select it. Call it right after the change.
+    /// Stages the change of a key for the feeds that select it. Call it right after the change, with the entry that
+    /// it has removed.
     #[inline(never)]
-    pub(in crate::runtime) fn stage_change(&mut self, event: KeyEvent, database: u8, key: &[u8]) {
+    pub(in crate::runtime) fn stage_change(
+        &mut self,
+        event: KeyEvent,
+        database: u8,
+        key: &[u8],
+        removed: Option<&Entry>,
+    ) {
         if database == SYSTEM_DATABASE || !is_change(event) || self.feeds.named(key).is_some() {
             return;
         }
@@ -115,18 +130,26 @@ impl State {
                 value_bytes_max = value_bytes_max.max(feed.definition.value_bytes_max);
             }
         }
-        let after = match event {
+        let content = |entry: &Entry, may_copy: bool| {
+            let bytes = entry.value.data_bytes() as u64;
+            let is_omitted = !may_copy
+                || bytes > value_bytes_max
+                || self.omits_value(bytes * u64::from(feeds.count_ones()));
+            Content::of(entry, value_bytes_max, is_omitted)
+        };
+        let after = match (event, removed) {
             _ if feeds == 0 => return,
             _ if value_bytes_max == 0 => After::Unknown,
+            (_, Some(entry)) if self.feature_level() >= OLD_VALUES_LEVEL => {
+                let bytes = entry.value.data_bytes() as u64 * u64::from(feeds.count_ones());
+                let is_omitted = self.feeds.staged_bytes + bytes > self.old_value_bytes_max()
+                    || (event == KeyEvent::Evicted && self.omits_evicted_value());
+                After::Removed(content(entry, !is_omitted))
+            }
             // The write that has found the expired key may have replaced it already.
-            KeyEvent::Expired => After::Absent,
+            (KeyEvent::Expired, _) => After::Absent,
             _ => match self.database(database).raw(key) {
-                Some(entry) => {
-                    let bytes = entry.value.data_bytes() as u64;
-                    let is_omitted = bytes > value_bytes_max
-                        || self.omits_value(bytes * u64::from(feeds.count_ones()));
-                    After::Present(Content::of(entry, value_bytes_max, is_omitted))
-                }
+                Some(entry) => After::Present(content(entry, true)),
                 None => After::Absent,
             },
         };
@@ -139,24 +162,37 @@ impl State {
         });
     }
 
-    /// Stages an expiry or an eviction, which has no budget. Returns its cost as a number of further
-    /// keys, by which the caller lowers the entry's allowance.
+    /// Old values take at most half of the budget, at a step for each byte. So they keep no key from its deletion.
+    fn old_value_bytes_max(&self) -> u64 {
+        let budget = self
+            .setting(&COMMAND_STEPS_MAX)
+            .min(self.setting(&COMMAND_BYTES_MAX));
+        WITH_OLD_VALUES_BYTES_MAX.min(budget / 2)
+    }
+
+    /// Stages an expiry or an eviction, which has no budget, and discards the removed value. Returns the cost as a
+    /// number of further keys, by which the caller lowers the entry's allowance.
     pub(in crate::runtime) fn stage_removal(
         &mut self,
         events: &[KeyEvent],
         database: u8,
         key: &[u8],
+        removed: Option<Entry>,
     ) -> usize {
-        if self.feeds.is_empty() {
-            return 0;
+        let mut steps = 0;
+        if !self.feeds.is_empty() {
+            steps = meter::free(|| {
+                for event in events {
+                    let removed = removed.as_ref().filter(|_| events.last() == Some(event));
+                    self.stage_change(*event, database, key, removed);
+                }
+                Meter::current().steps_since(Meter::UNLIMITED)
+            });
+            self.work.finish_write(steps);
         }
-        let steps = meter::free(|| {
-            for event in events {
-                self.stage_change(*event, database, key);
-            }
-            Meter::current().steps_since(Meter::UNLIMITED)
-        });
-        self.work.finish_write(steps);
+        if let Some(entry) = removed {
+            self.database_mut(database).discard_value(entry.value);
+        }
         (steps / STEPS_PER_KEY) as usize
     }
 
@@ -204,7 +240,11 @@ impl Staged {
     /// Returns the bytes of its entry in a feed with this limit on values.
     pub(super) fn entry_bytes(&self, value_bytes_max: u64) -> usize {
         let value_bytes = match &self.after {
-            After::Present(content) if content.value(value_bytes_max).is_some() => content.bytes,
+            After::Present(content) | After::Removed(content)
+                if content.value(value_bytes_max).is_some() =>
+            {
+                content.bytes
+            }
             _ => 0,
         };
         ENTRY_BYTES + self.key.len() + value_bytes

@@ -246,17 +246,22 @@ impl State {
         events
     }
 
+    /// Returns true if this entry has used up half of its evictions. The others must free memory.
+    pub(super) fn is_short_of_evictions(&self) -> bool {
+        self.memory.evictions_left <= EVICT_PER_ENTRY_MAX / 2
+    }
+
     /// Returns `None` if no key was evicted.
     fn evict_one(&mut self, effects: &mut dyn Effects) -> Option<()> {
         if self.memory.evictions_left == 0 || !self.exceeds_maxmemory() || self.follows() {
             return None;
         }
         let (number, key) = self.choose_victim()?;
-        self.database_mut(number).restore(&key, None);
+        let entry = self.database_mut(number).take(&key, 0);
         self.record_removal(number, &key);
         self.forget_use(number, &key);
         self.waits.note_change(number, &key);
-        let cost = 1 + self.stage_removal(&[KeyEvent::Evicted], number, &key);
+        let cost = 1 + self.stage_removal(&[KeyEvent::Evicted], number, &key, entry);
         self.memory.evictions_left = self.memory.evictions_left.saturating_sub(cost);
         *self.memory.evicted_count.get_mut() += 1;
         effects.key_event(KeyEvent::Evicted, number, &key);

@@ -19,14 +19,22 @@ const FEED_BYTES_MAX: usize = 1 << 10;
 const GROUP_BYTES_MAX: usize = 512;
 
 /// More than an entry takes without its key and its value.
-const ENTRY_BYTES_MAX: usize = 160;
+const ENTRY_BYTES_MAX: usize = 192;
 
 /// A change of the data.
 #[derive(Clone, Debug)]
 pub(super) enum Change {
-    /// An event of a key. It has the key's state if it is the key's last event in its unit.
-    Key(KeyEvent, Name, Option<Rc<Image>>),
+    Key(KeyEvent, Name, States),
     Flush(Flush),
+}
+
+/// The states of a key around one of its events, as far as the model knows them.
+#[derive(Clone, Debug)]
+pub(super) struct States {
+    /// Known for the key's first event in its unit, if an earlier unit has changed the key.
+    pub(super) before: Option<Rc<Image>>,
+    /// Known for the key's last event in its unit.
+    pub(super) after: Option<Rc<Image>>,
 }
 
 /// An entry that a feed must have.
@@ -130,15 +138,15 @@ impl Feed {
     pub(super) fn size(&self) -> Size {
         let values_bytes = self.values_bytes() as usize;
         let entry = |entry: &Entry| {
-            let Change::Key(_, (_, key), image) = &entry.change else {
+            let Change::Key(_, (_, key), states) = &entry.change else {
                 return Size::default();
             };
             Size::exactly(key.len())
-                + match image.as_ref().map(|image| &image.value) {
+                + match states.after.as_ref().map(|image| &image.value) {
                     Some(Value::String(text)) if text.len() <= values_bytes => {
                         Size::exactly(text.len())
                     }
-                    Some(Value::String(_) | Value::Absent) => Size::default(),
+                    Some(Value::String(_)) => Size::default(),
                     _ => Size::at_most(0, values_bytes),
                 }
         };

@@ -13,7 +13,7 @@ mod readings;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use kv::KeyEvent;
@@ -21,8 +21,8 @@ use kv::KeyEvent;
 use crate::clients::feeds::PREFIX;
 use crate::judges::Violation;
 use crate::judges::model::size::Size;
-use crate::judges::witness::feeds::feed::{Change, Feed};
-use crate::judges::witness::keyspace::{Flush, Image, Keyspace, Unit, Value};
+use crate::judges::witness::feeds::feed::{Change, Feed, States};
+use crate::judges::witness::keyspace::{Flush, Image, Keyspace, Name, Unit, Value};
 use crate::judges::witness::ledger::{Event, Record};
 use crate::judges::witness::violation;
 
@@ -33,6 +33,8 @@ pub(super) const PROPERTY: &str = "feed";
 #[derive(Debug, Default)]
 pub(super) struct Feeds {
     feeds: Vec<Feed>,
+    /// The state of each key after its last change.
+    known: BTreeMap<Name, Rc<Image>>,
 }
 
 impl Feeds {
@@ -113,7 +115,16 @@ impl Feeds {
         let wrong = |what| violation(PROPERTY, format!("entry {index} {what}"));
         let events: Vec<Event<'_>> = events.iter().copied().filter(is_change).collect();
         for (unit, events) in units.iter().zip(divide(&units, &events).map_err(wrong)?) {
-            let changes = changes(unit, events).map_err(wrong)?;
+            let mut changes = changes(unit, events).map_err(wrong)?;
+            for change in &mut changes {
+                match change {
+                    Change::Key(_, name, states) => {
+                        states.before = self.known.remove(name);
+                        (self.known).extend(states.after.clone().map(|it| (name.clone(), it)));
+                    }
+                    Change::Flush(_) => self.known.clear(),
+                }
+            }
             for feed in &mut self.feeds {
                 feed.append(index, time_ms, &changes);
             }
@@ -188,7 +199,8 @@ fn changes(unit: &Unit, events: &[Event<'_>]) -> Result<Vec<Change>, String> {
         let name = (db, key.to_vec());
         let (image, _) = unit.keys.get(&name).ok_or_else(|| unexplained(this))?;
         let is_last = flushes.len() == unit.flushes.len() && seen.insert(name.clone());
-        changes.push(Change::Key(event, name, is_last.then(|| Rc::clone(image))));
+        let (before, after) = (None, is_last.then(|| Rc::clone(image)));
+        changes.push(Change::Key(event, name, States { before, after }));
     }
     let mut changed = unit
         .keys

@@ -2,12 +2,13 @@
 
 use std::ops::Range;
 
+use kv::KeyEvent;
 use rdb::{Completeness, Decoder, Element, Malformed};
 
 use crate::clients::feeds::{Id, Reading, Way};
 use crate::history::Position;
 use crate::judges::Violation;
-use crate::judges::witness::feeds::feed::{Change, Entry, Feed};
+use crate::judges::witness::feeds::feed::{Change, Entry, Feed, States};
 use crate::judges::witness::feeds::{Feeds, PROPERTY};
 use crate::judges::witness::keyspace::{Flush, Image, Value};
 use crate::judges::witness::operations::Moment;
@@ -94,9 +95,13 @@ fn check_entry(feed: &Feed, (time_ms, number): Id, fields: &[Vec<u8>]) -> Result
         ));
     }
     let is_right = match (&entry.change, feed.values_bytes) {
-        (Change::Key(_, _, Some(image)), Some(bytes_max)) => shows(rest, image, bytes_max),
-        // A later entry of the unit replaces this value.
-        (Change::Key(_, _, None), Some(_)) => !rest.is_empty(),
+        (Change::Key(event, _, States { before, after }), Some(bytes_max)) => {
+            let old_at = rest.chunks(2).position(|it| it[0] == b"old-type");
+            let (new, old) = rest.split_at(old_at.map_or(rest.len(), |at| 2 * at));
+            // Without a state, a later entry of the unit replaces this value.
+            (after.as_ref()).map_or(!new.is_empty(), |image| shows(new, image, bytes_max))
+                && (before.as_ref()).is_none_or(|image| shows_old(old, *event, image, bytes_max))
+        }
         _ => rest.is_empty(),
     };
     if is_right {
@@ -147,6 +152,17 @@ fn shows(fields: &[&[u8]], image: &Image, bytes_max: u64) -> bool {
         }
     };
     is_size_right && is_value_right && expires == image.expires_ms.to_string().as_bytes()
+}
+
+/// Returns true if the fields with the prefix `old-` are absent, or describe this state of a key.
+fn shows_old(fields: &[&[u8]], event: KeyEvent, image: &Image, bytes_max: u64) -> bool {
+    let mut fields = fields.to_vec();
+    for name in fields.iter_mut().step_by(2) {
+        *name = name.strip_prefix(b"old-").unwrap_or_default();
+    }
+    // An eviction may omit any value.
+    let is_spared = event == KeyEvent::Evicted && fields.ends_with(&[b"omitted", b"1"]);
+    fields.is_empty() || is_spared || shows(&fields, image, bytes_max)
 }
 
 /// Reads a payload of DUMP into the form of [`Value::Elements`].
