@@ -122,6 +122,8 @@ pub enum GroupRequest {
     Mark(MarkStep, Deferred),
     /// Changes the members or the leader.
     Members(MemberChange, Deferred),
+    /// Makes this member the leader, also at a follower's request.
+    Failover(NodeId, Deferred),
 }
 
 /// The output of a turn, apart from replies. The caller must empty the lists.

@@ -41,6 +41,8 @@ pub enum PeerMessage {
     Copies(Copies),
     /// The leader's [report](archive::Uploader::on_report) about the archive.
     ArchiveReport(Bytes),
+    /// Asks the leader to hand the leadership to this member.
+    AskTransfer(NodeId),
 }
 
 /// A follower subscribes to the members' durable indexes, up to `until`.

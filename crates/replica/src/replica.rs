@@ -134,6 +134,7 @@ impl Replica {
             PeerMessage::KillScript(script) => {
                 self.group.propose_verdict(script, kv::Verdict::Kill)
             }
+            PeerMessage::AskTransfer(to) => self.group.on_ask_transfer(from, to),
             PeerMessage::AskCopies(asked) => self.node().on_ask_copies(from, asked),
             PeerMessage::Copies(copies) => self.node().on_copies(from, copies),
             PeerMessage::ClockRequest(request) => self.group.on_clock_request(from, request),

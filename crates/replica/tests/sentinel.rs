@@ -212,7 +212,11 @@ fn clients_stay_with_a_former_leader_until_it_dies() {
 
     let (at_leader, at_follower) = (world.client(old), world.client(follower));
     let failover = "SENTINEL FAILOVER mymaster";
-    assert!(ask(&mut world, at_follower, failover).starts_with("-NOTLEADER"));
+    assert_eq!(ask(&mut world, at_follower, failover), "OK");
+    assert_eq!(world.leader(), follower);
+    let coordinated = format!("{failover} COORDINATED");
+    assert_eq!(ask(&mut world, at_leader, &coordinated), "OK");
+    assert_eq!(world.leader(), old);
     assert_eq!(ask(&mut world, at_leader, failover), "OK");
     let new = world.leader();
     assert_ne!(new, old);

@@ -13,6 +13,7 @@ use crate::{Connection, free_ports, poll};
 /// A `redis-server` that starts empty, in a temporary directory.
 pub struct Redis {
     pub port: u16,
+    program: PathBuf,
     child: Child,
     directory: TempDir,
 }
@@ -43,13 +44,33 @@ impl Redis {
         Some(Redis::spawn(&reference("valkey", "9.1")?, settings))
     }
 
-    fn spawn(program: &Path, settings: &[&str]) -> Redis {
+    /// Starts a Sentinel of this server's program. It watches this server as `mymaster`.
+    pub fn sentinel(&self, down_after_ms: u32) -> Redis {
         let directory = tempfile::tempdir().expect("a temporary directory");
+        let (file, port) = (directory.path().join("sentinel.conf"), self.port);
+        // No quorum of nine is ever reached, so the roles stay.
+        let lines = format!(
+            "sentinel monitor mymaster 127.0.0.1 {port} 9\n\
+             sentinel down-after-milliseconds mymaster {down_after_ms}\n"
+        );
+        fs::write(&file, lines).expect("a writable directory");
+        let mut command = Command::new(&self.program);
+        command.arg(file).arg("--sentinel");
+        Redis::run(command, directory)
+    }
+
+    fn spawn(program: &Path, settings: &[&str]) -> Redis {
+        let mut command = Command::new(program);
+        command
+            .args(["--save", "", "--appendonly", "no"])
+            .args(settings);
+        Redis::run(command, tempfile::tempdir().expect("a temporary directory"))
+    }
+
+    fn run(mut command: Command, directory: TempDir) -> Redis {
         let port = free_ports(1)[0];
-        let child = Command::new(program)
+        let child = command
             .args(["--port", &port.to_string(), "--bind", "127.0.0.1"])
-            .args(["--save", "", "--appendonly", "no", "--daemonize", "no"])
-            .args(settings)
             .arg("--dir")
             .arg(directory.path())
             .stdin(Stdio::null())
@@ -59,6 +80,7 @@ impl Redis {
             .expect("redis-server starts");
         let redis = Redis {
             port,
+            program: command.get_program().into(),
             child,
             directory,
         };

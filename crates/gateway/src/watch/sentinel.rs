@@ -21,11 +21,19 @@ pub(crate) struct Masters {
     named: BTreeMap<NodeId, String>,
     /// The last time at which a master was known.
     known_us: u64,
+    /// The last known master, and the time at which it was first known.
+    last: Option<NodeId>,
+    pub(crate) changed_us: u64,
+    /// The last time at which each member served clients.
+    pub(crate) served_us: BTreeMap<NodeId, u64>,
 }
 
 impl Masters {
     pub(crate) fn note(&mut self, master: NodeId, address: &str, now_us: u64) {
         self.known_us = now_us;
+        if self.last.replace(master) != self.last {
+            self.changed_us = now_us;
+        }
         self.named
             .entry(master)
             .or_insert_with(|| address.to_owned());

@@ -119,6 +119,10 @@ impl Replica {
                     let name = self.group.step_mark(step);
                     self.gateway.await_mark(deferred, name);
                 }
+                GroupRequest::Failover(to, deferred) => {
+                    let begun = self.group.ask_for_transfer(to);
+                    self.node().await_change(deferred, begun);
+                }
                 GroupRequest::Members(change, deferred) => {
                     let begun = self.group.change_members(&change);
                     self.node().await_change(deferred, begun);

@@ -176,6 +176,7 @@ pub fn decode_message(scope: Scope, body: Bytes) -> Result<Incoming, DecodeError
         Body::MemoryRoom(bytes) => PeerMessage::MemoryRoom(bytes),
         Body::ReadReport(report) => PeerMessage::ReadReport(report),
         Body::ArchiveReport(report) => PeerMessage::ArchiveReport(report),
+        Body::AskTransfer(to) => PeerMessage::AskTransfer(NodeId(to)),
         Body::KillScript(script) => PeerMessage::KillScript(script),
         Body::AskCopies(it) => PeerMessage::AskCopies(AskCopies {
             until: LogIndex(it.until),
@@ -317,6 +318,7 @@ pub(super) fn message_body(message: &PeerMessage) -> Body {
         PeerMessage::MemoryRoom(bytes) => Body::MemoryRoom(*bytes),
         PeerMessage::ReadReport(report) => Body::ReadReport(report.clone()),
         PeerMessage::ArchiveReport(report) => Body::ArchiveReport(report.clone()),
+        PeerMessage::AskTransfer(to) => Body::AskTransfer(to.0),
         PeerMessage::KillScript(script) => Body::KillScript(*script),
         PeerMessage::AskCopies(asked) => Body::AskCopies(wire::AskCopies {
             until: asked.until.0,
@@ -443,6 +445,7 @@ fn raft_from_wire(body: Body) -> Result<Message, DecodeError> {
         | Body::DiskState(_)
         | Body::Stopping(_)
         | Body::KillScript(_)
+        | Body::AskTransfer(_)
         | Body::MemoryRoom(_)
         | Body::ReadReport(_)
         | Body::ArchiveReport(_)

@@ -218,6 +218,7 @@ fn copies() -> impl Strategy<Value = PeerMessage> {
         })
     });
     let kill = any::<u64>().prop_map(PeerMessage::KillScript);
+    let transfer = any::<u64>().prop_map(|to| PeerMessage::AskTransfer(NodeId(to)));
     let room = any::<u64>().prop_map(PeerMessage::MemoryRoom);
     let reads = any::<Vec<u8>>().prop_map(|report| PeerMessage::ReadReport(report.into()));
     let archive = any::<Vec<u8>>().prop_map(|report| PeerMessage::ArchiveReport(report.into()));
@@ -226,6 +227,7 @@ fn copies() -> impl Strategy<Value = PeerMessage> {
         archive,
         asked,
         kill,
+        transfer,
         room,
         reads,
         ask_subscribers,

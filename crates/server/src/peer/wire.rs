@@ -153,7 +153,7 @@ pub(crate) struct Frame {
     pub(crate) group: u64,
     #[prost(
         oneof = "Body",
-        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 32, 33, 34, 35, 36, 37, 38, 39, 44, 45, 47, 48, 49, 50, 58, 59, 85, 86"
+        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 32, 33, 34, 35, 36, 37, 38, 39, 44, 45, 47, 48, 49, 50, 58, 59, 85, 86, 87"
     )]
     pub(crate) body: Option<Body>,
 }
@@ -219,6 +219,9 @@ pub(crate) enum Body {
     /// From protocol 6 on.
     #[prost(bytes = "bytes", tag = "86")]
     ArchiveReport(Bytes),
+    /// Sent only to a node that supports feature level 6.
+    #[prost(uint64, tag = "87")]
+    AskTransfer(u64),
     #[prost(message, tag = "37")]
     Copies(Copies),
     #[prost(message, tag = "38")]

@@ -239,6 +239,7 @@ pub(super) fn message_text(message: &PeerMessage) -> String {
         PeerMessage::MemoryRoom(bytes) => format!("MemoryRoom {bytes}"),
         PeerMessage::ArchiveReport(_) => "ArchiveReport".to_owned(),
         PeerMessage::ReadReport(report) => format!("ReadReport of {} bytes", report.len()),
+        PeerMessage::AskTransfer(to) => format!("AskTransfer {to}"),
         PeerMessage::KillScript(script) => format!("KillScript {script}"),
         PeerMessage::AskCopies(asked) => format!("AskCopies {}", asked.until),
         PeerMessage::Copies(copies) => format!("Copies {:?}", copies.held),

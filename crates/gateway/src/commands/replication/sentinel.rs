@@ -11,9 +11,9 @@ pub(crate) mod events;
 pub(crate) mod reports;
 pub(crate) mod view;
 
-use group::MemberChange;
+use raft::NodeId;
 
-use crate::commands::facts::{endpoint, is_leader, node_name, peers};
+use crate::commands::facts::{endpoint, node_name};
 use crate::commands::prelude::*;
 use crate::node::GroupRequest;
 
@@ -47,10 +47,14 @@ pub(crate) static ROWS: &[CommandSpec] = &[command(1700, "sentinel", -2)
         row(1701, "ckquorum", 3, "2.8.4")
             .docs("Checks that a majority can be reached.", EACH_NODE, "name")
             .session(&in_place(ckquorum)),
-        row(1702, "failover", 3, "2.8.4")
+        row(1702, "failover", -3, "2.8.4")
             .flags(&[ADMIN])
             .like(Equivalent::Failover)
-            .docs("Hands the leadership to a follower.", EACH_NODE, "name")
+            .docs(
+                "Hands the leadership to a follower.",
+                EACH_NODE,
+                "name [COORDINATED]",
+            )
             .session(&deferred(failover)),
         row(1703, "get-master-addr-by-name", 3, "2.8.4")
             .docs("Returns the host and port of the leader.", "O(1)", "name")
@@ -91,6 +95,15 @@ pub(crate) static ROWS: &[CommandSpec] = &[command(1700, "sentinel", -2)
             .deprecated("5.0.0", "SENTINEL REPLICAS")
             .docs("Describes the followers.", EACH_NODE, "name")
             .session(&after_election(replicas)),
+        row(1715, "get-primary-addr-by-name", 3, "8.0.0")
+            .docs("Valkey's name of GET-MASTER-ADDR-BY-NAME.", "O(1)", "name")
+            .session(&after_election(master_address)),
+        row(1716, "primaries", 2, "8.0.0")
+            .docs("Valkey's name of MASTERS.", EACH_NODE, "")
+            .session(&after_election(masters)),
+        row(1717, "primary", 3, "8.0.0")
+            .docs("Valkey's name of MASTER.", EACH_NODE, "name")
+            .session(&after_election(master)),
     ])];
 
 /// Returns true if a request names this cluster.
@@ -164,18 +177,32 @@ fn ckquorum(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encode
     }
 }
 
-/// `SENTINEL FAILOVER name`: QUORATE TRANSFER to the voter with the longest log.
+/// `SENTINEL FAILOVER name [COORDINATED]`. Every transfer is coordinated.
 fn failover(node: &mut Node, request: Deferred) {
-    let voters = peers(node).filter(|(id, member)| member.votes && serves_clients(node, *id));
-    let successor = voters.max_by_key(|(_, member)| member.matched);
-    let refusal = match successor.map(|(id, _)| id) {
-        _ if !is_watched(node, &request.args()) => NO_SUCH_MASTER.to_owned(),
-        _ if !is_leader(node) => node.group.not_leader_error(),
-        None => "NOGOODSLAVE No suitable replica to promote".to_owned(),
+    let args = request.args();
+    let has_valid_options = match args[3..] {
+        [] => true,
+        [option] => option.eq_ignore_ascii_case(b"coordinated"),
+        _ => false,
+    };
+    let refusal = match successor(node) {
+        _ if !is_watched(node, &args) => NO_SUCH_MASTER,
+        _ if !has_valid_options => "ERR syntax error",
+        None => "NOGOODSLAVE No suitable replica to promote",
         Some(id) => {
-            let transfer = GroupRequest::Members(MemberChange::Transfer(id), request);
-            return node.gateway.ask_group(transfer);
+            drop(args);
+            return node.gateway.ask_group(GroupRequest::Failover(id, request));
         }
     };
     node.gateway.answer(request, |out| out.error(refusal));
+}
+
+/// Returns the voter with the longest log, apart from the leader. A follower knows no logs, and prefers itself.
+fn successor(node: &Node) -> Option<NodeId> {
+    let (own, leader) = (node.gateway.config.node, node.group.consensus().leader);
+    let members = node.group.members().iter();
+    let voters =
+        members.filter(|(id, it)| it.votes && Some(**id) != leader && serves_clients(node, **id));
+    let best = voters.max_by_key(|(id, member)| (**id == own, member.matched));
+    best.map(|(id, _)| *id)
 }

@@ -5,11 +5,15 @@ use raft::{EntryId, MembershipChange, NodeId};
 use crate::entry::features::FeatureLevels;
 use crate::entry::roster::{Intent, Roster, RosterEntry};
 use crate::group::Group;
+use crate::message::PeerMessage;
 
 use super::intents::{intent_to_vote, next_change, set_intent};
 
 /// The most by which a requested id may exceed the next free one.
 const ID_LEAP_MAX: u64 = 1000;
+
+/// A node that supports this feature level takes [`PeerMessage::AskTransfer`].
+const ASKED_TRANSFER_LEVEL: u32 = 6;
 
 /// The numbers of voters and of live voters, which tell how many may still fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,6 +44,27 @@ impl Group {
                 Some(goal) => Begun::Proposed(goal, Answer::Done),
             }),
             _ => self.begin_change(request),
+        }
+    }
+
+    /// Like [`MemberChange::Transfer`], but a follower passes the request on to its leader.
+    pub fn ask_for_transfer(&mut self, to: NodeId) -> Result<Begun, String> {
+        let takes_requests = |id: &NodeId| {
+            let member = self.members.get(id);
+            *id != self.config.node
+                && member.is_some_and(|it| it.feature_level >= ASKED_TRANSFER_LEVEL)
+        };
+        let Some(leader) = self.raft.leader().filter(takes_requests) else {
+            return self.change_members(&MemberChange::Transfer(to));
+        };
+        self.send(leader, PeerMessage::AskTransfer(to));
+        Ok(Begun::Proposed(Goal::Leads(to), Answer::Done))
+    }
+
+    /// Takes a [`PeerMessage::AskTransfer`]. Its sender knows that the member lives, and sees the outcome by itself.
+    pub fn on_ask_transfer(&mut self, from: NodeId, to: NodeId) {
+        if let Err(error) = self.raft.transfer_leadership(Some(to)) {
+            tracing::warn!("node {} has asked for a failover in vain: {error}", from.0);
         }
     }
 

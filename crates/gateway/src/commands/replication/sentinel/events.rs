@@ -13,8 +13,16 @@ use crate::watch::sentinel::{SWITCH_MASTER, send_event};
 
 use super::view::{current_master, master_name, serves_clients};
 
-/// Remembers the current master, because clients may be sent to it from now on.
+/// Remembers the current master, because clients may be sent to it from now on. Also notes the members that serve.
 pub(crate) fn note_master(node: &mut Node) {
+    let members = node.group.members();
+    for &id in members.keys() {
+        if serves_clients(node, id) {
+            let now_us = node.gateway.now.mono_us;
+            node.gateway.watchers.masters.served_us.insert(id, now_us);
+        }
+    }
+    (node.gateway.watchers.masters.served_us).retain(|id, _| members.contains_key(id));
     if let Some(master) = current_master(node) {
         let (address, now_us) = (address_of(node.group, master), node.gateway.now.mono_us);
         node.gateway.watchers.masters.note(master, address, now_us);

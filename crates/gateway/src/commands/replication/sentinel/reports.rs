@@ -6,7 +6,7 @@ use raft::NodeId;
 
 use crate::client::ClientPort;
 use crate::commands::facts::{
-    endpoint, node_name, peers, redis_version, slot_owner, uptime_seconds,
+    endpoint, is_leader, node_name, peers, redis_version, slot_owner, uptime_seconds,
 };
 use crate::commands::prelude::*;
 
@@ -15,17 +15,62 @@ use super::view::{current_master, majority, master_name, serves_clients};
 /// The fields of a master, a replica or a Sentinel. All values are texts.
 pub(super) struct Instance(Vec<(&'static str, String)>);
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    Master,
+    Replica,
+    Sentinel,
+}
+
 impl Instance {
-    /// Begins with the common fields. Predis reads the address by its position.
-    fn new(node: &Node, id: NodeId, name: &str, (host, port): (&str, u16), flags: &str) -> Self {
-        let election_timeout_ms = node.gateway.config.election_timeout_ms;
-        Instance(Vec::new())
+    /// Begins with the common fields, in Redis's order. Predis reads the address by its position.
+    fn new(node: &Node, (kind, id): (Kind, NodeId), name: &str, (host, port): (&str, u16)) -> Self {
+        let down_ms = down_ms(node, kind, id);
+        let role = match kind {
+            Kind::Master => "master",
+            Kind::Replica => "slave",
+            Kind::Sentinel => "sentinel",
+        };
+        let flags = match (down_ms, kind) {
+            (None, _) => role.to_owned(),
+            (Some(_), Kind::Master) => format!("s_down,o_down,{role},disconnected"),
+            (Some(_), _) => format!("s_down,{role},disconnected"),
+        };
+        // Nodes send each other no PING. One that serves counts as if it had just answered.
+        let silent_ms = down_ms.unwrap_or(0);
+        let instance = Instance(Vec::new())
             .with("name", name)
             .with("ip", host)
             .with("port", port)
             .with("runid", node_name(node, id))
             .with("flags", flags)
-            .with("down-after-milliseconds", election_timeout_ms)
+            .with("link-pending-commands", 0)
+            .with("link-refcount", 1)
+            .with("last-ping-sent", silent_ms)
+            .with("last-ok-ping-reply", silent_ms)
+            .with("last-ping-reply", silent_ms)
+            .with_some("s-down-time", down_ms)
+            .with_some("o-down-time", down_ms.filter(|_| kind == Kind::Master))
+            .with(
+                "down-after-milliseconds",
+                node.gateway.config.election_timeout_ms,
+            );
+        match kind {
+            Kind::Sentinel => instance.with("last-hello-message", silent_ms),
+            Kind::Master | Kind::Replica => instance
+                .with("info-refresh", silent_ms)
+                .with("role-reported", role)
+                .with(
+                    "role-reported-time",
+                    since_ms(node, node.gateway.watchers.masters.changed_us),
+                ),
+        }
+    }
+
+    fn with_some(self, name: &'static str, value: Option<u64>) -> Self {
+        value
+            .into_iter()
+            .fold(self, |it, value| it.with(name, value))
     }
 
     fn with(mut self, name: &'static str, value: impl Display) -> Self {
@@ -48,52 +93,71 @@ pub(super) fn write_all(instances: &[Instance], out: &mut Encoder<'_>) {
     }
 }
 
+/// Returns the time for which an instance has been down. Without a leader all replicas are, because no node can
+/// then serve a read.
+fn down_ms(node: &Node, kind: Kind, id: NodeId) -> Option<u64> {
+    let masters = &node.gateway.watchers.masters;
+    let served_us = masters.served_us.get(&id).copied().unwrap_or(0);
+    let own = (!serves_clients(node, id)).then(|| since_ms(node, served_us));
+    own.max(masterless_ms(node).filter(|_| kind != Kind::Sentinel))
+}
+
+fn masterless_ms(node: &Node) -> Option<u64> {
+    let known_us = node.gateway.watchers.masters.known_us();
+    current_master(node)
+        .is_none()
+        .then(|| since_ms(node, known_us))
+}
+
+/// Returns the age of a moment. One before the node's start counts from that start.
+fn since_ms(node: &Node, mono_us: u64) -> u64 {
+    let gateway = &node.gateway;
+    gateway.now.since_us(mono_us.max(gateway.started.mono_us)) / 1_000
+}
+
 /// Describes the leader. Without one, it describes the last leader as down.
 pub(super) fn master(node: &Node, client: ClientId) -> Instance {
-    let id = slot_owner(node);
-    let flags = match current_master(node) {
-        Some(_) => "master",
-        None => "s_down,o_down,master,disconnected",
-    };
-    let others = peers(node).count();
+    let (id, others) = (slot_owner(node), peers(node).count());
     Instance::new(
         node,
-        id,
+        (Kind::Master, id),
         master_name(node),
         endpoint(node, client, id),
-        flags,
     )
-    .with("role-reported", "master")
     .with("config-epoch", node.group.consensus().term.0)
     .with("num-slaves", others)
     .with("num-other-sentinels", others)
     .with("quorum", majority(node))
+    .with("failover-timeout", node.gateway.timeout_us() / 1_000)
+    .with("parallel-syncs", others.max(1))
 }
 
-/// Describes the followers whose address is known. Without a leader they are down, because no
-/// node can then serve a read.
+/// Describes the followers whose address is known.
 pub(super) fn replicas(node: &Node, client: ClientId) -> Vec<Instance> {
     let master = slot_owner(node);
     let (master_host, master_port) = endpoint(node, client, master);
     let members = node.group.members().iter();
     let followers = members.filter(|(id, member)| **id != master && !member.client_addr.is_empty());
     let describe = |(&id, member): (&NodeId, &group::Member)| {
-        let (flags, link) = match current_master(node).is_some() && serves_clients(node, id) {
-            true => ("slave", "ok"),
-            false => ("s_down,slave,disconnected", "err"),
+        let down_ms = down_ms(node, Kind::Replica, id);
+        // Only the leader knows the logs of the others.
+        let offset = match is_leader(node) {
+            true => member.matched,
+            false => node.group.consensus().commit.0,
         };
         Instance::new(
             node,
-            id,
+            (Kind::Replica, id),
             &member.client_addr,
             endpoint(node, client, id),
-            flags,
         )
-        .with("role-reported", "slave")
-        .with("master-link-status", link)
+        .with("master-link-down-time", down_ms.unwrap_or(0))
+        .with("master-link-status", down_ms.map_or("ok", |_| "err"))
         .with("master-host", master_host)
         .with("master-port", master_port)
         .with("slave-priority", if member.votes { 100 } else { 0 })
+        .with("slave-repl-offset", offset)
+        .with("replica-announced", 1)
     };
     followers.map(describe).collect()
 }
@@ -108,11 +172,16 @@ pub(super) fn sentinels(node: &Node, client: ClientId) -> Vec<Instance> {
             ClientPort::Data | ClientPort::Direct | ClientPort::Relayed => client_port,
             ClientPort::Sentinel => member.sentinel_port,
         };
-        let flags = match serves_clients(node, id) {
-            true => "sentinel",
-            false => "s_down,sentinel,disconnected",
-        };
-        (port != 0).then(|| Instance::new(node, id, &node_name(node, id), (host, port), flags))
+        (port != 0).then(|| {
+            Instance::new(
+                node,
+                (Kind::Sentinel, id),
+                &node_name(node, id),
+                (host, port),
+            )
+            .with("voted-leader", "?")
+            .with("voted-leader-epoch", 0)
+        })
     };
     peers(node).filter_map(describe).collect()
 }
@@ -143,6 +212,11 @@ pub(in crate::commands) fn sentinel_section(node: &Node, fields: &mut Fields) {
     let others = peers(node).count();
     fields.add("sentinel_masters", 1);
     fields.add("sentinel_tilt", 0);
+    fields.add("sentinel_tilt_since_seconds", -1);
+    fields.add("sentinel_total_tilt", 0);
+    fields.add("sentinel_running_scripts", 0);
+    fields.add("sentinel_scripts_queue_length", 0);
+    fields.add("sentinel_simulate_failure_flags", 0);
     fields.add(
         "master0",
         format_args!(
