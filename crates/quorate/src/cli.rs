@@ -44,6 +44,12 @@ pub(crate) fn run(arguments: &CliArguments) -> Result<ExitCode, Failure> {
         return Ok(ExitCode::SUCCESS);
     }
     arguments.check()?;
+    if let Some(option) = arguments.late_option() {
+        eprintln!(
+            "quorate: warning: {option} follows the command, so it is sent as an argument and is no \
+             option: put options before the command, or -- to send such words without this warning"
+        );
+    }
     let reply_timeout = Some(arguments.pipe_timeout).filter(|timeout| !timeout.is_zero());
     let session = &mut Session::new(
         arguments.cluster()?,
@@ -98,10 +104,9 @@ fn run_pipe(session: &mut Session) -> Result<(), Failure> {
     let mut bytes = Vec::new();
     let unreadable =
         |error| Failure::running(format!("cannot read commands from standard input: {error}"));
-    loop {
+    'input: loop {
         bytes.clear();
-        let count = input.read_until(b'\n', &mut bytes).map_err(unreadable)?;
-        if count == 0 {
+        if input.read_until(b'\n', &mut bytes).map_err(unreadable)? == 0 {
             break;
         }
         while bytes
@@ -110,30 +115,33 @@ fn run_pipe(session: &mut Session) -> Result<(), Failure> {
         {
             bytes.pop();
         }
-        let is_full =
-            bytes_pending + count > PIPELINE_BYTES_MAX || commands.len() >= PIPELINE_COMMANDS_MAX;
-        if is_full {
-            session.execute_all(std::mem::take(&mut commands))?;
-            bytes_pending = 0;
-        }
-        // Files that were joined by `cat` have a byte order mark each.
-        let line = match without_mark(&bytes) {
-            Ok(line) => line,
-            Err(error) => {
-                session.execute_all(commands)?;
-                return Err(unreadable(error));
-            }
-        };
-        match Line::parse(line) {
-            Line::Empty => {}
-            Line::Command(command) => {
-                commands.push(command);
-                bytes_pending += count;
-            }
-            Line::Quit => break,
-            other => {
+        for line in line::split_at_returns(&bytes) {
+            let count = line.len() + 1;
+            let is_full = bytes_pending + count > PIPELINE_BYTES_MAX
+                || commands.len() >= PIPELINE_COMMANDS_MAX;
+            if is_full {
                 session.execute_all(std::mem::take(&mut commands))?;
-                execute(session, other)?;
+                bytes_pending = 0;
+            }
+            // Files that were joined by `cat` have a byte order mark each.
+            let line = match without_mark(line) {
+                Ok(line) => line,
+                Err(error) => {
+                    session.execute_all(commands)?;
+                    return Err(unreadable(error));
+                }
+            };
+            match Line::parse(line) {
+                Line::Empty => {}
+                Line::Command(command) => {
+                    commands.push(command);
+                    bytes_pending += count;
+                }
+                Line::Quit => break 'input,
+                other => {
+                    session.execute_all(std::mem::take(&mut commands))?;
+                    execute(session, other)?;
+                }
             }
         }
         // The writer may wait for replies before it sends more lines.

@@ -177,7 +177,7 @@ pub(crate) struct CliArguments {
     /// Print the version.
     #[arg(short, long)]
     pub(super) version: bool,
-    /// One command with its arguments.
+    /// One command with its arguments. Options come before it.
     #[arg(trailing_var_arg = true, value_name = "COMMAND ARG")]
     command: Vec<OsString>,
 }
@@ -259,6 +259,29 @@ impl CliArguments {
         ];
         let refused = advice.into_iter().find(|(is_given, _)| *is_given);
         refused.map_or(Ok(()), |(_, advice)| Err(Failure::usage(advice)))
+    }
+
+    /// Returns the first argument of the command that is also one of these options, without its value.
+    /// A `--` before the command declares that all arguments are data.
+    pub(super) fn late_option(&self) -> Option<&str> {
+        let words = self.command.iter().filter_map(|word| word.to_str());
+        let mut words = words.filter(|word| word.starts_with('-')).peekable();
+        words.peek()?;
+        let before_command = std::env::args_os().rev().nth(self.command.len());
+        if before_command.is_some_and(|word| word == "--") {
+            return None;
+        }
+        let mut names = Vec::new();
+        for option in Self::augment_args(clap::Command::new("cli")).get_arguments() {
+            let aliases = option.get_all_aliases().unwrap_or_default();
+            let longs = option.get_long().into_iter().chain(aliases);
+            names.extend(longs.map(|name| format!("--{name}")));
+            // After a command, -2 is a number.
+            let short = option.get_short().filter(char::is_ascii_alphabetic);
+            names.extend(short.map(|letter| format!("-{letter}")));
+        }
+        let mut words = words.map(|word| word.split_once('=').map_or(word, |(name, _)| name));
+        words.find(|word| names.iter().any(|name| name == word))
     }
 
     /// The cluster and the login. An option wins over the same part of the URI.

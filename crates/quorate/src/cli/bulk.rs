@@ -1,6 +1,7 @@
 //! `--pipe`: sends the requests on standard input, and counts the replies.
 
 use std::{
+    fmt::Display,
     io::{Read, Write},
     thread,
     time::{Duration, Instant},
@@ -11,7 +12,7 @@ use server::config::text_file::{MARK, without_mark};
 
 use super::{
     arguments::unreadable_input,
-    line::Command,
+    line::{Command, bare_return},
     session::{Answer, PIPELINE_BYTES_MAX, Session},
 };
 use crate::{
@@ -116,7 +117,8 @@ impl Input {
         let mut batch = Batch::default();
         batch.fault = self.take_requests(&mut batch).err();
         if self.has_ended && !self.pending.is_empty() {
-            batch.fault.get_or_insert("the request is cut off".into());
+            let fault = describe("the request is cut off", &self.pending);
+            batch.fault.get_or_insert(fault);
         }
         Ok(batch)
     }
@@ -131,11 +133,31 @@ impl Input {
             if MARK.as_bytes().starts_with(rest) {
                 break;
             }
+            let is_array = rest.starts_with(b"*");
+            if !is_array && let Some(end) = bare_return(rest) {
+                let words = resp::split_args(&rest[..end]).map_err(|_| "quotes do not match")?;
+                if !words.is_empty() {
+                    batch.commands.push(words);
+                    batch.lines.push(self.line);
+                }
+                // The parser may have seen the beginning of this line.
+                (self.parser, self.line) = (RequestParser::new(), self.line + 1);
+                rest = &rest[end + 1..];
+                continue;
+            }
             let parsed = self.parser.parse(rest, &Limits::AUTHENTICATED);
-            let Some(length) = parsed.map_err(|error| error.to_string())? else {
+            let Some(length) = parsed.map_err(|error| describe(error, rest))? else {
                 break;
             };
             let (source, ranges) = (self.parser.source(rest), self.parser.args());
+            // Like Redis, the parser skips two bytes after an argument without a look at them.
+            if is_array
+                && ranges
+                    .iter()
+                    .any(|it| !source[it.end..].starts_with(b"\r\n"))
+            {
+                return Err("an argument does not end with CRLF at its announced length".into());
+            }
             if !ranges.is_empty() {
                 let words = ranges.iter().map(|range| source[range.clone()].to_vec());
                 batch.commands.push(words.collect());
@@ -157,5 +179,16 @@ impl Input {
             }
             _ => done,
         }
+    }
+}
+
+/// Describes the fault of a request, and its cause if an editor has changed the ends of its lines.
+fn describe(error: impl Display, request: &[u8]) -> String {
+    let end = request.iter().position(|byte| b"\r\n".contains(byte));
+    match end {
+        Some(end) if request[0] == b'*' && !request[end..].starts_with(b"\r\n") => {
+            format!("{error}; in Redis's protocol, every line must end with CRLF")
+        }
+        _ => error.to_string(),
     }
 }

@@ -129,6 +129,36 @@ impl Line {
     }
 }
 
+/// Returns the place of a bare carriage return that ends the first line of a text. One between
+/// quotes is data, and one at the end of the text may be the half of a CRLF.
+pub(super) fn bare_return(text: &[u8]) -> Option<usize> {
+    let (mut quote, mut is_escaped) = (None, false);
+    for (at, &byte) in text.iter().enumerate() {
+        let next = text.get(at + 1).copied();
+        match (byte, quote) {
+            (b'\n', _) => return None,
+            _ if std::mem::take(&mut is_escaped) => {}
+            (b'\\', Some(open)) => is_escaped = open == b'"' || next == Some(open),
+            (b'"' | b'\'', None) => quote = Some(byte),
+            (_, Some(open)) if byte == open => quote = None,
+            (b'\r', None) if !matches!(next, None | Some(b'\r' | b'\n')) => return Some(at),
+            _ => {}
+        }
+    }
+    None
+}
+
+/// Splits a text at its [bare carriage returns](bare_return).
+pub(super) fn split_at_returns(text: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let mut rest = Some(text);
+    std::iter::from_fn(move || {
+        let text = rest?;
+        let end = bare_return(text);
+        rest = end.map(|at| &text[at + 1..]);
+        Some(&text[..end.unwrap_or(text.len())])
+    })
+}
+
 /// Reads `HOST PORT` or `HOST:PORT`.
 fn address_of(words: &[Vec<u8>]) -> Option<Address> {
     let text = |word| str::from_utf8(word).ok();

@@ -233,3 +233,23 @@ fn tools_give_a_dead_cluster_one_deadline() {
         assert_eq!(tool.wait(), 1);
     }
 }
+
+#[test]
+fn an_option_after_the_command_is_sent_with_a_warning() {
+    let server = store();
+    for (line, value, warned) in [
+        ("set k --cluster", "--cluster", Some("--cluster")),
+        ("set k -p", "-p", Some("-p")),
+        ("set k --pass=secret", "--pass=secret", Some("--pass")),
+        ("set k -- --json", "--", Some("--json")),
+        ("-- set k --cluster", "--cluster", None),
+        ("set k -2", "-2", None),
+        ("set k --other", "--other", None),
+    ] {
+        let set = one_shot(&server, &words(line));
+        let warning = set.stderr.strip_prefix("quorate: warning: ");
+        let option = warning.and_then(|it| Some(it.split_once(" follows the command")?.0));
+        assert_eq!((set.code, option), (0, warned), "{line}: {set:?}");
+        assert_eq!(one_shot(&server, &["get", "k"]).stdout.trim_end(), value);
+    }
+}
