@@ -99,7 +99,10 @@ impl Variables {
                 Problem::new(ErrorKind::Settings, text)
             };
             let pem = fs::read(path).map_err(|error| refuse(format!("{path}: {error}")))?;
-            let certificates = Certificate::from_pem_bundle(&pem).unwrap_or_default();
+            // The parser skips a certificate that does not begin a line, as after a byte order mark.
+            let pem = String::from_utf8_lossy(&pem).replace('\u{feff}', "");
+            let pem = Vec::from_iter(pem.split(['\n', '\r']).map(str::trim)).join("\n");
+            let certificates = Certificate::from_pem_bundle(pem.as_bytes()).unwrap_or_default();
             if certificates.is_empty() {
                 return Err(refuse(format!("{path} has none")));
             }

@@ -184,6 +184,32 @@ fn commands_that_cannot_be_replayed_and_damaged_directories_change_nothing() {
 }
 
 #[test]
+fn a_directory_that_has_been_on_another_system_arrives_whole() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let write = |name: &str, bytes: &[u8]| {
+        fs::write(directory.path().join(name), bytes).expect("written");
+    };
+    write("._a.aof.manifest", b"\0\x05\x16\x07\0\x02\0\0Mac OS X");
+    write("1", &commands("SET a 1"));
+    write("2", &commands("SET b 1"));
+    let cluster = Cluster::start(&Plan::of(1));
+    for manifest in [
+        "file 1 seq 1 type i\rfile 2 seq 2 type i\r",
+        "\u{feff}file 1 seq 1 type i\r\nfile 2 seq 2 type i",
+    ] {
+        write("a.aof.manifest", manifest.as_bytes());
+        for path in [directory.path(), &directory.path().join("1")] {
+            let output = import_file(path, &["--replace"], &cluster);
+            assert_imported(&output, &["imported  2 keys"]);
+        }
+    }
+    // The manifest may list the named file, which then holds only a part of the data.
+    write("a.aof.manifest", b"f\0i\0l\0e\0");
+    let output = import_file(&directory.path().join("1"), &["--replace"], &cluster);
+    assert_exit(&output, 2, &["is in UTF-16", "move it away"]);
+}
+
+#[test]
 fn libraries_and_users_of_a_running_redis() {
     let Some(redis) = Redis::start(&[]) else {
         return;

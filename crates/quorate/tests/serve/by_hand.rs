@@ -1,4 +1,4 @@
-//! Paths and files as people write them: with `~`, a byte order mark, CRLF, or in UTF-16.
+//! Paths and files as people write them: with `~`, a byte order mark, other line ends, or in UTF-16.
 
 use std::{fs, path::Path};
 
@@ -167,4 +167,66 @@ fn invisible_characters_stay_in_a_password_and_are_named() {
     write("quorate-data/RESET-PASSWORD", "third\t\n");
     node.wait_for("RESET-PASSWORD: the password ends with white space");
     node.wait_for("password still has the old password");
+}
+
+#[test]
+fn lines_that_end_with_a_carriage_return_are_lines() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let (here, port) = (directory.path(), free_port());
+    let write = |name: &str, text: &str| fs::write(here.join(name), text).expect("written");
+    let read = |name: &str| fs::read_to_string(here.join(name)).expect("read");
+    for line in ["cert --dir other", "cert --dir ."] {
+        assert_eq!(run(here, line).code, 0);
+    }
+    write("node.crt", &read("node.crt").replace('\n', "\r"));
+    write("count", "77\rignored\r");
+    write("users", "# Users\ruser ann on >a ~* +@all\ruser bob on\r");
+    let settings = "# Node\racl-file = 'users'\rmax-clients-file = 'count'\r\
+                    tls-cert = 'node.crt'\rtls-key = 'node.key'\r";
+    write("node.toml", settings);
+    let _node = Running::start(&mut serve(here, port, &["--config", "node.toml"]));
+    // The authority that counts comes second, where a parser would skip it unnoticed.
+    let (other, own) = (read("other/ca.crt"), read("ca.crt"));
+    write("glued", &format!("{}{own}", other.trim_end()));
+    write(
+        "indented",
+        &format!("{other}  {}", own.replace('\n', "\n  ")),
+    );
+    let cli = format!("cli -p {port} --user ann -a a --cacert glued");
+    wait_until("ann logs in", || {
+        run(here, &format!("{cli} dbsize")).code == 0
+    });
+
+    write(
+        "commands",
+        "rpush l a\r\rrpush l \"b\\\"\r\"\rrpush l 'c\r'\r",
+    );
+    for (line, reply) in [
+        ("<commands", "1\n2\n3\n"),
+        ("--pipe <commands", "errors: 0, replies: 3\n"),
+        ("lrange l 3 -1", "a\nb\"\r\nc\r\n"),
+        (
+            "--cacert indented config get maxclients",
+            "maxclients\n77\n",
+        ),
+    ] {
+        let run = run(here, &format!("{cli} {line}"));
+        assert_eq!((&run.stdout[..], &run.stderr[..]), (reply, ""), "{line}");
+    }
+
+    // An editor has saved these requests in another encoding, so a length is wrong.
+    write("recoded", "*3\r\n$3\r\nset\r\n$1\r\nk\r\n$1\r\né\r\n");
+    write("unix", "*1\n$4\nping\n");
+    write("appended", &format!("{own}a\0\n\0b\0"));
+    write("mixed", "user ann on\n# Old\ruser bob on\n");
+    let check = format!("serve --check --bind 127.0.0.1:{}", free_port());
+    for (line, told) in [
+        (format!("{cli} --pipe <recoded"), "announced length"),
+        (format!("{cli} --pipe <unix"), "must end with CRLF"),
+        (format!("{cli} --cacert appended ping"), "is in UTF-16"),
+        (format!("{check} --acl-file mixed"), "line 2 has a carriage"),
+    ] {
+        let run = run(here, &line);
+        assert!(run.code != 0 && run.stderr.contains(told), "{run:?}");
+    }
 }

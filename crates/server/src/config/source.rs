@@ -73,7 +73,13 @@ impl Given {
         }
         let path = expand_home(Path::new(&self.text)).map_err(refuse)?;
         let line = first_line(&path).map_err(refuse)?;
-        Ok(line.trim_start_matches(text_file::MARK).to_owned())
+        // A password that is in use must not change, so it only gets a warning.
+        if self.setting.value_name == "PASSWORD" {
+            return Ok(line.trim_start_matches(text_file::MARK).to_owned());
+        }
+        let line = text_file::plain_lines(line.as_bytes())
+            .and_then(|text| Ok(text_file::first_line(&text)?.to_owned()));
+        Ok(line.map_err(|error| refuse(error.to_string()))?)
     }
 }
 
@@ -124,7 +130,8 @@ pub(super) fn read_file(path: &Path) -> Result<Vec<Result<Given, ConfigError>>, 
         reason,
     };
     let expanded = expand_home(path).map_err(unreadable)?;
-    let text = text_file::read(&expanded)
+    let text = std::fs::read(&expanded)
+        .and_then(|bytes| text_file::plain_lines(&bytes))
         .and_then(|bytes| Ok(text_file::as_utf_8(&bytes)?.to_owned()))
         .map_err(|error| unreadable(error.to_string()))?;
     let table = DeTable::parse(&text).map_err(|error| Problem::NotToml {

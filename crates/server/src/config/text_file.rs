@@ -1,7 +1,8 @@
 //! Reads files that people write by hand.
 //!
-//! Editors on Windows add a byte order mark, and PowerShell's `>` writes UTF-16. The mark is
-//! dropped, and UTF-16 is refused by name.
+//! Editors on Windows add a byte order mark, PowerShell's `>` writes UTF-16, and some programs end
+//! lines with a bare carriage return. Every parser of lines gets its text from [`plain_lines`], so
+//! none of them takes several lines for one.
 
 use std::io;
 use std::path::Path;
@@ -11,7 +12,38 @@ pub const MARK: &str = "\u{feff}";
 
 const IS_UTF_16: &str = "the file is in UTF-16: save it in UTF-8";
 
-/// Reads a file without its byte order mark.
+/// The mark with which programs of DOS end a file.
+const CONTROL_Z: u8 = 0x1a;
+
+/// Returns a text in which every line ends with LF or CRLF, and none begins with a byte order mark.
+/// CRLF stays, because nodes of all releases must get the same digest of an `acl-file`.
+///
+/// # Errors
+/// If any part of the text is in UTF-16, or if only some lines end with a bare carriage return.
+/// Editors disagree on the lines of such a text.
+pub fn plain_lines(text: &[u8]) -> io::Result<Vec<u8>> {
+    let text = without_mark(text)?;
+    let text = text.strip_suffix(&[CONTROL_Z]).unwrap_or(text);
+    let has = |byte| text.trim_ascii_end().contains(&byte);
+    let ends_with_returns = !text.contains(&b'\n') || (has(b'\r') && !has(b'\n'));
+    let end = if ends_with_returns { b'\r' } else { b'\n' };
+    let mut lines = Vec::new();
+    for (number, line) in (1..).zip(text.split(|byte| *byte == end)) {
+        let fault = if line.contains(&0) {
+            "has a NUL byte, so it is in UTF-16 or damaged: save the file in UTF-8"
+        } else if line.trim_ascii().contains(&b'\r') {
+            "has a carriage return in it: give all lines the same ending"
+        } else {
+            // Files that were joined by `cat` have a byte order mark each.
+            lines.push(line.strip_prefix(MARK.as_bytes()).unwrap_or(line));
+            continue;
+        };
+        return Err(io::Error::other(format!("line {number} {fault}")));
+    }
+    Ok(lines.join(&b'\n'))
+}
+
+/// Reads a file without its byte order mark, and leaves its lines as they are.
 ///
 /// # Errors
 /// If the file cannot be read, or is in UTF-16.
@@ -59,6 +91,8 @@ pub fn password_warning(password: &str) -> Option<String> {
             "begins with a byte order mark",
             "save the file as UTF-8 without BOM",
         )
+    } else if password.contains('\r') {
+        ("has a carriage return", "end the line with LF or CRLF")
     } else if password.ends_with(char::is_whitespace) {
         ("ends with white space", "remove it")
     } else if password.starts_with(char::is_whitespace) {
@@ -71,4 +105,31 @@ pub fn password_warning(password: &str) -> Option<String> {
     Some(format!(
         "the password {fault}, which counts as a part of it: if that is a mistake, {remedy}"
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lines_end_alike_and_a_doubtful_text_is_refused() {
+        for (text, expected) in [
+            ("", Ok("")),
+            ("a\nb", Ok("a\nb")),
+            ("a\r\n\r\nb\r\r\n", Ok("a\r\n\r\nb\r\r\n")),
+            ("a\r", Ok("a\n")),
+            ("# a\r\rb\r", Ok("# a\n\nb\n")),
+            ("a\rb\n", Ok("a\nb\n")),
+            ("\u{feff}a\n\u{feff}b\n\x1a", Ok("a\nb\n")),
+            ("a\n# b\rc\n", Err("line 2 has a carriage return")),
+            ("ab\nc\0\n\0", Err("line 2 has a NUL byte")),
+            ("a\0\n\0", Err("the file is in UTF-16")),
+        ] {
+            match (plain_lines(text.as_bytes()), expected) {
+                (Ok(found), Ok(lines)) => assert_eq!(found, lines.as_bytes(), "{text:?}"),
+                (Err(error), Err(start)) => assert!(error.to_string().starts_with(start)),
+                (found, _) => panic!("{text:?}: {found:?}"),
+            }
+        }
+    }
 }

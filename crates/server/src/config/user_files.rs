@@ -89,7 +89,7 @@ pub(crate) fn read_users(path: &Path) -> Result<UsersFile, String> {
 }
 
 fn parse_users(path: &Path, contents: Contents) -> Result<UsersFile, String> {
-    let text = without_mark(contents).map_err(|error| error.to_string());
+    let text = plain_lines(contents).map_err(|error| error.to_string());
     let users = text.and_then(|text| {
         UsersFile::parse(&replica::COMMANDS, &text).map_err(|error| error.to_string())
     });
@@ -168,7 +168,7 @@ impl Watch {
             return;
         };
         let path = &self.reset.path;
-        let reset = without_mark(contents)
+        let reset = plain_lines(contents)
             .and_then(first_line)
             .and_then(|password| {
                 let mut token = [0; 16];
@@ -261,8 +261,8 @@ fn read(path: &Path) -> Contents {
 }
 
 /// `requirepass-file` does not pass through this, because its mark is part of an existing password.
-fn without_mark(contents: Contents) -> io::Result<Vec<u8>> {
-    Ok(text_file::without_mark(&contents?)?.to_vec())
+fn plain_lines(contents: Contents) -> io::Result<Vec<u8>> {
+    text_file::plain_lines(&contents?)
 }
 
 fn first_line(bytes: Vec<u8>) -> io::Result<String> {

@@ -131,6 +131,14 @@ impl<R: BufRead> Commands<R> {
         let mut source = (&mut self.source).take(LINE_BYTES_MAX);
         let read = source.read_until(b'\n', &mut self.line);
         self.unread.start += read.map_err(|error| CommandError::Unreadable(at, error))? as u64;
+        // Such a line must not count as a cut, nor hide commands in an annotation.
+        let inside = self.line.strip_suffix(b"\r\n").unwrap_or(&self.line);
+        let inside = inside.strip_suffix(b"\r").unwrap_or(inside);
+        let is_number = matches!(inside, [b'*' | b'$', ..]);
+        if inside.contains(&b'\r') || (is_number && inside.ends_with(b"\n")) {
+            let fault = "a line does not end with CRLF: copy the file again, in binary mode";
+            return Err(CommandError::Damaged(at, fault));
+        }
         match self.line.ends_with(b"\n") {
             false if !self.unread.is_empty() => Err(CommandError::Damaged(at, "a line has no end")),
             is_whole => Ok(is_whole),
@@ -183,6 +191,8 @@ mod tests {
             ("*1\r\n$-1\r\n", "at byte 4: damaged: no argument"),
             ("*1\r\n$1\r\nab\r\n", "at byte 4: damaged: an argument"),
             ("*1\r\n$4\r\nEXEC\r\n", "at byte 0: damaged: MULTI and"),
+            ("*1\r$4\rPING\r", "at byte 0: damaged: a line does not end"),
+            ("*1\n$4\nPING\n", "at byte 0: damaged: a line does not end"),
             (&zeros, "at byte 0: damaged: a line"),
         ] {
             let found = read(text).unwrap_err().to_string();

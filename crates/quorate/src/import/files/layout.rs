@@ -14,6 +14,7 @@ use std::{
 };
 
 use rdb::reader::{RdbError, Reader};
+use server::config::text_file;
 
 use crate::failure::Failure;
 
@@ -69,11 +70,7 @@ impl Layout {
         }
         let directory = directory_of(path);
         let name = path.file_name().unwrap_or_default().to_string_lossy();
-        let lists_it = |manifest: &PathBuf| {
-            Manifest::read(manifest)
-                .is_ok_and(|it| it.current.iter().chain(&it.history).any(|it| *it == name))
-        };
-        if let Some(manifest) = manifests(directory).into_iter().find(lists_it) {
+        if let Some(manifest) = manifest_with(directory, &name)? {
             eprintln!(
                 "note: {name} is one file of an append-only directory, so all files of {} are read",
                 manifest.display()
@@ -214,6 +211,7 @@ impl Manifest {
 
     /// Parses lines of the form `file NAME seq NUMBER type b|i|h`. Further pairs are ignored.
     fn parse(text: &[u8]) -> Result<Self, String> {
+        let text = text_file::plain_lines(text).map_err(|error| error.to_string())?;
         let (mut manifest, mut has_base) = (Manifest::default(), false);
         for (number, line) in (1..).zip(text.split(|&byte| byte == b'\n')) {
             if matches!(line.trim_ascii(), [] | [b'#', ..]) {
@@ -221,6 +219,10 @@ impl Manifest {
             }
             let wrong = |reason| format!("line {number} {reason}");
             let words = resp::split_args(line).map_err(|_| wrong("has an open quote"))?;
+            let is_file = |word: &&Vec<u8>| word.eq_ignore_ascii_case(b"file");
+            if words.len() % 2 == 1 || words.iter().step_by(2).filter(is_file).count() > 1 {
+                return Err(wrong("does not describe one file"));
+            }
             let value = |name: &[u8]| {
                 let mut pairs = words.chunks_exact(2);
                 let pair = pairs.find(|pair| pair[0].eq_ignore_ascii_case(name))?;
@@ -274,11 +276,35 @@ fn only_manifest(directory: &Path) -> Result<PathBuf, Failure> {
     }
 }
 
-/// Lists the manifests of a directory, without those that Redis is still writing.
+/// Returns the manifest that lists a file. Fails if an invalid manifest of Redis may list it.
+fn manifest_with(directory: &Path, name: &str) -> Result<Option<PathBuf>, Failure> {
+    let mut invalid = None;
+    for path in manifests(directory) {
+        match Manifest::read(&path) {
+            Ok(it) if it.current.iter().chain(&it.history).any(|it| it == name) => {
+                return Ok(Some(path));
+            }
+            // Other programs have manifests too.
+            Err(failure) if path.to_string_lossy().ends_with(".aof.manifest") => {
+                invalid = Some(failure.into_line());
+            }
+            _ => {}
+        }
+    }
+    invalid.map_or(Ok(None), |line| {
+        Err(Failure::usage(format!(
+            "{line}: mend the manifest, or move it away if {name} does not belong to it"
+        )))
+    })
+}
+
+/// Lists the manifests of a directory. Redis is still writing one that begins with `temp-`, and
+/// macOS keeps the attributes of a file in one that begins with `._`.
 fn manifests(directory: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(directory).into_iter().flatten().flatten();
-    let finished = entries.filter(|it| !it.file_name().to_string_lossy().starts_with("temp-"));
-    let mut paths: Vec<PathBuf> = finished.map(|entry| entry.path()).collect();
+    let is_other = |name: &str| name.starts_with("temp-") || name.starts_with("._");
+    let own = entries.filter(|it| !is_other(&it.file_name().to_string_lossy()));
+    let mut paths: Vec<PathBuf> = own.map(|entry| entry.path()).collect();
     paths.retain(|path| is_manifest(path) && path.is_file());
     paths.sort();
     paths
@@ -312,6 +338,12 @@ mod tests {
             ("", "it names no file"),
             ("file ../a seq 1 type b", "line 1 names no file"),
             ("file a seq 1", "line 1 has no known type"),
+            ("file a type b file b type i", "line 1 does not describe"),
+            (
+                "file a type b seq 1file b type i",
+                "line 1 does not describe",
+            ),
+            ("file a type b\rfile b type i\n#\n", "line 1 has a carriage"),
             ("file a type b\nfile b type b", "line 2 names a second"),
             ("file a type i\nfile a type i", "line 2 names a file for"),
         ] {
