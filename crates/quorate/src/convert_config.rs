@@ -37,6 +37,9 @@ pub(crate) struct ConvertArguments {
     /// Configuration files of Redis, Valkey or Sentinel.
     #[arg(value_name = "FILE", required_unless_present = "flags")]
     files: Vec<PathBuf>,
+    /// Read this file in place of the one that `aclfile` names: a copy, or the output of ACL LIST.
+    #[arg(long, value_name = "FILE")]
+    aclfile: Option<PathBuf>,
     /// File to create for the users, if there are any.
     #[arg(long, value_name = "FILE", default_value = "users.acl")]
     users_file: PathBuf,
@@ -50,16 +53,20 @@ pub(crate) struct ConvertArguments {
 pub(crate) fn run(arguments: &ConvertArguments) -> Result<ExitCode, Failure> {
     let refuse = |reason| Failure::usage(format!("{reason}; nothing was written"));
     let (mut server, mut sentinel) = (Lines::default(), Lines::default());
+    let mut conversion = Conversion::default();
     for file in &arguments.files {
         let lines = Lines::read(file).map_err(refuse)?;
+        if lines.is_empty() {
+            conversion.warn(format!("{} has no directive.", file.display()));
+        }
         match lines.is_of_sentinel() {
             true => sentinel.append(lines),
             false => server.append(lines),
         }
     }
     server.add_flags(&arguments.flags).map_err(refuse)?;
-    let mut conversion = Conversion::default();
-    let users = convert(server, sentinel, &mut conversion).map_err(refuse)?;
+    let aclfile = arguments.aclfile.as_deref();
+    let users = convert(server, sentinel, aclfile, &mut conversion).map_err(refuse)?;
     if let Some(text) = users {
         let path = write_users(&arguments.users_file, &text).map_err(refuse)?;
         eprintln!(
@@ -86,11 +93,12 @@ pub(crate) fn run(arguments: &ConvertArguments) -> Result<ExitCode, Failure> {
 fn convert(
     mut server: Lines,
     mut sentinel: Lines,
+    aclfile: Option<&Path>,
     conversion: &mut Conversion,
 ) -> Result<Option<Vec<u8>>, String> {
     let mut users = None;
-    if !server.is_empty() {
-        let access = users::convert(&mut server, conversion)?;
+    if !server.is_empty() || aclfile.is_some() {
+        let access = users::convert(&mut server, aclfile, conversion)?;
         network::convert(&mut server, access.requires_login, conversion)?;
         settings::convert(&mut server, conversion)?;
         settings::convert_mode(&mut server, !sentinel.is_empty(), conversion)?;

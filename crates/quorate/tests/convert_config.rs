@@ -120,6 +120,25 @@ fn addresses_are_no_more_open_than_those_of_redis() {
         (sentinel, "sentinel-password", "s", ""),
         (protected, "sentinel-bind", "127.0.0.1:26379", ""),
         ("bind ::1\nlfu-decay-time 5", "lfu-decay-time", "5", ""),
+        (
+            "bind ::1\nshutdown-timeout 30",
+            "shutdown-timeout",
+            "30s",
+            "",
+        ),
+        (
+            "bind ::1\nrdbcompression no",
+            "snapshot-compression",
+            "no",
+            "",
+        ),
+        ("bind 127.0.0.1 -::1", "bind", "127.0.0.1:6379", "optional"),
+        (
+            "bind ::1\ndaemonize yes\ndaemonize no",
+            "bind",
+            "[::1]:6379",
+            "",
+        ),
     ] {
         let (settings, warnings) = converted(conf);
         assert_eq!(settings[key].as_str(), Some(value), "{conf}");
@@ -136,6 +155,20 @@ fn what_is_lost_gets_a_warning() {
         "maxmemroy 1gb",
         "maxmemory-policy none",
         "timeout soon",
+        "cluster-of-a-later-release yes",
+        "lazyfree-lazy-evictoin yes",
+        "sentinel-mode yes",
+        "cluster-announce-hostname cache.example",
+        "cluster-preferred-endpoint-type unknown-endpoint",
+        "replica-announce-port 7000",
+        "replica-priority 0",
+        "tls-replication yes",
+        "tls-protocols TLSv1.3",
+        "dir /var/lib/redis",
+        "logfile /var/log/redis.log",
+        "save ''",
+        "log-format logfmt",
+        "include /absent/*.conf",
     ] {
         let (settings, warnings) = converted(&format!("bind 127.0.0.1\n{line}"));
         assert_eq!(
@@ -151,15 +184,62 @@ fn what_is_lost_gets_a_warning() {
 }
 
 #[test]
-fn every_parameter_of_redis_is_known() {
-    let Some(redis) = Redis::start(&[]) else {
-        return;
-    };
-    let pairs = redis.connect().call(&["CONFIG", "GET", "*"]);
-    let pairs = pairs.as_slice().expect("pairs").chunks(2);
-    let lines = pairs.map(|pair| format!("{} {:?}\n", text(&pair[0]), text(&pair[1])));
-    let (_, warnings) = converted(&String::from_iter(lines));
-    assert!(!warnings.contains("is unknown"), "{warnings}");
+fn every_parameter_of_redis_and_valkey_is_known_and_most_defaults_are_quiet() {
+    // The tests' own flags, and defaults that Quorate does not share.
+    let expected = "dir save logfile proto-max-bulk-len enable-debug-command \
+                    hide-user-data-from-log vset-force-single-threaded-execution";
+    let servers = [Redis::start(&[]), Redis::reference(&[]), Redis::valkey(&[])];
+    for server in servers.into_iter().flatten() {
+        let pairs = server.connect().call(&["CONFIG", "GET", "*"]);
+        let pairs = pairs.as_slice().expect("pairs").chunks(2);
+        let lines = pairs.map(|pair| format!("{} {:?}\n", text(&pair[0]), text(&pair[1])));
+        let (_, warnings) = converted(&String::from_iter(lines));
+        for warning in warnings.lines() {
+            let is_named = |name| warning.contains(&format!(": {name}: "));
+            assert!(expected.split(' ').any(is_named), "{warnings}");
+            assert!(!warning.contains("is unknown"), "{warnings}");
+        }
+    }
+}
+
+#[test]
+fn clients_get_the_address_that_redis_announced() {
+    let cluster = "cluster-enabled yes\ncluster-announce-ip 10.0.0.1";
+    let name = "cluster-announce-hostname a.example\ncluster-preferred-endpoint-type hostname";
+    let client = "cluster-announce-client-ipv4 10.9.9.9\ncluster-announce-client-port 7";
+    let replica = "replica-announce-ip 10.0.0.2";
+    for (lines, address, left_out) in [
+        ([cluster, ""], "10.0.0.1:6379", ""),
+        (["cluster-enabled yes", name], "a.example:6379", ""),
+        ([cluster, name], "a.example:6379", "cluster-announce-ip"),
+        ([cluster, client], "10.9.9.9:7", "cluster-announce-ip"),
+        ([cluster, replica], "10.0.0.1:6379", "replica-announce-ip"),
+        ([replica, "cluster-announce-ip ''"], "10.0.0.2:6379", ""),
+    ] {
+        let (settings, warnings) = converted(&format!("requirepass x\n{}", lines.join("\n")));
+        assert_eq!(settings["advertise-client"].as_str(), Some(address));
+        assert!(warnings.contains(left_out), "{warnings}");
+        assert_eq!(warnings.is_empty(), left_out.is_empty(), "{warnings}");
+    }
+}
+
+#[test]
+fn an_aclfile_on_another_machine_is_replaced_by_a_copy() {
+    let directory = directory_with(&[
+        ("redis.conf", "# Old\rbind ::1\raclfile /absent/users.acl\r"),
+        ("copy", "user ann on nopass\ruser bob off\r"),
+    ]);
+    let here = directory.path();
+    for (flag, code, told) in [
+        ("", 2, "add --aclfile FILE with a copy"),
+        (" --aclfile /dev/null", 0, "redis.conf:3: aclfile: No user"),
+        (" --aclfile copy", 0, "the users are in"),
+    ] {
+        let run = run(here, &format!("convert-config redis.conf{flag}"));
+        assert!(run.code == code && run.stderr.contains(told), "{run:?}");
+    }
+    let users = fs::read_to_string(here.join("users.acl")).expect("the users");
+    assert_eq!(users, "user ann on nopass\nuser bob off\n");
 }
 
 #[test]
@@ -177,6 +257,11 @@ fn a_mistake_names_its_line_and_writes_nothing() {
         ("user a on \"~a +@all\"", "white space"),
         ("bind = \"127.0.0.1:1\"", "this is TOML"),
         ("user a on", "users.acl exists"),
+        ("port 1\n# Old\rport 2", "line 2 has a carriage return"),
+        (
+            "requirepass\u{a0}x",
+            "redis.conf:1: a directive is one word",
+        ),
     ] {
         let directory = directory_with(&[("redis.conf", conf), ("users.acl", "mine")]);
         let run = run(directory.path(), "convert-config redis.conf");

@@ -1,6 +1,7 @@
 //! Reads the lines of a redis.conf, with its quoting and its includes.
 
 use std::{
+    collections::BTreeSet,
     fs::{self, File},
     io::Read,
     path::{Path, PathBuf},
@@ -11,6 +12,8 @@ use server::config::text_file;
 const FILE_BYTES_MAX: u64 = 4 << 20;
 /// The most files that are read for one file. It ends a circle of includes.
 const FILE_COUNT_MAX: usize = 200;
+/// Directives whose lines add up. Any other line overrides the earlier ones of its name.
+const REPEATABLE: [&str; 5] = ["include", "loadmodule", "rename-command", "save", "user"];
 
 /// A directive with its arguments.
 #[derive(Debug, Clone)]
@@ -20,7 +23,7 @@ pub(super) struct Line {
     /// The directive, in lower case.
     pub(super) name: String,
     pub(super) args: Vec<Vec<u8>>,
-    /// True if a later line sets the same directive, and was converted instead.
+    /// True if a later line sets the same directive.
     pub(super) is_overridden: bool,
 }
 
@@ -82,9 +85,14 @@ impl Lines {
             let Some(name) = group[0].strip_prefix("--") else {
                 return Err("the flags must begin with one such as --maxmemory".to_owned());
             };
-            let args = group[1..].iter().map(|arg| arg.clone().into_bytes());
             let place = format!("flag {number}");
-            self.add_line(place, name.as_bytes(), args.collect())?;
+            // Redis also takes a flag and its value as one argument.
+            let words = resp::split_args(name.as_bytes());
+            let mut words = words.map_err(|_| format!("{place}: a quote has no end"))?;
+            words.extend(group[1..].iter().map(|arg| arg.clone().into_bytes()));
+            if let [name, args @ ..] = &words[..] {
+                self.add_line(place, name, args.to_vec())?;
+            }
         }
         Ok(())
     }
@@ -105,8 +113,19 @@ impl Lines {
         named.collect()
     }
 
-    pub(super) fn into_rest(self) -> Vec<Line> {
+    pub(super) fn into_rest(mut self) -> Vec<Line> {
+        let mut later = BTreeSet::new();
+        for line in self.lines.iter_mut().rev() {
+            let adds_up = REPEATABLE.contains(&&*line.name) || line.name.starts_with("sentinel ");
+            line.is_overridden |= !later.insert(line.name.clone()) && !adds_up;
+        }
         self.lines
+    }
+
+    /// Returns the value of the line that decides a directive, in lower case, and leaves the line.
+    pub(super) fn peek(&self, name: &str) -> String {
+        let last = self.lines.iter().rfind(|line| line.name == name);
+        last.map_or_else(String::new, |line| line.text().to_ascii_lowercase())
     }
 
     /// Returns the absolute form of a path that a line names.
@@ -119,7 +138,7 @@ impl Lines {
     }
 
     pub(super) fn is_of_sentinel(&self) -> bool {
-        self.lines.iter().any(|it| it.name.starts_with("sentinel"))
+        self.lines.iter().any(|it| it.name.starts_with("sentinel "))
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -157,9 +176,26 @@ impl Lines {
             _ if line.args.first().is_some_and(|first| first == b"=") => {
                 return Err(line.error("this is TOML, and not the syntax of Redis"));
             }
+            // The value may hang on such a name, so the message does not quote it.
+            name if !name.bytes().all(|it| it.is_ascii_graphic() && it != b'=') => {
+                return Err(format!(
+                    "{}: a directive is one word in ASCII, and a plain space follows it",
+                    line.place
+                ));
+            }
             "include" => {
                 let paths = self.included(line.value()?);
-                return paths.iter().try_for_each(|path| self.add_file(path));
+                if let Some(path) = paths.iter().find(|path| !path.exists()) {
+                    return Err(line.error(format!(
+                        "cannot read {}: No such file; copy it from the machine of Redis, and \
+                         name the copy in this line",
+                        path.display()
+                    )));
+                }
+                // A line that includes nothing stays, and gets a warning.
+                if !paths.is_empty() {
+                    return paths.iter().try_for_each(|path| self.add_file(path));
+                }
             }
             "dir" => self.directories.push(self.resolve(line.value()?)),
             "sentinel" if !line.args.is_empty() => {
@@ -197,7 +233,7 @@ impl Lines {
     }
 }
 
-/// Reads a text file without its byte order mark.
+/// Reads a text file, with [plain lines](text_file::plain_lines).
 pub(super) fn read(path: &Path) -> Result<Vec<u8>, String> {
     let unreadable = |reason: &str| format!("cannot read {}: {reason}", path.display());
     let mut text = Vec::new();
@@ -207,9 +243,5 @@ pub(super) fn read(path: &Path) -> Result<Vec<u8>, String> {
     if text.len() as u64 > FILE_BYTES_MAX {
         return Err(unreadable("it is too large for a configuration"));
     }
-    let text = text_file::without_mark(&text).map_err(|error| unreadable(&error.to_string()))?;
-    match text.contains(&0) {
-        true => Err(unreadable("it is no text")),
-        false => Ok(text.to_vec()),
-    }
+    text_file::plain_lines(&text).map_err(|error| unreadable(&error.to_string()))
 }

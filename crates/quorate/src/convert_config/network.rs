@@ -165,11 +165,7 @@ fn addresses(bind: Option<&Line>, port: u16, conversion: &mut Conversion) -> Vec
             "The optional {} is left out. Add it to bind if the machine has it.",
             optional.join(" ")
         );
-        let is_common = |host: &&str| ["-::1", "-::*"].contains(host);
-        match optional.iter().all(is_common) {
-            true => conversion.note(line, Needless(&text)),
-            false => conversion.note(line, Differs(&text)),
-        }
+        conversion.note(line, Differs(&text));
     }
     let hosts = hosts.into_iter().map(|host| match host {
         "*" => "0.0.0.0",
@@ -208,8 +204,12 @@ fn convert_tls(lines: &mut Lines, conversion: &mut Conversion) -> Result<(), Str
             "A certificate does not choose the user. Clients send AUTH.",
         ),
     ] {
-        if let Some(line) = lines.take(&[name]) {
-            conversion.note(&line, Differs(reason));
+        match lines.take(&[name]) {
+            Some(line) if ["", "off"].contains(&&*line.text()) => {
+                conversion.note(&line, Needless("It is off."));
+            }
+            Some(line) => conversion.note(&line, Differs(reason)),
+            None => {}
         }
     }
     Ok(())
@@ -231,33 +231,54 @@ fn convert_path(
     Ok(())
 }
 
-/// Converts the address that the server tells others, as a replica or as a node of a cluster.
+/// Converts the address that the server tells clients, as a replica or as a node of a cluster. The
+/// lines of other addresses stay, and get a warning.
 fn convert_announcement(
     lines: &mut Lines,
     port: &Port,
     conversion: &mut Conversion,
 ) -> Result<(), String> {
-    let hosts = [
+    const PREFERENCE: &str = "cluster-preferred-endpoint-type";
+    const HOSTNAME: &str = "cluster-announce-hostname";
+    let mut hosts = vec![
+        "cluster-announce-client-ipv4",
         "cluster-announce-ip",
-        "replica-announce-ip",
-        "slave-announce-ip",
+        "cluster-announce-client-ipv6",
     ];
-    let Some(host) = lines.take(&hosts) else {
-        return Ok(());
-    };
-    if host.value()?.is_empty() {
-        conversion.note(&host, Needless("It names no host."));
-        return Ok(());
+    if lines.peek(PREFERENCE) == "hostname" {
+        hosts.insert(0, HOSTNAME);
     }
-    let of_cluster = match port.is_tls {
-        true => "cluster-announce-tls-port",
-        false => "cluster-announce-port",
+    let mut ports = match port.is_tls {
+        true => vec![
+            "cluster-announce-client-tls-port",
+            "cluster-announce-tls-port",
+        ],
+        false => vec!["cluster-announce-client-port", "cluster-announce-port"],
     };
-    let line = lines.take(&[of_cluster, "replica-announce-port", "slave-announce-port"]);
-    let number = line.as_ref().map(port_number).transpose()?;
-    let number = number.filter(|it| *it != 0).unwrap_or(port.number);
+    let is_cluster = lines.peek("cluster-enabled") == "yes";
+    for (names, of_replica) in [
+        (&mut hosts, ["replica-announce-ip", "slave-announce-ip"]),
+        (&mut ports, ["replica-announce-port", "slave-announce-port"]),
+    ] {
+        let at = if is_cluster { names.len() } else { 0 };
+        names.splice(at..at, of_replica);
+    }
+    let Some(host) = take_first_set(lines, &hosts) else {
+        return Ok(());
+    };
+    let line = take_first_set(lines, &ports);
+    let number = line.as_ref().map_or(Ok(port.number), port_number)?;
+    let preference = (host.name == HOSTNAME).then(|| lines.take(&[PREFERENCE]));
+    let others = [line, preference.flatten()];
+    let sources = Vec::from_iter([&host].into_iter().chain(others.iter().flatten()));
     let address = Address::new(host.value()?, number).to_string();
-    let sources = Vec::from_iter([&host].into_iter().chain(&line));
     conversion.set("advertise-client", address, &sources);
     Ok(())
+}
+
+/// Removes the line of the first of these directives that has a value.
+fn take_first_set(lines: &mut Lines, names: &[&str]) -> Option<Line> {
+    let is_set = |name: &&&str| !["", "0"].contains(&&*lines.peek(name));
+    let name = names.iter().find(is_set)?;
+    lines.take(&[name])
 }

@@ -68,6 +68,18 @@ pub(super) fn convert(lines: &mut Lines, conversion: &mut Conversion) -> Result<
         let size = ByteSize(size.map_err(|reason| line.error(reason))? as u64);
         conversion.set("maxmemory", size.to_string(), &[&line]);
     }
+    if let Some(line) = lines.take(&["rdbcompression"]) {
+        match line.is_yes()? {
+            true => conversion.note(&line, Needless(IS_DEFAULT)),
+            false => conversion.set("snapshot-compression", "no".to_owned(), &[&line]),
+        }
+    }
+    if let Some(line) = lines.take(&["shutdown-timeout"]) {
+        match line.value()? {
+            "10" => conversion.note(&line, Needless(IS_DEFAULT)),
+            seconds => conversion.set("shutdown-timeout", format!("{seconds}s"), &[&line]),
+        }
+    }
     convert_logging(lines, conversion)?;
     convert_parameters(lines, conversion)
 }
@@ -102,9 +114,11 @@ fn convert_logging(lines: &mut Lines, conversion: &mut Conversion) -> Result<(),
         conversion.set("log-level", level.to_owned(), &[&line]);
     }
     if let Some(line) = lines.take(&["log-format"]) {
-        let is_json = line.value()?.eq_ignore_ascii_case("json");
-        let format = if is_json { "json" } else { "text" };
-        conversion.set("log-format", format.to_owned(), &[&line]);
+        match line.value()?.to_ascii_lowercase().as_str() {
+            "json" => conversion.set("log-format", "json".to_owned(), &[&line]),
+            "legacy" => conversion.set("log-format", "text".to_owned(), &[&line]),
+            _ => conversion.note(&line, Differs("Set log-format to text or json.")),
+        }
     }
     Ok(())
 }

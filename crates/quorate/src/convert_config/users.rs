@@ -1,5 +1,7 @@
 //! Converts `requirepass`, `user` lines, the `aclfile` and `rename-command` into one file of users.
 
+use std::{fs::File, path::Path};
+
 use kv::users::{DEFAULT_NAME, FileError, Sha256, UsersFile};
 
 use super::{
@@ -9,6 +11,10 @@ use super::{
     },
     lines::{self, Line, Lines},
 };
+
+/// The ways on, if the `aclfile` is on another machine or in a container.
+const ELSEWHERE: &str = "add --aclfile FILE with a copy of it or with the output of `redis-cli ACL LIST`, \
+    or --aclfile /dev/null to leave its users out";
 
 /// The logins of a converted server.
 pub(super) struct Access {
@@ -27,9 +33,14 @@ struct CommonRules {
     denials: Vec<Vec<u8>>,
 }
 
-pub(super) fn convert(lines: &mut Lines, conversion: &mut Conversion) -> Result<Access, String> {
+/// Converts the logins. `copy` stands in for the file that `aclfile` names.
+pub(super) fn convert(
+    lines: &mut Lines,
+    copy: Option<&Path>,
+    conversion: &mut Conversion,
+) -> Result<Access, String> {
     let common = common_rules(lines, conversion)?;
-    let mut users = user_lines(lines, conversion)?;
+    let mut users = user_lines(lines, copy, conversion)?;
     let default = users.iter().position(|it| it.args[0] == DEFAULT_NAME);
     let mut password = None;
     if let Some(line) = lines.take(&["requirepass"]) {
@@ -76,7 +87,13 @@ fn common_rules(lines: &mut Lines, conversion: &mut Conversion) -> Result<Common
     let mut common = CommonRules::default();
     if let Some(line) = lines.take(&["acl-pubsub-default"]) {
         common.has_all_channels = line.value()?.eq_ignore_ascii_case("allchannels");
-        conversion.note(&line, Needless("The rules of the users include it."));
+        let reason = match common.has_all_channels {
+            true => Differs(
+                "The converted users get all channels. Give a later user the rule allchannels.",
+            ),
+            false => Needless("This is Quorate's default too."),
+        };
+        conversion.note(&line, reason);
     }
     for line in lines.take_all("rename-command") {
         let [command, _] = &line.args[..] else {
@@ -100,17 +117,36 @@ fn common_rules(lines: &mut Lines, conversion: &mut Conversion) -> Result<Common
 }
 
 /// Returns the users of the configuration and of its `aclfile`. Each has a name.
-fn user_lines(lines: &mut Lines, conversion: &mut Conversion) -> Result<Vec<Line>, String> {
+fn user_lines(
+    lines: &mut Lines,
+    copy: Option<&Path>,
+    conversion: &mut Conversion,
+) -> Result<Vec<Line>, String> {
     let mut users = lines.take_all("user");
-    if let Some(line) = lines.take(&["aclfile"]) {
-        let path = line.value()?;
-        if !path.is_empty() {
-            let path = lines.resolve(path);
-            let text = lines::read(&path).map_err(|reason| line.error(reason))?;
-            users.extend(file_lines(&path.display().to_string(), &text)?);
+    let line = lines.take(&["aclfile"]);
+    let of_file = match (copy, &line) {
+        (Some(path), _) => Some(file_lines(path, &lines::read(path)?)?),
+        (None, Some(line)) if !line.value()?.is_empty() => {
+            let path = lines.resolve(line.value()?);
+            let text = lines::read(&path).map_err(|reason| match File::open(&path).is_ok() {
+                true => line.error(reason),
+                false => line.error(format!("{reason}; {ELSEWHERE}")),
+            })?;
+            Some(file_lines(&path, &text)?)
         }
-        conversion.note(&line, Needless("Its users are copied to the new acl-file."));
+        (None, _) => None,
+    };
+    if let Some(line) = &line {
+        let reason = match of_file.as_deref() {
+            None => Needless("It names no file."),
+            Some([]) => Differs(
+                "No user was read. Any that Redis has in this file are missing, with their passwords.",
+            ),
+            Some(_) => Needless("Its users are copied to the new acl-file."),
+        };
+        conversion.note(line, reason);
     }
+    users.extend(of_file.into_iter().flatten());
     match users.iter().find(|user| user.args.is_empty()) {
         Some(user) => Err(user.error("it has no name")),
         None => Ok(users),
@@ -118,10 +154,10 @@ fn user_lines(lines: &mut Lines, conversion: &mut Conversion) -> Result<Vec<Line
 }
 
 /// Splits an `aclfile`, which has no quoting.
-fn file_lines(shown: &str, text: &[u8]) -> Result<Vec<Line>, String> {
+fn file_lines(path: &Path, text: &[u8]) -> Result<Vec<Line>, String> {
     let mut users = Vec::new();
     for (number, line) in (1..).zip(text.split(|byte| *byte == b'\n')) {
-        let place = format!("{shown}:{number}");
+        let place = format!("{}:{number}", path.display());
         let words = line.split(u8::is_ascii_whitespace);
         let mut words = words.filter(|word| !word.is_empty());
         match words.next() {
