@@ -1,155 +1,184 @@
-//! Parses a point in the log: a position, or a time as people type it.
+//! Parses a point in the log: a position, or a time as people have it at hand.
+//!
+//! A text with two meanings is refused, or the tool says which one it took. Parsers of GNU's date
+//! syntax choose in silence, for `01/06/2025` and for `CST`. So we only cut a text into its pieces,
+//! and jiff reads each piece by an exact format.
 
-use jiff::civil::{Date, DateTime, Time};
-use jiff::tz::TimeZone;
+mod calendar;
+#[cfg(test)]
+mod tests;
+mod zone;
+
+use std::ops::Range;
+
 use jiff::{Span, Timestamp, ZonedDateTime};
+use regex_lite::Regex;
 use server::inspect::Point;
 
 /// The forms of a point, for the help of a command.
 pub(crate) const HELP: &str = "A POINT is the position of a log entry, such as 4711, or a time: \
-    14:30 (today), '2025-06-01 14:30:05', '2025-06-01 14:30 Europe/Berlin', 2025-06-01T12:30:05Z, \
-    '14:30 +02:00', '10 minutes ago' or @1748781005. A time without a zone is local.";
+    14:30 (today), 'yesterday 2:30 PM', '2025-06-01 14:30:05', '2025-06-01 14:30 Europe/Berlin', \
+    '14:30 UTC+2', '10 minutes ago', the output of `date`, a line of Redis's log, or seconds or \
+    milliseconds since 1970, such as @1748781005. A time without a zone is local.";
 
-pub(crate) fn parse(text: &str) -> Result<Point, String> {
-    parse_at(text.trim(), &ZonedDateTime::now())
+const UNKNOWN: &str = "neither a position such as 4711 nor a time such as '2025-06-01 14:30', \
+    'yesterday 14:30 UTC' or '10 minutes ago'";
+
+/// The seconds since 1970 for which a number without `@` may stand: the years 2017 to 2099.
+const LIKELY_SECONDS: Range<i64> = 1_500_000_000..4_102_444_800;
+/// The position from which a log is long enough for such a number to be one of its positions.
+const LONG_LOG_INDEX: u64 = 1_000_000_000;
+
+/// Lines of logs, each with a group for its time.
+const LOG_LINES: [&str; 5] = [
+    // Redis and Valkey, also behind the prefix of a container or of the journal.
+    r"(?:^| )\d+:[MSCX] (.+?)(?: [-.*#](?: .*)?)?$",
+    // The same without the process and its role.
+    r"^(\d\d \w{3} \d{4} [\d:.]+) [-.*#](?: |$)",
+    // Logs in logfmt and JSON.
+    r#"\btimestamp"?[=:] ?"([^"]+)""#,
+    // The log of a node.
+    r"^(\d{4}-\S+Z) (?:ERROR|WARN|INFO|DEBUG|TRACE)\b",
+    // MONITOR.
+    r"^(\d+\.\d{6}) \[",
+];
+
+/// A point as somebody has typed it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct TypedPoint {
+    text: String,
+    meaning: Meaning,
 }
 
-fn parse_at(text: &str, now: &ZonedDateTime) -> Result<Point, String> {
-    if text.bytes().all(|byte| byte.is_ascii_digit()) {
-        let index = text.parse().map_err(|_| "not a position in a log")?;
-        return Ok(Point::Index(index));
-    }
-    let time_ms = timestamp(text, now)?.as_millisecond();
-    let time_ms = u64::try_from(time_ms).map_err(|_| "the time is before 1970")?;
-    Ok(Point::TimeMs(time_ms))
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Meaning {
+    /// A text that nobody can understand in another way.
+    Exact(Point),
+    /// A time, and the assumption under which the text means it.
+    Time { time_ms: u64, basis: String },
+    /// A position in a long log, and otherwise seconds since 1970.
+    PositionOrSeconds(u64),
 }
 
-fn timestamp(text: &str, now: &ZonedDateTime) -> Result<Timestamp, String> {
-    let unknown = || {
-        "neither a position such as 4711 nor a time such as '2025-06-01 14:30', '14:30 UTC' or \
-         '10 minutes ago'"
-            .to_owned()
-    };
-    if let Some(seconds) = text.strip_prefix('@') {
-        let seconds = seconds.parse().map_err(|_| unknown())?;
-        return Timestamp::from_second(seconds).map_err(|_| unknown());
-    }
-    if text.ends_with(" ago") {
-        let span: Span = text.parse().map_err(|_| unknown())?;
-        let then = now.checked_add(span).map_err(|_| unknown())?;
-        return Ok(then.timestamp());
-    }
-    if let Ok(exact) = text.parse() {
-        return Ok(exact);
-    }
-    let (clock, zone) = split_zone(text);
-    let today = |zone: &TimeZone| now.with_time_zone(zone.clone()).date();
-    let on_day: Box<dyn Fn(&TimeZone) -> DateTime> = match (clock.parse(), time_of_day(clock)) {
-        (Ok(datetime), _) => Box::new(move |_| datetime),
-        (_, Some(time)) => Box::new(move |zone| today(zone).to_datetime(time)),
-        _ => return Err(unknown()),
-    };
-    let zone = match zone {
-        "" => now.time_zone().clone(),
-        name => time_zone(name).ok_or_else(|| {
-            format!("unknown time zone {name}; give UTC, an offset such as +02:00, or a name such as Europe/Berlin")
-        })?,
-    };
-    let time = zone.to_ambiguous_timestamp(on_day(&zone)).unambiguous();
-    time.map_err(|_| {
-        "a daylight saving change repeats or skips this time; add its offset, such as +02:00".into()
-    })
-}
-
-/// Splits a text after its date and time of day.
-fn split_zone(text: &str) -> (&str, &str) {
-    let has_date = text.get(..10).is_some_and(|it| it.parse::<Date>().is_ok());
-    let mut end = if has_date { 10 } else { 0 };
-    let rest = &text.as_bytes()[end..];
-    if let [b'T' | b't' | b' ', b'0'..=b'9', ..] = rest {
-        end += 1;
-    }
-    let is_clock = |byte: &u8| byte.is_ascii_digit() || b":.".contains(byte);
-    end += text.bytes().skip(end).take_while(is_clock).count();
-    (&text[..end], text[end..].trim().trim_matches(['[', ']']))
-}
-
-fn time_of_day(clock: &str) -> Option<Time> {
-    // The hour may have one digit.
-    let padding = "0".repeat(2_usize.checked_sub(clock.find(':')?)?);
-    format!("{padding}{clock}").parse().ok()
-}
-
-fn time_zone(name: &str) -> Option<TimeZone> {
-    if ["z", "utc", "gmt"].contains(&&*name.to_ascii_lowercase()) {
-        return Some(TimeZone::UTC);
-    }
-    if name.starts_with(['+', '-']) {
-        let parser = jiff::fmt::temporal::DateTimeParser::new();
-        return parser.parse_time_zone(name).ok();
-    }
-    // Abbreviations such as CST name several zones, and CET in the database has summer time.
-    TimeZone::get(name).ok().filter(|_| name.contains('/'))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Parses a text at 23:30 UTC on 1 June 2025, where the clocks of Berlin apply.
-    fn parsed(text: &str) -> Result<String, String> {
-        let zone = TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").expect("a rule");
-        let now: Timestamp = "2025-06-01T23:30:00Z".parse().expect("a time");
-        parse_at(text, &now.to_zoned_datetime(zone)).map(|point| point.to_string())
+impl TypedPoint {
+    pub(crate) fn parse(text: &str) -> Result<TypedPoint, String> {
+        TypedPoint::parse_at(text, &ZonedDateTime::now())
     }
 
-    #[test]
-    fn positions_and_times_are_read_as_people_type_them() {
-        for (text, expected) in [
-            ("4711", "entry 4711"),
-            ("2025-06-01T12:30:05.123Z", "2025-06-01T12:30:05.123Z"),
-            ("2025-06-01T14:30:05+02:00", "2025-06-01T12:30:05.000Z"),
-            ("2025-06-01 14:30:05 +0200", "2025-06-01T12:30:05.000Z"),
-            ("2025-06-01 07:30 -05:00", "2025-06-01T12:30:00.000Z"),
-            ("2025-06-01 12:30 utc", "2025-06-01T12:30:00.000Z"),
-            ("2025-06-01 14:30", "2025-06-01T12:30:00.000Z"),
-            ("2025-01-01T14:30:05.5", "2025-01-01T13:30:05.500Z"),
-            ("2025-06-01", "2025-05-31T22:00:00.000Z"),
-            ("2025-06-01 UTC", "2025-06-01T00:00:00.000Z"),
-            ("1:15", "2025-06-01T23:15:00.000Z"),
-            ("23:15:07 UTC", "2025-06-01T23:15:07.000Z"),
-            ("18:15-05:00", "2025-06-01T23:15:00.000Z"),
-            ("10 minutes ago", "2025-06-01T23:20:00.000Z"),
-            ("1d 2h ago", "2025-05-31T21:30:00.000Z"),
-            ("@1748781005", "2025-06-01T12:30:05.000Z"),
-        ] {
-            assert_eq!(parsed(text).as_deref(), Ok(expected), "{text}");
+    /// Returns the point for a flag that takes only times. `None` is a position.
+    pub(crate) fn into_time(mut self) -> Option<TypedPoint> {
+        match self.meaning {
+            Meaning::Exact(Point::Index(_)) => return None,
+            Meaning::PositionOrSeconds(seconds) => {
+                let (time_ms, basis) = (seconds * 1000, "seconds since 1970".to_owned());
+                self.meaning = Meaning::Time { time_ms, basis };
+            }
+            _ => {}
         }
-        let named = parsed("2025-06-01 21:30 Asia/Tokyo");
-        match TimeZone::get("Asia/Tokyo") {
-            Ok(_) => assert_eq!(named.as_deref(), Ok("2025-06-01T12:30:00.000Z")),
-            Err(_) => assert!(named.is_err(), "the machine has no list of zones"),
+        Some(self)
+    }
+
+    /// Returns the point in a log that reaches about to an index.
+    pub(crate) fn point(&self, last_index: u64) -> Point {
+        match self.meaning {
+            Meaning::Exact(point) => point,
+            Meaning::Time { time_ms, .. } => Point::TimeMs(time_ms),
+            Meaning::PositionOrSeconds(index) if last_index >= LONG_LOG_INDEX => {
+                Point::Index(index)
+            }
+            Meaning::PositionOrSeconds(seconds) => Point::TimeMs(seconds * 1000),
         }
     }
 
-    #[test]
-    fn a_doubtful_time_is_refused() {
-        for (text, reason) in [
-            ("", "not a position"),
-            ("99999999999999999999", "not a position"),
-            ("-5", "neither"),
-            ("10m", "neither"),
-            ("25:00", "neither"),
-            ("2025-02-30 10:00", "neither"),
-            ("é2025-06-é", "neither"),
-            ("1969-12-31T00:00:00Z", "before 1970"),
-            ("14:30 CET", "unknown time zone CET"),
-            ("2:30 pm", "unknown time zone pm"),
-            ("2025-10-26 02:30", "repeats or skips"),
-            ("2025-03-30 02:30", "repeats or skips"),
-        ] {
-            let refused = parsed(text).expect_err(text);
-            assert!(refused.contains(reason), "{text}: {refused}");
+    /// Returns [the point](Self::point), and says on standard error how the value of `flag` was read.
+    pub(crate) fn announce(&self, flag: &str, last_index: u64) -> Point {
+        if let Some(reading) = self.reading(last_index) {
+            eprintln!("note: {flag} '{}' is read as {reading}", self.text);
         }
+        self.point(last_index)
     }
+
+    fn reading(&self, last_index: u64) -> Option<String> {
+        let point = self.point(last_index);
+        Some(match (&self.meaning, point) {
+            (Meaning::Exact(_), _) => return None,
+            (Meaning::Time { basis, .. }, _) => format!("{point} ({basis})"),
+            (_, Point::Index(number)) => {
+                format!("a position; write @{number} for seconds since 1970")
+            }
+            (_, Point::TimeMs(_)) => {
+                format!("{point} (seconds since 1970, because the log has no such position)")
+            }
+        })
+    }
+
+    fn parse_at(text: &str, now: &ZonedDateTime) -> Result<TypedPoint, String> {
+        if text.trim().contains('\n') {
+            return Err("it has several lines; choose one, as `head -n 1` does".to_owned());
+        }
+        // Some systems print a narrow space before PM, and a long minus in an offset.
+        let line = Vec::from_iter(text.split_whitespace()).join(" ");
+        let line = line.replace('\u{2212}', "-");
+        let of_log = LOG_LINES.iter().find_map(|it| regex(it).captures(&line));
+        let text = of_log.map_or_else(|| line.clone(), |groups| groups[1].to_owned());
+        let meaning = meaning(&text, now)?;
+        Ok(TypedPoint { text, meaning })
+    }
+}
+
+fn meaning(text: &str, now: &ZonedDateTime) -> Result<Meaning, String> {
+    let is_number = text.bytes().all(|byte| byte.is_ascii_digit());
+    let (time, basis) = match since_1970(text) {
+        Some((time, _)) if text.parse() == Ok(time.as_second()) => {
+            return Ok(Meaning::PositionOrSeconds(time.as_second().unsigned_abs()));
+        }
+        Some((time, unit)) => (time, format!("{unit} since 1970")),
+        None if is_number => {
+            let index = text.parse().map_err(|_| "not a position in a log")?;
+            return Ok(Meaning::Exact(Point::Index(index)));
+        }
+        None => match (text.parse(), text.to_ascii_lowercase()) {
+            (Ok(exact), _) => return Ok(Meaning::Exact(Point::TimeMs(milliseconds(exact)?))),
+            (_, lower) if lower == "now" || lower.ends_with(" ago") => {
+                let time = ago(&lower, now).ok_or(UNKNOWN)?;
+                (time, "by the clock of this machine".to_owned())
+            }
+            _ => calendar::parse(text, now)?,
+        },
+    };
+    let time_ms = milliseconds(time)?;
+    Ok(Meaning::Time { time_ms, basis })
+}
+
+/// Reads a count since 1970, or the id of a stream's entry. The number of digits gives the unit.
+fn since_1970(text: &str) -> Option<(Timestamp, &'static str)> {
+    let groups = regex(r"^(@)?(?:(\d{1,19})(?:\.(\d{1,9}))?|(\d{13})-\d+)$").captures(text)?;
+    let whole = groups.get(2).or(groups.get(4))?.as_str();
+    let (unit, unit_digits) = match whole.len() {
+        ..=11 => ("seconds", 9),
+        12..=14 => ("milliseconds", 6),
+        15..=17 => ("microseconds", 3),
+        _ => ("nanoseconds", 0),
+    };
+    let fraction = groups.get(3).map_or("", |it| it.as_str());
+    let nanoseconds = format!("{whole}{fraction:0<unit_digits$.unit_digits$}");
+    let time = Timestamp::from_nanosecond(nanoseconds.parse().ok()?).ok()?;
+    let is_time = groups.get(1).is_some() || LIKELY_SECONDS.contains(&time.as_second());
+    is_time.then_some((time, unit))
+}
+
+fn ago(text: &str, now: &ZonedDateTime) -> Option<Timestamp> {
+    let span = match text {
+        "now" => Span::new(),
+        _ => regex("^an? ").replace(text, "1 ").parse().ok()?,
+    };
+    Some(now.checked_add(span).ok()?.timestamp())
+}
+
+fn milliseconds(time: Timestamp) -> Result<u64, &'static str> {
+    u64::try_from(time.as_millisecond()).map_err(|_| "the time is before 1970")
+}
+
+fn regex(pattern: &str) -> Regex {
+    Regex::new(pattern).expect("a pattern of this module")
 }

@@ -17,7 +17,7 @@ use crate::{
     enrolment,
     failure::Failure,
     outcome::{Format, cluster_id},
-    point,
+    point::{self, TypedPoint},
     progress::{Progress, grouped},
 };
 
@@ -40,8 +40,8 @@ pub(crate) struct RecoverArguments {
     force_new_cluster: bool,
     /// Create the cluster from the state just before this position or time. All later writes are
     /// lost. `quorate wal dump` finds the position of a write.
-    #[arg(long, value_name = "POINT", value_parser = point::parse)]
-    before: Option<Point>,
+    #[arg(long, value_name = "POINT", value_parser = TypedPoint::parse)]
+    before: Option<TypedPoint>,
     /// Data directory of a stopped node. Repeat this for every surviving node. The most up-to-date
     /// log is used, compared by last term and then by last index.
     #[arg(long, value_name = "DIR", required = true)]
@@ -65,14 +65,16 @@ pub(crate) fn run(arguments: &RecoverArguments) -> Result<ExitCode, Failure> {
     let lasts: Vec<EntryId> = all.iter().map(SurvivingData::last).collect();
     all.swap(0, choice(&lasts));
     let newest = &all[0];
-    let (survivor, kept) = match arguments.before {
+    let before = arguments.before.as_ref();
+    let before = before.map(|typed| typed.announce("--before", newest.last().index.0));
+    let (survivor, kept) = match before {
         Some(point) => reach(&all, point)?,
         None => (newest, newest.all()),
     };
     survivor
         .check_target(&arguments.to)
         .map_err(Failure::running)?;
-    match (arguments.before, all.len()) {
+    match (before, all.len()) {
         (Some(point), _) => {
             eprintln!(
                 "Using the state of node {} before {point}.",

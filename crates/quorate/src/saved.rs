@@ -61,6 +61,7 @@ impl Saved {
                     archive = archive.of_shard(number);
                 }
                 if !archive.catalog().spans().is_empty() {
+                    point.announce();
                     if !point.is_given() {
                         mention_newer_backup(&archive);
                     }

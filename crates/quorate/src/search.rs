@@ -9,12 +9,12 @@ use std::process::ExitCode;
 use clap::Args;
 use replica::inspect::{DecodedBatch, DecodedWrite, LoggedCommand};
 use serde_json::{Value, json};
-use server::inspect::{self, Place, Point, time_text};
+use server::inspect::{self, Place, time_text};
 
-use crate::{failure::Failure, outcome::Format, point, progress::Progress};
+use crate::{failure::Failure, outcome::Format, point::TypedPoint, progress::Progress};
 
 // The conditions that a write must meet. A doc comment here would become part of the help.
-#[derive(Debug, Default, PartialEq, Args)]
+#[derive(Debug, Default, Clone, PartialEq, Args)]
 pub(crate) struct Filter {
     /// Print one write per line, with its position, time and user. Each filter implies this.
     #[arg(long)]
@@ -29,11 +29,14 @@ pub(crate) struct Filter {
     #[arg(long, value_name = "NAME")]
     user: Option<OsString>,
     /// Only writes from this position or time on.
-    #[arg(long, value_name = "POINT", value_parser = point::parse)]
-    since: Option<Point>,
+    #[arg(long, value_name = "POINT", value_parser = TypedPoint::parse)]
+    since: Option<TypedPoint>,
     /// Only writes up to this position or time.
-    #[arg(long, value_name = "POINT", value_parser = point::parse)]
-    until: Option<Point>,
+    #[arg(long, value_name = "POINT", value_parser = TypedPoint::parse)]
+    until: Option<TypedPoint>,
+    /// An index near the end of the log, which decides between positions and seconds since 1970.
+    #[arg(skip)]
+    last_index: u64,
 }
 
 /// Refuses an unknown name, because an empty result would look like an answer.
@@ -49,6 +52,19 @@ fn command_name(text: &str) -> Result<String, String> {
 }
 
 impl Filter {
+    /// Returns the filter for a log that reaches about to an index, and says how it reads its range.
+    pub(crate) fn for_log(&self, last_index: u64) -> Filter {
+        for (flag, typed) in [("--since", &self.since), ("--until", &self.until)] {
+            if let Some(typed) = typed {
+                typed.announce(flag, last_index);
+            }
+        }
+        Filter {
+            last_index,
+            ..self.clone()
+        }
+    }
+
     pub(crate) fn matches(&self, entry: Place, write: &DecodedWrite<'_>) -> bool {
         let is_user = |name: &OsString| {
             write.user.as_deref() == Some(&name.as_bytes().escape_ascii().to_string())
@@ -57,12 +73,7 @@ impl Filter {
     }
 
     pub(crate) fn matches_for_any_user(&self, entry: Place, write: &DecodedWrite<'_>) -> bool {
-        let is_transaction = write.record.watches.is_some();
-        let wants_transactions = self.command.iter().any(|it| it == "MULTI" || it == "EXEC");
-        let is_wanted = |command: &LoggedCommand<'_>| {
-            ((is_transaction && wants_transactions) || self.has_name(command))
-                && self.has_key(command)
-        };
+        let is_wanted = |command| self.found_keys(write, command).is_some();
         !self.begins_after(entry)
             && !self.ends_before(entry)
             && write.record.commands.iter().any(is_wanted)
@@ -70,12 +81,44 @@ impl Filter {
 
     /// Returns true if `--since` excludes this entry and all earlier ones.
     pub(crate) fn begins_after(&self, entry: Place) -> bool {
-        self.since.is_some_and(|it| it.compare(entry).is_gt())
+        let since = self.since.as_ref().map(|it| it.point(self.last_index));
+        since.is_some_and(|it| it.compare(entry).is_gt())
     }
 
     /// Returns true if `--until` excludes this entry and all later ones.
     pub(crate) fn ends_before(&self, entry: Place) -> bool {
-        self.until.is_some_and(|it| it.compare(entry).is_lt())
+        let until = self.until.as_ref().map(|it| it.point(self.last_index));
+        until.is_some_and(|it| it.compare(entry).is_lt())
+    }
+
+    /// Returns the keys of a command that `--key` names, or `None` if the command does not match.
+    fn found_keys<'a>(
+        &self,
+        write: &DecodedWrite<'_>,
+        command: &LoggedCommand<'a>,
+    ) -> Option<Vec<&'a [u8]>> {
+        let is_transaction = write.record.watches.is_some();
+        let wants_transactions = self.command.iter().any(|it| it == "MULTI" || it == "EXEC");
+        ((is_transaction && wants_transactions) || self.has_name(command)).then_some(())?;
+        if self.key.is_empty() {
+            return Some(Vec::new());
+        }
+        let mut keys = command.keys();
+        keys.retain(|key| {
+            let mut patterns = self.key.iter().map(|pattern| pattern.as_bytes());
+            patterns.any(|pattern| pattern == *key || kv::glob::matches(pattern, key))
+        });
+        (!keys.is_empty()).then_some(keys)
+    }
+
+    /// Returns the commands of a write on one line, which shows those that match.
+    fn text_of(&self, write: &DecodedWrite<'_>) -> String {
+        if self.command.is_empty() && self.key.is_empty() {
+            return write.record.to_string();
+        }
+        write
+            .record
+            .text_with(|command| self.found_keys(write, command))
     }
 
     fn has_name(&self, command: &LoggedCommand<'_>) -> bool {
@@ -83,14 +126,6 @@ impl Filter {
         let container = name.split(' ').next().unwrap_or_default();
         let is_named = |wanted: &String| *wanted == name || wanted == container;
         self.command.is_empty() || self.command.iter().any(is_named)
-    }
-
-    fn has_key(&self, command: &LoggedCommand<'_>) -> bool {
-        let is_wanted = |key: &&[u8]| {
-            let mut patterns = self.key.iter().map(|pattern| pattern.as_bytes());
-            patterns.any(|pattern| pattern == *key || kv::glob::matches(pattern, key))
-        };
-        self.key.is_empty() || command.keys().iter().any(is_wanted)
     }
 }
 
@@ -123,9 +158,10 @@ impl Findings {
         self.progress.show(line);
     }
 
-    /// Prints a write. In JSON, it also gets the `fields`.
+    /// Prints a write that the filter has found. In JSON, it also gets the `fields`.
     pub(crate) fn print(
         &mut self,
+        filter: &Filter,
         entry: Place,
         batch: &DecodedBatch<'_>,
         write: &DecodedWrite<'_>,
@@ -134,8 +170,8 @@ impl Findings {
         self.is_empty = false;
         self.progress.clear();
         if !self.format.json {
-            let line = inspect::write_line(entry, batch, write);
-            return writeln!(io::stdout(), "{prefix}{line}");
+            let heading = inspect::write_heading(entry, batch, write);
+            return writeln!(io::stdout(), "{prefix}{heading}: {}", filter.text_of(write));
         }
         let mut object = to_json(entry, batch, write);
         for (name, value) in fields {

@@ -11,7 +11,7 @@ use clap::Subcommand;
 use raft::EntryKind;
 use replica::inspect::{BatchStart, DecodedBatch};
 use serde_json::{Value, json};
-use server::inspect::{self, time_text, write_text};
+use server::inspect::{self, Place, time_text, write_text};
 use wal::{
     DumpLine, DumpRecord,
     format::{BASE_EMPTIES, DiskKind},
@@ -108,20 +108,22 @@ fn dump(dir: &Path, format: Format) -> Result<ExitCode, Failure> {
 /// Prints the writes that pass the filter. Fails if there is none.
 fn find(dir: &Path, filter: &Filter, format: Format) -> Result<ExitCode, Failure> {
     let mut findings = Findings::new(format);
-    let mut written = Ok(());
+    let (mut written, mut for_log) = (Ok(()), None);
     let mut visit = |line: &DumpLine, batch: Option<&DecodedBatch<'_>>| {
-        let entry = match line {
+        let entry: Place = match line {
             DumpLine::Record(it) if it.kind == DiskKind::Entry && !it.is_dropped => it.into(),
             _ if line.is_damage() => {
                 return findings.remark(format!("quorate: writes may be missing: {line}"));
             }
             _ => return,
         };
+        // A node keeps few entries, so its first one shows how long the cluster's log is.
+        let filter = &*for_log.get_or_insert_with(|| filter.for_log(entry.index));
         findings.reach(entry);
         let Some(batch) = batch else { return };
         for write in batch.writes.iter().filter(|it| filter.matches(entry, it)) {
             if written.is_ok() {
-                written = findings.print(entry, batch, write, ("", &[]));
+                written = findings.print(filter, entry, batch, write, ("", &[]));
             }
         }
     };

@@ -240,6 +240,8 @@ fn each_point_has_its_own_cluster_id_and_a_point_outside_is_refused() {
         (["--time", "2100-01-01"], "in the future"),
         (["--time", "4711"], "write --before 4711"),
         (["--time", "2020-01-01"], &range),
+        (["--time", "1577836800"], "the state at 2020-01-01T00:00:00"),
+        (["--before", "1577836800"], "before entry 1577836800"),
         (["--before", &beyond], &range),
         (["--before", "0"], &range),
         (

@@ -128,17 +128,26 @@ fn entry(record: &DumpRecord) -> Option<Entry> {
 
 /// Describes a write on one line: its position, time, sender and commands.
 pub fn write_line(entry: Place, batch: &DecodedBatch<'_>, write: &DecodedWrite<'_>) -> String {
+    format!("{}: {}", write_heading(entry, batch, write), write.record)
+}
+
+/// Describes a write's position, time and sender.
+pub fn write_heading(entry: Place, batch: &DecodedBatch<'_>, write: &DecodedWrite<'_>) -> String {
     let (index, time) = (entry.index, time_text(entry.time_ms));
     let remark = batch.remark.map(|remark| format!(" ({remark})"));
-    let (write, remark) = (write_text(batch, write), remark.unwrap_or_default());
-    format!("entry {index} at {time}{remark}, {write}")
+    let (sender, remark) = (sender(batch, write), remark.unwrap_or_default());
+    format!("entry {index} at {time}{remark}, {sender}")
 }
 
 /// Describes a write's sender and commands.
 pub fn write_text(batch: &DecodedBatch<'_>, write: &DecodedWrite<'_>) -> String {
+    format!("{}: {}", sender(batch, write), write.record)
+}
+
+fn sender(batch: &DecodedBatch<'_>, write: &DecodedWrite<'_>) -> String {
     match &write.user {
-        Some(user) => format!("user {user}: {}", write.record),
-        None => format!("node {}: {}", batch.gateway.0, write.record),
+        Some(user) => format!("user {user}"),
+        None => format!("node {}", batch.gateway.0),
     }
 }
 

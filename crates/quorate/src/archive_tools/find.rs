@@ -36,6 +36,9 @@ struct Search<'a> {
 }
 
 pub(super) fn run(archive: &Archive, filter: &Filter, format: Format) -> Result<ExitCode, Failure> {
+    let segments = archive.catalog().timelines().flat_map(Timeline::segments);
+    let last_index = segments.map(|it| it.name.last.index().0).max();
+    let filter = &filter.for_log(last_index.unwrap_or(0));
     let mut findings = Findings::new(format);
     let mut first_ms = None;
     for origin in ranges::origins(archive.catalog()) {
@@ -160,7 +163,7 @@ impl Search<'_> {
             ];
             let prefix = self.prefix();
             self.findings
-                .print(place, &batch, &write, (&prefix, &fields))?;
+                .print(self.filter, place, &batch, &write, (&prefix, &fields))?;
             self.found.get_or_insert([(timeline, entry); 2])[1] = (timeline, entry);
             if self.overlap.is_some_and(|first| first <= index) {
                 self.shown.insert(identity);

@@ -6,19 +6,24 @@ use raft::LogIndex;
 use server::inspect::{self, time_text};
 use shards::ShardId;
 
-use crate::{failure::Failure, point};
+use crate::{failure::Failure, point::TypedPoint};
+
+/// The log's length for a [`TypedPoint`]. Times have a flag of their own here, so a number after
+/// `--before` is a position in a log of any length.
+const ANY_INDEX: u64 = u64::MAX;
 
 // A doc comment here would become part of the help.
-#[derive(Debug, Default, Clone, Copy, Args)]
+#[derive(Debug, Default, Clone, Args)]
 pub(crate) struct PointArguments {
-    /// Take the archive's state at this time, with all older writes: 14:30 (today), '2025-06-01 14:30:05',
-    /// '14:30 UTC', '2025-06-01 14:30 Europe/Berlin' or '10 minutes ago' [default: the latest state].
+    /// Take the archive's state at this time, with all older writes: 14:30 (today), 'yesterday 2:30 PM',
+    /// '2025-06-01 14:30 UTC+2', '10 minutes ago', the output of `date`, a line of Redis's log, or seconds or
+    /// milliseconds since 1970 [default: the latest state].
     #[arg(long, value_name = "TIME", value_parser = parse_time, conflicts_with = "before")]
-    time: Option<Point>,
+    time: Option<TypedPoint>,
     /// Take the archive's state just before this entry of the log. `quorate archive find` shows the
     /// position of a write.
     #[arg(long, value_name = "POSITION", value_parser = parse_point)]
-    before: Option<Point>,
+    before: Option<TypedPoint>,
     /// Choose among several timelines of the archive. `quorate archive list` shows them.
     #[arg(long, value_name = "ID", value_parser = parse_timeline)]
     timeline: Option<u64>,
@@ -29,7 +34,21 @@ pub(crate) struct PointArguments {
 
 impl PointArguments {
     pub(crate) fn point(&self) -> Point {
-        self.time.or(self.before).unwrap_or(Point::Latest)
+        let typed = self.time.as_ref().or(self.before.as_ref());
+        match typed.map(|it| it.point(ANY_INDEX)) {
+            None => Point::Latest,
+            Some(inspect::Point::Index(index)) => Point::Before(LogIndex(index)),
+            Some(inspect::Point::TimeMs(time_ms)) => Point::TimeMs(time_ms),
+        }
+    }
+
+    /// Says on standard error how the point was read.
+    pub(crate) fn announce(&self) {
+        for (flag, typed) in [("--time", &self.time), ("--before", &self.before)] {
+            if let Some(typed) = typed {
+                typed.announce(flag, ANY_INDEX);
+            }
+        }
     }
 
     pub(crate) fn timeline(&self) -> Option<u64> {
@@ -62,26 +81,29 @@ fn parse_timeline(text: &str) -> Result<u64, String> {
     })
 }
 
-fn parse_time(text: &str) -> Result<Point, String> {
-    match parse_point(text)? {
-        Point::Before(number) => Err(format!(
-            "a number is no time; write --before {number} for a position, or --time @{number} for \
-             seconds since 1970"
-        )),
-        time => Ok(time),
-    }
+fn parse_time(text: &str) -> Result<TypedPoint, String> {
+    let time = TypedPoint::parse(text)?.into_time().ok_or_else(|| {
+        let number = text.trim();
+        format!(
+            "this number is no time; write --before {number} for a position, or --time @{number} \
+             for seconds since 1970"
+        )
+    })?;
+    in_past(time)
 }
 
 /// Parses a position or a time, as `quorate recover --before` does.
-fn parse_point(text: &str) -> Result<Point, String> {
-    let point = point::parse(text)?;
+fn parse_point(text: &str) -> Result<TypedPoint, String> {
+    in_past(TypedPoint::parse(text)?)
+}
+
+fn in_past(typed: TypedPoint) -> Result<TypedPoint, String> {
     let now_ms = u64::try_from(jiff::Timestamp::now().as_millisecond()).unwrap_or(0);
-    match point {
-        inspect::Point::Index(index) => Ok(Point::Before(LogIndex(index))),
-        inspect::Point::TimeMs(time_ms) if time_ms <= now_ms => Ok(Point::TimeMs(time_ms)),
-        inspect::Point::TimeMs(time_ms) => Err(format!(
-            "this means {}, which is in the future; add the date or the time zone",
+    match typed.point(ANY_INDEX) {
+        inspect::Point::TimeMs(time_ms) if time_ms > now_ms => Err(format!(
+            "this means {}, which is in the future; add 'yesterday', the date or the time zone",
             time_text(time_ms)
         )),
+        _ => Ok(typed),
     }
 }

@@ -82,6 +82,26 @@ fn find_says_when_the_flushall_was_who_sent_it_and_how_to_undo_it() {
 }
 
 #[test]
+fn find_says_that_it_reads_a_large_number_as_a_time() {
+    let mut archive = Crafted::new();
+    for (write, entry) in archive.log.iter_mut().enumerate().skip(8) {
+        entry.time_ms = (4_000_000_000 + write as u64) * 1000;
+    }
+    archive.fill();
+    let found = archive.tool(
+        "find",
+        &["--since", "4000000010", "--until", "4000000011000"],
+    );
+    assert_eq!(writes(&found), ["user bob: SET h 8", "user bob: SET i 9"]);
+    for note in [
+        "--since '4000000010' is read as 2096-10-02T07:06:50.000Z (seconds since 1970",
+        "--until '4000000011000' is read as 2096-10-02T07:06:51.000Z (milliseconds",
+    ] {
+        assert!(found.stderr.contains(note), "{found:?}");
+    }
+}
+
+#[test]
 fn find_reads_only_the_objects_that_it_needs() {
     let mut archive = Crafted::new();
     for (write, entry) in archive.log.iter_mut().enumerate().skip(8) {

@@ -95,6 +95,34 @@ fn writes_are_found_by_command_key_user_and_time() {
 }
 
 #[test]
+fn a_line_shows_the_match_wherever_it_stands() {
+    let cluster = Cluster::start(&plan(1));
+    let mut client = cluster.node(1).connect();
+    let long = "k".repeat(100);
+    let pairs = String::from_iter((0..30).map(|number| format!(" key{number} value{number}")));
+    let mset = format!("MSET{pairs} {long} last");
+    let commands = [&["MULTI"], &["INCR n"; 20][..], &["SELECT 2", "FLUSHDB"]].concat();
+    for command in commands.into_iter().chain([&mset, "INCR n", "EXEC"]) {
+        client.call(&Vec::from_iter(command.split(' ')));
+    }
+    let dir = cluster.node(1).data_dir();
+    for (flags, shown) in [
+        (
+            ["--command", "flushdb"],
+            "n; ...(4 more commands); SELECT 2; FLUSHDB; ...(2 more commands); EXEC",
+        ),
+        (
+            ["--key", "key20"],
+            "value7 ...(24 more arguments) key20 value20 ...(20 more arguments); ...(1 more",
+        ),
+        (["--key", "kk*"], &format!(" {long} last; ")),
+    ] {
+        let found = writes(dir, &flags);
+        assert!(found.len() == 1 && found[0].contains(shown), "{found:?}");
+    }
+}
+
+#[test]
 fn a_write_of_level_4_in_parts_is_found_where_it_took_effect() {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/data-4");
     // The entries 3 to 6 hold its parts.

@@ -1,6 +1,7 @@
 //! Describes logged commands for people.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::fmt;
 
 use gateway::COMMANDS;
@@ -11,6 +12,7 @@ use shards::common::Entry;
 use super::{BatchRecord, LoggedCommand, Remark};
 
 /// The most arguments of a command, and the most commands of a transaction, that a line shows.
+/// A search adds as many again.
 const ITEMS_SHOWN: usize = 16;
 /// The most bytes of an argument that a line shows.
 const BYTES_SHOWN: usize = 80;
@@ -104,44 +106,84 @@ fn note_text(note: WaitNote) -> String {
     }
 }
 
-/// Shows a command on one line, with long arguments and long lists of them cut short.
-impl fmt::Display for LoggedCommand<'_> {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(&self.name())?;
+impl LoggedCommand<'_> {
+    /// Returns the command on one line. The `wanted` keys are whole, wherever they stand.
+    fn text(&self, wanted: &[&[u8]]) -> String {
+        let wanted = BTreeSet::from_iter(wanted.iter().copied());
         let arguments = self.arguments();
-        for argument in arguments.iter().take(ITEMS_SHOWN) {
-            write!(formatter, " {}", Word(argument))?;
-        }
-        match arguments.len().saturating_sub(ITEMS_SHOWN) {
-            0 => Ok(()),
-            more => write!(formatter, " ...({more} more arguments)"),
-        }
+        let is_wanted = |at: usize| wanted.contains(&*arguments[at]);
+        // The argument after a key is often its value.
+        let matters = |at: usize| is_wanted(at) || (at > 0 && is_wanted(at - 1));
+        let words = excerpt(arguments.len(), "arguments", matters, |at| {
+            let bytes_max = if is_wanted(at) {
+                usize::MAX
+            } else {
+                BYTES_SHOWN
+            };
+            Word(&arguments[at], bytes_max).to_string()
+        });
+        [vec![self.name()], words].concat().join(" ")
     }
 }
 
-/// Shows a write or a transaction on one line, as commands that a new connection could send.
-impl fmt::Display for BatchRecord<'_> {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut steps = Vec::new();
+impl<'a> BatchRecord<'a> {
+    /// Returns a write or a transaction on one line, as commands that a new connection could send.
+    /// The line is cut short, but shows the commands that a search has found. `found` returns the
+    /// keys that the search has found in a command, or `None` for any other command.
+    pub fn text_with(&self, found: impl Fn(&LoggedCommand<'a>) -> Option<Vec<&'a [u8]>>) -> String {
         let mut selected = 0;
-        let mut select = |db: u8, steps: &mut Vec<String>| {
-            if std::mem::replace(&mut selected, db) != db {
-                steps.push(format!("SELECT {db}"));
-            }
+        let mut after_select = |db: u8, step| match std::mem::replace(&mut selected, db) == db {
+            true => step,
+            false => format!("SELECT {db}; {step}"),
         };
+        let mut steps = Vec::new();
         for watch in self.watches.iter().flatten() {
-            select(watch.db, &mut steps);
-            steps.push(format!("WATCH {}", Word(watch.key)));
+            let step = format!("WATCH {}", Word(watch.key, BYTES_SHOWN));
+            steps.push(after_select(watch.db, step));
         }
         steps.extend(self.watches.as_ref().map(|_| "MULTI".to_owned()));
-        for command in self.commands.iter().take(ITEMS_SHOWN) {
-            select(command.db, &mut steps);
-            steps.push(command.to_string());
-        }
-        let more = self.commands.len().saturating_sub(ITEMS_SHOWN);
-        steps.extend((more > 0).then(|| format!("...({more} more commands)")));
+        let is_found = |at: usize| found(&self.commands[at]).is_some();
+        steps.extend(excerpt(self.commands.len(), "commands", is_found, |at| {
+            let command = &self.commands[at];
+            after_select(
+                command.db,
+                command.text(&found(command).unwrap_or_default()),
+            )
+        }));
         steps.extend(self.watches.as_ref().map(|_| "EXEC".to_owned()));
-        formatter.write_str(&steps.join("; "))
+        steps.join("; ")
+    }
+}
+
+/// Returns the texts of the first items and of the first that matter. A count stands for each run of others.
+fn excerpt(
+    count: usize,
+    noun: &str,
+    matters: impl Fn(usize) -> bool,
+    mut text: impl FnMut(usize) -> String,
+) -> Vec<String> {
+    let later = (ITEMS_SHOWN..count).filter(|at| matters(*at));
+    let shown = (0..count.min(ITEMS_SHOWN)).chain(later.take(ITEMS_SHOWN));
+    let (mut texts, mut next) = (Vec::new(), 0);
+    for at in shown.chain([count]) {
+        texts.extend((at > next).then(|| format!("...({} more {noun})", at - next)));
+        texts.extend((at < count).then(|| text(at)));
+        next = at + 1;
+    }
+    texts
+}
+
+/// Shows a command on one line, with long arguments and long lists of them cut short.
+impl fmt::Display for LoggedCommand<'_> {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(&self.text(&[]))
+    }
+}
+
+/// Shows a write or a transaction on one line, cut short.
+impl fmt::Display for BatchRecord<'_> {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(&self.text_with(|_| None))
     }
 }
 
@@ -156,17 +198,17 @@ impl fmt::Display for Remark {
     }
 }
 
-/// An argument, in quotes unless it is a plain word.
-struct Word<'a>(&'a [u8]);
+/// An argument, in quotes unless it is a plain word, and the most bytes of it to show.
+struct Word<'a>(&'a [u8], usize);
 
 impl fmt::Display for Word<'_> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Word(bytes) = *self;
+        let Word(bytes, bytes_max) = *self;
         let is_plain = |byte: &u8| byte.is_ascii_graphic() && !b"\"'\\;|".contains(byte);
-        let shown = bytes[..bytes.len().min(BYTES_SHOWN)].escape_ascii();
+        let shown = bytes[..bytes.len().min(bytes_max)].escape_ascii();
         // Scripts are full of single quotes, which need no escape between double ones.
         let shown = shown.to_string().replace("\\'", "'");
-        if bytes.len() > BYTES_SHOWN {
+        if bytes.len() > bytes_max {
             write!(formatter, "\"{shown}\"...({} bytes)", bytes.len())
         } else if !bytes.is_empty() && bytes.iter().all(is_plain) {
             formatter.write_str(&shown)
