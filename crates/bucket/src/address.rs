@@ -2,9 +2,16 @@
 
 use std::{
     fmt,
+    net::Ipv4Addr,
     path::{Path, PathBuf},
     str::FromStr,
 };
+
+/// A first folder with one of these names, before `//`, is a scheme without its colon.
+const SCHEMES: [&str; 6] = ["s3", "s3a", "gs", "file", "http", "https"];
+
+/// A first folder with one of these endings is taken for a host's name.
+const HOST_ENDINGS: [&str; 7] = [".com", ".net", ".org", ".io", ".cloud", ".svc", "localhost"];
 
 /// A place for objects, or one object. It never contains a secret.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,6 +52,12 @@ pub enum AddressError {
     Options,
     #[error("file:// needs an absolute path; write file:///DIRECTORY, or only the directory")]
     RelativeFile,
+    /// The text would name a directory, but probably means something else. Holds the evidence.
+    #[error(
+        "the address {0}, which looks like a mistake; write s3://BUCKET/PREFIX, or the full path \
+         of a directory"
+    )]
+    Slip(&'static str),
 }
 
 impl Address {
@@ -112,15 +125,54 @@ impl FromStr for Address {
                 "" => Err(AddressError::Empty),
                 // A typing error must not put the archive into a local directory named `s3:`.
                 _ if text.starts_with("s3:") => Err(AddressError::Slashes),
-                _ => Ok(PathBuf::from(text).into()),
+                _ => parse_directory(text),
             };
         };
         match scheme.to_ascii_lowercase().as_str() {
             "s3" => parse_s3(rest),
-            "file" if rest.starts_with('/') => Ok(PathBuf::from(rest).into()),
+            "file" if rest.starts_with('/') => parse_directory(rest),
             "file" => Err(AddressError::RelativeFile),
             _ => Err(AddressError::Scheme(scheme.to_owned())),
         }
+    }
+}
+
+/// Refuses a slip, because each node would archive to its own disk and report success.
+fn parse_directory(text: &str) -> Result<Address, AddressError> {
+    match slip_in(text) {
+        Some(evidence) => Err(AddressError::Slip(evidence)),
+        None => Ok(PathBuf::from(text).into()),
+    }
+}
+
+/// Describes the sign of a mistake in a directory's path. After `/` or `./`, any name may follow.
+fn slip_in(text: &str) -> Option<&'static str> {
+    let is_invisible = |it: char| {
+        it.is_whitespace() || it.is_control() || matches!(it, '\u{200b}'..='\u{200f}' | '\u{feff}')
+    };
+    let is_quote = |it: char| "\"'`“”„‘’«»".contains(it);
+    let (first, rest) = text.split_once('/').unwrap_or((text, ""));
+    let (first, is_folder) = (first.to_lowercase(), !rest.is_empty());
+    let is_host = first.parse::<Ipv4Addr>().is_ok()
+        || HOST_ENDINGS.iter().any(|ending| first.ends_with(ending));
+    let is_scheme = ["s3:", "s3;", "s3\\", "arn:"]
+        .iter()
+        .any(|it| first.starts_with(it))
+        || text.starts_with("//")
+        || (rest.starts_with('/') && SCHEMES.contains(&&*first))
+        || (is_folder && (first == "s3" || first.contains([':', ';', '：'])));
+    if text.starts_with(is_invisible) || text.ends_with(is_invisible) {
+        Some("begins or ends with a space or an invisible character")
+    } else if text.starts_with(is_quote) || text.ends_with(is_quote) {
+        Some("has quotes as a part of it")
+    } else if text.starts_with(['$', '%', '{', '<', '[']) {
+        Some("begins with a variable or a placeholder")
+    } else if is_scheme {
+        Some("begins almost like a URL")
+    } else if (is_folder && is_host) || first.ends_with(".amazonaws.com") {
+        Some("begins with a host, whose place is AWS_ENDPOINT_URL")
+    } else {
+        None
     }
 }
 

@@ -77,12 +77,27 @@ impl Directory {
         }
     }
 
-    pub(crate) fn list(&self, folder: &str) -> Walk {
+    pub(crate) fn list(&self, prefix: &str, is_wanted: fn(&str) -> bool) -> Walk {
+        let (folder, _) = prefix.rsplit_once('/').unwrap_or_default();
         Walk {
             root: self.root.clone(),
+            prefix: prefix.to_owned(),
+            is_wanted,
+            has_sizes: true,
             folders: vec![folder.to_owned()],
             current: None,
         }
+    }
+
+    /// Returns the paths in order. It reads only folders, which is far quicker than asking for sizes.
+    pub(crate) fn paths_after(&self, prefix: &str, after: &str) -> Result<Vec<String>, Problem> {
+        let mut walk = self.list(prefix, |_| true);
+        walk.has_sizes = false;
+        let paths = walk.map(|object| object.map(|it| it.path));
+        let mut paths = paths.collect::<Result<Vec<String>, Problem>>()?;
+        paths.retain(|path| path.as_str() > after);
+        paths.sort_unstable();
+        Ok(paths)
     }
 
     pub(crate) fn tidy(&self) {
@@ -209,6 +224,11 @@ impl Drop for PartialFile {
 /// Lists the files below a folder. It follows links to files, but not to folders, which could loop.
 pub(crate) struct Walk {
     root: PathBuf,
+    prefix: String,
+    /// Chooses the folders to enter, by their paths.
+    is_wanted: fn(&str) -> bool,
+    /// False if the size of a plain file may be given as 0.
+    has_sizes: bool,
     /// Folders that are not read yet.
     folders: Vec<String>,
     current: Option<(String, ReadDir)>,
@@ -220,8 +240,9 @@ impl Walk {
             if let Some((folder, entries)) = &mut self.current
                 && let Some(entry) = entries.next()
             {
+                let folder = folder.clone();
                 // A file may be deleted while it is listed.
-                let visit = entry.and_then(|entry| visit(folder, &entry, &mut self.folders));
+                let visit = entry.and_then(|entry| self.visit(&folder, &entry));
                 if let Some(Some(object)) = unless_absent(visit)? {
                     return Ok(Some(object));
                 }
@@ -233,23 +254,34 @@ impl Walk {
             }
         }
     }
-}
 
-/// Returns a file as an object, or adds a folder to `folders`.
-fn visit(folder: &str, entry: &DirEntry, folders: &mut Vec<String>) -> io::Result<Option<Object>> {
-    let Ok(name) = entry.file_name().into_string() else {
-        return Ok(None);
-    };
-    let path = join(folder, &name);
-    if entry.file_type()?.is_dir() {
-        if !UNLISTED_FOLDERS.contains(&name.as_str()) {
-            folders.push(path);
+    /// Returns a file as an object, or notes a folder for later.
+    fn visit(&mut self, folder: &str, entry: &DirEntry) -> io::Result<Option<Object>> {
+        let Ok(name) = entry.file_name().into_string() else {
+            return Ok(None);
+        };
+        let path = join(folder, &name);
+        if !path.starts_with(&self.prefix) {
+            return Ok(None);
         }
-        return Ok(None);
+        let kind = entry.file_type()?;
+        if kind.is_dir() {
+            if !UNLISTED_FOLDERS.contains(&name.as_str()) && (self.is_wanted)(&path) {
+                self.folders.push(path);
+            }
+            return Ok(None);
+        }
+        if kind.is_file() && !self.has_sizes {
+            return Ok(Some(Object { path, size: 0 }));
+        }
+        let metadata = match fs::metadata(entry.path()) {
+            // We write no links, so a broken one is foreign.
+            Err(_) if kind.is_symlink() => return Ok(None),
+            metadata => metadata?,
+        };
+        let size = metadata.len();
+        Ok(metadata.is_file().then_some(Object { path, size }))
     }
-    let metadata = fs::metadata(entry.path())?;
-    let size = metadata.len();
-    Ok(metadata.is_file().then_some(Object { path, size }))
 }
 
 impl Iterator for Walk {

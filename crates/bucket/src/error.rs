@@ -82,6 +82,11 @@ impl Problem {
         Problem::new(ErrorKind::Settings, "it is not a valid name for an object")
     }
 
+    /// Adds a remark after the advice.
+    pub(crate) fn and(self, remark: &str) -> Problem {
+        Problem::new(self.kind, format!("{}; {remark}", self.text))
+    }
+
     pub(crate) fn at(self, address: &Address, action: Action) -> Error {
         let verb = match action {
             Action::Open => "use",

@@ -101,7 +101,8 @@ impl Bucket {
         &self.address
     }
 
-    /// Stores an object, and replaces one of the same name.
+    /// Stores an object, and replaces one of the same name. If S3's answer is lost, an object of this
+    /// name and size counts as success. So a name should always stand for the same bytes.
     pub fn put(&self, path: &str, bytes: impl Into<Bytes>) -> Result<(), Error> {
         let address = self.address_of(path, Action::Write)?;
         let result = match &self.store {
@@ -187,16 +188,38 @@ impl Bucket {
     /// Lists all objects at any depth below `folder`, in no particular order. `""` is the whole
     /// address. An absent folder is empty.
     pub fn list(&self, folder: &str) -> Listing {
-        let folder = folder.trim_end_matches('/');
+        match folder.trim_end_matches('/') {
+            "" => self.list_matching("", |_| true),
+            folder => self.list_matching(&format!("{folder}/"), |_| true),
+        }
+    }
+
+    /// Lists the objects whose paths begin with `prefix`. A directory omits the folders whose paths
+    /// `is_wanted` rejects, so a foreign folder may be large or unreadable.
+    pub fn list_matching(&self, prefix: &str, is_wanted: fn(&str) -> bool) -> Listing {
+        let (folder, _) = prefix.rsplit_once('/').unwrap_or_default();
         let address = self.address.join(folder);
         let objects: Objects = match &self.store {
-            _ if !folder.is_empty() && !is_valid_path(folder) => {
+            _ if prefix.contains('/') && !is_valid_path(folder) => {
                 Box::new(std::iter::once(Err(Problem::invalid_path())))
             }
-            Store::Directory(directory) => Box::new(directory.list(folder)),
-            Store::S3(s3) => Box::new(Arc::clone(s3).list(folder)),
+            Store::Directory(directory) => Box::new(directory.list(prefix, is_wanted)),
+            Store::S3(s3) => Box::new(Arc::clone(s3).list(prefix)),
         };
         Listing { address, objects }
+    }
+
+    /// Returns the first paths below `folder` that sort after the path `after`, in order, and true if
+    /// more may follow. In S3 this takes one request, however many objects come before.
+    pub fn page_after(&self, folder: &str, after: &str) -> Result<(Vec<String>, bool), Error> {
+        let (address, prefix) = (self.address_of(folder, Action::List)?, format!("{folder}/"));
+        let page = match &self.store {
+            Store::Directory(directory) => {
+                directory.paths_after(&prefix, after).map(|it| (it, false))
+            }
+            Store::S3(s3) => s3.page_after(&prefix, after),
+        };
+        page.map_err(|problem| problem.at(&address, Action::List))
     }
 
     /// Deletes objects, in no particular order. An absent object is no error.

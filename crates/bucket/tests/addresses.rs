@@ -16,6 +16,9 @@ fn an_address_prints_in_its_shortest_form() {
         ("s3://my.bucket/a b/ü/", "s3://my.bucket/a b/ü", None),
         ("file:///var/archive", "/var/archive", Some("/var/archive")),
         ("archive", "archive", Some("archive")),
+        ("./s3/a", "./s3/a", Some("./s3/a")),
+        ("old.d/it's", "old.d/it's", Some("old.d/it's")),
+        ("at-12:30.qb", "at-12:30.qb", Some("at-12:30.qb")),
         ("/mnt/a://b", "/mnt/a://b", Some("/mnt/a://b")),
     ] {
         assert_eq!(address(text).to_string(), printed);
@@ -41,6 +44,43 @@ fn a_mistake_is_refused_without_repeating_a_secret() {
     ] {
         assert!(!expected.to_string().contains("hush"));
         assert_eq!(text.parse::<Address>(), Err(expected), "{text}");
+    }
+}
+
+#[test]
+fn a_slip_never_becomes_a_directory() {
+    for text in [
+        "\"s3://shop/q\"",
+        "'/mnt/archive'",
+        "“s3://shop/q”",
+        " s3://shop/q",
+        "\u{feff}s3://shop/q",
+        "/mnt/archive\r",
+        "file:///mnt/archive ",
+        "S3:/shop/q",
+        "S3:shop",
+        "s3//shop/q",
+        "s3/shop/q",
+        "s3;//shop/q",
+        "s3 ://shop/q",
+        "://shop/q",
+        "//shop/q",
+        "gs:/shop/q",
+        "https//host/shop",
+        "archive=s3://shop/q",
+        "arn:aws:s3:::shop",
+        "shop.s3.amazonaws.com",
+        "minio.example.com/shop",
+        "minio:9000/shop",
+        "10.0.0.1/shop",
+        "${ARCHIVE}",
+        "<bucket>/q",
+    ] {
+        let parsed = text.parse::<Address>();
+        assert!(
+            matches!(parsed, Err(AddressError::Slip(_))),
+            "{text:?}: {parsed:?}"
+        );
     }
 }
 

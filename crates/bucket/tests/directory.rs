@@ -68,3 +68,23 @@ fn a_file_is_no_address() {
     assert_error(listing.next().unwrap(), ErrorKind::Settings, &advice);
     assert!(listing.next().is_none());
 }
+
+#[test]
+fn a_listing_passes_a_looping_link_and_unwanted_folders() {
+    let directory = tempfile::tempdir().unwrap();
+    let bucket = open(directory.path());
+    for path in ["a-1/x", "a-2/x", "b/x"] {
+        bucket.put(path, "x").unwrap();
+    }
+    std::os::unix::fs::symlink("a-loop", directory.path().join("a-loop")).unwrap();
+    let listing = bucket.list_matching("a-", |folder| folder != "a-2");
+    assert_eq!(
+        Vec::from_iter(listing.map(|it| it.unwrap().path)),
+        ["a-1/x"]
+    );
+    let page = |after| bucket.page_after("b", after).unwrap();
+    assert_eq!(
+        (page("b/w"), page("b/x")),
+        ((vec!["b/x".to_owned()], false), (vec![], false))
+    );
+}

@@ -4,6 +4,7 @@ mod addresses;
 mod both;
 mod directory;
 mod s3;
+mod scripted;
 
 use bucket::{Bucket, Error, ErrorKind};
 

@@ -172,6 +172,13 @@ fn listings_and_deletions_span_pages_and_spare_a_similar_prefix() {
     }
     let bucket = open(&s3, "p", Retries::Few);
     assert_eq!(paths(&bucket, ""), names);
+    let page = open(&s3, "", Retries::Few)
+        .page_after("p", "p/0998")
+        .unwrap();
+    assert_eq!(
+        page,
+        (vec!["p/0999".to_owned(), "p/1000".to_owned()], false)
+    );
     bucket.delete(&names).unwrap();
     assert_eq!(paths(&open(&s3, "", Retries::Few), ""), ["p2/0000"]);
 }

@@ -18,7 +18,7 @@ use std::{
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
-use bucket::Address;
+use bucket::{Address, AddressError};
 use clap::{Args, Subcommand};
 use jiff::Timestamp;
 use replica::report::{Field, lines};
@@ -174,8 +174,24 @@ pub(crate) fn address_in(place: &Path) -> Result<Option<Address>, Failure> {
     let Some(text) = place.to_str().filter(|_| !place.exists()) else {
         return Ok(None);
     };
-    let address: Address = text.parse().map_err(Failure::usage)?;
-    Ok((address.directory() != Some(place)).then_some(address))
+    refuse_slip(place)?;
+    match text.parse::<Address>() {
+        Ok(address) => Ok((address.directory() != Some(place)).then_some(address)),
+        Err(AddressError::Slip(_)) => Ok(None),
+        Err(error) => Err(Failure::usage(error)),
+    }
+}
+
+/// Refuses a path that looks like a mistyped address, unless it or its folder exists.
+pub(crate) fn refuse_slip(place: &Path) -> Result<(), Failure> {
+    match place.to_string_lossy().parse::<Address>() {
+        Err(error @ AddressError::Slip(_))
+            if !place.exists() && !place.parent().is_some_and(Path::is_dir) =>
+        {
+            Err(Failure::usage(error))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Takes a backup whose name tells its time and cluster, and applies `--keep`.
@@ -375,6 +391,9 @@ pub(crate) fn check_name(file: &Path) -> Result<(), Failure> {
             file,
             "already exists; choose another name, or remove it",
         ));
+    }
+    if address_in(file)?.is_some() {
+        return Err(about_usage(file, "is an address; name a local file here"));
     }
     let directory = parent_of(file);
     if !directory.is_dir() {

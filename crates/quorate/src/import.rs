@@ -173,6 +173,7 @@ fn from_path(
     selection: &Selection,
     target: &mut Target,
 ) -> Result<Instant, Failure> {
+    crate::backup::refuse_slip(path)?;
     let name = path.to_string_lossy().to_ascii_lowercase();
     let is_address = name.starts_with("s3:") || name.starts_with("file://");
     if name.contains("://") && !is_address && !path.exists() {

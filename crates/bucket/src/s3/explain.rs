@@ -11,6 +11,8 @@ use crate::{ErrorKind, error::Problem};
 
 pub(super) const SET_KEYS: &str =
     "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY (files in ~/.aws are not read)";
+const SET_ENCRYPTION: &str =
+    "set AWS_SERVER_SIDE_ENCRYPTION to AES256, or to aws:kms with AWS_SSE_KMS_KEY_ID";
 const CHECK_ENDPOINT: &str = "check the store, the network and AWS_ENDPOINT_URL";
 /// The limit for a text that a store or the library chooses.
 const QUOTE_CHARACTERS_MAX: usize = 160;
@@ -108,6 +110,9 @@ impl<'a> Answer<'a> {
 
     fn explain(&self, endpoint: &str) -> Problem {
         let name = self.name();
+        if let Some((kind, demand, remedy)) = self.demand() {
+            return Problem::new(kind, format!("{demand} ({name}); {remedy}"));
+        }
         let region = between(self.text, "<Region>", "</Region>");
         let is_full = ["Quota", "StorageFull", "InsufficientStorage"]
             .iter()
@@ -141,6 +146,14 @@ impl<'a> Answer<'a> {
                      AWS_SECRET_ACCESS_KEY"
                 ),
             ),
+            // A policy that demands encryption gives no reason for its refusal.
+            (403, _) if self.is_to_upload() => (
+                ErrorKind::Denied,
+                format!(
+                    "access is denied ({name}); check the credentials and their permissions; if the \
+                     bucket's policy demands encryption, {SET_ENCRYPTION}"
+                ),
+            ),
             (401 | 403, _) | (_, "AccessDenied") => (
                 ErrorKind::Denied,
                 format!("access is denied ({name}); check the credentials and their permissions"),
@@ -163,6 +176,69 @@ impl<'a> Answer<'a> {
         Problem::new(kind, text)
     }
 
+    /// Recognizes a refusal that a setting cures. Returns the store's demand and the remedy. Stores
+    /// have no common codes for these, so the message counts too.
+    fn demand(&self) -> Option<(ErrorKind, &'static str, &'static str)> {
+        let message = between(self.text, "<Message>", "</Message>").unwrap_or_default();
+        let said = format!("{} {message}", self.code).to_ascii_lowercase();
+        let says = |words: &[&str]| words.iter().any(|word| said.contains(word));
+        if self.status >= 500 && self.status != 501 {
+            None
+        } else if says(&[
+            "domainforbidden",
+            "invalidpathaccess",
+            "virtualhost",
+            "virtual host",
+            "virtual-host",
+        ]) {
+            Some((
+                ErrorKind::Settings,
+                "the store wants the bucket in the host name",
+                "set AWS_VIRTUAL_HOSTED_STYLE_REQUEST=true, and AWS_ENDPOINT_URL to https://BUCKET.HOST",
+            ))
+        } else if self.status == 400
+            && self.is_to_upload()
+            && says(&["content-md5", "x-amz-checksum-", "object lock"])
+            && !says(&["digest"])
+        {
+            Some((
+                ErrorKind::Settings,
+                "the store wants a checksum with each upload, as Object Lock does",
+                "set AWS_CHECKSUM_ALGORITHM=sha256",
+            ))
+        } else if says(&["object lock", "objectlocked", "worm protected"]) {
+            Some((
+                ErrorKind::Denied,
+                "Object Lock protects the object",
+                "keep objects for longer than the lock lasts, with archive-keep or --keep",
+            ))
+        } else if said.starts_with("kms") || says(&["kms:", "kms key"]) {
+            Some((
+                ErrorKind::Denied,
+                "the store cannot use the KMS key",
+                "check the key and AWS_SSE_KMS_KEY_ID, and allow kms:GenerateDataKey and kms:Decrypt on it",
+            ))
+        } else if says(&[
+            "side encryption",
+            "side-encryption",
+            "sideencryption",
+            "invalidencryption",
+        ]) {
+            Some((
+                ErrorKind::Settings,
+                "the store wants another kind of encryption",
+                SET_ENCRYPTION,
+            ))
+        } else {
+            None
+        }
+    }
+
+    fn is_to_upload(&self) -> bool {
+        let is_post = self.text.contains("performing POST") && !self.text.contains("?delete");
+        is_post || self.text.contains("performing PUT")
+    }
+
     fn name(&self) -> String {
         match self.code {
             "" => format!("HTTP status {}", self.status),
@@ -176,7 +252,7 @@ fn wrong_region(region: Option<&str>) -> String {
     format!("the bucket is in another region; set AWS_REGION to {region}")
 }
 
-fn between<'a>(text: &'a str, before: &str, after: &str) -> Option<&'a str> {
+pub(super) fn between<'a>(text: &'a str, before: &str, after: &str) -> Option<&'a str> {
     Some(text.split_once(before)?.1.split_once(after)?.0)
 }
 

@@ -5,7 +5,7 @@
 
 mod download;
 mod explain;
-mod ranges;
+mod responses;
 mod upload;
 mod variables;
 
@@ -41,6 +41,8 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 const FIRST_CONTACT_PATIENCE: Duration = Duration::from_secs(2);
 /// The time for which a request is retried if its failure would waste earlier work.
 const LONG_PATIENCE: Duration = Duration::from_secs(60);
+/// The time for the one attempt to find an object whose upload seems to have failed.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 /// The limit of S3 for one request.
 const DELETE_COUNT_MAX: usize = 1000;
 
@@ -99,26 +101,45 @@ impl S3 {
         let key = self.key(path)?;
         let limits = self.limits().sending(bytes.len());
         let put = || self.store.put(&key, bytes.clone().into());
-        self.call(limits, put).map(drop)
+        match self.call(limits, put) {
+            Err(problem) if problem.kind() == ErrorKind::Unreachable => {
+                self.check_stored(&key, bytes.len() as u64, problem)
+            }
+            result => result.map(drop),
+        }
     }
 
     /// Fetches one page at a time, when the iterator reaches it.
     pub(crate) fn list(
         self: Arc<S3>,
-        folder: &str,
+        prefix: &str,
     ) -> impl Iterator<Item = Result<Object, Problem>> + use<> {
-        let folder = join(&self.prefix, folder);
+        let prefix = prefix.to_owned();
         let mut next = Some(None);
         let pages = std::iter::from_fn(move || {
-            Some(match self.page(&folder, next.take()?) {
+            Some(match self.page(&prefix, None, next.take()?) {
                 Ok((objects, token)) => {
-                    next = token.filter(|token| !token.is_empty()).map(Some);
+                    next = token.map(Some);
                     objects.into_iter().map(Ok).collect()
                 }
                 Err(problem) => vec![Err(problem)],
             })
         });
         pages.flatten()
+    }
+
+    /// Returns the first page that is not empty, and true if more may follow.
+    pub(crate) fn page_after(
+        &self,
+        prefix: &str,
+        after: &str,
+    ) -> Result<(Vec<String>, bool), Problem> {
+        let (mut objects, mut token) = self.page(prefix, Some(after), None)?;
+        while objects.is_empty() && token.is_some() {
+            (objects, token) = self.page(prefix, Some(after), token)?;
+        }
+        let paths = objects.into_iter().map(|object| object.path);
+        Ok((paths.collect(), token.is_some()))
     }
 
     pub(crate) fn delete(&self, paths: &[&str]) -> Result<(), Problem> {
@@ -143,27 +164,57 @@ impl S3 {
     /// Returns a page of a listing, and the token of the next page.
     fn page(
         &self,
-        folder: &str,
+        prefix: &str,
+        after: Option<&str>,
         page_token: Option<String>,
     ) -> Result<(Vec<Object>, Option<String>), Problem> {
-        let with_slash = |folder: &str| (!folder.is_empty()).then(|| format!("{folder}/"));
-        let (folder, own) = (with_slash(folder), with_slash(&self.prefix));
+        let own = match self.prefix.as_str() {
+            "" => String::new(),
+            own => format!("{own}/"),
+        };
+        let prefix = Some(format!("{own}{prefix}")).filter(|it| !it.is_empty());
         let options = PaginatedListOptions {
+            offset: after.map(|after| format!("{own}{after}")),
             page_token,
             ..PaginatedListOptions::default()
         };
         let list = || {
             self.store
-                .list_paginated(folder.as_deref(), options.clone())
+                .list_paginated(prefix.as_deref(), options.clone())
         };
         let page = self.call(self.limits().extended(Duration::from_secs(30)), list)?;
         let objects = page.result.objects.iter().filter_map(|object| {
             let key: &str = object.location.as_ref();
-            let path = key.strip_prefix(own.as_deref().unwrap_or_default())?;
-            let (path, size) = (path.to_owned(), object.size);
+            let (path, size) = (key.strip_prefix(&own)?.to_owned(), object.size);
             Some(Object { path, size })
         });
-        Ok((objects.collect(), page.page_token))
+        let token = page.page_token.filter(|token| !token.is_empty());
+        Ok((objects.collect(), token))
+    }
+
+    /// Looks for an object whose upload has ended in `problem`, because only the answer may be lost.
+    /// It lists first: a node may lack the permission to read.
+    fn check_stored(&self, key: &Path, size: u64, problem: Problem) -> Result<(), Problem> {
+        let look = async {
+            let listed = self
+                .store
+                .list_paginated(Some(key.as_ref()), PaginatedListOptions::default());
+            match listed.await {
+                Ok(page) => Ok(page.result.objects),
+                Err(_) => self.store.head(key).await.map(|object| vec![object]),
+            }
+        };
+        match self.runtime.block_on(self.attempt(CHECK_TIMEOUT, look)) {
+            Ok(found)
+                if found
+                    .iter()
+                    .any(|it| (&it.location, it.size) == (key, size)) =>
+            {
+                Ok(())
+            }
+            Ok(_) => Err(problem),
+            Err(_) => Err(problem.and("the object may or may not be stored")),
+        }
     }
 
     fn key(&self, path: &str) -> Result<Path, Problem> {

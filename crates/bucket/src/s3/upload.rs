@@ -83,7 +83,10 @@ impl Upload {
         let (s3, parts) = (&self.s3, &self.stored);
         let work = Duration::from_secs(self.sent_bytes / JOINED_BYTES_PER_SECOND_MIN);
         let complete = || s3.store.complete_multipart(&key, &id, parts.clone());
-        s3.call(s3.limits().patient().extended(work), complete)?;
+        // If the first answer is lost, the store no longer knows the upload at the second attempt.
+        if let Err(problem) = s3.call(s3.limits().patient().extended(work), complete) {
+            s3.check_stored(&key, self.sent_bytes, problem)?;
+        }
         self.multipart = None;
         Ok(())
     }

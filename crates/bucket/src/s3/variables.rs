@@ -11,7 +11,7 @@ use object_store::{
 };
 use reqwest::Url;
 
-use super::{explain, ranges::RangeConnector};
+use super::{explain, responses::Connector};
 use crate::{ErrorKind, error::Problem};
 
 const KEY_ID: &str = "AWS_ACCESS_KEY_ID";
@@ -79,7 +79,7 @@ impl Variables {
         let builder = builder.with_bucket_name(bucket).with_region(self.region());
         let built = builder
             .with_retry(retry)
-            .with_http_connector(RangeConnector)
+            .with_http_connector(Connector)
             .build();
         built.map_err(|error| explain::settings(&error))
     }

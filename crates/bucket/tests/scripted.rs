@@ -1,0 +1,189 @@
+//! Answers that rclone never gives, from a store that the test plays.
+
+use std::{
+    io::{self, BufRead, BufReader, Read, Write},
+    net::{TcpListener, TcpStream},
+    thread,
+};
+
+use bucket::{Bucket, ErrorKind, Retries};
+
+use crate::{assert_error, paths};
+
+/// A status and a body. `None` closes the connection without an answer.
+type Answer = Option<(u16, String)>;
+
+/// Opens `s3://b/p` at a store that answers each request by its head.
+fn open(
+    variables: &[(&str, &str)],
+    mut answer: impl FnMut(&str) -> Answer + Send + 'static,
+) -> Bucket {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let endpoint = format!("http://{}", listener.local_addr().unwrap());
+    thread::spawn(move || {
+        for client in listener.incoming().flatten() {
+            let _ = serve(&client, &mut answer);
+        }
+    });
+    let fixed = [
+        ("AWS_ENDPOINT_URL", endpoint.as_str()),
+        ("AWS_ACCESS_KEY_ID", "id"),
+        ("AWS_SECRET_ACCESS_KEY", "secret-key"),
+    ];
+    let variables = fixed.iter().chain(variables);
+    let variables = variables.map(|it| (it.0.to_owned(), it.1.to_owned()));
+    Bucket::open_with(&"s3://b/p".parse().unwrap(), Retries::Few, variables).unwrap()
+}
+
+fn serve(mut client: &TcpStream, answer: &mut impl FnMut(&str) -> Answer) -> io::Result<()> {
+    let (mut input, mut head) = (BufReader::new(client), String::new());
+    while input.read_line(&mut head)? > 2 {}
+    let size = head
+        .lines()
+        .find_map(|it| it.strip_prefix("content-length: ")?.parse().ok());
+    io::copy(&mut input.take(size.unwrap_or(0)), &mut io::sink())?;
+    let Some((status, body)) = answer(&head) else {
+        return Ok(());
+    };
+    let headers = format!(
+        "Connection: close\r\nETag: \"1\"\r\nContent-Length: {}",
+        body.len()
+    );
+    write!(client, "HTTP/1.1 {status} X\r\n{headers}\r\n\r\n{body}")
+}
+
+fn listing(keys: &[&str], size: usize) -> Answer {
+    let time = "<LastModified>2025-01-01T00:00:00Z</LastModified>";
+    let row = |key| format!("<Contents><Key>{key}</Key><Size>{size}</Size>{time}</Contents>");
+    let rows: String = keys.iter().map(row).collect();
+    Some((200, format!("<ListBucketResult>{rows}</ListBucketResult>")))
+}
+
+fn refusal(status: u16, code: &str, message: &str) -> Answer {
+    let body = format!("<Error><Code>{code}</Code><Message>{message}</Message></Error>");
+    Some((status, body))
+}
+
+#[test]
+fn a_listing_omits_keys_that_no_path_can_name() {
+    let keys = [
+        "p//a",
+        "p/../a",
+        "p/./a",
+        "p/a",
+        "p/b/",
+        "p/c&#x1;",
+        "p/d&#13;e",
+        "p/e&#39;s",
+        "p/f\tg",
+        "p/g ",
+    ];
+    let bucket = open(&[], move |_| listing(&keys, 1));
+    assert_eq!(paths(&bucket, ""), ["a", "e's"]);
+}
+
+#[test]
+fn an_upload_whose_last_answer_is_lost_is_checked() {
+    for size in [10, (8 << 20) + 1] {
+        for (listed_size, is_stored) in [(size, true), (size - 1, false)] {
+            let mut is_complete = false;
+            let bucket = open(&[], move |head| match head.split_once(' ') {
+                Some(("GET", _)) => listing(&["p/a"], listed_size),
+                Some(("PUT", _)) => head.contains("partNumber").then(|| (200, String::new())),
+                _ if head.contains("?uploads") => {
+                    Some((200, "<R><UploadId>1</UploadId></R>".to_owned()))
+                }
+                _ if std::mem::replace(&mut is_complete, true) => refusal(404, "NoSuchUpload", ""),
+                _ => None,
+            });
+            let result = bucket.put_stream("a", &mut io::repeat(1).take(size as u64), 0);
+            assert_eq!(result.is_ok(), is_stored, "{size}: {result:?}");
+        }
+    }
+    let result = open(&[], |_| None).put("a", "x");
+    assert_error(
+        result,
+        ErrorKind::Unreachable,
+        &["may or may not be stored"],
+    );
+}
+
+#[test]
+fn a_refusal_names_its_remedy() {
+    use ErrorKind::{Denied, Settings};
+    let (hosted, encryption) = (
+        "AWS_VIRTUAL_HOSTED_STYLE_REQUEST",
+        "AWS_SERVER_SIDE_ENCRYPTION",
+    );
+    for (status, code, message, kind, remedy) in [
+        (403, "SecondLevelDomainForbidden", "", Settings, hosted),
+        (403, "PathStyleDomainForbidden", "", Settings, hosted),
+        (400, "VirtualHostDomainRequired", "", Settings, hosted),
+        (
+            400,
+            "InvalidRequest",
+            "Content-MD5 is required",
+            Settings,
+            "AWS_CHECKSUM_ALGORITHM",
+        ),
+        (
+            400,
+            "InvalidRequest",
+            "Server Side Encryption is required",
+            Settings,
+            encryption,
+        ),
+        (403, "AccessDenied", "Access Denied", Denied, encryption),
+        (
+            403,
+            "AccessDenied",
+            "not authorized to perform: kms:Decrypt",
+            Denied,
+            "kms:GenerateDataKey",
+        ),
+        (
+            400,
+            "KMS.DisabledException",
+            "",
+            Denied,
+            "AWS_SSE_KMS_KEY_ID",
+        ),
+        (
+            403,
+            "AccessDenied",
+            "object protected by object lock",
+            Denied,
+            "archive-keep",
+        ),
+    ] {
+        let bucket = open(&[], move |_| refusal(status, code, message));
+        assert_error(bucket.put("a", "x"), kind, &[code, remedy]);
+    }
+}
+
+#[test]
+fn each_remedy_changes_the_request() {
+    for (name, value, sign) in [
+        ("AWS_VIRTUAL_HOSTED_STYLE_REQUEST", "true", "PUT /p/a "),
+        (
+            "AWS_CHECKSUM_ALGORITHM",
+            "sha256",
+            "x-amz-checksum-sha256: ",
+        ),
+        (
+            "AWS_SERVER_SIDE_ENCRYPTION",
+            "AES256",
+            "x-amz-server-side-encryption: AES256",
+        ),
+        (
+            "AWS_SERVER_SIDE_ENCRYPTION",
+            "aws:kms",
+            "aws-kms-key-id: key",
+        ),
+    ] {
+        let variables = [(name, value), ("AWS_SSE_KMS_KEY_ID", "key")];
+        let answer =
+            move |head: &str| Some((if head.contains(sign) { 200 } else { 400 }, String::new()));
+        assert_eq!(open(&variables, answer).put("a", "x"), Ok(()), "{name}");
+    }
+}
