@@ -23,6 +23,30 @@ impl Origin {
             self.cluster, self.history, self.shard
         )
     }
+
+    /// Returns the start of the paths of all origins with this cluster id.
+    pub fn prefix_of(cluster: u64) -> String {
+        format!("{cluster:016x}-")
+    }
+
+    /// Returns the folder of the markers of all clusters that were restored or recovered with settings
+    /// that yield the id `settings`. Their own ids do not tell that.
+    pub fn markers_of(settings: u64) -> String {
+        format!("restored/{settings:016x}")
+    }
+
+    /// Returns the path of this origin's marker.
+    pub fn marker(&self, settings: u64) -> String {
+        format!("{}/{:016x}", Origin::markers_of(settings), self.cluster)
+    }
+
+    /// Returns the cluster id that a marker names.
+    pub fn cluster_in_marker(path: &str) -> Option<u64> {
+        let [_, _, cluster] = split(path, '/')?;
+        u64::from_str_radix(cluster, 16)
+            .ok()
+            .filter(|_| is_number(cluster))
+    }
 }
 
 /// Names a snapshot together with the unbroken log after it.
@@ -119,6 +143,16 @@ impl Name {
         (is_sound && name.to_string() == path).then_some(name)
     }
 
+    /// Returns false for a folder below which no node writes snapshots or segments.
+    pub fn may_be_below(folder: &str) -> bool {
+        let mut names = folder.split('/');
+        let ids = names.next().and_then(|name| split::<2>(name, '-'));
+        ids.is_some_and(|ids| ids.into_iter().all(is_number))
+            && names.next().is_none_or(|name| name.starts_with("shard-"))
+            && names.next().is_none_or(is_number)
+            && names.next().is_none()
+    }
+
     /// Returns the first entry that the object contains. A snapshot contains all from the start.
     pub fn first(&self) -> LogIndex {
         match self.kind {
@@ -141,6 +175,10 @@ impl fmt::Display for Name {
             }
         }
     }
+}
+
+fn is_number(text: &str) -> bool {
+    text.len() == 16 && text.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
 fn split<const N: usize>(text: &str, separator: char) -> Option<[&str; N]> {

@@ -80,6 +80,20 @@ impl Catalog {
             ends_early: point != Point::Latest && !point.is_reached_by(span.to),
         })
     }
+
+    /// Returns the newest span, if its cluster has succeeded all others. Clusters that ran at the same
+    /// time are ambiguous.
+    pub fn last_successor(&self) -> Result<Span, PlanError> {
+        let spans = self.spans();
+        let newest = *spans.last().ok_or(PlanError::Empty)?;
+        let is_own = |span: &&Span| span.timeline.origin == newest.timeline.origin;
+        let starts = spans.iter().filter(is_own).map(|span| span.from.time_ms);
+        let start_ms = starts.min().unwrap_or(newest.from.time_ms);
+        match (spans.iter()).all(|span| is_own(&span) || span.to.time_ms <= start_ms) {
+            true => Ok(newest),
+            false => Err(PlanError::Ambiguous(spans)),
+        }
+    }
 }
 
 fn choose(spans: Vec<Span>, point: Point) -> Result<Span, PlanError> {

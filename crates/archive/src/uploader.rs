@@ -7,12 +7,16 @@
 //! searches, like a leader that never had one: it continues a listed timeline that ends in its own log,
 //! or begins a new one. A search needs a listing, so an absent store causes no snapshots.
 //!
+//! A listing can take minutes. Meanwhile the leader takes a *shortcut*: it finds the archive's last
+//! objects, and uploads segments after them. It reports only what the whole listing confirms.
+//!
 //! Nothing here is needed for safety after a change of leader. Only committed entries are uploaded,
 //! so a late or repeated upload adds at most a duplicate.
 //!
 //! | module | job |
 //! |---|---|
 //! | `search` | finds the timeline to continue, or begins one |
+//! | `shortcut`, `tail` | find the archive's end while the search waits for its listing |
 //! | `segments`, `snapshots` | decide when to upload, and retry |
 //! | `listings` | decides when to list, and deletes what has expired |
 //! | `lag` | measures the age of the oldest entry that is not archived |
@@ -29,9 +33,11 @@ mod report;
 mod request;
 mod search;
 mod segments;
+mod shortcut;
 mod snapshots;
 mod status;
 mod survey;
+mod tail;
 
 use bytes::Bytes;
 use raft::{Entry, LogIndex, NodeId, ReadEntries, ReadRequestId};
@@ -45,6 +51,7 @@ use self::report::Report;
 use self::request::Outbox;
 use self::search::{Search, Step};
 use self::segments::Segments;
+use self::shortcut::Shortcut;
 use self::snapshots::Snapshots;
 use self::survey::Tip;
 
@@ -83,7 +90,10 @@ pub struct Uploader {
     leads: bool,
     /// The end of the time that a stopping node has for its last upload.
     stop_deadline_ms: Option<u64>,
+    /// True while a small request has had no answer for [`Config::stall_ms`].
+    is_stalled: bool,
     search: Search,
+    shortcut: Shortcut,
     segments: Segments,
     snapshots: Snapshots,
     listings: Listings,
@@ -117,7 +127,9 @@ impl Uploader {
             is_uploading: false,
             leads: false,
             stop_deadline_ms: None,
+            is_stalled: false,
             search: Search::default(),
+            shortcut: Shortcut::default(),
             segments: Segments::default(),
             snapshots: Snapshots::default(),
             listings: Listings::default(),
@@ -134,6 +146,7 @@ impl Uploader {
         if self.is_uploading {
             self.upload(view, &mut needs);
         }
+        self.watch_stall(view);
         let restorable = self.known.tip.and_then(|tip| tip.restorable());
         self.lag.note(view, restorable.map(|span| span.to));
         if self.leads {
@@ -151,7 +164,9 @@ impl Uploader {
     pub fn entries_read(&mut self, request: ReadRequestId, entries: Vec<Entry>) {
         if let Some(tip) = self.search.entries_read(request, &entries) {
             self.adopt(tip);
-        } else if let Some(tip) = &self.known.tip {
+        } else if self.shortcut.entries_read(request, &entries) {
+            self.segments.reset();
+        } else if let Some(tip) = self.known.tip.as_ref().or(self.shortcut.tip.as_ref()) {
             self.segments
                 .entries_read(request, entries, tip, &mut self.outbox);
         }
@@ -162,11 +177,13 @@ impl Uploader {
         self.follow_role(view.role);
         let was_failing = self.is_failing();
         match result {
+            result if self.shortcut.awaits(id) => self.shortcut.done(&self.config, view, result),
             Ok(Done::Stored(object)) => self.stored(view, id, object),
             Ok(Done::Listed(survey)) => self.listed(view, id, survey),
             Ok(Done::Deleted) => self.counters.deleted += self.listings.deleted(id),
             Err(text) => self.failed(view, id, text),
         }
+        self.is_stalled &= self.has_stalled_request(view);
         if was_failing && !self.is_failing() {
             tracing::info!("the archive works again");
         }
@@ -233,6 +250,7 @@ impl Uploader {
         if std::mem::replace(&mut self.leads, leads) != leads {
             (self.search, self.sent) = (Search::default(), None);
             self.listings.reset();
+            self.end_shortcut();
         }
         if role != Role::Undecided && std::mem::replace(&mut self.is_uploading, leads) != leads {
             self.segments.reset();
@@ -248,6 +266,7 @@ impl Uploader {
         if (self.known.tip).is_some_and(|tip| self.segments.cursor(&tip).index() < view.base) {
             self.lose_tip(view, "this node's log no longer reaches the archive's end");
         }
+        self.take_shortcut(view);
         let mut wants_snapshot = false;
         if self.leads && self.known.tip.is_none() {
             match self.search.poll(view, &mut self.outbox) {
@@ -263,6 +282,8 @@ impl Uploader {
         if let Some(tip) = &self.known.tip {
             self.segments.poll(config, view, tip, is_stopping, outbox);
             wants_snapshot = self.snapshots.poll(config, view, tip, self.leads, outbox);
+        } else if let Some(tip) = &self.shortcut.tip {
+            self.segments.poll(config, view, tip, is_stopping, outbox);
         }
         if self.leads && (self.known.tip.is_some() || self.search.needs_listing()) {
             self.listings.poll(config, view, self.known.tip, outbox);
@@ -271,13 +292,57 @@ impl Uploader {
         needs.snapshot = self.snapshots.may_ask(config, view, wants_snapshot);
     }
 
+    /// Runs the shortcut from the middle of a slow listing until the search has a result.
+    fn take_shortcut(&mut self, view: &View) {
+        let is_lost = |tip: Tip| {
+            tip.span.timeline.origin != view.origin
+                || self.segments.cursor(&tip).index() < view.base
+        };
+        if self.search.is_beginning() || self.shortcut.tip.is_some_and(is_lost) {
+            self.end_shortcut();
+        }
+        if self.leads && self.known.tip.is_none() && self.search.needs_listing() {
+            let since_ms = self.listings.open_since_ms();
+            (self.shortcut).poll(&self.config, view, since_ms, &mut self.outbox);
+        }
+    }
+
+    fn end_shortcut(&mut self) {
+        if self.shortcut.end() {
+            self.segments.reset();
+        }
+    }
+
+    /// Reports a store that hangs. A request to it may fail late, or never.
+    fn watch_stall(&mut self, view: &View) {
+        let was_failing = self.is_failing();
+        self.is_stalled = self.has_stalled_request(view);
+        if self.is_stalled && !was_failing {
+            let reason = format!(
+                "the store has not answered for {} s; check the store and the network",
+                self.config.stall_ms() / 1_000
+            );
+            tracing::warn!(reason, "the archive fails, and the node keeps trying");
+            self.known.error = Some(Failure::new(view.time_ms(), &reason));
+        }
+    }
+
+    /// Ignores snapshots and whole listings, which may take any time.
+    fn has_stalled_request(&self, view: &View) -> bool {
+        let times = [self.segments.open_since_ms(), self.shortcut.open_since_ms()];
+        let is_old = |since_ms: u64| view.now_ms.saturating_sub(since_ms) >= self.config.stall_ms();
+        self.is_uploading && times.into_iter().flatten().any(is_old)
+    }
+
     fn adopt(&mut self, tip: Tip) {
+        self.end_shortcut();
         let (timeline, index) = (tip.span.timeline, tip.end().0);
         tracing::info!(%timeline, index, "continuing the archive");
         self.known.tip = Some(tip);
     }
 
     fn begin_timeline(&mut self, view: &View, snapshot: Position) {
+        self.end_shortcut();
         self.counters.timelines += 1;
         let tip = Tip::begin(view.origin, self.seed, snapshot);
         let (timeline, index) = (tip.span.timeline, tip.end().0);
@@ -299,7 +364,8 @@ impl Uploader {
         self.counters.bytes += object.bytes;
         if object.name.kind != Kind::Snapshot {
             self.counters.segments += 1;
-            return (self.segments).stored(id, object.bytes, self.known.tip.as_mut());
+            let tip = self.known.tip.as_mut().or(self.shortcut.tip.as_mut());
+            return self.segments.stored(id, object.bytes, tip);
         }
         self.counters.snapshots += 1;
         let is_expected = self.snapshots.stored(id);
@@ -383,6 +449,9 @@ impl Uploader {
     }
 
     fn is_failing(&self) -> bool {
-        self.segments.is_failing() || self.snapshots.is_failing() || self.listings.is_failing()
+        self.is_stalled
+            || self.segments.is_failing()
+            || self.snapshots.is_failing()
+            || self.listings.is_failing()
     }
 }

@@ -5,6 +5,7 @@ use raft::LogIndex;
 use crate::name::{Origin, Position};
 use crate::segment::Check;
 
+const STALL_MS_MIN: u64 = 5_000;
 const HOUR_MS: u64 = 3_600_000;
 const DAY_MS: u64 = 24 * HOUR_MS;
 
@@ -44,6 +45,16 @@ impl Config {
     /// Returns the longest delay of work that no entry waits for.
     pub(super) fn patience_ms(&self) -> u64 {
         self.lag_ms.saturating_mul(12).min(HOUR_MS)
+    }
+
+    /// Returns the time for which a leader without a tip waits for a listing, before it takes the shortcut.
+    pub(super) fn shortcut_delay_ms(&self) -> u64 {
+        self.lag_ms / 10
+    }
+
+    /// Returns the time after which a small request without an answer counts as a failure.
+    pub(super) fn stall_ms(&self) -> u64 {
+        self.lag_ms.saturating_mul(2).max(STALL_MS_MIN)
     }
 
     pub(super) fn listing_interval_ms(&self) -> u64 {

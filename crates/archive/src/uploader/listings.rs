@@ -23,6 +23,7 @@ pub(super) struct Listings {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Asked {
     id: RequestId,
+    asked_ms: u64,
     /// False if the node's role has changed since.
     is_current: bool,
     /// The tip at the time of the request. The listing must show at least that.
@@ -69,6 +70,7 @@ impl Listings {
         let retention = tip.map(|tip| tip.span.timeline).zip(horizon_ms);
         self.listing = Some(Asked {
             id: outbox.push(Job::List(Listing::new(view.origin, retention))),
+            asked_ms: view.now_ms,
             is_current: true,
             tip,
         });
@@ -123,6 +125,12 @@ impl Listings {
         let delay_ms_max = tip.map_or(config.lag_ms, |_| config.patience_ms());
         self.listing_backoff.fail(config, now_ms, delay_ms_max);
         true
+    }
+
+    /// Returns the time at which the open listing was requested. An outdated one counts, because the
+    /// next one waits for it.
+    pub(super) fn open_since_ms(&self) -> Option<u64> {
+        self.listing.map(|asked| asked.asked_ms)
     }
 
     pub(super) fn is_failing(&self) -> bool {

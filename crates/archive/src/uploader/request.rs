@@ -31,7 +31,8 @@ pub enum Job {
         timeline: TimelineId,
         last: Position,
     },
-    /// List the folder of [`Listing::origin`], and pass the objects to [`Listing::survey`].
+    /// List the folder of [`Listing::origin`], and pass the objects to [`Listing::survey`]. If the
+    /// listing [is of the tail](Listing::is_of_tail), few of them are enough.
     List(Listing),
     /// Delete the objects in this order, up to the first failure. An absent object is no failure.
     Delete(Vec<Name>),

@@ -4,7 +4,7 @@
 //! Several segments travel at once, and the tip advances over those that have arrived without a hole.
 //! After a failure, the upload starts again from the tip.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
 use raft::{Entry, LogIndex, ReadRequestId};
 
@@ -36,8 +36,10 @@ pub(super) struct Segments {
     read: Option<ReadRequestId>,
     /// The segments after the tip, in order.
     sent: VecDeque<Sent>,
-    /// All unanswered requests, including those that a reset or a failure has made useless.
-    open: BTreeSet<RequestId>,
+    /// All unanswered requests, including those that a reset or a failure has made useless. Each has
+    /// the time of the poll that led to it.
+    open: BTreeMap<RequestId, u64>,
+    polled_ms: u64,
     backoff: Backoff,
     /// State hashes after the tip, in order.
     checks: VecDeque<Check>,
@@ -80,6 +82,7 @@ impl Segments {
         is_urgent: bool,
         outbox: &mut Outbox,
     ) {
+        self.polled_ms = view.now_ms;
         let last = self.advance_goal(config, view, is_urgent);
         if view.now_ms >= self.checked_ms + CHECK_INTERVAL_MS {
             self.note_check(view);
@@ -121,7 +124,7 @@ impl Segments {
             entries,
             checks: checks.copied().collect(),
         }));
-        self.open.insert(id);
+        self.open.insert(id, self.polled_ms);
         let bytes = None;
         self.sent.push_back(Sent { id, last, bytes });
     }
@@ -158,6 +161,11 @@ impl Segments {
     /// Returns the last entry that is archived or on its way.
     pub(super) fn cursor(&self, tip: &Tip) -> Position {
         self.sent.back().map_or(tip.span.to, |sent| sent.last)
+    }
+
+    /// Returns the time of the oldest unanswered request.
+    pub(super) fn open_since_ms(&self) -> Option<u64> {
+        self.open.values().next().copied()
     }
 
     pub(super) fn is_failing(&self) -> bool {

@@ -35,7 +35,7 @@ pub enum State {
     #[default]
     Starting,
     Running,
-    /// The last request of some kind has failed.
+    /// The last request of some kind has failed, or the store does not answer.
     Failing,
     /// No node leads, or the leader lacks the setting or runs an older release.
     NoUploader,

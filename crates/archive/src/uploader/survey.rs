@@ -16,6 +16,8 @@ pub struct Listing {
     pub origin: Origin,
     /// The uploader's timeline, and the earliest time that must stay restorable.
     retention: Option<(TimelineId, u64)>,
+    /// The end of the node's log, if only the archive's tail is wanted.
+    pub(super) tail_near: Option<LogIndex>,
 }
 
 /// The result of a listing. It describes the archive without the objects that have expired.
@@ -47,7 +49,16 @@ pub(super) struct StoredSnapshot {
 
 impl Listing {
     pub(super) fn new(origin: Origin, retention: Option<(TimelineId, u64)>) -> Listing {
-        Listing { origin, retention }
+        Listing {
+            origin,
+            retention,
+            tail_near: None,
+        }
+    }
+
+    /// Returns true if the objects of [`Listing::tail`] are enough for the survey.
+    pub fn is_of_tail(&self) -> bool {
+        self.tail_near.is_some()
     }
 
     /// Evaluates the listed objects. The work grows with their number, so it belongs on a thread.
@@ -66,7 +77,12 @@ impl Listing {
         let kept: Catalog = objects
             .filter(|it| !gone.contains(&key(&it.name)))
             .collect();
-        let mut tips: Vec<Tip> = kept.timelines().filter_map(Tip::of).collect();
+        let tip_of = if self.is_of_tail() {
+            Tip::of_tail
+        } else {
+            Tip::of
+        };
+        let mut tips: Vec<Tip> = kept.timelines().filter_map(tip_of).collect();
         tips.sort_by_key(|tip| (tip.span.to.time_ms, tip.end()));
         let mut spans = kept.spans();
         spans.drain(..spans.len().saturating_sub(SPANS_MAX));
@@ -106,6 +122,23 @@ impl Tip {
             span,
             snapshot: Some(StoredSnapshot { last, bytes }),
             log_bytes: timeline.log_after(last).map(|segment| segment.bytes).sum(),
+        })
+    }
+
+    /// Returns the end of a timeline's last objects, or the first hole among them. The earlier objects
+    /// are unknown, so the tip has no snapshot.
+    fn of_tail(timeline: &Timeline) -> Option<Tip> {
+        let first = timeline.snapshots().last().or(timeline.segments().first());
+        let from = first.filter(|_| is_one_log(timeline))?.name.last;
+        let last = timeline.log_after(from).last();
+        Some(Tip {
+            span: Span {
+                timeline: timeline.id(),
+                from,
+                to: last.map_or(from, |segment| segment.name.last),
+            },
+            snapshot: None,
+            log_bytes: 0,
         })
     }
 

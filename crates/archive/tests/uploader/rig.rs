@@ -13,6 +13,7 @@ use raft::{Entry, EntryId, EntryKind, LogIndex, NodeId};
 
 pub(super) const TICK_MS: u64 = 10;
 pub(super) const ENTRY_BYTES: usize = 100;
+const PAGE_OBJECTS: usize = 20;
 const START_MS: u64 = 1_700_000_000_000;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -33,7 +34,11 @@ pub(super) struct Store {
     pub(super) mode: Mode,
     pub(super) latency_ms: u64,
     pub(super) snapshot_latency_ms: u64,
+    /// The further time that a whole listing takes.
+    pub(super) listing_latency_ms: u64,
     pub(super) requests: u64,
+    /// Counts the pages of all searches for the tail.
+    pub(super) tail_pages: u64,
 }
 
 pub(super) struct Node {
@@ -70,6 +75,9 @@ impl Store {
         self.requests += 1;
         let done = match (job, self.mode) {
             (_, Mode::Absent) => return Err("the store is absent".to_owned()),
+            (Job::List(listing), _) if listing.is_of_tail() => {
+                Done::Listed(listing.survey(&listing.tail(|after| self.page(after))?))
+            }
             (Job::List(listing), _) => Done::Listed(listing.survey(&self.catalog())),
             (_, Mode::ReadOnly) | (Job::Delete(_), Mode::NeverDeletes) => {
                 return Err("access\ndenied".to_owned());
@@ -95,6 +103,13 @@ impl Store {
             Mode::LosesAnswers => Err("the answer is lost".to_owned()),
             _ => Ok(done),
         }
+    }
+
+    fn page(&mut self, after: &str) -> Result<(Vec<String>, bool), String> {
+        self.tail_pages += 1;
+        let mut paths = self.objects.keys().filter(|path| path.as_str() > after);
+        let page = paths.by_ref().take(PAGE_OBJECTS).cloned().collect();
+        Ok((page, paths.next().is_some()))
     }
 
     fn put(&mut self, (name, bytes): (Name, Bytes)) -> Done {
@@ -323,11 +338,14 @@ impl Cluster {
         for request in requests {
             let latency_ms = match request.job {
                 Job::PutSnapshot { .. } => store.snapshot_latency_ms,
+                Job::List(listing) if !listing.is_of_tail() => {
+                    store.latency_ms + store.listing_latency_ms
+                }
                 _ => store.latency_ms,
             };
             node.open.push((self.now_ms + latency_ms, request));
         }
-        assert!(node.open.len() <= SEGMENTS_IN_FLIGHT_MAX + 3);
+        assert!(node.open.len() <= SEGMENTS_IN_FLIGHT_MAX + 4);
         for read in &reads {
             assert!(node.base < read.first && read.last <= view.durable);
             let entries = self.log[read.first.0 as usize - 1..read.last.0 as usize].iter();

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use archive::{Config, Gap, Role, State};
 use raft::NodeId;
 
-use super::rig::{Cluster, Mode, TICK_MS};
+use super::rig::{Cluster, ENTRY_BYTES, Mode, TICK_MS};
 
 fn running() -> Cluster {
     Cluster::running(Config::default())
@@ -123,6 +123,61 @@ fn a_restart_finds_its_timeline_by_an_entry_or_by_a_snapshot() {
         assert_eq!(cluster.spans().len(), 1);
     }
     assert_eq!(cluster.nodes[0].snapshots_asked, 1);
+}
+
+/// Returns a cluster with two timelines of many pages each. A whole listing takes a minute.
+fn with_long_archive() -> Cluster {
+    let mut cluster = Cluster::running(Config {
+        segment_bytes: ENTRY_BYTES,
+        ..Config::default()
+    });
+    for _ in 0..2 {
+        cluster.write(5);
+        cluster.compact(0);
+        cluster.catch_up();
+        cluster.write(400);
+        cluster.catch_up();
+    }
+    cluster.store.borrow_mut().listing_latency_ms = 60_000;
+    cluster
+}
+
+#[test]
+fn the_lag_holds_after_a_restart_however_long_the_listing_is() {
+    for has_hole in [false, true] {
+        let mut cluster = with_long_archive();
+        let count = cluster.spans().len();
+        if has_hole {
+            let lost = cluster.last().index().0 - 2;
+            let objects = &mut cluster.store.borrow_mut().objects;
+            objects.retain(|_, (name, _)| name.last.index().0 != lost);
+        }
+        cluster.restart();
+        for _ in 0..30 {
+            cluster.write(1);
+            cluster.run_ms(2_500);
+            assert_eq!(cluster.spans()[count - 1].to, cluster.last());
+            assert_eq!(cluster.status(0).error, None);
+        }
+        cluster.catch_up();
+        assert_eq!(cluster.spans().len(), count);
+        assert!(cluster.store.borrow().tail_pages <= 14);
+    }
+}
+
+#[test]
+fn directories_that_were_rolled_back_take_no_shortcut() {
+    for rewritten in [0, 10] {
+        let mut cluster = with_long_archive();
+        let old = cluster.spans();
+        cluster.log.truncate(cluster.log.len() - 5);
+        cluster.restart();
+        cluster.write(rewritten);
+        cluster.run_ms(30_000);
+        assert_eq!(cluster.spans(), old);
+        cluster.catch_up();
+        assert_eq!(cluster.spans()[..old.len()], old);
+    }
 }
 
 #[test]

@@ -54,6 +54,30 @@ fn a_long_outage_causes_no_snapshot_until_the_store_is_back_and_then_a_gap() {
 }
 
 #[test]
+fn a_store_that_hangs_is_reported_within_three_lags() {
+    for is_restarted in [false, true] {
+        let mut cluster = running();
+        cluster.store.borrow_mut().latency_ms = 40_000;
+        if is_restarted {
+            cluster.restart();
+        }
+        cluster.write(1);
+        cluster.run_ms(15_000);
+        let status = cluster.status(1);
+        assert_eq!(status.state, State::Failing);
+        assert!(
+            status
+                .error
+                .expect("an error")
+                .text
+                .contains("has not answered")
+        );
+        cluster.store.borrow_mut().latency_ms = 0;
+        cluster.catch_up();
+    }
+}
+
+#[test]
 fn a_store_that_takes_nothing_causes_one_snapshot() {
     let mut cluster = Cluster::new(Config::default(), Rc::default());
     cluster.set_mode(Mode::ReadOnly);

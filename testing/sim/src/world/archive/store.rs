@@ -118,6 +118,9 @@ impl World {
                 self.begin_put(name, bytes)
             }
             Job::PutSnapshot { timeline, last } => Stage::Open(timeline, last),
+            Job::List(listing) if listing.is_of_tail() => {
+                Stage::List(listing, String::new(), Vec::new())
+            }
             Job::List(listing) => {
                 if let Some(archive) = &mut self.archive {
                     let id = self.nodes[node].id;
@@ -281,6 +284,16 @@ impl World {
         };
         // As in S3, a prefix need not end at a slash.
         let prefix = listing.origin.folder();
+        if listing.is_of_tail() {
+            let (folder, count) = (prefix + "/", archive.options.page_objects);
+            let tail = listing.tail(|after| {
+                let page = archive.contents.list(&folder, after).take(count);
+                let paths: Vec<String> = page.map(|(path, _)| path.to_owned()).collect();
+                let has_more = paths.len() == count;
+                Ok((paths, has_more))
+            });
+            return Stage::Answer(tail.map(|tail| Done::Listed(listing.survey(&tail))));
+        }
         let page = archive.contents.list(&prefix, after);
         let page: Vec<(&str, u64)> = page.take(archive.options.page_objects).collect();
         found.extend(page.iter().filter_map(|&(path, bytes)| {
