@@ -230,6 +230,11 @@ impl Founding {
         }
     }
 
+    /// Returns true if another node has said that the cluster exists.
+    pub fn knows_cluster(&self, now_us: u64) -> bool {
+        self.answers(now_us).any(|answer| answer.cluster.is_some())
+    }
+
     fn add_contact(&mut self, address: &str) {
         if !address.is_empty() && address != self.plan.peer_addr {
             self.contacts.entry(address.to_owned()).or_default();

@@ -34,13 +34,21 @@ impl Archive {
     pub(crate) fn open(address: &Address) -> Result<Archive, Failure> {
         let bucket = Bucket::open(address, Retries::Many).map_err(Failure::usage)?;
         let (mut objects, mut progress) = (Vec::new(), Progress::new());
-        for object in bucket.list("") {
+        for object in bucket.list_matching("", Name::may_be_below) {
             let object = object.map_err(Failure::running)?;
             let bytes = object.size;
             objects.extend(Name::parse(&object.path).map(|name| Object { name, bytes }));
             progress.show(|| format!("listing: {} objects", grouped(objects.len() as u64)));
         }
         let catalog = objects.into_iter().collect();
+        Ok(Archive { bucket, catalog })
+    }
+
+    /// Lists only the objects of the clusters that have a node's name and first members.
+    pub(crate) fn of_node(address: &Address, config: &server::Config) -> Result<Archive, Failure> {
+        let bucket = Bucket::open(address, Retries::Many).map_err(Failure::usage)?;
+        let catalog = server::own_objects(&bucket, config).and_then(Iterator::collect);
+        let catalog = catalog.map_err(Failure::running)?;
         Ok(Archive { bucket, catalog })
     }
 
@@ -107,7 +115,7 @@ impl Archive {
     }
 
     /// Describes the newest of these spans.
-    fn spans_text(&self, spans: &[Span]) -> String {
+    pub(crate) fn spans_text(&self, spans: &[Span]) -> String {
         let (older, newest) = spans.split_at(spans.len().saturating_sub(SPANS_SHOWN_MAX));
         let mut texts: Vec<String> = newest.iter().rev().map(span_text).collect();
         if !older.is_empty() {

@@ -12,6 +12,7 @@ use crate::{
     admin::Admin,
     failure::Failure,
     login::{Login, LoginArguments},
+    restore::at_start,
 };
 
 /// Arguments of `quorate serve` for a node without data.
@@ -60,12 +61,13 @@ impl JoinArguments {
         self.join.is_some()
     }
 
-    /// Decides whether a node without data founds a cluster, starts as a member or joins. Records
-    /// the decision in the data directory.
+    /// Decides whether a node without data founds a cluster, restores one, starts as a member or
+    /// joins. Records the decision in the data directory.
     pub(crate) fn prepare(&self, config: &Config) -> Result<Prepared, Failure> {
         if server::has_data(config).map_err(Failure::usage)? {
             return Ok(Prepared::Serve);
         }
+        at_start::remove_unfinished(&config.data_dir)?;
         let Some(address) = &self.join else {
             return self.ask_others(config).map(|(prepared, _)| prepared);
         };
@@ -92,6 +94,7 @@ impl JoinArguments {
         match server::prepare(config, options) {
             Ok(server::Start::Join) => Ok((Prepared::Serve, true)),
             Ok(server::Start::Stop) => Ok((Prepared::Stop, false)),
+            Ok(server::Start::Restore) => at_start::run(config).map(|()| (Prepared::Serve, false)),
             Ok(_) => Ok((Prepared::Serve, false)),
             Err(error) => Err(Failure::of_node(&error, config)),
         }

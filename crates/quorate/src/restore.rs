@@ -4,6 +4,7 @@
 //! state, so it refuses nodes of the old cluster. It also refuses nodes that start empty or from another
 //! state. Two such nodes could otherwise form a majority and serve the wrong data.
 
+pub(crate) mod at_start;
 mod state;
 
 use std::{
@@ -71,18 +72,9 @@ pub(crate) fn run(arguments: &RestoreArguments) -> Result<ExitCode, Failure> {
     };
     check_directory(&config.data_dir)?;
     let state = State::read(place, &arguments.point, arguments.without_users)?;
-    let members: BTreeMap<NodeId, String> = config
-        .members()
-        .into_iter()
-        .map(|(id, address)| (NodeId(id), address.to_string()))
-        .collect();
-    let head = replica::adopt(&state.meta.head, &members).map_err(|error| about(place, error))?;
-    let meta = Meta {
-        // Nodes with and without the users differ in their state, and must refuse each other.
-        cluster: cluster_of(&config, &state.identity) ^ u64::from(arguments.without_users),
-        head,
-        ..state.meta
-    };
+    let mut meta = adopted(&config, &state).map_err(|error| about(place, error))?;
+    // Nodes with and without the users differ in their state, and must refuse each other.
+    meta.cluster ^= u64::from(arguments.without_users);
     if !arguments.serve.only_checks() {
         // Reading the state may have taken hours.
         check_directory(&config.data_dir)?;
@@ -97,6 +89,21 @@ pub(crate) fn run(arguments: &RestoreArguments) -> Result<ExitCode, Failure> {
         (state.from_archive, &state.shard),
         arguments,
     )
+}
+
+/// Returns the state's description as the new cluster has it.
+fn adopted(config: &Config, state: &State) -> Result<Meta, String> {
+    let members: BTreeMap<NodeId, String> = config
+        .members()
+        .into_iter()
+        .map(|(id, address)| (NodeId(id), address.to_string()))
+        .collect();
+    let head = replica::adopt(&state.meta.head, &members).map_err(|error| error.to_string())?;
+    Ok(Meta {
+        cluster: cluster_of(config, &state.identity),
+        head,
+        ..state.meta
+    })
 }
 
 /// Derives the new cluster's id from the settings and the state's identity.
@@ -157,11 +164,19 @@ fn write_identity(vfs: Arc<dyn Vfs>, config: &Config, cluster: u64) -> Result<()
             .collect(),
         ..Charter::default()
     };
+    let entries = || {
+        fs::read_dir(dir)
+            .into_iter()
+            .flatten()
+            .flatten()
+            .map(|it| it.path())
+    };
+    let earlier: Vec<PathBuf> = entries().collect();
     let opened = write_charter(dir, &charter)
         .and_then(|()| DataDir::open(vfs, dir, cluster, config.node_id));
     opened.map(drop).map_err(|error| {
-        for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
-            let _ = fs::remove_file(entry.path()).or_else(|_| fs::remove_dir(entry.path()));
+        for path in entries().filter(|path| !earlier.contains(path)) {
+            let _ = fs::remove_file(&path).or_else(|_| fs::remove_dir(&path));
         }
         Failure::running(error)
     })

@@ -96,9 +96,12 @@ pub enum ServeError {
          the address it was added with"
     )]
     NoPeerPort { node: u64 },
-    /// The node has no data, and another node's answer forbids it to found or enter a cluster.
+    /// The node has no data, and the archive or another node's answer forbids it to found or enter a cluster.
     #[error("{0}")]
     NotFounded(String),
+    /// The node has no data and should restore it, but the archive cannot be read.
+    #[error("{0}")]
+    ArchiveUnread(String),
     /// An earlier join ended before the node received an id.
     #[error(
         "{}: began to join a cluster and was not given an id yet: start with --join again", path.display()
@@ -124,6 +127,7 @@ impl ServeError {
             | ServeError::DataDir(_)
             | ServeError::NotPermitted { .. }
             | ServeError::NotFounded(_)
+            | ServeError::ArchiveUnread(_)
             | ServeError::NotJoined { .. }
             | ServeError::NoPeerPort { .. }
             | ServeError::Snapshot(_)
@@ -139,14 +143,14 @@ impl ServeError {
         }
     }
 
-    /// Returns true if the same start may succeed later: an address, a certificate or the space for a
-    /// new data directory is not there yet.
+    /// Returns true if the same start may succeed later: an address, a certificate, the archive or the
+    /// space for a new data directory is not there yet.
     pub fn may_pass(&self) -> bool {
         match self {
             ServeError::Bind { source, .. } => source.kind() == io::ErrorKind::AddrNotAvailable,
             ServeError::Tls { path, .. } => matches!(path.try_exists(), Ok(false)),
             ServeError::DataDir(DataDirError::Io { source, .. }) => vfs::is_no_space(source),
-            ServeError::Log(OpenError::Full { .. }) => true,
+            ServeError::Log(OpenError::Full { .. }) | ServeError::ArchiveUnread(_) => true,
             _ => false,
         }
     }

@@ -64,6 +64,7 @@ mod release;
 mod server;
 mod snapshots;
 
+pub use self::archive::own_objects;
 pub use config::Config;
 pub use config::reload::Loader;
 pub use data_dir::identity::{begin_charter, read_charter, write_charter};
@@ -71,7 +72,7 @@ pub use data_dir::ownership::check_ownership;
 pub use disaster_recovery::{Kept, RecoverError, SurvivingData};
 pub use disk::{DiskError, OnFailure};
 pub use error::ServeError;
-pub use founding::{Start, StartOptions, found, has_data, prepare};
+pub use founding::{Start, StartOptions, Waiting, found, has_data, prepare};
 pub use net::blocking::BlockingStream;
 pub use net::tls_failures::tls_error_in_words;
 pub use ports::tls::{
@@ -99,6 +100,7 @@ pub fn serve(config: &Config, loader: Loader) -> Result<(), ServeError> {
     for warning in config.warnings() {
         tracing::warn!("{warning}");
     }
+    self::archive::warn_of_local_address(config);
     os::signals::survive_sighup().map_err(ServeError::system("handle signals"))?;
     let options = Options {
         loader: Some(loader),

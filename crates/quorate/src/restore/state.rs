@@ -4,7 +4,7 @@
 
 use std::path::Path;
 
-use archive::TimelineId;
+use archive::{Point, TimelineId};
 use kv::Frozen;
 use replica::{CheckCounts, LoadedSnapshot, inspect::DecoderLoader};
 use server::ParallelLoader;
@@ -49,7 +49,9 @@ impl State {
         without_users: bool,
     ) -> Result<State, Failure> {
         let state = match Saved::find(place, point)? {
-            Some(Saved::Archive(archive)) => State::of_archive(&archive, point, without_users),
+            Some(Saved::Archive(archive)) => {
+                State::of_archive(&archive, point.timeline(), point.point(), without_users)
+            }
             Some(Saved::Backup(backup)) => State::of_backup(backup, without_users),
             Some(Saved::Set(set)) => Backup::of_part(&set, set.part(point.shard())?)
                 .and_then(|backup| State::of_backup(backup, without_users)),
@@ -61,12 +63,13 @@ impl State {
 
     /// The identity depends only on the entry and the state after it. So it is the same from every
     /// snapshot and timeline, and for a time and a position.
-    fn of_archive(
+    pub(super) fn of_archive(
         archive: &Archive,
-        point: &PointArguments,
+        timeline: Option<u64>,
+        point: Point,
         without_users: bool,
     ) -> Result<State, Failure> {
-        let (timeline, replayed) = archive.state_at(point)?;
+        let (timeline, replayed) = archive.state_in(timeline, point)?;
         let (origin, last, checks) = (timeline.origin, replayed.position, replayed.checks);
         let (term, index, time_ms) = (last.id.term.0, last.index().0, last.time_ms);
         let hash = replayed.state.rolling_hash();

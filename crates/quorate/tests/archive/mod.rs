@@ -2,6 +2,7 @@
 
 mod crafted;
 mod disaster;
+mod empty_start;
 mod outages;
 mod retention;
 mod tools;

@@ -22,7 +22,7 @@ fn two_clusters_share_a_prefix_and_each_deletes_only_its_own_old_objects() {
     fs::write(&note, "of the operator").expect("written");
     let foreign = files(&store.directory());
 
-    let cluster = Cluster::start(&plan);
+    let cluster = Cluster::start(&plan.set("archive-empty-start", "allow"));
     let first = store.await_archived(&cluster);
     let writers = Writers::start("writer", &[cluster.node(1).port]);
     let mut oldest = first.from;

@@ -28,13 +28,19 @@ pub(super) fn put_segment(bucket: &Bucket, segment: Segment) -> Outcome {
     Ok(Done::Stored(Object { name, bytes }))
 }
 
+/// `settings` is the id that the settings yield, if this cluster was restored or recovered and so has
+/// another. A marker then lets a node with these settings and without data find the snapshot.
 pub(super) fn put_snapshot(
     bucket: &Bucket,
+    settings: Option<u64>,
     file: SnapshotFile,
     timeline: TimelineId,
     last: Position,
 ) -> Outcome {
     let mut stream = file.open()?;
+    if let Some(settings) = settings {
+        bucket.put(&timeline.origin.marker(settings), "")?;
+    }
     let id = stream.id();
     let name = Name {
         timeline,
@@ -47,17 +53,27 @@ pub(super) fn put_snapshot(
 }
 
 pub(super) fn list(bucket: &Bucket, listing: &Listing) -> Outcome {
+    let folder = listing.origin.folder();
+    let catalog: Catalog = match listing.is_of_tail() {
+        true => listing.tail(|after| bucket.page_after(&folder, after))?,
+        false => objects(bucket, &format!("{folder}/")).collect::<Result<_, _>>()?,
+    };
+    Ok(Done::Listed(listing.survey(&catalog)))
+}
+
+/// Lists the snapshots and segments whose paths begin with `prefix`.
+pub(super) fn objects(
+    bucket: &Bucket,
+    prefix: &str,
+) -> impl Iterator<Item = Result<Object, bucket::Error>> + use<> {
     let parse = |object: bucket::Object| {
         Some(Object {
             name: Name::parse(&object.path)?,
             bytes: object.size,
         })
     };
-    let objects = bucket.list(&listing.origin.folder());
-    let catalog: Result<Catalog, _> = objects
-        .filter_map(|object| object.map(parse).transpose())
-        .collect();
-    Ok(Done::Listed(listing.survey(&catalog?)))
+    let listing = bucket.list_matching(prefix, Name::may_be_below);
+    listing.filter_map(move |object| object.map(parse).transpose())
 }
 
 /// Deletes each run of snapshots before the segments that follow it. One call to the store has no order.

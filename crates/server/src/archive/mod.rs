@@ -8,11 +8,13 @@
 
 mod jobs;
 
+use std::collections::BTreeSet;
+use std::path::Component;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread;
 
-use archive::{Done, Job, Request, RequestId};
+use archive::{Done, Job, Object, Origin, Request, RequestId};
 use bucket::{Bucket, Retries};
 use mio::Waker;
 use replica::{Now, Replica};
@@ -27,6 +29,8 @@ use crate::snapshots::Snapshots;
 #[derive(Debug)]
 pub(crate) struct Archive {
     bucket: Bucket,
+    /// The id that the settings of a restored or recovered cluster yield.
+    former_cluster: Option<u64>,
     waker: Arc<Waker>,
     sender: Sender<(RequestId, Result<Done, String>)>,
     answers: Receiver<(RequestId, Result<Done, String>)>,
@@ -36,6 +40,41 @@ pub(crate) struct Archive {
 pub(crate) fn open_bucket(config: &Config) -> Result<Option<Bucket>, ServeError> {
     let open = |address| Bucket::open(address, Retries::Few).map_err(ServeError::Archive);
     config.archive.as_ref().map(open).transpose()
+}
+
+/// Lists the objects of all clusters with this configuration's name and first members: those that were
+/// founded with them, and those that were restored or recovered.
+///
+/// # Errors
+/// Fails, or yields an error, if the store does.
+pub fn own_objects(
+    bucket: &Bucket,
+    config: &Config,
+) -> Result<impl Iterator<Item = Result<Object, bucket::Error>> + use<>, bucket::Error> {
+    let mut clusters = BTreeSet::from([config.cluster_id()]);
+    for marker in bucket.list(&Origin::markers_of(config.cluster_id())) {
+        clusters.extend(Origin::cluster_in_marker(&marker?.path));
+    }
+    let bucket = bucket.clone();
+    let objects = move |cluster| jobs::objects(&bucket, &Origin::prefix_of(cluster));
+    Ok(clusters.into_iter().flat_map(objects))
+}
+
+/// Warns if the address is probably a bucket's without its scheme. Its text alone cannot show that.
+pub(crate) fn warn_of_local_address(config: &Config) {
+    let has_store = ["AWS_ACCESS_KEY_ID", "AWS_ENDPOINT_URL", "AWS_ROLE_ARN"]
+        .iter()
+        .any(|name| std::env::var_os(name).is_some_and(|value| !value.is_empty()));
+    if let Some(path) = config.archive.as_ref().and_then(bucket::Address::directory)
+        && matches!(path.components().next(), Some(Component::Normal(_)))
+        && has_store
+    {
+        let path = path.display();
+        warn!(
+            "the archive {path} is a local directory, although AWS_* variables are set: write \
+             s3://{path} for a bucket, or ./{path} for the directory"
+        );
+    }
 }
 
 /// Warns at a stop if writes stay unarchived and no other node has taken over.
@@ -52,10 +91,11 @@ pub(crate) fn warn_of_tail(replica: &Replica) {
 }
 
 impl Archive {
-    pub(crate) fn new(bucket: Bucket, waker: Arc<Waker>) -> Archive {
+    pub(crate) fn new(bucket: Bucket, former_cluster: Option<u64>, waker: Arc<Waker>) -> Archive {
         let (sender, answers) = channel();
         Archive {
             bucket,
+            former_cluster,
             waker,
             sender,
             answers,
@@ -66,8 +106,10 @@ impl Archive {
         match job {
             Job::PutSegment(segment) => self.spawn(id, |it| jobs::put_segment(it, segment)),
             Job::PutSnapshot { timeline, last } => {
-                let file = snapshots.file(last.id);
-                self.spawn(id, move |it| jobs::put_snapshot(it, file, timeline, last));
+                let (file, former) = (snapshots.file(last.id), self.former_cluster);
+                self.spawn(id, move |it| {
+                    jobs::put_snapshot(it, former, file, timeline, last)
+                });
             }
             Job::List(listing) => self.spawn(id, move |it| jobs::list(it, &listing)),
             Job::Delete(names) => self.spawn(id, move |it| jobs::delete(it, &names)),

@@ -5,7 +5,7 @@ use std::path::{Component, Path, PathBuf};
 use std::str::FromStr;
 use std::time::Duration;
 
-use super::value::{Value, duration_text};
+use super::value::{EmptyStart, Value, duration_text};
 use super::{Config, ConfigError, Problem, expand_home};
 
 const FOREVER: &str = "forever";
@@ -131,6 +131,20 @@ pub(super) fn keep_warning(config: &Config) -> Option<String> {
             config.archive_keep
         )
     })
+}
+
+/// Returns a warning if `archive-empty-start = restore` cannot keep its promise.
+pub(super) fn restore_warning(config: &Config) -> Option<String> {
+    let reason = match config.archive_empty_start {
+        EmptyStart::Stop | EmptyStart::Allow => return None,
+        _ if config.archive.is_none() => "no archive is set",
+        _ if config.cluster.len() > 1 => "the cluster has several first members",
+        _ if config.shard_of.is_some() => "this node belongs to a shard",
+        EmptyStart::Restore => return None,
+    };
+    Some(format!(
+        "archive-empty-start = restore will restore nothing, because {reason}"
+    ))
 }
 
 #[cfg(test)]

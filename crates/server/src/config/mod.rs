@@ -297,6 +297,11 @@ settings! {
     /// it, the archive gets a gap and continues from a new snapshot.
     "archive-log-max" archive_log_max: ByteSize, "SIZE", "1GiB";
 
+    /// Action of a node that would found an empty cluster, although the archive has data of a cluster
+    /// with its name and first members. `restore` brings back the latest state, in a cluster of one.
+    /// `allow` starts empty.
+    "archive-empty-start" archive_empty_start: value::EmptyStart, "stop|restore|allow", "stop";
+
     /// Format of log messages on standard error.
     "log-format" log_format: LogFormat, "text|json", "text";
 

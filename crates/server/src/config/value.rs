@@ -539,6 +539,18 @@ words! {
 }
 
 words! {
+    /// The action of a node without data whose archive has data of its cluster.
+    EmptyStart {
+        /// The node stops, and says how to restore.
+        Stop = "stop",
+        /// A cluster of one restores the latest state.
+        Restore = "restore",
+        /// The node founds an empty cluster, and does not look at the archive.
+        Allow = "allow",
+    }
+}
+
+words! {
     /// Form of the node's own log.
     LogFormat {
         /// Human-readable lines.

@@ -20,7 +20,8 @@ impl Config {
             Some(format!("sentinel-password: {warning}"))
         });
         let keep = super::archive::keep_warning(self);
-        let warnings = [self.password_warning(), sentinel, folder, keep];
+        let restore = super::archive::restore_warning(self);
+        let warnings = [self.password_warning(), sentinel, folder, keep, restore];
         warnings.into_iter().flatten().collect()
     }
 

@@ -19,6 +19,8 @@ use crate::error::ServeError;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Identity {
     pub(crate) cluster: u64,
+    /// The id that the settings yield, if the cluster was restored or recovered.
+    pub(crate) former_cluster: Option<u64>,
     pub(crate) cluster_name: String,
     pub(crate) node: u64,
     /// The peer addresses of the founders, or of the members when this node joined. They include
@@ -103,6 +105,7 @@ impl Identity {
         let members = config.members().into_iter();
         Identity {
             cluster: config.cluster_id(),
+            former_cluster: None,
             cluster_name: config.cluster_name.clone(),
             node: config.node_id,
             members: members
@@ -121,6 +124,7 @@ impl Identity {
         members.insert(NodeId(charter.node), config.reached_at().to_string());
         Identity {
             cluster: charter.cluster,
+            former_cluster: Some(charter.former_cluster).filter(|id| *id != 0),
             cluster_name: charter.cluster_name,
             node: charter.node,
             members,

@@ -4,8 +4,11 @@
 //! connection gets a thread, which blocks with short timeouts. All of this happens before the node
 //! serves.
 //!
+//! A node that would found a cluster also heeds the archive: see `archived`.
+//!
 //! Nothing is written before the decision. A node that stops here leaves its data directory as it was.
 
+mod archived;
 mod connection;
 
 use std::collections::BTreeMap;
@@ -21,6 +24,8 @@ use replica::founding::{Answer, Decision, Founding, Place, Plan};
 use tracing::{info, warn};
 use wal::{Charter, DataDirError};
 
+use self::archived::Archived;
+pub use self::archived::Waiting;
 use self::connection::Connection;
 use crate::config::{Config, logging};
 use crate::data_dir::identity::{draw_token, read_charter, write_charter};
@@ -56,6 +61,8 @@ pub enum Start {
     Join,
     /// It was asked to stop by a signal.
     Stop,
+    /// It restores its cluster from the archive.
+    Restore,
 }
 
 /// The operator's flags for a node without data, beside its configuration.
@@ -71,15 +78,16 @@ pub struct StartOptions {
 /// indefinitely for the other nodes' answers, and logs which are missing.
 ///
 /// # Errors
-/// Fails if a port is taken or the node's data is missing.
+/// Fails if a port is taken, or if other nodes or the archive show that the node's data is missing.
 pub fn prepare(config: &Config, options: StartOptions) -> Result<Start, ServeError> {
     logging::init(config);
-    crate::archive::open_bucket(config)?;
+    let bucket = crate::archive::open_bucket(config)?;
     check_ports(config)?;
+    // The other founders wait for this node's answer, so the archive cannot hold their first upload yet.
+    let archived = Archived::look(config, bucket)?;
     if !config.serves_peers() {
         // This node has no peer port, so it cannot have had peers.
-        found(config)?;
-        return Ok(Start::Serve);
+        return archived.found_or_restore(config);
     }
     let tls = tls::peer_port(config)?;
     let listeners = listener::bind("peer-bind", &config.peer_address())?;
@@ -99,7 +107,7 @@ pub fn prepare(config: &Config, options: StartOptions) -> Result<Start, ServeErr
     let signals = Signals::install().map_err(ServeError::system("handle signals"))?;
     supervisor::ready("asking the other nodes about the cluster");
     let (sender, events) = channel();
-    let shell = Shell {
+    let mut shell = Shell {
         founding: Founding::new(plan(config, options), 0),
         started: Instant::now(),
         question: question(config)?,
@@ -111,11 +119,13 @@ pub fn prepare(config: &Config, options: StartOptions) -> Result<Start, ServeErr
         events,
         visitors: 0,
         said: None,
+        knows_cluster: false,
     };
     let decision = shell.run();
     match decision {
         None => Ok(Start::Stop),
-        Some(Decision::Found) => found(config).map(|()| Start::Serve),
+        Some(Decision::Found) if shell.knows_cluster => found(config).map(|()| Start::Serve),
+        Some(Decision::Found) => archived.found_or_restore(config),
         Some(Decision::Enter(place)) => enter(config, place).map(|()| Start::Serve),
         Some(Decision::Join) => Ok(Start::Join),
         Some(Decision::Stop(line)) => Err(ServeError::NotFounded(line)),
@@ -227,11 +237,13 @@ struct Shell {
     visitors: usize,
     /// The current reason for waiting, its start time, and the time it was last logged.
     said: Option<(String, Instant, Option<Instant>)>,
+    /// True if the cluster existed at the time of the decision.
+    knows_cluster: bool,
 }
 
 impl Shell {
     /// Runs until there is a decision; `None` if a signal came first.
-    fn run(mut self) -> Option<Decision> {
+    fn run(&mut self) -> Option<Decision> {
         loop {
             let asked = self.signals.take();
             if asked.stop {
@@ -248,6 +260,7 @@ impl Shell {
             let now_us = self.started.elapsed().as_micros() as u64;
             let todo = self.founding.poll(now_us);
             if todo.decision.is_some() {
+                self.knows_cluster = self.founding.knows_cluster(now_us);
                 return todo.decision;
             }
             for address in todo.ask {

@@ -170,6 +170,7 @@ struct Restored {
     /// The last entry and the size of the snapshot that was loaded.
     loaded: Option<(EntryId, u64)>,
     receipts: Receipts,
+    former_cluster: Option<u64>,
     peers: PeerSettings,
 }
 
@@ -371,6 +372,7 @@ impl Run {
             snapshots: storage.snapshots.directory,
             loaded,
             receipts,
+            former_cluster: self.identity.former_cluster,
             peers: peer_settings(config, self, hello, bound.tls.peers.clone()),
         })
     }
@@ -413,7 +415,7 @@ impl Restored {
             peer_listeners: register(&poll, bound.peers, |_| Source::PeerListener)?,
             clients: Clients::new(bound.tls.clients, self.receipts),
             links: Links::new(config, waker.clone(), self.peers.hello.process),
-            archive: bucket.map(|bucket| Archive::new(bucket, waker.clone())),
+            archive: bucket.map(|bucket| Archive::new(bucket, self.former_cluster, waker.clone())),
             copies: Copies::new(waker.clone()),
             migrations: Migrations::new(waker.clone()),
             stopper: Stopper::new(waker.clone()),
