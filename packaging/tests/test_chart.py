@@ -112,7 +112,9 @@ class Rendering(Case):
         for values, message in [({"auth": {}}, "auth.existingSecret"), ({"tls": {}}, "tls.issuerRef"),
                                 ({"replicas": 1}, "founders"), ({"memory": "1G"}, "memory"), ({"replica": 5}, "replica"),
                                 ({"archive": {"address": "/data/a"}}, "address"), ({"backup": {"keep": 0}}, "keep"),
-                                ({"shards": -1}, "shards"),
+                                ({"shards": -1}, "shards"), ({"archive": {"emptyStart": "yes"}}, "emptyStart"),
+                                ({"archive": {"address": "s3://b", "emptyStart": "restore"}}, "single pod"),
+                                ({"archive": {"emptyStart": "restore"}, "replicas": 1, "founders": 1}, "archive.address"),
                                 ({"backup": {"address": "s3://b", "existingClaim": "b"}}, "one place")]:
             self.assertIn(message, template(code=1, **values))
 

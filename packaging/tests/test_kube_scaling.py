@@ -33,11 +33,6 @@ class Scaling(Release):
         status = self.api.wait("the voters", self.status, lambda it: it["voters"] == len(it["nodes"]) == count)
         return {node["address"].partition(".")[0]: node["node"] for node in status["nodes"]}
 
-    def wait_for_exit(self, pod: str, code: int) -> str:
-        self.api.wait(f"{pod} to exit", lambda: code in self.kubelet.pods[pod].exit_codes)
-        self.api.wait(f"{pod} to be unready", lambda: not is_true(self.api.call("GET", f"pods/{pod}"), "Ready"))
-        return self.kubelet.pods[pod].log.read_text()
-
     def delete_claims(self, *pods: str) -> None:
         self.api.kubectl("delete", "pvc", *(f"data-{pod}" for pod in pods))
 

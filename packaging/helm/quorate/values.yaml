@@ -46,6 +46,9 @@ archive:
   address: ""
   # The time for which a past state stays restorable, or forever.
   keep: 7d
+  # The action of a new cluster if the archive has data of this release, as after the loss of all volumes.
+  # stop: the pods exit. restore: a single pod restores the latest state. allow: the cluster starts empty.
+  emptyStart: stop
 
 # A CronJob writes backups to an address or to a volume. Both empty: no backups.
 backup:

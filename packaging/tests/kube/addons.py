@@ -23,7 +23,7 @@ class Network:
         self.services: dict[str, Object] = {}
         self.slices: dict[str, Object] = {}
         self.listening: set[tuple[str, int]] = set()
-        run("ip", "route", "add", "local", SERVICE_NETWORK, "dev", "lo")
+        run("ip", "route", "replace", "local", SERVICE_NETWORK, "dev", "lo")
         api.watch("services", lambda event, service: self.update(self.services, event, service))
         api.watch("endpointslices", lambda event, piece: self.update(self.slices, event, piece))
 
@@ -54,6 +54,8 @@ class Network:
             return
         self.listening.add(address)
         listener = socket.create_server(address)
+        self.api.case.addCleanup(listener.close)
+        self.api.case.addCleanup(listener.shutdown, socket.SHUT_RDWR)
 
         def accept() -> None:
             while True:

@@ -58,6 +58,7 @@ class ControlPlane:
         self.processes: dict[str, Process] = {}
         self.failures: list[str] = []
         self.ended = threading.Event()
+        case.addCleanup(self.ended.set)
         self.token, self.config = secrets.token_hex(), self.home / "kubeconfig"
         run(QUORATE, "cert", "--dir", self.home, "--host", Host.HUB)
         (self.home / "tokens").write_text(f"{self.token},admin,admin,system:masters\n")
@@ -87,8 +88,6 @@ class ControlPlane:
 
     def start(self, program: str, *flags: str) -> None:
         self.processes[program] = self.case.spawn(program, [*self.clean, program, *flags])
-        # Cleanups run in reverse, so the threads learn of the end before they lose a server.
-        self.case.addCleanup(self.ended.set)
 
     def is_ready(self) -> bool:
         try:

@@ -175,7 +175,7 @@ class Pod:
         for restarts in itertools.count():
             code = self.run_once(spec, restarts)
             is_final = {"Never": True, "OnFailure": code == 0, "Always": False}[self.spec["restartPolicy"]]
-            if is_final or self.deleted.wait(RESTART_PAUSE_SECONDS):
+            if is_final or self.deleted.wait(RESTART_PAUSE_SECONDS) or self.api.ended.is_set():
                 break
         return code == 0
 

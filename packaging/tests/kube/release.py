@@ -9,6 +9,7 @@ import shutil
 import socket
 import ssl
 import sys
+import threading
 import time
 from collections.abc import Iterator
 from io import BufferedRWPair
@@ -37,10 +38,14 @@ class Release(Case):
 
     def setUp(self) -> None:
         super().setUp()
-        for log in OUTPUT.glob(self.log("*").name):
-            log.unlink()
+        self.logs = OUTPUT / "kube" / self._testMethodName
+        shutil.rmtree(self.logs, ignore_errors=True)
+        self.logs.mkdir(parents=True)
         self.began = time.monotonic()
         self.api = ControlPlane(self)
+
+    def log(self, name: str) -> Path:
+        return Path(self.logs, f"{name}.log")
 
     def start_cluster(self) -> None:
         self.api.start_controllers()
@@ -116,6 +121,11 @@ class Release(Case):
         self.assertEqual({pod.name: pod.exit_codes for pod in old}, {pod.name: [0] for pod in old})
         self.assertEqual(self.kubelet.risky_stops, [])
 
+    def wait_for_exit(self, pod: str, code: int) -> str:
+        self.api.wait(f"{pod} to exit", lambda: code in self.kubelet.pods[pod].exit_codes)
+        self.api.wait(f"{pod} to be unready", lambda: not is_true(self.api.call("GET", f"pods/{pod}"), "Ready"))
+        return self.kubelet.pods[pod].log.read_text()
+
     def jobs(self, prefix: str, condition: str) -> set[str]:
         return {name for name, job in self.api.items("jobs").items() if name.startswith(prefix) and is_true(job, condition)}
 
@@ -147,6 +157,7 @@ class Client:
         self.tls = ssl.create_default_context(cadata=secret["ca.crt"]) if uses_tls else None
         self.acknowledged: list[int] = []
         self.is_writing = True
+        self.has_stopped = threading.Event()
         self.api.in_background(self.write)
 
     @contextlib.contextmanager
@@ -166,6 +177,11 @@ class Client:
                 while self.is_writing and ask(stream, f"SET key:{(number := next(numbers))} {number}") == ["+OK"]:
                     self.acknowledged.append(number)
                     time.sleep(0.1)
+        self.has_stopped.set()
+
+    def stop(self) -> None:
+        self.is_writing = False
+        self.api.wait("the client to stop", self.has_stopped.is_set)
 
     def check(self) -> None:
         """Waits for one more acknowledged write, and then reads all of them."""

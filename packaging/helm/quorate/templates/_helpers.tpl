@@ -70,6 +70,16 @@ labels:
 {{- end }}
 {{- end }}
 
+{{/* Yields nothing for the program's default, so the chart can still run an image of 0.3.0. */}}
+{{- define "quorate.emptyStart" -}}
+{{- $action := (.Values.archive).emptyStart | default "stop" }}
+{{- $isSingle := and (eq (int .Values.replicas) 1) (le (.Values.shards | default 0 | int) 1) }}
+{{- if and (eq $action "restore") (not (and $isSingle .Values.archive.address)) }}
+  {{- fail "only a single pod with an archive restores itself: set archive.address, replicas=1 and shards below 2, or archive.emptyStart=stop" }}
+{{- end }}
+{{- if ne $action "stop" }}{{ $action }}{{ end }}
+{{- end }}
+
 {{- define "quorate.mebibytes" -}}
 {{ mul (regexFind "[0-9]+" .) (get (dict "Mi" 1 "Gi" 1024 "Ti" 1048576) (trunc -2 .)) }}
 {{- end }}

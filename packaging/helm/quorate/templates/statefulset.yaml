@@ -77,6 +77,9 @@ spec:
             - {{ print "--archive-keep=" . | quote }}
             {{- end }}
             {{- end }}
+            {{- with include "quorate.emptyStart" . }}
+            - --archive-empty-start={{ . }}
+            {{- end }}
             {{- /* Flags, because a mistyped variable would be ignored. toJson keeps 8388608 from becoming 8.388608e+06. */}}
             {{- range $key, $value := .Values.settings }}
             - {{ printf "--%s=%s" $key (kindIs "string" $value | ternary $value (toJson $value)) | quote }}
