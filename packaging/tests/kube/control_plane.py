@@ -64,7 +64,8 @@ class ControlPlane:
         (self.home / "tokens").write_text(f"{self.token},admin,admin,system:masters\n")
         self.config.touch(0o600)
         self.config.write_text(kubeconfig(self.home / "ca.crt", {"token": self.token}))
-        self.clean = ["env", "-i", f"PATH={os.environ['PATH']}", f"HOME={self.home}"]
+        # Fewer garbage collections shorten the start of each program.
+        self.clean = ["env", "-i", f"PATH={os.environ['PATH']}", f"HOME={self.home}", "GOGC=400"]
         context = ssl.create_default_context(cafile=self.home / "ca.crt")
         self.opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=context))
 
