@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::IpAddr;
 
-use rustls::CertificateError;
 use rustls::pki_types::ServerName;
+use rustls::{AlertDescription, CertificateError};
 use tracing::warn;
 
 /// The same words about the same machine come again after this time.
@@ -57,6 +57,8 @@ pub(crate) fn reason(error: &io::Error) -> Option<String> {
     let error = error.get_ref()?.downcast_ref::<rustls::Error>()?;
     Some(match error {
         rustls::Error::InvalidMessage(_) => "the other side does not speak TLS".to_owned(),
+        // The other side has stopped during the handshake.
+        rustls::Error::AlertReceived(AlertDescription::CloseNotify) => return None,
         rustls::Error::AlertReceived(alert) => {
             format!("the other side refuses the certificate of this node ({alert:?})")
         }
@@ -130,6 +132,13 @@ pub fn tls_error_in_words(error: &rustls::Error) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_peer_that_stops_has_refused_no_certificate() {
+        let of = |alert| reason(&io::Error::other(rustls::Error::AlertReceived(alert)));
+        assert_eq!(of(AlertDescription::CloseNotify), None);
+        assert!(of(AlertDescription::UnknownCA).is_some_and(|it| it.contains("refuses")));
+    }
 
     #[test]
     fn each_reason_is_said_once_a_machine_and_again_after_an_hour() {
