@@ -52,7 +52,7 @@ class Status(Case):
         self.expect("healthy", "Serving: node", "3 of 3 voters answer, one may fail", "commands/s")
         wait_for_text(lambda: " ".join(self.browser.text().split()), "keys 1 data ", " clients ", "s ago now")
         files = "".join(self.seen.get(path) for path in ("/", "/status.css", "/status.js"))
-        self.assertLess(len(files), 30_000)
+        self.assertLess(len(files), 40_000)
         self.assertNotIn("private", files + self.seen.get("/status.json"))
         wait_for(lambda: self.browser.value("document.querySelectorAll('td a').length") == 3)
         wait_for(lambda: attempt(QUORATE, "health", "--admin", self.seen.admin).returncode == 0)
@@ -123,7 +123,7 @@ class Shards(Case):
         self.check_figures(second)
 
         third.process.send_signal(signal.SIGSTOP)
-        self.expect("shards-silent", "Serving only", "ALARM: shard 3 has been silent", f"status --cluster {third.address}")
+        self.expect("shards-silent", "Not serving 5,", "ALARM: shard 3 has been silent", f"status --cluster {third.address}")
         self.first.tool("status", code=1)
         self.assertIn("quorate_shards_silent 1", self.first.get("/metrics"))
         self.other_devices()

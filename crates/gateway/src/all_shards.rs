@@ -2,6 +2,7 @@
 //!
 //! INFO and PUBLISH must answer although a shard is down. A copy needs the leader of each shard, and CLIENT LIST
 //! every node. So they use their own messages. Links may lose those, and the asking node repeats a question.
+//! The same messages carry the *bulletins* in which a shard describes itself for the status of the others.
 //!
 //! | module | job |
 //! |---|---|
@@ -21,6 +22,7 @@ use std::collections::BTreeMap;
 
 use group::{AskSubscribers, Group, Now, Subscribers};
 use raft::{NodeId, Random};
+use shards::ShardId;
 
 use crate::client::ClientId;
 use crate::session::Sessions;
@@ -36,6 +38,9 @@ pub(crate) use self::subscribers::FarSubscribers;
 pub(crate) use self::wire::{BLOCK_HEAD_BYTES, FOR_ALL_SHARDS, bytes_max, other_nodes};
 use self::wire::{Body, Message, Post, Question};
 
+/// A longer bulletin is dropped.
+const BULLETIN_BYTES_MAX: usize = 64 << 10;
+
 /// This node's open questions, and the states that it keeps for other nodes. None of it is replicated.
 #[derive(Debug, Default)]
 pub(crate) struct AllShards {
@@ -47,6 +52,8 @@ pub(crate) struct AllShards {
     sources: Sources,
     pub(crate) announcer: Announcer,
     pub(crate) subscribers: FarSubscribers,
+    /// The newest bulletin of each shard, until the shell takes it.
+    pub(crate) bulletins: BTreeMap<ShardId, String>,
     /// True if the last turn has left work for the group or the shell.
     needs_turn: bool,
 }
@@ -62,6 +69,20 @@ impl AllShards {
     /// Takes a message of another node. A malformed one is dropped.
     pub(crate) fn receive(&mut self, bytes: &[u8]) {
         self.inbox.extend(borsh::from_slice(bytes).ok());
+    }
+
+    pub(crate) fn send_bulletin(
+        &mut self,
+        group: &Group,
+        now: Now,
+        addresses: &[String],
+        text: &str,
+    ) {
+        let mut post = Post::new(group, now);
+        for address in addresses {
+            post.send(address, 0, Body::Bulletin(text.to_owned()));
+        }
+        post.finish(&mut self.inbox, &mut self.links);
     }
 
     /// Returns the cut for a client's copy once there is one. The first call begins to look for it.
@@ -187,6 +208,12 @@ impl AllShards {
             Body::Announcement(news) => {
                 let version = self.subscribers.take(&address, id, news, post.now_us);
                 post.send(&address, id, Body::Announced(version));
+            }
+            Body::Bulletin(text) => {
+                let is_listed = group.store().shards().roster().get(shard).is_some();
+                if is_listed && text.len() <= BULLETIN_BYTES_MAX {
+                    self.bulletins.insert(shard, text);
+                }
             }
             Body::Announced(version) => {
                 self.announcer.take(&address, id, version);

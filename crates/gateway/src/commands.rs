@@ -23,6 +23,7 @@ mod cluster {
 
 /// This node's state, settings and command table.
 mod node {
+    pub(super) mod activity;
     pub(super) mod command;
     pub(super) mod config;
     pub(super) mod debug;
@@ -85,6 +86,9 @@ pub(crate) use connection::password::{is_wrong_login, log_denial};
 pub(crate) use connection::transaction;
 pub(crate) use connection::wait::waits_for_copies;
 pub(crate) use facts::{answers_for_cluster, is_only_shard};
+pub use node::activity::{
+    AttachedReport, ClientsReport, FeedReport, FlushReport, PauseReport, SourceReport,
+};
 pub use node::config::NodeParameter;
 pub(crate) use node::config::{apply_local_config, check_config};
 pub(crate) use node::info::{begin_counts, needs_counts};

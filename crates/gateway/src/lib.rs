@@ -20,7 +20,7 @@
 //! | `eviction` | reports of reads, and the leader's victims, under an LRU or LFU policy |
 //! | `blocked/` | clients that wait for keys, streams, copies or a deferred command |
 //! | `attached/` | Redis replicas of this node: their copies, and the stream of changes |
-//! | `all_shards/` | asks all shards for the counts of INFO, and for one copy of their keys |
+//! | `all_shards/` | asks all shards for the counts of INFO and for one copy of their keys, and carries their bulletins |
 //! | `watch/` | subscribers, monitors, client-side caches, and the events of a Sentinel |
 //! | `users/` | confirmations of logins, and the users of this node's files |
 //! | `stats/` | counters, latencies and the slow log |
@@ -71,6 +71,9 @@ pub use blocked::RECEIPT_BYTES_MAX;
 pub use client::{
     AFTER_ENTRY, BACKUP_PIECE_BYTES_MAX, BackupAnswer, BackupRequest, BackupStep, ClientId,
     ClientInfo, ClientPort, HostStats, Shutdown, Witness,
+};
+pub use commands::{
+    AttachedReport, ClientsReport, FeedReport, FlushReport, PauseReport, SourceReport,
 };
 pub use commands::{COMMANDS, NodeParameter};
 pub use commands::{MemberReport, RaftReport, ScriptReport, ServerReport, StatusReport};

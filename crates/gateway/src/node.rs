@@ -147,7 +147,7 @@ pub struct TurnOutput<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Pause {
     /// The end of the pause, in [`Now::mono_us`].
-    until_us: u64,
+    pub(crate) until_us: u64,
     /// True if only writes wait (CLIENT PAUSE … WRITE).
     pub(crate) writes_only: bool,
 }

@@ -85,6 +85,11 @@ pub fn written(record: &impl Field) -> Vec<(String, String)> {
     pairs
 }
 
+/// Numbers the items of a list from 0, for a field.
+pub fn numbered<T>(items: impl IntoIterator<Item = T>) -> BTreeMap<u64, T> {
+    (0..).zip(items).collect()
+}
+
 /// Splits the text of INFO into names and values.
 pub fn lines(text: &str) -> Vec<(&str, &str)> {
     let lines = text.lines();

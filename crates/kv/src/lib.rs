@@ -83,13 +83,13 @@ pub use runtime::{
     VictimChooser, WAIT_NOTE, WaitEvent, WaitingClient, WriteContext, WriteHandler, WriteOutcome,
     command_keys, command_keys_and_flags,
 };
-pub use runtime::{ChangePart, LargeChange};
+pub use runtime::{ChangePart, Flush, LargeChange};
 pub use runtime::{error_text, routing, users};
 #[allow(deprecated)]
 pub use store::BulkWrite;
 pub use store::{
-    BLOCK_BYTES_TARGET, Blocks, DecodedBlock, Frozen, LoadError, PARTS_KEPT_MS, Prefetch,
-    RangeCopy, SnapshotLoader, Stats, Store, Suspended, UnblockReply, WaitNote,
+    BLOCK_BYTES_TARGET, Blocks, DecodedBlock, FeedFigures, Frozen, LoadError, PARTS_KEPT_MS,
+    Prefetch, RangeCopy, SnapshotLoader, Stats, Store, Suspended, UnblockReply, WaitNote,
 };
 pub use syntax::{BeginSearch, FindKeys, KeyFlags, KeySpec};
 pub use syntax::{glob, number};

@@ -56,8 +56,8 @@ pub(crate) struct DevArguments {
     /// ports are free.
     #[arg(long, value_name = "COUNT", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=100))]
     shards: u16,
-    /// First client port. The nodes use BASE, BASE+1 and so on, and serve metrics from BASE+2000 if
-    /// those ports are free. Other ports are chosen automatically.
+    /// First client port. The nodes use BASE, BASE+1 and so on, and serve their status pages from
+    /// BASE+2000 if those ports are free. Other ports are chosen automatically.
     #[arg(long, value_name = "BASE", default_value_t = 7001)]
     port: u16,
     /// Directory of data and logs [default: quorate-dev].

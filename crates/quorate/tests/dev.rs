@@ -39,7 +39,7 @@ fn table(running: &Running) -> Vec<(u64, u32, String)> {
     let rows = running
         .lines()
         .into_iter()
-        .filter(|line| line.contains("/metrics"));
+        .filter(|line| line.contains("  http://"));
     rows.map(|line| {
         let cells: Vec<&str> = line.split_whitespace().collect();
         (

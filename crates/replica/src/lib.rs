@@ -43,6 +43,9 @@ pub use gateway::{
     Latencies, Metrics, NodeParameter, OutputLimits, RECEIPT_BYTES_MAX, Shutdown, Traffic,
     UserNews, Witness,
 };
+pub use gateway::{
+    AttachedReport, ClientsReport, FeedReport, FlushReport, PauseReport, SourceReport,
+};
 pub use gateway::{MemberReport, RaftReport, ScriptReport, ServerReport, StatusReport};
 pub use gateway::{MigrateAnswer, MigrateError, MigrateRequest};
 pub use gateway::{SentStep, SourceWrites, Step, StepOutcome};

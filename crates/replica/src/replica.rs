@@ -259,6 +259,16 @@ impl Replica {
         self.gateway.traffic()
     }
 
+    /// Returns the latencies of each command that has run, unless it waits by design.
+    pub fn command_latencies(&self) -> Vec<(String, gateway::Latencies)> {
+        self.gateway.command_latencies()
+    }
+
+    /// Counts the clients. This visits each of them.
+    pub fn clients_report(&self) -> gateway::ClientsReport {
+        self.gateway.clients_report()
+    }
+
     /// Returns the nodes that have waits in the replicated state, dropped ones included. A node may appear twice.
     pub fn waiting_gateways(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.group.waiting_gateways()

@@ -20,16 +20,16 @@ use crate::tls::{Pki, text};
 const SENDER_BYTES: usize = 28;
 
 /// A cluster of one node, with a peer port and a direct port.
-struct Single {
-    node: Node,
+pub(crate) struct Single {
+    pub(crate) node: Node,
     peer_addr: SocketAddr,
     /// Its peer address as others dial it.
-    address: String,
+    pub(crate) address: String,
     _dir: TempDir,
 }
 
 impl Single {
-    fn start(host: &str, settings: &[(&str, &str)]) -> Single {
+    pub(crate) fn start(host: &str, settings: &[(&str, &str)]) -> Single {
         let (dir, (listener, peer_addr)) = (tempfile::tempdir().expect("a directory"), listen());
         let address = format!("{host}:{}", peer_addr.port());
         let own = [

@@ -11,4 +11,5 @@ mod lost_data;
 mod scrub;
 mod single;
 mod snapshots;
+mod status;
 mod tls;

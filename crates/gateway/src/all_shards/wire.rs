@@ -38,6 +38,8 @@ pub(super) enum Body {
     Announcement(Announcement),
     /// Names the version of the announcer's counts that the answering node has.
     Announced(u64),
+    /// A text for the status. Only the shell reads it, and nobody answers.
+    Bulletin(String),
 }
 
 /// All but the first are the steps of a collector, in their order.

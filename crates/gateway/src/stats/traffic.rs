@@ -45,6 +45,22 @@ impl super::Stats {
         traffic.errors = errors.collect();
         traffic
     }
+
+    /// Returns the latencies of each command that has run, unless it waits by design.
+    pub(crate) fn latencies(&self, table: &'static CommandTable) -> Vec<(String, Latencies)> {
+        let waits = |spec: &CommandSpec| {
+            spec.flags.contains(CommandFlags::BLOCKING) || matches!(spec.name, "wait" | "waitaof")
+        };
+        let commands = self.commands(table);
+        let commands = commands.filter(|(spec, it)| it.calls > 0 && !waits(spec));
+        Vec::from_iter(commands.map(|(spec, it)| {
+            let (counts, total_us) = (it.durations.counts, it.total_us);
+            (
+                spec.full_name().into_owned(),
+                Latencies { counts, total_us },
+            )
+        }))
+    }
 }
 
 impl Traffic {

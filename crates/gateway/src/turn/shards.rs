@@ -1,5 +1,7 @@
 //! Runs the node's agent, and carries out its work: see [`shards`].
 
+use std::collections::BTreeMap;
+
 use kv::{CommandId, SHARD_COMMON, SHARD_FEED, SHARD_STEP};
 use shards::{Output, Overview, ShardView};
 
@@ -14,6 +16,16 @@ impl Gateway {
         if !self.all_shards.is_idle(self.now.mono_us) {
             self.exchange_with_all_shards(group);
         }
+    }
+
+    /// Sends a text about this shard to nodes of other shards, for their status.
+    pub fn send_bulletin(&mut self, group: &group::Group, addresses: &[String], text: &str) {
+        (self.all_shards).send_bulletin(group, self.now, addresses, text);
+    }
+
+    /// Takes the newest bulletin of each shard that has sent one since the last call.
+    pub fn take_bulletins(&mut self) -> BTreeMap<shards::ShardId, String> {
+        std::mem::take(&mut self.all_shards.bulletins)
     }
 
     /// Takes a message of another shard.

@@ -5,7 +5,7 @@ use crate::node::{Gateway, Node};
 use crate::session::Session;
 use crate::session::output_limits::OutputLimits;
 use crate::session::tracker::Mode;
-use crate::stats::Traffic;
+use crate::stats::{Latencies, Traffic};
 
 impl Node<'_> {
     /// Adds a client. Returns `None` if there are too many.
@@ -132,6 +132,11 @@ impl Gateway {
     /// Returns the counts and latencies of this node's commands.
     pub fn traffic(&self) -> Traffic {
         self.stats.traffic(self.commands)
+    }
+
+    /// Returns the latencies of each command that has run, unless it waits by design.
+    pub fn command_latencies(&self) -> Vec<(String, Latencies)> {
+        self.stats.latencies(self.commands)
     }
 
     /// Takes the last receipt of this node's earlier incarnations.

@@ -21,6 +21,8 @@ const EFFECT_BYTES: u64 = 96;
 /// The changes of one command, transaction or script.
 #[derive(Debug)]
 pub(crate) struct Journal {
+    /// The flushes that an undo takes out of the store's list.
+    pub(super) flush_count: usize,
     /// For each database, the number that it had at the start. SWAPDB changes it.
     origins: [u8; DATABASES],
     /// The old contents, by that first number.
@@ -52,6 +54,7 @@ enum Held {
 impl Journal {
     pub(crate) fn new() -> Self {
         Journal {
+            flush_count: 0,
             origins: std::array::from_fn(|number| number as u8),
             old: Vec::new(),
             held: VecDeque::new(),

@@ -1,6 +1,7 @@
 //! The databases at one position of the log, with everything that handlers need beside them.
 
 use std::cell::{Cell, RefCell, RefMut};
+use std::collections::VecDeque;
 use std::hash::Hasher;
 use std::sync::Arc;
 
@@ -40,6 +41,23 @@ pub const EXPIRE_PER_ENTRY_MAX: usize = 1_000;
 /// kinds of entries.
 pub const FEATURE_LEVEL: u32 = 6;
 
+/// The number of flushes that a store remembers.
+const FLUSHES_MAX: usize = 8;
+
+/// A flush that a store has applied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Flush {
+    /// The index of its entry.
+    pub index: u64,
+    /// The log time of that entry.
+    pub time_ms: u64,
+    /// `None` for all databases.
+    pub database: Option<u8>,
+    /// The keys that it removed.
+    pub key_count: u64,
+}
+
 /// The part of a [`Store`](crate::Store) that handlers reach through their contexts.
 ///
 /// The databases, the time and the index are replicated. All other fields are caches of the system
@@ -64,6 +82,8 @@ pub(crate) struct State {
     /// The first database and position that may still have patches left by a frozen view.
     unsettled: Option<(u8, Position)>,
     counters: Counters,
+    /// The latest flushes, oldest first. Not part of the state.
+    pub(crate) flushes: VecDeque<Flush>,
     settings: SettingValues,
     scripts: RefCell<Scripts>,
     functions: RefCell<Catalogue>,
@@ -117,6 +137,7 @@ impl State {
             views: Arc::default(),
             unsettled: None,
             counters: Counters::default(),
+            flushes: VecDeque::new(),
             scripts: RefCell::default(),
             functions: RefCell::default(),
             work: Work::default(),
@@ -234,12 +255,20 @@ impl State {
     /// Removes all keys of some databases, except the streams of feeds. A small data set is freed at once.
     pub(crate) fn flush(&mut self, databases: impl IntoIterator<Item = u8>) {
         self.record_results_beside_feeds();
-        for number in databases {
+        let mut flush = Flush {
+            index: self.applied,
+            time_ms: self.time_ms,
+            database: None,
+            key_count: 0,
+        };
+        for (place, number) in databases.into_iter().enumerate() {
             self.waits.note_changes(number);
             let streams = self.feed_streams(number);
             let database = &mut self.databases[usize::from(number)];
             // The first keys are freed at once.
             let key_count = database.keys().key_count();
+            flush.database = (place == 0).then_some(number);
+            flush.key_count += key_count.saturating_sub(streams.len()) as u64;
             meter::charge(key_count.min(2_000) / 2 + key_count / 128);
             let bytes = database.keys().count().at_level(self.feature_level);
             let kept_bytes: u64 = streams.iter().map(entry_bytes).sum();
@@ -249,8 +278,19 @@ impl State {
             }
             self.end_flush(number, streams);
         }
+        self.remember(flush);
         self.forget_flushed();
         meter::free(|| self.tidy());
+    }
+
+    fn remember(&mut self, flush: Flush) {
+        if let Some(journal) = self.unit.journal() {
+            journal.flush_count += 1;
+        }
+        if self.flushes.len() == FLUSHES_MAX {
+            self.flushes.pop_front();
+        }
+        self.flushes.push_back(flush);
     }
 
     pub(crate) fn swap_databases(&mut self, first: u8, second: u8) {

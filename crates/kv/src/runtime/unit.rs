@@ -96,6 +96,8 @@ impl State {
         if !journal.undo(&mut self.databases, count) {
             return false;
         }
+        let kept_count = self.flushes.len().saturating_sub(journal.flush_count);
+        self.flushes.truncate(kept_count);
         if journal.has_system_changes() {
             self.reload_caches();
         }

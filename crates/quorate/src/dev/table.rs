@@ -8,7 +8,7 @@ use crate::{failure::Failure, status::aligned};
 /// `processes` has the process id of each node of the plan.
 pub(super) fn print(plan: &Plan, processes: &[u32], leaders: &Leaders) -> Result<(), Failure> {
     let header = [
-        "SHARD", "NODE", "CLIENTS", "DIRECT", "PEERS", "METRICS", "PID", "ROLE",
+        "SHARD", "NODE", "CLIENTS", "DIRECT", "PEERS", "PAGE", "PID", "ROLE",
     ];
     let mut lines = vec![header.map(str::to_owned).to_vec()];
     let mut leader_process = None;
@@ -24,7 +24,7 @@ pub(super) fn print(plan: &Plan, processes: &[u32], leaders: &Leaders) -> Result
                 1 => "-".into(),
                 _ => node.peer.to_string(),
             },
-            format!("http://{}/metrics", node.admin),
+            format!("http://{}/", node.admin),
             process.to_string(),
             if leads { "leader" } else { "follower" }.into(),
         ]);
@@ -35,9 +35,10 @@ pub(super) fn print(plan: &Plan, processes: &[u32], leaders: &Leaders) -> Result
     }
     let mut output = std::io::stdout();
     let steps = next_steps(plan, leader_process.copied().unwrap_or(0));
+    let page = &plan.nodes[0].admin;
     write!(
         output,
-        "\n{}\n{steps}\n\nCtrl-C stops all nodes.\n",
+        "\n{}\nstatus page: http://{page}/   metrics: http://{page}/metrics\n{steps}\n\nCtrl-C stops all nodes.\n",
         aligned(&lines)
     )?;
     Ok(output.flush()?)

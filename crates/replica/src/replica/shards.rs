@@ -1,5 +1,7 @@
 //! The shell's calls for the links to other shards.
 
+use std::collections::BTreeMap;
+
 use group::Now;
 use shards::{Overview, Protection, ShardId, State};
 
@@ -28,6 +30,16 @@ impl Replica {
     /// knows them.
     pub fn weak_shards(&self) -> impl Iterator<Item = (ShardId, &'static str)> {
         self.gateway.weak_shards()
+    }
+
+    /// Sends a text about this shard to nodes of other shards, for their status. It may be lost.
+    pub fn send_bulletin(&mut self, addresses: &[String], text: &str) {
+        self.gateway.send_bulletin(&self.group, addresses, text);
+    }
+
+    /// Takes the newest bulletin of each shard that has sent one since the last call.
+    pub fn take_bulletins(&mut self) -> BTreeMap<ShardId, String> {
+        self.gateway.take_bulletins()
     }
 
     /// Returns this shard's replicated state.

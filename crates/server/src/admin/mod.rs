@@ -161,7 +161,11 @@ fn answer(sources: &Sources, request: &Request<Incoming>) -> Response<Full<Bytes
             respond(
                 StatusCode::OK,
                 "text/html; charset=utf-8",
-                page::render(&status, own),
+                page::render(
+                    &status,
+                    own,
+                    page::View::of(request.uri().query().unwrap_or_default()),
+                ),
             )
         }
         "/status.json" => {

@@ -259,7 +259,10 @@ mod tests {
         ] {
             let status = status(fields);
             assert!(status.problems().is_empty(), "{fields}");
-            for face in [status.to_text(), page::render(&status, None)] {
+            for face in [
+                status.to_text(),
+                page::render(&status, None, page::View::default()),
+            ] {
                 assert!(face.contains(&note), "{note:?} is not in {face}");
             }
         }

@@ -1,36 +1,25 @@
 //! Recent events, found by comparing successive views of the cluster. They live in memory only.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 
-use replica::values;
-
+use super::journal::Journal;
+use super::text::counted;
+use super::writes::Refusals;
 use super::{NodeInfo, Row};
-
-const EVENTS_MAX: usize = 16;
-
-/// A change that a node has noticed.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Event {
-    pub(super) wall_ms: u64,
-    pub(super) text: String,
-}
-
-values! {
-    Event: |it| format!("{} {}", it.wall_ms, it.text), |line| {
-        let (wall_ms, text) = line.split_once(' ')?;
-        Some(Event { wall_ms: wall_ms.parse().ok()?, text: text.to_owned() })
-    };
-}
 
 /// The latest events, and the view that the next one is compared with.
 #[derive(Debug, Default)]
 pub(super) struct EventLog {
-    /// Newest first.
-    pub(super) events: VecDeque<Event>,
+    pub(super) journal: Journal,
+    has_started: bool,
     /// The leader and its term.
     leader: Option<(u64, u64)>,
     level: u64,
     members: BTreeMap<u64, Seen>,
+    /// The index of the last flush.
+    flush_index: u64,
+    /// The state of each followed server. `None` until the node has caught up for the first time.
+    sources: Option<BTreeMap<String, &'static str>>,
 }
 
 /// The last known state of a member.
@@ -42,13 +31,19 @@ struct Seen {
     run_id: String,
     is_disk_full: bool,
     is_memory_full: bool,
+    is_paused: bool,
+    /// The addresses of its Redis replicas.
+    attached: BTreeSet<String>,
+    /// `None` until it has reported once. Earlier refusals have no known time.
+    refusals: Option<Refusals>,
+    backup_seconds: Option<u64>,
 }
 
 impl EventLog {
     /// Records the differences between this view and the previous one.
     pub(super) fn observe(&mut self, wall_ms: u64, own: &NodeInfo, rows: &[Row]) {
         let mut news = Vec::new();
-        if self.events.is_empty() {
+        if !std::mem::replace(&mut self.has_started, true) {
             news.push(format!(
                 "node {} started with version {}",
                 own.id, own.server.version
@@ -70,6 +65,9 @@ impl EventLog {
                     .iter()
                     .map(|text| format!("node {id} {text}")),
             );
+            if let Ok(node) = &row.node {
+                seen.count(&mut self.journal, wall_ms, node);
+            }
         }
         self.members.retain(|id, _| {
             let stays = rows.iter().any(|row| row.id == Some(*id));
@@ -87,14 +85,100 @@ impl EventLog {
             news.push(format!("the cluster rose to level {}", own.raft.level));
         }
         (self.leader, self.level) = (leader, own.raft.level);
+        news.extend(self.follow_sources(own));
         for text in news {
-            self.events.push_front(Event { wall_ms, text });
+            self.journal.add(wall_ms, text);
         }
-        self.events.truncate(EVENTS_MAX);
+        self.note_flushes(own);
+    }
+
+    /// Adds the new flushes at their own times. So those that a restart replays are not mistaken for new ones.
+    fn note_flushes(&mut self, own: &NodeInfo) {
+        let known_index = self.flush_index;
+        for flush in own
+            .status
+            .flushes
+            .values()
+            .filter(|it| it.index > known_index)
+        {
+            let what = flush
+                .database
+                .map_or("all databases".to_owned(), |it| format!("database {it}"));
+            let text = |count| format!("a flush of {what} removed {}", counted(count, "key"));
+            self.journal.count(flush.time_ms, flush.key_count, text);
+            self.flush_index = flush.index;
+        }
+    }
+
+    /// Describes the changes of the followed servers.
+    fn follow_sources(&mut self, own: &NodeInfo) -> Vec<String> {
+        // A node that is not ready may be replaying old entries.
+        if own.state() != Some("ready") {
+            return Vec::new();
+        }
+        let sources = own.status.sources.values().map(|it| {
+            let state = match (it.link.as_str(), it.offset) {
+                ("stopped", _) => "has stopped",
+                ("down", _) => "is down",
+                ("up", Some(_)) => "has a complete copy, and brings new writes",
+                _ => "",
+            };
+            (it.address.clone(), state)
+        });
+        let mut after = BTreeMap::from_iter(sources);
+        let before = self.sources.take().unwrap_or_else(|| after.clone());
+        let mut news = Vec::new();
+        for (address, state) in &mut after {
+            let known = before.get(address).copied();
+            news.extend(
+                known
+                    .is_none()
+                    .then(|| format!("the cluster began to follow {address}")),
+            );
+            // The attempts to connect are no events.
+            if state.is_empty() {
+                *state = known.unwrap_or_default();
+            } else if known != Some(*state) {
+                news.push(format!("the link to {address} {state}"));
+            }
+        }
+        for address in before.keys().filter(|it| !after.contains_key(*it)) {
+            let cause = if after.is_empty() { "cutover: " } else { "" };
+            news.push(format!("{cause}the cluster stopped following {address}"));
+        }
+        self.sources = Some(after);
+        news
     }
 }
 
 impl Seen {
+    /// Adds a node's new refusals and its new backup to the journal.
+    fn count(&mut self, journal: &mut Journal, wall_ms: u64, node: &NodeInfo) {
+        let after = node.shell.refusals;
+        let before = self.refusals.replace(after).unwrap_or(after);
+        for ((count, noun, rest), (known, ..)) in after.counts().into_iter().zip(before.counts()) {
+            let text = |count| {
+                let verb = if count == 1 { "was" } else { "were" };
+                format!("{} {verb} {rest}", counted(count, noun))
+            };
+            // A restart and CONFIG RESETSTAT make the counts fall.
+            if count > known {
+                journal.count(wall_ms, count - known, text);
+            }
+        }
+        if let Some(seconds) = node
+            .shell
+            .last_backup_seconds
+            .filter(|it| Some(*it) > self.backup_seconds)
+        {
+            self.backup_seconds = Some(seconds);
+            journal.add(
+                seconds.saturating_mul(1_000),
+                format!("a backup was taken from node {}", node.id),
+            );
+        }
+    }
+
     /// Takes over the state of a row, and describes the changes.
     fn update(&mut self, row: &Row, votes: bool) -> Vec<String> {
         let mut news = Vec::new();
@@ -118,6 +202,26 @@ impl Seen {
                 full,
                 free,
             );
+            let (paused, resumed) = ("paused its clients", "resumed its clients");
+            toggle(
+                &mut self.is_paused,
+                node.status.pause.is_some(),
+                paused,
+                resumed,
+            );
+            let attached =
+                BTreeSet::from_iter(node.status.attached.values().map(|it| it.address.clone()));
+            news.extend(
+                attached
+                    .difference(&self.attached)
+                    .map(|it| format!("got the Redis replica {it}")),
+            );
+            news.extend(
+                self.attached
+                    .difference(&attached)
+                    .map(|it| format!("lost the Redis replica {it}")),
+            );
+            self.attached = attached;
             if !self.run_id.is_empty() && self.run_id != node.run_id {
                 news.push(format!("restarted with version {}", node.server.version));
             }

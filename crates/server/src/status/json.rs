@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 
+use super::history::Range;
 use super::load::SAMPLE_SECONDS;
 use super::problems::{Problem, Severity};
 use super::{Absence, Row, Status};
@@ -19,6 +20,7 @@ impl Status {
             "cluster": self.authority().map(|node| &node.status.cluster_name),
             "summary": self.sentence(),
             "healthy": self.serves_all_slots(),
+            "writable": self.is_writable(),
             "conflict": self.conflict(),
             "leader": self.leader(),
             "voters": self.voters().len(),
@@ -38,10 +40,88 @@ impl Status {
                 "p99_microseconds": load.p99_us,
             },
         });
+        let history = self.history().into_iter().flat_map(|it| it.values());
+        document["history"] = history.map(range_json).collect();
+        document["totals"] = self.totals_json();
+        for (name, list) in self.lists_json() {
+            document[name] = list;
+        }
         if let Some(sharding) = self.shards_json() {
             document["sharding"] = sharding;
         }
         document
+    }
+
+    fn totals_json(&self) -> Value {
+        let totals = self.totals();
+        let mut json = json!({
+            "keys": totals.key_count,
+            "data_bytes": totals.data_bytes,
+            "max_memory_bytes": totals.data_bytes_max,
+            "largest_memory_bytes": totals.memory_bytes,
+            "clients": totals.client_count,
+            "commands_per_second": totals.command_rate,
+            "errors_per_second": totals.error_rate,
+            "p99_microseconds": totals.p99_us,
+            "feed_outbox_entries": totals.outbox_count,
+            "last_backup_timestamp_seconds": totals.backup_seconds,
+        });
+        if self.shard_table().is_some() {
+            json["missing_shards"] = json!(totals.missing_shards);
+        }
+        json
+    }
+
+    fn lists_json(&self) -> [(&'static str, Value); 4] {
+        let slowest = self.slowest().into_iter().map(|it| {
+            json!({
+                "command": it.name,
+                "calls": it.call_count,
+                "mean_microseconds": it.mean_us(),
+                "longest_microseconds": it.longest_us,
+            })
+        });
+        let feeds = self.feeds().into_iter().map(|it| {
+            json!({
+                "feed": it.number,
+                "shard": it.shard,
+                "db": it.database,
+                "entries": it.entry_count,
+                "groups": it.group_count,
+                "lag": it.lag,
+                "pending": it.pending_count,
+            })
+        });
+        let sources = self
+            .authority()
+            .into_iter()
+            .flat_map(|it| it.status.sources.values());
+        let sources = sources.map(|it| {
+            json!({
+                "address": it.address,
+                "link": it.link,
+                "phase": it.phase,
+                "copied_keys": it.copied_count,
+                "offset": it.offset,
+                "progress_time_ms": it.changed_ms,
+            })
+        });
+        let attached = self.attached().map(|it| {
+            json!({
+                "address": it.address,
+                "shard": it.shard,
+                "node": it.node,
+                "online": it.is_online,
+                "lag_seconds": it.lag_seconds,
+                "pending_bytes": it.pending_bytes,
+            })
+        });
+        [
+            ("slowest_commands", slowest.collect()),
+            ("feeds", feeds.collect()),
+            ("followed", sources.collect()),
+            ("attached", attached.collect()),
+        ]
     }
 
     fn row_json(&self, row: &Row) -> Value {
@@ -73,6 +153,11 @@ impl Status {
                 "memory_full": node.shell.is_memory_full,
                 "keys": node.shell.key_count,
                 "clients": node.shell.client_count,
+                "clients_blocked": node.shell.clients.map(|it| it.blocked_count),
+                "clients_subscribed": node.shell.clients.map(|it| it.subscribed_count),
+                "clients_rejected": node.shell.clients.map(|it| it.rejected_count),
+                "clients_unread_bytes": node.shell.clients.map(|it| it.unread_bytes),
+                "pause": node.status.pause.map(|it| json!({"writes_only": it.writes_only, "left_ms": it.left_ms})),
                 "data_bytes": node.shell.data_bytes,
                 "max_memory_bytes": node.shell.memory_limit(),
                 "certificate_expiry_timestamp_seconds": node.shell.certificate_expiry_seconds,
@@ -87,6 +172,18 @@ impl Status {
             }
         }
     }
+}
+
+fn range_json(range: &Range) -> Value {
+    json!({
+        "sample_seconds": range.sample_seconds,
+        "keys": range.keys,
+        "data_bytes": range.data_bytes,
+        "largest_memory_bytes": range.memory_bytes,
+        "commands_per_second": range.commands,
+        "errors_per_second": range.errors,
+        "p99_microseconds": range.p99_us,
+    })
 }
 
 fn problem_json(problem: &Problem) -> Value {

@@ -4,10 +4,8 @@ use std::collections::VecDeque;
 
 use replica::{Traffic, record};
 
-use super::text::grouped;
-
 pub(super) const SAMPLE_SECONDS: u64 = 5;
-const SAMPLES_MAX: usize = 60;
+pub(super) const SAMPLES_MAX: usize = 60;
 
 record! {
     /// Three series of samples, newest first.
@@ -33,48 +31,6 @@ impl Load {
         }
         sum
     }
-
-    /// Returns each series that has samples.
-    pub(super) fn series(&self) -> impl Iterator<Item = Series<'_>> {
-        let series = |name, samples, text| Series {
-            name,
-            samples,
-            text,
-        };
-        [
-            series(
-                "commands/s",
-                &self.commands[..],
-                grouped as fn(u64) -> String,
-            ),
-            series("errors/s", &self.errors[..], grouped),
-            series("p99 latency", &self.p99_us[..], latency_text),
-        ]
-        .into_iter()
-        .filter(|series| !series.samples.is_empty())
-    }
-}
-
-/// One measure of the load.
-pub(super) struct Series<'a> {
-    pub(super) name: &'static str,
-    /// Newest first. Invariant: not empty.
-    pub(super) samples: &'a [u64],
-    /// Formats a sample with its unit.
-    pub(super) text: fn(u64) -> String,
-}
-
-impl Series<'_> {
-    pub(super) fn newest(&self) -> String {
-        (self.text)(self.samples[0])
-    }
-}
-
-fn latency_text(us: u64) -> String {
-    match us {
-        0 => "-".to_owned(),
-        _ => format!("{:.1} ms", us.div_ceil(100) as f64 / 10.0),
-    }
 }
 
 fn merge(sum: &mut Vec<u64>, samples: &[u64], combine: fn(u64, u64) -> u64) {
@@ -91,18 +47,24 @@ pub(super) struct Sampler {
     samples: VecDeque<[u64; 3]>,
     /// The time and the counters of the previous sample.
     previous: Option<(u64, Traffic)>,
+    /// Samples keep to a fixed schedule, so that their number tells the time.
+    due_us: u64,
 }
 
 impl Sampler {
-    /// Takes a sample if one is due.
-    pub(super) fn observe(&mut self, now_us: u64, traffic: &Traffic) {
-        let (then_us, before) = self
-            .previous
-            .get_or_insert_with(|| (now_us, traffic.clone()));
-        let elapsed_ms = (now_us - *then_us) / 1_000;
-        if elapsed_ms < SAMPLE_SECONDS * 1_000 {
-            return;
-        }
+    /// Takes a sample if one is due. Returns the number of intervals that it covers.
+    pub(super) fn observe(&mut self, now_us: u64, traffic: &Traffic) -> u64 {
+        const SAMPLE_US: u64 = SAMPLE_SECONDS * 1_000_000;
+        let (then_us, before) = self.previous.get_or_insert_with(|| {
+            self.due_us = now_us + SAMPLE_US;
+            (now_us, traffic.clone())
+        });
+        let Some(late_us) = now_us.checked_sub(self.due_us) else {
+            return 0;
+        };
+        let interval_count = late_us / SAMPLE_US + 1;
+        self.due_us += interval_count * SAMPLE_US;
+        let elapsed_ms = ((now_us - *then_us) / 1_000).max(1);
         // CONFIG RESETSTAT makes counters fall.
         let rate = |count: fn(&Traffic) -> u64| {
             (count(traffic).saturating_sub(count(before)) * 1_000).div_ceil(elapsed_ms)
@@ -113,6 +75,7 @@ impl Sampler {
         self.samples.push_front(sample);
         self.samples.truncate(SAMPLES_MAX);
         self.previous = Some((now_us, traffic.clone()));
+        interval_count
     }
 
     pub(super) fn load(&self) -> Load {

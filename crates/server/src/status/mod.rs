@@ -6,12 +6,24 @@
 //! port has them without asking anybody.
 //! Either way the result is a list of [`Row`]s, which [`Status`] judges and prints.
 //! The descriptions serve monitoring only: no decision of a replica reads them.
+//!
+//! | module | job |
+//! |---|---|
+//! | `observer`, `published` | builds this node's description in the reactor, and hands it to the admin port |
+//! | `load`, `slowest`, `history` | sample counters that exist anyway, so a command costs no more |
+//! | `events`, `journal` | find and keep the events |
+//! | `writes`, `problems`, `totals` | judge the rows, and add them up |
+//! | `text`, `json`, `page`, `lists` | show them |
+//! | `shards` | does all that for the other shards |
 
 mod archive_info;
 mod archive_report;
 mod events;
 mod fit;
+mod history;
+mod journal;
 mod json;
+mod lists;
 mod load;
 mod node_info;
 mod observer;
@@ -20,11 +32,13 @@ mod problems;
 pub(crate) mod progress;
 mod published;
 mod shards;
+mod slowest;
 mod text;
+mod totals;
+mod writes;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use self::events::Event;
 use self::load::Load;
 pub use self::node_info::{LongScript, MemberInfo, NodeInfo};
 pub(crate) use self::observer::Observer;
@@ -77,7 +91,8 @@ pub struct Status {
 
 impl Status {
     /// Judges rows that were collected just now.
-    pub fn new(rows: Vec<Row>) -> Status {
+    pub fn new(mut rows: Vec<Row>) -> Status {
+        writes::excuse_paused(&mut rows);
         Status {
             rows,
             now_ms: wall_ms(),
@@ -225,14 +240,6 @@ impl Status {
         })
     }
 
-    /// Returns the events that the longest-running node has seen, newest first.
-    fn events(&self) -> Vec<&Event> {
-        let witnesses = self.nodes().filter(|node| !node.shell.events.is_empty());
-        witnesses
-            .min_by_key(|node| node.status.started_ms)
-            .map_or(Vec::new(), |node| node.shell.events.values().collect())
-    }
-
     fn load(&self) -> Load {
         Load::sum(self.nodes().map(|node| &node.shell.load))
     }
@@ -277,14 +284,11 @@ impl Status {
         let Some(leader) = self.leader() else {
             return format!("Not serving: no leader at the moment; {count}");
         };
-        if !self.takes_writes() {
-            return format!("Refusing writes for lack of disk space: node {leader} leads; {count}");
-        }
-        if self.nodes().all(|node| node.script.is_some()) {
-            return format!("Busy with a script: node {leader} leads; {count}");
-        }
-        if self.nodes().any(|node| node.shell.is_memory_full) {
-            return format!("Refusing new data for lack of memory: node {leader} leads; {count}");
+        if let Some(hindrance) = self.hindrance() {
+            return format!(
+                "{hindrance}{}: node {leader} leads; {count}",
+                self.in_shard()
+            );
         }
         let spare = match self.failures_tolerated() {
             0 => "none".to_owned(),
@@ -335,14 +339,8 @@ impl Status {
             .min();
         let days = expiry.and_then(|expiry| self.days_until(expiry));
         let expiry = days.map(|days| format!("the first certificate expires in {days} days"));
-        let source = self
-            .authority()
-            .and_then(|node| node.status.follows.as_ref());
-        let source =
-            source.map(|source| format!("the cluster follows {source}, and refuses writes"));
-        source
+        self.level_line()
             .into_iter()
-            .chain(self.level_line())
             .chain(self.changes())
             .chain(expiry)
             .chain(self.archive_notes())
@@ -431,5 +429,7 @@ fn node_list(ids: impl Iterator<Item = u64>) -> Option<String> {
     }
 }
 
+#[cfg(test)]
+mod activity_tests;
 #[cfg(test)]
 mod tests;

@@ -116,10 +116,25 @@ impl NodeInfo {
         self.raft.history.trim_start_matches('0')
     }
 
+    /// Returns the time of the last backup that the node has served or heard of.
+    pub(super) fn backup_seconds(&self) -> Option<u64> {
+        self.shell
+            .last_backup_seconds
+            .max(self.shell.known_backup_seconds)
+    }
+
     /// Returns "ready", or the reason why the node is not.
     pub(super) fn state(&self) -> Option<&str> {
         match self.shell.state.as_deref() {
             Some("ready" | "catching up") if self.script.is_some() => Some("running a script"),
+            state => state,
+        }
+    }
+
+    /// Returns the state for people. A paused node is ready for programs that wait for it.
+    pub(super) fn state_text(&self) -> Option<&str> {
+        match self.state() {
+            Some("ready") if self.status.pause.is_some() => Some("paused"),
             state => state,
         }
     }

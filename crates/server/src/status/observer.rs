@@ -2,23 +2,31 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
 
-use replica::report::written;
-use replica::{BackupAnswer, ClientId, Now, Replica, record, values};
+use replica::report::{numbered, written};
+use replica::{BackupAnswer, ClientId, ClientsReport, Now, Replica, record, values};
 use tracing::warn;
 
 use super::archive_info::{ArchiveInfo, ArchiveSettings};
 use super::archive_report::Reminder;
-use super::events::{Event, EventLog};
+use super::events::EventLog;
+use super::history::{Range, Recorder};
+use super::journal::Event;
 use super::load::{Load, Sampler};
-use super::shards::{Membership, ShardTable, ShardWatch};
+use super::shards::{Bulletins, Membership, ShardChanges, ShardTable, ShardWatch};
+use super::slowest::{CommandTime, SlowCommands};
 use super::text::clock_text;
-use super::{Absence, NodeInfo, Row};
+use super::writes::Refusals;
+use super::{Absence, NodeInfo, Row, Status};
 use crate::config::{Address, Config};
 use crate::peer::Peers;
 use crate::ports::tls::CertificateMetrics;
 use crate::status::Snapshot;
+
+/// The interval of the counts that visit every client.
+const CLIENTS_INTERVAL_US: u64 = 1_000_000;
 
 /// Keeps this node's view of the cluster.
 #[derive(Debug)]
@@ -31,12 +39,20 @@ pub(crate) struct Observer {
     archive_reminder: Reminder,
     events: EventLog,
     sampler: Sampler,
+    slow_commands: SlowCommands,
+    history: Recorder,
+    /// The last counts of the clients, and their time.
+    clients: Option<(u64, ClientsReport)>,
     shards: ShardWatch,
+    shard_changes: ShardChanges,
+    bulletins: Bulletins,
+    paused_peers: Vec<u64>,
     /// The wall-clock time when each peer was last heard.
     heard_ms: BTreeMap<u64, u64>,
     /// The client that began a backup last, and the bytes that it has not fetched yet.
     backup: Option<(ClientId, u64)>,
     last_backup_seconds: Option<u64>,
+    known_backup_seconds: Option<u64>,
 }
 
 record! {
@@ -59,6 +75,11 @@ record! {
     "node_memory_full" pub(super) is_memory_full: bool = snapshot.replica.memory_full;
     "node_keys" pub(super) key_count: Option<u64> = Some(snapshot.replica.keys);
     "node_clients" pub(super) client_count: Option<u64> = Some(snapshot.replica.clients);
+    "node_client_counts" pub(super) clients: Option<ClientsReport> = observer.clients.map(|(_, counts)| counts);
+    "node_refusals" pub(super) refusals: Refusals = Refusals::of(&snapshot.traffic);
+    "node_feed_outbox_entries" pub(super) outbox_count: u64 = snapshot.replica.feed_outbox_entries;
+    /// The other members under CLIENT PAUSE, which may not answer INFO themselves.
+    "peers_paused" pub(super) paused_peers: Option<Vec<u64>> = Some(observer.paused_peers.clone()).filter(|it| !it.is_empty());
     "node_peer_tls" pub(super) has_peer_tls: Option<bool> = Some(observer.has_peer_tls);
     "node_data_bytes" pub(super) data_bytes: Option<u64> = Some(snapshot.replica.data_bytes);
     "node_max_memory_bytes" max_memory_bytes: u64 = snapshot.replica.max_memory_bytes;
@@ -68,13 +89,16 @@ record! {
     "node_certificate_expiry" pub(super) certificate_expiry_seconds: Option<u64> = observer.certificates.first_expiry();
     /// The time when a client last fetched a whole backup from this process.
     "node_last_backup" pub(crate) last_backup_seconds: Option<u64> = observer.last_backup_seconds;
+    /// The newest such time of any member. It outlives the restart of that member.
+    "last_backup" pub(super) known_backup_seconds: Option<u64> = observer.known_backup_seconds;
     /// True if its executable was replaced after its start, as by a package upgrade. The kernel then
     /// marks the name.
     "node_program_replaced" pub(super) is_program_replaced: Option<bool> =
         std::env::current_exe().ok().map(|path| path.to_string_lossy().ends_with(" (deleted)"));
     "" pub(super) load: Load = observer.sampler.load();
     /// Newest first.
-    "event_" pub(super) events: BTreeMap<u64, Event> = (0..).zip(observer.events.events.clone()).collect();
+    "event_" pub(super) events: BTreeMap<u64, Event> = numbered(observer.events.journal.events().cloned());
+    "slow_" pub(super) slowest: BTreeMap<u64, CommandTime> = numbered(observer.slow_commands.slowest.clone());
     /// `None` without the setting `archive`.
     "" pub(crate) archive: Option<ArchiveInfo> =
         observer.archive.as_ref().and_then(|it| Some(ArchiveInfo::of(it, &replica.archive_status()?)));
@@ -90,6 +114,8 @@ record! {
             .filter(|it| !it.is_empty());
     /// The node's view of all shards. Pings lack it, because it can be long and peers have their own.
     "" pub(crate) shard_table: Option<ShardTable> = None;
+    /// The ranges of the history, by the seconds of a sample. Pings lack them too.
+    "history_" pub(super) history: BTreeMap<u64, Range> = BTreeMap::new();
 }
 
 values!(Address);
@@ -121,6 +147,13 @@ impl Observer {
         admin: &[SocketAddr],
         certificates: &CertificateMetrics,
     ) -> Observer {
+        let mut events = EventLog::default();
+        if let Some(wall_ms) = restored_ms(&config.data_dir) {
+            events.journal.add(
+                wall_ms,
+                "the data was restored or recovered into a new cluster".to_owned(),
+            );
+        }
         Observer {
             data_dir: config.data_dir.clone(),
             admin_address: admin.first().and_then(|bound| page_address(config, *bound)),
@@ -128,12 +161,19 @@ impl Observer {
             certificates: certificates.clone(),
             archive: ArchiveSettings::of(config),
             archive_reminder: Reminder::default(),
-            events: EventLog::default(),
+            events,
             sampler: Sampler::default(),
+            slow_commands: SlowCommands::default(),
+            history: Recorder::default(),
+            clients: None,
             shards: ShardWatch::default(),
+            shard_changes: ShardChanges::default(),
+            bulletins: Bulletins::default(),
+            paused_peers: Vec::new(),
             heard_ms: BTreeMap::new(),
             backup: None,
             last_backup_seconds: None,
+            known_backup_seconds: None,
         }
     }
 
@@ -146,7 +186,16 @@ impl Observer {
         snapshot: &mut Snapshot,
     ) {
         snapshot.traffic = replica.traffic();
-        self.sampler.observe(now.mono_us, &snapshot.traffic);
+        let sample_count = self.sampler.observe(now.mono_us, &snapshot.traffic);
+        if sample_count > 0 {
+            self.slow_commands.sample(replica.command_latencies());
+        }
+        if self
+            .clients
+            .is_none_or(|(at_us, _)| now.mono_us >= at_us + CLIENTS_INTERVAL_US)
+        {
+            self.clients = Some((now.mono_us, replica.clients_report()));
+        }
         snapshot.own = self.report(now, snapshot, replica, peers);
         let Some(own) = &snapshot.own else { return };
         if let Some(line) = self.archive_reminder.due(now.mono_us, own) {
@@ -166,6 +215,14 @@ impl Observer {
         }
         rows.sort_by_key(|row| row.id);
         self.events.observe(now.wall_ms, own, &rows);
+        self.note_peers(own, &rows);
+        let status = || Status::new(rows.clone());
+        self.bulletins
+            .send(now.mono_us, replica, own.is_leader(), status);
+        if sample_count > 0 {
+            let sample = status().totals().sample(self.history.newest());
+            (0..sample_count).for_each(|_| self.history.add(sample));
+        }
         snapshot.rows = rows;
     }
 
@@ -198,15 +255,30 @@ impl Observer {
     ) -> Option<NodeInfo> {
         let mut shell = ShellReport::of(self, snapshot, replica);
         replica.set_status_fields(written(&shell));
-        let mut report = replica.status_report();
-        peers.set_report(report.clone().into());
+        let report = replica.status_report();
+        let own = NodeInfo::parse(&report);
+        peers.set_report(report.into());
+        shell.shard_table = self.shard_table(now, replica);
+        shell.history = self.history.ranges();
+        replica.set_status_fields(written(&shell));
+        own.map(|own| NodeInfo { shell, ..own })
+    }
+
+    fn shard_table(&mut self, now: Now, replica: &mut Replica) -> Option<ShardTable> {
+        let bulletins = replica.take_bulletins();
         let (state, overview) = (replica.shards(), replica.shards_overview());
-        shell.shard_table = self.shards.table(state, overview, now.mono_us);
-        if shell.shard_table.is_some() {
-            replica.set_status_fields(written(&shell));
-            report = replica.status_report();
-        }
-        NodeInfo::parse(&report)
+        let mut table = self.shards.table(state, overview, now.mono_us)?;
+        self.shard_changes.observe(now.wall_ms, &mut table);
+        self.bulletins.complete(&mut table, bulletins, now.mono_us);
+        Some(table)
+    }
+
+    /// Keeps the facts about other members that this node repeats.
+    fn note_peers(&mut self, own: &NodeInfo, rows: &[Row]) {
+        let nodes = || rows.iter().filter_map(|row| row.node.as_ref().ok());
+        let paused = nodes().filter(|node| node.id != own.id && node.status.pause.is_some());
+        self.paused_peers = paused.map(|node| node.id).collect();
+        self.known_backup_seconds = nodes().filter_map(NodeInfo::backup_seconds).max();
     }
 
     fn peer(
@@ -232,6 +304,18 @@ impl Observer {
         node.filter(|node| node.id == id && is_current(node))
             .ok_or(Absence::Unreported)
     }
+}
+
+/// Returns the time when `quorate restore` or `quorate recover` made a data directory. Only they name a former
+/// cluster in the charter, and no node writes that file again.
+fn restored_ms(data_dir: &Path) -> Option<u64> {
+    let charter = wal::Charter::read(&vfs::StdVfs::new(), data_dir).ok()??;
+    let written = std::fs::metadata(data_dir.join("CHARTER"))
+        .ok()?
+        .modified()
+        .ok()?;
+    let wall_ms = written.duration_since(UNIX_EPOCH).ok()?.as_millis() as u64;
+    (charter.former_cluster != 0).then_some(wall_ms)
 }
 
 fn state(snapshot: &Snapshot) -> &'static str {

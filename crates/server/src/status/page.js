@@ -28,7 +28,7 @@ function update(shown, fresh) {
 async function refresh() {
   const stale = document.getElementById("stale");
   try {
-    const response = await fetch(location.pathname, { signal: AbortSignal.timeout(TIMEOUT_MS) });
+    const response = await fetch(location.pathname + location.search, { signal: AbortSignal.timeout(TIMEOUT_MS) });
     if (!response.ok) throw new Error(response.statusText);
     const html = (await response.text()).replace(/<noscript>.*<\/noscript>/, "");
     show(new DOMParser().parseFromString(html, "text/html"));

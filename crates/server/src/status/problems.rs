@@ -86,6 +86,7 @@ impl Status {
         problems.extend(self.shard_problems());
         problems.extend(self.archive_problems());
         problems.extend(self.long_scripts());
+        problems.extend(self.pauses());
         problems.extend(self.unfinished_upgrade());
         problems.sort_by_key(|problem| problem.severity);
         problems

@@ -156,7 +156,10 @@ mod tests {
             ..Snapshot::default()
         });
         let (status, own) = published.status();
-        for text in [page::render(&status, own), status.to_json().to_string()] {
+        for text in [
+            page::render(&status, own, page::View::default()),
+            status.to_json().to_string(),
+        ] {
             assert!(text.contains(":6379 is stopped"), "{text}");
             assert!(!text.contains("private"), "{text}");
         }

@@ -27,14 +27,14 @@ pub(super) fn text_of(record: &impl Field) -> String {
     String::from_iter(pairs.map(|(name, value)| format!("{name}:{value}\n")))
 }
 
-fn down(id: u64) -> Row {
+pub(super) fn down(id: u64) -> Row {
     Row {
         node: Err(Absence::Unreachable("refused".into())),
         ..node(id, "")
     }
 }
 
-fn three(first: &str, second: &str) -> Status {
+pub(super) fn three(first: &str, second: &str) -> Status {
     let rows = vec![node(1, first), node(2, second), node(3, "")];
     Status {
         now_ms: 1_000,
@@ -101,7 +101,7 @@ fn the_sentence_says_if_the_cluster_serves_and_why() {
         for face in [
             status.to_text(),
             status.to_json().to_string(),
-            page::render(&status, None),
+            page::render(&status, None, page::View::default()),
         ] {
             assert!(face.contains(sentence), "{sentence:?} is not in {face}");
         }
@@ -189,7 +189,10 @@ fn each_fault_is_one_problem() {
 fn only_a_problem_points_to_the_troubleshooting_page() {
     for (fields, count) in [("", 0), ("node_disk_full:1", 1)] {
         let status = three(fields, "");
-        for face in [status.to_text(), page::render(&status, None)] {
+        for face in [
+            status.to_text(),
+            page::render(&status, None, page::View::default()),
+        ] {
             assert_eq!(
                 face.matches("docs/operating/troubleshooting.md").count(),
                 count,
@@ -278,7 +281,11 @@ fn the_reason_for_a_low_feature_level_is_named() {
 fn the_page_escapes_every_text_of_a_node() {
     let fields = "cluster_name:<x>\nquorate_version:<x>\nnode_state:<x>\nevent_0:1 <x>\n\
                   node_admin_address:\"<x>:1\nmember_4:peer=<x>,intent=<x>";
-    let page = page::render(&three(fields, "raft_role:<x>"), Some(1));
+    let page = page::render(
+        &three(fields, "raft_role:<x>"),
+        Some(1),
+        page::View::default(),
+    );
     assert!(
         page.contains("&lt;x&gt;") && !page.contains("<x>"),
         "{page}"
@@ -301,7 +308,7 @@ fn changes_become_events() {
     ] {
         log.observe(7, rows[0].node.as_ref().expect("this node"), &rows);
     }
-    let events: Vec<String> = log.events.iter().map(Value::text).collect();
+    let events: Vec<String> = log.journal.events().map(Value::text).collect();
     let expected = [
         "7 node 3 was removed",
         "7 node 4 was added",
@@ -391,7 +398,7 @@ fn every_face_shows_keys_data_and_clients() {
         text.contains("\nkeys 1,234, data 1.5KiB of 1.0MiB, clients 5\n"),
         "{text}"
     );
-    let page = page::render(&status, None);
+    let page = page::render(&status, None, page::View::default());
     for shown in [
         "keys</dt><dd>1,234<",
         "data</dt><dd>1.5KiB of",
@@ -405,22 +412,6 @@ fn every_face_shows_keys_data_and_clients() {
         !three("", "").to_text().contains("keys"),
         "older nodes report none"
     );
-}
-
-#[test]
-fn a_chart_names_its_peak_and_its_span() {
-    let page = page::render(
-        &three("load_commands:7,2500,0\nload_p99_us:0,2048", ""),
-        None,
-    );
-    for shown in [
-        "<strong>7<",
-        "<span>2,500</span> <span>0<",
-        "<span>2.1 ms<",
-        "15s ago",
-    ] {
-        assert!(page.contains(shown), "{page}");
-    }
 }
 
 #[test]

@@ -1,7 +1,8 @@
 //! The status for a terminal, and the table cells that the page shares with it.
 
-use super::events::Event;
 use super::fit;
+use super::journal::Event;
+use super::lists::List;
 use super::problems::TROUBLESHOOTING_URL;
 use super::{NodeInfo, Row, Status};
 use crate::config::ByteSize;
@@ -26,7 +27,7 @@ pub(super) const COLUMNS: [&str; 13] = [
 const BASIC_COLUMNS: usize = 9;
 
 /// The number of events that a terminal shows.
-const EVENTS_SHOWN: usize = 5;
+const EVENTS_SHOWN: usize = 10;
 
 impl Status {
     /// Returns the output of `quorate status` for a pipe, with all columns.
@@ -66,44 +67,38 @@ impl Status {
             let label = "Troubleshooting:".to_owned();
             lines.push(fit::with_whole(label, TROUBLESHOOTING_URL, width));
         }
-        let load = self.load();
-        let load = load.series().map(|series| (series.name, series.newest()));
-        for figures in [self.totals(), load.collect()] {
-            let figures = figures
-                .iter()
-                .map(|(name, value)| format!("{name} {value}"));
-            let line = figures.collect::<Vec<_>>().join(", ");
-            lines.extend((!line.is_empty()).then(|| wrap(line)));
-        }
-        if !self.events().is_empty() {
+        lines.extend(self.figure_lines().into_iter().map(wrap));
+        lines.extend(self.lists().into_iter().map(|it| list_text(it, width)));
+        let events = self.events();
+        if !events.is_empty() {
             lines.push("\nRecent events:".to_owned());
         }
-        let events = self.events().into_iter().take(EVENTS_SHOWN);
+        let events = events.iter().take(EVENTS_SHOWN);
         lines.extend(events.map(|it| wrap(format!("  {}  {}", self.time_of(it), it.text))));
         lines
     }
 
-    /// Returns the keys and the data of the most current node, and the clients of all nodes.
-    pub(super) fn totals(&self) -> Vec<(&'static str, String)> {
-        let Some(newest) = self.nodes().max_by_key(|node| node.raft.applied) else {
-            return Vec::new();
-        };
-        let data = newest
-            .shell
-            .data_bytes
-            .map(|bytes| match newest.shell.memory_limit() {
-                Some(limit) => format!("{} of {}", size_text(bytes), size_text(limit)),
-                None => size_text(bytes),
-            });
-        let clients = self.nodes().filter_map(|node| node.shell.client_count);
-        [
-            ("keys", newest.shell.key_count.map(grouped)),
-            ("data", data),
-            ("clients", clients.reduce(u64::saturating_add).map(grouped)),
-        ]
-        .into_iter()
-        .filter_map(|(name, value)| Some((name, value?)))
-        .collect()
+    /// Returns the totals, and their extremes in each range of the history that reaches further back.
+    fn figure_lines(&self) -> Vec<String> {
+        let totals = self.totals();
+        let mut lines = Vec::new();
+        for figures in [totals.sizes(), totals.rates(), totals.backup(self.now_ms)] {
+            let figures = figures
+                .iter()
+                .map(|(name, value)| format!("{name} {value}"));
+            lines.push(figures.collect::<Vec<_>>().join(", "));
+        }
+        lines.retain(|line| !line.is_empty());
+        if let Some(first) = lines.first_mut().filter(|_| self.shard_table().is_some()) {
+            first.insert_str(0, "all shards: ");
+        }
+        lines.extend(totals.caveat());
+        let mut covered_seconds = 0;
+        for range in self.history().into_iter().flat_map(|it| it.values()) {
+            lines.extend((range.seconds() > covered_seconds).then(|| range.line()));
+            covered_seconds = covered_seconds.max(range.seconds());
+        }
+        lines
     }
 
     /// Returns a cell for each of [`COLUMNS`], or three cells for a node without a description.
@@ -128,7 +123,7 @@ impl Status {
                 node.server.version.clone(),
                 or_dash(node.shell.memory_bytes.map(size_text)),
                 or_dash(node.shell.disk_free_bytes.map(size_text)),
-                or_dash(node.state().map(str::to_owned)),
+                or_dash(node.state_text().map(str::to_owned)),
             ],
             Err(absence) => vec![id, address, absence.to_string()],
         }
@@ -138,6 +133,18 @@ impl Status {
         let age = duration_text(self.now_ms.saturating_sub(event.wall_ms) / 1_000);
         format!("{} {age:>6} ago", clock_text(event.wall_ms))
     }
+}
+
+fn list_text(list: List, width: usize) -> String {
+    let head = list
+        .columns
+        .iter()
+        .map(|name| name.to_uppercase())
+        .collect();
+    let rows = std::iter::once(head).chain(list.rows).collect();
+    let table = fit::table(rows, width.saturating_sub(2)) + &list.note.unwrap_or_default();
+    let lines = table.lines().map(|line| format!("\n  {line}"));
+    format!("\n{}:{}", list.title, String::from_iter(lines))
 }
 
 /// Lays out a table with two spaces between columns. The last cell of a short line spans the rest.
@@ -171,6 +178,21 @@ pub fn grouped(number: u64) -> String {
         text.push(digit);
     }
     text
+}
+
+/// Returns "1 slot" or "1,024 slots".
+pub(super) fn counted(count: u64, noun: &str) -> String {
+    let plural = if count == 1 { "" } else { "s" };
+    format!("{} {noun}{plural}", grouped(count))
+}
+
+/// Rounds a latency up. 0 means that there was no command.
+pub(super) fn latency_text(us: u64) -> String {
+    match us {
+        0 => "-".to_owned(),
+        1..1_000_000 => format!("{:.1} ms", us.div_ceil(100) as f64 / 10.0),
+        _ => format!("{:.1} s", us.div_ceil(100_000) as f64 / 10.0),
+    }
 }
 
 fn level_text(node: &NodeInfo) -> String {

@@ -10,11 +10,15 @@ use group::{Group, Member};
 use kv::following::Link;
 use raft::{NodeId, Role};
 
+use super::activity::{AttachedReport, FeedReport, FlushReport, PauseReport, SourceReport};
 use crate::commands::facts::{client_addr, mode, redis_version, uptime_seconds};
 use crate::commands::reply::Fields;
 use crate::node::{Gateway, Node};
 use crate::record;
-use crate::report::written;
+use crate::report::{numbered, written};
+
+/// The most followed servers, and the most Redis replicas, that a report lists.
+const SERVERS_MAX: usize = 32;
 
 record! {
     /// The section `server` of INFO. Its private fields exist only for Redis's tools.
@@ -103,6 +107,19 @@ record! {
     "follows" pub follows: Option<String> = follows(node.group);
     /// The worst failed link to such a server, with the reason.
     "failed_source" pub failed_source: Option<String> = failed_source(node.group);
+    "followed_" pub sources: BTreeMap<u64, SourceReport> =
+        numbered(node.group.store().sources().iter().take(SERVERS_MAX).map(SourceReport::of));
+    "attached_" pub attached: BTreeMap<u64, AttachedReport> = numbered(
+        node.gateway.attached.reports(node.gateway.now).take(SERVERS_MAX).map(|it| AttachedReport::of(node.group, &it))
+    );
+    "client_pause" pub pause: Option<PauseReport> =
+        node.gateway.pause_in_force().map(|it| PauseReport::of(it, node.gateway.now.mono_us));
+    /// True while writes that add data get OOM, and no eviction can end that.
+    "refuses_data" pub refuses_data: bool = node.group.store().stays_full() && !node.group.store().needs_eviction();
+    "feed_" pub feeds: BTreeMap<u64, FeedReport> =
+        numbered(node.group.store().feed_figures().iter().map(|it| FeedReport::of(node.group, it)));
+    /// The latest flushes, oldest first.
+    "flush_" pub flushes: BTreeMap<u64, FlushReport> = numbered(node.group.store().flushes().map(FlushReport::of));
 }
 
 record! {

@@ -5,11 +5,15 @@ use shards::{Move, SLOT_COUNT, ShardId, SlotRange, SlotSet, Standing};
 
 use super::problems::counted;
 use super::{ShardInfo, ShardTable};
-use crate::status::page::escape;
+use crate::status::page::{escape, link};
 use crate::status::text::{duration_text, size_text};
+use crate::status::totals::Vitals;
 use crate::status::{Status, fit, grouped};
 
 const COLUMNS: [&str; 7] = ["Shard", "Leader", "State", "Nodes", "Slots", "Keys", "Data"];
+
+/// The columns that only the page has.
+const LOAD_COLUMNS: [&str; 2] = ["Clients", "Commands/s"];
 
 /// The number of colours in `page.css`. Further shards repeat them.
 const COLOUR_COUNT: u32 = 8;
@@ -24,7 +28,7 @@ impl Status {
             return String::new();
         };
         let mut rows = vec![COLUMNS.map(str::to_uppercase).to_vec()];
-        rows.extend(table.shards.values().map(|shard| cells(shard).to_vec()));
+        rows.extend(self.shard_lines(table).map(|shard| cells(&shard).to_vec()));
         let notes = table.notes().into_iter();
         let notes: String = notes.map(|it| fit::wrapped(&it, width, 2) + "\n").collect();
         let table = fit::table(rows, width);
@@ -38,14 +42,14 @@ impl Status {
         if membership.is_none() && waiting.is_empty() {
             return None;
         }
-        let shards = table.iter().flat_map(|table| table.shards.values());
+        let shards = table.iter().flat_map(|table| self.shard_lines(table));
         let moves = table.iter().flat_map(|table| table.moves.values());
         Some(json!({
             "shard": membership.and_then(|it| it.number).map(|number| number.0),
             "standing": membership.map_or(Standing::Unsharded, |it| it.standing).name(),
             "balanced": table.is_some_and(ShardTable::is_balanced),
             "resting": table.is_some_and(ShardTable::is_resting),
-            "shards": shards.map(shard_json).collect::<Value>(),
+            "shards": shards.map(|it| shard_json(&it)).collect::<Value>(),
             "moves": moves.map(move_json).collect::<Value>(),
             "lacking_slots": table.map_or(json!([]), |table| ranges_json(&table.lacking())),
             "waiting": waiting,
@@ -57,16 +61,29 @@ impl Status {
         let Some(table) = self.shard_table() else {
             return String::new();
         };
-        let head = COLUMNS.map(|name| format!("<th scope=\"col\">{name}</th>"));
-        let rows: String = table.shards.values().map(row_html).collect();
+        let head = COLUMNS.iter().chain(&LOAD_COLUMNS);
+        let head: String = head
+            .map(|name| format!("<th scope=\"col\">{name}</th>"))
+            .collect();
+        let rows: String = self.shard_lines(table).map(|it| row_html(&it)).collect();
         let notes = table.notes().into_iter();
         let notes: String = notes.map(|it| format!("<p>{}</p>", escape(&it))).collect();
         format!(
             "<section id=\"shards\"><h2>Shards</h2>{band}<table><thead><tr>{head}</tr></thead>\
              <tbody>{rows}</tbody></table>{notes}</section>\n",
             band = band(table),
-            head = head.concat(),
         )
+    }
+
+    /// Returns the lines of the table. That of this shard gets its vitals from the rows.
+    fn shard_lines(&self, table: &ShardTable) -> impl Iterator<Item = ShardInfo> {
+        let own = self.membership().and_then(|it| it.number);
+        table.shards.values().cloned().map(move |mut shard| {
+            if Some(shard.number) == own {
+                shard.vitals = Some(Vitals::of(self));
+            }
+            shard
+        })
     }
 }
 
@@ -103,6 +120,7 @@ fn cells(shard: &ShardInfo) -> [String; COLUMNS.len()] {
         _ if shard.is_silent() => format!("silent for {}", duration_text(shard.silent_seconds())),
         None => "not heard".to_owned(),
         Some(_) if shard.is_full() => format!("{}, full", shard.status.name()),
+        Some(_) if shard.hindrance().is_some() => format!("{}, not writable", shard.status.name()),
         Some(_) => shard.status.name().to_owned(),
     };
     let or_dash = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
@@ -151,6 +169,10 @@ fn shard_json(shard: &ShardInfo) -> Value {
         "keys": shard.figures.map(|it| it.key_count),
         "data_bytes": shard.figures.map(|it| it.bytes),
         "full": shard.is_full(),
+        "page": shard.vitals.as_ref().and_then(|it| Some(format!("http://{}/", it.page.as_ref()?))),
+        "hindrance": shard.hindrance(),
+        "clients": shard.current_vitals().and_then(|it| it.client_count),
+        "commands_per_second": shard.current_vitals().and_then(|it| it.command_rate),
         "old_users": shard.has_old_users(),
         "feature_level": shard.figures.map(|it| it.level),
         "clock_off_ms": shard.figures.map(|it| it.clock_off_ms),
@@ -175,10 +197,21 @@ fn ranges_json(slots: &SlotSet) -> Value {
 fn row_html(shard: &ShardInfo) -> String {
     let mut cells = cells(shard).map(|cell| escape(&cell));
     cells[0] = format!("<i class=\"{}\"></i>{}", colour(shard.number), cells[0]);
-    let cells = COLUMNS.iter().zip(cells);
+    cells[1] = link(
+        shard.vitals.as_ref().and_then(|it| it.page.as_ref()),
+        &cells[1],
+    );
+    let load = shard
+        .current_vitals()
+        .map_or([None; 2], |it| [it.client_count, it.command_rate]);
+    let cells = cells
+        .into_iter()
+        .chain(load.map(|it| it.map_or("-".to_owned(), grouped)));
+    let cells = COLUMNS.iter().chain(&LOAD_COLUMNS).zip(cells);
     let cells = cells.map(|(name, cell)| format!("<td data-label=\"{name}\">{cell}</td>"));
     let tone = match shard {
         _ if shard.is_down() => "alarm",
+        _ if shard.hindrance().is_some() => "warning",
         _ if shard.is_full() || shard.has_old_users() || !shard.nodes_down.is_empty() => "warning",
         _ => "",
     };

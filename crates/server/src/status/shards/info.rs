@@ -2,8 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use replica::record;
+use replica::{AttachedReport, FeedReport, record};
 use shards::{Move, Overview, Shard, ShardId, ShardView, SlotSet, Standing, State, Status};
+
+use crate::status::journal::Event;
+use crate::status::slowest::CommandTime;
+use crate::status::totals::Vitals;
 
 record! {
     /// The place of a node's group in a sharded cluster.
@@ -29,6 +33,14 @@ record! {
         (0..).zip(overview.iter().flat_map(|it| it.moves.clone())).collect();
     "shards_resting" is_resting: Option<bool> = overview.map(|it| it.is_resting);
     "shards_lacking" lacking: Option<SlotSet> = overview.map(|it| it.lacking.clone());
+    /// The events of the other shards and of the cluster as a whole, newest first.
+    "shards_event_" pub(in crate::status) events: BTreeMap<u64, Event> = BTreeMap::new();
+    /// The slowest commands of the other shards.
+    "shards_slow_" pub(in crate::status) slowest: BTreeMap<u64, CommandTime> = BTreeMap::new();
+    /// The feeds with streams on the other shards.
+    "shards_feed_" pub(in crate::status) feeds: BTreeMap<u64, FeedReport> = BTreeMap::new();
+    /// The Redis replicas of the other shards.
+    "shards_attached_" pub(in crate::status) attached: BTreeMap<u64, AttachedReport> = BTreeMap::new();
 }
 
 record! {
@@ -53,6 +65,8 @@ record! {
     "silent_ms" pub(super) silent_ms: Option<u64> = None;
     /// `None` until the shard has reported to this shard's leader.
     "" pub(crate) figures: Option<Figures> = None;
+    /// `None` for the node's own shard, and without a recent bulletin.
+    "" pub(in crate::status) vitals: Option<Vitals> = None;
 }
 
 record! {
@@ -147,7 +161,16 @@ impl ShardInfo {
     }
 
     /// Returns the figures, unless they are outdated.
-    pub(super) fn heard(&self) -> Option<&Figures> {
+    pub(in crate::status) fn heard(&self) -> Option<&Figures> {
         self.figures.as_ref().filter(|_| !self.is_silent())
+    }
+
+    pub(in crate::status) fn current_vitals(&self) -> Option<&Vitals> {
+        self.vitals.as_ref().filter(|_| !self.is_silent())
+    }
+
+    /// Returns the reason why another shard does not take every write.
+    pub(super) fn hindrance(&self) -> Option<&str> {
+        self.current_vitals()?.hindrance.as_deref()
     }
 }

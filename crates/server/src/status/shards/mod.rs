@@ -7,9 +7,13 @@
 //! |---|---|
 //! | `info` | declares a node's view of the shards |
 //! | `watch` | builds that view |
+//! | `bulletins` | adds what the other shards say about themselves |
+//! | `changes` | adds the events of the cluster as a whole |
 //! | `problems` | finds the faults |
 //! | `faces` | prints the shards as text, JSON and HTML |
 
+mod bulletins;
+mod changes;
 mod faces;
 mod info;
 mod problems;
@@ -19,7 +23,10 @@ use std::collections::BTreeSet;
 
 use shards::{SLOT_COUNT, ShardId, Standing};
 
+pub(super) use self::bulletins::Bulletins;
+pub(super) use self::changes::ShardChanges;
 pub use self::faces::uneven_text;
+pub(super) use self::info::Figures;
 pub(crate) use self::info::{Membership, ShardInfo, ShardTable};
 pub(super) use self::watch::ShardWatch;
 use super::{NodeInfo, Status, grouped};
@@ -67,21 +74,52 @@ impl Status {
             (_, Some(table)) if table.is_current() => table,
             _ => return format!("Serving as {name}"),
         };
-        let slots = match (table.slots_down(), table.shards.len()) {
-            (0, 1) => "all slots".to_owned(),
-            (0, count) => format!("all slots on {count} shards"),
-            (down_count, _) => {
-                let served = grouped(SLOT_COUNT.saturating_sub(down_count).into());
-                format!("only {served} of {} slots", grouped(SLOT_COUNT.into()))
+        let verdict = match (
+            table.slots_down(),
+            self.hindered_shards().next(),
+            table.shards.len(),
+        ) {
+            (0, None, 1) => "Serving all slots".to_owned(),
+            (0, None, count) => format!("Serving all slots on {count} shards"),
+            (0, Some((shard, hindrance)), _) => format!("{hindrance} in shard {}", shard.number),
+            (down_count, ..) => {
+                let [down, all] = [down_count, SLOT_COUNT].map(|count| grouped(count.into()));
+                format!("Not serving {down} of {all} slots")
             }
         };
-        format!("Serving {slots}. In {name}")
+        format!("{verdict}. In {name}")
+    }
+
+    /// Returns the other shards that do not take every write, each with the reason.
+    pub(super) fn hindered_shards(&self) -> impl Iterator<Item = (&ShardInfo, &str)> {
+        self.other_shards()
+            .filter_map(|shard| Some((shard, shard.hindrance()?)))
+    }
+
+    pub(super) fn other_shards(&self) -> impl Iterator<Item = &ShardInfo> {
+        let own = self.membership().and_then(|it| it.number);
+        let shards = self
+            .shard_table()
+            .into_iter()
+            .flat_map(|it| it.shards.values());
+        shards.filter(move |shard| Some(shard.number) != own)
+    }
+
+    /// Returns "shard 2", or `None` in an unsharded cluster.
+    pub(super) fn shard_name(&self) -> Option<String> {
+        self.membership().map(Membership::name)
+    }
+
+    /// Returns " in shard 2" for a sentence, or nothing in an unsharded cluster.
+    pub(super) fn in_shard(&self) -> String {
+        self.shard_name()
+            .map_or(String::new(), |name| format!(" in {name}"))
     }
 
     /// Returns " of shard 2" for a heading, or nothing in an unsharded cluster.
     pub(super) fn of_shard(&self) -> String {
-        let name = self.membership().map(Membership::name);
-        name.map_or(String::new(), |name| format!(" of {name}"))
+        self.shard_name()
+            .map_or(String::new(), |name| format!(" of {name}"))
     }
 
     fn membership(&self) -> Option<&Membership> {
@@ -89,7 +127,7 @@ impl Status {
     }
 
     /// Returns the leader's view of the shards, or else the best of another node.
-    fn shard_table(&self) -> Option<&ShardTable> {
+    pub(super) fn shard_table(&self) -> Option<&ShardTable> {
         let tables = self.nodes().filter_map(|node| {
             let table = node.shell.shard_table.as_ref()?;
             Some((

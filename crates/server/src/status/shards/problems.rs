@@ -4,8 +4,8 @@ use shards::{ShardId, ShardView, SlotSet, Standing};
 
 use super::{Membership, ShardInfo, ShardTable};
 use crate::status::problems::{Problem, Severity};
-use crate::status::text::duration_text;
-use crate::status::{Status, grouped, node_list};
+use crate::status::text::{self, duration_text};
+use crate::status::{Status, node_list};
 
 /// The most ranges that a sentence lists.
 const RANGES_SHOWN: usize = 4;
@@ -28,6 +28,13 @@ impl Status {
             problems.extend(clocks(table));
             problems.extend(levels(table));
         }
+        problems.extend(self.hindered_shards().map(|(shard, hindrance)| {
+            Severity::Warning.problem(
+                format!("shard {} reports \"{hindrance}\"", shard.number),
+                "Its own status has the cause and the remedy",
+                tool(shard, "status"),
+            )
+        }));
         problems.extend(self.weak_settings());
         problems.extend(self.waiting_shards().into_iter().map(|address| {
             Severity::Warning.problem(
@@ -241,10 +248,7 @@ fn tool(shard: &ShardInfo, name: &str) -> String {
 }
 
 pub(super) fn counted(slot_count: u16) -> String {
-    match slot_count {
-        1 => "1 slot".to_owned(),
-        count => format!("{} slots", grouped(count.into())),
-    }
+    text::counted(slot_count.into(), "slot")
 }
 
 /// Returns "101 slots (0-99, 200)".

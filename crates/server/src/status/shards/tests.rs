@@ -22,7 +22,10 @@ fn of(fields: &str) -> Status {
 fn an_unsharded_cluster_shows_nothing_of_shards() {
     let status = of("");
     let faces = [status.to_text(), status.to_json().to_string()];
-    for face in faces.into_iter().chain([page::render(&status, None)]) {
+    for face in faces
+        .into_iter()
+        .chain([page::render(&status, None, page::View::default())])
+    {
         assert!(!face.to_lowercase().contains("shard"), "{face}");
     }
     assert!(status.serves_all_slots() && status.imbalance().is_none());
@@ -166,6 +169,90 @@ fn each_fault_of_a_shard_is_one_problem() {
         assert!(problems[0].command.contains(command), "{problems:?}");
         assert_eq!(status.serves_all_slots(), is_serving, "{text}");
     }
+}
+
+#[test]
+fn the_totals_cover_all_shards_and_link_to_each() {
+    let own = "node_keys:7\nnode_data_bytes:100\nnode_clients:1\nload_commands:10\nnode_last_backup:9\n\
+               raft_applied_index:11\nevent_0:1 node 1 started\nshards_event_0:2 shard 2 was added";
+    let other = "bytes=50,clients=4,commands=5,backup=3,page=b:9";
+    let status = two(other, own);
+    let json = status.to_json();
+    let totals = [
+        "keys",
+        "data_bytes",
+        "clients",
+        "commands_per_second",
+        "last_backup_timestamp_seconds",
+    ];
+    assert_eq!(
+        totals.map(|name| json["totals"][name].as_u64()),
+        [16, 150, 5, 15, 3].map(Some)
+    );
+    assert_eq!(json["events"][0]["text"], "shard 2 was added");
+    assert_eq!(json["events"][1]["text"], "in shard 1, node 1 started");
+    assert!(
+        status
+            .shards_html()
+            .contains("<a href=\"http://b:9/\">b:1</a>")
+    );
+    assert_eq!(status.totals().caveat(), None);
+    // A shard of 0.3.0 sends no bulletin, and a silent one none that counts.
+    for other in ["", &format!("silent_ms=9000,{other}")] {
+        let totals = two(other, own).totals();
+        assert_eq!((totals.key_count, totals.client_count), (Some(16), Some(1)));
+        assert_eq!(totals.missing_shards, [2]);
+    }
+}
+
+#[test]
+fn no_shard_is_serving_while_another_takes_no_writes() {
+    for (second, sentence) in [
+        (
+            "hindrance=Writes are paused on node 3",
+            "Writes are paused on node 3 in shard 2. In shard 1: node 1",
+        ),
+        (
+            "silent_ms=9000",
+            "Not serving 8,192 of 16,384 slots. In shard 1: node 1",
+        ),
+    ] {
+        let status = two(second, "");
+        assert!(
+            status.sentence().starts_with(sentence),
+            "{}",
+            status.sentence()
+        );
+        assert!(!status.is_writable() && status.problems().len() == 1);
+    }
+}
+
+#[test]
+fn changes_of_the_shards_become_events() {
+    let mut changes = ShardChanges::default();
+    let mut events = Vec::new();
+    for text in [
+        "shard_1:slots=0-16383\nshard_2:keys=0",
+        "shard_1:slots=0-16000\nshard_2:slots=16001-16383,keys=0",
+        "shard_1:slots=0-15999\nshard_2:slots=16000-16383,silent_ms=9000",
+        "shard_1:slots=0-15999\nshard_2:slots=16000-16383,keys=0,status=leaving",
+        "shard_1:slots=0-16383",
+    ] {
+        let text = format!("shards_resting:0\n{text}");
+        let mut table = ShardTable::read("", &lines(&text)).expect("a table");
+        changes.observe(7, &mut table);
+        events = Vec::from_iter(table.events.into_values().rev().map(|it| it.text));
+    }
+    let expected = [
+        "shard 2 was added",
+        "384 slots moved from shard 1 to shard 2",
+        "shard 2 fell silent",
+        "shard 2 is being removed",
+        "shard 2 answers again",
+        "384 slots moved from shard 2 to shard 1",
+        "shard 2 was removed",
+    ];
+    assert_eq!(events, expected);
 }
 
 #[test]

@@ -1,0 +1,152 @@
+//! The small tables of the status. The terminal and the page show the same cells.
+
+use replica::{AttachedReport, FeedReport, SourceReport};
+
+use super::text::{counted, duration_text, grouped, latency_text, size_text};
+use super::{NodeInfo, Status};
+
+/// A table with a title.
+pub(super) struct List {
+    pub(super) title: String,
+    pub(super) columns: &'static [&'static str],
+    /// Each row has a cell for each column.
+    pub(super) rows: Vec<Vec<String>>,
+    /// A line below the rows.
+    pub(super) note: Option<String>,
+}
+
+impl Status {
+    /// Returns the tables that have rows.
+    pub(super) fn lists(&self) -> Vec<List> {
+        let list = |title: &str, columns, rows| List {
+            title: title.to_owned(),
+            columns,
+            rows,
+            note: None,
+        };
+        let slowest = self.slowest().into_iter().map(|it| {
+            let [mean, longest] = [it.mean_us(), it.longest_us].map(latency_text);
+            vec![
+                it.name.replace('|', " ").to_uppercase(),
+                grouped(it.call_count),
+                mean,
+                format!("under {longest}"),
+            ]
+        });
+        let sources = self
+            .authority()
+            .into_iter()
+            .flat_map(|it| it.status.sources.values());
+        let outbox_count = self.totals().outbox_count;
+        let mut lists = vec![
+            list(
+                "Followed Redis servers",
+                &["Server", "Link", "State", "Last progress"][..],
+                sources.map(|it| self.source_cells(it)).collect(),
+            ),
+            list(
+                "Attached Redis replicas",
+                &[
+                    "Replica",
+                    "Attached to",
+                    "State",
+                    "Unconfirmed",
+                    "Last answer",
+                ],
+                self.attached().map(attached_cells).collect(),
+            ),
+            List {
+                note: (outbox_count > 0).then(|| {
+                    format!(
+                        "on the way from other shards: {}",
+                        counted(outbox_count, "change")
+                    )
+                }),
+                ..list(
+                    "Feeds",
+                    &["Feed", "Stream in", "Entries", "Groups", "Lag", "Pending"],
+                    self.feeds().into_iter().map(feed_cells).collect(),
+                )
+            },
+            list(
+                "Slowest commands of the last 5 minutes",
+                &["Command", "Calls", "Mean", "Longest"],
+                slowest.collect(),
+            ),
+            list(
+                &format!("Clients{}", self.of_shard()),
+                &[
+                    "Node",
+                    "Connected",
+                    "Blocked",
+                    "Subscribed",
+                    "Unread",
+                    "Rejected",
+                ],
+                self.nodes().filter_map(client_cells).collect(),
+            ),
+        ];
+        lists.retain(|list| !list.rows.is_empty());
+        lists
+    }
+
+    fn source_cells(&self, source: &SourceReport) -> Vec<String> {
+        let state = match (source.copied_count, source.offset) {
+            (Some(count), _) => format!("{}, {} so far", source.phase, counted(count, "key")),
+            (_, Some(offset)) => format!("{} at offset {}", source.phase, grouped(offset)),
+            _ => source.phase.clone(),
+        };
+        let age = duration_text(self.now_ms.saturating_sub(source.changed_ms) / 1_000);
+        vec![
+            source.address.clone(),
+            source.link.clone(),
+            state,
+            age + " ago",
+        ]
+    }
+}
+
+fn attached_cells(replica: &AttachedReport) -> Vec<String> {
+    let (state, answer) = match replica.is_online {
+        true => ("online", duration_text(replica.lag_seconds) + " ago"),
+        false => ("copying", "-".to_owned()),
+    };
+    vec![
+        replica.address.clone(),
+        format!("node {}{}", replica.node, of_shard(replica.shard)),
+        state.to_owned(),
+        size_text(replica.pending_bytes),
+        answer,
+    ]
+}
+
+fn feed_cells(feed: &FeedReport) -> Vec<String> {
+    vec![
+        format!("#{}", feed.number),
+        format!("db {}{}", feed.database, of_shard(feed.shard)),
+        grouped(feed.entry_count),
+        grouped(feed.group_count),
+        feed.lag.map_or("-".to_owned(), grouped),
+        grouped(feed.pending_count),
+    ]
+}
+
+fn client_cells(node: &NodeInfo) -> Option<Vec<String>> {
+    let clients = node.shell.clients?;
+    Some(vec![
+        node.id.to_string(),
+        format!(
+            "{} of {}",
+            grouped(node.shell.client_count?),
+            grouped(clients.count_max)
+        ),
+        grouped(clients.blocked_count),
+        grouped(clients.subscribed_count),
+        size_text(clients.unread_bytes),
+        grouped(clients.rejected_count),
+    ])
+}
+
+fn of_shard(number: Option<u64>) -> String {
+    number.map_or(String::new(), |number| format!(" of shard {number}"))
+}
