@@ -7,6 +7,7 @@ mod monitor;
 pub(crate) mod pubsub;
 pub(crate) mod reported;
 pub(crate) mod sentinel;
+mod subscribing;
 pub(crate) mod tracking;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,7 +1,7 @@
 //! Starts the requests that the gateway answers alone: session commands, errors and fixed replies.
 
 use group::entry::command::Command;
-use kv::CommandSpec;
+use kv::{CommandFlags, CommandSpec};
 use resp::Encoder;
 
 use crate::client::ClientId;
@@ -44,6 +44,16 @@ impl Node<'_> {
                 self.plan(run).session(client, spec.id, db, args);
                 if schedule == Schedule::ReadAlone {
                     self.session(client).run_alone();
+                    if spec.flags.contains(CommandFlags::PUBSUB)
+                        && self.group.store().shards().is_sharded()
+                    {
+                        let now_us = self.gateway.now.mono_us;
+                        self.gateway
+                            .watchers
+                            .pubsub
+                            .subscribing
+                            .begin(client, now_us);
+                    }
                 }
                 Taken::Yes
             }

@@ -13,7 +13,12 @@ impl Node<'_> {
     #[inline]
     pub fn run_broadcast(&mut self) {
         if self.group.store().shards().is_sharded() {
+            let gateway = &mut *self.gateway;
+            let oldest_us = gateway.now.mono_us.saturating_sub(gateway.timeout_us());
+            let held_us =
+                (gateway.watchers.pubsub.subscribing).since_us(&gateway.sessions, oldest_us);
             for sharded in STREAMS {
+                broadcast(&mut self.gateway.sharding, sharded).hold(held_us);
                 self.exchange_messages(sharded);
             }
             self.gateway.sharding.send_broadcast(self.group);

@@ -16,6 +16,7 @@ use crate::session::account::Message;
 use crate::session::{Session, Sessions};
 
 use super::reported::Reported;
+use super::subscribing::Subscribing;
 
 pub(crate) use kv::Topic;
 
@@ -28,6 +29,7 @@ pub(crate) struct PubSub {
     patterns: Listeners,
     shard_channels: Listeners,
     pub(crate) reported: Reported,
+    pub(crate) subscribing: Subscribing,
     /// The subscriptions to shard channels on the ordinary port. They follow all shards.
     ordinary_shard_count: usize,
     /// The messages of PUBLISH and of SPUBLISH in the current entry, which other shards get too. `None` unless
@@ -48,6 +50,7 @@ impl PubSub {
         session: &mut Session,
         name: &[u8],
     ) -> usize {
+        self.subscribing.note_run(client);
         let name = Bytes::copy_from_slice(name);
         // A Sentinel client gets only the events of `super::sentinel`.
         if names_of(session, topic).insert(name.clone()) && !session.is_sentinel_client() {

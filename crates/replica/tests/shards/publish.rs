@@ -56,6 +56,38 @@ fn a_subscriber_gets_the_later_messages_of_every_shard_but_only_its_own_events()
 }
 
 #[test]
+fn subscriptions_that_wait_for_an_election_get_the_messages_that_other_shards_publish_meanwhile() {
+    for has_subscriber in [false, true] {
+        let mut shards = Shards::resting(2, 3);
+        let leader = shards.leader(2);
+        let node = leader % 3 + 1;
+        let (earlier, client) = (shards.group(2).client(node), shards.group(2).client(node));
+        if has_subscriber {
+            shards.call(2, earlier, &["SUBSCRIBE", "news"]);
+        }
+        shards.group(2).isolate(leader);
+        let requests: [&[&str]; 3] = [
+            &["SUBSCRIBE", "a"],
+            &["UNSUBSCRIBE", "a"],
+            &["SUBSCRIBE", "news"],
+        ];
+        shards.group(2).send(client, &requests);
+        shards.run_ms(50);
+        publish(&mut shards, 1, "result");
+        assert_eq!(messages(&mut shards, 2, client, 50), [""; 0]);
+
+        shards.run_ms(4_000);
+        let replies = shards.group(2).replies(client);
+        assert_eq!(
+            replies[2..],
+            ["[subscribe news 1]", "[message news result]"]
+        );
+        let expected = &["result"][..usize::from(has_subscriber)];
+        assert_eq!(messages(&mut shards, 2, earlier, 0), expected);
+    }
+}
+
+#[test]
 fn a_subscriber_stays_while_shards_come_and_go() {
     let mut shards = Shards::new(1, |_| {});
     let client = subscribe(&mut shards, 1);

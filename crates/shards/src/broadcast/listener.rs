@@ -33,6 +33,8 @@ struct Stream {
     /// The end of the received bytes. `None` until a node has named a start.
     position: Option<Position>,
     undelivered: Published,
+    /// True while those messages wait for a subscription. The stream then rests.
+    is_held: bool,
     /// The peer address of the node that was asked or has answered last.
     address: String,
     is_answered: bool,
@@ -45,10 +47,10 @@ struct Stream {
 }
 
 impl Listener {
-    pub(super) fn new(began_us: u64) -> Listener {
+    pub(super) fn new(began_us: u64, now_us: u64) -> Listener {
         Listener {
             began_us,
-            ready_us: began_us + START_US_MAX,
+            ready_us: now_us + START_US_MAX,
             streams: BTreeMap::new(),
         }
     }
@@ -88,9 +90,14 @@ impl Listener {
         }
     }
 
-    pub(super) fn deliver(&mut self, mut deliver: impl FnMut(&[u8], &[u8])) {
+    /// Delivers the received messages, except those that have come since `held_us`.
+    pub(super) fn deliver(&mut self, held_us: Option<u64>, mut deliver: impl FnMut(&[u8], &[u8])) {
         for stream in self.streams.values_mut() {
-            stream.undelivered.drain(&mut deliver);
+            let is_late = held_us.is_some_and(|held_us| stream.answered_us >= held_us);
+            stream.is_held = is_late && !stream.undelivered.0.is_empty();
+            if !stream.is_held {
+                stream.undelivered.drain(&mut deliver);
+            }
         }
     }
 
@@ -111,9 +118,13 @@ impl Listener {
         let is_removed = |number| roster.status(number) == Some(Status::Removed);
         // Before the first confirmation, nobody can miss a message.
         let is_promised = self.is_ready(now_us);
-        self.streams
-            .retain(|number, it| !is_removed(*number) || (is_promised && !it.has_ended));
+        self.streams.retain(|number, it| {
+            !is_removed(*number) || it.is_held || (is_promised && !it.has_ended)
+        });
         for (&number, stream) in &mut self.streams {
+            if stream.is_held {
+                continue;
+            }
             let shard = roster.get(number);
             let Some(shard) = shard.filter(|it| it.identity == stream.identity) else {
                 return Some(number);
@@ -147,6 +158,7 @@ impl Stream {
             identity,
             position: None,
             undelivered: Published::default(),
+            is_held: false,
             address: leader.unwrap_or_default(),
             is_answered: true,
             ask_us: now_us,

@@ -47,6 +47,10 @@ pub struct Broadcast {
     /// The time at which one of them may have an answer.
     answer_us: u64,
     listener: Option<Listener>,
+    /// See [`Broadcast::hold`].
+    held_us: Option<u64>,
+    /// The time from which the next listener wants messages.
+    awaited_us: Option<u64>,
     outbox: Vec<(String, Packet)>,
 }
 
@@ -74,7 +78,7 @@ impl Broadcast {
 
     /// Notes subscribers that were confirmed before the cluster was sharded.
     pub fn inherit_subscribers(&mut self) {
-        self.listener.get_or_insert_with(|| Listener::new(0));
+        self.listener.get_or_insert_with(|| Listener::new(0, 0));
     }
 
     /// Answers the listeners of other shards. `is_current` is true if this node knows a leader, and
@@ -115,8 +119,9 @@ impl Broadcast {
         now_us: u64,
         deliver: impl FnMut(&[u8], &[u8]),
     ) -> bool {
-        let listener = self.listener.get_or_insert_with(|| Listener::new(now_us));
-        listener.deliver(deliver);
+        let began_us = self.awaited_us.take().unwrap_or(now_us);
+        let listener = (self.listener).get_or_insert_with(|| Listener::new(began_us, now_us));
+        listener.deliver(self.held_us, deliver);
         if state.is_member() {
             let Some(shard) = listener.poll(state, now_us, &mut self.outbox) else {
                 return true;
@@ -127,9 +132,14 @@ impl Broadcast {
         false
     }
 
+    /// Holds back the messages that have come since a time, for a subscription that arrived then and has not run.
+    pub fn hold(&mut self, since_us: Option<u64>) {
+        self.held_us = since_us;
+    }
+
     /// Notes that the node has no subscribers.
     pub fn stop_listening(&mut self) {
-        self.listener = None;
+        (self.listener, self.awaited_us) = (None, self.held_us);
     }
 
     /// Returns true if subscriptions may be confirmed: each later message arrives, or its loss is noticed.
