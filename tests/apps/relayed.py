@@ -1,8 +1,10 @@
 """Makes the applications' nodes a shard that relays, while slots move and the first shard loses its leader."""
 
+import contextlib
 import itertools
 import os
 import threading
+from collections.abc import Iterator
 from pathlib import Path
 
 from cluster import PEER_PORTS, Cluster, ask, info
@@ -20,6 +22,8 @@ class RelayingCluster(Cluster):
         self.others: dict[int, Process] = {}
         self.visit_count = 0
         self.failure: Exception | None = None
+        # Locks are not fair, so whoever waits for the end of a visit holds the turnstile.
+        self.visiting, self.turnstile = threading.Lock(), threading.Lock()
         super().__init__(folder)
         threading.Thread(target=self.move_slots, daemon=True).start()
 
@@ -47,7 +51,12 @@ class RelayingCluster(Cluster):
     def move_slots(self) -> None:
         try:
             for node in itertools.count(7100):
-                self.visit(node)
+                with self.turnstile:
+                    self.visiting.acquire()
+                try:
+                    self.visit(node)
+                finally:
+                    self.visiting.release()
         except (Failure, OSError) as failure:
             self.failure = failure
 
@@ -65,11 +74,17 @@ class RelayingCluster(Cluster):
         self.visit_count += 1
 
     def kill(self, node: int) -> None:
-        """The first kill also ends the first shard's leader. A later leader may serve relays, whose writes become uncertain."""
-        if self.kills == 0:
-            leaders = wait_until("a leader", lambda: [it for it in FIRST_SHARD if info(it, "raft").get("raft_role") == "leader"])
-            self.others.pop(leaders[0]).end()
+        """Kills the first shard's leader too, and restarts that at once."""
+        leaders = wait_until("a leader", lambda: [it for it in FIRST_SHARD if info(it, "raft").get("raft_role") == "leader"])
+        self.others.pop(leaders[0]).end()
         super().kill(node)
+        self.start_other(leaders[0], FIRST_SHARD)
+
+    @contextlib.contextmanager
+    def at_rest(self) -> Iterator[None]:
+        """Holds the next shard back. A cluster client that adds up the answers of all nodes needs the same nodes for a while."""
+        with self.turnstile, self.visiting:
+            yield
 
     def check(self) -> None:
         super().check()

@@ -82,14 +82,19 @@ class Scenario:
         """Returns a summary, or raises a Failure."""
         os.environ["JOBS"] = str(job_count)
         if self.application.has_data:
-            self.start("prepare", NODES[0]).finish()
+            with self.at_rest():
+                self.start("prepare", NODES[0]).finish()
         for number, victim in enumerate(NODES[:round_count]):
             self.round(victim, range(number, job_count, round_count))
         if self.application.has_data:
-            for program in [self.start("verify", node) for node in NODES]:
-                program.finish()
+            with self.at_rest():
+                for program in [self.start("verify", node) for node in NODES]:
+                    program.finish()
         self.cluster.check()
         return self.judge(job_count) + self.cluster.summary()
+
+    def at_rest(self):
+        return self.cluster.at_rest() if isinstance(self.cluster, RelayingCluster) else contextlib.nullcontext()
 
     def judge(self, job_count):
         repeated = self.journal.repeated()
