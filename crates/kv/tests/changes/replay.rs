@@ -223,8 +223,8 @@ fn a_replica_reads_nothing_that_has_expired_but_is_not_removed_yet() {
 #[test]
 fn only_commands_that_replace_or_remove_values_send_whole_values() {
     let expected = "set setnx setex psetex getset getdel getex incrbyfloat delifeq delex msetex increx \
-        expire pexpire expireat pexpireat persist restore sort spublish zrangestore zunionstore \
-        zinterstore pfmerge pfdebug geosearchstore georadius georadiusbymember";
+        expire pexpire expireat pexpireat persist restore restore-asking sort spublish zrangestore \
+        zunionstore zinterstore pfmerge pfdebug geosearchstore georadius georadiusbymember";
     let rows = writes().filter(|spec| spec.propagation == Propagation::Results);
     let names = rows.filter(|spec| !spec.key_specs.is_empty());
     assert_eq!(

@@ -34,6 +34,7 @@ const fn row(id: u16, name: &'static str, arity: i32, since: &'static str) -> Co
     subcommand(id, "sentinel", name, arity)
         .in_group(Group::Cluster, since)
         .flags(&[NOSCRIPT, LOADING, STALE, NO_MULTI, ALLOW_BUSY])
+        .shards(kv::ShardRule::Local)
         .level(LEVEL)
 }
 
