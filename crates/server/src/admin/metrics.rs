@@ -80,9 +80,20 @@ impl Collector for SnapshotCollector {
     }
 }
 
+/// Leaves out the figures of the relay and of outboxes, unless the cluster has shards.
+fn exported<'a>(
+    mut figures: Vec<(&'a str, &'a str, u64)>,
+    snapshot: &Snapshot,
+) -> Vec<(&'a str, &'a str, u64)> {
+    if !snapshot.own.as_ref().is_some_and(|own| own.is_sharded()) {
+        figures.retain(|(name, ..)| !name.starts_with("relay_") && *name != "feed_outbox_entries");
+    }
+    figures
+}
+
 fn gauges(encoder: &mut DescriptorEncoder<'_>, snapshot: &Snapshot) -> fmt::Result {
     let (replica, host, snapshots) = (&snapshot.replica, &snapshot.host, &snapshot.snapshots);
-    for (name, help, value) in replica.gauges() {
+    for (name, help, value) in exported(replica.gauges(), snapshot) {
         Kind::Gauge.write(encoder, name, help, value.into())?;
     }
     figures! { encoder,
@@ -120,7 +131,7 @@ fn gauges(encoder: &mut DescriptorEncoder<'_>, snapshot: &Snapshot) -> fmt::Resu
 
 fn counters(encoder: &mut DescriptorEncoder<'_>, snapshot: &Snapshot) -> fmt::Result {
     let (replica, host, snapshots) = (&snapshot.replica, &snapshot.host, &snapshot.snapshots);
-    for (name, help, value) in replica.counters() {
+    for (name, help, value) in exported(replica.counters(), snapshot) {
         Kind::Counter.write(encoder, name, help, value.into())?;
     }
     figures! { encoder,
