@@ -2,7 +2,7 @@
 
 use resp::Encoder;
 
-use crate::data::{Entry, KeyEvent};
+use crate::data::{EntryRef, KeyEvent};
 use crate::runtime::{ReadContext, WriteContext};
 use crate::syntax::{errors, or_reply, parse_integer};
 
@@ -175,7 +175,7 @@ impl Condition {
     }
 
     /// Returns true if the options allow the new expiry. No expiry counts as infinitely late.
-    fn holds(self, entry: &Entry, expire_at: i64) -> bool {
+    fn holds(self, entry: EntryRef<'_>, expire_at: i64) -> bool {
         let current = entry
             .expire_at()
             .map(|current| i64::try_from(current).unwrap_or(i64::MAX));

@@ -3,7 +3,7 @@
 use resp::Encoder;
 use shards::feeds::Entry;
 
-use crate::data::{Expiry, KeyEvent, Stream, Value, Variant as _, key_slot};
+use crate::data::{Expiry, KeyEvent, Stream, Value, key_slot};
 use crate::runtime::row::flag::{ADMIN, NOSCRIPT, SKIP_MONITOR, WRITE};
 use crate::runtime::row::subcommand;
 use crate::runtime::{Bound, CommandSpec, FEEDS_MAX, Feed, ShardRule, State, WriteContext};
@@ -175,8 +175,7 @@ pub(crate) fn adopt_feeds(context: &mut WriteContext<'_>, sources: &[SourceFeed]
         // The stream of a removed shard may have come with the home slot. The feed then continues it.
         let stream = tagged_stream(name, home);
         let known = context.entry(&stream);
-        let is_free =
-            known.is_none_or(|it| Stream::of(&it.value).is_some() && it.expire_at().is_none());
+        let is_free = known.is_none_or(|it| it.value.is::<Stream>() && it.expire_at().is_none());
         if is_free && state.feeds().own().count() < FEEDS_MAX {
             let mut definition = source.definition.clone();
             (definition.database, definition.is_tagged) = (0, true);
@@ -250,7 +249,9 @@ fn delete(context: &mut WriteContext<'_>, name: &[u8]) -> bool {
 fn describe(state: &State, feed: &Feed, out: &mut Encoder<'_>) {
     let (definition, empty) = (feed.definition(), Stream::default());
     let entry = state.database(definition.database).raw(feed.name());
-    let stream = entry.and_then(|it| Stream::of(&it.value)).unwrap_or(&empty);
+    let stream = entry
+        .and_then(|it| it.value.whole::<Stream>())
+        .unwrap_or(&empty);
     let numbers = [
         ("maxlen", definition.length_max),
         ("maxage", definition.age_seconds_max),

@@ -2,7 +2,7 @@
 
 use resp::Encoder;
 
-use crate::data::{Entry, Expiry, KeyEvent, Random};
+use crate::data::{EntryRef, Expiry, KeyEvent, Random};
 use crate::runtime::{ReadContext, WriteContext};
 use crate::syntax::{errors, or_reply, parse_integer};
 use crate::system::DATABASE_COUNT;
@@ -110,7 +110,7 @@ pub(crate) fn copy(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enc
     let Some(entry) = context.entry(source) else {
         return out.integer(0);
     };
-    let (value, expiry) = (entry.value.copy(), expiry_of(entry));
+    let (value, expiry) = (entry.value.unpack().copy(), expiry_of(entry));
     let mut target = context.in_database(database);
     if !replace && target.exists(destination) {
         return out.integer(0);
@@ -130,7 +130,7 @@ pub(crate) fn move_(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut En
         return out.integer(0);
     }
     if let Some(entry) = context.take(KeyEvent::Generic("move_from"), key) {
-        let expiry = expiry_of(&entry);
+        let expiry = expiry_of(entry.view());
         let event = KeyEvent::Generic("move_to");
         let mut target = context.in_database(database);
         target.set(event, key, entry.value, expiry);
@@ -155,8 +155,8 @@ pub(crate) fn randomkey(context: &ReadContext<'_>, _args: &[&[u8]], out: &mut En
             break;
         }
     }
-    let entry = chosen.or_else(|| keys.entries().find(|entry| context.shows(entry)));
-    out.bulk_or_null(entry.map(|entry| &entry.key[..]));
+    let entry = chosen.or_else(|| keys.entries().find(|entry| context.shows(*entry)));
+    out.bulk_or_null(entry.map(|entry| entry.key));
 }
 
 /// Reads the number of a database, with the errors that MOVE and COPY give.
@@ -170,14 +170,14 @@ fn database_number(text: &[u8]) -> Result<u8, &'static str> {
 }
 
 /// Returns the expiry for a copy of this entry.
-fn expiry_of(entry: &Entry) -> Expiry {
+fn expiry_of(entry: EntryRef<'_>) -> Expiry {
     entry.expire_at().map_or(Expiry::Clear, Expiry::At)
 }
 
 /// Moves a key's value and expiry to `destination`.
 fn move_key(context: &mut WriteContext<'_>, source: &[u8], destination: &[u8]) {
     if let Some(entry) = context.take(KeyEvent::Generic("rename_from"), source) {
-        let expiry = expiry_of(&entry);
+        let expiry = expiry_of(entry.view());
         context.set(
             KeyEvent::Generic("rename_to"),
             destination,

@@ -36,13 +36,16 @@ pub static MIGRATE_DELETE: CommandSpec = subcommand(791, "migrate", "delete", 6)
 fn read(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let entry = context.database().raw(args[2]);
     // A paused command has written this part in its first turn.
-    if let Some(entry) = entry.filter(|it| context.shows(it) && !context.work().has_task()) {
+    if let Some(entry) = entry.filter(|it| context.shows(*it) && !context.work().has_task()) {
         out.array(4);
         out.integer(entry.version.cast_signed());
         out.integer(entry.value.rolling_hash().cast_signed());
         out.integer(entry.expire_at().unwrap_or(0).cast_signed());
         if entry.value.data_bytes() > REPLIED_BYTES_MAX {
-            context.state().migrated.replace(Some(entry.value.clone()));
+            context
+                .state()
+                .migrated
+                .replace(Some(entry.value.unpack().into_owned()));
             return out.bulk(b"");
         }
     }

@@ -17,7 +17,7 @@
 
 use resp::Encoder;
 
-use crate::data::{Entry, Position};
+use crate::data::{EntryRef, Position};
 use crate::runtime::ReadContext;
 use crate::syntax::{errors, glob, or_reply, parse_integer};
 use crate::system::NEWER_OPTIONS_LEVEL;
@@ -152,7 +152,7 @@ impl Walk {
             self.examined += 1;
             last_cell = cell;
             if filter.matches(entry) && context.shows(entry) {
-                self.found.push(&[&entry.key[..]], 0.0, 0);
+                self.found.push(&[entry.key], 0.0, 0);
             }
         }
         0
@@ -200,10 +200,10 @@ struct Filter<'a> {
 }
 
 impl Filter<'_> {
-    fn matches(&self, entry: &Entry) -> bool {
+    fn matches(&self, entry: EntryRef<'_>) -> bool {
         let type_name = entry.value.type_name().as_bytes();
         self.pattern
-            .is_none_or(|pattern| pattern == b"*" || glob::matches(pattern, &entry.key))
+            .is_none_or(|pattern| pattern == b"*" || glob::matches(pattern, entry.key))
             && self
                 .type_name
                 .is_none_or(|wanted| wanted.eq_ignore_ascii_case(type_name))

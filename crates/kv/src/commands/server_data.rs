@@ -3,7 +3,7 @@
 
 use resp::Encoder;
 
-use crate::data::{Digest, Entry, Position, Value, entry_bytes};
+use crate::data::{Digest, EntryRef, Position, Value, entry_bytes_at_level};
 use crate::runtime::{DatabaseChange, ReadContext, WriteContext};
 use crate::syntax::{errors, is_flush_mode, or_reply, parse_integer};
 use crate::system::DATABASE_COUNT;
@@ -105,7 +105,8 @@ fn send_message(
 
 /// `OBJECT ENCODING key`
 pub(crate) fn object_encoding(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    match context.peek(args[2]).map(|entry| &entry.value) {
+    let value = context.peek(args[2]).map(|entry| entry.value.unpack());
+    match value.as_deref() {
         // Redis 7.0 has only this encoding of lists.
         Some(Value::List(_)) if !context.state().answers_as_redis_8() => out.bulk(b"quicklist"),
         Some(value) => out.bulk(value.encoding().as_bytes()),
@@ -144,7 +145,7 @@ pub(crate) fn object_idletime(context: &ReadContext<'_>, args: &[&[u8]], out: &m
 /// `OBJECT REFCOUNT key`
 pub(crate) fn object_refcount(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     match context.peek(args[2]) {
-        Some(entry) => out.integer(entry.value.reference_count()),
+        Some(entry) => out.integer(entry.value.unpack().reference_count()),
         None => out.null(),
     }
 }
@@ -163,18 +164,25 @@ pub(crate) fn memory_usage(context: &ReadContext<'_>, args: &[&[u8]], out: &mut 
             _ => return out.error(errors::SYNTAX),
         }
     }
-    match context.peek(args[2]) {
-        Some(entry) if context.state().is_in_script() => out.integer(entry_bytes(entry) as i64),
-        Some(entry) => out.integer(entry.used_bytes() as i64),
+    let (state, keys) = (context.state(), context.database().keys());
+    let bytes = context
+        .peek(args[2])
+        .and_then(|entry| match state.is_in_script() {
+            true => Some(entry_bytes_at_level(entry, state.feature_level()) as usize),
+            false => keys.used_bytes(entry.key),
+        });
+    match bytes {
+        Some(bytes) => out.integer(bytes as i64),
         None => out.null(),
     }
 }
 
 /// `DEBUG OBJECT key`: the fields that Redis shows, and the version.
 pub(crate) fn debug_object(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let Some(Entry { value, version, .. }) = context.peek(args[2]) else {
+    let Some(EntryRef { value, version, .. }) = context.peek(args[2]) else {
         return out.error(errors::NO_SUCH_KEY);
     };
+    let value = value.unpack();
     out.simple(&format!(
         "Value at:0x0 refcount:{} encoding:{} serializedlength:{} lru:0 lru_seconds_idle:0 \
          version:{version}",
@@ -213,8 +221,8 @@ pub(crate) fn debug_digest(context: &ReadContext<'_>, _args: &[&[u8]], out: &mut
 /// `DEBUG DIGEST-VALUE key [key ...]`: a digest of each value, or zeros for a missing key.
 pub(crate) fn debug_digest_value(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     context.reply_each(&args[2..], out, |key, out| {
-        let value = context.peek(key).map(|entry| &entry.value);
-        let digest = value.map(Digest::of_value).unwrap_or_default();
+        let value = context.peek(key).map(|entry| entry.value.unpack());
+        let digest = value.as_deref().map(Digest::of_value).unwrap_or_default();
         out.bulk(digest.to_string().as_bytes());
     });
 }

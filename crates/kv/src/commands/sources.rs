@@ -315,9 +315,9 @@ fn first_keys(state: &State, slots: &Slots) -> Vec<(u8, Key)> {
             let end = Position::of_slot(range.last() + 1);
             let entries = keys.entries_from(first);
             let entries = entries.take_while(|(position, _)| end.is_none_or(|end| *position < end));
-            let entries = entries.filter(|(_, entry)| !state.feeds().is_stream(number, &entry.key));
+            let entries = entries.filter(|(_, entry)| !state.feeds().is_stream(number, entry.key));
             let entries = entries.take(CLEARED_KEYS_MAX - found.len());
-            found.extend(entries.map(|(_, entry)| (number, entry.key.clone())));
+            found.extend(entries.map(|(_, entry)| (number, Key::new(entry.key))));
         }
     }
     found

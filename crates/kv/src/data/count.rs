@@ -3,14 +3,26 @@
 //! It is part of the log's meaning, so a change needs a new feature level. The allocations of a
 //! value stay below twice its count: `tests/resident.rs` checks that.
 
-use super::keyspace::Entry;
-use super::values::{StringValue, Value};
+use super::keyspace::EntryRef;
+use super::values::{StringValue, Value, ValueRef};
 
 /// The lowest feature level at which [`Count::overhead_bytes`] counts.
 const OVERHEAD_LEVEL: u32 = 5;
 
+/// The lowest feature level at which a small key counts as the record that it is.
+const RECORD_LEVEL: u32 = 6;
+
 /// Bytes counted for a key's place in the keyspace.
-pub(crate) const KEY_BYTES: usize = 80;
+const KEY_BYTES: usize = 80;
+
+/// The same for a small key, from [`RECORD_LEVEL`] on.
+const SMALL_KEY_BYTES: usize = 40;
+
+/// The longest name of a small key.
+pub(super) const SMALL_KEY_BYTES_MAX: usize = 255;
+
+/// The most bytes that the value of a small key counts.
+pub(super) const SMALL_BYTES_MAX: usize = 320;
 
 /// Bytes counted for a key's place in the index of expiries.
 const EXPIRY_BYTES: usize = 48;
@@ -19,12 +31,12 @@ const EXPIRY_BYTES: usize = 48;
 pub(crate) const COLLECTION_BYTES: usize = 32;
 
 /// Counts a record of the system database, whose size depends on its table.
-pub(crate) type RecordCounter = fn(&Entry, &StringValue) -> Count;
+pub(crate) type RecordCounter = fn(EntryRef<'_>, &StringValue) -> Count;
 
 /// The size of some entries.
 #[derive(Clone, Copy, Default, Debug)]
 pub(crate) struct Count {
-    /// The bytes that count at every feature level.
+    /// The bytes that count at the first feature level.
     pub(crate) bytes: u64,
     /// The heads of nested collections, and the indexes of the system database.
     pub(crate) overhead_bytes: u64,
@@ -32,17 +44,21 @@ pub(crate) struct Count {
     pub(crate) reserve_bytes: u64,
     /// The part of `bytes` and `overhead_bytes` that belongs to keys with a time to live.
     pub(crate) volatile_bytes: u64,
+    /// The number of small keys.
+    pub(crate) small_count: u64,
+    /// The number of small keys with a time to live.
+    pub(crate) small_volatile_count: u64,
 }
 
 impl Count {
     /// Adds an entry, in constant time unless it belongs to the system database.
     #[inline]
-    pub(crate) fn add(&mut self, entry: &Entry, counter: Option<RecordCounter>) {
+    pub(crate) fn add(&mut self, entry: EntryRef<'_>, counter: Option<RecordCounter>) {
         self.change(entry, counter, |sum, bytes| *sum += bytes);
     }
 
     #[inline]
-    pub(crate) fn subtract(&mut self, entry: &Entry, counter: Option<RecordCounter>) {
+    pub(crate) fn subtract(&mut self, entry: EntryRef<'_>, counter: Option<RecordCounter>) {
         self.change(entry, counter, |sum, bytes| *sum -= bytes);
     }
 
@@ -50,27 +66,34 @@ impl Count {
     pub(crate) fn at_level(self, feature_level: u32) -> u64 {
         match feature_level {
             ..OVERHEAD_LEVEL => self.bytes,
-            _ => self.bytes + self.overhead_bytes,
+            _ => self.bytes + self.overhead_bytes - self.small_count * saved_bytes(feature_level),
         }
+    }
+
+    /// Returns the bytes that keys with a time to live count at a feature level.
+    pub(crate) fn volatile_at_level(self, feature_level: u32) -> u64 {
+        self.volatile_bytes - self.small_volatile_count * saved_bytes(feature_level)
     }
 
     #[inline]
     fn change(
         &mut self,
-        entry: &Entry,
+        entry: EntryRef<'_>,
         counter: Option<RecordCounter>,
         apply: impl Fn(&mut u64, u64),
     ) {
-        let count = match (&entry.value, counter) {
-            (Value::String(_), None) => {
+        let count = match (entry.value, counter) {
+            (ValueRef::Whole(Value::String(record)), Some(count)) => count(entry, record),
+            (ValueRef::Whole(value), _) if !entry.is_small() => Count::of_whole(entry, value),
+            _ => {
                 let bytes = entry_bytes(entry);
                 if entry.expire_at.is_some() {
                     apply(&mut self.volatile_bytes, bytes);
+                    apply(&mut self.small_volatile_count, 1);
                 }
+                apply(&mut self.small_count, 1);
                 return apply(&mut self.bytes, bytes);
             }
-            (Value::String(record), Some(count)) => count(entry, record),
-            _ => Count::of_collection(entry),
         };
         apply(&mut self.bytes, count.bytes);
         apply(&mut self.overhead_bytes, count.overhead_bytes);
@@ -78,9 +101,9 @@ impl Count {
         apply(&mut self.volatile_bytes, count.volatile_bytes);
     }
 
-    fn of_collection(entry: &Entry) -> Count {
-        let (key, bytes) = (&*entry.key, entry_bytes(entry));
-        let (overhead_bytes, reserve_bytes) = match &entry.value {
+    fn of_whole(entry: EntryRef<'_>, value: &Value) -> Count {
+        let (key, bytes) = (entry.key, entry_bytes(entry));
+        let (overhead_bytes, reserve_bytes) = match value {
             Value::Hash(hash) if hash.has_times() => (128 + EXPIRY_BYTES + key.len(), 0),
             Value::SortedSet(zset) if zset.is_large() => (64, 0),
             Value::Stream(stream) => {
@@ -95,14 +118,36 @@ impl Count {
             overhead_bytes: overhead_bytes as u64,
             reserve_bytes,
             volatile_bytes: entry.expire_at.map_or(0, |_| bytes + overhead_bytes as u64),
+            ..Count::default()
         }
     }
 }
 
-/// Returns the bytes that an entry counts at every feature level, in constant time.
-pub(crate) fn entry_bytes(entry: &Entry) -> u64 {
+/// Returns the bytes that an entry counts at the first feature level, in constant time.
+#[inline]
+pub(crate) fn entry_bytes(entry: EntryRef<'_>) -> u64 {
     let expiry = entry
         .expire_at
         .map_or(0, |_| EXPIRY_BYTES + entry.key.len());
     (KEY_BYTES + entry.key.len() + expiry + entry.value.data_bytes()) as u64
+}
+
+/// Returns [`entry_bytes`] of a client's key at a feature level.
+pub(crate) fn entry_bytes_at_level(entry: EntryRef<'_>, feature_level: u32) -> u64 {
+    entry_bytes(entry) - u64::from(entry.is_small()) * saved_bytes(feature_level)
+}
+
+/// Returns the fewest bytes that a key counts at a feature level.
+#[inline]
+pub(crate) fn key_bytes_min(feature_level: u32) -> usize {
+    match feature_level {
+        ..RECORD_LEVEL => KEY_BYTES,
+        _ => SMALL_KEY_BYTES,
+    }
+}
+
+/// Returns the bytes by which a small key counts less than [`entry_bytes`] at a feature level.
+#[inline]
+fn saved_bytes(feature_level: u32) -> u64 {
+    (KEY_BYTES - key_bytes_min(feature_level)) as u64
 }

@@ -1,14 +1,13 @@
 //! One numbered database: its keys and an index of their expiry times.
 
 use std::cell::Cell;
-use std::collections::BTreeSet;
 use std::num::NonZeroU64;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
 use super::events::KeyEvent;
-use super::expiries::{Due, Expiries};
+use super::expiries::{Due, Expiries, Schedule};
 use super::garbage::GarbageQueue;
-use super::keyspace::{Entry, Key, Keyspace, Place, Position};
+use super::keyspace::{Entry, EntryRef, Key, Keyspace, NewEntry, Place, Position};
 use super::tree::Garbage;
 use super::values::{DataType, NewValue, Value};
 
@@ -87,45 +86,33 @@ impl Database {
         time_ms: u64,
     ) -> bool {
         self.garbage.make_room(|| value.data_bytes());
-        match self.keys.find(key) {
-            Ok(place) => {
-                let entry = self.keys.entry_mut(place);
-                let before = Due::of(entry);
-                let expired = entry.is_expired(time_ms);
-                let kept = entry.expire_at().filter(|_| !expired);
-                let after = match expiry {
-                    Expiry::Clear => None,
-                    Expiry::Keep => kept,
-                    Expiry::At(time) => NonZeroU64::new(time).map(NonZeroU64::get),
-                };
-                if expired {
-                    *self.expired_count.get_mut() += 1;
-                    self.expired.push(entry.clone());
-                }
-                value.replace(&mut entry.value, &mut self.garbage);
-                entry.version = version;
-                entry.expire_at = after.and_then(NonZeroU64::new);
-                let after = Due::of(entry);
-                self.expiries.update(key, before, after);
-                expired
-            }
+        let mut entry = NewEntry {
+            key,
+            value,
+            version,
+            expire_at: match expiry {
+                Expiry::At(time) => NonZeroU64::new(time),
+                Expiry::Clear | Expiry::Keep => None,
+            },
+        };
+        let place = match self.keys.find(key) {
+            Ok(place) => place,
             Err(place) => {
-                let at = match expiry {
-                    Expiry::At(time) => NonZeroU64::new(time),
-                    Expiry::Clear | Expiry::Keep => None,
-                };
-                let entry = Entry {
-                    key: Key::new(key),
-                    value: value.into_value(),
-                    version,
-                    expire_at: at,
-                };
-                let expiry = Due::of(&entry);
-                self.keys.insert(place, entry);
-                self.expiries.update(key, None, expiry);
-                true
+                self.insert(place, entry);
+                return true;
             }
+        };
+        let old = self.keys.entry(place);
+        let (before, is_expired) = (Due::of(old), old.is_expired(time_ms));
+        if is_expired {
+            *self.expired_count.get_mut() += 1;
+            self.expired.push(old.to_entry());
+        } else if expiry == Expiry::Keep {
+            entry.expire_at = old.expire_at;
         }
+        self.expiries.update(key, before, Due::of_new(&entry));
+        self.keys.replace(place, entry, &mut self.garbage);
+        is_expired
     }
 
     /// Calls `change` on the key's value: see [`WriteContext::update`](crate::WriteContext).
@@ -152,47 +139,31 @@ impl Database {
                 is_removed: false,
             });
         };
-        T::of(&self.keys.entry(place).value)?;
-        let entry = self.keys.entry_mut(place);
-        let value = T::of_mut(&mut entry.value)?;
-        let before = cfg!(debug_assertions).then(|| value.rolling_hash());
-        let expiry_before = value.next_expiry(0);
-        let bytes_before = value.data_bytes();
-        let (result, event) = match catch_unwind(AssertUnwindSafe(|| change(value))) {
-            Ok(changed) => changed,
-            Err(stop) => {
-                // The budget has stopped the change halfway. The undo must find the key in the index.
-                let of_value = value.next_expiry(0);
-                let due = |of_value| Due::new(entry.expire_at(), of_value);
-                self.expiries.update(key, due(expiry_before), due(of_value));
-                resume_unwind(stop)
+        let mut grown_bytes = 0;
+        self.keys.entry(place).value.is::<T>().then_some(())?;
+        let (result, event, is_removed) = self.change(place, |entry| {
+            let value = T::of_mut(&mut entry.value).expect("the type was checked");
+            let before = cfg!(debug_assertions).then(|| value.rolling_hash());
+            let bytes_before = value.data_bytes();
+            let (result, event) = change(value);
+            grown_bytes = value.data_bytes().saturating_sub(bytes_before);
+            if event.is_none() {
+                assert!(
+                    before.is_none_or(|before| before == value.rolling_hash()),
+                    "a change without an event"
+                );
+                return (result, event, false);
             }
-        };
-        self.garbage
-            .make_room(|| value.data_bytes().saturating_sub(bytes_before));
-        let is_removed = value.is_absent() || value.is_expired(time_ms);
-        if event.is_none() {
-            assert!(
-                before.is_none_or(|before| before == value.rolling_hash()),
-                "a change without an event"
-            );
-            return Some(Updated {
+            if event != Some(KeyEvent::Hidden) {
+                entry.version = version;
+            }
+            (
                 result,
                 event,
-                is_created: false,
-                is_removed: false,
-            });
-        }
-        let expiry = value.next_expiry(0);
-        if event != Some(KeyEvent::Hidden) {
-            entry.version = version;
-        }
-        if expiry != expiry_before {
-            let of_key = entry.expire_at();
-            let first = |of_value| Due::new(of_key, of_value);
-            self.expiries
-                .update(key, first(expiry_before), first(expiry));
-        }
+                value.is_absent() || value.is_expired(time_ms),
+            )
+        });
+        self.garbage.make_room(|| grown_bytes);
         if is_removed {
             self.remove_at(place);
         }
@@ -215,12 +186,10 @@ impl Database {
         let Some(place) = self.find_live(key, time_ms) else {
             return false;
         };
-        let entry = self.keys.entry_mut(place);
-        let before = Due::of(entry);
-        entry.version = version;
-        entry.expire_at = expire_at.and_then(NonZeroU64::new);
-        let after = Due::of(entry);
-        self.expiries.update(key, before, after);
+        self.change(place, |entry| {
+            entry.version = version;
+            entry.expire_at = expire_at.and_then(NonZeroU64::new);
+        });
         true
     }
 
@@ -266,12 +235,11 @@ impl Database {
                 },
             });
         }
-        let entry = self.keys.entry_mut(place);
-        let before = Due::of(entry);
-        let count = entry.value.remove_expired(time_ms, count_max);
-        entry.version = version;
-        let (key, after) = (entry.key.clone(), Due::of(entry));
-        self.expiries.update(&key, before, after);
+        let (key, count) = self.change(place, |entry| {
+            entry.version = version;
+            let count = entry.value.remove_expired(time_ms, count_max);
+            (entry.key.clone(), count)
+        });
         Some(ExpiredFirst {
             key,
             count,
@@ -302,9 +270,13 @@ impl Database {
         if let Some(entry) = entry
             && let Err(place) = self.keys.find(key)
         {
-            let expiry = Due::of(&entry);
-            self.keys.insert(place, entry);
-            self.expiries.update(key, None, expiry);
+            let entry = NewEntry {
+                key,
+                value: entry.value.into(),
+                version: entry.version,
+                expire_at: entry.expire_at,
+            };
+            self.insert(place, entry);
         }
     }
 
@@ -366,12 +338,14 @@ impl Database {
     }
 
     /// The entry of a key that is not expired.
-    pub(crate) fn live(&self, key: &[u8], time_ms: u64) -> Option<&Entry> {
+    #[inline]
+    pub(crate) fn live(&self, key: &[u8], time_ms: u64) -> Option<EntryRef<'_>> {
         self.raw(key).filter(|entry| !entry.is_expired(time_ms))
     }
 
     /// The entry of a key, expired or not.
-    pub(crate) fn raw(&self, key: &[u8]) -> Option<&Entry> {
+    #[inline]
+    pub(crate) fn raw(&self, key: &[u8]) -> Option<EntryRef<'_>> {
         self.keys.lookup(key)
     }
 
@@ -381,18 +355,18 @@ impl Database {
     }
 
     /// The keys that have a time to live, in the order of expiry.
-    pub(crate) fn volatile(&self) -> &BTreeSet<(u64, Key)> {
+    pub(crate) fn volatile(&self) -> &Schedule {
         &self.expiries.volatile
     }
 
     /// Returns the key with the earliest expiry, if that is due.
-    pub(crate) fn first_expired(&self, time_ms: u64) -> Option<&Key> {
+    pub(crate) fn first_expired(&self, time_ms: u64) -> Option<&[u8]> {
         let (_, key) = self.expiries.first().filter(|(at, _)| *at <= time_ms)?;
         Some(key)
     }
 
     pub(crate) fn next_expiry(&self) -> Option<u64> {
-        self.expiries.first().map(|(expire_at, _)| *expire_at)
+        self.expiries.first().map(|(expire_at, _)| expire_at)
     }
 
     /// Counts the keys that have an expiry or an expiring field.
@@ -417,6 +391,24 @@ impl Database {
         Some(place)
     }
 
+    fn insert(&mut self, place: Place, entry: NewEntry<'_>) {
+        self.expiries.update(entry.key, None, Due::of_new(&entry));
+        self.keys.insert(place, entry);
+    }
+
+    /// Calls `change` on an entry, and updates the index of expiries.
+    #[inline]
+    fn change<R>(&mut self, place: Place, change: impl FnOnce(&mut Entry) -> R) -> R {
+        let changed = self.keys.change(place, |entry| {
+            let before = Due::of(entry.view());
+            // The budget may stop the change halfway. The undo must then find the key in order.
+            let changed = catch_unwind(AssertUnwindSafe(|| change(entry)));
+            (self.expiries).update(&entry.key, before, Due::of(entry.view()));
+            changed
+        });
+        changed.unwrap_or_else(|stop| resume_unwind(stop))
+    }
+
     fn remove_at(&mut self, place: Place) {
         let entry = self.take_at(place);
         self.garbage.add_value(entry.value);
@@ -424,7 +416,8 @@ impl Database {
 
     fn take_at(&mut self, place: Place) -> Entry {
         let entry = self.keys.remove(place);
-        self.expiries.update(&entry.key, Due::of(&entry), None);
+        self.expiries
+            .update(&entry.key, Due::of(entry.view()), None);
         entry
     }
 }
@@ -453,6 +446,9 @@ mod tests {
         database.update(b"key", 8, 1, grows);
         let entry = database.raw(b"key").expect("it is there");
         assert_eq!((entry.version, entry.expire_at()), (8, Some(10)));
-        assert_eq!(entry.value, StringValue::from_bytes(b"texts").into());
+        assert_eq!(
+            *entry.value.unpack(),
+            StringValue::from_bytes(b"texts").into()
+        );
     }
 }

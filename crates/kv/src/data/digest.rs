@@ -5,7 +5,7 @@ use std::hash::Hasher;
 
 use siphasher::sip::SipHasher13;
 
-use super::keyspace::Entry;
+use super::keyspace::EntryRef;
 use super::values::Value;
 use crate::work::meter;
 
@@ -25,16 +25,18 @@ impl Digest {
     }
 
     /// The digest of what clients see of an entry.
-    pub(crate) fn of_entry(database: u8, entry: &Entry) -> Self {
-        charge(&entry.value);
-        Digest::of(|hasher| hash_visible(database, entry, hasher))
+    pub(crate) fn of_entry(database: u8, entry: EntryRef<'_>) -> Self {
+        let value = entry.value.unpack();
+        charge(&value);
+        Digest::of(|hasher| hash_visible(database, entry, &value, hasher))
     }
 
     /// The digest of an entry with its version.
-    pub(crate) fn of_versioned_entry(database: u8, entry: &Entry) -> Self {
+    pub(crate) fn of_versioned_entry(database: u8, entry: EntryRef<'_>) -> Self {
+        let value = entry.value.unpack();
         Digest::of(|hasher| {
             hasher.write_u64(entry.version);
-            hash_visible(database, entry, hasher);
+            hash_visible(database, entry, &value, hasher);
         })
     }
 
@@ -75,19 +77,19 @@ fn charge(value: &Value) {
     meter::charge(LANE_COUNT * (value.element_count() + value.data_bytes() / 32));
 }
 
-fn hash_visible(database: u8, entry: &Entry, hasher: &mut SipHasher13) {
+fn hash_visible(database: u8, entry: EntryRef<'_>, value: &Value, hasher: &mut SipHasher13) {
     hasher.write_u8(database);
     hasher.write_u64(entry.key.len() as u64);
-    hasher.write(&entry.key);
+    hasher.write(entry.key);
     hasher.write_u64(entry.expire_at().unwrap_or(0));
-    entry.value.digest(hasher);
+    value.digest(hasher);
 }
 
 /// Hashes a data set: see [`Store::state_hash`](crate::Store::state_hash).
 pub(crate) fn state_hash<'a>(
     applied: u64,
     time_ms: u64,
-    entries: impl Iterator<Item = (u8, &'a Entry)>,
+    entries: impl Iterator<Item = (u8, EntryRef<'a>)>,
 ) -> u64 {
     let mut all = Digest::default();
     for (number, entry) in entries {

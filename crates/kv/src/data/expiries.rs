@@ -1,8 +1,12 @@
 //! The keys of a database, ordered by the time at which they expire.
 
-use std::collections::BTreeSet;
+use std::cmp::Ordering;
+use std::num::NonZeroU64;
 
-use super::keyspace::{Entry, Key};
+use super::keyspace::{EntryRef, Key, NewEntry};
+use super::tree::{Builder, ByKey, Garbage, Layout, Tree, Write};
+use super::values::NewValue;
+use crate::work::meter;
 
 /// The first time at which a key, or a part of its value, expires.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -13,16 +17,27 @@ pub(crate) struct Due {
 }
 
 impl Due {
+    #[inline]
+    pub(crate) fn of(entry: EntryRef<'_>) -> Option<Due> {
+        Due::new(entry.expire_at(), entry.value.next_expiry(0))
+    }
+
+    #[inline]
+    pub(super) fn of_new(entry: &NewEntry<'_>) -> Option<Due> {
+        let of_value = match &entry.value {
+            NewValue::Bytes(_) => None,
+            NewValue::Value(value) => value.next_expiry(0),
+        };
+        Due::new(entry.expire_at.map(NonZeroU64::get), of_value)
+    }
+
     /// Combines the expiry of a key with the first expiry within its value.
-    pub(crate) fn new(of_key: Option<u64>, of_value: Option<u64>) -> Option<Due> {
+    #[inline]
+    fn new(of_key: Option<u64>, of_value: Option<u64>) -> Option<Due> {
         Some(Due {
             at_ms: of_key.into_iter().chain(of_value).min()?,
             is_volatile: of_key.is_some(),
         })
-    }
-
-    pub(crate) fn of(entry: &Entry) -> Option<Due> {
-        Due::new(entry.expire_at(), entry.value.next_expiry(0))
     }
 }
 
@@ -30,57 +45,134 @@ impl Due {
 #[derive(Debug, Default)]
 pub(crate) struct Expiries {
     /// Keys with a time to live.
-    pub(super) volatile: BTreeSet<(u64, Key)>,
+    pub(super) volatile: Schedule,
     /// Hashes that have no time to live, but have fields that expire.
-    pub(super) persistent: BTreeSet<(u64, Key)>,
+    persistent: Schedule,
 }
 
 impl Expiries {
-    /// Builds the index from keys in any order. Collecting sorts them, so no key needs a search.
+    /// Builds the index from different keys in any order.
     pub(crate) fn new(mut keys: Vec<(Due, Key)>) -> Self {
-        let item = |(due, key): (Due, Key)| (due.at_ms, key);
-        let persistent = keys.extract_if(.., |(due, _)| !due.is_volatile);
-        Expiries {
-            persistent: persistent.map(item).collect(),
-            volatile: keys.into_iter().map(item).collect(),
-        }
+        keys.sort_unstable_by(|(left, left_key), (right, right_key)| {
+            (left.at_ms, left_key).cmp(&(right.at_ms, right_key))
+        });
+        let part = |is_volatile| {
+            let mut builder = Builder::new();
+            for (due, key) in keys.iter().filter(|it| it.0.is_volatile == is_volatile) {
+                let pushed = builder.push((due.at_ms, key.as_bytes()));
+                pushed.expect("no key is there twice");
+            }
+            Schedule(builder.finish())
+        };
+        meter::free(|| Expiries {
+            volatile: part(true),
+            persistent: part(false),
+        })
     }
 
     /// Moves a key within the index, or into it, or out of it.
     #[inline]
     pub(crate) fn update(&mut self, key: &[u8], before: Option<Due>, after: Option<Due>) {
-        if before == after {
-            return;
+        if before != after {
+            meter::free(|| self.move_key(key, before, after));
         }
+    }
+
+    fn move_key(&mut self, key: &[u8], before: Option<Due>, after: Option<Due>) {
         if let Some(due) = before {
-            let item = (due.at_ms, Key::new(key));
-            assert!(
-                self.part(due).remove(&item),
-                "{item:?} was not indexed by expiry"
-            );
+            let is_removed = self.part(due).remove((due.at_ms, key));
+            assert!(is_removed, "{key:?} was not indexed by {due:?}");
         }
         if let Some(due) = after {
-            self.part(due).insert((due.at_ms, Key::new(key)));
+            self.part(due).insert((due.at_ms, key));
         }
     }
 
     /// Returns the key that is due first, with its time.
-    pub(crate) fn first(&self) -> Option<&(u64, Key)> {
-        self.volatile
-            .first()
-            .into_iter()
-            .chain(self.persistent.first())
-            .min()
+    pub(crate) fn first(&self) -> Option<(u64, &[u8])> {
+        let firsts = self.volatile.first().into_iter();
+        firsts.chain(self.persistent.first()).min()
     }
 
     pub(crate) fn len(&self) -> usize {
         self.volatile.len() + self.persistent.len()
     }
 
-    fn part(&mut self, due: Due) -> &mut BTreeSet<(u64, Key)> {
+    pub(super) fn into_garbage(self) -> Garbage {
+        let mut garbage = self.volatile.0.into_garbage();
+        garbage.append(self.persistent.0.into_garbage());
+        garbage
+    }
+
+    fn part(&mut self, due: Due) -> &mut Tree<Times> {
         match due.is_volatile {
-            true => &mut self.volatile,
-            false => &mut self.persistent,
+            true => &mut self.volatile.0,
+            false => &mut self.persistent.0,
         }
+    }
+}
+
+/// Keys with their times, ordered by time and then by key. No method charges the budget.
+#[derive(Debug, Default)]
+pub(crate) struct Schedule(Tree<Times>);
+
+impl Schedule {
+    pub(crate) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    #[inline]
+    pub(crate) fn first(&self) -> Option<(u64, &[u8])> {
+        self.0.first()
+    }
+
+    pub(crate) fn last(&self) -> Option<(u64, &[u8])> {
+        meter::free(|| self.0.at(self.len().checked_sub(1)?))
+    }
+
+    /// Returns the first key that is due at `time_ms` or later.
+    pub(crate) fn first_from(&self, time_ms: u64) -> Option<(u64, &[u8])> {
+        meter::free(|| {
+            let (Ok(rank) | Err(rank)) = self.0.rank((time_ms, b""));
+            self.0.at(rank)
+        })
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (u64, &[u8])> {
+        let mut keys = meter::free(|| self.0.iter());
+        std::iter::from_fn(move || meter::free(|| keys.next()))
+    }
+}
+
+/// The layout of a [`Schedule`]: a time, and then a key.
+#[derive(Debug)]
+enum Times {}
+
+impl Layout for Times {
+    type Order = ByKey;
+    type Element<'a> = (u64, &'a [u8]);
+    type Key<'a> = (u64, &'a [u8]);
+    type Mark = u64;
+
+    fn write((time_ms, key): (u64, &[u8]), record: &mut impl Write) {
+        record.put(&time_ms.to_le_bytes());
+        record.put(key);
+    }
+
+    fn read(record: &[u8]) -> (u64, &[u8]) {
+        let (time_ms, key) = record.split_first_chunk().expect("a record has a time");
+        (u64::from_le_bytes(*time_ms), key)
+    }
+
+    fn key(element: Self::Element<'_>) -> Self::Key<'_> {
+        element
+    }
+
+    fn mark((time_ms, _): (u64, &[u8])) -> u64 {
+        time_ms
+    }
+
+    fn compare(record: &[u8], key: (u64, &[u8])) -> Ordering {
+        Times::read(record).cmp(&key)
     }
 }

@@ -3,19 +3,15 @@
 //! Freeing millions of elements or keys would stall the node for much of a second. They are
 //! therefore detached at once and freed in steps.
 
-use std::collections::btree_set;
 use std::fmt;
 
 use super::expiries::Expiries;
-use super::keyspace::{DetachedSegment, Key};
+use super::keyspace::DetachedSegment;
 use super::tree::Garbage;
 use super::values::Value;
 
 /// The cost of freeing a segment of about a thousand keys, in tree nodes.
 const NODES_PER_SEGMENT: usize = 125;
-
-/// The number of expiries that cost as much to free as one tree node.
-const EXPIRIES_PER_NODE: usize = 10;
 
 /// Bytes of new data that pay for freeing one node. Most nodes are several times as large.
 const GROWTH_BYTES_PER_NODE: usize = 256;
@@ -29,7 +25,6 @@ pub(crate) struct GarbageQueue(Vec<Part>);
 
 enum Part {
     Segment(DetachedSegment),
-    Expiries(btree_set::IntoIter<(u64, Key)>),
     Collection(Garbage),
 }
 
@@ -58,11 +53,7 @@ impl GarbageQueue {
         expiries: Expiries,
     ) {
         self.0.extend(segments.map(Part::Segment));
-        for keys in [expiries.volatile, expiries.persistent] {
-            if !keys.is_empty() {
-                self.0.push(Part::Expiries(keys.into_iter()));
-            }
-        }
+        self.add(expiries.into_garbage());
     }
 
     /// Frees garbage in proportion to new data. Otherwise writes that fill and delete keys would
@@ -85,13 +76,6 @@ impl GarbageQueue {
                 Part::Segment(segment) => {
                     *nodes_max = nodes_max.saturating_sub(NODES_PER_SEGMENT);
                     segment.free(|value| self.add_value(value));
-                }
-                Part::Expiries(mut expiries) => {
-                    let freed = expiries.by_ref().take(*nodes_max * EXPIRIES_PER_NODE);
-                    *nodes_max -= freed.count().div_ceil(EXPIRIES_PER_NODE);
-                    if expiries.len() > 0 {
-                        self.0.push(Part::Expiries(expiries));
-                    }
                 }
                 Part::Collection(mut garbage) => {
                     if garbage.free(nodes_max) {

@@ -21,13 +21,15 @@ pub mod tree;
 pub(crate) mod values;
 
 pub(crate) use self::compression::{Compressor, INPUT_BYTES_MAX, decompress};
-pub(crate) use self::count::{Count, KEY_BYTES, RecordCounter, entry_bytes};
+pub(crate) use self::count::{
+    Count, RecordCounter, entry_bytes, entry_bytes_at_level, key_bytes_min,
+};
 pub(crate) use self::database::{Database, Expiry, Updated};
 pub(crate) use self::digest::{Digest, state_hash};
 pub use self::events::KeyEvent;
 pub(crate) use self::expiries::Due;
 pub(crate) use self::keyspace::{
-    Entry, FrozenKeyspace, FrozenSegment, Keyspace, Placement, Position,
+    Entry, EntryRef, FrozenKeyspace, FrozenSegment, Keyspace, Placement, Position,
 };
 pub use self::keyspace::{Key, SLOT_COUNT, key_slot};
 pub(crate) use self::pool::Pool;
@@ -35,5 +37,5 @@ pub(crate) use self::random::Random;
 pub(crate) use self::tree::Garbage;
 pub(crate) use self::values::{
     DataType, HashValue, JsonValue, List, MalformedPiece, NewValue, SetValue, Stream, StringValue,
-    Value, ValueDecoder, Variant, ZSetValue,
+    Value, ValueDecoder, ValueRef, Variant, ZSetValue,
 };

@@ -47,7 +47,7 @@ impl State {
     pub(crate) fn copied_bytes(&self, hash: u64) -> u64 {
         let entry = tables::COMMON_COPIES.entry(self.system(), &hash);
         let entry = entry.filter(|it| !it.is_expired(self.time_ms()));
-        entry.map_or(0, |it| it.value.length() as u64)
+        entry.map_or(0, |it| it.value.data_bytes() as u64)
     }
 }
 

@@ -13,8 +13,11 @@ use super::budget::Budget;
 use super::changes::Change;
 use super::feeds::DatabaseChange;
 use super::state::State;
+use super::unpacked::{StateMut, Unpacked};
 use super::waits::{Pop, ReadWait, Request, WaitEvent, WaitingClient};
-use crate::data::{DataType, Database, Entry, Expiry, Garbage, KeyEvent, NewValue, Updated, Value};
+use crate::data::{
+    DataType, Database, Entry, EntryRef, Expiry, Garbage, KeyEvent, NewValue, Updated, Value,
+};
 use crate::syntax::{errors, parse_cursor, parse_integer};
 use crate::system::{NOTIFY_KEYSPACE_EVENTS, Notifications, Parcel, WaitId};
 use crate::work::{Task, Work, meter, steps};
@@ -112,6 +115,7 @@ pub struct ReadEnv {
 /// Such a read is therefore stopped and sent through the log.
 pub struct ReadContext<'a> {
     state: &'a State,
+    unpacked: Unpacked,
     database: u8,
     env: ReadEnv,
     budget: Option<&'a Budget>,
@@ -129,6 +133,7 @@ impl<'a> ReadContext<'a> {
     ) -> Self {
         ReadContext {
             state,
+            unpacked: Unpacked::default(),
             database,
             env,
             budget,
@@ -171,8 +176,8 @@ impl<'a> ReadContext<'a> {
     }
 
     /// The value of a key. Counts as a hit or a miss.
-    pub(crate) fn get(&self, key: &[u8]) -> Option<&'a Value> {
-        self.entry(key).map(|entry| &entry.value)
+    pub(crate) fn get(&self, key: &[u8]) -> Option<&Value> {
+        Some(self.unpacked.get(self.entry(key)?.value))
     }
 
     /// Returns the key's value as a `T`, or `None` if the key is absent. Replies WRONGTYPE for
@@ -181,12 +186,13 @@ impl<'a> ReadContext<'a> {
         &self,
         key: &[u8],
         out: &mut Encoder<'_>,
-    ) -> Result<Option<&'a T>, Replied> {
+    ) -> Result<Option<&T>, Replied> {
         typed(self.get(key), out)
     }
 
     /// The entry of a key. Counts as a hit or a miss, and as a use of the key.
-    pub(crate) fn entry(&self, key: &[u8]) -> Option<&'a Entry> {
+    #[inline]
+    pub(crate) fn entry(&self, key: &[u8]) -> Option<EntryRef<'a>> {
         let entry = self.peek(key);
         if self.state.notes_use() && entry.is_some() && !self.state.is_no_touch() {
             self.touch(key);
@@ -205,9 +211,9 @@ impl<'a> ReadContext<'a> {
 
     /// Like [`ReadContext::entry`], but does not count as a use. It serves commands that only inspect a key.
     #[inline]
-    pub(crate) fn peek(&self, key: &[u8]) -> Option<&'a Entry> {
+    pub(crate) fn peek(&self, key: &[u8]) -> Option<EntryRef<'a>> {
         charge_key(key);
-        let entry = self.database().raw(key).filter(|entry| self.shows(entry));
+        let entry = self.database().raw(key).filter(|entry| self.shows(*entry));
         if let (Some(entry), Some(budget)) = (entry, self.budget) {
             budget.credit(self.database, entry);
         }
@@ -222,7 +228,7 @@ impl<'a> ReadContext<'a> {
     }
 
     /// Returns true if an entry is visible, which means that it has not expired.
-    pub(crate) fn shows(&self, entry: &Entry) -> bool {
+    pub(crate) fn shows(&self, entry: EntryRef<'_>) -> bool {
         if entry.is_expired(self.state.time_ms()) {
             return false;
         }
@@ -287,7 +293,7 @@ impl<'a> ReadContext<'a> {
 
 /// The context of a command that is being applied.
 pub struct WriteContext<'a> {
-    state: &'a mut State,
+    state: StateMut<'a>,
     database: u8,
     version: u64,
     effects: &'a mut dyn Effects,
@@ -302,7 +308,7 @@ impl<'a> WriteContext<'a> {
         effects: &'a mut dyn Effects,
     ) -> Self {
         WriteContext {
-            state,
+            state: StateMut::new(state),
             database,
             version,
             effects,
@@ -327,7 +333,7 @@ impl<'a> WriteContext<'a> {
 
     pub(crate) fn in_database(&mut self, database: u8) -> WriteContext<'_> {
         WriteContext {
-            state: self.state,
+            state: StateMut::new(&mut self.state),
             database,
             version: self.version,
             effects: self.effects,
@@ -371,7 +377,7 @@ impl<'a> WriteContext<'a> {
         let Some(old) = database.live(key, self.expired_by_ms()) else {
             return;
         };
-        let is_same_type = new.has_type_of(&old.value);
+        let is_same_type = new.has_type_of(old.value);
         self.raise(KeyEvent::Overwritten, key);
         if !is_same_type {
             self.raise(KeyEvent::TypeChanged, key);
@@ -633,7 +639,7 @@ impl<'a> WriteContext<'a> {
         if event != KeyEvent::Hidden {
             self.state.waits.note_change(self.database, &entry.key);
             if !self.state.feeds.is_empty() {
-                (self.state).stage_change(event, self.database, &entry.key, Some(&entry));
+                (self.state).stage_change(event, self.database, &entry.key, Some(entry.view()));
             }
             self.raise(event, &entry.key);
         }
@@ -694,15 +700,15 @@ impl<'a> WriteContext<'a> {
     }
 
     pub(crate) fn get(&self, key: &[u8]) -> Option<&Value> {
-        self.entry(key).map(|entry| &entry.value)
+        Some(self.state.unpacked.get(self.entry(key)?.value))
     }
 
-    pub(crate) fn entry(&self, key: &[u8]) -> Option<&Entry> {
+    pub(crate) fn entry(&self, key: &[u8]) -> Option<EntryRef<'_>> {
         self.entry_in(self.database, key)
     }
 
     #[inline]
-    pub(super) fn entry_in(&self, database: u8, key: &[u8]) -> Option<&Entry> {
+    pub(super) fn entry_in(&self, database: u8, key: &[u8]) -> Option<EntryRef<'_>> {
         charge_key(key);
         let entry = self
             .state
@@ -754,11 +760,11 @@ impl<'a> WriteContext<'a> {
 
     /// Returns the whole state, for commands that affect entire databases.
     pub(crate) fn state_mut(&mut self) -> &mut State {
-        self.state
+        &mut self.state
     }
 
     pub(crate) fn state(&self) -> &State {
-        self.state
+        &self.state
     }
 
     /// See [`State::end_script`].

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use super::context::Effects;
-use crate::data::{Database, Entry, Key, KeyEvent};
+use crate::data::{Database, Entry, EntryRef, Key, KeyEvent};
 use crate::system::SYSTEM_DATABASE;
 
 const DATABASES: usize = SYSTEM_DATABASE as usize + 1;
@@ -70,13 +70,14 @@ impl Journal {
         number: u8,
         database: &'a Database,
         key: &[u8],
-    ) -> Option<&'a Entry> {
+    ) -> Option<EntryRef<'a>> {
         let old = self.change(number);
         if old.flushed.is_some() || old.keys.contains_key(key) {
             return None;
         }
         let entry = database.raw(key);
-        old.keys.insert(Key::new(key), entry.cloned());
+        old.keys
+            .insert(Key::new(key), entry.map(EntryRef::to_entry));
         self.bytes += KEY_BYTES + 2 * key.len() as u64;
         self.old_value_bytes += entry.map_or(0, |entry| entry.value.data_bytes() as u64);
         entry

@@ -35,6 +35,7 @@ mod state;
 mod tables;
 mod trace;
 mod unit;
+mod unpacked;
 pub mod users;
 mod waits;
 

@@ -271,7 +271,7 @@ impl State {
             flush.key_count += key_count.saturating_sub(streams.len()) as u64;
             meter::charge(key_count.min(2_000) / 2 + key_count / 128);
             let bytes = database.keys().count().at_level(self.feature_level);
-            let kept_bytes: u64 = streams.iter().map(entry_bytes).sum();
+            let kept_bytes: u64 = streams.iter().map(|it| entry_bytes(it.view())).sum();
             match self.unit.journal() {
                 Some(journal) => journal.flush(number, database, bytes - kept_bytes),
                 None => database.clear(),
@@ -379,7 +379,7 @@ impl State {
             entries.take_while(move |(position, _)| in_slot(*position))
         });
         keys.take(count_max)
-            .map(|(_, entry)| entry.key.clone())
+            .map(|(_, entry)| Key::new(entry.key))
             .collect()
     }
 

@@ -2,7 +2,7 @@
 
 use super::context::WriteContext;
 use super::state::State;
-use crate::data::{Entry, Expiry, KeyEvent, StringValue};
+use crate::data::{EntryRef, Expiry, KeyEvent, StringValue};
 use crate::system::{SYSTEM_DATABASE, Table, TableKey, TableValue};
 
 /// A command changes records as it changes keys: they are charged, and its journal can undo them.
@@ -56,7 +56,7 @@ impl WriteContext<'_> {
         &self,
         table: &Table<S, K, V>,
         key: &K,
-    ) -> Option<&Entry> {
+    ) -> Option<EntryRef<'_>> {
         self.entry_in(SYSTEM_DATABASE, &table.name(key))
     }
 }

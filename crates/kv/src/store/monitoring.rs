@@ -1,7 +1,7 @@
 //! Facts about flushes and feeds for the status. They name no key, and no entry depends on them.
 
+use crate::data::Stream;
 use crate::data::values::stream::{Progress, StreamId};
-use crate::data::{Stream, Variant as _};
 use crate::runtime::{Feed, Flush};
 use crate::store::Store;
 use crate::work::meter;
@@ -43,7 +43,9 @@ impl Store {
     fn measure_feed(&self, number: u64, feed: &Feed) -> FeedFigures {
         let (database, empty) = (feed.definition().database, Stream::default());
         let entry = self.state.database(database).raw(feed.name());
-        let stream = entry.and_then(|it| Stream::of(&it.value)).unwrap_or(&empty);
+        let stream = entry
+            .and_then(|it| it.value.whole::<Stream>())
+            .unwrap_or(&empty);
         let (groups, progress) = (stream.groups(), Progress::of(stream, self.feature_level()));
         let measured = || groups.iter_from(0).take(GROUPS_MAX).map(|(_, group)| group);
         let lags = measured().filter_map(|group| progress.lag(&group));

@@ -4,7 +4,7 @@
 //! snapshots contain them. The string expires if the node does not continue it.
 
 use super::Store;
-use crate::data::{StringValue, Variant as _};
+use crate::data::StringValue;
 use crate::runtime::{Effects, WriteContext};
 use crate::system::tables;
 
@@ -48,6 +48,9 @@ impl Store {
 
     fn stored_parts(&self, gateway: u64) -> Option<&StringValue> {
         let entry = tables::PARTS.entry(self.state.system(), &gateway)?;
-        StringValue::of(&entry.value).filter(|_| !entry.is_expired(self.time_ms()))
+        entry
+            .value
+            .whole::<StringValue>()
+            .filter(|_| !entry.is_expired(self.time_ms()))
     }
 }

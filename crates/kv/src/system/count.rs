@@ -4,7 +4,7 @@
 
 use super::wait::Record;
 use super::{SYSTEM_DATABASE, tables};
-use crate::data::{Count, Entry, RecordCounter, StringValue, entry_bytes};
+use crate::data::{Count, EntryRef, RecordCounter, StringValue, entry_bytes};
 use crate::work::meter;
 
 /// Returns the counter for the keyspace of a database. Only the system database has one.
@@ -21,20 +21,20 @@ pub(crate) fn is_bookkeeping(name: &[u8]) -> bool {
         || tables::SUBSCRIBERS.owns(name)
 }
 
-fn count(entry: &Entry, record: &StringValue) -> Count {
-    if is_bookkeeping(&entry.key) {
+fn count(entry: EntryRef<'_>, record: &StringValue) -> Count {
+    if is_bookkeeping(entry.key) {
         return Count::default();
     }
     let bytes = entry_bytes(entry);
     Count {
         bytes,
-        overhead_bytes: meter::free(|| index_bytes(&entry.key, record)) as u64,
-        reserve_bytes: if tables::SCRIPTS.owns(&entry.key) {
+        overhead_bytes: meter::free(|| index_bytes(entry.key, record)) as u64,
+        reserve_bytes: if tables::SCRIPTS.owns(entry.key) {
             bytes
         } else {
             0
         },
-        volatile_bytes: 0,
+        ..Count::default()
     }
 }
 

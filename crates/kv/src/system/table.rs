@@ -6,7 +6,7 @@ use smallvec::SmallVec;
 
 use super::SYSTEM_DATABASE;
 use super::wait::WaitId;
-use crate::data::{Database, Entry, NewValue, StringValue, Variant as _, entry_bytes};
+use crate::data::{Database, EntryRef, NewValue, StringValue, entry_bytes};
 
 /// Records with keys of type `K` and values of type `V`, in the scope `S`.
 ///
@@ -35,7 +35,7 @@ impl<S, K: TableKey + ?Sized, V: TableValue + ?Sized> Table<S, K, V> {
     }
 
     /// Returns a record without decoding it. It may have expired.
-    pub(crate) fn entry<'a>(&self, system: System<'a>, key: &K) -> Option<&'a Entry> {
+    pub(crate) fn entry<'a>(&self, system: System<'a>, key: &K) -> Option<EntryRef<'a>> {
         system.0.raw(&self.name(key))
     }
 
@@ -43,17 +43,17 @@ impl<S, K: TableKey + ?Sized, V: TableValue + ?Sized> Table<S, K, V> {
     pub(crate) fn entries<'a>(
         &self,
         system: System<'a>,
-    ) -> impl Iterator<Item = (&'a [u8], &'a Entry)> {
+    ) -> impl Iterator<Item = (&'a [u8], EntryRef<'a>)> {
         let entries = system.0.keys().entries();
         entries.filter_map(|entry| Some((entry.key.strip_prefix(self.prefix.as_bytes())?, entry)))
     }
 
-    pub(crate) fn decode(&self, entry: &Entry) -> Option<V::Owned> {
-        V::decode(StringValue::of(&entry.value)?)
+    pub(crate) fn decode(&self, entry: EntryRef<'_>) -> Option<V::Owned> {
+        V::decode(entry.value.whole::<StringValue>()?)
     }
 
     /// Returns the encoded key and the value of an entry, if it belongs to this table.
-    pub(crate) fn record<'a>(&self, entry: &'a Entry) -> Option<(&'a [u8], V::Owned)> {
+    pub(crate) fn record<'a>(&self, entry: EntryRef<'a>) -> Option<(&'a [u8], V::Owned)> {
         let key = entry.key.strip_prefix(self.prefix.as_bytes())?;
         Some((key, self.decode(entry)?))
     }

@@ -235,7 +235,7 @@ fn prepare(
         state,
         budget,
         (database, args),
-        source.map_or(0, |it| it.value.length()),
+        source.map_or(0, |it| it.value.data_bytes()),
     );
     let mut engine = catalogue.engine(&found.library, system)?;
     set_level(&mut engine, state.feature_level());

@@ -5,7 +5,7 @@ mod sources;
 use resp::Encoder;
 use script::Flags;
 
-use crate::data::{DataType, StringValue, Variant};
+use crate::data::{DataType, StringValue};
 use crate::runtime::{Limits, ReadContext, Run, Runner, State, WriteContext};
 use crate::syntax::{errors, is_flush_mode, or_reply, parse_integer};
 use crate::system::{Digest, Scripts, digest_of, digest_of_source, refusal, tables};
@@ -60,7 +60,7 @@ pub(crate) fn evalsha_read_only(context: &ReadContext<'_>, args: &[&[u8]], out: 
     let digest = digest_of(args[1]);
     let entry = tables::SCRIPTS.entry(context.state().system(), &digest);
     let entry = or_reply!(out, entry.ok_or(NO_SCRIPT));
-    let call = Call::of_read(context, args, entry.value.length());
+    let call = Call::of_read(context, args, entry.value.data_bytes());
     let source = || tables::SCRIPTS.decode(entry).unwrap_or_default();
     if let Some(run) = prepare(context.state(), call, &digest, source, out) {
         run.serve(context, out);
@@ -106,7 +106,7 @@ pub(crate) fn exists(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encode
 /// `SCRIPT SHOW sha1`
 pub(crate) fn show(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let entry = tables::SCRIPTS.entry(context.state().system(), &digest_of(args[2]));
-    match entry.and_then(|entry| StringValue::of(&entry.value)) {
+    match entry.and_then(|entry| entry.value.whole::<StringValue>()) {
         Some(source) => source.reply(out),
         None => out.error("NOSCRIPT No matching script."),
     }

@@ -4,7 +4,7 @@
 //! until SCRIPT FLUSH. Scripts from EVAL are evicted by last use, because some clients generate one
 //! for each call.
 
-use crate::data::{StringValue, Variant as _};
+use crate::data::StringValue;
 use crate::runtime::{VERSION_OPERATION_BITS, WriteContext};
 use crate::system::{DIGEST_LENGTH, Digest, tables};
 
@@ -47,7 +47,7 @@ pub(super) fn keep_evaluated(context: &mut WriteContext<'_>, digest: &Digest, so
 /// Returns the source of a script, and records its use unless that was done a short while ago.
 pub(super) fn use_source(context: &mut WriteContext<'_>, digest: &Digest) -> Option<StringValue> {
     let entry = tables::SCRIPTS.entry(context.state().system(), digest)?;
-    let value = StringValue::of(&entry.value)?.clone();
+    let value = entry.value.whole::<StringValue>()?.clone();
     let entries = context.version().saturating_sub(entry.version) >> VERSION_OPERATION_BITS;
     if entries >= NOTED_EVERY_ENTRIES {
         note_use(context, digest, &value.with_bytes(<[u8]>::to_vec));

@@ -7,8 +7,9 @@ use super::Keyspace;
 use super::directory::Directory;
 use super::entry::Entry;
 use super::position::{Placement, Position};
-use super::segment::{SEGMENT_KEYS_LIMIT, SEGMENT_KEYS_MAX, Segment};
+use super::segment::{SEGMENT_KEYS_LIMIT, SEGMENT_KEYS_MAX, Segment, Stored};
 use crate::data::RecordCounter;
+use crate::data::values::Buffer;
 
 /// Keys per built segment. Completely full segments would all split at the first insertions.
 const FILL_KEYS: usize = SEGMENT_KEYS_MAX / 4 * 3;
@@ -47,7 +48,7 @@ impl Builder {
         let is_equal = match self.filling.last() {
             Some((last, _)) if last > position => return Err(PushError::Order),
             Some((last, before)) if last == position => {
-                if before.key >= entry.key {
+                if before.key >= entry.key.as_bytes() {
                     return Err(PushError::Order);
                 }
                 true
@@ -62,10 +63,13 @@ impl Builder {
         if self.filling.len() >= SEGMENT_KEYS_LIMIT {
             return Err(PushError::Crowded);
         }
-        let sum = self.keyspace.sum;
-        self.keyspace.sum = sum.wrapping_add(entry.rolling_hash());
-        self.keyspace.count.add(&entry, self.keyspace.counter);
-        self.filling.push(position, entry);
+        self.keyspace.totals.add(entry.view());
+        let mut buffer = Buffer::new();
+        let record = self.keyspace.packs().then(|| entry.pack(&mut buffer));
+        match record.flatten() {
+            Some(record) => self.filling.push(position, Stored::Record(record)),
+            None => self.filling.push(position, Stored::Whole(entry)),
+        }
         self.keyspace.key_count += 1;
         Ok(())
     }

@@ -1,10 +1,12 @@
-//! An entry of the keyspace.
+//! An entry of the keyspace: owned, borrowed, or about to be stored.
 
 use std::num::NonZeroU64;
 
 use super::key::Key;
-use crate::data::Value;
+use super::record::Record;
+use crate::data::count::SMALL_KEY_BYTES_MAX;
 use crate::data::rolling::{SEEDS, mix, of_bytes};
+use crate::data::values::{Buffer, NewValue, Packed, Value, ValueRef};
 
 /// A key with its value, version and expiry.
 #[derive(Clone, Debug)]
@@ -26,29 +28,113 @@ impl Entry {
         expire_at: None,
     };
 
-    pub(crate) fn expire_at(&self) -> Option<u64> {
+    #[inline]
+    pub(crate) fn view(&self) -> EntryRef<'_> {
+        EntryRef {
+            key: &self.key,
+            value: ValueRef::Whole(&self.value),
+            version: self.version,
+            expire_at: self.expire_at,
+        }
+    }
+
+    /// Returns the entry's record, if it [is small](EntryRef::is_small).
+    #[inline]
+    pub(super) fn pack<'a>(&'a self, buffer: &'a mut Buffer) -> Option<Record<'a>> {
+        (self.key.len() <= SMALL_KEY_BYTES_MAX).then_some(())?;
+        Some(Record {
+            key: &self.key,
+            value: Packed::of_value(&self.value, buffer)?,
+            version: self.version,
+            expire_at: self.expire_at,
+        })
+    }
+}
+
+/// A borrowed [`Entry`], however the keyspace stores it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct EntryRef<'a> {
+    pub(crate) key: &'a [u8],
+    pub(crate) value: ValueRef<'a>,
+    pub(crate) version: u64,
+    pub(crate) expire_at: Option<NonZeroU64>,
+}
+
+impl EntryRef<'_> {
+    /// Returns a copy that shares a large value.
+    pub(crate) fn to_entry(self) -> Entry {
+        Entry {
+            key: Key::new(self.key),
+            value: self.value.unpack().into_owned(),
+            version: self.version,
+            expire_at: self.expire_at,
+        }
+    }
+
+    #[inline]
+    pub(crate) fn expire_at(self) -> Option<u64> {
         self.expire_at.map(NonZeroU64::get)
     }
 
     /// Returns true if the key is expired at a time. Expiry is inclusive: a key that expires at `t`
     /// is gone at `t`. So is one whose value has nothing left.
-    pub(crate) fn is_expired(&self, time_ms: u64) -> bool {
+    #[inline]
+    pub(crate) fn is_expired(self, time_ms: u64) -> bool {
         self.expire_at
             .is_some_and(|expire_at| expire_at.get() <= time_ms)
             || self.value.is_expired(time_ms)
     }
 
+    /// Returns true if a database of clients stores the entry as a record.
+    #[inline]
+    pub(crate) fn is_small(self) -> bool {
+        self.key.len() <= SMALL_KEY_BYTES_MAX && self.value.is_small()
+    }
+
     /// The hash of one entry, never dependent on how key or value are kept.
-    pub(crate) fn rolling_hash(&self) -> u64 {
+    #[inline]
+    pub(crate) fn rolling_hash(self) -> u64 {
         self.rolling_hash_at(self.version)
     }
 
     /// Returns the hash that the entry would have with another version.
     #[inline(always)]
-    pub(crate) fn rolling_hash_at(&self, version: u64) -> u64 {
+    pub(crate) fn rolling_hash_at(self, version: u64) -> u64 {
         let expire_at = self.expire_at().unwrap_or(0);
-        let key = of_bytes(self.value.rolling_hash() ^ version, &self.key);
+        let key = of_bytes(self.value.rolling_hash() ^ version, self.key);
         mix(key ^ SEEDS[2], expire_at ^ SEEDS[3])
+    }
+}
+
+/// An entry that is about to be stored. A small one needs no allocation on its way.
+#[derive(Debug)]
+pub(crate) struct NewEntry<'a> {
+    pub(crate) key: &'a [u8],
+    pub(crate) value: NewValue<'a>,
+    pub(crate) version: u64,
+    pub(crate) expire_at: Option<NonZeroU64>,
+}
+
+impl NewEntry<'_> {
+    /// See [`Entry::pack`].
+    #[inline]
+    pub(super) fn pack<'a>(&'a self, buffer: &'a mut Buffer) -> Option<Record<'a>> {
+        (self.key.len() <= SMALL_KEY_BYTES_MAX).then_some(())?;
+        Some(Record {
+            key: self.key,
+            value: self.value.pack(buffer)?,
+            version: self.version,
+            expire_at: self.expire_at,
+        })
+    }
+
+    pub(super) fn into_entry(self) -> Entry {
+        Entry {
+            key: Key::new(self.key),
+            value: self.value.into_value(),
+            version: self.version,
+            expire_at: self.expire_at,
+        }
     }
 }
 
@@ -73,7 +159,7 @@ mod tests {
     fn whatever_differs_gives_another_hash() {
         let mut hashes = BTreeSet::new();
         let mut add =
-            |entry: &Entry| assert!(hashes.insert(Entry::rolling_hash(entry)), "{entry:?}");
+            |entry: &Entry| assert!(hashes.insert(entry.view().rolling_hash()), "{entry:?}");
         for length in 0..600 {
             add(&entry(b"key", &vec![0; length]));
         }
@@ -106,19 +192,19 @@ mod tests {
     #[test]
     fn it_is_the_same_for_ever_and_however_a_value_is_kept() {
         assert_eq!(
-            Entry::rolling_hash(&entry(b"key", b"value")),
+            entry(b"key", b"value").view().rolling_hash(),
             0x62e7_c045_2c04_8be1
         );
         let mut text = entry(b"key", b"");
         text.value = StringValue::from_text(b"12").into();
         assert_eq!(
-            Entry::rolling_hash(&text),
-            Entry::rolling_hash(&entry(b"key", b"12"))
+            text.view().rolling_hash(),
+            entry(b"key", b"12").view().rolling_hash()
         );
         text.value = StringValue::growing(b"12".to_vec()).into();
         assert_eq!(
-            Entry::rolling_hash(&text),
-            Entry::rolling_hash(&entry(b"key", b"12"))
+            text.view().rolling_hash(),
+            entry(b"key", b"12").view().rolling_hash()
         );
         assert_ne!(
             of_all([(1, 1), (0, 0)].into_iter()),

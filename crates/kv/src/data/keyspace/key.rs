@@ -101,7 +101,7 @@ impl PartialOrd for Key {
 impl Ord for Key {
     #[inline]
     fn cmp(&self, other: &Self) -> std::cmp::Ordering {
-        // The index of expiries compares dozens of keys for each write, and `memcmp` is a call.
+        // A sort compares each key dozens of times, and `memcmp` is a call.
         match (self.as_numbers(), other.as_numbers()) {
             (Some(left), Some(right)) => left.cmp(&right),
             _ => self.as_bytes().cmp(other.as_bytes()),

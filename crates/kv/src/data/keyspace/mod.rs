@@ -5,6 +5,9 @@
 //! full segment splits at its median key, so uneven positions do no harm. A million keys with one
 //! hash tag need as many segments as a million keys without one.
 //!
+//! A small key is one [record] of bytes, together with its value. It needs no allocation of its own, and
+//! 23 bytes beyond its text. Other keys are whole [`Entry`]s. Readers see both as an [`EntryRef`].
+//!
 //! A lookup first tries the key's [hint](hints). The lookups of a batch are [prefetched](mod@prefetch).
 //!
 //! All iteration uses the order of positions:
@@ -18,11 +21,13 @@
 mod builder;
 mod directory;
 mod entry;
+mod heap;
 mod hints;
 mod key;
 mod pages;
 mod position;
 mod prefetch;
+mod record;
 mod segment;
 
 use std::collections::VecDeque;
@@ -31,19 +36,20 @@ use std::sync::Arc;
 use buggify::Point;
 
 use super::count::{Count, RecordCounter};
+use super::garbage::GarbageQueue;
 use super::tree::Garbage;
-use super::values::Value;
+use super::values::{Buffer, Value, ValueRef};
 use crate::work::meter;
 
 pub(crate) use builder::{Builder, PushError};
 use directory::{At, Directory, Shelf};
-pub(crate) use entry::Entry;
+pub(crate) use entry::{Entry, EntryRef, NewEntry};
 use hints::{Hints, Label};
 pub use key::Key;
 pub(crate) use position::{Placement, Position};
 pub use position::{SLOT_COUNT, key_slot};
 pub(crate) use prefetch::{GROUP_KEYS, Probe, prefetch};
-use segment::{SEGMENT_KEYS_MAX, Segment};
+use segment::{SEGMENT_KEYS_MAX, Segment, Stored};
 
 /// A segment with fewer keys merges with a neighbour if both fit into one.
 const SEGMENT_KEYS_MIN: usize = SEGMENT_KEYS_MAX / 8;
@@ -57,16 +63,33 @@ pub(crate) struct Keyspace {
     /// Invariant: no segment is empty, unless it is the only one.
     directory: Directory,
     key_count: usize,
-    /// The sum of the hashes of all entries but the one at `open`.
-    sum: u64,
-    /// The size of the same entries, as `maxmemory` counts it.
+    totals: Totals,
+    placement: Placement,
+    hints: Hints,
+}
+
+/// Sums over all entries.
+#[derive(Clone, Copy, Debug)]
+struct Totals {
+    hash: u64,
+    /// The size, as `maxmemory` counts it.
     count: Count,
     /// Set for the system database, whose entries count differently.
     counter: Option<RecordCounter>,
-    /// The entry last borrowed for writing. Its hash is added to `sum` before the next change.
-    open: Option<Place>,
-    placement: Placement,
-    hints: Hints,
+}
+
+impl Totals {
+    #[inline]
+    fn add(&mut self, entry: EntryRef<'_>) {
+        self.hash = self.hash.wrapping_add(entry.rolling_hash());
+        self.count.add(entry, self.counter);
+    }
+
+    #[inline]
+    fn subtract(&mut self, entry: EntryRef<'_>) {
+        self.hash = self.hash.wrapping_sub(entry.rolling_hash());
+        self.count.subtract(entry, self.counter);
+    }
 }
 
 /// The location of a key, or its insertion point. Valid until the next insertion or removal.
@@ -92,58 +115,118 @@ impl Keyspace {
         Keyspace {
             directory: Directory::of_one(),
             key_count: 0,
-            sum: 0,
-            count: Count::default(),
-            counter,
-            open: None,
+            totals: Totals {
+                hash: 0,
+                count: Count::default(),
+                counter,
+            },
             placement,
             hints: Hints::default(),
         }
     }
 
     /// Inserts an entry at the insertion point returned by [`Keyspace::find`].
-    pub(crate) fn insert(&mut self, place: Place, entry: Entry) {
-        let Place {
-            position,
-            segment,
-            rank,
-        } = place;
-        self.settle();
-        self.sum = self.sum.wrapping_add(entry.rolling_hash());
-        self.count.add(&entry, self.counter);
-        let changed = self.directory.get_mut(segment);
-        changed.insert(rank, position, entry);
-        self.key_count += 1;
-        let is_full = changed.len() > SEGMENT_KEYS_MAX;
-        if is_full || buggify::point(Point::KeySegmentCutEarly) {
-            self.split(segment);
+    pub(crate) fn insert(&mut self, place: Place, entry: NewEntry<'_>) {
+        let mut buffer = Buffer::new();
+        let record = self.packs().then(|| entry.pack(&mut buffer)).flatten();
+        let segment = self.directory.get_mut(place.segment);
+        match record {
+            Some(record) => segment.insert(place.rank, place.position, Stored::Record(record)),
+            None => segment.insert(
+                place.rank,
+                place.position,
+                Stored::Whole(entry.into_entry()),
+            ),
         }
+        self.totals.add(segment.entry(place.rank));
+        self.key_count += 1;
+        let is_full = segment.len() > SEGMENT_KEYS_MAX;
+        if is_full || buggify::point(Point::KeySegmentCutEarly) {
+            self.split(place.segment);
+        }
+    }
+
+    /// Replaces an entry found by [`Keyspace::find`]. Its old value goes to `garbage`.
+    #[inline]
+    pub(crate) fn replace(
+        &mut self,
+        place: Place,
+        entry: NewEntry<'_>,
+        garbage: &mut GarbageQueue,
+    ) {
+        let mut buffer = Buffer::new();
+        let record = self.packs().then(|| entry.pack(&mut buffer)).flatten();
+        let (segment, rank) = (self.directory.get_mut(place.segment), place.rank);
+        self.totals.subtract(segment.entry(rank));
+        if let Some(record) = record {
+            self.totals.add(record.view());
+            if let Some(old) = segment.replace(rank, Stored::Record(record), &self.placement) {
+                garbage.add_value(old.value);
+            }
+            return;
+        }
+        if let Some(old) = segment.whole_mut(rank) {
+            entry.value.replace(&mut old.value, garbage);
+            (old.version, old.expire_at) = (entry.version, entry.expire_at);
+        } else {
+            segment.replace(rank, Stored::Whole(entry.into_entry()), &self.placement);
+        }
+        self.totals.add(segment.entry(rank));
+    }
+
+    /// Calls `change` on an entry found by [`Keyspace::find`]. It must keep the key, and must not unwind.
+    #[inline]
+    pub(crate) fn change<R>(&mut self, place: Place, change: impl FnOnce(&mut Entry) -> R) -> R {
+        let mut unpacked = None;
+        let result = change(self.begin_change(place, &mut unpacked));
+        self.end_change(place, unpacked);
+        result
+    }
+
+    /// Returns an entry for writing. A record is copied to `unpacked` for that.
+    fn begin_change<'a>(
+        &'a mut self,
+        place: Place,
+        unpacked: &'a mut Option<Entry>,
+    ) -> &'a mut Entry {
+        let segment = self.directory.get_mut(place.segment);
+        let entry = segment.entry(place.rank);
+        self.totals.subtract(entry);
+        if let ValueRef::Packed(_) = entry.value {
+            return unpacked.insert(entry.to_entry());
+        }
+        segment.whole_mut(place.rank).expect("it is no record")
+    }
+
+    /// Stores a changed entry in the form that suits it now.
+    fn end_change(&mut self, place: Place, unpacked: Option<Entry>) {
+        let entry = match unpacked {
+            Some(entry) => entry,
+            None => match self.directory.get(place.segment).entry(place.rank) {
+                whole if self.packs() && whole.is_small() => whole.to_entry(),
+                whole => return self.totals.add(whole),
+            },
+        };
+        self.totals.add(entry.view());
+        let (segment, mut buffer) = (self.directory.get_mut(place.segment), Buffer::new());
+        match entry.pack(&mut buffer) {
+            Some(record) => segment.replace(place.rank, Stored::Record(record), &self.placement),
+            None => segment.replace(place.rank, Stored::Whole(entry), &self.placement),
+        };
     }
 
     /// Removes an entry found by [`Keyspace::find`].
     pub(crate) fn remove(&mut self, place: Place) -> Entry {
-        self.settle();
-        let range = self.directory.range(place.segment);
         let segment = self.directory.get_mut(place.segment);
-        let entry = segment.remove(place.rank, &self.placement, range);
-        let is_small = segment.len() < SEGMENT_KEYS_MIN;
+        let entry = segment.entry(place.rank);
+        self.totals.subtract(entry);
+        let unpacked = matches!(entry.value, ValueRef::Packed(_)).then(|| entry.to_entry());
+        let removed = segment.remove(place.rank, &self.placement).or(unpacked);
         self.key_count -= 1;
-        self.sum = self.sum.wrapping_sub(entry.rolling_hash());
-        self.count.subtract(&entry, self.counter);
-        if is_small {
+        if segment.len() < SEGMENT_KEYS_MIN {
             self.merge(place.segment);
         }
-        entry
-    }
-
-    /// Borrows an entry found by [`Keyspace::find`] for writing.
-    pub(crate) fn entry_mut(&mut self, place: Place) -> &mut Entry {
-        self.settle();
-        let entry = self.directory.get_mut(place.segment).entry_mut(place.rank);
-        self.sum = self.sum.wrapping_sub(entry.rolling_hash());
-        self.count.subtract(entry, self.counter);
-        self.open = Some(place);
-        entry
+        removed.expect("an entry is whole or a record")
     }
 
     /// Removes all keys and returns their segments, so the caller can free them gradually.
@@ -153,7 +236,7 @@ impl Keyspace {
 
     /// Moves all keys into a new keyspace.
     pub(crate) fn take(&mut self) -> Keyspace {
-        let empty = Keyspace::of_kind(self.placement.clone(), self.counter);
+        let empty = Keyspace::of_kind(self.placement.clone(), self.totals.counter);
         std::mem::replace(self, empty)
     }
 
@@ -163,20 +246,13 @@ impl Keyspace {
 
     /// The sum of the hashes of all entries.
     pub(crate) fn sum(&self) -> u64 {
-        let open = self
-            .open
-            .map_or(0, |place| self.entry(place).rolling_hash());
-        self.sum.wrapping_add(open)
+        self.totals.hash
     }
 
     /// The size of all entries, as `maxmemory` counts it.
     #[inline]
     pub(crate) fn count(&self) -> Count {
-        let mut count = self.count;
-        if let Some(place) = self.open {
-            count.add(self.entry(place), self.counter);
-        }
-        count
+        self.totals.count
     }
 
     /// Returns `Ok` with the key's place, or `Err` with its insertion point.
@@ -190,17 +266,18 @@ impl Keyspace {
     }
 
     /// Returns an entry found by [`Keyspace::find`].
-    pub(crate) fn entry(&self, place: Place) -> &Entry {
+    #[inline]
+    pub(crate) fn entry(&self, place: Place) -> EntryRef<'_> {
         self.directory.get(place.segment).entry(place.rank)
     }
 
     #[inline]
-    pub(crate) fn lookup(&self, key: &[u8]) -> Option<&Entry> {
+    pub(crate) fn lookup(&self, key: &[u8]) -> Option<EntryRef<'_>> {
         self.locate(key).ok().map(|(_, entry)| entry)
     }
 
     /// All entries, in the order of positions.
-    pub(crate) fn entries(&self) -> impl Iterator<Item = &Entry> {
+    pub(crate) fn entries(&self) -> impl Iterator<Item = EntryRef<'_>> {
         self.directory
             .segments()
             .flat_map(|segment| segment.entries_from(0))
@@ -209,7 +286,10 @@ impl Keyspace {
     }
 
     /// All entries at or after a position, in the order of positions.
-    pub(crate) fn entries_from(&self, from: Position) -> impl Iterator<Item = (Position, &Entry)> {
+    pub(crate) fn entries_from(
+        &self,
+        from: Position,
+    ) -> impl Iterator<Item = (Position, EntryRef<'_>)> {
         let first = self.directory.find(from);
         let rank = self.directory.get(first).lower_bound(from);
         let rest = self
@@ -243,7 +323,7 @@ impl Keyspace {
     ///
     /// Uses rejection sampling: picks a segment and a rank up to the largest segment size, and
     /// retries if that rank is empty. Keys in small segments are therefore not favoured.
-    pub(crate) fn random_entry(&self, mut random: impl FnMut() -> u64) -> Option<&Entry> {
+    pub(crate) fn random_entry(&self, mut random: impl FnMut() -> u64) -> Option<EntryRef<'_>> {
         const ATTEMPTS_MAX: u32 = 256;
         if self.key_count == 0 {
             return None;
@@ -293,20 +373,32 @@ impl Keyspace {
         Some(self.directory.range(next).0)
     }
 
-    /// Returns the bytes of the directory and segments, excluding allocations of keys and values.
+    /// Returns the bytes of the directory and segments, excluding the allocations of whole entries.
     pub(crate) fn allocated_bytes(&self) -> usize {
         let segments = self.directory.segments().map(Segment::allocated_bytes);
         segments.sum::<usize>() + self.directory.allocated_bytes()
     }
 
+    /// Returns the bytes that a key uses in its segment and in its own allocations.
+    pub(crate) fn used_bytes(&self, key: &[u8]) -> Option<usize> {
+        let place = self.find(key).ok()?;
+        Some(self.directory.get(place.segment).used_bytes(place.rank))
+    }
+
+    /// Returns false for the system database. Its readers borrow values, so all its entries are whole.
+    #[inline]
+    fn packs(&self) -> bool {
+        self.totals.counter.is_none()
+    }
+
     /// Finds a key by its hint, or else by its position.
-    fn locate(&self, key: &[u8]) -> Result<(Place, &Entry), Place> {
+    fn locate(&self, key: &[u8]) -> Result<(Place, EntryRef<'_>), Place> {
         let label = Label::of(key);
         if let Some((at, rank)) = self.hints.get(label)
             && let Some(segment) = self.directory.get_checked(at)
             && rank < segment.len()
             && let entry = segment.entry(rank)
-            && *entry.key == *key
+            && entry.key == key
         {
             return Ok((Place::new(segment.position(rank), at, rank), entry));
         }
@@ -317,16 +409,6 @@ impl Keyspace {
         let rank = found.map_err(|rank| Place::new(position, at, rank))?;
         self.hints.set(label, at, rank);
         Ok((Place::new(position, at, rank), segment.entry(rank)))
-    }
-
-    /// Adds the hash of the `open` entry to `sum`.
-    #[inline]
-    fn settle(&mut self) {
-        if let Some(place) = self.open.take() {
-            let entry = self.directory.get(place.segment).entry(place.rank);
-            self.sum = self.sum.wrapping_add(entry.rolling_hash());
-            self.count.add(entry, self.counter);
-        }
     }
 
     fn split(&mut self, at: At) {
@@ -397,7 +479,7 @@ impl FrozenKeyspace {
     }
 
     /// Iterates over the remaining entries by position.
-    pub(crate) fn entries(&self) -> impl Iterator<Item = &Entry> {
+    pub(crate) fn entries(&self) -> impl Iterator<Item = EntryRef<'_>> {
         let segments = self.shelves.iter().flat_map(|shelf| shelf.segments());
         let entries = segments.flat_map(|segment| segment.entries_from(0));
         entries.map(|(_, entry)| entry)
@@ -420,7 +502,7 @@ impl FrozenSegment {
         self.0.len()
     }
 
-    pub(crate) fn entry(&self, rank: usize) -> &Entry {
+    pub(crate) fn entry(&self, rank: usize) -> EntryRef<'_> {
         self.0.entry(rank)
     }
 }

@@ -1,4 +1,4 @@
-//! The entries of a segment, in pages that frozen views can share.
+//! The whole entries of a segment, in pages that frozen views can share.
 //!
 //! A shared page must not change, but copying it is costly: it needs fresh memory, and an atomic
 //! operation and cache miss for each value. A changed entry is therefore stored beside the page as
@@ -53,15 +53,6 @@ struct Patch {
 }
 
 impl Pages {
-    /// An empty list that takes this many entries without moving its directory.
-    pub(super) fn with_capacity(capacity: usize) -> Pages {
-        Pages {
-            pages: Vec::with_capacity(capacity.div_ceil(PAGE_ENTRIES)),
-            len: 0,
-            garbage: Vec::new(),
-        }
-    }
-
     pub(super) fn push(&mut self, entry: Entry) {
         self.len += 1;
         if self.len > self.pages.len() * PAGE_ENTRIES {

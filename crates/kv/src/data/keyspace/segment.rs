@@ -1,53 +1,86 @@
 //! A segment: the keys of one contiguous range of positions.
 //!
-//! `places` is sorted by position and points into the unordered `entries`. An insertion shifts only
-//! places, which take ten bytes each. A change therefore touches at most two entries, which keeps
+//! `places` is sorted by position, and points into two unordered stores. Small entries are records in
+//! the [`Heap`], and all others are *whole* entries in [`Pages`]. An insertion shifts only places,
+//! which take twelve bytes each. A change therefore touches at most two entries, which keeps
 //! copy-on-write cheap.
 //!
 //! Hashed positions are spread evenly, so a lookup estimates the rank by interpolation and searches
 //! a window around it. If hash tags skew the positions, the window grows, and the search is still
 //! logarithmic.
 
-use super::entry::Entry;
+use std::ops::Range;
+
+use super::entry::{Entry, EntryRef};
+use super::heap::{Address, Heap};
 use super::pages::Pages;
 use super::position::{Placement, Position};
+use super::record::Record;
 use crate::data::cache::prefetch;
 use crate::data::{Garbage, Value};
 
 /// A segment is split when it would exceed this many keys.
 pub(super) const SEGMENT_KEYS_MAX: usize = 1_024;
 
-/// The hard limit set by the width of [`Place::slot`]. A segment exceeds [`SEGMENT_KEYS_MAX`] only
+/// The most keys that a snapshot may put into one segment. A segment exceeds [`SEGMENT_KEYS_MAX`] only
 /// if its keys share one position, because it cannot be split between them.
 pub(super) const SEGMENT_KEYS_LIMIT: usize = 1 << 16;
 
 /// The places that a search first examines on each side of its estimate: about one cache line.
 pub(super) const REACH_MIN: usize = 7;
 
+/// The bit of [`Place::target`] that marks a whole entry.
+const WHOLE: u32 = 1 << 31;
+
 /// Maps a position to an entry. Packed so that one cache miss loads both fields.
 #[derive(Clone, Copy, Debug)]
-#[repr(C, packed(2))]
+#[repr(C, packed(4))]
 struct Place {
     position: u64,
-    /// An index into `entries`.
-    slot: u16,
+    /// An encoded [`Target`].
+    target: u32,
 }
 
-impl Entry {
-    /// Returns the bytes used in the segment plus the allocations of key and value.
-    pub(crate) fn used_bytes(&self) -> usize {
-        let in_segment = size_of::<Entry>() + size_of::<Place>();
-        in_segment + self.key.heap_bytes() + self.value.heap_bytes()
+/// The location of an entry in its segment.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Target {
+    Record(Address),
+    /// An index into `entries`.
+    Whole(usize),
+}
+
+impl Target {
+    #[inline]
+    fn decode(bits: u32) -> Target {
+        match bits {
+            ..WHOLE => Target::Record(Address(bits)),
+            _ => Target::Whole((bits - WHOLE) as usize),
+        }
     }
+
+    #[inline]
+    fn encode(self) -> u32 {
+        match self {
+            Target::Record(address) => address.0,
+            Target::Whole(index) => WHOLE + index as u32,
+        }
+    }
+}
+
+/// An entry in the form in which a segment stores it.
+#[derive(Debug)]
+pub(super) enum Stored<'a> {
+    Record(Record<'a>),
+    Whole(Entry),
 }
 
 /// The keys of one contiguous range of positions.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Segment {
-    /// Sorted by position, then by key. Invariant: the slots are a permutation of the indexes of
-    /// `entries`.
+    /// Sorted by position, then by key. Invariant: each record and each whole entry is the target of
+    /// one place.
     places: Vec<Place>,
-    /// Unordered.
+    records: Heap,
     entries: Pages,
 }
 
@@ -69,7 +102,7 @@ impl Segment {
         let guess = self.interpolate(position, range, Some(guess));
         let mut rank = self.lower_bound_near(position, guess);
         while self.has(rank, position) {
-            match self.entry(rank).key.as_bytes().cmp(key) {
+            match self.entry(rank).key.cmp(key) {
                 std::cmp::Ordering::Equal => return Ok(rank),
                 std::cmp::Ordering::Greater => return Err(rank),
                 std::cmp::Ordering::Less => rank += 1,
@@ -92,16 +125,38 @@ impl Segment {
         rank < self.len() && self.position(rank) == position
     }
 
-    fn slot(&self, rank: usize) -> usize {
-        usize::from(self.places[rank].slot)
+    #[inline]
+    fn target(&self, rank: usize) -> Target {
+        Target::decode(self.places[rank].target)
     }
 
-    pub(super) fn entry(&self, rank: usize) -> &Entry {
-        self.entries.get(self.slot(rank))
+    #[inline(always)]
+    pub(super) fn entry(&self, rank: usize) -> EntryRef<'_> {
+        match self.target(rank) {
+            Target::Record(address) => self.records.get(address).view(),
+            Target::Whole(index) => self.entries.get(index).view(),
+        }
     }
 
-    pub(super) fn entry_mut(&mut self, rank: usize) -> &mut Entry {
-        self.entries.get_mut(self.slot(rank))
+    /// Returns an entry for writing, or `None` if it is a record.
+    #[inline]
+    pub(super) fn whole_mut(&mut self, rank: usize) -> Option<&mut Entry> {
+        match self.target(rank) {
+            Target::Record(_) => None,
+            Target::Whole(index) => Some(self.entries.get_mut(index)),
+        }
+    }
+
+    /// Returns the bytes that an entry uses in the segment and in its own allocations.
+    pub(super) fn used_bytes(&self, rank: usize) -> usize {
+        let entry_bytes = match self.target(rank) {
+            Target::Record(address) => self.records.get(address).size(),
+            Target::Whole(index) => {
+                let entry = self.entries.get(index);
+                size_of::<Entry>() + entry.key.heap_bytes() + entry.value.heap_bytes()
+            }
+        };
+        size_of::<Place>() + entry_bytes
     }
 
     /// Prefetches the places around a rank, with their neighbours.
@@ -112,56 +167,113 @@ impl Segment {
 
     #[inline]
     pub(super) fn prefetch_page(&self, rank: usize) {
-        self.entries.prefetch_page(self.slot(rank));
+        match self.target(rank) {
+            Target::Record(address) => self.records.prefetch_page(address),
+            Target::Whole(index) => self.entries.prefetch_page(index),
+        }
     }
 
     #[inline]
     pub(super) fn prefetch_entry(&self, rank: usize) {
-        self.entries.prefetch_entry(self.slot(rank));
+        match self.target(rank) {
+            Target::Record(address) => self.records.prefetch_record(address),
+            Target::Whole(index) => self.entries.prefetch_entry(index),
+        }
     }
 
     /// The entries in the order of positions, from a rank on.
-    pub(super) fn entries_from(&self, rank: usize) -> impl Iterator<Item = (Position, &Entry)> {
+    pub(super) fn entries_from(
+        &self,
+        rank: usize,
+    ) -> impl Iterator<Item = (Position, EntryRef<'_>)> {
         let ranks = rank.min(self.len())..self.len();
         ranks.map(|rank| (self.position(rank), self.entry(rank)))
     }
 
     /// Inserts an entry at the rank that [`Segment::find`] returned.
-    pub(super) fn insert(&mut self, rank: usize, position: Position, entry: Entry) {
-        let slot = u16::try_from(self.entries.len());
-        assert!(
-            slot.is_ok(),
-            "{SEGMENT_KEYS_LIMIT} keys share the position {position:?}"
-        );
+    #[inline]
+    pub(super) fn insert(&mut self, rank: usize, position: Position, entry: Stored<'_>) {
         self.reserve_one();
-        let place = Place {
-            position: position.0,
-            slot: slot.unwrap_or(u16::MAX),
-        };
-        self.places.insert(rank, place);
-        self.entries.push(entry);
+        let (position, target) = (position.0, self.store(entry).encode());
+        self.places.insert(rank, Place { position, target });
     }
 
-    pub(super) fn remove(
+    /// Replaces an entry with another of the same key. Returns the old one if it was whole.
+    #[inline]
+    pub(super) fn replace(
         &mut self,
         rank: usize,
+        entry: Stored<'_>,
         placement: &Placement,
-        range: (Position, Position),
-    ) -> Entry {
-        let slot = self.places.remove(rank).slot;
-        let last = self.entries.len() - 1;
-        if usize::from(slot) != last {
-            let moved = self.entries.get(last).key.clone();
-            let moved_rank = self.find(placement.position(&moved), &moved, range);
-            let moved_rank =
-                moved_rank.unwrap_or_else(|_| panic!("{moved:?} is not in its segment"));
-            self.places[moved_rank].slot = slot;
-        }
-        let removed = self.entries.swap_remove(usize::from(slot));
+    ) -> Option<Entry> {
+        let (old, target) = match (self.target(rank), entry) {
+            (Target::Record(address), Stored::Record(record)) => {
+                (None, Target::Record(self.records.replace(address, record)))
+            }
+            (_, entry) => (self.release(rank, placement), self.store(entry)),
+        };
+        self.places[rank].target = target.encode();
+        self.tidy();
+        old
+    }
+
+    /// Removes an entry. Returns it if it was whole.
+    pub(super) fn remove(&mut self, rank: usize, placement: &Placement) -> Option<Entry> {
+        let removed = self.release(rank, placement);
+        self.places.remove(rank);
         if self.places.capacity() > 32 && self.len() < self.places.capacity() / 2 {
             self.places.shrink_to(self.len() + self.len() / 8);
         }
+        self.tidy();
         removed
+    }
+
+    #[inline]
+    fn store(&mut self, entry: Stored<'_>) -> Target {
+        match entry {
+            Stored::Record(record) => Target::Record(self.records.push(record)),
+            Stored::Whole(entry) => {
+                self.entries.push(entry);
+                Target::Whole(self.entries.len() - 1)
+            }
+        }
+    }
+
+    /// Frees the target of a place, which the caller then changes or removes. Returns a whole entry.
+    fn release(&mut self, rank: usize, placement: &Placement) -> Option<Entry> {
+        let index = match self.target(rank) {
+            Target::Record(address) => {
+                self.records.remove(address);
+                return None;
+            }
+            Target::Whole(index) => index,
+        };
+        // The last entry fills the hole, so its place must follow.
+        let last = self.entries.len() - 1;
+        if index != last {
+            let first = self.lower_bound(placement.position(&self.entries.get(last).key));
+            let moved = (first..self.len()).find(|rank| self.target(*rank) == Target::Whole(last));
+            self.places[moved.expect("each entry has a place")].target = self.places[rank].target;
+        }
+        Some(self.entries.swap_remove(index))
+    }
+
+    #[inline]
+    fn tidy(&mut self) {
+        if self.records.needs_compaction() {
+            self.compact();
+        }
+    }
+
+    /// Copies the records into a heap without gaps.
+    #[cold]
+    fn compact(&mut self) {
+        let old = std::mem::take(&mut self.records);
+        for place in &mut self.places {
+            if let Target::Record(address) = Target::decode(place.target) {
+                place.target = Target::Record(self.records.push(old.get(address))).encode();
+            }
+        }
     }
 
     /// Returns a rank near the middle that keeps equal positions together, or `None` if all
@@ -186,28 +298,40 @@ impl Segment {
         let mut all = std::mem::take(self);
         let mut upper = Segment::with_room_for(all.len() - rank);
         *self = Segment::with_room_for(rank);
-        self.entries.adopt_garbage(all.settle());
-        for (index, (position, entry)) in all.into_sorted().enumerate() {
-            let half = if index < rank { &mut *self } else { &mut upper };
-            half.push(position, entry);
-        }
+        self.entries.adopt_garbage(all.entries.settle());
+        self.take_from(&mut all, 0..rank);
+        let end = all.len();
+        upper.take_from(&mut all, rank..end);
         upper
     }
 
     /// Appends the keys of the segment that follows.
     pub(super) fn append(&mut self, mut next: Segment) {
-        self.entries.adopt_garbage(next.settle());
-        for (position, entry) in next.into_sorted() {
+        self.entries.adopt_garbage(next.entries.settle());
+        let end = next.len();
+        self.take_from(&mut next, 0..end);
+    }
+
+    /// Appends some entries of a segment that the caller then drops.
+    fn take_from(&mut self, other: &mut Segment, ranks: Range<usize>) {
+        for rank in ranks {
+            let position = other.position(rank);
+            let entry = match other.target(rank) {
+                Target::Record(address) => Stored::Record(other.records.get(address)),
+                Target::Whole(index) => Stored::Whole(other.entries.take(index)),
+            };
             self.push(position, entry);
         }
     }
 
     /// The bytes of this segment's own arrays.
     pub(super) fn allocated_bytes(&self) -> usize {
-        self.places.capacity() * size_of::<Place>() + self.entries.allocated_bytes()
+        self.places.capacity() * size_of::<Place>()
+            + self.records.allocated_bytes()
+            + self.entries.allocated_bytes()
     }
 
-    pub(super) fn last(&self) -> Option<(Position, &Entry)> {
+    pub(super) fn last(&self) -> Option<(Position, EntryRef<'_>)> {
         let rank = self.len().checked_sub(1)?;
         Some((self.position(rank), self.entry(rank)))
     }
@@ -224,19 +348,13 @@ impl Segment {
     pub(super) fn with_capacity(capacity: usize) -> Segment {
         Segment {
             places: Vec::with_capacity(capacity),
-            entries: Pages::with_capacity(capacity),
+            ..Segment::default()
         }
     }
 
-    /// The entries with their positions, in order.
-    fn into_sorted(self) -> impl Iterator<Item = (Position, Entry)> {
-        let mut entries = self.entries;
-        let places = self.places.into_iter();
-        places.map(move |place| (Position(place.position), entries.take(place.slot.into())))
-    }
-
-    /// See [`Pages::settle`].
+    /// Frees the outdated entries that a frozen view has kept. See [`Pages::settle`].
     pub(super) fn settle(&mut self) -> Vec<Garbage> {
+        self.tidy();
         self.entries.settle()
     }
 
@@ -246,7 +364,7 @@ impl Segment {
     }
 
     /// Appends an entry that sorts after all others.
-    pub(super) fn push(&mut self, position: Position, entry: Entry) {
+    pub(super) fn push(&mut self, position: Position, entry: Stored<'_>) {
         self.insert(self.len(), position, entry);
     }
 
@@ -310,13 +428,24 @@ impl Segment {
         self.entries.changed_beside(&other.entries)
     }
 
+    /// See [`Heap::pages_beside`].
+    pub(super) fn pages_beside(&self, other: &Segment) -> usize {
+        self.records.pages_beside(&other.records)
+    }
+
     /// Checks the invariants documented on the fields.
     pub(super) fn check(&self) {
-        assert_eq!(self.places.len(), self.entries.len());
         assert!(self.places.is_sorted_by_key(|place| place.position));
-        let mut slots: Vec<usize> = (0..self.len()).map(|rank| self.slot(rank)).collect();
-        slots.sort_unstable();
-        assert!(slots.into_iter().eq(0..self.entries.len()));
+        let (mut addresses, mut indexes) = (Vec::new(), Vec::new());
+        for rank in 0..self.len() {
+            match self.target(rank) {
+                Target::Record(address) => addresses.push(address),
+                Target::Whole(index) => indexes.push(index),
+            }
+        }
+        indexes.sort_unstable();
+        assert!(indexes.into_iter().eq(0..self.entries.len()));
+        self.records.check(addresses);
         self.entries.check();
     }
 }

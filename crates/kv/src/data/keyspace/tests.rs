@@ -1,32 +1,86 @@
 //! The keyspace against a model: a map from keys to versions.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroU64;
 
 use proptest::prelude::*;
 
 use super::*;
-use crate::data::StringValue;
+use crate::data::count::SMALL_BYTES_MAX;
+use crate::data::{StringValue, rolling};
 
 fn keyspace() -> Keyspace {
     Keyspace::of_kind(Placement::new(*b"a cluster secret"), None)
 }
 
-fn entry(key: &[u8], version: u64) -> Entry {
-    let value = StringValue::from_bytes(key).into();
-    Entry {
+/// The length of a string that needs a whole entry.
+const WHOLE_BYTES: usize = SMALL_BYTES_MAX + 1;
+
+/// Returns a value whose length depends on key and version. One in eight needs a whole entry.
+fn value_of(key: &[u8], version: u64) -> Vec<u8> {
+    let hash = rolling::of_bytes(version, key);
+    let length = match hash % 8 {
+        0 => WHOLE_BYTES,
+        1 => SMALL_BYTES_MAX,
+        _ => (hash >> 8) as usize % 4 * 10,
+    };
+    vec![hash as u8; length]
+}
+
+fn entry(key: &[u8], version: u64) -> Stored<'static> {
+    Stored::Whole(Entry {
         key: Key::new(key),
-        value,
+        value: StringValue::from_bytes(key).into(),
         version,
         expire_at: None,
+    })
+}
+
+/// Sets a key to [`value_of`]. Odd versions expire, and change an existing entry in place.
+fn put(keyspace: &mut Keyspace, key: &[u8], version: u64) {
+    let value = value_of(key, version);
+    match keyspace.find(key) {
+        Ok(place) if version % 2 == 1 => keyspace.change(place, |entry| {
+            entry.value = StringValue::from_bytes(&value).into();
+            (entry.version, entry.expire_at) = (version, NonZeroU64::new(1));
+        }),
+        _ => set(keyspace, key, &value, version, NonZeroU64::new(version % 2)),
     }
 }
 
-/// Sets a key as a database does.
-fn put(keyspace: &mut Keyspace, key: &[u8], version: u64) {
+fn put_whole(keyspace: &mut Keyspace, key: &[u8], version: u64) {
+    set(keyspace, key, &[version as u8; WHOLE_BYTES], version, None);
+}
+
+fn set(
+    keyspace: &mut Keyspace,
+    key: &[u8],
+    value: &[u8],
+    version: u64,
+    expire_at: Option<NonZeroU64>,
+) {
+    let value = value.into();
+    let entry = NewEntry {
+        key,
+        value,
+        version,
+        expire_at,
+    };
     match keyspace.find(key) {
-        Ok(place) => keyspace.entry_mut(place).version = version,
-        Err(place) => keyspace.insert(place, entry(key, version)),
+        Ok(place) => keyspace.replace(place, entry, &mut GarbageQueue::default()),
+        Err(place) => keyspace.insert(place, entry),
     }
+}
+
+/// Returns the key and the version of an entry that [`put`] wrote, after a check of the rest.
+fn checked(entry: EntryRef<'_>) -> (Vec<u8>, u64) {
+    let string = entry
+        .value
+        .of::<StringValue>()
+        .expect("all values are strings");
+    assert!(string.is(&value_of(entry.key, entry.version)), "{entry:?}");
+    assert_eq!(entry.expire_at, NonZeroU64::new(entry.version % 2));
+    (entry.key.to_vec(), entry.version)
 }
 
 fn delete(keyspace: &mut Keyspace, key: &[u8]) -> Option<u64> {
@@ -44,6 +98,10 @@ impl Keyspace {
             .entries()
             .fold(0, |sum: u64, entry| sum.wrapping_add(entry.rolling_hash()));
         assert_eq!(self.sum(), sum);
+        let counted = self
+            .entries()
+            .map(|it| crate::data::entry_bytes_at_level(it, 6));
+        assert_eq!(self.count().at_level(6), counted.sum::<u64>());
         let mut key_count = 0;
         let mut last: Option<(Position, Key)> = None;
         let mut at = Some(self.directory.find(Position::FIRST));
@@ -57,9 +115,11 @@ impl Keyspace {
             );
             let (start, end) = self.directory.range(here);
             for (position, entry) in segment.entries_from(0) {
-                assert_eq!(position, self.placement.position(&entry.key));
+                assert_eq!(position, self.placement.position(entry.key));
                 assert!(position >= start && (position < end || end.0 == u64::MAX));
-                let here = Some((position, entry.key.clone()));
+                let is_record = matches!(entry.value, ValueRef::Packed(_));
+                assert_eq!(is_record, entry.is_small());
+                let here = Some((position, Key::new(entry.key)));
                 assert!(last < here, "{last:?} is before {here:?}");
                 last = here;
                 key_count += 1;
@@ -69,9 +129,7 @@ impl Keyspace {
     }
 
     fn contents(&self) -> BTreeMap<Vec<u8>, u64> {
-        self.entries()
-            .map(|entry| (entry.key.to_vec(), entry.version))
-            .collect()
+        self.entries().map(checked).collect()
     }
 }
 
@@ -172,7 +230,7 @@ fn a_segment_of_equal_positions_is_searched_by_key_and_never_split() {
     segment.check();
     for key in &keys {
         let rank = segment.find(position, key, range).expect("inserted");
-        assert_eq!(segment.entry(rank).key.as_bytes(), &key[..]);
+        assert_eq!(segment.entry(rank).key, &key[..]);
     }
     let rank = segment
         .find(Position(80), b"next", range)
@@ -182,7 +240,7 @@ fn a_segment_of_equal_positions_is_searched_by_key_and_never_split() {
     let rank = segment
         .find(Position(80), b"next", range)
         .expect("inserted");
-    segment.remove(rank, &placement, range);
+    segment.remove(rank, &placement);
     assert_eq!(segment.len(), 300);
 }
 
@@ -250,6 +308,7 @@ fn step() -> impl Strategy<Value = Operation> {
     let key = prop_oneof![
         prop::collection::vec(any::<u8>(), 0..4),
         "[ab]{1,3}".prop_map(String::into_bytes),
+        "k{254,257}".prop_map(String::into_bytes),
         "\\{[ab]\\}[0-9a-f]{0,30}".prop_map(String::into_bytes),
     ];
     prop_oneof![
@@ -305,7 +364,7 @@ proptest! {
                 Operation::Thaw => frozen = None,
             }
             if let Some((view, model)) = &frozen {
-                let seen = view.entries().map(|entry| (entry.key.to_vec(), entry.version));
+                let seen = view.entries().map(checked);
                 prop_assert_eq!(&seen.collect::<BTreeMap<_, _>>(), model);
             }
         }
@@ -334,20 +393,20 @@ fn changed_beside(keyspace: &Keyspace, frozen: &FrozenKeyspace) -> (usize, usize
 }
 
 #[test]
-fn while_a_frozen_view_lives_a_change_copies_one_entry() {
+fn while_a_frozen_view_lives_a_change_copies_one_whole_entry() {
     let mut keyspace = keyspace();
     for number in 0..20_000 {
-        put(&mut keyspace, format!("key:{number}").as_bytes(), 1);
+        put_whole(&mut keyspace, format!("key:{number}").as_bytes(), 1);
     }
     let frozen = keyspace.freeze();
     assert!(keyspace.directory.len() > 20);
     assert_eq!(changed_beside(&keyspace, &frozen), (0, 0, 0));
-    put(&mut keyspace, b"key:7", 2);
+    put_whole(&mut keyspace, b"key:7", 2);
     assert_eq!(changed_beside(&keyspace, &frozen), (1, 1, 0));
     // A second change copies nothing more.
-    put(&mut keyspace, b"key:7", 3);
+    put_whole(&mut keyspace, b"key:7", 3);
     assert_eq!(changed_beside(&keyspace, &frozen), (1, 1, 0));
-    let is_old = |entry: &Entry| entry.version == 1;
+    let is_old = |entry: EntryRef<'_>| entry.version == 1;
     assert!(frozen.entries().all(is_old), "the frozen view changed");
     assert_eq!(frozen.entries().count(), frozen.key_count());
     keyspace.check();
@@ -355,7 +414,7 @@ fn while_a_frozen_view_lives_a_change_copies_one_entry() {
     drop(frozen);
     let place = keyspace.find(b"key:7").expect("it was put");
     let segment: *const Segment = keyspace.directory.get(place.segment);
-    put(&mut keyspace, b"key:7", 4);
+    put_whole(&mut keyspace, b"key:7", 4);
     assert!(std::ptr::eq(keyspace.directory.get(place.segment), segment));
     let frozen = keyspace.freeze();
     assert_eq!(changed_beside(&keyspace, &frozen), (0, 0, 0));
@@ -370,11 +429,11 @@ fn while_a_frozen_view_lives_a_change_copies_one_entry() {
 fn a_page_that_changes_in_many_places_is_copied() {
     let mut keyspace = keyspace();
     for number in 0..200 {
-        put(&mut keyspace, format!("key:{number}").as_bytes(), 1);
+        put_whole(&mut keyspace, format!("key:{number}").as_bytes(), 1);
     }
     let frozen = keyspace.freeze();
     for number in 0..200 {
-        put(&mut keyspace, format!("key:{number}").as_bytes(), 2);
+        put_whole(&mut keyspace, format!("key:{number}").as_bytes(), 2);
         keyspace.check();
     }
     let (segments, patches, copied) = changed_beside(&keyspace, &frozen);
@@ -386,10 +445,10 @@ fn a_page_that_changes_in_many_places_is_copied() {
 #[test]
 fn entries_and_values_return_to_their_memory_after_a_frozen_view() {
     let key = |number: usize| format!("a key whose value is on the heap:{number:03}").into_bytes();
-    let addresses = |keyspace: &Keyspace| -> Vec<(*const Entry, *const u8)> {
-        let of = |entry: &Entry| match &entry.value {
-            crate::data::Value::String(text) => {
-                (&raw const *entry, text.with_bytes(<[u8]>::as_ptr))
+    let addresses = |keyspace: &Keyspace| -> Vec<(*const Value, *const u8)> {
+        let of = |entry: EntryRef<'_>| match entry.value {
+            ValueRef::Whole(value @ Value::String(text)) => {
+                (&raw const *value, text.with_bytes(<[u8]>::as_ptr))
             }
             other => panic!("{other:?} is no string"),
         };
@@ -398,12 +457,11 @@ fn entries_and_values_return_to_their_memory_after_a_frozen_view() {
     // Few changes make patches. Many changes copy the pages.
     for step in [10, 1] {
         let mut keyspace = keyspace();
-        (0..200).for_each(|number| put(&mut keyspace, &key(number), 1));
+        (0..200).for_each(|number| put_whole(&mut keyspace, &key(number), 1));
         let before = addresses(&keyspace);
         let frozen = keyspace.freeze();
         for number in (0..200).step_by(step) {
-            let place = keyspace.find(&key(number)).expect("it was put");
-            keyspace.entry_mut(place).value = StringValue::from_bytes(&key(number + 1)).into();
+            put_whole(&mut keyspace, &key(number), 2);
         }
         let sum = keyspace.sum();
         assert_ne!(addresses(&keyspace), before);
@@ -416,6 +474,64 @@ fn entries_and_values_return_to_their_memory_after_a_frozen_view() {
 }
 
 #[test]
+fn while_a_frozen_view_lives_only_changed_records_take_new_pages() {
+    let fill = |keyspace: &mut Keyspace, step: usize, version: u64| {
+        for number in (0..1_000).step_by(step) {
+            let key = format!("key:{number:03}");
+            set(
+                keyspace,
+                key.as_bytes(),
+                &[version as u8; 100],
+                version,
+                None,
+            );
+        }
+        keyspace.check();
+    };
+    let new_pages = |keyspace: &Keyspace, frozen: &FrozenKeyspace| -> usize {
+        let theirs = frozen.shelves.iter().flat_map(|shelf| shelf.segments());
+        let pairs = keyspace.directory.segments().zip(theirs);
+        pairs.map(|(mine, theirs)| mine.pages_beside(theirs)).sum()
+    };
+    let mut keyspace = keyspace();
+    fill(&mut keyspace, 1, 1);
+    let (bytes, frozen) = (keyspace.allocated_bytes(), keyspace.freeze());
+    // The changes touch each of the 30 pages, and their records fill six.
+    for version in 2..5 {
+        fill(&mut keyspace, 5, version);
+        assert_eq!(new_pages(&keyspace, &frozen), 7);
+    }
+    assert!(frozen.entries().all(|entry| entry.version == 1));
+    drop(frozen);
+    assert_eq!(keyspace.settle_patches(Position::FIRST, drop), None);
+    assert!(keyspace.allocated_bytes() <= bytes);
+    keyspace.check();
+}
+
+#[test]
+fn records_that_change_their_size_take_little_more_than_their_bytes() {
+    let mut keyspace = keyspace();
+    for (version, length) in (1..).zip([10, 200, 150, 30, 31, 100]) {
+        for number in 0..10_000 {
+            let key = format!("key:{number:011}");
+            set(
+                &mut keyspace,
+                key.as_bytes(),
+                &vec![b'v'; length],
+                version,
+                None,
+            );
+        }
+        let (bytes, count) = (keyspace.allocated_bytes(), keyspace.count().at_level(6));
+        assert!(
+            bytes as u64 <= count + count / 12,
+            "{bytes} bytes count as {count}"
+        );
+    }
+    keyspace.check();
+}
+
+#[test]
 fn a_built_keyspace_is_as_one_that_was_filled() {
     for key_count in [0, 1, 767, 768, 769, 5_000] {
         let mut filled = keyspace();
@@ -424,10 +540,10 @@ fn a_built_keyspace_is_as_one_that_was_filled() {
         }
         let mut builder = Builder::new(filled.placement.clone(), None);
         for entry in filled.entries() {
-            builder.push(entry.clone()).expect("they are in order");
+            builder.push(entry.to_entry()).expect("they are in order");
         }
         if let Some(first) = filled.entries().next() {
-            let again = builder.push(first.clone());
+            let again = builder.push(first.to_entry());
             assert_eq!(again, Err(PushError::Order));
         }
         let mut built = builder.finish();

@@ -180,6 +180,13 @@ impl<L: Layout> Tree<L> {
         self.range(index..self.len().max(index)).next()
     }
 
+    /// Returns the first element, without a charge.
+    #[inline]
+    pub(crate) fn first(&self) -> Option<L::Element<'_>> {
+        let (leaf, _) = (!self.is_empty()).then(|| self.leaf_at(0))?;
+        leaf.element_at(Spot::default())
+    }
+
     /// Returns the elements in a range of indexes, clipped to the tree.
     pub fn range(&self, range: Range<usize>) -> TreeIter<'_, L> {
         meter::charge_search(self.len());

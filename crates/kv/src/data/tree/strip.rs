@@ -312,7 +312,7 @@ impl<L: Layout> Strip<L> {
 
     /// All records with their lengths.
     #[inline]
-    pub(super) fn records(&self) -> &[u8] {
+    pub(crate) fn records(&self) -> &[u8] {
         match self.packed_bytes() {
             0 => &[],
             used => &self.bytes[HEAD_BYTES..HEAD_BYTES + used],
@@ -467,6 +467,14 @@ impl<L: Layout> Strip<L> {
     pub(super) fn append(&mut self, next: &Strip<L>) {
         let sum = self.sum().join::<L::Order>(next.sum());
         *self = Strip::of_records(&[self.records(), next.records()], sum);
+    }
+
+    /// Rebuilds a strip from its [`len`](Strip::len), [`hash`](Strip::hash) and [`records`](Strip::records).
+    pub(crate) fn of_parts(count: usize, hash: u64, records: &[u8]) -> Self {
+        match records.len() {
+            0 => Strip::new(),
+            bytes => Strip::of_records(&[records], Sum { count, bytes, hash }),
+        }
     }
 
     /// A strip of records in several pieces.

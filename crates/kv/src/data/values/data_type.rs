@@ -13,7 +13,7 @@ use crate::work::Task;
 ///
 /// Cloning must be cheap: clones share their contents, and a change copies one part. So the
 /// keyspace can change while a snapshot is written.
-pub(crate) trait DataType: Variant + Default {
+pub(crate) trait DataType: Variant + Clone + Default {
     /// The name of the type, as TYPE replies it and SCAN's TYPE option takes it.
     const NAME: &'static str;
 
@@ -136,6 +136,9 @@ pub(crate) trait Variant: Into<Value> {
 
     /// Returns the contents mutably, or `None` for another type.
     fn of_mut(value: &mut Value) -> Option<&mut Self>;
+
+    /// Takes the contents, or returns `None` for another type.
+    fn take(value: Value) -> Option<Self>;
 }
 
 /// Defines [`Value`], with a variant for each type.
@@ -239,6 +242,13 @@ macro_rules! data_types {
 
             impl Variant for $data_type {
                 fn of(value: &Value) -> Option<&Self> {
+                    match value {
+                        Value::$variant(value) => Some(value),
+                        _ => None,
+                    }
+                }
+
+                fn take(value: Value) -> Option<Self> {
                     match value {
                         Value::$variant(value) => Some(value),
                         _ => None,

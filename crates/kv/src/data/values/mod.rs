@@ -5,6 +5,7 @@
 //! 2. Add a `mod` and a variant of [`Value`] below. A value has 16 bytes: an `Arc`, or an enum of them.
 //! 3. Add its commands to [`crate::types`].
 //! 4. Name it in `edits.rs`. Without edits of its own, a move of slots sends its values whole.
+//! 5. Name it in `packed.rs`. Without a packing, each of its keys takes a whole entry.
 
 pub(crate) mod capacity;
 mod data_type;
@@ -14,6 +15,7 @@ pub(crate) mod json;
 pub(crate) mod list;
 mod member;
 mod new_value;
+mod packed;
 mod piece;
 mod set;
 pub(crate) mod stream;
@@ -31,6 +33,7 @@ pub(crate) use self::hash::HashValue;
 pub(crate) use self::json::JsonValue;
 pub(crate) use self::list::List;
 pub(crate) use self::new_value::NewValue;
+pub(crate) use self::packed::{Buffer, Packed, Packing, ValueRef};
 pub(crate) use self::set::SetValue;
 pub(crate) use self::stream::Stream;
 pub(crate) use self::string::StringValue;

@@ -1,7 +1,6 @@
 //! A new value of a key.
 
-use super::Value;
-use super::string::StringValue;
+use super::{Buffer, Packed, StringValue, Value, ValueRef};
 use crate::data::garbage::GarbageQueue;
 
 /// A new value of a key.
@@ -30,9 +29,18 @@ impl NewValue<'_> {
         }
     }
 
-    pub(crate) fn has_type_of(&self, other: &Value) -> bool {
+    /// Packs the value, if it is small.
+    #[inline]
+    pub(crate) fn pack<'a>(&'a self, buffer: &'a mut Buffer) -> Option<Packed<'a>> {
         match self {
-            NewValue::Bytes(_) => matches!(other, Value::String(_)),
+            NewValue::Bytes(bytes) => Packed::of_bytes(bytes),
+            NewValue::Value(value) => Packed::of_value(value, buffer),
+        }
+    }
+
+    pub(crate) fn has_type_of(&self, other: ValueRef<'_>) -> bool {
+        match self {
+            NewValue::Bytes(_) => other.is::<StringValue>(),
             NewValue::Value(value) => value.type_name() == other.type_name(),
         }
     }

@@ -20,7 +20,7 @@ use smallvec::SmallVec;
 
 use super::journal::Journal;
 use super::state::State;
-use crate::data::{Entry, rolling};
+use crate::data::{EntryRef, rolling};
 use crate::system::{
     BUDGET_LEVEL, COMMAND_BYTES_MAX, COMMAND_STEPS_MAX, MAXMEMORY, SCRIPT_STEPS_MAX,
 };
@@ -197,11 +197,11 @@ impl Budget {
 
     /// Allows the running command more bytes for a key that it reads, unless it has read it before.
     #[inline]
-    pub(crate) fn credit(&self, database: u8, entry: &Entry) {
+    pub(crate) fn credit(&self, database: u8, entry: EntryRef<'_>) {
         let bytes = entry.value.data_bytes();
         if bytes >= CREDITED_BYTES_MIN && entry.version < self.first_version && meter::is_limited()
         {
-            self.credit_large(rolling::of_bytes(database.into(), &entry.key), bytes as u64);
+            self.credit_large(rolling::of_bytes(database.into(), entry.key), bytes as u64);
         }
     }
 

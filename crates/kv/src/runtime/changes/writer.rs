@@ -7,7 +7,7 @@ use resp::format_double;
 use super::buffer::Buffer;
 use super::large::LargeChange;
 use crate::data::values::json::Json;
-use crate::data::{Database, HashValue, Value, Variant, ZSetValue};
+use crate::data::{DataType, Database, HashValue, Stream, Value, ZSetValue};
 
 /// Adds commands on one database to the recorded changes, and shows that database after the change.
 pub(crate) struct ChangeWriter<'a> {
@@ -63,8 +63,8 @@ impl<'a> ChangeWriter<'a> {
         let Some(entry) = self.database.raw(key) else {
             return self.command(&[b"DEL", key]);
         };
-        if let Some(large) = LargeChange::of(key, &entry.value, self.time_ms, self.has_field_times)
-        {
+        let value = entry.value.unpack();
+        if let Some(large) = LargeChange::of(key, &value, self.time_ms, self.has_field_times) {
             if !self.has_field_times && entry.value.next_expiry(self.time_ms).is_some() {
                 self.buffer.omit_times(key);
             }
@@ -80,7 +80,7 @@ impl<'a> ChangeWriter<'a> {
         }
         let mut digits = itoa::Buffer::new();
         let time = digits.format(entry.expire_at().unwrap_or(0)).as_bytes();
-        match &entry.value {
+        match &*value {
             Value::String(string) => string.with_bytes(|bytes| match entry.expire_at {
                 Some(_) => self.command(&[b"SET", key, bytes, b"PXAT", time]),
                 None => self.command(&[b"SET", key, bytes]),
@@ -155,8 +155,13 @@ impl<'a> ChangeWriter<'a> {
     }
 
     /// Returns a key's value, unless it is absent, has expired or has another type.
-    pub(crate) fn lookup<T: Variant>(&self, key: &[u8]) -> Option<&'a T> {
-        T::of(&self.database.live(key, self.time_ms)?.value)
+    pub(crate) fn lookup<T: DataType>(&self, key: &[u8]) -> Option<Cow<'a, T>> {
+        self.database.live(key, self.time_ms)?.value.of()
+    }
+
+    /// Like [`ChangeWriter::lookup`], for a stream.
+    pub(crate) fn stream(&self, key: &[u8]) -> Option<&'a Stream> {
+        self.database.live(key, self.time_ms)?.value.whole()
     }
 
     /// Sends the removal that [`Database::remove_first_expired`] is about to make.

@@ -4,7 +4,7 @@
 //! databases meets no other key of that name. Eviction asks [`Feeds::is_stream`](super::Feeds::is_stream).
 
 use super::FEED_COMMAND;
-use crate::data::{Entry, Key};
+use crate::data::{Entry, EntryRef, Key};
 use crate::runtime::users::request_keys;
 use crate::runtime::{Bound, CommandSpec, Propagation, State};
 use crate::syntax::KeyFlags;
@@ -72,7 +72,7 @@ impl State {
     pub(in crate::runtime) fn feed_streams(&self, number: u8) -> Vec<Entry> {
         let names = self.feeds.names_in(number);
         let entries = names.filter_map(|name| self.database(number).raw(name));
-        entries.cloned().collect()
+        entries.map(EntryRef::to_entry).collect()
     }
 
     /// Puts [`State::feed_streams`] back after the flush, and records that flush.
@@ -96,7 +96,8 @@ impl State {
         for (home, other) in [(first, second), (second, first)] {
             let names: Vec<Key> = self.feeds.names_in(home).cloned().collect();
             for name in names.iter().filter(|_| home != other) {
-                let entries = [other, home].map(|it| self.database(it).raw(name).cloned());
+                let entries =
+                    [other, home].map(|it| self.database(it).raw(name).map(EntryRef::to_entry));
                 for (number, entry) in [home, other].into_iter().zip(entries) {
                     self.note_change(number, name);
                     self.database_mut(number).restore(name, entry);

@@ -6,7 +6,7 @@ use shards::feeds::{
 
 use super::Feed;
 use super::outbox::{gap_fields, outbox_name};
-use crate::data::{Expiry, Key, KeyEvent, Stream, Value, Variant as _};
+use crate::data::{Expiry, Key, KeyEvent, Stream, Value};
 use crate::runtime::{State, WriteContext};
 use crate::system::{FeedDefinition, MergedFeed, SYSTEM_DATABASE, System, tables};
 
@@ -230,7 +230,7 @@ impl WriteContext<'_> {
     fn is_stream_at(&self, place: &Place) -> Option<bool> {
         let database = self.state().database(place.database);
         let entry = database.live(&place.name, self.state().time_ms())?;
-        Some(Stream::of(&entry.value).is_some() && entry.expire_at().is_none())
+        Some(entry.value.is::<Stream>() && entry.expire_at().is_none())
     }
 }
 

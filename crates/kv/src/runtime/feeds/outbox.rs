@@ -12,8 +12,8 @@ use smallvec::SmallVec;
 use super::Feed;
 use super::append::{APPENDED, NEW, OLD, SLACK_BYTES_MAX, excess_by_bytes};
 use super::pressure::displacing_bytes_max;
+use crate::data::Stream;
 use crate::data::values::stream::StreamId;
-use crate::data::{Stream, Variant as _};
 use crate::runtime::{State, WriteContext};
 use crate::system::{FeedDefinition, SYSTEM_DATABASE, tables};
 
@@ -83,7 +83,7 @@ impl State {
 
     pub(super) fn outbox(&self, feed: FeedId) -> Option<&Stream> {
         let entry = self.database(SYSTEM_DATABASE).raw(&outbox_name(feed))?;
-        Stream::of(&entry.value)
+        entry.value.whole::<Stream>()
     }
 
     /// Calls `change` on an outbox. It returns the number of old entries to drop.

@@ -7,7 +7,7 @@
 //! An eviction frees nothing if its value goes to a feed that still grows. So such values give way early.
 
 use super::Feed;
-use crate::data::{DataType as _, Stream, Variant as _};
+use crate::data::{DataType as _, Stream};
 use crate::runtime::State;
 use crate::runtime::budget::slack_bytes;
 use crate::system::MAXMEMORY;
@@ -66,7 +66,7 @@ impl State {
     fn feed_bytes(&self, feeds: &[Feed]) -> u64 {
         let streams = feeds.iter().filter_map(|feed| {
             let entry = self.database(feed.definition.database).raw(&feed.name)?;
-            Stream::of(&entry.value)
+            entry.value.whole::<Stream>()
         });
         let outboxes = feeds.iter().filter_map(|feed| self.outbox(feed.merged?.0));
         meter::free(|| streams.chain(outboxes).map(entry_bytes).sum())

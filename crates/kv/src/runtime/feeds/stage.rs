@@ -3,7 +3,7 @@
 use shards::SlotRange;
 
 use super::{FeedSet, Feeds, members};
-use crate::data::{Entry, Key, KeyEvent, StringValue, Value};
+use crate::data::{Entry, EntryRef, Key, KeyEvent, StringValue, Value};
 use crate::runtime::{Estimate, State};
 use crate::system::{COMMAND_BYTES_MAX, COMMAND_STEPS_MAX, SYSTEM_DATABASE, SourceFeed};
 use crate::work::{Meter, STORED_BYTES_PER_STEP, meter};
@@ -82,12 +82,12 @@ pub(crate) enum DatabaseChange {
 
 impl Content {
     /// Copies a value of up to `bytes_max` bytes. An omitted one costs nothing.
-    fn of(entry: &Entry, bytes_max: u64, is_omitted: bool) -> Content {
+    fn of(entry: EntryRef<'_>, bytes_max: u64, is_omitted: bool) -> Content {
         let mut bytes = entry.value.data_bytes();
-        let value = match &entry.value {
-            _ if is_omitted => None,
-            Value::String(string) => Some(Copied::String(string.clone())),
-            collection => {
+        let value = match (!is_omitted).then(|| entry.value.unpack().into_owned()) {
+            None => None,
+            Some(Value::String(string)) => Some(Copied::String(string)),
+            Some(collection) => {
                 meter::charge(bytes / DUMPED_BYTES_PER_STEP);
                 let payload = meter::free(|| collection.payload());
                 bytes = bytes.max(payload.len());
@@ -118,7 +118,7 @@ impl State {
         event: KeyEvent,
         database: u8,
         key: &[u8],
-        removed: Option<&Entry>,
+        removed: Option<EntryRef<'_>>,
     ) {
         if database == SYSTEM_DATABASE || !is_change(event) || self.feeds.named(key).is_some() {
             return;
@@ -130,7 +130,7 @@ impl State {
                 value_bytes_max = value_bytes_max.max(feed.definition.value_bytes_max);
             }
         }
-        let content = |entry: &Entry, may_copy: bool| {
+        let content = |entry: EntryRef<'_>, may_copy: bool| {
             let bytes = entry.value.data_bytes() as u64;
             let is_omitted = !may_copy
                 || bytes > value_bytes_max
@@ -184,7 +184,7 @@ impl State {
             steps = meter::free(|| {
                 for event in events {
                     let removed = removed.as_ref().filter(|_| events.last() == Some(event));
-                    self.stage_change(*event, database, key, removed);
+                    self.stage_change(*event, database, key, removed.map(Entry::view));
                 }
                 Meter::current().steps_since(Meter::UNLIMITED)
             });

@@ -16,7 +16,7 @@ impl State {
             key_bytes += count.at_level(level);
             evictable_bytes += match policy {
                 None => 0,
-                Some(policy) if policy.is_volatile => count.volatile_bytes,
+                Some(policy) if policy.is_volatile => count.volatile_at_level(level),
                 Some(_) => {
                     let streams = self.feeds.names_in(number);
                     let places = streams.filter_map(|name| keys.find(name).ok());

@@ -174,7 +174,7 @@ impl<'a> Round<'a> {
         let victims = queue.victims().list.iter().zip(&chosen.marks);
         for (index, (&victim, &mark)) in (0..).zip(victims).skip(queue.next()) {
             match state.queued_entry(victim, self.policy) {
-                Some(entry) if self.usage.mark(victim.database(), &entry.key) == mark => {
+                Some(entry) if self.usage.mark(victim.database(), entry.key) == mark => {
                     unused.push(Sample { victim, entry })
                 }
                 Some(_) => used.push(index),
@@ -192,7 +192,7 @@ impl<'a> Round<'a> {
         count: usize,
     ) -> impl Iterator<Item = (Victim, Mark)> {
         let ranked = samples.into_iter().map(|Sample { victim, entry }| {
-            let mark = self.usage.mark(victim.database(), &entry.key);
+            let mark = self.usage.mark(victim.database(), entry.key);
             let rank = (self.state.rank_at(mark, self.now_ms), entry.version);
             (rank, victim, mark)
         });

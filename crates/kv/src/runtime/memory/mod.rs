@@ -33,7 +33,7 @@ use super::command::{CommandId, CommandSpec};
 use super::context::Effects;
 use super::feeds::Listed;
 use super::state::State;
-use crate::data::{Database, Entry, KEY_BYTES, Key, KeyEvent, Keyspace, Position, Random};
+use crate::data::{Database, EntryRef, Key, KeyEvent, Keyspace, Position, Random, key_bytes_min};
 use crate::system::{
     DATABASE_COUNT, MAXMEMORY, MAXMEMORY_POLICY, MEMORY_ROOM_LEVEL, MemoryRoom, Order, Policy,
     System, tables,
@@ -224,7 +224,8 @@ impl State {
     #[inline]
     pub(crate) fn allow_evictions(&mut self, args: &[&[u8]]) {
         if self.setting(&MAXMEMORY) != 0 {
-            let keys: usize = args.iter().map(|arg| 1 + arg.len() / KEY_BYTES).sum();
+            let key_bytes = key_bytes_min(self.feature_level());
+            let keys: usize = args.iter().map(|arg| 1 + arg.len() / key_bytes).sum();
             self.memory.evictions_left += keys.min(EVICT_PER_ENTRY_MAX);
         }
     }
@@ -278,7 +279,7 @@ impl State {
         if policy.order == Order::Expiry {
             let first = |number| Some((self.database(number).volatile().first()?, number));
             let ((_, key), number) = (0..DATABASE_COUNT).filter_map(first).min()?;
-            return Some((number, key.clone()));
+            return Some((number, Key::new(key)));
         }
         let draw = !(self.memory.evictions_left as u64);
         let random = &mut Random(self.seed(self.current_version(), draw));
@@ -286,17 +287,17 @@ impl State {
         let database = self.database(number);
         let key = match policy.is_volatile {
             true => random_volatile_key(database, random)?,
-            false => &random_entry(database.keys(), random)?.key,
+            false => random_entry(database.keys(), random)?.key,
         };
         if !self.feeds.is_stream(number, key) {
-            return Some((number, key.clone()));
+            return Some((number, Key::new(key)));
         }
         // The stream of a feed stays, so the next key takes its place.
         let keys = database.keys();
         let later = keys.entries_from(keys.position(key)).map(|(_, it)| it);
         let mut entries = later.chain(keys.entries());
-        let entry = entries.find(|entry| !self.feeds.is_stream(number, &entry.key))?;
-        Some((number, entry.key.clone()))
+        let entry = entries.find(|entry| !self.feeds.is_stream(number, entry.key))?;
+        Some((number, Key::new(entry.key)))
     }
 
     /// Picks a database, with a chance in proportion to its number of candidates.
@@ -332,7 +333,7 @@ impl State {
 
 /// Picks a slot that has keys, and then a key in it. RANDOMKEY's method does not work here: it
 /// picks by segments, and segments differ between replicas.
-fn random_entry<'a>(keys: &'a Keyspace, random: &mut Random) -> Option<&'a Entry> {
+fn random_entry<'a>(keys: &'a Keyspace, random: &mut Random) -> Option<EntryRef<'a>> {
     let next = |position| keys.entries_from(position).next();
     let start = Position(random.next_u64()).with_hash(0);
     let (position, first) = next(start).or_else(|| next(Position::FIRST))?;
@@ -342,14 +343,14 @@ fn random_entry<'a>(keys: &'a Keyspace, random: &mut Random) -> Option<&'a Entry
 }
 
 /// Picks a key with a time to live. If such keys are rare, picks the first after a random time.
-fn random_volatile_key<'a>(database: &'a Database, random: &mut Random) -> Option<&'a Key> {
+fn random_volatile_key<'a>(database: &'a Database, random: &mut Random) -> Option<&'a [u8]> {
     let mut samples = (0..SAMPLES_MAX).filter_map(|_| random_entry(database.keys(), random));
     if let Some(entry) = samples.find(|entry| entry.expire_at.is_some()) {
-        return Some(&entry.key);
+        return Some(entry.key);
     }
     let volatile = database.volatile();
     let (first_ms, last_ms) = (volatile.first()?.0, volatile.last()?.0);
     let time_ms = first_ms + random.next_u64() % (last_ms - first_ms).saturating_add(1);
-    let (_, key) = volatile.range((time_ms, Key::new(b""))..).next()?;
+    let (_, key) = volatile.first_from(time_ms)?;
     Some(key)
 }

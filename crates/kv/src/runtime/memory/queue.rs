@@ -3,7 +3,7 @@
 //! The leader fills the queue ahead of need, so eviction never waits for it. If a burst of writes
 //! empties the queue, the policy evicts random keys until the next list arrives.
 
-use crate::data::{Entry, Key};
+use crate::data::{EntryRef, Key};
 use crate::runtime::State;
 use crate::system::{Policy, System, USE_POLICY_LEVEL, Victim, VictimChange, Victims, tables};
 use crate::work::meter;
@@ -78,7 +78,7 @@ impl State {
         let mut rest = (*next..).zip(victims.list.get(*next..).filter(|it| !it.is_empty())?);
         let found = rest.find_map(|(index, victim)| {
             let entry = self.queued_entry(*victim, policy)?;
-            Some((index, (victim.database(), entry.key.clone())))
+            Some((index, (victim.database(), Key::new(entry.key))))
         });
         let (index, victim) = found.unzip();
         let next = index.map_or(victims.list.len(), |index| index + 1);
@@ -88,7 +88,7 @@ impl State {
     }
 
     /// Returns the entry of a victim in the queue, unless it was spared, written or removed.
-    pub(super) fn queued_entry(&self, victim: Victim, policy: Policy) -> Option<&Entry> {
+    pub(super) fn queued_entry(&self, victim: Victim, policy: Policy) -> Option<EntryRef<'_>> {
         if victim == Victim::SPARED {
             return None;
         }
@@ -97,7 +97,7 @@ impl State {
         let is_victim = Victim::new(victim.database(), position) == victim
             && entry.version <= self.memory.queue.victims.version
             && (entry.expire_at.is_some() || !policy.is_volatile)
-            && !self.feeds.is_stream(victim.database(), &entry.key);
+            && !self.feeds.is_stream(victim.database(), entry.key);
         is_victim.then_some(entry)
     }
 

@@ -1,6 +1,6 @@
 //! Draws the keys among which the leader chooses victims. The draw may differ between replicas.
 
-use crate::data::{Database, Entry, Keyspace, Position, Random};
+use crate::data::{Database, EntryRef, Keyspace, Position, Random};
 use crate::runtime::State;
 use crate::system::{DATABASE_COUNT, Policy, Victim};
 
@@ -16,7 +16,7 @@ const STRIDE_MAX: usize = 16;
 /// A key that the policy may evict.
 pub(super) struct Sample<'a> {
     pub(super) victim: Victim,
-    pub(super) entry: &'a Entry,
+    pub(super) entry: EntryRef<'a>,
 }
 
 /// Returns about `count` samples from all databases, or all candidates if there are fewer. A key may
@@ -52,18 +52,18 @@ fn from_keys<'a>(
     keys: &'a Keyspace,
     count: usize,
     random: &mut Random,
-) -> Vec<(Position, &'a Entry)> {
+) -> Vec<(Position, EntryRef<'a>)> {
     if count >= keys.key_count() {
         return keys.entries_from(Position::FIRST).collect();
     }
     let runs = 0..count.div_ceil(RUN_KEYS);
     let firsts = runs.filter_map(|_| keys.random_entry(|| random.next_u64()));
-    let run = |first: &Entry| keys.entries_from(keys.position(&first.key)).take(RUN_KEYS);
+    let run = |first: EntryRef<'_>| keys.entries_from(keys.position(first.key)).take(RUN_KEYS);
     firsts.flat_map(run).collect()
 }
 
 /// Takes keys at equal distances in the order of expiry. In a long index, it covers only the start.
-fn from_expiries(database: &Database, count: usize) -> Vec<(Position, &Entry)> {
+fn from_expiries(database: &Database, count: usize) -> Vec<(Position, EntryRef<'_>)> {
     let (keys, volatile) = (database.keys(), database.volatile());
     let stride = (volatile.len() / count.max(1)).clamp(1, STRIDE_MAX);
     let names = volatile.iter().step_by(stride).take(count);

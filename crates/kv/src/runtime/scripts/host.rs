@@ -430,7 +430,7 @@ fn random_key(state: &State, database: u8, seed: u64, out: &mut Encoder<'_>) {
         .flat_map(|first| keys.entries_from(first).map(|(_, entry)| entry))
         .chain(keys.entries());
     let entry = found.find(|entry| !entry.is_expired(state.time_ms()));
-    out.bulk_or_null(entry.map(|entry| &entry.key[..]));
+    out.bulk_or_null(entry.map(|entry| entry.key));
 }
 
 /// A script that only reads, at one node.

@@ -153,5 +153,5 @@ fn values<'a>(
     let entries = places
         .into_iter()
         .filter_map(|place| database.raw(args[place]));
-    entries.map(|entry| entry.value.steps() as u64)
+    entries.map(|entry| entry.value.unpack().steps() as u64)
 }

@@ -23,7 +23,7 @@ use std::ops::ControlFlow;
 use rdb::{FileWriter, KeyHead, Sink, Target};
 
 use super::snapshot::{BlockKeys, Frozen};
-use crate::data::{Entry, List, Value, ZSetValue};
+use crate::data::{EntryRef, List, Value, ZSetValue};
 use crate::system::Parcel;
 
 pub use self::payload::Payload;
@@ -132,21 +132,21 @@ impl<'a> Export<'a> {
         ControlFlow::Continue(self.key_count)
     }
 
-    fn add(&mut self, database: u8, entry: &Entry) -> ControlFlow<()> {
+    fn add(&mut self, database: u8, entry: EntryRef<'_>) -> ControlFlow<()> {
         let database = self.survey.database_in_file(self.part_count, database);
         if !self.survey.is_exported(database, entry) {
             return ControlFlow::Continue(());
         }
         let key = KeyHead {
-            name: &entry.key,
+            name: entry.key,
             expires_at_ms: entry.expire_at(),
         };
         let keys = self.parcels.get_mut(&database);
         match keys.and_then(|keys| keys.remove(key.name)) {
-            None => self.write(database, key, &entry.value),
+            None => self.write(database, key, &entry.value.unpack()),
             Some(parcels) => {
                 // The clone shares all elements that do not change.
-                let mut value = entry.value.clone();
+                let mut value = entry.value.unpack().into_owned();
                 put_back(&parcels, &mut value);
                 self.write(database, key, &value);
             }

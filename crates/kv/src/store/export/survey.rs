@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use rdb::Target;
 
 use super::Contents;
-use crate::data::{Entry, Stream, Value};
+use crate::data::{EntryRef, Stream, Value, ValueRef};
 use crate::store::snapshot::{BlockKeys, Frozen};
 use crate::syntax::glob;
 use crate::system::scripts::source_in;
@@ -162,12 +162,12 @@ impl Survey {
     }
 
     /// Returns true if an entry becomes a key of the file.
-    pub(super) fn is_exported(&self, database: u8, entry: &Entry) -> bool {
+    pub(super) fn is_exported(&self, database: u8, entry: EntryRef<'_>) -> bool {
         let is_gone = match self.contents.stands_alone {
             true => entry.is_expired(self.time_ms),
             false => entry.value.is_expired(self.time_ms),
         };
-        self.contents.has_keys && database < DATABASE_COUNT && !is_gone && self.selects(&entry.key)
+        self.contents.has_keys && database < DATABASE_COUNT && !is_gone && self.selects(entry.key)
     }
 
     /// Returns the database that an entry has in the file, after `part_count` parts have begun.
@@ -195,7 +195,7 @@ impl Survey {
         self.patterns.is_empty() || self.patterns.iter().any(|it| glob::matches(it, key))
     }
 
-    fn add(&mut self, database: u8, entry: &Entry) {
+    fn add(&mut self, database: u8, entry: EntryRef<'_>) {
         if database == SYSTEM_DATABASE {
             self.add_library(entry);
             if let Some((wait, record)) = tables::WAITS.record(entry) {
@@ -214,10 +214,14 @@ impl Survey {
             key_count: 0,
             example: (database, entry.key.to_vec()),
         };
-        if matches!(&entry.value, Value::Stream(stream) if stream.producers().is_some()) {
+        // No packed value lacks anything in the file.
+        let ValueRef::Whole(value) = entry.value else {
+            return;
+        };
+        if matches!(value, Value::Stream(stream) if stream.producers().is_some()) {
             self.producers.get_or_insert_with(first).key_count += 1;
         }
-        let affected = match &entry.value {
+        let affected = match value {
             Value::Hash(_) if entry.value.next_expiry(self.time_ms).is_some() => {
                 &mut self.field_expiries
             }
@@ -228,7 +232,7 @@ impl Survey {
         affected.get_or_insert_with(first).key_count += 1;
     }
 
-    fn add_library(&mut self, entry: &Entry) {
+    fn add_library(&mut self, entry: EntryRef<'_>) {
         if self.contents.has_libraries
             && self.parts.len() <= 1
             && let Some((name, record)) = tables::LIBRARIES.record(entry)
@@ -251,7 +255,7 @@ impl Survey {
     }
 
     /// Reads the own record of a part's shard. The system database precedes the transit database.
-    fn add_shard(&mut self, entry: &Entry) {
+    fn add_shard(&mut self, entry: EntryRef<'_>) {
         let own = shards::Record::Own;
         let record = tables::SHARD.record(entry);
         let record = record.filter(|(name, _)| *name == own.name().as_bytes());

@@ -15,7 +15,7 @@ use super::entries_of;
 use super::held::{Bin, Held};
 use super::patch::{ARRIVING_VERSION, push_deletion, push_edits, push_key, push_piece};
 use crate::data::values::{Compared, Cursor, Edits};
-use crate::data::{Entry, Key, Keyspace, Position, Value};
+use crate::data::{EntryRef, Key, Keyspace, Position, Value};
 use crate::store::Store;
 use crate::system::TRANSIT_DATABASE;
 
@@ -131,7 +131,7 @@ impl RangeCopy {
         let mut entries = entries_of(keys, range, from)
             .skip_while(|(position, entry)| {
                 let last = last.as_ref();
-                last.is_some_and(|last| (*position, &entry.key) <= (last.0, &last.1))
+                last.is_some_and(|last| (*position, entry.key) <= (last.0, &*last.1))
             })
             .peekable();
         while call.work_left > 0
@@ -153,8 +153,8 @@ impl RangeCopy {
             }
             let next = entries
                 .peek()
-                .map(|(position, entry)| (*position, &entry.key));
-            let is_gone = |sent: &Sent| next.is_none_or(|next| (sent.position, &sent.key) < next);
+                .map(|(position, entry)| (*position, entry.key));
+            let is_gone = |sent: &Sent| next.is_none_or(|next| (sent.position, &*sent.key) < next);
             if let Some(gone) = self.ahead.front().filter(|sent| is_gone(sent)) {
                 push_deletion(&gone.key, &mut self.encoded);
                 self.ahead.pop_front();
@@ -168,42 +168,40 @@ impl RangeCopy {
     }
 
     /// Begins to encode an entry, unless the target has it.
-    fn compare(&mut self, position: Position, entry: &Entry, call: &Call<'_>) {
-        let is_known = self.ahead.front().is_some_and(|it| it.key == entry.key);
+    fn compare(&mut self, position: Position, entry: EntryRef<'_>, call: &Call<'_>) {
+        let is_known = self.ahead.front().is_some_and(|it| *it.key == *entry.key);
         let mut known = is_known.then(|| self.ahead.pop_front()).flatten();
         let (version, hash) = (entry.version, entry.rolling_hash_at(ARRIVING_VERSION));
         if let Some(unchanged) = known.take_if(|it| (it.version, it.hash) == (version, hash)) {
             return self.passed.push(unchanged);
         }
-        let (hold, bytes) = (
-            || call.bin.hold(entry.value.clone()),
-            entry.value.data_bytes(),
-        );
+        let value = entry.value.unpack();
+        let (hold, bytes) = (|| call.bin.hold(Value::clone(&value)), value.data_bytes());
         let is_large = bytes >= call.full_bytes / LARGE_VALUES_PER_CHUNK
             && entry.key.len() <= EDITED_KEY_BYTES_MAX
-            && entry.value.is_editable();
+            && value.is_editable();
         if is_large {
             let old = known.and_then(|it| it.value);
             let old = match old.filter(|old| old.data_bytes() / SHRUNK_FACTOR <= bytes) {
                 Some(old) => *old,
-                None => self.begin_again(&entry.key, &entry.value, call),
+                None => self.begin_again(entry.key, &value, call),
             };
             self.sending = Some(Sending::Edits(Box::new(Comparison {
-                key: entry.key.clone(),
+                key: Key::new(entry.key),
                 expire_at: entry.expire_at(),
                 old,
                 new: hold(),
                 cursor: Cursor::default(),
             })));
         } else {
-            push_key(entry, &mut self.encoded);
+            push_key(entry, value.kind(), &mut self.encoded);
             let room = self.room(call, &Edits::default()).max(1);
-            let next = push_piece(&entry.value, 0, room, &mut self.encoded);
+            let next = push_piece(&value, 0, room, &mut self.encoded);
             self.sending = next.map(|mark| Sending::Pieces(hold(), mark));
         }
         self.passed.push(Sent {
             position,
-            key: entry.key.clone(),
+            key: Key::new(entry.key),
             version,
             hash,
             value: is_large.then(|| Box::new(hold())),

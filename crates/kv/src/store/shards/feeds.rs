@@ -9,7 +9,7 @@ use shards::SlotRange;
 use shards::feeds::Stored;
 
 use crate::commands::adopt_feeds;
-use crate::data::{Stream, Variant as _};
+use crate::data::Stream;
 use crate::runtime::{Effects, Propagation, WriteContext};
 use crate::store::Store;
 use crate::system::{SourceFeed, TRANSIT_DATABASE};
@@ -50,7 +50,7 @@ impl Store {
             // The stream departs with the last slot of a leaving shard.
             let mut databases = [feed.definition().database, TRANSIT_DATABASE].into_iter();
             let entry = databases.find_map(|it| self.state.database(it).raw(feed.name()));
-            if let Some(stream) = entry.and_then(|it| Stream::of(&it.value)) {
+            if let Some(stream) = entry.and_then(|it| it.value.whole::<Stream>()) {
                 let source = SourceFeed {
                     stream: feed.name().to_vec(),
                     last_id: stream.counters().last_id.to_string().into_bytes(),

@@ -26,7 +26,7 @@ use shards::{Digest, Effect, Facts, SlotRange, SlotSize, Step};
 
 use super::Store;
 use super::unit::Ending;
-use crate::data::{Entry, Key, Keyspace, Position, entry_bytes};
+use crate::data::{EntryRef, Key, Keyspace, Position, entry_bytes_at_level};
 use crate::runtime::{Effects, VERSION_OPERATION_BITS, WriteOutcome};
 use crate::system::{TRANSIT_DATABASE, tables};
 use crate::work::steps;
@@ -87,7 +87,7 @@ impl Store {
             let keys = database.keys();
             (
                 key_count + keys.key_count() as u64,
-                bytes + keys.count().bytes,
+                bytes + keys.count().at_level(self.feature_level()),
             )
         })
     }
@@ -117,8 +117,8 @@ impl Store {
         let range = SlotRange::new(slot, slot);
         for (_, entry) in entries_of(self.state.database(0).keys(), range, Position::FIRST) {
             size.key_count += 1;
-            size.bytes += entry_bytes(entry);
-            size.is_pinned |= self.state.feeds().is_stream(0, &entry.key);
+            size.bytes += entry_bytes_at_level(entry, self.feature_level());
+            size.is_pinned |= self.state.feeds().is_stream(0, entry.key);
             if size.bytes > bytes_max {
                 break;
             }
@@ -215,7 +215,7 @@ impl Store {
         let entries = entries_of(self.state.database(from).keys(), range, Position::FIRST);
         let keys: Vec<Key> = entries
             .take(count_max)
-            .map(|(_, it)| it.key.clone())
+            .map(|(_, it)| Key::new(it.key))
             .collect();
         let version = self.state.current_version();
         for key in &keys {
@@ -242,7 +242,7 @@ fn entries_of(
     keys: &Keyspace,
     range: SlotRange,
     from: Position,
-) -> impl Iterator<Item = (Position, &Entry)> {
+) -> impl Iterator<Item = (Position, EntryRef<'_>)> {
     let first = Position::of_slot(range.first()).unwrap_or(from);
     let end = Position::of_slot(range.last() + 1);
     let entries = keys.entries_from(from.max(first));

@@ -16,7 +16,9 @@
 
 use std::num::NonZeroU64;
 
-use crate::data::{Database, Entry, Garbage, Key, MalformedPiece, Pool, Value, ValueDecoder};
+use crate::data::{
+    Database, Entry, EntryRef, Garbage, Key, MalformedPiece, Pool, Value, ValueDecoder,
+};
 use crate::store::Store;
 use crate::system::{TRANSIT_DATABASE, tables};
 use crate::work::{meter, steps};
@@ -39,12 +41,12 @@ pub(super) fn push_deletion(key: &[u8], out: &mut Vec<u8>) {
     });
 }
 
-/// Begins an entry. [`push_piece`] adds its value.
-pub(super) fn push_key(entry: &Entry, out: &mut Vec<u8>) {
+/// Begins an entry whose value has a [`Value::kind`]. [`push_piece`] adds its value.
+pub(super) fn push_key(entry: EntryRef<'_>, kind: u8, out: &mut Vec<u8>) {
     push_item(out, |out| {
-        out.push(entry.value.kind());
+        out.push(kind);
         out.extend(entry.expire_at().unwrap_or(0).to_le_bytes());
-        out.extend_from_slice(&entry.key);
+        out.extend_from_slice(entry.key);
         BEGIN
     });
 }

@@ -5,7 +5,8 @@ use std::num::NonZeroU64;
 
 use super::loader::LoadError;
 use crate::data::{
-    Compressor, Entry, INPUT_BYTES_MAX, Key, MalformedPiece, Pool, Value, ValueDecoder, decompress,
+    Compressor, Entry, EntryRef, INPUT_BYTES_MAX, Key, MalformedPiece, Pool, Value, ValueDecoder,
+    decompress,
 };
 
 /// A block is closed once it reaches this size. It can exceed it by one piece, or in encoding 1 by
@@ -77,9 +78,10 @@ impl BlockWriter {
     }
 
     /// Adds an entry, or the rest of it from `mark` on. Returns the mark of what is left for the next block.
-    pub(super) fn push(&mut self, entry: &Entry, mark: Option<u64>) -> Option<u64> {
+    pub(super) fn push(&mut self, entry: EntryRef<'_>, mark: Option<u64>) -> Option<u64> {
+        let value = entry.value.unpack();
         if mark.is_none() {
-            self.begin_entry(entry);
+            self.begin_entry(entry, value.kind());
         }
         let mut mark = mark.unwrap_or(0);
         loop {
@@ -87,24 +89,24 @@ impl BlockWriter {
                 Encoding::One => usize::MAX,
                 Encoding::Two => BLOCK_BYTES_TARGET.saturating_sub(self.bytes.len()).max(1),
             };
-            mark = self.push_piece(&entry.value, mark, bytes_max)?;
+            mark = self.push_piece(&value, mark, bytes_max)?;
             if self.is_full() {
                 return Some(mark);
             }
         }
     }
 
-    fn begin_entry(&mut self, entry: &Entry) {
+    fn begin_entry(&mut self, entry: EntryRef<'_>, kind: u8) {
         let expire_at = entry.expire_at();
         let flags = expire_at.map_or(0, |_| ENTRY_EXPIRES);
-        self.bytes.extend([entry.value.kind(), flags]);
+        self.bytes.extend([kind, flags]);
         self.bytes.extend(entry.version.to_le_bytes());
         if let Some(expire_at) = expire_at {
             self.bytes.extend(expire_at.to_le_bytes());
         }
         // Keys have at most 512 MiB, the longest that a request can carry.
         self.bytes.extend((entry.key.len() as u32).to_le_bytes());
-        self.bytes.extend_from_slice(&entry.key);
+        self.bytes.extend_from_slice(entry.key);
         self.entry_count += 1;
     }
 

@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use super::block::{BlockWriter, Encoding, compress};
-use crate::data::{Compressor, Entry, FrozenKeyspace, FrozenSegment, state_hash};
+use crate::data::{Compressor, EntryRef, FrozenKeyspace, FrozenSegment, state_hash};
 
 /// The first feature level at which all members read compressed blocks.
 const COMPRESSION_LEVEL: u32 = 3;
@@ -63,7 +63,7 @@ impl Frozen {
     }
 
     /// Returns all entries, each with its database.
-    pub(crate) fn entries(&self) -> impl Iterator<Item = (u8, &Entry)> {
+    pub(crate) fn entries(&self) -> impl Iterator<Item = (u8, EntryRef<'_>)> {
         let databases = (0..).zip(&self.databases);
         databases.flat_map(|(number, database)| {
             let entries = database.entries();
@@ -74,7 +74,7 @@ impl Frozen {
     /// Visits the entries until `visit` breaks, and releases each segment after its last entry.
     pub(crate) fn consume(
         mut self,
-        mut visit: impl FnMut(u8, &Entry) -> ControlFlow<()>,
+        mut visit: impl FnMut(u8, EntryRef<'_>) -> ControlFlow<()>,
     ) -> ControlFlow<()> {
         for (number, database) in (0..).zip(&mut self.databases) {
             for segment in std::iter::from_fn(|| database.take_shelf()).flatten() {

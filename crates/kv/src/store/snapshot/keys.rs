@@ -2,7 +2,7 @@
 
 use super::block::{DecodedBlock, OpenEntry};
 use super::loader::LoadError;
-use crate::data::{Entry, Pool};
+use crate::data::{Entry, EntryRef, Pool};
 use crate::system::TRANSIT_DATABASE;
 
 /// Decodes the blocks of a snapshot in order, and keeps only a value that continues in the next.
@@ -47,7 +47,9 @@ impl KeyReader {
 
 impl BlockKeys {
     /// Returns the entries, each with its database.
-    pub(crate) fn entries(&self) -> impl Iterator<Item = (u8, &Entry)> {
-        self.entries.iter().map(|entry| (self.database, entry))
+    pub(crate) fn entries(&self) -> impl Iterator<Item = (u8, EntryRef<'_>)> {
+        self.entries
+            .iter()
+            .map(|entry| (self.database, entry.view()))
     }
 }

@@ -160,7 +160,7 @@ impl SnapshotLoader {
             return Err(LoadError::Version { version });
         }
         entry.value.share(&mut self.pool);
-        let expiry = Due::of(&entry).map(|due| (due, entry.key.clone()));
+        let expiry = Due::of(entry.view()).map(|due| (due, entry.key.clone()));
         self.key_count += usize::from(database != SYSTEM_DATABASE || !is_bookkeeping(&entry.key));
         self.keys.push(entry).map_err(|error| match error {
             PushError::Order => LoadError::OutOfOrder { database },

@@ -28,7 +28,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Store;
 use crate::commands::by_id;
-use crate::data::{Key, StringValue, Variant as _};
+use crate::data::{Key, StringValue};
 use crate::runtime::{CommandId, Group, Lane};
 use crate::syntax::member_of;
 use crate::system::{Record, System, Table, WaitId, tables};
@@ -120,7 +120,10 @@ impl Store {
 
     fn with_record<R>(&self, wait: WaitId, look: impl FnOnce(&Record<'_>) -> R) -> Option<R> {
         let entry = tables::WAITS.entry(self.state.system(), &wait)?;
-        StringValue::of(&entry.value)?.with_bytes(|bytes| Record::decode(bytes).as_ref().map(look))
+        entry
+            .value
+            .whole::<StringValue>()?
+            .with_bytes(|bytes| Record::decode(bytes).as_ref().map(look))
     }
 }
 

@@ -156,7 +156,7 @@ pub(super) fn reply(value: Option<&[u8]>, out: &mut Encoder<'_>) {
 
 /// The hash at a key, without fields that have expired.
 pub(super) fn look_up<'a>(
-    context: &ReadContext<'a>,
+    context: &'a ReadContext<'_>,
     key: &[u8],
     out: &mut Encoder<'_>,
 ) -> Result<Option<LiveHash<'a>>, Replied> {

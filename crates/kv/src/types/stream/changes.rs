@@ -27,13 +27,13 @@ pub(super) fn trim(changes: &mut ChangeWriter<'_>, key: &[u8]) {
 }
 
 fn length(changes: &ChangeWriter<'_>, key: &[u8]) -> String {
-    let stream = changes.lookup::<Stream>(key);
+    let stream = changes.stream(key);
     stream.map_or(0, Stream::len).to_string()
 }
 
 /// Sends the entries from a place on, and the counters.
 pub(crate) fn entries_from(changes: &mut ChangeWriter<'_>, key: &[u8], first: usize) {
-    let Some(stream) = changes.lookup::<Stream>(key) else {
+    let Some(stream) = changes.stream(key) else {
         return;
     };
     for (id, fields) in stream.range(first..stream.len()) {
@@ -48,7 +48,7 @@ pub(crate) fn entries_from(changes: &mut ChangeWriter<'_>, key: &[u8], first: us
 
 /// Sends the numbers that XSETID sets.
 pub(super) fn counters(changes: &mut ChangeWriter<'_>, key: &[u8]) {
-    if let Some(counters) = changes.lookup::<Stream>(key).map(Stream::counters) {
+    if let Some(counters) = changes.stream(key).map(Stream::counters) {
         set_counters(changes, key, counters);
     }
 }
@@ -75,7 +75,7 @@ pub(super) fn new_consumer(changes: &mut ChangeWriter<'_>, key: &[u8], group: &[
 
 /// Sends the place up to which a group has read.
 pub(super) fn group_position(changes: &mut ChangeWriter<'_>, key: &[u8], name: &[u8]) {
-    let stream = changes.lookup::<Stream>(key);
+    let stream = changes.stream(key);
     let Some((group, counters)) =
         stream.and_then(|it| Some((it.groups().get(name)?, it.counters())))
     else {
@@ -119,7 +119,7 @@ pub(super) fn deliveries(
     name: &[u8],
     ids: impl IntoIterator<Item = StreamId>,
 ) {
-    let Some(stream) = changes.lookup::<Stream>(key) else {
+    let Some(stream) = changes.stream(key) else {
         return;
     };
     let groups = stream.groups();

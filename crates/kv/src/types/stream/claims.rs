@@ -315,7 +315,7 @@ pub(super) fn xclaim(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
         context.wake(args[1]);
     }
     context.propagate(|it| {
-        let stream = it.lookup::<Stream>(args[1]);
+        let stream = it.stream(args[1]);
         let is_gone = |id: &StreamId| stream.is_some_and(|stream| stream.get(*id).is_none());
         let gone = ids.into_iter().filter(is_gone);
         changes::deliveries(it, args[1], args[2], claimed.into_iter().chain(gone));

@@ -21,7 +21,7 @@ const COUNT_DEFAULT: usize = 10;
 
 /// Looks up a stream. Replies with an error if it is missing.
 fn find<'c>(
-    context: &ReadContext<'c>,
+    context: &'c ReadContext<'_>,
     args: &[&[u8]],
     out: &mut Encoder<'_>,
 ) -> Result<&'c Stream, Replied> {

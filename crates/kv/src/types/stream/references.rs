@@ -66,7 +66,7 @@ impl Removed {
 
     /// Sends the removals as XACK and XDEL.
     pub(super) fn propagate(mut self, it: &mut ChangeWriter<'_>, key: &[u8]) {
-        let Some(stream) = it.lookup::<Stream>(key) else {
+        let Some(stream) = it.stream(key) else {
             return;
         };
         self.pending.sort_unstable();
@@ -84,7 +84,7 @@ impl Removed {
 
     /// Sends the removals of a trim. Unlike XDEL, a trim leaves the greatest deleted id alone.
     fn propagate_trim(mut self, it: &mut ChangeWriter<'_>, key: &[u8]) {
-        let Some(stream) = it.lookup::<Stream>(key) else {
+        let Some(stream) = it.stream(key) else {
             return;
         };
         let first = stream.first_id().unwrap_or(StreamId::MAX);

@@ -112,7 +112,7 @@ pub(super) fn xnack(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut En
     if !released.is_empty() {
         context.wake(key);
         context.propagate(|it| {
-            let stream = it.lookup::<Stream>(key);
+            let stream = it.stream(key);
             match released
                 .iter()
                 .all(|id| stream.is_some_and(|it| it.get(*id).is_some()))

@@ -5,20 +5,22 @@ use resp::Encoder;
 use super::digest::holds;
 use super::ranges::{UNPAUSED_BYTES_MAX, reply_range};
 use super::set_options::{Condition, ExpiryOption, SetOptions, TimeUnit, parse_getex_options};
-use crate::data::{Expiry, KeyEvent, StringValue, Value, Variant};
+use crate::data::{EntryRef, Expiry, KeyEvent, StringValue, Value, Variant};
 use crate::runtime::{ReadContext, Replied, WriteContext, typed};
 use crate::syntax::{errors, or_reply, or_return, parse_integer};
 use crate::work::steps;
 
 /// `GET key`
 pub(crate) fn get(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    match typed::<StringValue>(context.get(args[1]), out) {
-        Ok(Some(string)) if string.is_longer_than(UNPAUSED_BYTES_MAX) => {
+    let Some(EntryRef { value, .. }) = context.entry(args[1]) else {
+        return out.null();
+    };
+    match value.whole::<StringValue>() {
+        Some(string) if string.is_longer_than(UNPAUSED_BYTES_MAX) => {
             reply_range(context, string, 0..string.length(), out);
         }
-        Ok(Some(string)) => string.reply(out),
-        Ok(None) => out.null(),
-        Err(Replied) => {}
+        _ if value.reply_string(out) => {}
+        _ => out.error(errors::WRONG_TYPE),
     }
 }
 
@@ -28,9 +30,8 @@ pub(crate) fn mget(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<
     task.once(|| out.array(args.len() - 1));
     task.repeat(1..args.len(), steps::LOOKUP, |part| {
         for key in &args[part] {
-            match context.get(key).and_then(StringValue::of) {
-                Some(string) => string.reply(out),
-                None => out.null(),
+            if !(context.entry(key)).is_some_and(|entry| entry.value.reply_string(out)) {
+                out.null();
             }
         }
     });

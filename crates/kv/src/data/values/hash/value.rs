@@ -44,6 +44,18 @@ impl HashValue {
         HashValue(Repr::Large(Arc::new(Large::Fields(tree))))
     }
 
+    pub(in crate::data::values) fn of_strip(strip: Strip<Pairs>) -> HashValue {
+        HashValue(Repr::Small(strip))
+    }
+
+    /// Returns the strip of a small hash without times.
+    pub(in crate::data::values) fn strip(&self) -> Option<&Strip<Pairs>> {
+        match &self.0 {
+            Repr::Small(strip) => Some(strip),
+            Repr::Large(_) => None,
+        }
+    }
+
     /// Returns true if a field expires.
     pub(crate) fn has_times(&self) -> bool {
         self.expiring().is_some()

@@ -3,6 +3,7 @@
 //! A small list is a strip, a large one a tree. Nothing shows which, not even `OBJECT ENCODING`.
 //! Replicas may differ in that, so a list makes its own charges, and mutes those of its container.
 
+use std::borrow::Cow;
 use std::hash::Hasher;
 use std::ops::Range;
 use std::sync::Arc;
@@ -199,6 +200,18 @@ impl List {
         match self {
             List::Small(strip) => strip.len(),
             List::Large(tree) => tree.len(),
+        }
+    }
+
+    /// Returns the elements of a short list in one strip. This charges nothing.
+    pub(in crate::data::values) fn to_strip(&self) -> Cow<'_, Strip<Items>> {
+        match self {
+            List::Small(strip) => Cow::Borrowed(strip),
+            List::Large(tree) => meter::free(|| {
+                let mut strip = Strip::new();
+                tree.iter().for_each(|element| strip.push(element));
+                Cow::Owned(strip)
+            }),
         }
     }
 

@@ -45,6 +45,34 @@ fn integer_hash(integer: i64) -> u64 {
 }
 
 impl SetValue {
+    /// A set of ascending integers. `sum` is the sum of their hashes.
+    pub(in crate::data::values) fn of_integers(integers: Vec<i64>, sum: u64) -> SetValue {
+        SetValue(Repr::Shared(Arc::new(Shared::Integers(integers, sum))))
+    }
+
+    pub(in crate::data::values) fn of_strip(strip: Strip<Items>) -> SetValue {
+        SetValue(Repr::Small(strip))
+    }
+
+    /// Returns the strip of a small set that is no set of integers.
+    pub(in crate::data::values) fn strip(&self) -> Option<&Strip<Items>> {
+        match &self.0 {
+            Repr::Small(strip) => Some(strip),
+            Repr::Shared(_) => None,
+        }
+    }
+
+    /// Returns the arguments of [`SetValue::of_integers`], if this is such a set.
+    pub(in crate::data::values) fn integers(&self) -> Option<(&[i64], u64)> {
+        match &self.0 {
+            Repr::Shared(shared) => match &**shared {
+                Shared::Integers(integers, sum) => Some((integers, *sum)),
+                Shared::Large(_) => None,
+            },
+            Repr::Small(_) => None,
+        }
+    }
+
     pub(crate) fn len(&self) -> usize {
         match &self.0 {
             Repr::Small(strip) => strip.len(),

@@ -19,7 +19,7 @@ use super::encoding::{self, StringDecoder};
 use super::rope::{CHUNK_BYTES, Rope};
 use crate::data::cache::prefetch_shared;
 use crate::data::pool::SHARED_BYTES_MIN;
-use crate::data::values::{DataType, capacity};
+use crate::data::values::{Buffer, DataType, Packing, capacity};
 use crate::data::{Garbage, Pool, rolling};
 use crate::syntax::{integer_text_len, parse_integer};
 use crate::work::{Task, meter};
@@ -97,6 +97,16 @@ impl StringValue {
     /// A string that is about to be changed in place.
     pub(crate) fn growing(bytes: Vec<u8>) -> Self {
         StringValue(Repr::Growing(Arc::new(bytes)))
+    }
+
+    /// Appends the text to `buffer`, and returns the packing that keeps the representation.
+    pub(in crate::data::values) fn pack(&self, buffer: &mut Buffer) -> Packing {
+        self.with_flat(|bytes| buffer.extend_from_slice(bytes));
+        match self.form() {
+            encoding::FORM_INTEGER => Packing::Integer,
+            encoding::FORM_GROWING => Packing::Growing,
+            _ => Packing::Text,
+        }
     }
 
     /// Returns the integer if the string is stored as one.

@@ -90,6 +90,18 @@ impl ZSetValue {
         })))
     }
 
+    pub(in crate::data::values) fn of_strip(strip: Strip<Scores>) -> ZSetValue {
+        ZSetValue(Repr::Small(strip))
+    }
+
+    /// Returns the strip of a small sorted set.
+    pub(in crate::data::values) fn strip(&self) -> Option<&Strip<Scores>> {
+        match &self.0 {
+            Repr::Small(strip) => Some(strip),
+            Repr::Large(_) => None,
+        }
+    }
+
     /// The bytes of the members and scores. Equal for a small and a large set with equal contents.
     pub(crate) fn packed_bytes(&self) -> usize {
         match &self.0 {

@@ -1,0 +1,140 @@
+//! The records of a segment, in pages that frozen views can share.
+//!
+//! A record is overwritten in place if it keeps its size and no view shares its page. Otherwise its
+//! new form is appended, and the old one becomes a *gap*. So a snapshot costs only the records that
+//! change meanwhile. When the gaps have grown, the segment copies its records into a new heap.
+//!
+//! All pages have one size, so the allocator can reuse any that becomes free.
+
+use std::sync::Arc;
+
+use super::record::Record;
+use crate::data::cache::{prefetch, prefetch_counts};
+
+const OFFSET_BITS: u32 = 12;
+
+/// With its reference counts, a page fills the size class of 4 KiB.
+const PAGE_BYTES: usize = (1 << OFFSET_BITS) - size_of::<[usize; 2]>();
+
+/// Gaps may take this fraction of the records' bytes. Each byte of a gap then pays for copying this many.
+const GAP_DIVISOR: usize = 8;
+
+/// The bytes of a record that are prefetched before its size is known.
+const PREFETCHED_BYTES: usize = 64;
+
+/// The page and the offset of a record. It is below 2^31.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Address(pub(super) u32);
+
+/// Unordered records. Clones share the pages.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Heap {
+    pages: Vec<Arc<[u8; PAGE_BYTES]>>,
+    /// The used bytes of the last page.
+    end: usize,
+    record_bytes: usize,
+    /// The bytes of removed and outdated records.
+    gap_bytes: usize,
+}
+
+impl Heap {
+    pub(super) fn push(&mut self, record: Record<'_>) -> Address {
+        let size = record.size();
+        if self.pages.is_empty() || self.end + size > PAGE_BYTES {
+            self.pages.push(Arc::new([0; PAGE_BYTES]));
+            self.end = 0;
+        }
+        let (page, offset) = (self.pages.len() - 1, self.end);
+        record.write(&mut Arc::make_mut(&mut self.pages[page])[offset..offset + size]);
+        self.end += size;
+        self.record_bytes += size;
+        Address((page << OFFSET_BITS | offset) as u32)
+    }
+
+    /// Replaces a record, and returns the address of the new one.
+    #[inline]
+    pub(super) fn replace(&mut self, address: Address, record: Record<'_>) -> Address {
+        let ((page, offset), size) = (address.split(), record.size());
+        if self.get(address).size() == size
+            && let Some(page) = Arc::get_mut(&mut self.pages[page])
+        {
+            record.write(&mut page[offset..offset + size]);
+            return address;
+        }
+        self.remove(address);
+        self.push(record)
+    }
+
+    pub(super) fn remove(&mut self, address: Address) {
+        let ((page, offset), size) = (address.split(), self.get(address).size());
+        self.record_bytes -= size;
+        if self.record_bytes == 0 {
+            *self = Heap::default();
+        } else if page == self.pages.len() - 1 && offset + size == self.end {
+            // A key that changes again and again leaves no gaps.
+            self.end = offset;
+        } else {
+            self.gap_bytes += size;
+        }
+    }
+
+    /// Returns true if the records should move to a new heap. That frees no page that a view shares,
+    /// so such a heap waits until half of it is gaps.
+    #[inline]
+    pub(super) fn needs_compaction(&self) -> bool {
+        let is_shared = || Arc::strong_count(&self.pages[0]) > 1;
+        self.gap_bytes > (self.record_bytes / GAP_DIVISOR).max(PAGE_BYTES / 4)
+            && (self.gap_bytes > self.record_bytes || !is_shared())
+    }
+
+    #[inline(always)]
+    pub(super) fn get(&self, address: Address) -> Record<'_> {
+        let (page, offset) = address.split();
+        Record::read(&self.pages[page][offset..])
+    }
+
+    /// Prefetches the reference to a record's page.
+    #[inline]
+    pub(super) fn prefetch_page(&self, address: Address) {
+        prefetch(&self.pages[address.split().0]);
+    }
+
+    #[inline]
+    pub(super) fn prefetch_record(&self, address: Address) {
+        let (page, offset) = address.split();
+        let page = &self.pages[page];
+        prefetch_counts(page);
+        prefetch(&page[offset..PAGE_BYTES.min(offset + PREFETCHED_BYTES)]);
+    }
+
+    /// The bytes of the pages and of their directory.
+    pub(super) fn allocated_bytes(&self) -> usize {
+        (self.pages.len() << OFFSET_BITS) + self.pages.capacity() * size_of::<usize>()
+    }
+}
+
+impl Address {
+    #[inline]
+    fn split(self) -> (usize, usize) {
+        let bits = self.0 as usize;
+        (bits >> OFFSET_BITS, bits % (1 << OFFSET_BITS))
+    }
+}
+
+#[cfg(test)]
+impl Heap {
+    /// Counts the pages that `other` does not share.
+    pub(super) fn pages_beside(&self, other: &Heap) -> usize {
+        let is_shared = |page| other.pages.iter().any(|it| Arc::ptr_eq(it, page));
+        self.pages.iter().filter(|page| !is_shared(page)).count()
+    }
+
+    /// Checks that the records at these addresses are all, and that they do not overlap.
+    pub(super) fn check(&self, mut addresses: Vec<Address>) {
+        addresses.sort_unstable_by_key(|address| address.0);
+        let size = |address: &Address| self.get(*address).size();
+        assert_eq!(addresses.iter().map(size).sum::<usize>(), self.record_bytes);
+        assert!(addresses.is_sorted_by(|left, right| left.0 + size(left) as u32 <= right.0));
+        assert!(self.gap_bytes <= self.record_bytes.max(PAGE_BYTES / 4));
+    }
+}
