@@ -343,6 +343,7 @@ impl Node<'_> {
                 }
                 if may_wait && matches!(kind, Kind::Write) {
                     self.gateway.blocked.keys.pops.expect_pop();
+                    self.session(client).may_have_pops = true;
                 }
                 taken
             }

@@ -91,6 +91,8 @@ pub(crate) struct Session {
     pub(crate) is_monitor: bool,
     /// The client has sent SYNC or PSYNC.
     pub(crate) is_attached: bool,
+    /// The client has sent a blocking write, so its output may need a receipt.
+    pub(crate) may_have_pops: bool,
     /// The client has sent READONLY while this node was a follower.
     pub(crate) is_replica_connection: bool,
     /// The read index for which the next request waits before it is refused.
@@ -318,6 +320,12 @@ impl Session {
     #[inline]
     pub(crate) fn resume_reads(&mut self) -> Option<Plan> {
         self.put_aside.take()
+    }
+
+    /// Returns true if requests or the account may wait until the output is written.
+    #[inline]
+    pub(crate) fn awaits_write(&self) -> bool {
+        self.output.is_counted() || self.put_aside.is_some() || self.input.has_stalled_request()
     }
 
     /// Holds back later requests until `until_us`.

@@ -137,7 +137,9 @@ impl Node<'_> {
         if !relaying.relay.start(&place, client, request) {
             return Taken::No;
         }
-        session.begin_relayed(runs_alone, spec.flags.contains(CommandFlags::BLOCKING));
+        let may_wait = spec.flags.contains(CommandFlags::BLOCKING);
+        session.begin_relayed(runs_alone, may_wait);
+        session.may_have_pops |= may_wait && matches!(kind(spec.id), Kind::Write);
         if is_tracking {
             self.note_tracked_request(client, spec, args);
         }

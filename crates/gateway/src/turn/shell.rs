@@ -100,13 +100,21 @@ impl Gateway {
     /// Returns true if the client receives messages that it has not requested.
     #[inline]
     pub fn client_is_subscriber(&self, client: ClientId) -> bool {
-        self.sessions.find(client).is_some_and(|session| {
-            session.is_listener()
-                || session
-                    .tracker
-                    .as_ref()
-                    .is_some_and(|it| it.mode == Mode::Broadcast)
-        })
+        self.sessions.find(client).is_some_and(is_subscriber)
+    }
+
+    /// Returns true if the client's output may need a receipt, or may grow without its requests.
+    #[inline]
+    pub fn client_needs_direct_writes(&self, client: ClientId) -> bool {
+        let session = self.sessions.find(client);
+        session.is_some_and(|it| it.may_have_pops || it.is_attached || is_subscriber(it))
+    }
+
+    /// Returns true if work may wait until the client's output is written.
+    #[inline]
+    pub fn client_awaits_write(&self, client: ClientId) -> bool {
+        let session = self.sessions.find(client);
+        session.is_some_and(Session::awaits_write)
     }
 
     /// Returns the limits on the unread output of subscribers, or of other clients.
@@ -160,4 +168,10 @@ impl Gateway {
         }
         Some(receipt)
     }
+}
+
+#[inline]
+fn is_subscriber(session: &Session) -> bool {
+    let tracker = session.tracker.as_ref();
+    session.is_listener() || tracker.is_some_and(|it| it.mode == Mode::Broadcast)
 }

@@ -44,6 +44,20 @@ impl Replica {
         self.gateway.client_is_subscriber(client)
     }
 
+    /// Returns true if no other thread may write the client's output. A receipt must come right before
+    /// its write, and only the time of writing slows the senders of unrequested output.
+    #[inline]
+    pub fn client_needs_direct_writes(&self, client: ClientId) -> bool {
+        self.gateway.client_needs_direct_writes(client)
+    }
+
+    /// Returns true if work may wait for [`client_written`](Self::client_written). Otherwise the shell
+    /// may report a write as late as the next tick.
+    #[inline]
+    pub fn client_awaits_write(&self, client: ClientId) -> bool {
+        self.gateway.client_awaits_write(client)
+    }
+
     /// Returns the limits on the unread output of subscribers, or of other clients.
     #[inline]
     pub fn client_output_limits(&self, is_subscriber: bool) -> OutputLimits {
