@@ -142,4 +142,8 @@ pub struct HostStats {
     pub net_input_bytes: u64,
     /// Bytes sent to clients since the start.
     pub net_output_bytes: u64,
+    /// Reads of clients' sockets by I/O threads since the start.
+    pub threaded_reads: u64,
+    /// Writes to clients' sockets by I/O threads since the start.
+    pub threaded_writes: u64,
 }

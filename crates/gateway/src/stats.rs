@@ -86,6 +86,8 @@ pub(crate) struct Base {
     pub(crate) evicted_clients: u64,
     pub(crate) input_bytes: u64,
     pub(crate) output_bytes: u64,
+    pub(crate) threaded_reads: u64,
+    pub(crate) threaded_writes: u64,
 }
 
 /// Counters of one command.

@@ -29,6 +29,16 @@ fn converted(conf: &str) -> (toml::Table, String) {
 }
 
 #[test]
+fn io_threads_keep_their_count() {
+    for count in ["1", "4"] {
+        let (settings, warnings) =
+            converted(&format!("io-threads {count}\nio-threads-do-reads yes"));
+        assert_eq!(settings["io-threads"].as_str(), Some(count));
+        assert!(!warnings.contains("io-threads"), "{warnings}");
+    }
+}
+
+#[test]
 fn a_node_runs_with_the_converted_settings_and_users() {
     let port = free_ports(1)[0];
     let conf = format!(

@@ -18,6 +18,7 @@ mod failures;
 mod following;
 mod formats;
 mod import;
+mod io_threads;
 mod json_transfer;
 mod linearizable;
 mod membership;

@@ -6,6 +6,7 @@ mod common;
 mod disaster_recovery;
 mod formats;
 mod handshake;
+mod io_threads;
 mod links;
 mod lost_data;
 mod scrub;

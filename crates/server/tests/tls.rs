@@ -41,7 +41,7 @@ impl Pki {
         }
     }
 
-    fn connector(&self, shows: Option<&Pki>) -> Arc<ClientConfig> {
+    pub(crate) fn connector(&self, shows: Option<&Pki>) -> Arc<ClientConfig> {
         let mut roots = RootCertStore::empty();
         let ca = CertificateDer::from_pem_file(&self.ca).expect("the authority");
         roots.add(ca).expect("an authority");
@@ -67,7 +67,7 @@ pub(crate) fn text(path: &Path) -> &str {
     path.to_str().expect("a UTF-8 path")
 }
 
-fn connect(
+pub(crate) fn connect(
     node: &Node,
     connector: Arc<ClientConfig>,
 ) -> Client<StreamOwned<ClientConnection, TcpStream>> {

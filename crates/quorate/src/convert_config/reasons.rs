@@ -271,11 +271,6 @@ const LOST: &[(&str, &[&str], &str)] = &[
     ("stream-node-max-bytes", &["4096", "4kb"], FIXED_TRIM),
     ("stream-node-max-entries", &["100"], FIXED_TRIM),
     (
-        "io-threads",
-        &["1"],
-        "One thread serves the clients of a node. To use more cores, add shards.",
-    ),
-    (
         "*cpulist oom-score-adj",
         &["no"],
         "Set it in the supervisor, such as CPUAffinity or OOMScoreAdjust of systemd.",

@@ -68,6 +68,10 @@ pub(super) fn convert(lines: &mut Lines, conversion: &mut Conversion) -> Result<
         let size = ByteSize(size.map_err(|reason| line.error(reason))? as u64);
         conversion.set("maxmemory", size.to_string(), &[&line]);
     }
+    // Our default follows the cores, so even Redis's default of 1 is written.
+    if let Some(line) = lines.take(&["io-threads"]) {
+        conversion.set("io-threads", line.value()?.to_owned(), &[&line]);
+    }
     if let Some(line) = lines.take(&["rdbcompression"]) {
         match line.is_yes()? {
             true => conversion.note(&line, Needless(IS_DEFAULT)),

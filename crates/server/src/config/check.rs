@@ -136,6 +136,7 @@ pub(super) fn check_ranges(config: &Config) -> Vec<ConfigError> {
     for (key, value, maximum) in [
         ("snapshot-log-percent", config.snapshot_log_percent, 10_000),
         ("max-clients", config.max_clients, 1_000_000),
+        ("io-threads", config.io_threads.unwrap_or(1), 128),
         ("retry-exit-code", config.retry_exit_code, 125),
     ] {
         errors.extend(within(config, key, value, 1, maximum, u32::to_string).err());

@@ -10,6 +10,26 @@ pub(super) const FROM_HOST_NAME: &str = "hostname";
 /// The largest entry that the default timeouts and segments are made for.
 const USUAL_ENTRY_BYTES_MAX: u64 = 32 << 20;
 
+/// The most threads by default. The reactor cannot keep more of them busy.
+const DEFAULT_IO_THREADS_MAX: usize = 8;
+
+impl Config {
+    /// Returns `io-threads`, or its default for the cores that affinity and the cgroup allow.
+    pub(crate) fn io_thread_count(&self) -> u32 {
+        let cores = || std::thread::available_parallelism().map_or(1, usize::from);
+        self.io_threads.unwrap_or_else(|| io_threads_for(cores()))
+    }
+}
+
+/// Leaves a quarter of the cores to the log, the snapshots and the kernel. A single further thread would
+/// only take over the reactor's load, so small machines get none.
+pub(super) fn io_threads_for(cores: usize) -> u32 {
+    match cores {
+        ..4 => 1,
+        _ => (cores * 3 / 4).min(DEFAULT_IO_THREADS_MAX) as u32,
+    }
+}
+
 /// Returns this machine's node id by its host name.
 pub(super) fn node_id_of_host() -> Result<u64, String> {
     let name = std::fs::read_to_string("/proc/sys/kernel/hostname");

@@ -198,6 +198,10 @@ settings! {
     /// Maximum number of client connections.
     "max-clients" max_clients: u32, "COUNT", "10000";
 
+    /// Threads that read and write clients' sockets, up to 128. As in Redis, the main thread counts, so
+    /// 1 starts no other. Not set: 1 below four usable cores, or else three quarters of them, up to 8.
+    "io-threads" io_threads: Option<u32>, "COUNT", "";
+
     /// A subscriber is disconnected when its unread messages reach this size. Any client's requests
     /// pause when its unread replies reach eight times this size.
     "client-output-limit" client_output_limit: ByteSize, "SIZE", "64MiB";

@@ -68,6 +68,7 @@ impl Config {
                 Some(self.archive_lag.as_millis().to_string()),
             ),
             ("archive-log-max", Some(self.archive_log_max.0.to_string())),
+            ("io-threads", Some(self.io_thread_count().to_string())),
             ("loglevel", Some(level.into())),
             ("protected-mode", Some(protected.into())),
             ("tls-auth-clients", Some(client_auth.into())),

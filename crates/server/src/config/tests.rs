@@ -651,6 +651,21 @@ fn a_node_id_follows_the_ordinal_of_the_host_name() {
 }
 
 #[test]
+fn io_threads_follow_the_cores_unless_they_are_set() {
+    let counts = [1, 2, 3, 4, 6, 8, 11, 256].map(derive::io_threads_for);
+    assert_eq!(counts, [1, 1, 1, 3, 4, 6, 8, 8]);
+    let config = with_flags(&[("io-threads", "128")]).expect("Redis's maximum");
+    assert_eq!(config.io_thread_count(), 128);
+    for count in ["0", "129"] {
+        let line = refusal(with_flags(&[("io-threads", count)]));
+        assert!(
+            line.contains("io-threads") && line.contains("128"),
+            "{line}"
+        );
+    }
+}
+
+#[test]
 fn a_number_that_helm_has_rewritten_is_explained() {
     for key in ["max-entry-size", "max-clients"] {
         let line = refusal(with_flags(&[(key, "8.388608e+06")]));

@@ -1,4 +1,4 @@
-//! The reactor: the event loop that owns the replica and all sockets.
+//! The reactor: the event loop that owns the replica, and all sockets that no I/O thread serves.
 //!
 //! Each turn has these steps:
 //!
@@ -30,7 +30,7 @@ use replica::{HostStats, Now, Output, Replica};
 use rustix::io::Errno;
 use tracing::{error, info, warn};
 
-pub(crate) use self::clients::Clients;
+pub(crate) use self::clients::{Clients, IoThreads};
 pub(crate) use self::copies::Copies;
 use self::snapshots::SnapshotState;
 use crate::archive::{Archive, warn_of_tail};
@@ -467,6 +467,7 @@ impl Reactor {
         for id in output.resumed.drain(..) {
             clients.resume(id);
         }
+        clients.post(registry, replica, now);
         for request in output.migrations.drain(..) {
             self.parts.migrations.start(request);
         }
@@ -514,8 +515,10 @@ impl Reactor {
                 usable_memory_bytes: self.host.usable_memory_bytes,
                 log_bytes: self.parts.disk.log_bytes(),
                 snapshot_bytes: self.parts.snapshots.statistics().disk_bytes,
-                net_input_bytes: self.parts.clients.received_bytes,
-                net_output_bytes: self.parts.clients.sent_bytes,
+                net_input_bytes: self.parts.clients.traffic.received_bytes,
+                net_output_bytes: self.parts.clients.traffic.sent_bytes,
+                threaded_reads: self.parts.clients.traffic.threaded_reads,
+                threaded_writes: self.parts.clients.traffic.threaded_writes,
                 ..host::stats()
             };
             self.parts.replica.set_host_stats(self.host);

@@ -53,7 +53,7 @@ use crate::peer::handshake::{
 use crate::peer::{PeerSettings, Peers};
 use crate::ports::listener::{self, Listener, LocalListener};
 use crate::ports::tls::{CertificateMetrics, NodeTls, Renewal};
-use crate::reactor::{Clients, Copies, Parts, Reactor, Stopper};
+use crate::reactor::{Clients, Copies, IoThreads, Parts, Reactor, Stopper};
 use crate::snapshots::{SnapshotSettings, Snapshots};
 use crate::status::progress;
 use crate::status::{Observer, Published};
@@ -399,6 +399,8 @@ impl Restored {
         let snapshots =
             Snapshots::start(settings, self.snapshots, self.loaded, syncs, waker.clone())
                 .map_err(ServeError::system("start the thread for snapshots"))?;
+        let io_threads = IoThreads::start(config.io_thread_count(), waker.clone())
+            .map_err(ServeError::system("start the threads of io-threads"))?;
         let signals = options.has_signals.then(|| install_signals(&poll));
         let reload = options.loader.map(|it| Reload::start(config.clone(), it));
         Ok(Parts {
@@ -413,7 +415,7 @@ impl Restored {
                 .map_err(ServeError::system("start the thread for certificates"))?,
             client_listeners: bound.register_clients(&poll)?,
             peer_listeners: register(&poll, bound.peers, |_| Source::PeerListener)?,
-            clients: Clients::new(bound.tls.clients, self.receipts),
+            clients: Clients::new(bound.tls.clients, self.receipts, io_threads),
             links: Links::new(config, waker.clone(), self.peers.hello.process),
             archive: bucket.map(|bucket| Archive::new(bucket, self.former_cluster, waker.clone())),
             copies: Copies::new(waker.clone()),

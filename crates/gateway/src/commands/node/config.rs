@@ -214,6 +214,8 @@ fn resetstat(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Enco
         evicted_clients: node.gateway.sessions.account.evicted_count,
         input_bytes: node.gateway.host().net_input_bytes,
         output_bytes: node.gateway.host().net_output_bytes,
+        threaded_reads: node.gateway.host().threaded_reads,
+        threaded_writes: node.gateway.host().threaded_writes,
     });
     node.group.store().reset_stats();
     out.ok();

@@ -285,6 +285,10 @@ fn stats(node: &Node, fields: &mut Fields) {
     );
     fields.add("latest_fork_usec", 0);
     fields.add("total_forks", 0);
+    let reads = host.threaded_reads.saturating_sub(base.threaded_reads);
+    fields.add("io_threaded_reads_processed", reads);
+    let writes = host.threaded_writes.saturating_sub(base.threaded_writes);
+    fields.add("io_threaded_writes_processed", writes);
     for (name, size) in node.gateway.watchers.tracking.sizes() {
         fields.add(name, size);
     }

@@ -324,7 +324,7 @@ pub(super) static PARAMETERS: &[Parameter] = &[
     hint("hash-max-listpack-value", "64", Unit::Bytes),
     fixed("heartbeat", |node| number(node.gateway.config.heartbeat_ms)),
     hint("hll-sparse-max-bytes", "3000", Unit::Bytes),
-    fixed("io-threads", |_| number(1)),
+    configured("io-threads", "1"),
     numeric!(
         "latency-monitor-threshold",
         latency_threshold_ms,

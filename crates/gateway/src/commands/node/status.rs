@@ -52,7 +52,8 @@ record! {
     "config_without_effect" pub hints: Vec<String> =
         node.gateway.settings.hints.keys().map(|name| name.to_string()).collect();
     "data_dir" pub data_dir: String = info.data_dir.clone();
-    "io_threads_active" has_io_threads: bool = false;
+    "io_threads_active" has_io_threads: bool =
+        info.parameters.get("io-threads").is_some_and(|count| count != "1");
 }
 
 record! {

@@ -1,0 +1,150 @@
+//! A client's socket and its readiness. The reactor and the I/O threads read and write it alike.
+
+use std::io;
+use std::net::IpAddr;
+
+use mio::event::Event;
+use mio::{Registry, Token};
+
+use crate::net::transport::Transport;
+
+/// A client's stream, with the state that edge-triggered events have reported.
+#[derive(Debug)]
+pub(super) struct Socket {
+    transport: Transport,
+    is_readable: bool,
+    is_writable: bool,
+    /// True if the client has closed its sending side. Reads then go on until the end.
+    is_read_closed: bool,
+}
+
+/// The consequence of a poll event, apart from [`Socket::is_readable`].
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Change {
+    None,
+    /// A full socket has room again.
+    Writable,
+    /// The connection is broken, or closed in both directions.
+    Closed,
+}
+
+/// The result of one read.
+#[derive(Debug)]
+pub(super) enum Input {
+    Bytes(usize),
+    /// The socket is empty until its next event.
+    Nothing,
+    /// The client has closed its sending side.
+    End,
+    Broken(ReadFailure),
+}
+
+#[derive(Debug)]
+pub(super) struct ReadFailure {
+    pub(super) error: io::Error,
+    pub(super) address: Option<IpAddr>,
+}
+
+impl Socket {
+    pub(super) fn new(transport: Transport) -> Socket {
+        Socket {
+            transport,
+            is_readable: false,
+            // A new socket has buffer space, so there is no need to wait for a poll event.
+            is_writable: true,
+            is_read_closed: false,
+        }
+    }
+
+    pub(super) fn register(&mut self, registry: &Registry, token: Token) -> io::Result<()> {
+        self.transport.register(registry, token)
+    }
+
+    /// Takes the socket out of a poll, so that another poll can have it. Its new owner reads it
+    /// first, and so sees a client that has just left.
+    pub(super) fn deregister(&mut self, registry: &Registry) -> io::Result<()> {
+        self.is_readable = true;
+        self.transport.deregister(registry)
+    }
+
+    /// Records a poll event.
+    #[inline]
+    pub(super) fn set_ready(&mut self, event: &Event) -> Change {
+        // Detect a fully closed connection here, because a client under backpressure is not read.
+        if event.is_error() || (event.is_read_closed() && event.is_write_closed()) {
+            return Change::Closed;
+        }
+        self.is_read_closed |= event.is_read_closed();
+        self.is_readable |= event.is_readable() || event.is_read_closed();
+        if event.is_writable() && (!self.is_writable || self.has_unsent_records()) {
+            self.is_writable = true;
+            return Change::Writable;
+        }
+        Change::None
+    }
+
+    /// Reads once. `buffer` must not be empty.
+    #[inline]
+    pub(super) fn read(&mut self, buffer: &mut [u8]) -> Input {
+        self.is_readable = false;
+        match self.transport.read(buffer) {
+            Ok(0) => Input::End,
+            Ok(count) => {
+                let is_short = count < buffer.len() && !self.is_read_closed;
+                self.is_readable = !(is_short && self.transport.short_read_is_empty());
+                Input::Bytes(count)
+            }
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => Input::Nothing,
+            Err(error) => {
+                let address = self.transport.socket().peer_addr().ok().map(|it| it.ip());
+                Input::Broken(ReadFailure { error, address })
+            }
+        }
+    }
+
+    /// Writes until the socket has taken all or is full, and returns the count. Without TLS that takes
+    /// one system call, because a short write means a full socket.
+    #[inline]
+    pub(super) fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let mut rest = bytes;
+        while self.is_writable && (!rest.is_empty() || self.has_unsent_records()) {
+            let result = match rest {
+                [] => self.transport.flush().map(|()| 0),
+                rest => self.transport.write(rest),
+            };
+            match result {
+                Ok(count) => {
+                    rest = &rest[count..];
+                    self.is_writable = rest.is_empty() || !self.transport.short_read_is_empty();
+                }
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => self.is_writable = false,
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(bytes.len() - rest.len())
+    }
+
+    /// Ends the connection, and takes the socket out of the poll if it is there.
+    pub(super) fn close(mut self, registry: Option<&Registry>) {
+        self.transport.close();
+        if let Some(registry) = registry {
+            let _ = self.transport.deregister(registry);
+        }
+    }
+
+    #[inline]
+    pub(super) fn is_readable(&self) -> bool {
+        self.is_readable
+    }
+
+    #[inline]
+    pub(super) fn is_writable(&self) -> bool {
+        self.is_writable
+    }
+
+    /// Returns true if TLS has accepted bytes that the socket has not.
+    #[inline]
+    pub(super) fn has_unsent_records(&self) -> bool {
+        self.transport.wants_write()
+    }
+}
