@@ -34,7 +34,8 @@ pub use self::{
     node::{Exit, Info, Node},
     ports::{free_dev_ports, free_ports},
     process::{
-        Output, Running, built, in_own_process, output, output_with_input, program, quorate, signal,
+        Output, Running, built, in_own_process, io_threads, output, output_with_input, program,
+        quorate, signal,
     },
     proxy::Network,
     redis::Redis,

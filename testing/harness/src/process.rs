@@ -73,10 +73,18 @@ pub(crate) fn without_settings(program: &Path) -> Command {
             command.env_remove(name);
         }
     }
+    if let Some(count) = io_threads() {
+        command.env("QUORATE_IO_THREADS", count);
+    }
     // The kernel zeroes a whole huge page at its first use, which is most of a short run.
     command.env("MIMALLOC_ALLOW_THP", "0");
     command.stdin(Stdio::null());
     command
+}
+
+/// Returns `QUORATE_TEST_IO_THREADS`: the `io-threads` of every node whose test does not set it.
+pub fn io_threads() -> Option<String> {
+    env::var("QUORATE_TEST_IO_THREADS").ok()
 }
 
 /// Runs a command to completion.

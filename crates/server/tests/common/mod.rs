@@ -22,6 +22,7 @@ pub fn config(data_dir: &Path, settings: &[(&str, &str)]) -> Config {
         ("wal-segment-size", "4MiB".into()),
         ("max-entry-size", "1MiB".into()),
     ];
+    flags.extend(harness::io_threads().map(|count| ("io-threads", count)));
     for (key, value) in settings {
         flags.retain(|(known, _)| known != key);
         flags.push((key, (*value).into()));
