@@ -20,6 +20,10 @@ use buggify::Point;
 
 use crate::types::{Entry, EntryId, LogIndex, Term};
 
+/// The bytes of cached entries that stay although nobody needs them now. With them, a new leader repairs
+/// the small lag of a follower without its disk.
+const SPARE_CACHE_BYTES: usize = 4 << 20;
+
 /// Consecutive entries of one term. A run ends at the next run or at the end of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct TermRun {
@@ -236,6 +240,17 @@ impl Log {
         }
     }
 
+    /// Drops the applied and durable entries up to `replicated` from the cache, except for a reserve.
+    pub(crate) fn shrink_cache(&mut self, replicated: LogIndex) {
+        let unneeded = replicated.min(self.applied).min(self.durable);
+        while self.cache_bytes > SPARE_CACHE_BYTES
+            && self.cache_first().is_some_and(|first| first <= unneeded)
+            && let Some(entry) = self.cache.pop_front()
+        {
+            self.cache_bytes -= entry.size_bytes();
+        }
+    }
+
     /// The term of the entry at `index`; `None` outside `base..=last`.
     pub(crate) fn term(&self, index: LogIndex) -> Option<Term> {
         if index == self.last.index {
@@ -410,6 +425,31 @@ mod tests {
         let mut log = log(&[1, 1]);
         log.commit_to(LogIndex(1));
         log.truncate_from(LogIndex(1));
+    }
+
+    #[test]
+    fn cache_shrinks_only_by_entries_that_are_replicated_applied_and_durable() {
+        let payload = Bytes::from(vec![0; SPARE_CACHE_BYTES * 2 / 5]);
+        for (replicated, applied, durable, first) in
+            [(2, 8, 8, 3), (8, 3, 8, 4), (8, 8, 4, 5), (8, 8, 8, 7)]
+        {
+            let mut log = log(&[]);
+            for index in 1..=8 {
+                let payload = payload.clone();
+                log.append(Entry {
+                    payload,
+                    ..entry(1, index)
+                });
+            }
+            log.take_unwritten();
+            log.durable_to(LogIndex(durable));
+            log.commit_to(LogIndex(8));
+            log.applying_to(LogIndex(8));
+            log.applied_to(LogIndex(applied));
+            log.shrink_cache(LogIndex(replicated));
+            assert_eq!(log.cache_first(), Some(LogIndex(first)));
+            log.check_thoroughly();
+        }
     }
 
     #[test]

@@ -187,6 +187,7 @@ impl Raft {
     pub fn tick(&mut self) {
         self.writes.tick();
         self.read_back.tick();
+        self.shrink_cache();
         match &mut self.state {
             State::Leader(_) => self.tick_leader(),
             State::Follower(follower) => {

@@ -6,7 +6,7 @@
 use buggify::Point;
 
 use crate::log::Log;
-use crate::raft::Raft;
+use crate::raft::{Raft, State};
 use crate::ready::ReadEntries;
 use crate::types::{Entry, LogIndex, NodeId, ReadRequestId};
 
@@ -140,6 +140,21 @@ impl Raft {
             }
         }
         self.check();
+    }
+
+    /// Frees the cached entries that neither this node nor a responding follower needs.
+    pub(crate) fn shrink_cache(&mut self) {
+        let mut replicated = self.log.last().index;
+        if let State::Leader(leader) = &self.state {
+            let patience = self.config.election_timeout_ticks_min;
+            // A follower behind the log's base gets a snapshot.
+            let base = self.log.base().index;
+            let followers = leader.progress.values();
+            replicated = followers
+                .filter(|peer| peer.quiet_ticks < patience && peer.match_index >= base)
+                .fold(replicated, |least, peer| least.min(peer.match_index));
+        }
+        self.log.shrink_cache(replicated);
     }
 
     /// Takes the next committed entries to apply, or requests them from disk.
