@@ -126,9 +126,15 @@ impl Gateway {
     /// Returns true if requests can start or resume without new input.
     #[inline]
     pub fn has_work(&self) -> bool {
-        !self.sessions.runnable().is_empty()
-            || self.reads.has_resumable_run()
+        self.reads.has_resumable_run()
             || self.has_room_for_starved_read()
+            || self.has_work_besides_reads()
+    }
+
+    /// Like [`Gateway::has_work`], while no read can run.
+    #[inline]
+    pub fn has_work_besides_reads(&self) -> bool {
+        !self.sessions.runnable().is_empty()
             || self.attached.has_work(&self.sessions)
             || self.all_shards.has_work()
             || self.sessions.has_inner_orders()
@@ -309,8 +315,7 @@ impl Node<'_> {
         self.skip_published();
         self.end_entry(true);
         self.gateway.sessions.close_where(Session::is_subscribed);
-        let (attached, sessions) = (&mut self.gateway.attached, &mut self.gateway.sessions);
-        attached.end_stream(sessions, "this node has installed a snapshot");
+        self.gateway.drop_attached();
     }
 
     /// Answers the blocked clients whose deadline has passed.

@@ -8,6 +8,7 @@ mod checks;
 mod clocks;
 mod commit_notices;
 mod disks;
+mod install;
 mod levels;
 mod marks;
 mod members;
@@ -44,12 +45,14 @@ use crate::storage;
 use self::archiving::Archiving;
 use self::commit_notices::CommitNotices;
 use self::disks::Disks;
+use self::install::Keys;
 use self::levels::Raise;
 use self::marks::Mark;
 use self::membership::Changes;
 use self::memory::Memories;
 use self::verdicts::Verdicts;
 
+pub use self::install::KEYS_LOST;
 pub use self::marks::{MarkProgress, MarkStep};
 pub use self::members::{Consensus, Member};
 pub use self::membership::{Answer, Begun, Goal, MemberChange};
@@ -68,6 +71,8 @@ pub struct Group {
     pub(crate) raft: Raft,
     /// The replicated state.
     pub(crate) machine: Machine,
+    /// Tells if the state has its keys, or has freed them for a snapshot.
+    keys: Keys,
     /// Raft's state as of the last drain.
     pub(crate) consensus: Consensus,
     /// The current leader, or the previous one while there is none.
@@ -163,6 +168,7 @@ impl Group {
         let mut group = Group {
             now,
             machine,
+            keys: Keys::Present,
             consensus: Consensus::of(&raft),
             raft,
             last_leader: None,
@@ -321,6 +327,7 @@ impl Group {
 
     /// Handles a message of the Raft algorithm.
     pub fn step(&mut self, from: NodeId, message: Message) {
+        let message = self.admit_while_emptied(message);
         let envelope = Envelope {
             cluster: self.config.cluster,
             group: self.config.group,

@@ -50,7 +50,7 @@ pub use compaction::{Compaction, LastSnapshot};
 pub use config::{Config, Disconnect, Membership, NodeInfo, Now, PeerInfo, SentinelConfig};
 pub use consistency::{Consistency, StateHash};
 pub use group::{
-    Answer, Begun, Consensus, Goal, Group, MarkProgress, MarkStep, Member, MemberChange,
+    Answer, Begun, Consensus, Goal, Group, KEYS_LOST, MarkProgress, MarkStep, Member, MemberChange,
     MemorySample, Progress, StartError, Write,
 };
 pub use log_clock::{ClockRequest, ClockResponse, LogClock};

@@ -88,8 +88,9 @@ pub use runtime::{error_text, routing, users};
 #[allow(deprecated)]
 pub use store::BulkWrite;
 pub use store::{
-    BLOCK_BYTES_TARGET, Blocks, DecodedBlock, FeedFigures, Frozen, LoadError, PARTS_KEPT_MS,
-    Prefetch, RangeCopy, SnapshotLoader, Stats, Store, Suspended, UnblockReply, WaitNote,
+    BLOCK_BYTES_TARGET, Blocks, DecodedBlock, FeedFigures, Frozen, LoadError, OldKeys,
+    PARTS_KEPT_MS, Prefetch, RangeCopy, SnapshotLoader, Stats, Store, Suspended, UnblockReply,
+    WaitNote,
 };
 pub use syntax::{BeginSearch, FindKeys, KeyFlags, KeySpec};
 pub use syntax::{glob, number};

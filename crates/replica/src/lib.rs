@@ -54,15 +54,17 @@ pub use group::entry::features::{FeatureLevelError, FeatureLevels};
 pub use group::storage::StorageError;
 pub use group::{
     Applied, AskCopies, AskSubscribers, ClockRequest, ClockResponse, Config, Copies, Disconnect,
-    DiskState, Forward, ForwardRefused, HeadSummary, LoadedSnapshot, Membership, MemorySample,
-    NodeInfo, Now, PeerInfo, PeerMessage, Refusal, Retired, SentinelConfig, Snapshot,
+    DiskState, Forward, ForwardRefused, HeadSummary, KEYS_LOST, LoadedSnapshot, Membership,
+    MemorySample, NodeInfo, Now, PeerInfo, PeerMessage, Refusal, Retired, SentinelConfig, Snapshot,
     SnapshotError, SnapshotLoader, StartError, StateHash, Stopping, Subscribers, Write, admission,
     adopt, founding, storage, summary,
 };
 pub use group::{CheckCounts, Replay, ReplayError, ReplayStep};
 pub use kv::export::Payload;
 pub use kv::users::UsersFile;
-pub use kv::{DATABASE_COUNT, DecodedBlock, SHARD_STEP, compression, following, is_panic_caught};
+pub use kv::{
+    DATABASE_COUNT, DecodedBlock, OldKeys, SHARD_STEP, compression, following, is_panic_caught,
+};
 
 pub use apply_position::ApplyPosition;
 pub use output::Output;

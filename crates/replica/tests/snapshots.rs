@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use crate::common::{Client, Fate, World, show};
+use crate::common::{Client, Fate, Stored, World, show};
 use replica::{Config, PeerMessage};
 
 /// A snapshot every few writes, and no log kept behind it.
@@ -371,6 +371,116 @@ fn reads_that_wait_are_served_from_the_snapshot() {
     assert_eq!(show(&world.pipeline_rest(client, 1)[0]), "new");
 }
 
+/// Leaves a follower with the key `old` behind, and frees its keys for the leader's snapshot. It stays cut off.
+fn emptied(world: &mut World) -> (u64, Stored) {
+    let (leader, follower) = (world.leader(), world.follower());
+    let client = world.client(leader);
+    world.call(client, &["SET", "old", "1"]);
+    assert_equal_states(world);
+    world.isolate(follower);
+    world.call(client, &["SET", "new", "2"]);
+    world.run_ms(300);
+    snapshot(world, leader);
+    let (stored, now) = (world.node(leader).stored.clone().unwrap(), world.now);
+    let replica = world.replica(follower);
+    assert_eq!(replica.metrics().keys, 1);
+    assert!(replica.begin_install(now, stored.meta.last).is_some());
+    assert_eq!(replica.metrics().keys, 0);
+    (follower, stored)
+}
+
+#[test]
+fn a_follower_without_its_keys_serves_saves_and_logs_nothing_until_the_snapshot_is_installed() {
+    // The leader keeps its log, so it offers entries.
+    let mut world = World::ready(3);
+    let (follower, stored) = emptied(&mut world);
+    let last = world.replica(follower).raft().last_index();
+    let [reader, writer, saver] = [(); 3].map(|()| world.client(follower));
+    world.heal();
+    world.send(reader, &[&["MGET", "old", "new"]]);
+    world.send(writer, &[&["INCR", "old"]]);
+    world.send(saver, &[&["BGSAVE"]]);
+    world.run_ms(1_000);
+    assert!(world.replies(reader).is_empty() && world.replies(writer).is_empty());
+    world.pipeline_rest(saver, 1);
+    assert_eq!(info(&mut world, saver, "loading"), 1);
+    assert_eq!(world.node(follower).snapshots_taken, 0);
+    let replica = world.replica(follower);
+    assert_eq!(replica.raft().last_index(), last);
+    assert!(replica.raft().leader().is_some() && !replica.is_ready() && !replica.has_work());
+
+    world.install(follower, stored);
+    let read = show(&world.pipeline_rest(reader, 1)[0]);
+    assert!(["[1 2]", "[2 2]"].contains(&&*read), "{read}");
+    assert_eq!(show(&world.pipeline_rest(writer, 1)[0]), "2");
+    assert_eq!(info(&mut world, saver, "loading"), 0);
+    assert_equal_states(&mut world);
+}
+
+#[test]
+fn a_follower_without_its_keys_applies_no_entry_that_its_log_already_has() {
+    let mut world = World::ready_with(3, when_asked);
+    let (leader, follower) = (world.leader(), world.follower());
+    let client = world.client(leader);
+    let applied = world.replica(follower).raft().last_index();
+    // The follower gets the entry, but does not hear of its commit.
+    world.fate = Box::new(move |_, to, message| match message {
+        PeerMessage::Raft(raft::Message::AppendEntries(it)) if it.commit <= applied => {
+            Fate::Arrives
+        }
+        _ if to == follower => Fate::IsLost,
+        _ => Fate::Arrives,
+    });
+    world.call(client, &["SET", "k", "1"]);
+    let (mut later, now) = (world.replica(follower).raft().last(), world.now);
+    later.index.0 += 1;
+    assert!(world.replica(follower).begin_install(now, later).is_some());
+    world.fate = Box::new(|_, _, _| Fate::Arrives);
+    world.run_until("it knows of the commit", |world| {
+        world.replica(follower).raft().commit() > applied
+    });
+    assert_eq!(world.replica(follower).metrics().applied_index, applied.0);
+}
+
+#[test]
+fn a_follower_without_its_keys_votes() {
+    let mut world = World::ready(3);
+    let leader = world.leader();
+    let (follower, _) = emptied(&mut world);
+    world.kill(leader);
+    world.heal();
+    let other = 6 - leader - follower;
+    world.run_until("the node with keys leads", |world| {
+        world.replica(other).raft().is_leader()
+    });
+}
+
+#[test]
+fn after_a_failed_load_the_leader_sends_the_snapshot_again() {
+    let mut world = World::ready_with(3, when_asked);
+    let (follower, _) = emptied(&mut world);
+    let now = world.now;
+    world.replica(follower).install_failed(now);
+    rejoin(&mut world, follower);
+    assert_equal_states(&mut world);
+}
+
+#[test]
+fn after_a_failed_load_entries_stop_the_node_and_its_next_start_has_the_keys() {
+    let mut world = World::ready(3);
+    let (follower, _) = emptied(&mut world);
+    let now = world.now;
+    world.replica(follower).install_failed(now);
+    world.node(follower).may_fail = true;
+    world.heal();
+    world.run_until("it stops", |world| world.node(follower).fatal.is_some());
+    let reason = world.node(follower).fatal.take();
+    assert_eq!(reason.as_deref(), Some(replica::KEYS_LOST));
+    world.start(follower);
+    assert_equal_states(&mut world);
+    assert_eq!(world.replica(follower).metrics().keys, 2);
+}
+
 #[test]
 fn a_snapshot_that_is_not_news_is_ignored() {
     let mut world = World::ready_with(3, when_asked);
@@ -382,6 +492,8 @@ fn a_snapshot_that_is_not_news_is_ignored() {
     assert_equal_states(&mut world);
     let stored = world.node(leader).stored.clone().unwrap();
     for id in [leader, follower] {
+        let (now, last) = (world.now, stored.meta.last);
+        assert!(world.replica(id).begin_install(now, last).is_none());
         world.install(id, stored.clone());
         let client = world.client(id);
         assert_eq!(world.show(client, &["GET", "k"]), "new");

@@ -175,6 +175,25 @@ pub struct Received {
 }
 
 impl Received {
+    /// Checks that this release can load the file's head. Deletes the file if not.
+    pub fn check_head<L: Load>(self) -> Result<Received, ReceiveError> {
+        let begun = Reader::open(self.vfs().as_ref(), &self.path).and_then(|(meta, _)| {
+            L::begin(&meta).map_err(|reason| SnapshotError::unloadable(&self.path, reason))
+        });
+        match begun {
+            Ok(_) => Ok(self),
+            Err(error) => {
+                self.discard();
+                Err(ReceiveError::Useless(error))
+            }
+        }
+    }
+
+    /// Deletes the file. If that fails, the next transfer or snapshot finds it again.
+    pub fn discard(self) {
+        let _ = self.directory.remove(vec![self.path]);
+    }
+
     /// Loads the file, then durably gives it its final name. This order ensures that a restart
     /// never finds a received snapshot that does not load.
     ///
@@ -191,8 +210,7 @@ impl Received {
             Ok(loaded) => loaded,
             Err(SnapshotError::Stopped) => return Err(SnapshotError::Stopped.into()),
             Err(error) => {
-                // If deleting fails, the next attempt ends up here again.
-                let _ = self.directory.remove(vec![self.path]);
+                self.discard();
                 return Err(ReceiveError::Useless(error));
             }
         };

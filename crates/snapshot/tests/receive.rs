@@ -501,7 +501,12 @@ fn a_file_that_was_received_has_no_name_until_it_was_loaded() {
     let useless = received.load::<Never>(&mut |_, _| true);
     assert!(matches!(useless, Err(ReceiveError::Useless(_))));
     assert_eq!(to.disk_bytes().unwrap(), 0);
-    let (state, found) = complete().load::<Counting>(&mut |_, _| true).unwrap();
+    // Its head already shows that, before a follower frees its keys.
+    let useless = complete().check_head::<Never>();
+    assert!(matches!(useless, Err(ReceiveError::Useless(_))));
+    assert_eq!(to.disk_bytes().unwrap(), 0);
+    let checked = complete().check_head::<Counting>().unwrap();
+    let (state, found) = checked.load::<Counting>(&mut |_, _| true).unwrap();
     assert_eq!((state, found.id()), (blocks_of(9).len(), sent.id()));
     assert_eq!(to.list().unwrap().len(), 1);
 }

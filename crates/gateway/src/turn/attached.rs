@@ -49,6 +49,11 @@ impl Gateway {
         self.attached.is_in_use()
     }
 
+    /// Disconnects the replicas that follow this node's changes, because a snapshot skips some.
+    pub fn drop_attached(&mut self) {
+        (self.attached).end_stream(&mut self.sessions, "this node catches up from a snapshot");
+    }
+
     /// Returns the size of the changes at which any replica is dropped.
     pub fn changes_bytes_max(&self) -> usize {
         let bytes_max = self.settings.class_limits.replica.bytes_max();

@@ -325,13 +325,14 @@ impl Sessions for Node<'_> {
         self.gateway.client_disconnected(client);
     }
 
-    fn count_keys(&self, slots: &SlotSet) -> u64 {
-        self.group.store().count_keys_in(slots)
+    fn count_keys(&self, slots: &SlotSet) -> Option<u64> {
+        (!self.group.is_emptied()).then(|| self.group.store().count_keys_in(slots))
     }
 
     fn is_fit(&self) -> bool {
         let (raft, applied) = (self.group.raft(), self.group.consensus().applied);
         raft.leader().is_some()
+            && !self.group.is_emptied()
             && raft.commit().0 <= applied.0 + LAG_ENTRIES_MAX
             && !self.group.is_behind_on_full_disk()
     }

@@ -181,7 +181,7 @@ impl Group {
     fn archive_view(&self) -> View {
         let (raft, store, applied) = (&self.raft, &self.machine.store, self.consensus.applied);
         let shard = self.archived_shard();
-        let is_between_entries = store.applied() == applied.0;
+        let is_whole = store.applied() == applied.0 && !self.is_emptied();
         View {
             now_ms: self.now.mono_us / 1000,
             log_time_ms: self.log_clock.time_ms(),
@@ -198,7 +198,7 @@ impl Group {
             base: raft.base().index,
             applied,
             applied_time_ms: store.time_ms(),
-            check: is_between_entries.then(|| Check {
+            check: is_whole.then(|| Check {
                 index: applied,
                 scheme: SCHEME,
                 hash: self.machine.rolling_hash(),

@@ -112,7 +112,8 @@ impl Group {
             (room / cost / self.members.len().max(1) as u64).max(least) as usize
         });
         // A member that lags has not paid for the leader's data yet. Its last report stays in force.
-        let is_current = bytes == 0 || consensus.applied >= consensus.commit;
+        let is_current =
+            bytes == 0 || (consensus.applied >= consensus.commit && !self.is_emptied());
         match consensus.leader {
             Some(leader) if leader == self.config.node => self.on_memory_report(leader, bytes),
             // At this feature level every member knows the message.

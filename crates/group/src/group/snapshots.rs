@@ -13,6 +13,7 @@ use raft::{EntryId, LogIndex, NodeId, SnapshotMeta};
 use crate::state::snapshot::{LoadedSnapshot, Retired, Snapshot};
 
 use super::Group;
+use super::install::Keys;
 
 impl Group {
     /// Requests a snapshot, and returns its name. Returns `None` if one is under way.
@@ -86,6 +87,7 @@ impl Group {
         let mut machine = machine.with_commands(self.machine.store.commands());
         machine.store.continue_stats(self.machine.store.stats());
         let retired = std::mem::replace(&mut self.machine, machine);
+        self.keys = Keys::Present;
         self.consistency.forget(self.config.node);
         self.note_loaded(&meta, bytes);
         self.forget_changes(meta.last.index);

@@ -83,8 +83,8 @@ pub trait Sessions {
 
     fn close(&mut self, session: Self::Id);
 
-    /// Counts the keys of some slots in database 0.
-    fn count_keys(&self, slots: &SlotSet) -> u64;
+    /// Counts the keys of some slots in database 0. Returns `None` if the node has freed them for a snapshot.
+    fn count_keys(&self, slots: &SlotSet) -> Option<u64>;
 
     /// Returns true if the node knows a leader, and is not behind.
     fn is_fit(&self) -> bool;
@@ -440,7 +440,10 @@ fn covered(state: &State, wanted: &SlotSet, before: (u64, u16), node: &impl Sess
         true => wanted.within(state.slots()),
         false => SlotSet::default(),
     };
-    cover_note(&slots, node.count_keys(&slots))
+    match node.count_keys(&slots) {
+        Some(count) => cover_note(&slots, count),
+        None => cover_note(&SlotSet::default(), 0),
+    }
 }
 
 /// Encodes the slots that a request has covered, and the number of their keys.

@@ -32,7 +32,7 @@ impl Replica {
     /// Ends a turn in which replicas are attached. Changes and copies are cut only between entries.
     #[cold]
     pub(super) fn serve_attached(&mut self, output: &mut Output) {
-        if !self.is_within_entry() {
+        if self.has_whole_state() {
             let changes = self.group.take_change_parts();
             let recording = self.node().cut_copies_after(changes, &mut output.copies);
             let has_field_times = recording.map(|it| it.has_field_times);

@@ -1,6 +1,7 @@
 //! The shell's calls about snapshots. The group takes and installs them, and the gateway follows.
 
 use group::{LoadedSnapshot, Now, Retired};
+use kv::OldKeys;
 use raft::{EntryId, NodeId, SnapshotMeta};
 
 use super::Replica;
@@ -55,6 +56,41 @@ impl Replica {
         self.group.snapshot_sent(to, last, is_installed);
     }
 
+    /// Prepares to load a received snapshot that ends with `last`. Returns `None` if the log has reached
+    /// that entry meanwhile. The sender may then treat the snapshot as installed.
+    ///
+    /// Otherwise, drop the result on another thread, load the snapshot, and call [`install`](Self::install)
+    /// or [`install_failed`](Self::install_failed). Until an installation, the replica applies nothing, and
+    /// reads wait. It keeps its keys if a paused command uses them.
+    pub fn begin_install(&mut self, now: Now, last: EntryId) -> Option<OldKeys> {
+        self.set_now(now);
+        if !self.group.needs_snapshot(last) {
+            return None;
+        }
+        if self.is_busy() {
+            return Some(OldKeys::default());
+        }
+        let keys = self.group.take_keys();
+        if self.group.is_emptied() {
+            // Their copies would keep the keys in memory.
+            self.gateway.drop_attached();
+        }
+        Some(keys)
+    }
+
+    /// Reports that the snapshot of [`begin_install`](Self::begin_install) was not loaded. The replica
+    /// waits for the next one. If the leader sends entries instead, it stops with [`crate::KEYS_LOST`].
+    pub fn install_failed(&mut self, now: Now) {
+        self.set_now(now);
+        self.group.install_failed();
+    }
+
+    /// Returns true if the state is that of the applied index: no entry is half applied, and no keys
+    /// were freed for a snapshot.
+    pub fn has_whole_state(&self) -> bool {
+        !self.is_within_entry() && !self.group.is_emptied()
+    }
+
     /// Replaces the state with another node's durable snapshot, unless that is not newer than the
     /// commit index.
     ///
@@ -66,6 +102,7 @@ impl Replica {
     pub fn install(&mut self, now: Now, snapshot: LoadedSnapshot) -> Retired {
         self.set_now(now);
         if !self.group.accept_snapshot(&snapshot) {
+            self.group.install_failed();
             return snapshot.into();
         }
         let last = snapshot.meta.last.index;

@@ -40,7 +40,7 @@ impl Replica {
             self.run_reads();
             self.run_early_reads();
             self.node().refresh_copies();
-            let has_steps = !self.is_within_entry() && self.node().run_agent();
+            let has_steps = self.has_whole_state() && self.node().run_agent();
             self.run_broadcast();
             let has_reported = self.node().report_subscribers();
             let has_relayed = self.node().run_relay();
@@ -52,7 +52,7 @@ impl Replica {
         if !self.is_busy() {
             self.gateway.send_invalidations();
         }
-        if !self.is_within_entry() {
+        if self.has_whole_state() {
             output.snapshot = self.group.cut_snapshot();
         }
         self.gateway.ask_all_shards(&mut self.group);
@@ -85,6 +85,9 @@ impl Replica {
 
     /// Returns true if the replica needs another turn, even without new input.
     pub fn has_work(&self) -> bool {
+        if self.group.is_emptied() {
+            return self.gateway.has_work_besides_reads();
+        }
         self.gateway.has_work()
             || match self.stage {
                 Stage::Ready => self.gateway.has_shard_work(),
@@ -164,6 +167,7 @@ impl Replica {
     /// Applies committed entries until one of them pauses.
     pub(super) fn apply_entries(&mut self) {
         while matches!(self.stage, Stage::Ready)
+            && !self.group.is_emptied()
             && let Some(mut entry) = self.unapplied.pop_front()
         {
             self.apply_position.begin(entry.id.index);
@@ -262,6 +266,7 @@ impl Replica {
     /// Runs the reads whose read index is applied, until one of them pauses.
     fn run_reads(&mut self) {
         while !self.is_busy()
+            && !self.group.is_emptied()
             && let Some(plan) = self
                 .gateway
                 .take_ready_reads(self.group.consensus().applied)

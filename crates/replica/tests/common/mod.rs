@@ -436,7 +436,10 @@ impl World {
             .map_or(EntryId::ZERO, |stored| stored.meta.last);
         let is_installed = match (stored, is_cut || self.node(to).replica.is_none()) {
             (Some(stored), false) => {
-                self.install(to, stored);
+                let now = self.local_now(to);
+                if self.replica(to).begin_install(now, last).is_some() {
+                    self.install(to, stored);
+                }
                 true
             }
             _ => false,

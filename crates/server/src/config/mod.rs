@@ -165,7 +165,7 @@ settings! {
     /// is a tenth of the memory, from 64MiB to 1GiB; 0 turns the check off.
     "memory-reserve" memory_reserve: Option<ByteSize>, "SIZE", "";
 
-    /// Limit for the data of the cluster; 0 for none. Use about 40 % of a node's memory. Like the next
+    /// Limit for the data of the cluster; 0 for none. Use about 60 % of a node's memory. Like the next
     /// six settings, it takes effect when it has changed and this node leads.
     "maxmemory" maxmemory: Option<MemoryLimit>, "SIZE", "";
 
@@ -267,7 +267,8 @@ settings! {
     "feature-level-max" feature_level_max: u32, "LEVEL", "0";
 
     /// Rate limit for writing a snapshot. While the log is busy, a snapshot also uses at most a
-    /// tenth of the disk's time. Both limits are lifted when disk space is low.
+    /// tenth of the disk's time. Both limits are lifted when disk space is low, or when the
+    /// snapshot's copies take much memory.
     "snapshot-bytes-per-second" snapshot_bytes_per_second: ByteSize, "SIZE", "64MiB";
 
     /// Rate limit for sending a snapshot to each node, and to the archive.

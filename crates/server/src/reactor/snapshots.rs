@@ -4,7 +4,7 @@ use raft::{EntryId, LogIndex, NodeId, SendSnapshot};
 use replica::Now;
 
 use super::{Parts, Reactor};
-use crate::snapshots::Completion;
+use crate::snapshots::{Completion, Memory};
 
 /// The least time between two snapshots that a full disk asks for.
 const RECLAIM_INTERVAL_US: u64 = 1_000_000;
@@ -75,6 +75,11 @@ impl Reactor {
                 observer.note_backup(now, client, &answer);
                 replica.answer_backup(now, client, answer);
             }
+            Completion::Arrived { last, answer } => match replica.begin_install(now, last) {
+                Some(keys) => self.parts.snapshots.free_keys(keys, answer),
+                None => _ = answer.send(false),
+            },
+            Completion::InstallFailed => replica.install_failed(now),
             Completion::Received { loaded, answer } => {
                 let last = loaded.meta.last;
                 let retired = replica.install(now, *loaded);
@@ -90,7 +95,7 @@ impl Reactor {
         if let Some(snapshot) = self.output.snapshot.take() {
             let state_bytes = self.parts.replica.metrics().data_bytes;
             self.parts.disk.expect_snapshot(state_bytes);
-            self.parts.snapshots.write(snapshot);
+            self.parts.snapshots.write(snapshot, self.host.rss_bytes);
         }
         for send in std::mem::take(&mut self.output.send_snapshots) {
             self.send_snapshot(now, send);
@@ -127,7 +132,7 @@ impl Reactor {
         }
     }
 
-    /// Checks if the log grows faster than snapshots compact it.
+    /// Checks if the log or the memory grows too much while a snapshot is written.
     pub(super) fn judge_urgency(&mut self) {
         let Parts {
             snapshots,
@@ -138,7 +143,11 @@ impl Reactor {
         // No snapshot frees the log that waits for the archive, so a slow store must not hurry them.
         let held_bytes = replica.archive_status().map_or(0, |it| it.held_bytes);
         let log_bytes = disk.log_bytes().saturating_sub(held_bytes);
-        snapshots.judge_urgency(self.snapshot_state.is_disk_low, log_bytes);
+        let memory = Memory {
+            resident_bytes: self.host.rss_bytes,
+            data_bytes: replica.metrics().data_bytes,
+        };
+        snapshots.judge_urgency(self.snapshot_state.is_disk_low, log_bytes, memory);
     }
 
     fn send_snapshot(&mut self, now: Now, send: SendSnapshot) {

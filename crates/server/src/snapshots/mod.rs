@@ -20,10 +20,10 @@
 //! A crash must never leave a log that begins after the newest snapshot. So the file first becomes
 //! durable under its final name. Then the log's base becomes durable, and then segments are removed.
 //!
-//! A follower loads a received file under a temporary name, and makes it durable under its final
-//! name. It then replaces the state machine and Raft's log together. Raft acknowledges the snapshot
-//! only after the log's base is durable. So the log continues the snapshot or lags behind it, and a
-//! starting node with a lagging log uses the snapshot.
+//! A follower frees its keys, loads a received file under a temporary name, and makes it durable
+//! under its final name. It then replaces the state machine and Raft's log together. Raft acknowledges
+//! the snapshot only after the log's base is durable. So the log continues the snapshot or lags behind
+//! it, and a starting node with a lagging log uses the snapshot.
 
 mod backup;
 mod channel;
@@ -49,7 +49,7 @@ use std::time::{Duration, Instant};
 
 use mio::Waker;
 use raft::{EntryId, LogIndex, NodeId, SnapshotMeta, Term};
-use replica::{BackupAnswer, BackupRequest, ClientId, LoadedSnapshot, Retired, Snapshot};
+use replica::{BackupAnswer, BackupRequest, ClientId, LoadedSnapshot, OldKeys, Retired, Snapshot};
 use snapshot::{CheckedFiles, Directory, Found};
 use tracing::error;
 
@@ -62,6 +62,7 @@ use crate::peer::codec::Scope;
 use crate::peer::{Detached, SnapshotTarget};
 
 pub use self::load::ParallelLoader;
+pub(crate) use self::pace::Memory;
 pub use self::start::SnapshotStartError;
 pub(crate) use self::start::{Start, load, open};
 pub(crate) use self::stream::SnapshotFile;
@@ -124,6 +125,14 @@ pub(crate) enum Completion {
         client: ClientId,
         answer: Result<BackupAnswer, String>,
     },
+    /// A whole file has arrived, and waits to be loaded.
+    Arrived {
+        last: EntryId,
+        /// Gets true when the old keys are freed, or false if the file is not needed.
+        answer: SyncSender<bool>,
+    },
+    /// The file that has arrived was not loaded.
+    InstallFailed,
     /// A snapshot has been received, is durable under its final name, and loaded.
     Received {
         loaded: Box<LoadedSnapshot>,
@@ -199,6 +208,10 @@ pub(crate) struct Snapshots {
     outbox: Arc<Outbox>,
     stop: Stop,
     is_urgent: Arc<AtomicBool>,
+    /// True while a load waits for the snapshot that is being written.
+    is_awaited: bool,
+    /// The process's memory when that snapshot began.
+    resident_bytes_before: u64,
     is_disk_low: Arc<AtomicBool>,
     /// Dropped to end the thread that writes.
     jobs: Option<Sender<Job>>,
@@ -281,6 +294,8 @@ impl Snapshots {
             outbox,
             stop: stop.clone(),
             is_urgent,
+            is_awaited: false,
+            resident_bytes_before: 0,
             is_disk_low: Arc::default(),
             jobs: Some(jobs),
             writer: Some(writer),
@@ -300,10 +315,18 @@ impl Snapshots {
         })
     }
 
-    /// Hands a snapshot over to be written.
-    pub(crate) fn write(&mut self, snapshot: Snapshot) {
+    /// Hands a snapshot over to be written. `resident_bytes` is the process's present memory.
+    pub(crate) fn write(&mut self, snapshot: Snapshot, resident_bytes: u64) {
         self.statistics.is_writing = true;
+        (self.is_awaited, self.resident_bytes_before) = (false, resident_bytes);
         self.ask(Job::Write(Box::new(snapshot)));
+    }
+
+    /// Frees the old keys in the background, and then lets the receiver load its file. A snapshot that
+    /// is being written shares those keys, so it ends first.
+    pub(crate) fn free_keys(&mut self, keys: OldKeys, answer: SyncSender<bool>) {
+        self.is_awaited = true;
+        self.ask(Job::Free(keys, answer));
     }
 
     /// Frees the replaced state and removes older files in the background, after a received
@@ -321,8 +344,9 @@ impl Snapshots {
         }
     }
 
-    /// Lifts the write rate limit while disk space is low or the log exceeds its bound.
-    pub(crate) fn judge_urgency(&mut self, is_disk_low: bool, log_disk_bytes: u64) {
+    /// Lifts the write rate limit while disk space is low, the log exceeds its bound, the snapshot's
+    /// copies take much memory, or a load waits.
+    pub(crate) fn judge_urgency(&mut self, is_disk_low: bool, log_disk_bytes: u64, memory: Memory) {
         let share = self
             .statistics
             .uncompressed_bytes
@@ -330,7 +354,9 @@ impl Snapshots {
             / 100;
         let due = share.clamp(self.settings.log_bytes_min, self.settings.log_bytes_max);
         let bound = due.saturating_mul(URGENT_PARTS) + self.settings.log_bytes_spare;
-        let is_urgent = is_disk_low || log_disk_bytes > bound;
+        let holds_memory = self.statistics.is_writing
+            && (self.is_awaited || memory.has_many_copies(self.resident_bytes_before));
+        let is_urgent = is_disk_low || log_disk_bytes > bound || holds_memory;
         self.is_urgent.store(is_urgent, Ordering::Relaxed);
         self.is_disk_low.store(is_disk_low, Ordering::Relaxed);
     }
@@ -561,7 +587,10 @@ impl Snapshots {
                 self.newest = None;
                 self.checked.clear();
             }
-            Completion::Backup { .. } | Completion::Sending { .. } => {}
+            Completion::Backup { .. }
+            | Completion::Sending { .. }
+            | Completion::Arrived { .. }
+            | Completion::InstallFailed => {}
             Completion::Received { loaded, .. } => {
                 statistics.received += 1;
                 statistics.uncompressed_bytes = loaded.bytes;

@@ -17,6 +17,25 @@ const SHARE: u32 = 10;
 /// A neighbour counts as active for this long after its last operation.
 const ACTIVE: Duration = Duration::from_millis(100);
 
+/// The memory that a process may take beside its data without any copies: buffers and the program.
+const BUFFER_BYTES: u64 = 64 << 20;
+
+/// The memory of the process, and the count of its data.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Memory {
+    pub(crate) resident_bytes: u64,
+    pub(crate) data_bytes: u64,
+}
+
+impl Memory {
+    /// Returns true if the process exceeds its data by a quarter, and has grown since a snapshot began at
+    /// `before_bytes`. Gaps that deleted keys have left are no reason to hurry.
+    pub(super) fn has_many_copies(self, before_bytes: u64) -> bool {
+        let (resident, data) = (self.resident_bytes, self.data_bytes);
+        resident > data + data / 4 + BUFFER_BYTES && resident > before_bytes + data / 64
+    }
+}
+
 /// A rate of bytes per second, and how far ahead of it the work is.
 #[derive(Debug)]
 pub(super) struct Pace {
@@ -143,6 +162,26 @@ mod tests {
         assert!(!neighbour.is_active(start + ACTIVE));
         count.fetch_add(1, Ordering::Relaxed);
         assert!(neighbour.is_active(start + ACTIVE));
+    }
+
+    #[test]
+    fn only_growth_far_beyond_the_data_counts_as_many_copies() {
+        for (before, resident, data, expected) in [
+            (1_000, 1_300, 1_000, false),
+            (1_000, 1_330, 1_000, true),
+            // The data itself has grown.
+            (1_000, 2_000, 2_000, false),
+            // Deleted keys have left gaps.
+            (2_000, 2_010, 1_000, false),
+            (2_000, 2_020, 1_000, true),
+            (10, 60, 1, false),
+        ] {
+            let memory = Memory {
+                resident_bytes: resident * MIB,
+                data_bytes: data * MIB,
+            };
+            assert_eq!(memory.has_many_copies(before * MIB), expected, "{memory:?}");
+        }
     }
 
     #[test]

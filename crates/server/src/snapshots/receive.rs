@@ -3,17 +3,17 @@
 //! A new connection replaces the current one, because either the peer has reconnected or there is a
 //! new leader. The partial file stays, so that its transfer can resume.
 //!
-//! The reactor gets the new state only once the file is verified, loaded and durable under its
-//! final name. It then switches in one step, so a crash leaves either the old or the new state. The
-//! `snapshot` crate has the rules for offers and files.
+//! The load begins when the whole file is on disk and the old keys are freed. The reactor gets the
+//! new state only once the file is verified, loaded and durable under its final name. So a crash
+//! leaves either the old or the new state. The `snapshot` crate has the rules for offers and files.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc::{RecvTimeoutError, sync_channel};
+use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
 use std::time::{Duration, Instant};
 
 use raft::{LogIndex, NodeId};
-use replica::{LoadedSnapshot, SnapshotLoader};
+use replica::SnapshotLoader;
 use snapshot::{Answer, Directory, FileId, ReceiveError, Received, Receiver, SnapshotError};
 use tracing::{info, warn};
 
@@ -62,7 +62,7 @@ struct ProgressReporter<'a> {
 impl ProgressReporter<'_> {
     /// Reports progress if it is due. Returns false to cancel.
     fn hear(&mut self, done: u64, total: u64) -> bool {
-        if self.told.elapsed() >= self.interval {
+        if self.failure.is_none() && self.told.elapsed() >= self.interval {
             self.told = Instant::now();
             let told = self.channel.send(&Transfer::Working { done, total });
             self.failure = told.err();
@@ -141,8 +141,9 @@ impl Receiving {
             return Ok(None);
         }
         let received = self.file(channel, from, offer, stop)?;
-        let loaded = self.load(channel, received, stop)?;
-        self.hand_over(channel, loaded, offer.bytes, stop)?;
+        let received = received.check_head::<SnapshotLoader>();
+        self.install(channel, received.map_err(receive_error)?, offer, stop)
+            .inspect_err(|_| self.outbox.complete(Completion::InstallFailed))?;
         channel.send(&Transfer::Installed)?;
         Ok(Some(offer))
     }
@@ -246,53 +247,46 @@ impl Receiving {
         }
     }
 
-    /// Loads the file, which gets its name if that succeeds.
-    fn load(
+    /// Has the old keys freed, loads the file, and waits for its installation. The file gets its name
+    /// if it loads.
+    fn install(
         &self,
         channel: &mut Channel,
         received: Received,
-        stop: &Stop,
-    ) -> Result<LoadedSnapshot, TransferError> {
-        let mut telling = self.telling(channel, stop);
-        let loaded = received.load::<SnapshotLoader>(&mut |done, total| telling.hear(done, total));
-        match loaded {
-            Ok((loaded, _)) => Ok(loaded),
-            Err(ReceiveError::File(SnapshotError::Stopped)) => {
-                Err(telling.given_up().unwrap_or(TransferError::Stopped))
-            }
-            Err(error) => Err(receive_error(error)),
-        }
-    }
-
-    /// Passes the state to the reactor and waits for its installation.
-    fn hand_over(
-        &self,
-        channel: &mut Channel,
-        loaded: LoadedSnapshot,
-        bytes: u64,
+        offer: Offer,
         stop: &Stop,
     ) -> Result<(), TransferError> {
+        // The keys may be gone, so the load goes on even if the sender has died.
+        let mut telling = self.telling(channel, stop);
+        let mut goes_on = |done, total| telling.hear(done, total) || !stop.is_raised();
+        let last = offer.last;
+        let arrived = |answer| Completion::Arrived { last, answer };
+        if !self.ask(arrived, || goes_on(0, offer.bytes))? {
+            received.discard();
+            return Ok(());
+        }
+        let loaded = match received.load::<SnapshotLoader>(&mut goes_on) {
+            Ok((loaded, _)) => Box::new(loaded),
+            Err(ReceiveError::File(SnapshotError::Stopped)) => return Err(TransferError::Stopped),
+            Err(error) => return Err(receive_error(error)),
+        };
+        let received = |answer| Completion::Received { loaded, answer };
+        self.ask(received, || goes_on(offer.bytes, offer.bytes))
+    }
+
+    /// Passes a completion to the reactor, and waits for its answer while `goes_on` returns true.
+    fn ask<T>(
+        &self,
+        completion: impl FnOnce(SyncSender<T>) -> Completion,
+        mut goes_on: impl FnMut() -> bool,
+    ) -> Result<T, TransferError> {
         let (answer, answered) = sync_channel(1);
-        self.outbox.complete(Completion::Received {
-            loaded: Box::new(loaded),
-            answer,
-        });
-        let mut told = Instant::now();
+        self.outbox.complete(completion(answer));
         loop {
             match answered.recv_timeout(ANSWER_POLL) {
-                Ok(()) => return Ok(()),
-                Err(RecvTimeoutError::Disconnected) => return Err(TransferError::Stopped),
-                Err(RecvTimeoutError::Timeout) if stop.is_raised() => {
-                    return Err(TransferError::Stopped);
-                }
-                Err(RecvTimeoutError::Timeout) => {}
-            }
-            if told.elapsed() >= self.working_interval {
-                told = Instant::now();
-                channel.send(&Transfer::Working {
-                    done: bytes,
-                    total: bytes,
-                })?;
+                Ok(answer) => return Ok(answer),
+                Err(RecvTimeoutError::Timeout) if goes_on() => {}
+                Err(_) => return Err(TransferError::Stopped),
             }
         }
     }

@@ -251,7 +251,9 @@ mod tests {
             (Duration::MAX, true, "the disk is full"),
         ] {
             let mut place = Place::new();
-            place.snapshots.judge_urgency(is_disk_low, 0);
+            place
+                .snapshots
+                .judge_urgency(is_disk_low, 0, Default::default());
             let file = SnapshotFile {
                 idle_max,
                 ..place.file()

@@ -6,12 +6,12 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::mpsc::{Receiver, RecvTimeoutError};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use raft::EntryId;
-use replica::{Retired, Snapshot};
+use replica::{OldKeys, Retired, Snapshot};
 use snapshot::{Directory, Found, Meta, Position, SnapshotError, Writer};
 use tracing::{error, info, warn};
 
@@ -34,6 +34,8 @@ pub(super) enum Job {
     Write(Box<Snapshot>),
     /// Sets the bytes per second for writing and for scrubbing.
     SetRates(u64, u64),
+    /// Frees the keys that a received snapshot will replace, and then lets the receiver load it.
+    Free(OldKeys, SyncSender<bool>),
     /// Frees the state that a received snapshot replaced, which is slow, and removes files older
     /// than this entry.
     Replaced(Box<Retired>, EntryId),
@@ -47,7 +49,7 @@ pub(super) struct Writing {
     pub(super) bytes_per_second: u64,
     pub(super) outbox: Arc<Outbox>,
     pub(super) stop: Stop,
-    /// Lifts the rate limit, because the log must be compacted soon.
+    /// Lifts the rate limit, because the snapshot must end soon.
     pub(super) is_urgent: Arc<AtomicBool>,
     /// Counts the syncs of the log, which is on the same disk.
     pub(super) log_syncs: Arc<AtomicU64>,
@@ -94,6 +96,11 @@ impl Writing {
 
     fn carry_out(&mut self, job: Job, scrub: &mut Scrub) {
         match job {
+            Job::Free(keys, answer) => {
+                drop(keys);
+                // A newer connection may have replaced the receiver's.
+                let _ = answer.send(true);
+            }
             Job::Replaced(state, by) => {
                 drop(state);
                 self.remove_replaced(by);

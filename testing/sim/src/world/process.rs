@@ -338,10 +338,14 @@ impl World {
         }
     }
 
-    /// Handles a replica's fatal error. This is legitimate only if its disk lost durable data.
+    /// Handles a replica's fatal error. This is legitimate only if its disk lost durable data, or if it
+    /// freed its keys for a load that failed.
     fn gave_up(&mut self, node: usize, reason: &str) {
         self.crash(node, Crash::Process, reason);
-        self.refused(node, reason.to_owned());
+        match reason == replica::KEYS_LOST {
+            true => self.restart_later(node),
+            false => self.refused(node, reason.to_owned()),
+        }
     }
 
     fn carry_out(&mut self, node: usize, output: &mut Output) {

@@ -2,8 +2,9 @@
 //!
 //! A transfer has a connection of its own. It offers a file, sends it piece by piece from the
 //! receiver's offset, and ends when the receiver has loaded, kept and installed it. A cut, the end
-//! of a process or a fault breaks it at any step; the next one resumes there. The `snapshot` crate
-//! chooses the file and the receiver's answer, as on a server.
+//! of a process or a fault breaks it at any step; the next one resumes there. A receiver that has
+//! begun to load needs no connection. The `snapshot` crate chooses the file and the receiver's answer,
+//! as on a server.
 
 use raft::{EntryId, LogIndex, NodeId, SendSnapshot, Term};
 use replica::{LoadedSnapshot, SnapshotLoader};
@@ -39,12 +40,21 @@ enum Stage {
     Offered { is_first: bool },
     /// The receiver takes the next piece.
     Sending(Box<Receiver>),
-    /// All pieces have arrived: the receiver loads the file.
+    /// All pieces have arrived: the receiver frees its keys.
     Whole(Received),
+    /// The receiver loads the file.
+    Loading(Received),
     /// The receiver replaces its state with the file's.
     Loaded(Box<LoadedSnapshot>),
     /// The sender learns how it ended.
     Ended(Outcome),
+}
+
+impl Stage {
+    /// Returns true if the receiver's replica waits for the result of a load.
+    fn is_installing(&self) -> bool {
+        matches!(self, Stage::Loading(_) | Stage::Loaded(_))
+    }
 }
 
 /// How a transfer ended.
@@ -160,7 +170,8 @@ impl World {
             return;
         };
         let (from, to) = (transfer.from, transfer.to);
-        if self.process(from, transfer.lives.0).is_none() {
+        let is_installing = transfer.stage.is_installing();
+        if self.process(from, transfer.lives.0).is_none() && !is_installing {
             return;
         }
         let paused_until_us = self.nodes[to].paused_until_us;
@@ -174,6 +185,7 @@ impl World {
             return self.transfer_ended(&transfer, outcome);
         }
         let is_cut = self.network.is_cut(from, to) || self.network.is_cut(to, from);
+        let is_cut = is_cut && !is_installing;
         let is_broken =
             is_cut || self.process(to, transfer.lives.1).is_none() || self.breaks_transfer(to);
         let wait_us = if is_broken {
@@ -189,8 +201,17 @@ impl World {
             let jitter_us = self.tape.exponential_us(site, self.swarm.jitter_us.max(1));
             self.file_step_us(to) + link_us + jitter_us
         };
+        if is_installing && matches!(transfer.stage, Stage::Ended(Outcome::Failed)) {
+            self.install_failed(to, transfer.lives.1);
+        }
         self.transfers[number as usize] = Some(transfer);
         self.transfer_later(number, wait_us);
+    }
+
+    fn install_failed(&mut self, node: usize, life: u32) {
+        if self.process(node, life).is_some() {
+            self.input(node, |replica, now| replica.install_failed(now));
+        }
     }
 
     fn breaks_transfer(&mut self, to: usize) -> bool {
@@ -211,7 +232,8 @@ impl World {
         let outcome = match stage {
             Stage::Offered { is_first } => self.answer_offer(transfer, is_first),
             Stage::Sending(receiver) => self.receive(transfer, receiver),
-            Stage::Whole(received) => self.load_received(transfer, received),
+            Stage::Whole(received) => self.free_keys(transfer, received),
+            Stage::Loading(received) => self.load_received(transfer, received),
             Stage::Loaded(loaded) => self.install(transfer.to, *loaded),
             Stage::Ended(_) => Ok(stage),
         };
@@ -262,15 +284,22 @@ impl World {
 
     /// A node receives one snapshot at a time: the newest connection wins.
     fn end_other_receptions(&mut self, to: usize) {
+        let mut installing_life = None;
         let others = self.transfers.iter_mut().flatten();
         for other in others.filter(|other| other.to == to) {
             let is_over = matches!(
                 other.stage,
                 Stage::Offered { is_first: true } | Stage::Ended(_)
             );
+            if other.stage.is_installing() {
+                installing_life = Some(other.lives.1);
+            }
             if !is_over {
                 other.stage = Stage::Ended(Outcome::Failed);
             }
+        }
+        if let Some(life) = installing_life {
+            self.install_failed(to, life);
         }
     }
 
@@ -292,6 +321,22 @@ impl World {
         let taken = receiver.chunk(offset, &chunk);
         taken.map_err(|error| error.to_string())?;
         Ok(Stage::Sending(receiver))
+    }
+
+    /// The receiver frees its keys, unless it no longer needs the file.
+    fn free_keys(&mut self, transfer: &Transfer, received: Received) -> Result<Stage, String> {
+        let received = received.check_head::<SnapshotLoader>();
+        let received = received.map_err(|error| error.to_string())?;
+        let (last, mut is_needed) = (last_of(&transfer.source.file().id()), false);
+        self.input(transfer.to, |replica, now| {
+            is_needed = replica.begin_install(now, last).is_some();
+        });
+        if is_needed {
+            return Ok(Stage::Loading(received));
+        }
+        received.discard();
+        self.crashed_in_file(transfer.to);
+        Ok(Stage::Ended(Outcome::Installed))
     }
 
     /// The file is loaded, and gets its name.
@@ -357,7 +402,9 @@ impl World {
         let under_way = self.transfers.iter().flatten();
         let bytes = under_way.map(|transfer| match &transfer.stage {
             Stage::Sending(receiver) => receiver.received_bytes(),
-            Stage::Whole(_) | Stage::Loaded(_) => transfer.source.file().id().bytes,
+            Stage::Whole(_) | Stage::Loading(_) | Stage::Loaded(_) => {
+                transfer.source.file().id().bytes
+            }
             Stage::Offered { .. } | Stage::Ended(_) => 0,
         });
         bytes.sum()

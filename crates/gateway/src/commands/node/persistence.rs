@@ -111,7 +111,8 @@ pub(super) fn info(node: &Node, fields: &mut Fields) {
     let status = |is_good: bool| if is_good { "ok" } else { "err" };
     let is_saved = !matches!(compaction.outcome(), Some(Err(_)));
     let last = compaction.last();
-    fields.add("loading", u8::from(node.group.store().is_loading()));
+    let is_loading = node.group.store().is_loading() || node.group.is_emptied();
+    fields.add("loading", u8::from(is_loading));
     fields.add("async_loading", 0);
     fields.add(
         "rdb_changes_since_last_save",

@@ -52,7 +52,7 @@ impl StateHash {
     /// # Errors
     /// If two that have applied the same entries differ.
     pub fn finish(&mut self, replicas: &[&Replica]) -> Result<(), Violation> {
-        for replica in replicas.iter().filter(|replica| !replica.is_within_entry()) {
+        for replica in replicas.iter().filter(|replica| replica.has_whole_state()) {
             let status = replica.raft().status();
             self.compare(status.id, status.applied, replica.state_hash())?;
         }
@@ -79,8 +79,8 @@ impl Judge for StateHash {
             .node(node)
             .before
             .map_or(LogIndex(0), |before| before.applied);
-        // In the middle of a command, the state matches no entry.
-        if view.applied == before || replica.is_within_entry() {
+        // In the middle of a command or an installation, the state matches no entry.
+        if view.applied == before || !replica.has_whole_state() {
             return Ok(());
         }
         let is_due = view.applied.0 / INTERVAL != before.0 / INTERVAL;

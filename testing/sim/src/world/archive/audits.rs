@@ -218,7 +218,7 @@ impl World {
             .filter(|(_, process)| !process.turn_scheduled)
             .map(|(node, process)| (node, &process.replica));
         let newest = replicas
-            .filter(|(_, replica)| !replica.is_within_entry())
+            .filter(|(_, replica)| replica.has_whole_state())
             .max_by_key(|(_, replica)| replica.raft().applied_index());
         if let Some((node, replica)) = newest {
             let (index, hash) = (replica.raft().applied_index(), replica.state_hash());
