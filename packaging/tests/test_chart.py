@@ -67,7 +67,7 @@ class Rendering(Case):
     def test_numbers_keep_their_digits(self):
         container = container_of(render(memory="10Gi", settings={"max-entry-size": 8388608}))
         self.assertIn("--max-entry-size=8388608", container["args"])
-        self.assertIn({"name": "QUORATE_MAXMEMORY", "value": "4096MiB"}, container["env"])
+        self.assertIn({"name": "QUORATE_MAXMEMORY", "value": "6144MiB"}, container["env"])
 
     def test_the_hook_cannot_replace_a_secret_and_names_later_shards(self):
         objects = render(**HOOK)

@@ -77,8 +77,8 @@ s3:
 # The account of the pods and the CronJob. On EKS, its role can replace the two keys.
 serviceAccountName: ""
 
-# Request and limit of each pod, in Mi or Gi. `maxmemory` starts at 40 % of it, because a node holds
-# two copies of the data while it installs a snapshot.
+# Request and limit of each pod, in Mi or Gi. `maxmemory` starts at 60 % of it, because a node needs
+# buffers, and copies the data that changes while it writes a snapshot.
 memory: 1Gi
 # Request of each pod. There is no limit, because throttling causes elections.
 cpu: 500m

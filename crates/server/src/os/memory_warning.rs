@@ -29,15 +29,15 @@ fn warning(limit: u64, machine: u64, cgroup: Option<u64>) -> Option<String> {
     let (owner, bytes) = cgroup.map_or(("machine", machine), |bytes| ("cgroup", bytes));
     let problem = match limit {
         0 if cgroup.is_some() => "maxmemory is not set".to_owned(),
-        // A node that installs a snapshot holds the data twice.
-        _ if bytes != 0 && limit > bytes / 2 => format!("maxmemory is {} MiB", limit >> 20),
+        // Copies during a snapshot can add half of the data.
+        _ if bytes != 0 && limit > bytes / 3 * 2 => format!("maxmemory is {} MiB", limit >> 20),
         _ => return None,
     };
     let mib = bytes >> 20;
     Some(format!(
         "{problem} and this {owner} has {mib} MiB, so the node may be killed for lack of memory: \
          add memory, or run CONFIG SET maxmemory {}mb",
-        mib * 2 / 5
+        mib * 3 / 5
     ))
 }
 
@@ -49,9 +49,10 @@ mod tests {
     fn a_limit_that_is_too_high_or_missing_in_a_container_gets_a_warning() {
         const GIB: u64 = 1 << 30;
         assert_eq!(warning(0, GIB, Some(u64::MAX)), None);
-        assert_eq!(warning(GIB, 8 * GIB, Some(2 * GIB)), None);
+        assert_eq!(warning(3 * GIB, 8 * GIB, Some(5 * GIB)), None);
+        assert!(warning(3 * GIB, 8 * GIB, Some(4 * GIB)).is_some());
         let text = warning(0, 8 * GIB, Some(GIB)).expect("a warning");
-        assert!(text.contains("cgroup has 1024 MiB") && text.ends_with("409mb"));
+        assert!(text.contains("cgroup has 1024 MiB") && text.ends_with("614mb"));
         assert!(warning(GIB, GIB, None).is_some_and(|text| text.contains("machine")));
     }
 }

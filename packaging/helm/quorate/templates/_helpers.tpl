@@ -85,7 +85,7 @@ labels:
 {{- end }}
 
 {{- define "quorate.maxmemory" -}}
-{{ div (mul (include "quorate.mebibytes" .Values.memory) 40) 100 }}MiB
+{{ div (mul (include "quorate.mebibytes" .Values.memory) 60) 100 }}MiB
 {{- end }}
 
 {{- define "quorate.tlsSecret" -}}
