@@ -153,6 +153,32 @@ fn a_client_that_does_not_read_is_counted_and_then_disconnected() {
 }
 
 #[test]
+fn killed_clients_end_and_their_slots_serve_new_ones() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let node = start(dir.path(), &[]);
+    let mut killer = node.client();
+    for round in 0..20 {
+        let mut clients = [(); 5].map(|()| node.client());
+        for (number, client) in clients.iter_mut().enumerate() {
+            let word = format!("{round}.{number}");
+            assert_eq!(client.call(&["ECHO", &word]), bulk(&word));
+        }
+        // The socket of this client is on its way to the reactor, or has arrived.
+        clients[0].send(&["BLPOP", "jobs", "0"]);
+        let killed = killer.call(&["CLIENT", "KILL", "TYPE", "normal"]);
+        assert_eq!(killed, Value::Integer(5));
+        for client in &mut clients {
+            assert_eq!(client.try_receive(), None);
+        }
+        wait_until("the clients have left", || {
+            info(&mut killer, "connected_clients") == 1
+        });
+    }
+    let killed = killer.call(&["CLIENT", "KILL", "SKIPME", "no"]);
+    assert_eq!((killed, killer.try_receive()), (Value::Integer(1), None));
+}
+
+#[test]
 fn a_client_whose_requests_wait_is_not_read() {
     let dir = tempfile::tempdir().expect("a directory");
     let node = start(dir.path(), &[]);
