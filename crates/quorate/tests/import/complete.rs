@@ -353,7 +353,7 @@ fn keys_that_the_cluster_evicts_are_reported() {
     let path = small_file(directory.path(), &pairs);
     run(
         connection,
-        "CONFIG SET maxmemory 5kb maxmemory-policy allkeys-random",
+        "CONFIG SET maxmemory 3kb maxmemory-policy allkeys-random",
     );
     assert_exit(
         &import_file(&path, &[], &cluster),

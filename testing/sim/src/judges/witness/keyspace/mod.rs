@@ -31,6 +31,10 @@ const DATABASES: usize = 16;
 const KEY_BYTES: usize = 80;
 const EXPIRY_BYTES: usize = 48;
 
+/// From feature level 6, a key may count this much less if its value has at most [`SMALL_BYTES_MAX`].
+const SAVED_BYTES: u64 = 40;
+const SMALL_BYTES_MAX: u64 = 320;
+
 /// The reply that a call must have.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Expected {
@@ -351,7 +355,12 @@ impl Item {
             return Size::default();
         }
         let expiry = self.expires_ms.map_or(0, |_| EXPIRY_BYTES + key.len());
-        Size::exactly(KEY_BYTES + key.len() + expiry) + self.contents.size()
+        let value = self.contents.size();
+        let mut size = Size::exactly(KEY_BYTES + key.len() + expiry) + value;
+        if value.least <= SMALL_BYTES_MAX {
+            size.least -= SAVED_BYTES;
+        }
+        size
     }
 
     fn exists_at(&self, time_ms: u64) -> bool {

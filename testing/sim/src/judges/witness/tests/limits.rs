@@ -183,10 +183,10 @@ fn a_refused_script_has_sent_its_earlier_messages() {
 #[test]
 fn the_count_must_fit_the_data() {
     let story = Story::with_settings("maxmemory 100000").then("SET a xyz", &[], "OK");
-    story.then("DEL a", &[count(84)], "1").passes();
+    story.then("DEL a", &[count(44)], "1").passes();
     story
-        .then("DEL a", &[count(83)], "1")
-        .breaks("maxmemory", "it is 84 to");
+        .then("DEL a", &[count(43)], "1")
+        .breaks("maxmemory", "it is 44 to");
     story
         .then("DEL a", &[count(9_000)], "1")
         .breaks("maxmemory", "9000 bytes");
@@ -220,13 +220,13 @@ fn a_write_evicts_by_the_policy() {
         steps.extend(keys.iter().map(|key| event(KeyEvent::Evicted, key)));
         story.then("SETBIT a 4000 1", &steps, "0")
     };
-    let by_ttl = "maxmemory 850 maxmemory-policy volatile-ttl";
+    let by_ttl = "maxmemory 750 maxmemory-policy volatile-ttl";
     evicting(by_ttl, &["soon"])
         .then_read("GET soon; GET late", "nil; x")
         .passes();
     evicting(by_ttl, &[]).breaks("maxmemory", "leaves a key to evict");
     evicting(by_ttl, &["late"]).breaks("maxmemory", "another key");
     evicting(by_ttl, &["never"]).breaks("maxmemory", "no time to live");
-    evicting("maxmemory 850", &["soon"]).breaks("maxmemory", "noeviction");
+    evicting("maxmemory 750", &["soon"]).breaks("maxmemory", "noeviction");
     evicting("maxmemory 90000", &["soon"]).breaks("maxmemory", "below maxmemory");
 }
