@@ -1,4 +1,5 @@
-//! The node's duties under an LRU or LFU policy: it reports its reads, and as the leader it writes the victims to the log.
+//! The node's duties under an LRU, LFU or LRM policy: it reports its reads, and as the leader it writes
+//! the victims and the map of hot keys to the log.
 
 use bytes::Bytes;
 use group::{Group, PeerMessage};
@@ -8,7 +9,7 @@ use raft::NodeId;
 use crate::outbox::Outbox;
 use crate::settings::QUORATE_SET;
 
-/// Writes the leader's changes of the victims, one at a time.
+/// Writes the leader's changes of the victims and of the map, one batch at a time.
 #[derive(Debug, Default)]
 pub(crate) struct VictimWriter {
     chooser: VictimChooser,
@@ -20,7 +21,7 @@ impl VictimWriter {
     /// Does the work of one tick. Without `may_write`, the victims stay as they are.
     pub(crate) fn tick(&mut self, group: &Group, outbox: &mut Outbox, may_write: bool) {
         let store = group.store();
-        if !store.notes_use() || !group.raft().is_leader() {
+        if !store.lists_victims() || !group.raft().is_leader() {
             self.chooser = VictimChooser::default();
             return;
         }
@@ -28,10 +29,13 @@ impl VictimWriter {
         if !may_write || is_pending || group.consensus().disk_full || !group.is_current() {
             return;
         }
-        let bytes_max = group.config().entry_bytes_max / 2;
-        if let Some(change) = store.choose_victims(&mut self.chooser, group.due_ms(), bytes_max) {
+        let (now_ms, entry_bytes) = (group.due_ms(), group.config().entry_bytes_max);
+        let heat = store.survey_heat(&mut self.chooser, now_ms, entry_bytes / 8);
+        let victims = store.choose_victims(&mut self.chooser, now_ms, entry_bytes / 2);
+        let changes = [heat.map(|it| it.to_args()), victims.map(|it| it.to_args())];
+        for args in changes.iter().flatten() {
             self.sequence = outbox.next_sequence();
-            outbox.push_own(QUORATE_SET, change.to_args().iter().map(Vec::as_slice));
+            outbox.push_own(QUORATE_SET, args.iter().map(Vec::as_slice));
         }
     }
 }

@@ -17,7 +17,7 @@
 //! | `commands/` | session commands, which concern the connection, the node or the cluster |
 //! | `logins/` | logs clients in, and out again when the users change |
 //! | `node` | the gateway's state |
-//! | `eviction` | reports of reads, and the leader's victims, under an LRU or LFU policy |
+//! | `eviction` | reports of reads, and the leader's victims, under an LRU, LFU or LRM policy |
 //! | `blocked/` | clients that wait for keys, streams, copies or a deferred command |
 //! | `attached/` | Redis replicas of this node: their copies, and the stream of changes |
 //! | `all_shards/` | asks all shards for the counts of INFO and for one copy of their keys, and carries their bulletins |

@@ -307,7 +307,7 @@ impl Gateway {
         }
     }
 
-    /// Does the periodic work of an LRU or LFU policy. CLIENT PAUSE stops the writes, which could evict.
+    /// Does the periodic work of an LRU, LFU or LRM policy. CLIENT PAUSE stops the writes, which could evict.
     pub(crate) fn tick_eviction(&mut self, group: &Group, may_write: bool) {
         report_reads(group, &mut self.messages);
         let may_write = may_write && self.pause_in_force().is_none();

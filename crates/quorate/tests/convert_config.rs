@@ -131,6 +131,12 @@ fn addresses_are_no_more_open_than_those_of_redis() {
         (protected, "sentinel-bind", "127.0.0.1:26379", ""),
         ("bind ::1\nlfu-decay-time 5", "lfu-decay-time", "5", ""),
         (
+            "bind ::1\nmaxmemory-policy volatile-lrm",
+            "maxmemory-policy",
+            "volatile-lrm",
+            "",
+        ),
+        (
             "bind ::1\nshutdown-timeout 30",
             "shutdown-timeout",
             "30s",

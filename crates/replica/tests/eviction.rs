@@ -1,4 +1,4 @@
-//! The LRU and LFU policies in a cluster.
+//! The LRU, LFU and LRM policies in a cluster.
 
 use std::ops::Range;
 
@@ -6,7 +6,7 @@ use crate::common::{TICK_MS, World};
 use replica::{ClusterSetting, FeatureLevels};
 
 /// The bytes that `maxmemory` counts for a key of these tests, without a time to live.
-const KEY_BYTES: usize = 86;
+const KEY_BYTES: usize = 46;
 
 /// The keys that clients read. They are the oldest, so a policy that misses the reads evicts them first.
 const HOT: Range<usize> = 0..40;
@@ -91,8 +91,44 @@ fn only_lfu_keeps_the_hot_keys_through_a_scan() {
         let mut world = full(policy, "SET # v");
         let follower = world.follower();
         read_hot_keys(&mut world, follower);
+        // Under LRU, a key is in use for two seconds.
+        world.run_ms(2_500);
         churn(&mut world, follower, "SET # v", 300..800);
         assert_eq!(count_existing(&mut world, HOT), survivors, "{policy}");
+    }
+}
+
+#[test]
+fn a_burst_evicts_no_key_that_is_read_through_another_node() {
+    for policy in ["allkeys-lru", "volatile-lru", "allkeys-lfu", "volatile-lfu"] {
+        let mut world = full(policy, "SET # v EX 9999");
+        let (leader, reader) = (world.leader(), world.follower());
+        for (writer, keys) in [(leader, 1_000..2_000), (6 - leader - reader, 2_000..3_000)] {
+            read_hot_keys(&mut world, reader);
+            write(&mut world, writer, "SET # v EX 9999", keys);
+            assert_eq!(count_existing(&mut world, HOT), HOT.len(), "{policy}");
+        }
+        assert_eq!(world.replica(leader).metrics().keys_evicted, 2_000);
+        assert_equal_states(&mut world);
+    }
+}
+
+#[test]
+fn lrm_keeps_the_keys_that_are_written_and_not_those_that_are_read() {
+    for policy in ["allkeys-lrm", "volatile-lrm"] {
+        let mut world = full(policy, "SET # v EX 9999");
+        let (follower, written) = (world.follower(), HOT.end..2 * HOT.end);
+        for round in 3..8 {
+            read_hot_keys(&mut world, follower);
+            write(&mut world, follower, "SET # w KEEPTTL", written.clone());
+            let keys = round * 100..(round + 1) * 100;
+            churn(&mut world, follower, "SET # v EX 9999", keys);
+        }
+        assert_eq!(count_existing(&mut world, written), HOT.len(), "{policy}");
+        assert_eq!(count_existing(&mut world, 0..300), HOT.len(), "{policy}");
+        let info = ask(&mut world, follower, "INFO memory");
+        assert!(info.contains(&format!("maxmemory_policy:{policy}")));
+        assert_equal_states(&mut world);
     }
 }
 
@@ -120,13 +156,13 @@ fn a_new_leader_knows_the_reads_and_a_snapshot_carries_the_victims() {
 
 #[test]
 fn a_volatile_policy_spares_keys_without_a_time_to_live() {
-    for policy in ["volatile-lru", "volatile-lfu"] {
+    for policy in ["volatile-lru", "volatile-lfu", "volatile-lrm"] {
         let mut world = full(policy, "SET # v EX 9999");
         for_keys(&mut world, 1, "PERSIST #", 0..100);
         churn(&mut world, 2, "SET # v EX 9999", 300..600);
         assert_eq!(count_existing(&mut world, 0..100), 100);
-        let replies = for_keys(&mut world, 2, "SET # v", 600..1_100);
-        assert_eq!(replies[499], format!("-{}", kv::OUT_OF_MEMORY));
+        let replies = for_keys(&mut world, 2, "SET # v", 600..1_300);
+        assert_eq!(replies[699], format!("-{}", kv::OUT_OF_MEMORY));
         assert_eq!(count_existing(&mut world, 0..600), 100);
     }
 }

@@ -52,7 +52,7 @@ fn maxmemory_refuses_writes_and_evicts_keys() {
     });
 }
 
-/// The clients of these runs switch between all volatile policies, including LRU and LFU.
+/// The clients of these runs switch between all volatile policies, including LRU, LFU and LRM.
 #[test]
 fn evictions_follow_changing_policies() {
     meet(&[Condition::Eviction], &[], |counts| counts.evicted > 0);

@@ -128,17 +128,18 @@ pub(crate) fn object_freq(context: &ReadContext<'_>, args: &[&[u8]], out: &mut E
     }
 }
 
-/// `OBJECT IDLETIME key`: the seconds since the last use. It is 0 under a policy that notes no use.
+/// `OBJECT IDLETIME key`: the seconds since the last use under LRU, or the last write under LRM.
+/// It is 0 under a policy that notes neither.
 pub(crate) fn object_idletime(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let (state, database, key) = (context.state(), context.database_number(), args[2]);
-    if context.peek(key).is_none() {
+    let Some(entry) = context.peek(key) else {
         return out.null();
-    }
+    };
     match state.frequency(database, key, context.now_ms()) {
         Some(_) => out.error(format!(
             "ERR An LFU maxmemory policy is selected, idle time not tracked. {SWITCHING}"
         )),
-        None => out.integer(state.idle_seconds(database, key, context.now_ms()) as i64),
+        None => out.integer(state.idle_seconds(database, entry, context.now_ms()) as i64),
     }
 }
 

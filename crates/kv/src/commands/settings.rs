@@ -12,7 +12,8 @@ use crate::system::{CONFIGURED_PREFIX, Decimal, Setting, tables};
 /// A value marked with [`CONFIGURED_PREFIX`] takes effect only if it differs from the last such
 /// value. So an unchanged configuration file never undoes a CONFIG SET.
 pub(crate) fn set(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    if context.state_mut().set_room(args) || context.state_mut().change_victims(args) {
+    let state = context.state_mut();
+    if state.set_room(args) || state.change_victims(args) || state.change_heat(args) {
         return out.ok();
     }
     let pairs = &args[2..];

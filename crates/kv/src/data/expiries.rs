@@ -127,7 +127,11 @@ impl Schedule {
     }
 
     pub(crate) fn last(&self) -> Option<(u64, &[u8])> {
-        meter::free(|| self.0.at(self.len().checked_sub(1)?))
+        self.at(self.len().checked_sub(1)?)
+    }
+
+    pub(crate) fn at(&self, index: usize) -> Option<(u64, &[u8])> {
+        meter::free(|| self.0.at(index))
     }
 
     /// Returns the first key that is due at `time_ms` or later.

@@ -310,6 +310,8 @@ impl State {
         self.settings = SettingValues::of(self.system());
         self.follow_policy();
         self.drop_unused_victims();
+        self.drop_unused_heat();
+        self.drop_unused_hand();
     }
 
     /// Refills the caches of the system tables that a command can change.

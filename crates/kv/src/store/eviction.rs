@@ -1,11 +1,17 @@
-//! The node's part of an LRU or LFU policy: it reports reads, and chooses victims while it leads.
+//! The node's part of an LRU, LFU or LRM policy: it reports reads, and chooses victims while it leads.
 
 use super::Store;
 use crate::runtime::VictimChooser;
-use crate::system::VictimChange;
+use crate::system::{HeatChange, VictimChange};
 
 impl Store {
-    /// Returns true under an LRU or LFU policy. Otherwise the other methods here do nothing.
+    /// Returns true under an LRU, LFU or LRM policy. Otherwise the other methods here do nothing.
+    #[inline]
+    pub fn lists_victims(&self) -> bool {
+        self.state.lists_victims()
+    }
+
+    /// Returns true under an LRU or LFU policy. Otherwise reads leave no trace.
     #[inline]
     pub fn notes_use(&self) -> bool {
         self.state.notes_use()
@@ -37,5 +43,15 @@ impl Store {
         bytes_max: usize,
     ) -> Option<VictimChange> {
         chooser.choose(&self.state, now_ms, bytes_max)
+    }
+
+    /// Like [`Store::choose_victims`], for the map of hot keys.
+    pub fn survey_heat(
+        &self,
+        chooser: &mut VictimChooser,
+        now_ms: u64,
+        bytes_max: usize,
+    ) -> Option<HeatChange> {
+        chooser.survey_heat(&self.state, now_ms, bytes_max)
     }
 }

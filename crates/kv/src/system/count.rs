@@ -18,6 +18,8 @@ pub(crate) fn is_bookkeeping(name: &[u8]) -> bool {
         || tables::MEMORY_CEILING.owns(name)
         || tables::VICTIMS.owns(name)
         || tables::NEXT_VICTIM.owns(name)
+        || tables::HEAT.owns(name)
+        || tables::HAND.owns(name)
         || tables::SUBSCRIBERS.owns(name)
 }
 

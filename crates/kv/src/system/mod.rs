@@ -7,6 +7,7 @@
 mod count;
 mod feed;
 mod fields;
+mod heat;
 mod notifications;
 mod parcel;
 mod policy;
@@ -22,6 +23,8 @@ mod wait;
 
 pub(crate) use self::count::{counter_of, is_bookkeeping};
 pub(crate) use self::feed::{FeedDefinition, MergedFeed, SourceFeed, tagged_stream};
+pub(crate) use self::heat::HEAT_LEVEL;
+pub use self::heat::HeatChange;
 pub use self::notifications::Notifications;
 pub(crate) use self::parcel::{ELEMENT_BYTES, Moved, Parcel, Popped, PoppedMembers};
 pub(crate) use self::policy::{Order, Policy, USE_POLICY_LEVEL};

@@ -3,6 +3,9 @@
 /// The lowest feature level that has the LRU and LFU policies.
 pub(crate) const USE_POLICY_LEVEL: u32 = 5;
 
+/// The lowest feature level that has the LRM policies.
+const LRM_LEVEL: u32 = 6;
+
 /// The names of the policies. The state holds the index of the name.
 pub(super) const POLICY_NAMES: &[&str] = &[
     "noeviction",
@@ -13,6 +16,8 @@ pub(super) const POLICY_NAMES: &[&str] = &[
     "allkeys-lru",
     "volatile-lfu",
     "allkeys-lfu",
+    "volatile-lrm",
+    "allkeys-lrm",
 ];
 
 /// A policy that evicts keys.
@@ -32,6 +37,8 @@ pub(crate) enum Order {
     Recency,
     /// The least frequently used key comes first.
     Frequency,
+    /// The least recently modified key comes first.
+    Modification,
 }
 
 impl Policy {
@@ -45,6 +52,8 @@ impl Policy {
             5 => (false, Order::Recency),
             6 => (true, Order::Frequency),
             7 => (false, Order::Frequency),
+            8 => (true, Order::Modification),
+            9 => (false, Order::Modification),
             _ => return None,
         };
         Some(Policy { is_volatile, order })
@@ -53,5 +62,19 @@ impl Policy {
     /// Returns true for an LRU or LFU policy.
     pub(crate) fn follows_use(self) -> bool {
         matches!(self.order, Order::Recency | Order::Frequency)
+    }
+
+    /// Returns true for an LRU, LFU or LRM policy, whose victims the leader lists.
+    pub(crate) fn lists_victims(self) -> bool {
+        self.follows_use() || self.order == Order::Modification
+    }
+
+    /// Returns the lowest feature level that has this policy, if it is newer than the setting.
+    pub(super) fn level(self) -> Option<u32> {
+        match self.order {
+            Order::Expiry | Order::Random => None,
+            Order::Recency | Order::Frequency => Some(USE_POLICY_LEVEL),
+            Order::Modification => Some(LRM_LEVEL),
+        }
     }
 }

@@ -102,7 +102,7 @@ pub const MAXMEMORY_POLICY: Setting = Setting {
     index: 2,
     syntax: Syntax::Choice {
         words: POLICY_NAMES,
-        note: " (LRU and LFU need feature level 5)",
+        note: " (LRU and LFU need feature level 5, LRM needs 6)",
     },
 };
 
@@ -247,10 +247,11 @@ impl Setting {
         let has_newer_letters = matches!(self.syntax, Syntax::EventClasses)
             && Notifications { bits: value }.has_newer_letters();
         let is_policy = self.index == MAXMEMORY_POLICY.index;
-        match is_policy && Policy::of(value).is_some_and(Policy::follows_use) {
-            true => USE_POLICY_LEVEL,
-            false if has_newer_letters => NEWER_OPTIONS_LEVEL,
-            false => self.feature_level,
+        let policy = Policy::of(value).filter(|_| is_policy);
+        match policy.and_then(Policy::level) {
+            Some(level) => level,
+            None if has_newer_letters => NEWER_OPTIONS_LEVEL,
+            None => self.feature_level,
         }
     }
 

@@ -28,10 +28,14 @@ pub(crate) const CONFIGURED: Table<Cluster, [u8], Decimal> = Table::new(CONFIGUR
 pub(crate) const MEMORY_ROOM: Table<Cluster, (), MemoryRoom> = Table::new("memory:room");
 /// The size that scripts and consumer groups may reach. It exists while the store is full.
 pub(crate) const MEMORY_CEILING: Table<Cluster, (), u64> = Table::new("memory:ceiling");
-/// The keys that an LRU or LFU policy evicts next.
+/// The keys that an LRU, LFU or LRM policy evicts next.
 pub(crate) const VICTIMS: Table<Slot, (), Victims> = Table::new("memory:victims");
 /// The index of the first of those victims that eviction has not passed.
 pub(crate) const NEXT_VICTIM: Table<Slot, (), u64> = Table::new("memory:next-victim");
+/// The cells of the map of hot keys, by the number of their part.
+pub(crate) const HEAT: Table<Slot, u64, [u8]> = Table::new("memory:heat:");
+/// The position of the next key that eviction samples when the victims have run out.
+pub(crate) const HAND: Table<Slot, (), u64> = Table::new("memory:hand");
 
 /// The source of each script, by its digest.
 pub(crate) const SCRIPTS: Table<Cluster, [u8], [u8]> = Table::new("script:");

@@ -1,4 +1,4 @@
-//! The *victims*: the keys that an LRU or LFU policy evicts next, as the log and the state hold them.
+//! The *victims*: the keys that an LRU, LFU or LRM policy evicts next, as the log and the state hold them.
 
 use super::table::TableValue;
 use crate::data::{NewValue, Position, StringValue};

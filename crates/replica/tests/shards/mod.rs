@@ -6,6 +6,7 @@ mod backup;
 mod caching;
 mod clients;
 mod common;
+mod eviction;
 mod farewell;
 mod feeds;
 mod joining;

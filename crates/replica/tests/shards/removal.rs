@@ -59,10 +59,16 @@ fn a_shard_leaves_only_if_the_keys_that_no_policy_evicts_fit() {
     let volatile = [
         "volatile-lru",
         "volatile-lfu",
+        "volatile-lrm",
         "volatile-random",
         "volatile-ttl",
     ];
-    let allkeys = ["allkeys-lru", "allkeys-lfu", "allkeys-random"];
+    let allkeys = [
+        "allkeys-lru",
+        "allkeys-lfu",
+        "allkeys-lrm",
+        "allkeys-random",
+    ];
     let mut cases = vec![("noeviction", expiring, false)];
     cases.extend(volatile.map(|policy| (policy, lasting, false)));
     cases.extend(volatile.map(|policy| (policy, expiring, true)));

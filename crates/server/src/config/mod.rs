@@ -169,8 +169,8 @@ settings! {
     /// six settings, it takes effect when it has changed and this node leads.
     "maxmemory" maxmemory: Option<MemoryLimit>, "SIZE", "";
 
-    /// Keys to evict above `maxmemory`: noeviction, allkeys-lru, allkeys-lfu, allkeys-random, volatile-lru,
-    /// volatile-lfu, volatile-random or volatile-ttl.
+    /// Keys to evict above `maxmemory`: noeviction, allkeys-lru, allkeys-lfu, allkeys-lrm, allkeys-random,
+    /// volatile-lru, volatile-lfu, volatile-lrm, volatile-random or volatile-ttl.
     "maxmemory-policy" maxmemory_policy: Option<EvictionPolicy>, "POLICY", "";
 
     /// Slows the rise of the LFU counters, as in Redis (10 unless set).

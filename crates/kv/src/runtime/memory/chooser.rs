@@ -1,14 +1,18 @@
-//! The leader's part of an LRU or LFU policy: keeps the [queue](super::queue) full of cold keys.
+//! The leader's part of an LRU, LFU or LRM policy: keeps the [queue](super::queue) full of cold keys.
 //!
 //! The leader replaces the list when half of it is gone. In between, it spares the victims that
 //! clients have read. Its choice depends on this node's marks, and takes effect only through the log.
 
+use std::cell::RefCell;
+
 use super::sample::{Sample, sample};
+use super::survey::Survey;
 use super::usage::{Mark, Usage};
-use crate::data::Random;
+use crate::data::{EntryRef, Random};
 use crate::runtime::State;
 use crate::system::{
-    DATABASE_COUNT, MAXMEMORY, Policy, VICTIMS_MAX, Victim, VictimChange, Victims,
+    DATABASE_COUNT, HEAT_LEVEL, HeatChange, MAXMEMORY, Policy, VICTIMS_MAX, Victim, VictimChange,
+    Victims,
 };
 
 /// The usual length of the list. Fast eviction raises it up to [`VICTIMS_MAX`].
@@ -27,6 +31,12 @@ const SAMPLES_MAX: usize = 1 << 16;
 const NEAR_CHECK_MS: u64 = 50;
 const FAR_CHECK_MS: u64 = 1_000;
 
+/// The data is near the limit within a quarter of it, or within the bytes that a short burst adds.
+const NEAR_BYTES: u64 = 64 << 20;
+
+/// The time until the next samples, after the last have found too few cold keys.
+const SHORT_PAUSE_MS: u64 = 1_000;
+
 /// A list is replaced only after time or evictions have paid for its victims. So reads of the victims
 /// add at most 32 KB a second to the log.
 const VICTIMS_PER_MS: u64 = 4;
@@ -40,6 +50,7 @@ pub struct VictimChooser {
     checked_ms: u64,
     /// The applied index and the count of changed marks when a search last found nothing to do.
     settled: Option<(u64, u64)>,
+    survey: Survey,
 }
 
 /// The circumstances of the last list.
@@ -49,6 +60,8 @@ struct Chosen {
     version: u64,
     /// The mark of each victim. Another mark means that the key has been used since.
     marks: Vec<Mark>,
+    /// The samples have filled less than half of the list, because most keys were in use.
+    is_short: bool,
     at_ms: u64,
     evicted_count: u64,
 }
@@ -56,7 +69,8 @@ struct Chosen {
 /// The inputs of one decision.
 struct Round<'a> {
     state: &'a State,
-    usage: &'a Usage,
+    /// `None` under LRM.
+    usage: Option<&'a Usage>,
     policy: Policy,
     now_ms: u64,
 }
@@ -70,59 +84,76 @@ impl VictimChooser {
         bytes_max: usize,
     ) -> Option<VictimChange> {
         // A cluster that follows another server evicts nothing.
-        let usage = state.memory.usage.as_deref().filter(|_| !state.follows())?;
-        let usage = usage.borrow();
+        let policy = (state.policy()).filter(|it| it.lists_victims() && !state.follows())?;
+        let usage = state.memory.usage.as_deref().map(RefCell::borrow);
         let round = Round {
             state,
-            usage: &usage,
-            policy: state.policy()?,
+            usage: usage.as_deref(),
+            policy,
             now_ms,
         };
         let wanted = round.wanted_count(self.chosen.as_ref());
         let wanted = wanted.min(bytes_max / size_of::<Victim>());
-        let Some(chosen) = self.chosen.as_ref().filter(|it| round.is_in_force(it)) else {
-            return self.replace(&round, Vec::new(), wanted);
+        let Some(chosen) = self.chosen.as_mut().filter(|it| round.is_in_force(it)) else {
+            return self.replace(&round, round.coldest(Vec::new(), wanted), wanted);
         };
         let is_paid = round.has_paid_for(chosen);
         let left = chosen.marks.len().saturating_sub(state.memory.queue.next());
-        let is_due = now_ms.abs_diff(self.checked_ms) >= round.check_interval_ms();
-        let changes = Some((state.applied(), usage.change_count()));
-        if self.settled == changes || !(is_due || (is_paid && 2 * left < wanted)) {
+        let is_due = now_ms.abs_diff(self.checked_ms) >= check_interval_ms(state);
+        let changes = Some((state.applied(), round.usage.map_or(0, Usage::change_count)));
+        // Keys cool without any change, and may then fill a short list.
+        let is_settled = self.settled == changes && !(chosen.is_short && is_paid);
+        if is_settled || !(is_due || (is_paid && 2 * left < wanted)) {
             return None;
         }
         self.checked_ms = now_ms;
         let (unused, used) = round.check(chosen);
-        let is_low = 2 * unused.len() < wanted;
+        let (unused_count, is_low) = (unused.len(), 2 * unused.len() < wanted);
         if is_low && is_paid {
-            return self.replace(&round, unused, wanted);
+            let coldest = round.coldest(unused, wanted);
+            if coldest.len() > unused_count {
+                return self.replace(&round, coldest, wanted);
+            }
+            (chosen.is_short, chosen.at_ms) = (true, now_ms);
+            chosen.evicted_count = state.evicted_count().get();
         }
-        self.settled = changes.filter(|_| !is_low && used.is_empty());
+        self.settled = changes.filter(|_| (!is_low || chosen.is_short) && used.is_empty());
         (!used.is_empty()).then_some(VictimChange::Spare(used))
     }
 
-    /// Chooses the coldest keys among the remaining victims and new samples.
-    fn replace<'a>(
+    /// See [`Store::survey_heat`](crate::Store::survey_heat).
+    pub(crate) fn survey_heat(
         &mut self,
-        round: &Round<'a>,
-        mut samples: Vec<Sample<'a>>,
+        state: &State,
+        now_ms: u64,
+        bytes_max: usize,
+    ) -> Option<HeatChange> {
+        self.survey.step(state, now_ms, bytes_max)
+    }
+
+    /// Makes these victims the new list. An empty list needs no entry if the queue has none either.
+    fn replace(
+        &mut self,
+        round: &Round<'_>,
+        coldest: Vec<(Victim, Mark)>,
         wanted: usize,
     ) -> Option<VictimChange> {
-        let (state, version) = (round.state, round.state.current_version());
-        let count = wanted.saturating_sub(samples.len()) * SAMPLES_PER_VICTIM;
-        let random = &mut Random(state.seed(version, round.now_ms));
-        samples.extend(sample(state, round.policy, count.min(SAMPLES_MAX), random));
-        let (list, marks): (Vec<_>, _) = round.coldest(samples, wanted).unzip();
-        if list.is_empty() {
-            return None;
-        }
+        let (state, queued) = (round.state, round.state.memory.queue.victims());
+        let (list, marks): (Vec<_>, _) = coldest.into_iter().unzip();
+        let is_change = !(list.is_empty() && queued.list.is_empty());
+        let version = match is_change {
+            true => state.current_version(),
+            false => queued.version,
+        };
         self.chosen = Some(Chosen {
             policy: round.policy,
             version,
             marks,
+            is_short: 2 * list.len() < wanted,
             at_ms: round.now_ms,
             evicted_count: state.evicted_count().get(),
         });
-        Some(VictimChange::Replace(Victims { version, list }))
+        is_change.then_some(VictimChange::Replace(Victims { version, list }))
     }
 }
 
@@ -156,15 +187,10 @@ impl<'a> Round<'a> {
 
     fn has_paid_for(&self, chosen: &Chosen) -> bool {
         let (elapsed_ms, evictions) = self.since(chosen);
-        elapsed_ms * VICTIMS_PER_MS + evictions * VICTIMS_PER_EVICTION >= chosen.marks.len() as u64
-    }
-
-    fn check_interval_ms(&self) -> u64 {
-        let limit = self.state.setting(&MAXMEMORY);
-        match limit != 0 && self.state.data_bytes() >= limit / 4 * 3 {
-            true => NEAR_CHECK_MS,
-            false => FAR_CHECK_MS,
+        if chosen.is_short {
+            return elapsed_ms >= SHORT_PAUSE_MS;
         }
+        elapsed_ms * VICTIMS_PER_MS + evictions * VICTIMS_PER_EVICTION >= chosen.marks.len() as u64
     }
 
     /// Returns the remaining victims that are still unused, and the indexes of those that were read.
@@ -174,7 +200,7 @@ impl<'a> Round<'a> {
         let victims = queue.victims().list.iter().zip(&chosen.marks);
         for (index, (&victim, &mark)) in (0..).zip(victims).skip(queue.next()) {
             match state.queued_entry(victim, self.policy) {
-                Some(entry) if self.usage.mark(victim.database(), entry.key) == mark => {
+                Some(entry) if self.mark(victim, entry) == mark => {
                     unused.push(Sample { victim, entry })
                 }
                 Some(_) => used.push(index),
@@ -184,22 +210,41 @@ impl<'a> Round<'a> {
         (unused, used)
     }
 
-    /// Returns up to `count` different samples with their marks, the coldest first. Among equal
-    /// marks, the key with the oldest write comes first.
-    fn coldest(
-        &self,
-        samples: Vec<Sample<'_>>,
-        count: usize,
-    ) -> impl Iterator<Item = (Victim, Mark)> {
+    /// Returns up to `wanted` of the remaining victims and new samples with their marks, the coldest
+    /// first. Among equal marks, the key with the oldest write comes first.
+    fn coldest(&self, mut samples: Vec<Sample<'a>>, wanted: usize) -> Vec<(Victim, Mark)> {
+        let (state, now_ms) = (self.state, self.now_ms);
+        let count = wanted.saturating_sub(samples.len()) * SAMPLES_PER_VICTIM;
+        let random = &mut Random(state.seed(state.current_version(), now_ms));
+        samples.extend(sample(state, self.policy, count.min(SAMPLES_MAX), random));
         let ranked = samples.into_iter().map(|Sample { victim, entry }| {
-            let mark = self.usage.mark(victim.database(), entry.key);
-            let rank = (self.state.rank_at(mark, self.now_ms), entry.version);
-            (rank, victim, mark)
+            let mark = self.mark(victim, entry);
+            ((state.rank_at(mark, now_ms), entry.version), victim, mark)
         });
+        // A burst evicts the whole list before its own keys. So the list omits keys in use, if the
+        // fallback can choose among them.
+        let has_fallback = state.feature_level() >= HEAT_LEVEL;
+        let scale = state.heat_scale(now_ms);
+        let ranked = ranked.filter(|(.., mark)| !(has_fallback && scale.is_in_use(*mark)));
         let mut ranked = Vec::from_iter(ranked);
         ranked.sort_unstable_by_key(|(rank, victim, _)| (*rank, *victim));
         ranked.dedup_by_key(|(_, victim, _)| *victim);
-        let coldest = ranked.into_iter().take(count);
-        coldest.map(|(_, victim, mark)| (victim, mark))
+        let coldest = ranked.into_iter().take(wanted);
+        coldest.map(|(_, victim, mark)| (victim, mark)).collect()
+    }
+
+    /// Returns a key's mark. Under LRM, all keys have the same.
+    fn mark(&self, victim: Victim, entry: EntryRef<'_>) -> Mark {
+        let mark = |usage: &Usage| usage.mark(victim.database(), entry.key);
+        self.usage.map(mark).unwrap_or_default()
+    }
+}
+
+/// Returns the time between two comparisons of the log's state with the marks.
+pub(super) fn check_interval_ms(state: &State) -> u64 {
+    let limit = state.setting(&MAXMEMORY);
+    match limit != 0 && state.data_bytes() + NEAR_BYTES.max(limit / 4) >= limit {
+        true => NEAR_CHECK_MS,
+        false => FAR_CHECK_MS,
     }
 }

@@ -13,30 +13,39 @@
 //!
 //! The LRU and LFU policies depend on reads, which are not in the log. Each node notes the [`usage`] of
 //! keys. The leader's [`chooser`] ranks a [`sample`] of them, and writes the coldest to the log.
-//! Eviction takes them from that replicated [`queue`].
+//! Eviction takes them from that replicated [`queue`]. The LRM policies rank by versions alone.
+//!
+//! A burst of writes can empty the queue before the leader refills it. So the leader's [`survey`]
+//! also keeps a replicated map of the keys' [`heat`], by which the [`fallback`] spares those in use.
 
 mod arrivals;
 mod chooser;
+mod fallback;
 mod groups;
+mod heat;
 mod queue;
 mod reserve;
 mod sample;
+mod survey;
 mod usage;
+mod write_times;
 
 use std::cell::{Cell, RefCell};
 
 use script::Flags;
 
+use self::heat::HeatMap;
 use self::queue::Queue;
 use self::usage::Usage;
+use self::write_times::WriteTimes;
 use super::command::{CommandId, CommandSpec};
 use super::context::Effects;
 use super::feeds::Listed;
 use super::state::State;
 use crate::data::{Database, EntryRef, Key, KeyEvent, Keyspace, Position, Random, key_bytes_min};
 use crate::system::{
-    DATABASE_COUNT, MAXMEMORY, MAXMEMORY_POLICY, MEMORY_ROOM_LEVEL, MemoryRoom, Order, Policy,
-    System, tables,
+    DATABASE_COUNT, HEAT_LEVEL, MAXMEMORY, MAXMEMORY_POLICY, MEMORY_ROOM_LEVEL, MemoryRoom, Order,
+    Policy, System, tables,
 };
 
 pub use self::chooser::VictimChooser;
@@ -65,6 +74,11 @@ pub(crate) struct MemoryLimit {
     /// A copy of the ceiling in the system database: see [`reserve`].
     ceiling: Option<u64>,
     queue: Queue,
+    heat: HeatMap,
+    /// A copy of the hand in the system database: see [`fallback`].
+    hand: Option<u64>,
+    /// Exists under an LRM policy.
+    write_times: Option<WriteTimes>,
     /// Exists under an LRU or LFU policy.
     usage: Option<Box<RefCell<Usage>>>,
     /// The client of the current read has set CLIENT NO-TOUCH.
@@ -89,6 +103,8 @@ impl MemoryLimit {
             room: tables::MEMORY_ROOM.get(system, &()),
             ceiling: tables::MEMORY_CEILING.get(system, &()),
             queue: Queue::of(system),
+            heat: HeatMap::of(system),
+            hand: tables::HAND.get(system, &()),
             ..MemoryLimit::default()
         }
     }
@@ -101,6 +117,8 @@ impl State {
         usize::from(self.memory.room.is_some())
             + usize::from(self.memory.ceiling.is_some())
             + self.memory.queue.record_count()
+            + self.memory.heat.record_count()
+            + usize::from(self.memory.hand.is_some())
     }
 
     pub(crate) fn evicted_count(&self) -> &Cell<u64> {
@@ -242,6 +260,10 @@ impl State {
     pub(crate) fn evict_before_entry(&mut self) -> Vec<(KeyEvent, u8, Key)> {
         (self.memory.is_in_unit, self.memory.has_room) = (false, false);
         self.memory.evictions_left = EVICT_PER_ENTRY_MAX;
+        let (index, time_ms) = (self.applied(), self.time_ms());
+        if let Some(times) = &mut self.memory.write_times {
+            times.begin_entry(index, time_ms);
+        }
         let mut events = Vec::new();
         while self.evict_one(&mut Listed(&mut events)).is_some() {}
         events
@@ -283,6 +305,12 @@ impl State {
         }
         let draw = !(self.memory.evictions_left as u64);
         let random = &mut Random(self.seed(self.current_version(), draw));
+        if policy.lists_victims()
+            && self.feature_level() >= HEAT_LEVEL
+            && let Some(victim) = self.coldest_sample(policy, random)
+        {
+            return Some(victim);
+        }
         let number = self.random_database(random)?;
         let database = self.database(number);
         let key = match policy.is_volatile {
@@ -323,6 +351,12 @@ impl State {
             }
             None => 0,
         }
+    }
+
+    /// Returns true if the policy may evict this key. The stream of a feed stays.
+    fn may_evict(&self, policy: Policy, number: u8, entry: EntryRef<'_>) -> bool {
+        (entry.expire_at.is_some() || !policy.is_volatile)
+            && !self.feeds.is_stream(number, entry.key)
     }
 
     /// Returns `None` for `noeviction`.

@@ -1,7 +1,8 @@
-//! The replicated queue of victims, from which an LRU or LFU policy evicts.
+//! The replicated queue of victims, from which an LRU, LFU or LRM policy evicts.
 //!
 //! The leader fills the queue ahead of need, so eviction never waits for it. If a burst of writes
-//! empties the queue, the policy evicts random keys until the next list arrives.
+//! empties the queue, the [fallback](super::fallback) chooses until the next list arrives. Below its
+//! feature level, the policy evicts random keys.
 
 use crate::data::{EntryRef, Key};
 use crate::runtime::State;
@@ -36,9 +37,20 @@ impl Queue {
     pub(super) fn next(&self) -> usize {
         self.next
     }
+
+    /// Returns true if there is a list, and the key was written after it was chosen. A snapshot does
+    /// not keep the version of an empty list.
+    pub(super) fn predates(&self, entry: EntryRef<'_>) -> bool {
+        !self.victims.list.is_empty() && entry.version > self.victims.version
+    }
 }
 
 impl State {
+    #[inline]
+    pub(crate) fn lists_victims(&self) -> bool {
+        self.policy().is_some_and(Policy::lists_victims)
+    }
+
     /// Applies the change of [`VictimChange::to_args`]. Returns false for any other QUORATE SET.
     pub(crate) fn change_victims(&mut self, args: &[&[u8]]) -> bool {
         let change = VictimChange::of_args(args);
@@ -46,7 +58,7 @@ impl State {
             return false;
         };
         // The policy may have changed while the entry was on its way.
-        if !self.policy().is_some_and(Policy::follows_use) {
+        if !self.lists_victims() {
             return true;
         }
         let queue = &mut self.memory.queue;
@@ -66,7 +78,7 @@ impl State {
 
     /// Removes the queue if the policy has no use for it.
     pub(crate) fn drop_unused_victims(&mut self) {
-        if self.memory.queue.record_count() > 0 && !self.policy().is_some_and(Policy::follows_use) {
+        if self.memory.queue.record_count() > 0 && !self.lists_victims() {
             self.memory.queue = Queue::default();
             meter::free(|| self.store_queue());
         }
@@ -96,8 +108,7 @@ impl State {
         let (position, entry) = keys.entries_from(victim.position()).next()?;
         let is_victim = Victim::new(victim.database(), position) == victim
             && entry.version <= self.memory.queue.victims.version
-            && (entry.expire_at.is_some() || !policy.is_volatile)
-            && !self.feeds.is_stream(victim.database(), entry.key);
+            && self.may_evict(policy, victim.database(), entry);
         is_victim.then_some(entry)
     }
 

@@ -39,7 +39,7 @@ pub(super) fn sample<'a>(
             false => from_keys(database.keys(), share * key_count / candidates, random),
         };
         let entries = entries.into_iter();
-        let entries = entries.filter(|(_, entry)| entry.expire_at.is_some() || !policy.is_volatile);
+        let entries = entries.filter(|(_, entry)| state.may_evict(policy, number, *entry));
         samples.extend(entries.map(|(position, entry)| Sample {
             victim: Victim::new(number, position),
             entry,

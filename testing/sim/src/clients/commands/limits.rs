@@ -61,6 +61,7 @@ impl Author<'_> {
                 "volatile-random",
                 "volatile-lru",
                 "volatile-lfu",
+                "volatile-lrm",
             ];
             line += &format!(" maxmemory-policy {}", self.dice.pick(&policies));
         }

@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 
+use crate::runtime::memory::heat::Heat;
 use crate::system::Order;
 
 /// The unit of a mark's time. A node reports the reads of a key at most once in this time, unless
@@ -15,6 +16,9 @@ const NEW_COUNTER: u8 = 5;
 
 /// The counter of a mark whose time a client has stated. Any use raises it.
 const STATED_COUNTER: u8 = 0;
+
+/// Under LRU, a key is in use for this time after a use. Redis's clock cannot tell shorter times apart.
+const IN_USE_TICKS: i32 = (2_000 / TICK_MS) as i32;
 
 /// A point of the log's time. It wraps around after 13 years.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
@@ -73,6 +77,8 @@ pub(crate) struct Rank(u8, Reverse<i32>);
 /// The settings of the counters.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Counting {
+    /// The order of the policy.
+    pub(super) order: Order,
     /// `lfu-log-factor`.
     pub(super) log_factor: u64,
     /// `lfu-decay-time`; 0 means that counters never decay.
@@ -88,8 +94,8 @@ impl Counting {
         u64::from(mark.counter).saturating_sub(periods.unwrap_or(0)) as u8
     }
 
-    pub(super) fn rank(self, mark: Mark, order: Order, now: Stamp) -> Rank {
-        let counter = match order {
+    pub(super) fn rank(self, mark: Mark, now: Stamp) -> Rank {
+        let counter = match self.order {
             Order::Frequency => self.counter(mark, now),
             _ => 0,
         };
@@ -97,13 +103,18 @@ impl Counting {
     }
 
     /// Returns the mark after one more use. The higher the counter, the less likely it rises.
+    /// Under LRU, a counter above that of a new key only records that the key was used again.
     pub(super) fn used(self, mark: Mark, now: Stamp, random: u64) -> Mark {
         let counter = self.counter(mark, now);
         let odds = u64::from(counter.saturating_sub(NEW_COUNTER)).saturating_mul(self.log_factor);
         let rises = random.is_multiple_of(odds.saturating_add(1));
+        let least = match self.order {
+            Order::Frequency => 0,
+            _ => NEW_COUNTER + 1,
+        };
         Mark {
             time: later(mark.time, now),
-            counter: counter.saturating_add(rises.into()),
+            counter: counter.saturating_add(rises.into()).max(least),
         }
     }
 
@@ -113,6 +124,41 @@ impl Counting {
         let time = later(one.time, other.time);
         let counter = self.counter(one, time).max(self.counter(other, time));
         Mark { time, counter }
+    }
+}
+
+/// Turns marks into heat, at one time and under one policy.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct HeatScale {
+    pub(super) counting: Counting,
+    pub(super) now: Stamp,
+}
+
+impl HeatScale {
+    /// With the default factor, an LFU counter is 6 after one use, 7 after about 12, and 12 after 200.
+    pub(in crate::runtime::memory) fn heat(self, mark: Mark) -> Heat {
+        match self.counting.order {
+            _ if mark.counter <= NEW_COUNTER => Heat::Cold,
+            Order::Frequency => match self.counting.counter(mark, self.now) {
+                ..=NEW_COUNTER => Heat::Cold,
+                6 => Heat::Mild,
+                7..12 => Heat::Warm,
+                12.. => Heat::Hot,
+            },
+            _ => match mark.time.age(self.now) {
+                ..=IN_USE_TICKS => Heat::Hot,
+                age if age <= TICKS_PER_MINUTE as i32 => Heat::Warm,
+                _ => Heat::Mild,
+            },
+        }
+    }
+
+    /// Returns true if the keys that a burst has written once must go before this one.
+    pub(crate) fn is_in_use(self, mark: Mark) -> bool {
+        match self.counting.order {
+            Order::Frequency => self.heat(mark) != Heat::Cold,
+            _ => self.heat(mark) == Heat::Hot,
+        }
     }
 }
 

@@ -9,15 +9,18 @@ mod table;
 
 use std::cell::RefCell;
 
-use crate::data::{Key, KeyEvent, rolling};
+use super::write_times::WriteTimes;
+use crate::data::{EntryRef, Key, KeyEvent, rolling};
 use crate::runtime::State;
+use crate::runtime::state::VERSION_OPERATION_BITS;
 use crate::system::{LFU_DECAY_TIME, LFU_LOG_FACTOR, Order, Policy, SYSTEM_DATABASE};
 use crate::work::meter;
 
-use self::mark::{Counting, Rank, Stamp};
-use self::table::{KeyHash, MarkTable, Owner};
+use self::mark::{Counting, HeatScale, Rank, Stamp};
+use self::table::{MarkTable, Owner};
 
 pub(super) use self::mark::Mark;
+pub(super) use self::table::KeyHash;
 
 /// The size of one read in a report: `u8 shard | u32 tag | u32 time | u8 counter`, little-endian.
 const READ_BYTES: usize = 10;
@@ -56,6 +59,11 @@ impl Usage {
         self.mark_of(self.hash(database, key))
     }
 
+    /// Returns the marks of a shard with their tags.
+    pub(super) fn marks_in(&self, shard: u8) -> impl Iterator<Item = (u32, Mark)> {
+        self.table.marks_in(shard)
+    }
+
     pub(super) fn change_count(&self) -> u64 {
         self.change_count
     }
@@ -69,22 +77,25 @@ impl Usage {
         self.table.get(hash).unwrap_or(self.unknown)
     }
 
-    /// Reports hold this hash, so a change needs a new peer protocol.
     fn hash(&self, database: u8, key: &[u8]) -> KeyHash {
-        let hash = rolling::of_bytes(self.seed ^ u64::from(database) << 56, key);
-        KeyHash::new(hash as u8, (hash >> u32::BITS) as u32)
+        KeyHash::of(self.seed, database, key)
     }
 }
 
 impl State {
-    /// Starts or stops noting use, as the policy requires.
+    /// Starts or stops noting use and the times of writes, as the policy requires.
     pub(crate) fn follow_policy(&mut self) {
+        if self.policy().map(|it| it.order) != Some(Order::Modification) {
+            self.memory.write_times = None;
+        } else if self.memory.write_times.is_none() {
+            self.memory.write_times = Some(WriteTimes::new(self.applied(), self.time_ms()));
+        }
         if !self.policy().is_some_and(Policy::follows_use) {
             self.memory.usage = None;
         } else if self.memory.usage.is_none() {
             self.memory.usage = Some(Box::new(RefCell::new(Usage {
                 table: MarkTable::new(),
-                seed: self.seed(0, 0),
+                seed: self.usage_seed(),
                 unknown: Mark::of_new_key(Stamp::of_ms(self.time_ms())),
                 informed_since: None,
                 last_write: (0, KeyHash::default()),
@@ -148,10 +159,12 @@ impl State {
         if is_new {
             usage.set(self, hash, Mark::of_new_key(now));
         } else if !is_repeated {
-            // All replicas draw the same number, so their counters stay close.
-            let random = draw(version, hash);
-            let mark = self.counting().used(usage.mark_of(hash), now, random);
-            usage.set(self, hash, mark);
+            let (counting, before) = (self.counting(), usage.mark_of(hash));
+            // Under LRU, the commands that build a key, such as HSET and EXPIRE, are one use.
+            if counting.order == Order::Frequency || before.time != now {
+                // All replicas draw the same number, so their counters stay close.
+                usage.set(self, hash, counting.used(before, now, draw(version, hash)));
+            }
         }
     }
 
@@ -219,11 +232,15 @@ impl State {
 
     /// Returns the seconds since a key's last use, or 0 if no use is noted. A node that has just
     /// started must not call a key idle, so the result never covers a time of missed reads.
-    pub(crate) fn idle_seconds(&self, database: u8, key: &[u8], now_ms: u64) -> u64 {
+    pub(crate) fn idle_seconds(&self, database: u8, entry: EntryRef<'_>, now_ms: u64) -> u64 {
+        if let Some(times) = &self.memory.write_times {
+            let written_ms = times.time_ms(entry.version >> VERSION_OPERATION_BITS);
+            return now_ms.saturating_sub(written_ms) / 1_000;
+        }
         let Some(usage) = self.memory.usage.as_deref().map(RefCell::borrow) else {
             return 0;
         };
-        let (mark, now) = (usage.mark(database, key), Stamp::of_ms(now_ms));
+        let (mark, now) = (usage.mark(database, entry.key), Stamp::of_ms(now_ms));
         let known_seconds = match mark.is_stated() {
             true => u64::MAX,
             false => usage.informed_since.unwrap_or(now).seconds_until(now),
@@ -240,12 +257,22 @@ impl State {
 
     /// Returns the rank of a mark under the policy.
     pub(super) fn rank_at(&self, mark: Mark, now_ms: u64) -> Rank {
-        let order = self.policy().map_or(Order::Recency, |policy| policy.order);
-        self.counting().rank(mark, order, Stamp::of_ms(now_ms))
+        self.counting().rank(mark, Stamp::of_ms(now_ms))
+    }
+
+    pub(super) fn heat_scale(&self, now_ms: u64) -> HeatScale {
+        let (counting, now) = (self.counting(), Stamp::of_ms(now_ms));
+        HeatScale { counting, now }
+    }
+
+    /// Returns the seed of the keys' hashes. It is equal on all replicas.
+    pub(super) fn usage_seed(&self) -> u64 {
+        self.seed(0, 0)
     }
 
     fn counting(&self) -> Counting {
         Counting {
+            order: self.policy().map_or(Order::Recency, |policy| policy.order),
             log_factor: self.setting(&LFU_LOG_FACTOR),
             decay_minutes: self.setting(&LFU_DECAY_TIME),
         }

@@ -4,6 +4,7 @@
 //! anyway. That is rare, and it also clears out the marks of keys that no longer exist.
 
 use super::mark::{Mark, Rank, Stamp};
+use crate::data::rolling;
 
 /// Each shard is resized alone, which keeps the pause short.
 const SHARD_COUNT: usize = 256;
@@ -15,14 +16,20 @@ const BUCKET_KEYS: usize = BUCKET_SLOTS / 2;
 
 /// Forty bits of the hash of a key and its database.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub(super) struct KeyHash {
-    pub(super) shard: u8,
+pub(crate) struct KeyHash {
+    pub(crate) shard: u8,
     /// Picks the bucket, and identifies the key in it. Never 0.
-    pub(super) tag: u32,
+    pub(crate) tag: u32,
 }
 
 impl KeyHash {
-    pub(super) fn new(shard: u8, tag: u32) -> KeyHash {
+    /// Reports and the map of hot keys hold this hash, so a change needs a new feature level.
+    pub(crate) fn of(seed: u64, database: u8, key: &[u8]) -> KeyHash {
+        let hash = rolling::of_bytes(seed ^ u64::from(database) << 56, key);
+        KeyHash::new(hash as u8, (hash >> u32::BITS) as u32)
+    }
+
+    pub(crate) fn new(shard: u8, tag: u32) -> KeyHash {
         let tag = tag.max(1);
         KeyHash { shard, tag }
     }
@@ -107,6 +114,13 @@ impl MarkTable {
         let bucket = &shard[bucket_index(hash.tag, shard.len())];
         bucket.find(hash.tag).map(|slot| bucket.mark(slot))
     }
+
+    /// Returns the marks of a shard with their tags.
+    pub(super) fn marks_in(&self, shard: u8) -> impl Iterator<Item = (u32, Mark)> {
+        self.shards[usize::from(shard)]
+            .iter()
+            .flat_map(Bucket::marks)
+    }
 }
 
 impl Bucket {
@@ -120,6 +134,11 @@ impl Bucket {
 
     fn write(&mut self, slot: usize, tag: u32, mark: Mark) {
         (self.tags[slot], self.times[slot], self.counters[slot]) = (tag, mark.time, mark.counter);
+    }
+
+    fn marks(&self) -> impl Iterator<Item = (u32, Mark)> {
+        let taken = (0..BUCKET_SLOTS).filter(|slot| self.tags[*slot] != 0);
+        taken.map(|slot| (self.tags[slot], self.mark(slot)))
     }
 
     fn find(&self, tag: u32) -> Option<usize> {
@@ -144,9 +163,7 @@ fn needed_buckets(key_count: usize) -> usize {
 fn resize(shard: &mut Box<[Bucket]>, needed: usize, owner: &impl Owner) {
     let count = needed + needed / 4;
     let old = std::mem::replace(shard, vec![Bucket::default(); count].into());
-    for bucket in old.iter() {
-        for (slot, &tag) in bucket.tags.iter().enumerate().filter(|(_, it)| **it != 0) {
-            shard[bucket_index(tag, count)].insert(tag, bucket.mark(slot), owner);
-        }
+    for (tag, mark) in old.iter().flat_map(Bucket::marks) {
+        shard[bucket_index(tag, count)].insert(tag, mark, owner);
     }
 }
