@@ -18,10 +18,10 @@ from nodes import LIBC
 from nodes import Failure as Trouble
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-# Debian's package of each program that is needed.
+# The Debian packages that each program needs.
 PACKAGES = {
     "etcd": "etcd-server",
-    "protoc": "protobuf-compiler",
+    "protoc": "protobuf-compiler libprotobuf-dev",
     "perf": "linux-perf",
     "valgrind": "valgrind",
 }
@@ -56,7 +56,7 @@ def install(programs):
     missing = [program for program in programs if shutil.which(program) is None]
     if not missing:
         return
-    packages = sorted({PACKAGES[program] for program in missing})
+    packages = sorted({package for program in missing for package in PACKAGES[program].split()})
     by_hand = f"install {' '.join(packages)}, or leave a system out with --systems"
     if shutil.which("apt-get") is None:
         raise Trouble(f"{', '.join(missing)} not found, and no apt-get to install it: {by_hand}")
