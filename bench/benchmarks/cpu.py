@@ -1,8 +1,8 @@
 """Measures the processor time of each command: one node of Quorate beside one Redis and one Valkey.
 
 All run on tmpfs, and Redis and Valkey with `appendfsync always`. They take turns, in an order that rotates. The time is that of the
-whole process, with snapshots and rewrites of the append-only file. A ratio is Quorate's time divided by the peer's: the median of the
-rounds, with its quartiles. Less is better.
+whole process, with snapshots and rewrites of the append-only file. A figure is the median of the rounds, and ± is half the distance
+between their quartiles. Less is better.
 
 QUORATE and QUORATE_LOAD name programs that are built already.
 """

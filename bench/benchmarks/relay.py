@@ -12,7 +12,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
 from comparison import machine, pages, report, works
-from comparison.ratios import Ratio, rotated
+from comparison.ratios import rate, ratio, rotated, with_spread
 from comparison.sharded import CONNECTIONS, PAGE, PIPELINE, VALUE_BYTES, Cluster, started
 from comparison.systems import Quorate
 from nodes import request
@@ -23,12 +23,14 @@ SCRIPT = "local sum = 0 for i = 1, 100000 do sum = sum + i % 7 end return redis.
 SCRIPT_KEYS = ("a", "b")
 
 
-def paired(ours: Callable[[], float], theirs: Callable[[], float], rounds: int) -> Ratio:
+def paired(ours: Callable[[], float], theirs: Callable[[], float], rounds: int) -> list[str]:
+    """Returns the cells for both rates and their ratio."""
     rates: dict[Callable[[], float], list[float]] = {ours: [], theirs: []}
     for number in range(rounds):
         for turn in rotated([ours, theirs], number):
             rates[turn].append(turn())
-    return Ratio.of(rates[ours], rates[theirs])
+    first, second = (with_spread(own, rate) for own in rates.values())
+    return [first, second, ratio(first, second)]
 
 
 def throughput(cluster: Cluster, port: int, seconds: float, *flags: object) -> float:
@@ -36,7 +38,7 @@ def throughput(cluster: Cluster, port: int, seconds: float, *flags: object) -> f
     return float(works.generate(cluster.generator, "--target", f"127.0.0.1:{port}", *timed, *flags)["throughput"])
 
 
-def measure_relay(cluster: Cluster, read_share: int, rounds: int, seconds: float) -> Ratio:
+def measure_relay(cluster: Cluster, read_share: int, rounds: int, seconds: float) -> list[str]:
     """Compares a plain client of the first shard's node with a cluster client. Both have equally many requests in flight."""
     port = cluster.shards[0].ports[0]
     flags = ("--keys", KEYS, "--value-bytes", VALUE_BYTES, "--pipeline", PIPELINE, "--read-share", read_share)
@@ -50,7 +52,7 @@ def measure_relay(cluster: Cluster, read_share: int, rounds: int, seconds: float
 def script_rate(cluster: Cluster, seconds: float) -> float:
     """Runs one generator for each key, at the direct port of the key's shard."""
 
-    def rate(key: str) -> float:
+    def rate_at(key: str) -> float:
         # The direct port serves no keys before the second shard has joined.
         ports = [shard.direct_ports[0] for shard in cluster.shards] if len(cluster.shards) > 1 else cluster.shards[0].ports
         port = next(port for port in ports if not request(port, "EXISTS", key).startswith("-MOVED"))
@@ -58,7 +60,7 @@ def script_rate(cluster: Cluster, seconds: float) -> float:
         return throughput(cluster, port, seconds, "--command", command, "--connections", CONNECTIONS, "--pipeline", 4)
 
     with ThreadPoolExecutor() as pool:
-        return sum(pool.map(rate, SCRIPT_KEYS))
+        return sum(pool.map(rate_at, SCRIPT_KEYS))
 
 
 def main() -> None:
@@ -79,14 +81,15 @@ def main() -> None:
         shutil.rmtree(folder, ignore_errors=True)
     method = (
         f"Two shards had one node each. Pipelines had {PIPELINE} commands with values of {VALUE_BYTES} bytes. "
-        f"A script looped 100,000 times. A figure is the median of {rounds} paired rounds, with its quartiles."
+        f"A script looped 100,000 times. A figure is the median of {rounds} rounds."
     )
     rows = [
-        ["pipelined `SET`: the relay against a cluster client", str(writes)],
-        ["pipelined `GET`: the relay against a cluster client", str(reads)],
-        ["heavy scripts: two shards against one", str(scripts)],
+        ["pipelined `SET`: the relay against a cluster client", *writes],
+        ["pipelined `GET`: the relay against a cluster client", *reads],
+        ["heavy scripts: two shards against one", *scripts],
     ]
-    part = [*report.paragraph(" ".join([*origin[:-1], method])), *report.table(["throughput", "ratio"], rows)]
+    head = ["commands a second", "first", "second", "first ÷ second"]
+    part = [*report.paragraph(" ".join([*origin[:-1], method])), *report.table(head, rows)]
     print(*part, sep="\n")
     if not options.smoke:
         pages.replace_parts(PAGE, {"relay": part})

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any
 
 from comparison import machine, pages, plots, report
-from comparison.ratios import figure
+from comparison.ratios import figure, printed
 from comparison.sharded import CONNECTIONS, PAGE, PIPELINE, VALUE_BYTES, Cluster, Shard, started
 from comparison.systems import Quorate
 from nodes import request
@@ -102,17 +102,20 @@ def measure_move(cluster: Cluster, extent: Extent) -> list[str]:
     )
 
 
+def amounts(uses: Uses, count: int) -> list[str]:
+    seconds, written, resident = uses[count]
+    return [f"{figure(seconds)} s", *(f"{figure(size / 2**20)} MiB" for size in (written, resident))]
+
+
 def shares(uses: Uses, count: int) -> list[float]:
-    return [own / whole for own, whole in zip(uses[count], uses[1], strict=True)]
+    return [printed(own) / printed(whole) for own, whole in zip(amounts(uses, count), amounts(uses, 1), strict=True)]
 
 
 def table(uses: Uses) -> list[str]:
     def row(count: int) -> list[str]:
-        seconds, written, resident = uses[count]
-        amounts = [f"{figure(seconds)} s", f"{report.number(written / 2**20)} MiB", f"{report.number(resident / 2**20)} MiB"]
         if count == 1:
-            return ["1", *amounts]
-        cells = [f"{amount} ({share:.1%})" for amount, share in zip(amounts, shares(uses, count), strict=True)]
+            return ["1", *amounts(uses, 1)]
+        cells = [f"{amount} ({share:.1%})" for amount, share in zip(amounts(uses, count), shares(uses, count), strict=True)]
         return [cell.replace("%", " %") for cell in [str(count), *cells]]
 
     return report.table(["shards", *RESOURCES], [row(count) for count in uses])

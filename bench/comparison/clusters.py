@@ -1,4 +1,4 @@
-"""Compares clusters of three nodes in paired rounds, and tabulates the turns."""
+"""Compares clusters of three nodes in rounds, and tabulates the turns."""
 
 import contextlib
 import dataclasses
@@ -10,7 +10,7 @@ from typing import Literal
 
 from . import disks, works
 from .machine import say
-from .ratios import Ratio, figure, rotated
+from .ratios import rate, ratio, rotated, with_spread
 from .report import milliseconds, number, table
 from .systems import SYSTEMS
 from .works import Turn, Work
@@ -23,6 +23,8 @@ WARM_UP_SHARE = 0.2
 # These systems start slowly, which must not count. If all clients send WAITAOF at once, they wait for the replicas' timer. etcd takes
 # a third of a second for the first pipelines.
 SLOW_STARTERS, LONG_WARM_UP_SECONDS = ("waitaof", "etcd"), 1.1
+# Their turns are long, and their figures are far from Quorate's. So they take part only in every third round.
+SLOW_STARTERS_PERIOD = 3
 
 
 @dataclasses.dataclass(frozen=True)
@@ -57,6 +59,8 @@ def measure(plan: Plan, chosen: list[Work]) -> Iterator[tuple[Work, Turns]]:
                 turns: Turns = {name: [] for name in names if takes_part(name, work)}
                 for count in range(plan.rounds):
                     for name in rotated(list(turns), count):
+                        if name in SLOW_STARTERS and count % SLOW_STARTERS_PERIOD:
+                            continue
                         warm_up = LONG_WARM_UP_SECONDS if name in SLOW_STARTERS else plan.seconds * WARM_UP_SHARE
                         turns[name].append(works.measure(systems[name], work, plan.generator, plan.seconds, warm_up, count + 2, plan.keys))
                     say(f"{work.name:14}" + "".join(f"{name:>9} {number(own[-1]['throughput']):>9}/s" for name, own in turns.items()))
@@ -71,23 +75,20 @@ def median(turns: list[Turn], metric: Metric) -> float:
     return statistics.median(values(turns, metric))
 
 
-def ratio(turns: Turns, peer: str, metric: Metric) -> Ratio:
-    """Returns our figure divided by the peer's."""
-    return Ratio.of(values(turns["quorate"], metric), values(turns[peer], metric))
-
-
 def lines(results: dict[str, Turns]) -> list[str]:
     """Returns the table, with a row for each workload and system."""
     rows = []
     for work, turns in results.items():
+        rates = {name: with_spread(values(own, "throughput"), rate) for name, own in turns.items()}
+        times = {name: with_spread(values(own, "cpu_us")) for name, own in turns.items()}
         for name, own in turns.items():
             is_ours = name == "quorate"
             # With WAITAOF, the last writes of each turn wait for the replicas' timer, which would distort the tail.
             tail = "" if name == "waitaof" else milliseconds(median(own, "p99_us"))
             rows.append([
                 works.BY_NAME[work].title if is_ours else "", SYSTEMS[name].label,
-                number(median(own, "throughput")), "" if is_ours else str(ratio(turns, name, "throughput")),
-                figure(median(own, "cpu_us")), "" if is_ours else str(ratio(turns, name, "cpu_us")),
+                rates[name], "" if is_ours else ratio(rates["quorate"], rates[name]),
+                times[name], "" if is_ours else ratio(times["quorate"], times[name]),
                 milliseconds(median(own, "p50_us")), tail,
             ])  # fmt: skip
     head = ["workload", "system", "commands a second", "Quorate ÷ this", "processor µs", "Quorate ÷ this", "p50 ms", "p99 ms"]

@@ -10,7 +10,7 @@ from nodes import Failure, request
 from . import disks, works
 from .commands import MANY, SCRIPTS, WORKLOADS, Fill, Workload
 from .machine import say
-from .ratios import Ratio, figure, rotated
+from .ratios import figure, printed, ratio, rotated, with_spread
 from .report import table
 from .systems import SYSTEMS, Quorate, System
 
@@ -19,6 +19,8 @@ Times = dict[str, dict[str, list[float]]]
 # A server is idle if it uses less than this share of a core for this long.
 IDLE_SHARE, IDLE_SECONDS = 0.1, 0.01
 WARM_UP_SECONDS = 0.1
+# A complete run has time for this many rounds.
+ROUNDS = 5
 TITLES = {workload.name: workload.title for workload in WORKLOADS}
 
 
@@ -83,13 +85,13 @@ def cpu_seconds_when_idle(server: System) -> float:
             return before
 
 
-def ratios(times: Times, peer: str) -> dict[str, Ratio]:
+def ratios(times: Times, peer: str) -> dict[str, str]:
     """Returns our time divided by the peer's, for each workload that both ran."""
-    return {name: Ratio.of(row["quorate"], row[peer]) for name, row in times.items() if peer in row}
+    return {name: ratio(with_spread(row["quorate"]), with_spread(row[peer])) for name, row in times.items() if peer in row}
 
 
-def geometric_mean(times: Times, peer: str) -> float:
-    return statistics.geometric_mean(ratio.median for ratio in ratios(times, peer).values())
+def geometric_mean(times: Times, peer: str) -> str:
+    return figure(statistics.geometric_mean(map(printed, ratios(times, peer).values())))
 
 
 def peers_of(times: Times) -> list[str]:
@@ -97,13 +99,14 @@ def peers_of(times: Times) -> list[str]:
 
 
 def lines(times: Times) -> list[str]:
-    """Returns the table: our microseconds and the ratio to each peer for each workload, and then the means."""
+    """Returns the table: each system's microseconds and our ratio to each peer for each workload, and then the means."""
     peers = peers_of(times)
-    columns = [ratios(times, peer) for peer in peers]
+    systems, columns = ["quorate", *peers], [ratios(times, peer) for peer in peers]
     rows = [
-        [TITLES[name], figure(statistics.median(row["quorate"])), *(str(column.get(name, "")) for column in columns)]
+        [TITLES[name], *(with_spread(row[system]) if system in row else "" for system in systems), *(it.get(name, "") for it in columns)]
         for name, row in times.items()
     ]
     if peers:
-        rows.append(["**geometric mean**", "", *(f"**{figure(geometric_mean(times, peer))}**" for peer in peers)])
-    return table(["command", "Quorate, µs", *(f"× {SYSTEMS[peer].label}" for peer in peers)], rows)
+        rows.append(["**geometric mean**", *[""] * len(systems), *(f"**{geometric_mean(times, peer)}**" for peer in peers)])
+    head = [*(f"{SYSTEMS[system].label}, µs" for system in systems), *(f"Quorate ÷ {SYSTEMS[peer].label}" for peer in peers)]
+    return table(["command", *head], rows)

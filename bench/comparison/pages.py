@@ -8,8 +8,8 @@ from typing import Any, TypedDict
 
 from nodes import Failure
 
-from . import clusters, cpu, failover, plots, report, works
-from .ratios import figure
+from . import clusters, cpu, failover, memory, plots, report, threads, works
+from .ratios import figure, printed, rate, ratio
 from .systems import SYSTEMS
 
 PAGE, README = "docs/reference/benchmarks.md", "README.md"
@@ -27,6 +27,7 @@ class Form(TypedDict):
     seconds: float
     cpu_seconds: float
     trials: int
+    memory_keys: int
 
 
 class Results(TypedDict):
@@ -34,6 +35,9 @@ class Results(TypedDict):
     form: Form
     clusters: dict[str, clusters.Turns]
     cpu: cpu.Times
+    memory: memory.Sizes
+    peaks: memory.Peaks
+    threads: threads.Times
     failover: failover.Trials
 
 
@@ -51,10 +55,14 @@ def write(root: Path, results: Results) -> None:
     (folder / "throughput.svg").write_text(plots.throughput(results["clusters"]))
     (folder / "cpu.svg").write_text(plots.processor_time(results["cpu"]))
     faults = clusters.faults(results["clusters"])
+    keys = results["form"]["memory_keys"]
     replace_parts(root / PAGE, {
         "run": run_paragraphs(results),
         "clusters": [*clusters.lines(results["clusters"]), *([""] + report.paragraph(faults)[:-1] if faults else [])],
         "cpu": cpu.lines(results["cpu"]),
+        "memory": memory.lines(results["memory"], keys),
+        "peaks": memory.peak_lines(results["peaks"], keys),
+        "threads": threads.lines(results["threads"]),
         "failover": failover.lines(results["failover"]),
     })  # fmt: skip
     replace_parts(root / README, {"speed": summary(results)})
@@ -68,7 +76,7 @@ def replace_parts(path: Path, parts: dict[str, list[str]]) -> None:
         _, found, after = rest.partition(end)
         if not found:
             raise Failure(f"{path} lacks the marks '{begin.strip()}' and '{end}'")
-        text = before + begin + "\n".join(lines) + "\n" + end + after
+        text = before + begin + "\n".join(lines or ["The run has no figures for this part."]) + "\n" + end + after
     path.write_text(text)
 
 
@@ -78,11 +86,22 @@ def trial_note(form: Form) -> str:
 
 def run_paragraphs(results: Results) -> list[str]:
     form = results["form"]
-    extent = (
-        f"Each workload ran for {form['rounds']} rounds. A turn measured {form['seconds']:g} s of three nodes, or about "
-        f"{form['cpu_seconds']:g} s of one node.{trial_note(form)}"
-    )
+    extent = f"A turn measured {form['seconds']:g} s of three nodes, or about {form['cpu_seconds']:g} s of one node."
+    extent += rounds_sentence(results) + trial_note(form)
     return report.paragraph(" ".join([*report.origin(results["machine"], form["command"])[:-1], extent]))[:-1]
+
+
+def rounds_sentence(results: Results) -> str:
+    """Returns the sentence that gives each part's number of rounds."""
+    turns = [(name, len(own)) for row in results["clusters"].values() for name, own in row.items()]
+    counts = {
+        "three nodes": [count for name, count in turns if name not in clusters.SLOW_STARTERS],
+        "etcd and `WAITAOF`": [count for name, count in turns if name in clusters.SLOW_STARTERS],
+        "processor time": [len(row["quorate"]) for row in results["cpu"].values()],
+        "threads": [len(setups[0]["main_us"]["GET"]) for setups in results["threads"].values()],
+    }
+    parts = [f"{own[0]} for {part}" for part, own in counts.items() if own]
+    return f" The number of rounds was {', '.join(parts)}." if parts else ""
 
 
 def summary(results: Results) -> list[str]:
@@ -90,20 +109,29 @@ def summary(results: Results) -> list[str]:
     systems = [name for name in SYSTEMS if any(name in turns for turns in results["clusters"].values())]
     head = [with_release(SYSTEMS[name].label, results["machine"]["versions"]) for name in systems]
     rows = [[works.BY_NAME[work].title, *(summary_cell(turns, name) for name in systems)] for work, turns in results["clusters"].items()]
-
-    times, peers = results["cpu"], cpu.peers_of(results["cpu"])
-    means = " and ".join(f"{figure(cpu.geometric_mean(times, peer))} times that of {SYSTEMS[peer].label}" for peer in peers)
-    worst, name = max((ratio.median, name) for peer in peers for name, ratio in cpu.ratios(times, peer).items())
-    pause = statistics.median(trial["pause_ms"] for trial in results["failover"]["kill"]["quorate"])
-    sentences = (
-        f"These are medians of {results['form']['rounds']} rounds of Quorate {results['machine']['versions']['Quorate']} on "
-        f"{results['machine']['cores']} shared cores.{trial_note(results['form'])} Each round divides Quorate's rate by the other "
-        "system's. The brackets hold the median of those ratios, or \"equal\" if their quartiles include 1. "
-        f"On one node, Quorate's processor time for a command is {means}. That is the geometric mean of "
-        f"{len(cpu.ratios(times, peers[0]))} workloads; the worst ratio is {figure(worst)} ({cpu.TITLES[name]}). "
-        f"After `kill -9` of the leader, writes paused for a median of {figure(pause)} ms."
-    )
-    return [*report.table(["commands a second", *head], rows), "", *report.paragraph(sentences)[:-1]]
+    sentences = [
+        f"These are medians of one run of Quorate {results['machine']['versions']['Quorate']} on {results['machine']['cores']} shared "
+        f"cores.{trial_note(results['form'])} The brackets hold Quorate's rate divided by the other system's."
+    ]
+    if peers := cpu.peers_of(times := results["cpu"]):
+        means = " and ".join(f"{cpu.geometric_mean(times, peer)} times that of {SYSTEMS[peer].label}" for peer in peers)
+        worst, name = max((printed(cell), name) for peer in peers for name, cell in cpu.ratios(times, peer).items())
+        sentences.append(
+            f"On one node, Quorate's processor time for a command is {means}. That is the geometric mean of "
+            f"[{len(cpu.ratios(times, peers[0]))} workloads]({PAGE}#processor-time); the worst ratio is {figure(worst)} "
+            f"({cpu.TITLES[name]})."
+        )
+    if column := memory.ratios(results["memory"]):
+        worst, name = max((printed(cell), name) for name, cell in column.items())
+        sentences.append(
+            f"A node needs {memory.geometric_mean(results['memory'])} times the memory of the better of Redis and Valkey. That is the "
+            f"geometric mean of [{len(column)} kinds of data]({PAGE}#memory); the worst ratio is {figure(worst)} "
+            f"({memory.ROWS[name].title})."
+        )
+    if results["failover"]:
+        pause = statistics.median(trial["pause_ms"] for trial in results["failover"]["kill"]["quorate"])
+        sentences.append(f"After `kill -9` of the leader, writes paused for a median of {figure(pause)} ms.")
+    return [*report.table(["commands a second", *head], rows), "", *report.paragraph(" ".join(sentences))[:-1]]
 
 
 def with_release(label: str, versions: dict[str, str]) -> str:
@@ -114,8 +142,5 @@ def with_release(label: str, versions: dict[str, str]) -> str:
 def summary_cell(turns: clusters.Turns, system: str) -> str:
     if system not in turns:
         return ""
-    rate = report.number(float(f"{clusters.median(turns[system], 'throughput'):.3g}"))
-    if system == "quorate":
-        return rate
-    ratio = clusters.ratio(turns, system, "throughput")
-    return f"{rate} ({'equal' if ratio.is_equal else figure(ratio.median)})"
+    ours, theirs = (rate(clusters.median(turns[name], "throughput")) for name in ("quorate", system))
+    return ours if system == "quorate" else f"{theirs} ({ratio(ours, theirs)})"

@@ -5,8 +5,7 @@ import math
 from collections.abc import Iterable
 
 from . import clusters, cpu, works
-from .ratios import quartiles
-from .report import number
+from .ratios import printed, quartiles, rate
 from .systems import SYSTEMS
 
 COLOURS = {"quorate": "#0072b2", "redis": "#d55e00", "valkey": "#cc79a7", "waitaof": "#e69f00", "etcd": "#009e73"}
@@ -48,7 +47,7 @@ def throughput(results: dict[str, clusters.Turns]) -> str:
         for name, (low, median, high) in spreads.items():
             shapes.append(box(LEFT, y, max(median * scale, 1), 14, COLOURS[name]))
             shapes.append(box(LEFT + low * scale, y + 6, (high - low) * scale, 2, "#222"))
-            shapes.append(text(LEFT + high * scale + 6, y + 11, number(median)))
+            shapes.append(text(LEFT + high * scale + 6, y + 11, rate(median)))
             y += 16
         y += 16
     systems = [name for name in COLOURS if any(name in turns for turns in results.values())]
@@ -59,9 +58,9 @@ def processor_time(times: cpu.Times) -> str:
     """Draws our ratio to each peer for each workload, on a logarithmic axis."""
     columns = {peer: cpu.ratios(times, peer) for peer in cpu.peers_of(times)}
     names = [name for name in times if any(name in column for column in columns.values())]
-    every = [ratio for column in columns.values() for ratio in column.values()]
-    lowest = min(math.floor(math.log2(min(ratio.low for ratio in every))), -1)
-    highest = max(math.ceil(math.log2(max(ratio.high for ratio in every))), 1)
+    every = [printed(ratio) for column in columns.values() for ratio in column.values()]
+    lowest = min(math.floor(math.log2(min(every, default=1))), -1)
+    highest = max(math.ceil(math.log2(max(every, default=1))), 1)
 
     def x(ratio: float) -> float:
         return LEFT + (math.log2(ratio) - lowest) / (highest - lowest) * AREA
@@ -75,8 +74,7 @@ def processor_time(times: cpu.Times) -> str:
     for row, name in enumerate(names):
         shapes.append(text(LEFT - 10, TOP + 18 * row + 13, cpu.TITLES[name], "end"))
         for place, (peer, column) in enumerate(columns.items()):
-            ratio, y = column[name], TOP + 18 * row + 5 + 8 * place
-            shapes.append(box(x(ratio.low), y - 1, x(ratio.high) - x(ratio.low), 2, COLOURS[peer]))
-            shapes.append(f'<circle cx="{x(ratio.median):.1f}" cy="{y}" r="3.5" fill="{COLOURS[peer]}"/>')
-    title = "Quorate's processor time divided by the peer's, one node: median and quartiles"
+            y = TOP + 18 * row + 5 + 8 * place
+            shapes.append(f'<circle cx="{x(printed(column[name])):.1f}" cy="{y}" r="3.5" fill="{COLOURS[peer]}"/>')
+    title = "Quorate's processor time divided by the peer's, one node"
     return picture(title, legend_of(columns), bottom + 28, shapes)

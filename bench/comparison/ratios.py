@@ -1,8 +1,11 @@
-"""Paired rounds: the order of their turns, and the ratio of two systems."""
+"""Rounds: the order of their turns, their figures, and the ratio of two figures.
 
-import dataclasses
+A ratio divides two figures as they are printed, so that a reader gets the same result.
+"""
+
+import math
 import statistics
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import TypeVar
 
 Item = TypeVar("Item")
@@ -19,27 +22,28 @@ def quartiles(values: list[float]) -> list[float]:
     return statistics.quantiles(values, method="inclusive") if len(values) > 1 else values * 3
 
 
-@dataclasses.dataclass(frozen=True)
-class Ratio:
-    """The median and the quartiles of the ratios of paired turns."""
-
-    low: float
-    median: float
-    high: float
-
-    @classmethod
-    def of(cls, ours: Sequence[float], theirs: Sequence[float]) -> "Ratio":
-        return cls(*quartiles([mine / other for mine, other in zip(ours, theirs, strict=True)]))
-
-    @property
-    def is_equal(self) -> bool:
-        """Returns true if the quartiles, as they are printed, include 1."""
-        return round(self.low, 2) <= 1 <= round(self.high, 2)
-
-    def __str__(self) -> str:
-        return f"{'equal, ' * self.is_equal}{figure(self.median)} ({figure(self.low)}–{figure(self.high)})"
-
-
 def figure(value: float) -> str:
-    """Formats a number with about three significant digits."""
+    """Formats a number with two or three significant digits, and more from 1,000 on."""
+    if 0 < value < 0.0995:
+        return f"{value:.{1 - math.floor(math.log10(value))}f}"
     return f"{value:.2f}" if value < 9.995 else f"{value:.1f}" if value < 99.95 else f"{value:,.0f}"
+
+
+def rate(value: float) -> str:
+    """Formats a whole number with three significant digits."""
+    return f"{float(f'{value:.3g}'):,.0f}"
+
+
+def printed(text: str) -> float:
+    """Returns the number at the start of a text."""
+    return float(text.split()[0].replace(",", ""))
+
+
+def ratio(dividend: str, divisor: str) -> str:
+    return figure(printed(dividend) / printed(divisor))
+
+
+def with_spread(values: list[float], form: Callable[[float], str] = figure) -> str:
+    """Returns the median, and half the distance between the quartiles as a share of it."""
+    low, median, high = quartiles(values)
+    return f"{form(median)} ±{(high - low) / 2 / median:.0%}" if len(values) > 1 else form(median)

@@ -1,5 +1,6 @@
 """Formats numbers, paragraphs and tables as Markdown."""
 
+import re
 import textwrap
 from collections.abc import Mapping, Sequence
 from typing import Any
@@ -19,7 +20,9 @@ def milliseconds(microseconds: float) -> str:
 
 def paragraph(text: str) -> list[str]:
     """Returns the wrapped lines, and an empty one."""
-    return [*textwrap.wrap(text, LINE_WIDTH, break_long_words=False, break_on_hyphens=False), ""]
+    # The text of a link stays on one line.
+    glued = re.sub(r"\[.*?\]", lambda link: link[0].replace(" ", "\0"), text)
+    return [*(line.replace("\0", " ") for line in textwrap.wrap(glued, LINE_WIDTH, break_long_words=False, break_on_hyphens=False)), ""]
 
 
 def table(head: Sequence[str], rows: Sequence[Sequence[str]], text_columns: int = 1) -> list[str]:

@@ -1,0 +1,107 @@
+"""Tests that the benchmarks' page and the README follow from the stored results, and that a reader can check their ratios."""
+
+import json
+import random
+import shutil
+import tempfile
+import unittest
+from pathlib import Path
+
+from comparison import clusters, memory, pages, reader, threads
+from comparison.machine import ROOT
+
+PAGES = (pages.PAGE, pages.README)
+SYSTEMS = ("quorate", "redis", "valkey")
+
+
+def stored():
+    return json.loads((ROOT / pages.RESULTS).read_text())
+
+
+def rendered(results):
+    """Returns the page and the README for these results."""
+    with tempfile.TemporaryDirectory() as folder:
+        for page in PAGES:
+            (Path(folder) / page).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(ROOT / page, Path(folder) / page)
+        pages.write(Path(folder), results)
+        return [(Path(folder) / page).read_text() for page in PAGES]
+
+
+def invented(seed):
+    """Returns results whose figures and rounds differ a thousandfold."""
+    source = random.Random(seed)
+
+    def value():
+        return 10 ** source.uniform(0, 3)
+
+    def rounds():
+        return [value() for _ in range(5)]
+
+    def turn():
+        return {"throughput": 100 * value(), "cpu_us": value(), "p50_us": value(), "p99_us": value(), "faults": 0, "leader_changed": False}
+
+    def setup(system, count):
+        turns = {name: {command: rounds() for command in threads.COMMANDS} for name in ("main_us", "process_us", "io_us")}
+        return {"system": system, "io_threads": count, "idle_ms": value(), **turns}
+
+    return stored() | {
+        "clusters": {work: {name: [turn() for _ in range(9)] for name in SYSTEMS + clusters.SLOW_STARTERS} for work in ("set-1", "get-50")},
+        "cpu": {name: {system: rounds() for system in SYSTEMS} for name in ("set", "get", "incr")} | {"json-get": {"quorate": rounds()}},
+        "memory": {name: {system: value() for system in SYSTEMS} for name in memory.ROWS},
+        "peaks": {event: [2**20 * value() for _ in range(3)] for event in memory.EVENTS},
+        "threads": {transport: [setup(system, count) for system in SYSTEMS for count in (1, 2)] for transport in threads.TRANSPORTS},
+    }
+
+
+class Pages(unittest.TestCase):
+    def test_the_pages_are_those_of_the_stored_results(self):
+        self.assertEqual(rendered(stored()), [(ROOT / page).read_text() for page in PAGES], "bench/run --render writes them")
+
+    def test_each_published_ratio_follows_from_its_figures(self):
+        for page in PAGES:
+            text = (ROOT / page).read_text()
+            self.assertTrue(list(reader.claims(text)), page)
+            self.assertEqual(reader.mistakes(text), [], page)
+
+    def test_each_ratio_of_any_run_follows_from_its_figures(self):
+        for seed in range(20):
+            page, readme = rendered(invented(seed))
+            self.assertEqual(reader.mistakes(page) + reader.mistakes(readme), [], f"seed {seed}")
+            # Three nodes, processor time, memory, the peaks and threads.
+            self.assertEqual(len(list(reader.claims(page.partition("## Shards")[0]))), 16 + 8 + 11 + 4 + 24)
+            self.assertEqual(len(list(reader.claims(readme))), 8)
+
+    def test_the_readme_repeats_the_means_of_the_page(self):
+        page, readme = rendered(invented(0))
+        means = [cell for line in page.splitlines() if "**geometric mean**" in line for cell in line.split("**")[3::2]]
+        self.assertEqual(len(means), 3)
+        for mean in means:
+            self.assertIn(f" {mean} times ", readme.replace("\n", " "))
+
+    def test_the_readme_repeats_the_worst_ratios_of_the_page(self):
+        page, readme = rendered(invented(0))
+        for begin, end in [("## Processor time", "## Memory"), ("## Memory", "part: peaks")]:
+            worst, _ = max(reader.claims(page.partition(begin)[2].partition(end)[0]), key=lambda claim: claim[1])
+            self.assertIn(f"the worst ratio is {worst} (", readme.replace("\n", " "))
+
+    def test_the_reader_finds_a_wrong_ratio_in_each_kind_of_table(self):
+        tables = {
+            "| commands a second | Quorate | Redis |": "| SET | 142,000 | 102,000 ({}) |",
+            "| commands a second | first | second | first ÷ second |": "| SET | 142,000 ±2% | 102,000 ±3% | {} |",
+            "| workload | system | rate | Quorate ÷ this |": "| SET | Quorate | 142,000 |  |\n|  | Redis | 102,000 | {} |",
+            "| bytes of one | Quorate | Redis | Valkey | Quorate ÷ the better |": "| counter | 142 | 150 | 102 | {} |",
+            "| request | 1 thread | 2 threads | 2 ÷ 1 |": "| GET | 10.2 | 14.2 | {} |",
+            "| shards | memory |": "| 1 | 10,200 MiB |\n| 2 | 142 MiB ({} %) |",
+        }
+        for head, rows in tables.items():
+            self.assertEqual(reader.mistakes(f"{head}\n|---|\n{rows.format('1.39')}\n"), [], head)
+            self.assertEqual(reader.mistakes(f"{head}\n|---|\n{rows.format('1.40')}\n"), ["1.40 is 1.3922"], head)
+
+    def test_a_run_whose_parts_failed_still_has_its_pages(self):
+        page, _ = rendered(stored() | {part: {} for part in ("clusters", "cpu", "memory", "peaks", "threads", "failover")})
+        self.assertEqual(page.count("The run has no figures for this part."), 6)
+
+
+if __name__ == "__main__":
+    unittest.main()
