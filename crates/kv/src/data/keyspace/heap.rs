@@ -1,11 +1,12 @@
 //! The records of a segment, in pages that frozen views can share.
 //!
-//! A record is overwritten in place if it keeps its size and no view shares its page. Otherwise its
-//! new form is appended, and the old one becomes a *gap*. So a snapshot costs only the records that
+//! A record is overwritten in place if it does not grow and no view shares its page. Otherwise its
+//! new form is appended. The bytes that it leaves are a *gap*. So a snapshot costs only the records that
 //! change meanwhile. When the gaps have grown, the segment copies its records into a new heap.
 //!
 //! All pages have one size, so the allocator can reuse any that becomes free.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use super::record::Record;
@@ -48,17 +49,21 @@ impl Heap {
         record.write(&mut Arc::make_mut(&mut self.pages[page])[offset..offset + size]);
         self.end += size;
         self.record_bytes += size;
-        Address((page << OFFSET_BITS | offset) as u32)
+        Address::new(page, offset)
     }
 
     /// Replaces a record, and returns the address of the new one.
     #[inline]
     pub(super) fn replace(&mut self, address: Address, record: Record<'_>) -> Address {
         let ((page, offset), size) = (address.split(), record.size());
-        if self.get(address).size() == size
-            && let Some(page) = Arc::get_mut(&mut self.pages[page])
+        let old_size = self.bytes(address).len();
+        if size <= old_size
+            && let Some(bytes) = Arc::get_mut(&mut self.pages[page])
         {
-            record.write(&mut page[offset..offset + size]);
+            record.write(&mut bytes[offset..offset + size]);
+            if size < old_size {
+                self.release(page, offset + size..offset + old_size);
+            }
             return address;
         }
         self.remove(address);
@@ -66,15 +71,19 @@ impl Heap {
     }
 
     pub(super) fn remove(&mut self, address: Address) {
-        let ((page, offset), size) = (address.split(), self.get(address).size());
-        self.record_bytes -= size;
+        let (page, offset) = address.split();
+        self.release(page, offset..offset + self.bytes(address).len());
+    }
+
+    fn release(&mut self, page: usize, bytes: Range<usize>) {
+        self.record_bytes -= bytes.len();
         if self.record_bytes == 0 {
             *self = Heap::default();
-        } else if page == self.pages.len() - 1 && offset + size == self.end {
+        } else if page == self.pages.len() - 1 && bytes.end == self.end {
             // A key that changes again and again leaves no gaps.
-            self.end = offset;
+            self.end = bytes.start;
         } else {
-            self.gap_bytes += size;
+            self.gap_bytes += bytes.len();
         }
     }
 
@@ -91,6 +100,13 @@ impl Heap {
     pub(super) fn get(&self, address: Address) -> Record<'_> {
         let (page, offset) = address.split();
         Record::read(&self.pages[page][offset..])
+    }
+
+    #[inline(always)]
+    pub(super) fn bytes(&self, address: Address) -> &[u8] {
+        let (page, offset) = address.split();
+        let bytes = &self.pages[page][offset..];
+        &bytes[..Record::size_at(bytes)]
     }
 
     /// Prefetches the reference to a record's page.
@@ -113,7 +129,49 @@ impl Heap {
     }
 }
 
+/// Fills a new heap. It keeps the last page to itself, so a record costs no check of a reference count.
+pub(super) struct HeapBuilder {
+    heap: Heap,
+    page: [u8; PAGE_BYTES],
+}
+
+impl HeapBuilder {
+    pub(super) fn new() -> HeapBuilder {
+        HeapBuilder {
+            heap: Heap::default(),
+            page: [0; PAGE_BYTES],
+        }
+    }
+
+    /// Appends the [bytes](Heap::bytes) of a record.
+    #[inline]
+    pub(super) fn push(&mut self, record: &[u8]) -> Address {
+        let heap = &mut self.heap;
+        if heap.end + record.len() > PAGE_BYTES {
+            heap.pages.push(Arc::new(self.page));
+            heap.end = 0;
+        }
+        let offset = heap.end;
+        heap.end += record.len();
+        heap.record_bytes += record.len();
+        self.page[offset..heap.end].copy_from_slice(record);
+        Address::new(heap.pages.len(), offset)
+    }
+
+    pub(super) fn finish(mut self) -> Heap {
+        if self.heap.end > 0 {
+            self.heap.pages.push(Arc::new(self.page));
+        }
+        self.heap
+    }
+}
+
 impl Address {
+    #[inline]
+    fn new(page: usize, offset: usize) -> Address {
+        Address((page << OFFSET_BITS | offset) as u32)
+    }
+
     #[inline]
     fn split(self) -> (usize, usize) {
         let bits = self.0 as usize;

@@ -54,6 +54,15 @@ impl<'a> Record<'a> {
         }
     }
 
+    /// Returns the [size](Record::size) of the record at the start of `bytes`.
+    #[inline(always)]
+    pub(super) fn size_at(bytes: &[u8]) -> usize {
+        let &[low, high, key_length] = bytes.first_chunk().expect("a record has a head");
+        let bits = usize::from(u16::from_le_bytes([low, high]));
+        let expiry_bytes = usize::from(bits & EXPIRES != 0) * EXPIRY_BYTES;
+        HEAD_BYTES + usize::from(key_length) + bits % (1 << LENGTH_BITS) + expiry_bytes
+    }
+
     /// Writes the record into `bytes`, which have its [size](Record::size).
     #[inline]
     pub(super) fn write(self, bytes: &mut [u8]) {

@@ -12,7 +12,7 @@
 use std::ops::Range;
 
 use super::entry::{Entry, EntryRef};
-use super::heap::{Address, Heap};
+use super::heap::{Address, Heap, HeapBuilder};
 use super::pages::Pages;
 use super::position::{Placement, Position};
 use super::record::Record;
@@ -28,6 +28,9 @@ pub(super) const SEGMENT_KEYS_LIMIT: usize = 1 << 16;
 
 /// The places that a search first examines on each side of its estimate: about one cache line.
 pub(super) const REACH_MIN: usize = 7;
+
+/// The number of entries by which prefetching leads a compaction.
+const COPY_AHEAD: usize = 8;
 
 /// The bit of [`Place::target`] that marks a whole entry.
 const WHOLE: u32 = 1 << 31;
@@ -150,7 +153,7 @@ impl Segment {
     /// Returns the bytes that an entry uses in the segment and in its own allocations.
     pub(super) fn used_bytes(&self, rank: usize) -> usize {
         let entry_bytes = match self.target(rank) {
-            Target::Record(address) => self.records.get(address).size(),
+            Target::Record(address) => self.records.bytes(address).len(),
             Target::Whole(index) => {
                 let entry = self.entries.get(index);
                 size_of::<Entry>() + entry.key.heap_bytes() + entry.value.heap_bytes()
@@ -268,12 +271,17 @@ impl Segment {
     /// Copies the records into a heap without gaps.
     #[cold]
     fn compact(&mut self) {
-        let old = std::mem::take(&mut self.records);
-        for place in &mut self.places {
-            if let Target::Record(address) = Target::decode(place.target) {
-                place.target = Target::Record(self.records.push(old.get(address))).encode();
+        let mut records = HeapBuilder::new();
+        for rank in 0..self.len() {
+            if rank + COPY_AHEAD < self.len() {
+                self.prefetch_entry(rank + COPY_AHEAD);
+            }
+            if let Target::Record(address) = self.target(rank) {
+                let address = records.push(self.records.bytes(address));
+                self.places[rank].target = Target::Record(address).encode();
             }
         }
+        self.records = records.finish();
     }
 
     /// Returns a rank near the middle that keeps equal positions together, or `None` if all
