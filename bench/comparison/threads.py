@@ -26,8 +26,10 @@ IO_THREAD_NAMES = ("io-", "io_thd_")
 WARM_UP_SECONDS = 0.1
 # Valkey starts its I/O threads only after a time under load. A turn waits for them at most this many times its length.
 START_TURNS = 5
-# The servers rest for this many times the length of a turn. Their idle time is then measured for as long.
+# The idle time is measured for this many times the length of a turn.
 IDLE_TURNS = 6
+# Valkey's I/O threads spin for seconds after a load. The measurement is repeated while any use this share of a core.
+IDLE_SHARE, IDLE_ATTEMPTS_MAX = 0.01, 5
 SET = template("SET", ("key:%012d", 16), ("%b", works.VALUE_BYTES))
 
 
@@ -177,10 +179,14 @@ def thread_seconds(task: Path) -> float:
 def idle_milliseconds(servers: Sequence[Server], seconds: float) -> list[float]:
     """Returns each server's processor time in a second without requests."""
     wait_until("the snapshots to end", lambda: not any(single.is_saving(server.connection) for server in servers))
-    time.sleep(seconds)
-    before = [machine.cpu_seconds(server.process.pid) for server in servers]
-    time.sleep(seconds)
-    return [(machine.cpu_seconds(server.process.pid) - earlier) * 1000 / seconds for server, earlier in zip(servers, before, strict=True)]
+    time.sleep(seconds / 2)
+    for _ in range(IDLE_ATTEMPTS_MAX):
+        before = [counters(server) for server in servers]
+        time.sleep(seconds)
+        changes = [(old, counters(server)) for server, old in zip(servers, before, strict=True)]
+        if all(new.io_seconds - old.io_seconds < IDLE_SHARE * seconds for old, new in changes):
+            break
+    return [(new.process_seconds - old.process_seconds) * 1000 / seconds for old, new in changes]
 
 
 def lines(times: Times) -> list[str]:
