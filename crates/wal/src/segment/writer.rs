@@ -19,6 +19,11 @@ const GATHER_BODY_BYTES: usize = 32 << 10;
 /// arrives meanwhile waits for one piece at most.
 pub(crate) const ZERO_PIECE_BYTES: u64 = 128 << 10;
 
+/// The unit of the kernel's cache. It reads a missing page from the disk before it changes a part.
+const PAGE_BYTES: u64 = 4096;
+
+static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
+
 /// The segment that records are added to.
 pub(crate) struct Writer {
     pub(crate) file: Box<dyn File>,
@@ -56,6 +61,10 @@ impl Writer {
             self.room()
         );
         let mut slices = batch.slices();
+        let filler = filler_bytes(self.end, batch.len, self.segment_bytes);
+        if filler > 0 {
+            slices.push(IoSlice::new(&ZEROS[..filler]));
+        }
         self.file.write_all_vectored_at(self.end, &mut slices)?;
         let is_first_unsynced = self.durable == self.end;
         self.end += batch.len;
@@ -126,9 +135,20 @@ impl Writer {
     }
 }
 
+/// Counts the zeros that complete the last page of a write, if the write begins that page.
+///
+/// The file has zeros there already, but they were written long ago and may have left the cache.
+/// A write of the whole page needs no read.
+fn filler_bytes(offset: u64, len: u64, segment_bytes: u64) -> usize {
+    let end = offset + len;
+    match end > offset.next_multiple_of(PAGE_BYTES) {
+        true => (end.next_multiple_of(PAGE_BYTES).min(segment_bytes) - end) as usize,
+        false => 0,
+    }
+}
+
 /// Writes zeros over a range of a file.
 pub(crate) fn write_zeros(file: &mut dyn File, mut from: u64, len: u64) -> io::Result<()> {
-    static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
     let end = from + len;
     while from < end {
         let piece = (end - from).min(ZEROS.len() as u64);
@@ -248,5 +268,20 @@ impl Batch {
             Piece::Shared(body) => body.as_ref(),
         });
         bytes.map(IoSlice::new).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_write_completes_only_a_page_that_it_begins() {
+        assert_eq!(filler_bytes(512, 64, 8192), 0);
+        assert_eq!(filler_bytes(4032, 64, 8192), 0);
+        assert_eq!(filler_bytes(4096, 64, 8192), 4032);
+        assert_eq!(filler_bytes(4088, 64, 8192), 4040);
+        assert_eq!(filler_bytes(512, 7680, 16384), 0);
+        assert_eq!(filler_bytes(4096, 64, 4608), 448, "the file does not grow");
     }
 }
