@@ -3,7 +3,7 @@
 //! A leader announces a new commit index with an empty append, which each follower answers. These
 //! *notices* double the messages of a write. While writes follow each other closely, a notice waits
 //! for the next message to its follower, or for [`Config::notice_delay_us`](crate::Config). A later
-//! append replaces it. To Raft, this is a network that delays or loses a message.
+//! append or notice replaces it. To Raft, this is a network that delays or loses a message.
 //!
 //! A notice never waits if it starts a read round, or if its follower forwards writes. So only
 //! subscribers and waiting clients of the other followers can see the delay.
@@ -14,7 +14,8 @@ use raft::{Message, NodeId, Round};
 
 use crate::message::PeerMessage;
 
-/// Appends follow each other closely if they are at most this far apart.
+/// A write follows closely if it comes at most this long after the last append or notice. So a slow
+/// commit does not count as a pause.
 const CLOSE_US: u64 = 2_000;
 
 /// The time for which a follower gets its notices at once after it has forwarded a batch.
@@ -32,8 +33,9 @@ struct Follower {
     held: Option<(PeerMessage, u64)>,
     /// The read round of the last append.
     round: Round,
+    /// The time of the last append or notice.
     appended_us: Option<u64>,
-    /// True if the last two appends with entries were close.
+    /// True if the last append with entries followed closely.
     expects_append: bool,
     forwards_until_us: u64,
 }
@@ -65,6 +67,7 @@ impl CommitNotices {
             let is_append = matches!(message, PeerMessage::Raft(Message::AppendEntries(_)));
             match follower.held.take() {
                 None if may_wait => follower.held = Some((message, now_us + self.delay_us)),
+                Some((_, due_us)) if may_wait => follower.held = Some((message, due_us)),
                 Some((notice, _)) if !is_append => out.extend([(to, notice), (to, message)]),
                 _ => out.push((to, message)),
             }
@@ -89,8 +92,8 @@ impl Follower {
             return false;
         };
         let starts_round = std::mem::replace(&mut self.round, append.round) != append.round;
+        let previous_us = self.appended_us.replace(now_us);
         if !append.entries.is_empty() {
-            let previous_us = self.appended_us.replace(now_us);
             self.expects_append = previous_us.is_some_and(|us| now_us - us <= CLOSE_US);
             return false;
         }
@@ -163,6 +166,31 @@ mod tests {
         assert_eq!(notices.deadline_us(), Some(DELAY_US));
         assert_eq!(sent(&mut notices, DELAY_US - 1, &[]), []);
         assert_eq!(sent(&mut notices, DELAY_US, &[]), [append(0, 0)]);
+        assert_eq!(notices.deadline_us(), None);
+    }
+
+    #[test]
+    fn a_later_notice_replaces_the_waiting_one_and_keeps_its_deadline() {
+        let mut notices = after_close_appends();
+        let mut later = append(0, 0);
+        if let PeerMessage::Raft(Message::AppendEntries(append)) = &mut later {
+            append.commit = LogIndex(2);
+        }
+        let later = [later];
+        assert_eq!(sent(&mut notices, 0, &[append(0, 0)]), []);
+        assert_eq!(sent(&mut notices, DELAY_US - 1, &later), []);
+        assert_eq!(sent(&mut notices, DELAY_US, &[]), later);
+    }
+
+    #[test]
+    fn writes_that_commit_slowly_still_follow_closely() {
+        let mut notices = CommitNotices::new(DELAY_US);
+        let (write, notice) = ([append(1, 0)], [append(0, 0)]);
+        assert_eq!(sent(&mut notices, 0, &write), write);
+        assert_eq!(sent(&mut notices, 10_000, &notice), notice);
+        assert_eq!(sent(&mut notices, 10_100, &write), write);
+        assert_eq!(sent(&mut notices, 20_000, &notice), []);
+        assert_eq!(sent(&mut notices, 20_100, &write), write);
         assert_eq!(notices.deadline_us(), None);
     }
 
