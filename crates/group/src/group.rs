@@ -320,6 +320,12 @@ impl Group {
         }
     }
 
+    /// Returns false if [`persisted`](Self::persisted) can wait for the next message or tick.
+    #[inline]
+    pub fn awaits_disk(&self) -> bool {
+        !self.held.is_empty() || self.raft.awaits_disk()
+    }
+
     /// Returns the number of messages that wait for the disk.
     pub fn held_messages(&self) -> usize {
         self.held.iter().map(|(_, envelopes)| envelopes.len()).sum()

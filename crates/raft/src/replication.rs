@@ -265,6 +265,21 @@ impl Raft {
         }
     }
 
+    /// Returns false if the report of a finished write can wait for the next message or tick.
+    ///
+    /// A leader's own disk usually finishes first, and commits nothing until a follower answers.
+    pub fn awaits_disk(&self) -> bool {
+        let State::Leader(leader) = &self.state else {
+            return true;
+        };
+        let (last, commit) = (self.log.last().index, self.log.commit());
+        let stored = |voter| match leader.progress.get(&voter) {
+            _ if voter == self.config.id => last,
+            progress => progress.map_or(LogIndex(0), |progress| progress.match_index),
+        };
+        commit == last || quorum::reached(self.confs.latest(), stored) > commit
+    }
+
     /// Sends a follower the entries that were read from disk for it.
     pub(crate) fn send_read_back(&mut self, node: NodeId, entries: Option<Vec<Entry>>) {
         let State::Leader(leader) = &mut self.state else {

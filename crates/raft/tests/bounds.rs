@@ -58,6 +58,43 @@ fn a_leader_whose_disk_falls_behind_the_followers_refuses_proposals() {
     );
 }
 
+#[test]
+fn a_leader_awaits_its_disk_only_once_a_follower_has_answered() {
+    let mut cluster = group(|_| {});
+    for node in cluster.nodes.values_mut() {
+        node.disk = Disk::Slow;
+    }
+    let finish = |cluster: &mut Cluster, id| {
+        cluster.finish_write(id);
+        cluster.settle();
+    };
+    cluster.propose(LEADER, "a proposal");
+    cluster.settle();
+    assert!(!cluster.raft(LEADER).awaits_disk());
+    assert!(cluster.raft(FOLLOWER).awaits_disk());
+
+    finish(&mut cluster, FOLLOWER);
+    let leader = cluster.raft(LEADER);
+    assert!(leader.commit() < leader.last_index() && leader.awaits_disk());
+
+    // No further message will come, and the write still counts against the limit of proposals.
+    finish(&mut cluster, NodeId(3));
+    let leader = cluster.raft(LEADER);
+    assert!(leader.commit() == leader.last_index() && leader.awaits_disk());
+}
+
+#[test]
+fn a_single_voter_always_awaits_its_disk() {
+    let mut cluster = Cluster::new(1, |_| {});
+    cluster.input(LEADER, "campaigns", Raft::campaign);
+    cluster.settle();
+    for node in cluster.nodes.values_mut() {
+        node.disk = Disk::Slow;
+    }
+    assert!(cluster.propose(LEADER, "a proposal").is_some());
+    assert!(cluster.raft(LEADER).awaits_disk());
+}
+
 /// A large proposal is refused only when a small one would be too.
 #[test]
 fn a_large_proposal_is_not_starved_by_small_ones() {

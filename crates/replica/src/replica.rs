@@ -152,6 +152,12 @@ impl Replica {
         self.group.persisted(write);
     }
 
+    /// Returns false if [`persisted`](Self::persisted) can wait for the next message or tick. A finished
+    /// write then need not wake the caller.
+    pub fn awaits_disk(&self) -> bool {
+        self.group.awaits_disk()
+    }
+
     /// Takes entries that were read back from the log on disk.
     pub fn entries_read(&mut self, now: Now, request: ReadRequestId, entries: Vec<Entry>) {
         self.set_now(now);

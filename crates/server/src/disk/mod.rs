@@ -14,6 +14,9 @@
 //! fills the queue and then checks the flag. `SeqCst` or the queue's lock orders these steps, so no
 //! wake-up is lost.
 //!
+//! A leader's write commits nothing until a follower answers. So it does not wake the reactor, which
+//! finds the completion when that answer arrives.
+//!
 //! # Failure
 //! A failed write or sync is fatal. The contents of the disk are unknown, and a retry can report
 //! success for lost data (Rebello et al., USENIX ATC 2020). The process logs one line and exits
@@ -144,6 +147,8 @@ struct Shared {
     completions: Mutex<Vec<Completion>>,
     /// True while the reactor is in its poll or about to enter it.
     is_reactor_asleep: AtomicBool,
+    /// False if a [`Completion::Persisted`] can wait until something else ends that poll.
+    awaits_writes: AtomicBool,
     /// The space state last reported to the reactor.
     is_low: AtomicBool,
     /// The log's size on disk, for INFO.
@@ -178,6 +183,7 @@ impl Disk {
             filled: Condvar::new(),
             completions: Mutex::new(Vec::new()),
             is_reactor_asleep: AtomicBool::new(false),
+            awaits_writes: AtomicBool::new(true),
             is_low: AtomicBool::new(false),
             log_bytes: AtomicU64::new(0),
             syncs: Arc::default(),
@@ -229,7 +235,9 @@ impl Disk {
     }
 
     /// Announces that the reactor will sleep. Returns false if a completion is waiting.
-    pub(crate) fn before_sleep(&mut self) -> bool {
+    /// A finished write ends the sleep only with `awaits_writes`.
+    pub(crate) fn before_sleep(&mut self, awaits_writes: bool) -> bool {
+        (self.shared.awaits_writes).store(awaits_writes, Ordering::SeqCst);
         self.shared.is_reactor_asleep.store(true, Ordering::SeqCst);
         lock(&self.shared.completions).is_empty()
     }
@@ -324,7 +332,11 @@ impl Shared {
     }
 
     fn complete(&self, completion: Completion) {
+        let is_write = matches!(completion, Completion::Persisted(_));
         lock(&self.completions).push(completion);
+        if is_write && !self.awaits_writes.load(Ordering::SeqCst) {
+            return;
+        }
         if self.is_reactor_asleep.swap(false, Ordering::SeqCst)
             && let Err(error) = self.waker.wake()
         {

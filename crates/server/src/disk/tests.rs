@@ -61,6 +61,23 @@ fn wait_for(disk: &mut Disk, is_it: impl Fn(&Completion) -> bool) {
 }
 
 #[test]
+fn a_write_wakes_only_a_reactor_that_awaits_it() {
+    let wakes = |awaits_writes, completion| {
+        let (mut poll, mut disk) = start(&MemVfs::new(1));
+        assert!(disk.before_sleep(awaits_writes));
+        disk.shared.complete(completion);
+        let mut events = mio::Events::with_capacity(1);
+        poll.poll(&mut events, Some(Duration::ZERO))
+            .expect("a poll");
+        assert!(!disk.before_sleep(true), "the completion is kept");
+        !events.is_empty()
+    };
+    assert!(wakes(true, Completion::Persisted(WriteId(1))));
+    assert!(!wakes(false, Completion::Persisted(WriteId(1))));
+    assert!(wakes(false, Completion::Space { is_low: true }));
+}
+
+#[test]
 fn a_start_on_a_full_disk_says_so_before_anything_else() {
     let vfs = MemVfs::new(1);
     drop(open(&vfs));

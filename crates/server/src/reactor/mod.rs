@@ -217,7 +217,7 @@ impl Reactor {
             .filter_map(Listener::resume_at_us)
             .chain(parts.replica.next_turn_us())
             .fold(self.next_tick_us, u64::min);
-        let timeout = match is_busy || !parts.disk.before_sleep() {
+        let timeout = match is_busy || !parts.disk.before_sleep(parts.replica.awaits_disk()) {
             true => Duration::ZERO,
             false => Duration::from_micros(until.saturating_sub(now_us)),
         };
