@@ -75,6 +75,11 @@ impl Budget {
         }
     }
 
+    /// Returns the size of a unit's entries in feeds, beyond which they omit old values.
+    pub(super) fn old_values_bytes_max(&self) -> u64 {
+        self.steps.min(self.bytes) / 2
+    }
+
     /// Returns true if these calls may exceed the budget. `turns` is set if a script makes them.
     /// `feeds` has the VALUES of each feed.
     pub(super) fn may_stop<'a>(

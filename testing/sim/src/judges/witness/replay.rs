@@ -296,6 +296,7 @@ impl<'a, 'b> Replay<'a, 'b> {
             self.found.memory.set(name, value);
             if let Some(number) = integer(value) {
                 self.budget.set(name, number.cast_unsigned());
+                self.found.feeds.old_values_bytes_max = Some(self.budget.old_values_bytes_max());
             }
         }
     }

@@ -29,10 +29,12 @@ pub(super) enum Change {
 }
 
 /// The states of a key around one of its events, as far as the model knows them.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct States {
     /// Known for the key's first event in its unit, if an earlier unit has changed the key.
     pub(super) before: Option<Rc<Image>>,
+    /// True for an eviction, and if the unit's entries may have taken half of its budget.
+    pub(super) may_omit_before: bool,
     /// Known for the key's last event in its unit.
     pub(super) after: Option<Rc<Image>>,
 }
@@ -99,6 +101,17 @@ impl Feed {
                 is_end: count == selected.len(),
             });
             self.trim(time_ms);
+        }
+    }
+
+    /// Returns an upper bound for the size of a change's entry.
+    pub(super) fn entry_bytes_most(&self, change: &Change) -> u64 {
+        match change {
+            _ if !self.selects(change) => 0,
+            Change::Key(_, (_, key), _) => {
+                (ENTRY_BYTES_MAX + key.len()) as u64 + self.values_bytes()
+            }
+            Change::Flush(_) => ENTRY_BYTES_MAX as u64,
         }
     }
 

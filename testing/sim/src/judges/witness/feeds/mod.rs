@@ -35,6 +35,8 @@ pub(super) struct Feeds {
     feeds: Vec<Feed>,
     /// The state of each key after its last change.
     known: BTreeMap<Name, Rc<Image>>,
+    /// The size of a unit's entries beyond which they omit old values. No unit reaches the default.
+    pub(super) old_values_bytes_max: Option<u64>,
 }
 
 impl Feeds {
@@ -116,9 +118,14 @@ impl Feeds {
         let events: Vec<Event<'_>> = events.iter().copied().filter(is_change).collect();
         for (unit, events) in units.iter().zip(divide(&units, &events).map_err(wrong)?) {
             let mut changes = changes(unit, events).map_err(wrong)?;
+            let mut unit_bytes = 0;
             for change in &mut changes {
+                let feeds = self.feeds.iter();
+                unit_bytes += feeds.map(|it| it.entry_bytes_most(change)).sum::<u64>();
                 match change {
-                    Change::Key(_, name, states) => {
+                    Change::Key(event, name, states) => {
+                        let is_large = self.old_values_bytes_max.is_some_and(|it| unit_bytes > it);
+                        states.may_omit_before = is_large || *event == KeyEvent::Evicted;
                         states.before = self.known.remove(name);
                         (self.known).extend(states.after.clone().map(|it| (name.clone(), it)));
                     }
@@ -199,8 +206,11 @@ fn changes(unit: &Unit, events: &[Event<'_>]) -> Result<Vec<Change>, String> {
         let name = (db, key.to_vec());
         let (image, _) = unit.keys.get(&name).ok_or_else(|| unexplained(this))?;
         let is_last = flushes.len() == unit.flushes.len() && seen.insert(name.clone());
-        let (before, after) = (None, is_last.then(|| Rc::clone(image)));
-        changes.push(Change::Key(event, name, States { before, after }));
+        let states = States {
+            after: is_last.then(|| Rc::clone(image)),
+            ..States::default()
+        };
+        changes.push(Change::Key(event, name, states));
     }
     let mut changed = unit
         .keys

@@ -2,13 +2,12 @@
 
 use std::ops::Range;
 
-use kv::KeyEvent;
 use rdb::{Completeness, Decoder, Element, Malformed};
 
 use crate::clients::feeds::{Id, Reading, Way};
 use crate::history::Position;
 use crate::judges::Violation;
-use crate::judges::witness::feeds::feed::{Change, Entry, Feed, States};
+use crate::judges::witness::feeds::feed::{Change, Entry, Feed};
 use crate::judges::witness::feeds::{Feeds, PROPERTY};
 use crate::judges::witness::keyspace::{Flush, Image, Value};
 use crate::judges::witness::operations::Moment;
@@ -95,12 +94,13 @@ fn check_entry(feed: &Feed, (time_ms, number): Id, fields: &[Vec<u8>]) -> Result
         ));
     }
     let is_right = match (&entry.change, feed.values_bytes) {
-        (Change::Key(event, _, States { before, after }), Some(bytes_max)) => {
+        (Change::Key(_, _, states), Some(bytes_max)) => {
             let old_at = rest.chunks(2).position(|it| it[0] == b"old-type");
             let (new, old) = rest.split_at(old_at.map_or(rest.len(), |at| 2 * at));
             // Without a state, a later entry of the unit replaces this value.
-            (after.as_ref()).map_or(!new.is_empty(), |image| shows(new, image, bytes_max))
-                && (before.as_ref()).is_none_or(|image| shows_old(old, *event, image, bytes_max))
+            let shows_old = |image| shows_old(old, states.may_omit_before, image, bytes_max);
+            (states.after.as_ref()).map_or(!new.is_empty(), |image| shows(new, image, bytes_max))
+                && states.before.as_deref().is_none_or(shows_old)
         }
         _ => rest.is_empty(),
     };
@@ -155,13 +155,12 @@ fn shows(fields: &[&[u8]], image: &Image, bytes_max: u64) -> bool {
 }
 
 /// Returns true if the fields with the prefix `old-` are absent, or describe this state of a key.
-fn shows_old(fields: &[&[u8]], event: KeyEvent, image: &Image, bytes_max: u64) -> bool {
+fn shows_old(fields: &[&[u8]], may_omit: bool, image: &Image, bytes_max: u64) -> bool {
     let mut fields = fields.to_vec();
     for name in fields.iter_mut().step_by(2) {
         *name = name.strip_prefix(b"old-").unwrap_or_default();
     }
-    // An eviction may omit any value.
-    let is_spared = event == KeyEvent::Evicted && fields.ends_with(&[b"omitted", b"1"]);
+    let is_spared = may_omit && fields.ends_with(&[b"omitted", b"1"]);
     fields.is_empty() || is_spared || shows(&fields, image, bytes_max)
 }
 

@@ -94,6 +94,22 @@ fn entries_have_the_values_of_the_model_and_mark_the_end_of_a_transaction() {
 }
 
 #[test]
+fn only_a_unit_near_its_budget_may_omit_an_old_value() {
+    for (bytes_max, may_omit) in [(None, false), (Some(1_000), false), (Some(500), true)] {
+        let mut story = Story::with_feed("VALUES 600");
+        story.feeds.old_values_bytes_max = bytes_max;
+        story.apply("SET a x", &[(SET, 0, b"a")]).unwrap();
+        story
+            .apply("DEL a", &[(KeyEvent::Generic("del"), 0, b"a")])
+            .unwrap();
+        let head = "key a db 0 event del position 3 end 1 type none old-type string old-expires 0";
+        let admits = |old| story.admits(Way::Plain, 1, &[(2, &format!("{head} {old}"))]);
+        assert!(admits("old-value x") && !admits("old-value y"));
+        assert_eq!(admits("old-omitted 1"), may_omit);
+    }
+}
+
+#[test]
 fn a_reader_misses_exactly_the_entries_beyond_the_bound() {
     let mut story = Story::with_feed("MAXLEN 2");
     for value in 1..=3 {
