@@ -3,7 +3,7 @@
 A complete run has the parts clusters, memory, peaks, threads, cpu and failover. It writes docs/reference/benchmarks.md, its plots and the
 README's table, also if some rows have failed. A run of named workloads or systems only prints the comparison of three nodes.
 
-  bench/run                    the complete run: about 15 minutes once all is built
+  bench/run                    the complete run: about 18 minutes once all is built
   bench/run --build            only installs and builds the programs
   bench/run --resume           measures the rows that the last complete run lacks; give it the same flags
   bench/run --again cpu/set    measures a part or one of its rows again, and keeps the rest of the last complete run
@@ -46,7 +46,7 @@ from nodes import Failure
 USUAL_SYSTEMS = ["quorate", "redis", "valkey", "waitaof", "etcd"]
 SINGLE_SYSTEMS = ["quorate", "redis", "valkey"]
 # The last row shows the price of replication where a sync costs nothing.
-PAGE_WORKS = ["set-1", "set-50", "set-50-p16", "get-50", "get-50-p16", "set-1-tmpfs"]
+PAGE_WORKS = ["set-1", "set-50", "set-50-p16", "get-50", "get-50-p16", "set-1-tmpfs", "set-50-tmpfs"]
 SMOKE_WORKS, SMOKE_COMMANDS, SMOKE_KEYS = ["set-50", "get-follower"], ["xrange", "limiter", "json-get"], 1_000
 PARTS = {
     "clusters": PAGE_WORKS,

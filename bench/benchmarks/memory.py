@@ -1,12 +1,12 @@
 """Measures the resident bytes of a key or an element beside Redis and Valkey, and Quorate's peaks of memory.
 
-  bench/run memory                            all rows and the peaks: about three minutes; needs 8 GiB of memory
+  bench/run memory                            all rows and the peaks: about six minutes; needs 12 GiB of memory
   bench/run memory counter hash               only these rows
   bench/run memory peaks                      three nodes under overwrites and snapshots, and a follower that installs a snapshot
   bench/run memory --systems quorate          without the peers
   bench/run memory --smoke                    seconds
 
-A figure is the growth of the resident set from half of the keys to all of them. That set grows in steps of up to 2 MiB, so fewer than
+A figure is the growth of the resident set from an eighth of the keys to all of them. That set grows in steps of up to 2 MiB, so fewer than
 a million keys give rough figures. QUORATE names a program that is built already.
 """
 
