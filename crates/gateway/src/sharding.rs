@@ -23,8 +23,9 @@ pub(crate) struct Sharding {
     /// The clients that wait for the agent's answer, by token.
     pub(crate) askers: BTreeMap<u64, ClientId>,
     last_token: u64,
-    /// The store's activity of feeds at the last poll.
+    /// The store's activity of feeds at the last poll, and its stamp of loans.
     feed_activity: u64,
+    loan_stamp: u64,
     /// The reason why this node must stop, if it must.
     pub(crate) fatal: Option<String>,
 }
@@ -50,6 +51,7 @@ impl Sharding {
             // A late answer to an earlier process must not match.
             last_token: random.next_u64() >> 1,
             feed_activity: 0,
+            loan_stamp: 0,
             fatal: None,
         }
     }
@@ -85,7 +87,15 @@ impl Sharding {
     pub(crate) fn is_idle(&self, group: &Group, now_us: u64) -> bool {
         self.inbox.is_empty()
             && self.feed_activity == group.store().feed_activity()
+            && self.loan_stamp == group.store().loan_stamp()
+            && !self.is_shipment_due(group)
             && self.agent.is_idle(group.store().shards(), now_us)
+    }
+
+    /// Returns true if lent keys have waited for the log's time, and that has come.
+    fn is_shipment_due(&self, group: &Group) -> bool {
+        let awaited_ms = self.agent.awaited_time_ms();
+        awaited_ms.is_some_and(|it| group.log_clock().time_ms() >= Some(it))
     }
 
     /// Sends the agent's questions and answers about published messages.
@@ -108,6 +118,13 @@ impl Sharding {
             group.config().entry_bytes_max / 2,
         );
         self.agent.poll_feeds(&host, feeds, bytes_max, now_us)
+    }
+
+    /// Follows [`Sharding::poll`]. Returns the agent's entries about loans.
+    pub(crate) fn poll_loans(&mut self, group: &Group, now_us: u64) -> Vec<Vec<u8>> {
+        self.loan_stamp = group.store().loan_stamp();
+        self.agent
+            .poll_loans(&GroupHost(group), group.store(), now_us)
     }
 }
 
@@ -185,6 +202,10 @@ impl Host for GroupHost<'_> {
     fn has_unsent_changes(&self) -> bool {
         let feeds = self.0.store().merged_feeds();
         (feeds.progress().outboxes.keys()).any(|feed| !feeds.numbers(*feed).is_empty())
+    }
+
+    fn has_lent(&self, range: SlotRange) -> bool {
+        self.0.store().has_lent(&range.into())
     }
 
     fn next_chunk(&self, copy: &mut RangeCopy, range: SlotRange, bytes_max: usize) -> Chunk {

@@ -10,6 +10,7 @@
 mod routing;
 mod sink;
 
+use kv::routing::Misses;
 use kv::users::{CHANGE, NodeChange};
 use kv::{CommandSpec, Effects, Estimate, Handler, Store, WAIT_NOTE, WaitNote, WriteOutcome};
 use raft::{Entry, EntryKind, LogIndex, NodeId};
@@ -251,7 +252,12 @@ fn apply_records(
                     let data_bytes = store.data_bytes();
                     sink.observer().report(|| Applied::Record { data_bytes });
                 }
+                let is_fenced = !store.is_paused() && store.begin_chain(batch.chain());
                 match record {
+                    Record::Command(_) if is_fenced => {
+                        sink.begin_transaction(Start::Refused(Misses::default().encode()));
+                        continue;
+                    }
                     Record::Command(command) => command,
                     Record::Transaction { watches, writes } => {
                         let start = begin_transaction(store, &mut batch, &watches, writes)?;
@@ -309,7 +315,7 @@ fn prefetch(store: &Store, mut batch: BatchReader<'_>) -> usize {
 pub fn watches_hold(store: &Store, watches: &Watches<'_>) -> bool {
     watches
         .iter()
-        .all(|(db, key, version)| store.watched_version(*db, key) == *version)
+        .all(|(db, key, version)| store.holds_watch(*db, key, *version))
 }
 
 /// Begins the transaction whose `writes` come next in the batch, or skips them.
@@ -330,7 +336,7 @@ fn begin_transaction(
         }
     }
     let commands = (0..writes).map_while(|_| again.next_command().ok());
-    if let Some(start) = misrouted(store, watches, commands) {
+    if let Some(start) = routing::misrouted_in_log(store, watches, commands) {
         return Ok(start);
     }
     if can_grow && store.is_full() {
@@ -356,6 +362,9 @@ fn write(group: &mut Group, command: &Command<'_>, sink: &mut impl Sink) -> Writ
         return WriteOutcome::Done;
     }
     if let Some(spec) = spec.filter(|spec| matches!(spec.handler, Handler::Read(_))) {
+        if !store.is_paused() && spec.accepts_argument_count(command.args.len()) {
+            (group.machine.store).check_read_in_chain(spec, command.db, &command.args);
+        }
         return match sink.read(group, spec, command) {
             true => WriteOutcome::Done,
             false => WriteOutcome::Paused,

@@ -40,6 +40,9 @@ const STEERED_PART: i64 = 100;
 /// paused.
 const STEERED_US_MAX: u64 = 100_000;
 
+/// The most by which another shard may push the log's time ahead, and ahead of the wall clock.
+const HASTENED_MS_MAX: u64 = 10;
+
 /// Clocks that differ by more than this are logged, and count as disagreeing at startup.
 const OFF_US: i64 = 1_000_000;
 
@@ -140,6 +143,18 @@ impl LogClock {
     pub(crate) fn at_least(&mut self, time_ms: u64) {
         let least_us = distance(time_ms, self.now.mono_us);
         self.ahead_us = self.ahead_us.map(|ahead_us| ahead_us.max(least_us));
+    }
+
+    /// Jumps to the log time of another shard if that is only a little ahead. Returns true if it has jumped.
+    pub(crate) fn hasten(&mut self, time_ms: u64) -> bool {
+        let is_near = |own_ms: u64| own_ms < time_ms && time_ms <= own_ms + HASTENED_MS_MAX;
+        // Many small jumps could follow a wrong clock for ever.
+        let jumps =
+            self.time_ms().is_some_and(is_near) && time_ms <= self.now.wall_ms + HASTENED_MS_MAX;
+        if jumps {
+            self.at_least(time_ms);
+        }
+        jumps
     }
 
     /// Steers the log's time towards the clocks of a majority of the voters.

@@ -71,7 +71,7 @@ pub use commands::cursor;
 pub use commands::{
     DATA_COMMANDS, MIGRATE_DELETE, MIGRATE_READ, SHARD_STEP, by_id, lookup, lookup_request,
 };
-pub use commands::{SHARD_COMMON, SHARD_FEED, changes_common_state};
+pub use commands::{SHARD_COMMON, SHARD_FEED, SHARD_LOAN, changes_common_state};
 pub use data::{Key, KeyEvent, SLOT_COUNT, key_slot};
 pub use data::{compression, tree};
 pub use runtime::{
@@ -88,7 +88,7 @@ pub use runtime::{error_text, routing, users};
 #[allow(deprecated)]
 pub use store::BulkWrite;
 pub use store::{
-    BLOCK_BYTES_TARGET, Blocks, DecodedBlock, FeedFigures, Frozen, LoadError, OldKeys,
+    BLOCK_BYTES_TARGET, Blocks, DecodedBlock, FeedFigures, Frozen, LoadError, LoanFigures, OldKeys,
     PARTS_KEPT_MS, Prefetch, RangeCopy, SnapshotLoader, Stats, Store, Suspended, UnblockReply,
     WaitNote,
 };

@@ -11,7 +11,9 @@
 //! # Promises
 //!
 //! - **Order.** Replies keep the order of the requests, and effects keep it within a slot. A command without
-//!   keys waits for all earlier ones, and holds the later ones.
+//!   keys waits for all earlier ones, and holds the later ones. So does one over several slots, unless the others
+//!   take the same way.
+//! - **Any keys.** An operation whose keys are in several shards [borrows](shards::loans) them, and runs on the first.
 //! - **Exactly once.** A lane sends a batch again through another node, and the log applies it once. Waits and
 //!   watches belong to the relay. So the death of any other node is a pause, while each shard has its majority.
 //! - **Bounds.** Each client has a window of requests, and each inner connection one of replies. So a slow client
@@ -33,7 +35,7 @@
 //! | `endpoint/` | the far ends of other nodes' inner connections and lanes |
 //! | `reports` | the replies that every replica keeps |
 //! | `gateways` | the channels to other nodes, and the choice of one for reads |
-//! | `routes`, `scripts` | the believed owner of each slot; the sources of recent scripts |
+//! | `routes`, `lent`, `scripts` | the believed owner of each slot; the keys that are probably lent; the sources of recent scripts |
 //! | `channel` | a reliable stream of frames over links, which may lose, repeat and reorder packets |
 //! | `wire`, `tracking` | the messages of lanes; those of client-side caches |
 //! | `replies` | finds the ends of replies without decoding them |
@@ -45,6 +47,7 @@ mod gateways;
 mod job;
 mod lane;
 mod lanes;
+mod lent;
 mod relay;
 mod replies;
 mod reports;

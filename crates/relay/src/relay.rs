@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use group::entry::batch::Watch;
 use kv::routing::Need;
 use kv::{PopId, ScriptDigest, UnblockReply, WaitNote};
 use shards::ShardId;
@@ -12,6 +13,7 @@ use crate::gateways::{Ended, Gateways};
 use crate::job::{Job, Operation};
 use crate::lane::PopEvent;
 use crate::lanes::{Lanes, Way};
+use crate::lent::LentKeys;
 use crate::routes::Routes;
 use crate::scripts::Scripts;
 use crate::tracking::{Changes, Tracking};
@@ -57,8 +59,12 @@ pub struct Request<'a> {
     pub operation: Operation<'a>,
     /// `None` for a command that is split.
     pub need: Option<Need>,
-    /// True if the session has watched keys from earlier requests.
+    /// True if the operation may use any keys. Its need is then [`Need::FirstShard`].
+    pub crosses: bool,
+    /// True if the relay has watched keys for the session.
     pub has_watches: bool,
+    /// The keys that the session has watched itself. Only EXEC has them.
+    pub own_watches: &'a [Watch],
     /// `None` if the client has a request in flight, and so the same context.
     pub context: Option<Context>,
     /// Finds a script in this node's own shard.
@@ -116,6 +122,8 @@ impl<K: Copy + Ord> Relay<K> {
             shared: Shared {
                 gateways: Gateways::new(random),
                 routes: Routes::default(),
+                lent: LentKeys::default(),
+                chain_count: 0,
                 scripts: Scripts::default(),
                 connections: BTreeMap::new(),
                 lanes: Lanes::new(),
@@ -176,7 +184,7 @@ impl<K: Copy + Ord> Relay<K> {
     }
 
     /// Starts a request. Returns false if it must wait for [`Clients::resume`].
-    pub fn start(&mut self, place: &Place<'_>, key: K, request: Request<'_>) -> bool {
+    pub fn start(&mut self, place: &Place<'_>, key: K, mut request: Request<'_>) -> bool {
         let shared = &mut self.shared;
         shared.routes.follow(place.state);
         let client = self.clients.entry(key).or_insert_with(|| Client::new(key));
@@ -186,20 +194,14 @@ impl<K: Copy + Ord> Relay<K> {
         }
         self.request_count += 1;
         if client.is_idle() {
-            let context = request.context.unwrap_or_default();
+            let context = request.context.take().unwrap_or_default();
             client.follow_session(shared, context, request.has_watches);
             client.turn = self.request_count;
             self.busy_count += 1;
             // The request may end at once.
             self.touched.insert(key);
         }
-        let operation = (&request.operation, request.need);
-        client.start(
-            (shared, place),
-            operation,
-            request.has_watches,
-            request.source_of,
-        );
+        client.start((shared, place), &request);
         true
     }
 

@@ -54,7 +54,13 @@ impl Routes {
             let mut members = shard.contact.members.iter();
             members.any(|member| is_it(&member.direct_address))
         });
-        let owner = owner.map_or(self.map.owner(slot), |(number, _)| number);
+        self.set_owner(
+            slot,
+            owner.map_or(self.map.owner(slot), |(number, _)| number),
+        );
+    }
+
+    pub(crate) fn set_owner(&mut self, slot: u16, owner: ShardId) {
         self.version += u64::from(owner != self.owner(slot));
         self.owners[usize::from(slot)] = owner;
     }

@@ -295,6 +295,11 @@ impl Replica {
         self.group.held_messages()
     }
 
+    /// Returns the data. It may be in the middle of an entry.
+    pub fn store(&self) -> &kv::Store {
+        self.group.store()
+    }
+
     /// Returns a hash of the replicated state. It is equal on replicas that have applied the same index.
     pub fn state_hash(&self) -> u64 {
         self.group.machine().state_hash()

@@ -43,6 +43,7 @@
 //! | `message` | the messages between shards |
 //! | [`common`] | the rules for the users, functions and settings that all shards share |
 //! | [`feeds`] | the rules by which one stream gets the changes of all shards |
+//! | [`loans`] | the rules by which the first shard borrows the keys of an operation across shards |
 //! | `broadcast/` | carries the messages of PUBLISH to the subscribers of other shards |
 //! | `state/` | the replicated state, and the steps that change it |
 //! | `roster`, `map` | the shards, and the last known owner of each slot |
@@ -59,6 +60,7 @@ mod broadcast;
 pub mod common;
 mod cut;
 pub mod feeds;
+pub mod loans;
 mod map;
 mod message;
 mod overview;

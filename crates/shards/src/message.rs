@@ -81,6 +81,8 @@ pub(crate) enum Body {
     Search(Search),
     /// Releases before feature level 6 drop it.
     Removal(Removal),
+    /// Releases before feature level 6 drop it.
+    Loan(crate::loans::Note),
 }
 
 /// A leader's terms, for the leader of another shard.

@@ -8,17 +8,18 @@ use std::ops::ControlFlow::{self, Break, Continue};
 use bytes::Bytes;
 use group::entry::batch::Watch;
 use group::entry::command::Reader;
-use kv::routing::{Need, Refusal};
-use kv::{CommandFlags, CommandSpec, ShardRule};
+use kv::routing::{Need, Reach, Refusal, names_channels};
+use kv::{Bound, CommandFlags, CommandSpec, ShardRule};
 use relay::{Context, Operation, Request};
 use resp::Protocol;
-use shards::Standing;
+use shards::{Route, Standing};
 
 use crate::client::{ClientId, ClientPort};
 use crate::commands::COMMANDS;
 use crate::commands::kinds::{Kind, kind};
 use crate::node::Node;
 use crate::relaying::Relaying;
+use crate::session::Multi;
 use crate::sharding::place;
 
 use super::feeds::lists_feeds;
@@ -26,7 +27,26 @@ use super::multi::leaves_queue;
 use super::{Run, Taken, Target};
 
 const CHANGES_SESSION: &str = "ERR a relayed transaction cannot change the connection, nothing was written; send \
-    SELECT, HELLO and the like outside of MULTI";
+    HELLO and the like outside of MULTI";
+
+/// The version that a session keeps for a watch whose real one the relay has.
+const AT_RELAY: u64 = 0;
+
+/// The names of the databases, for the SELECT that a relayed transaction gets.
+const DATABASES: [&[u8]; kv::DATABASE_COUNT as usize] = [
+    b"0", b"1", b"2", b"3", b"4", b"5", b"6", b"7", b"8", b"9", b"10", b"11", b"12", b"13", b"14",
+    b"15",
+];
+
+/// The way in which the relay runs a request.
+#[derive(Clone, Copy, Debug)]
+enum Form {
+    Whole(Need),
+    /// It runs once for each slot of its keys.
+    Split,
+    /// It may use any keys, and borrows them if need be.
+    Crossing,
+}
 
 impl Node<'_> {
     /// Returns true if this node relays for a client, instead of redirecting it.
@@ -35,6 +55,27 @@ impl Node<'_> {
         let standing = self.group.store().shards().standing();
         matches!(standing, Standing::Open | Standing::Retired)
             && session.is_some_and(|session| session.info.port == ClientPort::Data)
+    }
+
+    /// Returns true if a request of the direct port needs the relay, because its key may be lent.
+    pub(super) fn follows_loan(
+        &self,
+        client: ClientId,
+        spec: &CommandSpec,
+        args: &[&[u8]],
+    ) -> bool {
+        let store = self.group.store();
+        let session = self.gateway.sessions.find(client);
+        let Some(session) = session.filter(|it| it.info.port == ClientPort::Direct) else {
+            return false;
+        };
+        let is_exec = matches!(kind(spec.id), Kind::Exec);
+        let has_watches = is_exec && session.watches().iter().any(|it| it.version == AT_RELAY);
+        (has_watches || store.has_loans())
+            && (is_exec || session.multi().is_none())
+            && matches!(self.need(client, spec, args), Ok(Need::Slot(slot))
+                if store.shards().route(slot) == Route::Here && (has_watches || store.has_loans_in(slot)))
+            && !names_channels(spec)
     }
 
     /// Breaks if the request is the relay's, or must wait. Otherwise returns its refusal, if it has one.
@@ -53,14 +94,17 @@ impl Node<'_> {
         if rule == ShardRule::Tracking {
             self.start_listening(client, run, spec, args)?;
         }
-        let need = match self.need(client, spec, args) {
-            Err(Refusal::CrossSlot) if !in_transaction && relay::is_split(spec, args) => None,
+        let form = match self.need(client, spec, args) {
+            need if self.crosses(client, (spec, args), need) => Form::Crossing,
+            Err(Refusal::CrossSlot) if !in_transaction && relay::is_split(spec, args) => {
+                Form::Split
+            }
             Err(refusal) => return Continue(Some(refusal.to_string())),
-            Ok(_) if !in_transaction && lists_feeds(spec, args) => Some(Need::Keyspace),
+            Ok(_) if !in_transaction && lists_feeds(spec, args) => Form::Whole(Need::Keyspace),
             Ok(Need::Keyspace) if rule == ShardRule::Feeds => return Continue(None),
             Ok(Need::FirstShard) if holds_databases => return Continue(None),
-            Ok(need @ (Need::Slot(_) | Need::FirstShard)) => Some(need),
-            Ok(need) if !in_transaction && self.spans_shards(client, spec) => Some(need),
+            Ok(need @ (Need::Slot(_) | Need::FirstShard)) => Form::Whole(need),
+            Ok(need) if !in_transaction && self.spans_shards(client, spec) => Form::Whole(need),
             Ok(_) => return Continue(None),
         };
         // Invalidations wait for the requests in flight, so those must end.
@@ -76,10 +120,38 @@ impl Node<'_> {
             Some(_) if !leaves_queue(spec, kind) => {
                 Break(self.queue(client, run, spec, kind, args))
             }
-            Some(multi) if multi.solo => Continue(Some(CHANGES_SESSION.to_owned())),
+            Some(multi) if multi.changes_connection => Continue(Some(CHANGES_SESSION.to_owned())),
             _ if run.target != Target::Undecided || !session.may_relay() => Break(Taken::No),
-            _ => Break(self.start_relayed(client, spec, args, need)),
+            _ => Break(self.start_relayed(client, spec, args, form)),
         }
+    }
+
+    /// Returns true if a request may need keys of several shards, and all shards can lend them.
+    #[inline]
+    fn crosses(
+        &self,
+        client: ClientId,
+        (spec, args): (&CommandSpec, &[&[u8]]),
+        need: Result<Need, Refusal>,
+    ) -> bool {
+        let session = || self.gateway.sessions.find(client);
+        let is_exec = || matches!(kind(spec.id), Kind::Exec);
+        let crosses = match need {
+            // A script without keys may use any.
+            Ok(Need::Nothing) => session().is_some_and(|it| match it.multi() {
+                Some(multi) => is_exec() && multi.has_script && !multi.aborted,
+                None => matches!(spec.bound, Bound::Script),
+            }),
+            Ok(_) => false,
+            // Each of its commands was checked when it was queued.
+            Err(_) if is_exec() => true,
+            // A misplaced password of MIGRATE looks like a key, and a loan would write it to the log.
+            Err(_) if names_channels(spec) || spec.shard_rule() == ShardRule::Migrate => false,
+            Err(_) => {
+                session().is_some_and(|it| Reach::default().add(spec, it.queued_db(), args).is_ok())
+            }
+        };
+        crosses && self.group.store().allows_crossing() && self.gateway.old_shard().is_none()
     }
 
     fn spans_shards(&self, client: ClientId, spec: &CommandSpec) -> bool {
@@ -93,7 +165,7 @@ impl Node<'_> {
         client: ClientId,
         spec: &CommandSpec,
         args: &[&[u8]],
-        need: Option<Need>,
+        form: Form,
     ) -> Taken {
         let mut context = self.context(client);
         if let Some(context) = context.as_mut().filter(|_| lists_feeds(spec, args)) {
@@ -110,26 +182,28 @@ impl Node<'_> {
         let Some(session) = gateway.sessions.find_mut(client) else {
             return Taken::No;
         };
-        let queued = session.multi().map(|multi| {
-            let mut reader = Reader::new(&multi.commands);
-            // The session commands run here, when the reply has come.
-            let commands = std::iter::from_fn(|| reader.command().ok())
-                .filter(|it| matches!(kind(it.id), Kind::Read | Kind::Write));
-            let commands =
-                commands.filter_map(|it| Some((COMMANDS.by_id(it.id)?, it.args.to_vec())));
-            commands.collect::<Vec<_>>()
-        });
+        let queued = session.multi().map(|it| data_commands(it, session.db()));
+        let mut own_watches = Vec::new();
+        if queued.is_some() {
+            let watches = session.watches().iter();
+            own_watches.extend(watches.filter(|it| it.version != AT_RELAY).cloned());
+        }
         let request = Request {
             operation: match &queued {
                 Some(commands) => Operation::Transaction(commands),
                 None => Operation::Command(spec, args),
             },
-            need,
-            has_watches: !session.watches().is_empty(),
+            need: match form {
+                Form::Whole(need) => Some(need),
+                Form::Split => None,
+                Form::Crossing => Some(Need::FirstShard),
+            },
+            crosses: matches!(form, Form::Crossing),
+            has_watches: session.watches().iter().any(|it| it.version == AT_RELAY),
+            own_watches: &own_watches,
             context,
             source_of: &|digest| store.script_source(digest),
         };
-        let relayed_count = queued.as_ref().map_or(0, Vec::len);
         let runs_alone = request.runs_alone();
         let relaying = gateway
             .relaying
@@ -147,12 +221,14 @@ impl Node<'_> {
         match kind(spec.id) {
             Kind::Exec => {
                 let (multi, _) = session.end_transaction();
-                session.relayed_exec =
-                    (multi.count as usize > relayed_count).then(|| Box::new(multi));
+                let mut reader = Reader::new(&multi.commands);
+                let has_others =
+                    std::iter::from_fn(|| reader.command().ok()).any(|it| !is_on_data(it.id));
+                session.relayed_exec = has_others.then(|| Box::new(multi));
             }
             // The relay has the versions. This session needs the keys to find the transaction's slot.
             Kind::Watch => {
-                let (db, version) = (session.db(), 0);
+                let (db, version) = (session.db(), AT_RELAY);
                 let keys = args[1..].iter().map(|key| Bytes::copy_from_slice(key));
                 session.watch(keys.map(|key| Watch { db, key, version }));
             }
@@ -175,4 +251,26 @@ impl Node<'_> {
             address: session.info.peer_addr.clone(),
         })
     }
+}
+
+/// Returns the commands of a transaction that a shard runs, with a SELECT before each change of their database.
+/// The session commands run on this node, when the reply has come.
+fn data_commands(multi: &Multi, mut database: u8) -> Vec<(&'static CommandSpec, Vec<&[u8]>)> {
+    let (mut reader, mut commands) = (Reader::new(&multi.commands), Vec::new());
+    for command in std::iter::from_fn(|| reader.command().ok()).filter(|it| is_on_data(it.id)) {
+        if std::mem::replace(&mut database, command.db) != command.db {
+            let args = vec![b"SELECT", DATABASES[usize::from(database)]];
+            commands.extend(COMMANDS.lookup(b"select").map(|spec| (spec, args)));
+        }
+        commands.extend(
+            COMMANDS
+                .by_id(command.id)
+                .map(|spec| (spec, command.args.to_vec())),
+        );
+    }
+    commands
+}
+
+fn is_on_data(id: kv::CommandId) -> bool {
+    matches!(kind(id), Kind::Read | Kind::Write)
 }

@@ -56,6 +56,9 @@ impl Node<'_> {
                     refusal => Continue(refusal),
                 },
             },
+            true if self.follows_loan(client, spec, args) => {
+                Continue(self.offer_to_relay(client, run, spec, args)?)
+            }
             true => self.judge_on_shard(client, run, spec, args),
             false => self.judge_before_sharding(client, run, spec, args),
         };
@@ -85,7 +88,13 @@ impl Node<'_> {
         spec: &CommandSpec,
         args: &[&[u8]],
     ) -> ControlFlow<(), Option<String>> {
+        let (is_relayed, store) = (self.session(client).uses_marks, self.group.store());
+        let goes_by_keys = is_relayed && store.allows_crossing();
         let need = match self.need(client, spec, args) {
+            Ok(Need::Slot(slot)) if goes_by_keys && store.has_loans_in(slot) => {
+                return self.judge_by_keys(client, run, spec, args);
+            }
+            Err(_) if goes_by_keys => return self.judge_by_keys(client, run, spec, args),
             Ok(Need::Nothing) if spec.shard_rule() == ShardRule::Broadcast => Need::Keyspace,
             Ok(Need::Nothing) => return Continue(None),
             Ok(need) => need,
@@ -112,6 +121,22 @@ impl Node<'_> {
         }
         self.session(client).input.held_since_us = None;
         Continue(error)
+    }
+
+    /// Judges a relay's request that uses several slots, or one with loans.
+    fn judge_by_keys(
+        &mut self,
+        client: ClientId,
+        run: &mut Run,
+        spec: &CommandSpec,
+        args: &[&[u8]],
+    ) -> ControlFlow<(), Option<String>> {
+        let (database, store) = (self.session(client).queued_db(), self.group.store());
+        // EXEC is judged when it runs.
+        match store.route_error_for(true, spec, database, args) {
+            None => Continue(None),
+            error => Continue(self.catch_up(client, run)?.or(error)),
+        }
     }
 
     /// Keeps keys away from a group that may lack the slots that its client expects.

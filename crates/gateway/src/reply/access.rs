@@ -26,6 +26,7 @@ impl Runner<'_> {
             return true;
         };
         store.set_no_touch(session.no_touch);
+        store.set_reads_relayed(session.uses_marks);
         if store.is_paused() || spec.flags.contains(CommandFlags::NO_AUTH) {
             return true;
         }

@@ -182,6 +182,15 @@ impl Effects for Delivery<'_> {
         }
     }
 
+    fn key_left(&mut self, key: &[u8]) {
+        self.blocked.streams.note_change(0, key);
+        if self.watchers.tracking.is_in_use() {
+            let tracking = &mut self.watchers.tracking;
+            tracking.note_departure(key);
+            tracking.limit_queues(self.sessions.account.short_bytes());
+        }
+    }
+
     fn slots_lost(&mut self, slots: &SlotSet) {
         self.blocked.streams.note_changes();
         if !slots.is_empty() {

@@ -57,7 +57,7 @@ impl Node<'_> {
 }
 
 /// Returns true if a command's error comes from its script, which can return any text, such as that of `MOVED`.
-/// Otherwise this shard lacks the script or its slot. A script changes neither, so the state after it tells.
+/// Otherwise this shard lacks the script or a key. A script changes neither, so the state after it tells.
 #[cold]
 pub(super) fn is_script_error(store: &Store, command: &Command<'_>) -> bool {
     let spec = COMMANDS.by_id(command.id);
@@ -67,5 +67,7 @@ pub(super) fn is_script_error(store: &Store, command: &Command<'_>) -> bool {
     let digest = command.args.get(1).map(|it| kv::digest_of(it));
     let lacks_script = spec.shard_rule() == ShardRule::ScriptDigest
         && digest.is_none_or(|it| store.script_source(&it).is_none());
-    !lacks_script && store.route_error(spec, command.db, &command.args).is_none()
+    !lacks_script
+        && !store.has_script_missed()
+        && store.route_error(spec, command.db, &command.args).is_none()
 }

@@ -4,9 +4,9 @@
 
 use group::entry::command::Command;
 use group::{Group, Sink, Start};
-use kv::routing::{self, Need};
+use kv::routing::{self, Misses, Need};
 use kv::users::{Context, Denial};
-use kv::{CommandSpec, ReadEnv, ReadOutcome, Store, WAIT_NOTE, WriteOutcome};
+use kv::{CommandSpec, ReadEnv, ReadOutcome, SHARD_LOAN, Store, WAIT_NOTE, WriteOutcome};
 use resp::Encoder;
 use shards::{SlotSet, Standing};
 
@@ -79,6 +79,7 @@ impl<'a> Reporter<'a> {
     fn before_command(&mut self, store: &Store) {
         // Only one replica counts a read as a use of its key.
         store.set_no_touch(self.replies.style.no_touch || self.client().is_none());
+        store.set_reads_relayed(true);
         if let Some(client) = self.client() {
             let gateway = &mut *self.gateway;
             (gateway.watchers).before_command(&gateway.sessions, Some(client), store);
@@ -94,8 +95,14 @@ impl<'a> Reporter<'a> {
     fn after_command(&mut self, store: &Store, command: &Command<'_>) {
         let (replies, gateway) = (&mut self.replies, &mut *self.gateway);
         let reply = replies.out.get(replies.command_start..).unwrap_or_default();
+        // The relay does not look into the reply to EXEC.
+        let is_error = reply.starts_with(b"-") && replies.transaction.is_none();
+        let is_of_script = is_error && is_script_error(store, command);
+        // The relay sends a command that has missed again, and it counts then.
+        let has_missed = is_error && !is_of_script && Misses::is_miss(&reply[1..]);
         if let Some((client, arrived_us)) = replies.counted {
-            if command.id != WAIT_NOTE
+            if ![WAIT_NOTE, SHARD_LOAN.id].contains(&command.id)
+                && !has_missed
                 && let Some(session) = gateway.sessions.find_mut(client)
             {
                 session.select(command.db.into());
@@ -106,13 +113,10 @@ impl<'a> Reporter<'a> {
                 gateway.note_call(client, command.id, &command.args, reply, duration_us);
             }
             let (sessions, now) = (&mut gateway.sessions, gateway.now);
-            (gateway.watchers).after_command(sessions, now, Some(client), &command.args, store);
+            let shown = Some(client).filter(|_| !has_missed && command.id != SHARD_LOAN.id);
+            (gateway.watchers).after_command(sessions, now, shown, &command.args, store);
         }
-        // The relay does not look into the reply to EXEC.
-        if reply.starts_with(b"-")
-            && replies.transaction.is_none()
-            && is_script_error(store, command)
-        {
+        if is_of_script {
             replies.out[replies.command_start] = relay::SCRIPT_ERROR;
         }
     }
@@ -268,7 +272,10 @@ impl Sink for Reporter<'_> {
         self.after_command(store, command);
         if let Some(error) = error.filter(|_| self.replies.transaction.is_some()) {
             self.replies.transaction = None;
-            self.replies.fail_record(&refused_exec(error.as_bytes()));
+            match Misses::is_miss(error.as_bytes()) {
+                true => self.replies.fail_record(error.as_bytes()),
+                false => self.replies.fail_record(&refused_exec(error.as_bytes())),
+            }
             return self.end_transaction(group);
         }
         self.note_cover(store, command);

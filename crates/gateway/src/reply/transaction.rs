@@ -24,6 +24,7 @@ pub(super) struct Transaction {
 impl Runner<'_> {
     /// Begins a transaction that no entry decides: it has no writes, or its batch has failed.
     pub(super) fn begin_local_exec(&mut self, group: &Group, step: Step) {
+        (group.store()).set_reads_relayed(self.session().is_some_and(|it| it.uses_marks));
         let step_bytes = self.step_bytes(step);
         let start = match BatchReader::at_record(step_bytes).next_record() {
             Ok(Some(Record::Transaction { watches, .. })) => {

@@ -2,7 +2,7 @@
 
 use group::entry::batch::Watch;
 use group::entry::command::push_command;
-use kv::{CommandSpec, Handler};
+use kv::{Bound, CommandSpec, Handler};
 
 use super::{Session, database};
 
@@ -21,6 +21,10 @@ pub(crate) struct Multi {
     pub(crate) has_session: bool,
     /// A queued command changes the session, so later requests must wait for EXEC.
     pub(crate) solo: bool,
+    /// A command other than SELECT does that.
+    pub(crate) changes_connection: bool,
+    /// A queued command runs a script.
+    pub(crate) has_script: bool,
     /// The database of the last queued SELECT, if any.
     db: Option<u8>,
 }
@@ -47,6 +51,8 @@ impl Session {
         multi.has_read |= matches!(spec.handler, Handler::Read(_));
         multi.has_session |= is_session;
         multi.solo |= is_solo;
+        multi.changes_connection |= is_solo && spec.name != "select";
+        multi.has_script |= matches!(spec.bound, Bound::Script);
         if spec.name == "select" {
             let index = args.get(1).and_then(|arg| kv::number::parse_integer(arg));
             multi.db = index.and_then(database).or(multi.db);

@@ -329,6 +329,19 @@ impl Sessions for Node<'_> {
         (!self.group.is_emptied()).then(|| self.group.store().count_keys_in(slots))
     }
 
+    fn loan_stamp(&self) -> u64 {
+        self.group.store().loan_stamp()
+    }
+
+    fn first_lent_slot(&self, slots: &SlotSet, stamp: u64) -> Option<u16> {
+        self.group.store().first_lent_slot(slots, stamp)
+    }
+
+    fn recall(&mut self, slots: SlotSet) {
+        let entry = shards::loans::Entry::Recall(slots);
+        self.gateway.push_step(kv::SHARD_LOAN.id, &entry.encode());
+    }
+
     fn is_fit(&self) -> bool {
         let (raft, applied) = (self.group.raft(), self.group.consensus().applied);
         raft.leader().is_some()

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kv::{CommandId, SHARD_COMMON, SHARD_FEED, SHARD_STEP};
+use kv::{CommandId, SHARD_COMMON, SHARD_FEED, SHARD_LOAN, SHARD_STEP};
 use shards::{Output, Overview, ShardView};
 
 use crate::all_shards::{FOR_ALL_SHARDS, ForClients, LEVEL};
@@ -63,6 +63,12 @@ impl Gateway {
         self.sharding.agent.weak_shards()
     }
 
+    /// Returns the log time that lent or returned keys wait for, if any do.
+    #[inline]
+    pub fn awaited_time_ms(&self) -> Option<u64> {
+        self.sharding.agent.awaited_time_ms()
+    }
+
     /// Returns true if a move can go on without new input.
     #[inline]
     pub fn has_shard_work(&self) -> bool {
@@ -92,7 +98,7 @@ impl Gateway {
     }
 
     /// Adds a step to the open batch. The agent proposes it again if it is lost.
-    fn push_step(&mut self, id: CommandId, step: &[u8]) {
+    pub(super) fn push_step(&mut self, id: CommandId, step: &[u8]) {
         // A leader that refuses a large step must not refuse the clients' writes with it.
         let is_large = self.outbox.gathering().bytes() + step.len() > self.config.batch_bytes_max;
         if is_large {
@@ -117,6 +123,10 @@ impl Node<'_> {
         let (gateway, mut has_written) = (&mut *self.gateway, false);
         for entry in gateway.sharding.poll(self.group, gateway.now.mono_us) {
             gateway.push_step(SHARD_FEED.id, &entry);
+            has_written = true;
+        }
+        for entry in gateway.sharding.poll_loans(self.group, gateway.now.mono_us) {
+            gateway.push_step(SHARD_LOAN.id, &entry);
             has_written = true;
         }
         for output in gateway.sharding.agent.take_outputs() {

@@ -125,6 +125,11 @@ impl Tracking {
         }
     }
 
+    /// Invalidates a key whose next changes happen in another shard. Clients with prefixes hear that shard too.
+    pub(crate) fn note_departure(&mut self, key: &[u8]) {
+        self.invalidate_readers(key, None);
+    }
+
     /// Replaces all queued keys by one invalidation of everything, if they exceed `bytes_max`.
     pub(crate) fn limit_queues(&mut self, bytes_max: usize) {
         if self.queued_bytes > bytes_max {

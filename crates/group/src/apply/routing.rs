@@ -1,13 +1,15 @@
 //! Decides whether a shard runs a transaction. [`kv::routing`] has the rule.
 
-use kv::Store;
-use kv::routing::{Need, Refusal};
+use std::borrow::Borrow;
+
+use kv::routing::{Need, Reach, Refusal};
+use kv::{CommandSpec, Store};
 
 use super::Start;
 use crate::entry::batch::Watches;
 use crate::entry::command::Command;
 
-/// Returns the end of a transaction that this shard must not begin.
+/// Returns the end of a transaction that only reads, if this shard must not begin it.
 ///
 /// A transaction with watched keys is never redirected. Some clients would repeat it at the new owner
 /// without its WATCH.
@@ -16,19 +18,60 @@ pub fn misrouted<'a>(
     watches: &Watches<'_>,
     commands: impl Iterator<Item = Command<'a>>,
 ) -> Option<Start> {
+    judge(store, (store.are_reads_relayed(), false), watches, commands)
+}
+
+/// Does the same for a transaction of the current batch. A relay keeps the watches, so it may be redirected.
+pub(super) fn misrouted_in_log<'a>(
+    store: &Store,
+    watches: &Watches<'_>,
+    commands: impl Iterator<Item = Command<'a>>,
+) -> Option<Start> {
+    let is_relayed = store.is_batch_relayed();
+    judge(store, (is_relayed, is_relayed), watches, commands)
+}
+
+fn judge<'a>(
+    store: &Store,
+    (is_relayed, keeps_watches): (bool, bool),
+    watches: &Watches<'_>,
+    commands: impl Iterator<Item = Command<'a>>,
+) -> Option<Start> {
     if !store.shards().is_sharded() {
         return None;
     }
-    let keys = watches.iter().map(|(database, key, _)| (*database, *key));
-    let need = match transaction_need(store, keys, commands) {
-        Ok(need) => need,
+    let commands = Vec::from_iter(commands);
+    let keys = || watches.iter().map(|(database, key, _)| (*database, *key));
+    let error = match joined_need(store, keys(), commands.iter()) {
+        Ok(Need::Slot(slot)) if store.has_loans_in(slot) => {
+            reach_error(store, keys(), &commands, is_relayed)
+        }
+        Ok(need) => store.need_error(need),
+        Err(_) if store.allows_crossing() => reach_error(store, keys(), &commands, is_relayed),
         Err(refusal) => return Some(Start::Refused(refusal.to_string())),
-    };
-    let error = store.need_error(need)?;
-    Some(match watches.is_empty() {
+    }?;
+    Some(match watches.is_empty() || keeps_watches {
         true => Start::Refused(error),
         false => Start::Overtaken,
     })
+}
+
+fn reach_error<'a>(
+    store: &Store,
+    watched: impl Iterator<Item = (u8, &'a [u8])>,
+    commands: &'a [Command<'_>],
+    is_relayed: bool,
+) -> Option<String> {
+    let mut reach = Reach::default();
+    watched.for_each(|(database, key)| reach.add_key(database, key));
+    for command in commands {
+        if let Some(spec) = spec_of(store, command)
+            && let Err(refusal) = reach.add(spec, command.db, &command.args)
+        {
+            return Some(refusal.to_string());
+        }
+    }
+    store.reach_error(&reach, is_relayed)
 }
 
 /// Returns the need of a transaction, from its watched keys with their databases, and its commands.
@@ -37,16 +80,25 @@ pub fn misrouted<'a>(
 /// Returns the reason if no shard may run it.
 pub fn transaction_need<'a, 'b>(
     store: &Store,
+    watched: impl Iterator<Item = (u8, &'a [u8])>,
+    commands: impl Iterator<Item = Command<'b>>,
+) -> Result<Need, Refusal> {
+    joined_need(store, watched, commands)
+}
+
+fn joined_need<'a, 'b>(
+    store: &Store,
     mut watched: impl Iterator<Item = (u8, &'a [u8])>,
-    mut commands: impl Iterator<Item = Command<'b>>,
+    mut commands: impl Iterator<Item = impl Borrow<Command<'b>>>,
 ) -> Result<Need, Refusal> {
     let need = watched.try_fold(Need::Nothing, |need, (db, key)| need.with_key(db, key))?;
     commands.try_fold(need, |need, command| {
-        match store.commands().by_id(command.id) {
-            Some(spec) if spec.accepts_argument_count(command.args.len()) => {
-                need.with(spec, command.db, &command.args)
-            }
-            _ => Ok(need),
-        }
+        let command = command.borrow();
+        spec_of(store, command).map_or(Ok(need), |spec| need.with(spec, command.db, &command.args))
     })
+}
+
+fn spec_of(store: &Store, command: &Command<'_>) -> Option<&'static CommandSpec> {
+    let spec = store.commands().by_id(command.id);
+    spec.filter(|spec| spec.accepts_argument_count(command.args.len()))
 }

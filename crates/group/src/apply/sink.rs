@@ -48,6 +48,7 @@ pub trait Sink {
         true
     }
 
+    /// Notes the start of a transaction, or the refusal of any whole record.
     fn begin_transaction(&mut self, _start: Start) {}
 
     fn end_transaction(&mut self, _group: &Group) {}

@@ -8,6 +8,8 @@
 //! Otherwise the caller is the default user. The first release skips that command, like any unknown
 //! one.
 //!
+//! In a relayed batch, `u16 0xFFFA | u64 chain` may come before that: see [`Store::begin_chain`](kv::Store::begin_chain).
+//!
 //! A member's batch contains only writes. The reads between them run only at the gateway (see
 //! the gateway's plans), so they cost the other replicas nothing. A [relayed](super::relayed) batch has both.
 
@@ -25,6 +27,9 @@ const TRANSACTION: u16 = 0xFFFF;
 
 /// The id of the command that names the caller of the next record.
 const CALLER: u16 = 0xFFFD;
+
+/// The id that marks the chain of the next record.
+const CHAIN: u16 = 0xFFFA;
 
 pub const HEADER_LENGTH: usize = 25;
 
@@ -70,6 +75,7 @@ pub enum Record<'a> {
 pub struct BatchReader<'a> {
     reader: Reader<'a>,
     caller: &'a [u8],
+    chain: u64,
 }
 
 impl<'a> BatchReader<'a> {
@@ -89,6 +95,7 @@ impl<'a> BatchReader<'a> {
             BatchReader {
                 reader,
                 caller: &[],
+                chain: 0,
             },
         ))
     }
@@ -98,6 +105,7 @@ impl<'a> BatchReader<'a> {
         BatchReader {
             reader: Reader::new(bytes),
             caller: &[],
+            chain: 0,
         }
     }
 
@@ -163,13 +171,33 @@ impl<'a> BatchReader<'a> {
         self.caller
     }
 
+    /// The chain of the record that was read last, or 0.
+    #[inline]
+    pub fn chain(&self) -> u64 {
+        self.chain
+    }
+
     fn read_caller(&mut self) -> Result<(), MalformedCommand> {
-        self.caller = match self.reader.clone().u16()? {
+        let mut id = self.reader.clone().u16()?;
+        self.chain = 0;
+        if id == CHAIN {
+            self.reader.u16()?;
+            self.chain = self.reader.u64()?;
+            id = self.reader.clone().u16()?;
+        }
+        self.caller = match id {
             CALLER => self.reader.command()?.args.pop().unwrap_or_default(),
             _ => &[],
         };
         Ok(())
     }
+}
+
+/// Appends the chain of the next record.
+#[inline]
+pub fn push_chain(out: &mut Vec<u8>, chain: u64) {
+    out.extend_from_slice(&CHAIN.to_le_bytes());
+    out.extend_from_slice(&chain.to_le_bytes());
 }
 
 /// Appends the caller of the next record, unless it is the default.

@@ -8,6 +8,11 @@ use crate::message::PeerMessage;
 use super::Group;
 
 impl Group {
+    /// Lets the log's time reach that of keys from another shard, if it is nearly there. Returns true if it has jumped.
+    pub fn hasten_time(&mut self, time_ms: u64) -> bool {
+        self.raft.is_leader() && self.log_clock.hasten(time_ms)
+    }
+
     /// Returns the leader's time for an entry with commands. While this is `None`, such entries
     /// must wait.
     pub fn stamp_ms(&mut self) -> Option<u64> {

@@ -62,7 +62,7 @@ pub(crate) use self::early_refusal::early_refusal;
 pub use self::feeds::SHARD_FEED;
 pub(crate) use self::feeds::adopt_feeds;
 pub use self::migrate::{MIGRATE_DELETE, MIGRATE_READ};
-pub use self::rows::quorate::SHARD_STEP;
+pub use self::rows::quorate::{SHARD_LOAN, SHARD_STEP};
 pub use self::rows::sources::{REPORT, STEP};
 pub use self::scan::cursor;
 pub use self::sources::{LOGIN_SETTINGS, advance_args, is_login, json_version_args};
@@ -97,6 +97,7 @@ pub static DATA_COMMANDS: CommandTable = CommandTable::of_families(FAMILIES).wit
     &SHARD_STEP,
     &SHARD_COMMON,
     &SHARD_FEED,
+    &SHARD_LOAN,
     &MIGRATE_READ,
     &MIGRATE_DELETE,
 ]);

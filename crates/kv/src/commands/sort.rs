@@ -11,7 +11,7 @@ use resp::Encoder;
 use crate::data::values::list::End;
 use crate::data::{Expiry, KeyEvent, List, StringValue, Value};
 use crate::runtime::{ReadContext, State, WriteContext};
-use crate::syntax::{errors, or_reply, parse_double, parse_integer};
+use crate::syntax::{KeyPattern, errors, or_reply, parse_double, parse_integer, split_pattern};
 use crate::work::{Row, Rows, Task, steps};
 
 /// Looks up the keys that BY and GET patterns name.
@@ -117,7 +117,7 @@ impl<'a> Sort<'a> {
             rest = behind;
             if is("by") {
                 let by = Pattern::parse(value);
-                sort.keeps_order |= !matches!(by, Pattern::Key { .. });
+                sort.keeps_order |= !matches!(by, Pattern::Key(_));
                 sort.by = Some(by);
             } else if is("get") {
                 sort.gets.push(Pattern::parse(value));
@@ -273,32 +273,18 @@ fn parse_lenient_weight(text: &[u8]) -> Option<f64> {
 enum Pattern<'a> {
     /// `#`: the element itself.
     Element,
-    /// The value of a key, or of a field of it. The element replaces the first `*` in the key.
-    Key {
-        before: &'a [u8],
-        behind: &'a [u8],
-        field: Option<&'a [u8]>,
-    },
+    /// The value of a key, or of a field of it.
+    Key(KeyPattern<'a>),
     /// A pattern without `*` has no value.
     Nothing,
 }
 
 impl<'a> Pattern<'a> {
     fn parse(text: &'a [u8]) -> Pattern<'a> {
-        let Some(star) = text.iter().position(|byte| *byte == b'*') else {
-            return match text {
-                b"#" => Pattern::Element,
-                _ => Pattern::Nothing,
-            };
-        };
-        let (before, rest) = (&text[..star], &text[star + 1..]);
-        let arrow = rest.windows(2).position(|pair| pair == b"->");
-        // An arrow at the end is a part of the key.
-        let arrow = arrow.filter(|arrow| arrow + 2 < rest.len());
-        Pattern::Key {
-            before,
-            behind: &rest[..arrow.unwrap_or(rest.len())],
-            field: arrow.map(|arrow| &rest[arrow + 2..]),
+        match split_pattern(text) {
+            Some(pattern) => Pattern::Key(pattern),
+            None if text == b"#" => Pattern::Element,
+            None => Pattern::Nothing,
         }
     }
 
@@ -312,11 +298,11 @@ impl<'a> Pattern<'a> {
 
     /// Substitutes an element into the pattern, and returns that key's value.
     fn find_key<'s>(&self, element: &[u8], lookup: Lookup<'_, 's>) -> Option<Found<'s>> {
-        let Pattern::Key {
+        let Pattern::Key(KeyPattern {
             before,
             behind,
             field,
-        } = self
+        }) = self
         else {
             return None;
         };

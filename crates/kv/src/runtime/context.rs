@@ -69,6 +69,11 @@ pub trait Effects {
     fn slots_lost(&mut self, slots: &shards::SlotSet) {
         let _ = slots;
     }
+
+    /// Reports that another shard serves a key of database 0 for now. That is no change of the key.
+    fn key_left(&mut self, key: &[u8]) {
+        let _ = key;
+    }
 }
 
 /// The result of a read.

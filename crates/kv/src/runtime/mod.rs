@@ -9,8 +9,9 @@
 //! | `memory` | the memory limit, eviction, and the use of keys |
 //! | `following` | the sources of a cluster that follows other servers |
 //! | `shard` | the slots and the moves of this shard |
+//! | `loans` | the keys that this shard has lent or borrowed |
 //! | `common` | the records that all shards share |
-//! | `routing` | the slot that an operation needs in a sharded cluster |
+//! | `routing` | the slot or the keys that an operation needs in a sharded cluster |
 //! | `scripts`, `users` | running scripts and access rules, which can name any row |
 //! | `changes` | each write as commands for replicas that run Redis |
 //! | `feeds` | each change as an entry of the streams that are change feeds |
@@ -27,6 +28,7 @@ mod context;
 mod feeds;
 mod following;
 mod journal;
+pub(crate) mod loans;
 mod memory;
 pub mod routing;
 mod scripts;

@@ -1,14 +1,20 @@
-//! Tells which shard an operation needs, or why a sharded cluster refuses it.
+//! Tells which slot or which keys an operation needs, or why a sharded cluster refuses it.
 //!
 //! An *operation* is a command, a script or a transaction. The rules depend only on its arguments, and
 //! never on the present owners of slots. So an operation that works today still works after any move.
+//!
+//! A [`Need`] describes an operation within one slot, as the direct port demands it. Any other one *crosses*: it has
+//! a [`Reach`], and the ordinary port gathers its keys in one shard.
 
+use smallvec::SmallVec;
 use thiserror::Error;
 
 use super::command::{CommandSpec, ShardRule as Rule};
 use crate::data::key_slot;
 use crate::syntax::{KeyFlags, StreamRequest, parse_integer};
 use crate::system::DATABASE_COUNT;
+
+pub use super::loans::Misses;
 
 /// The data that an operation uses.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -94,9 +100,7 @@ pub fn need(spec: &CommandSpec, database: u8, args: &[&[u8]]) -> Result<Need, Re
         Rule::Follow if !is(2, "abort") => Err(Refusal::Following),
         Rule::Local => Ok(Need::Nothing),
         _ if spec.key_specs.is_empty() => Ok(Need::Nothing),
-        _ if database != 0 && !spec.key_specs[0].flags.contains(KeyFlags::NOT_KEY) => {
-            Ok(Need::FirstShard)
-        }
+        _ if database != 0 && !names_channels(spec) => Ok(Need::FirstShard),
         _ => slot_of_keys(spec, args),
     }
 }
@@ -158,6 +162,75 @@ impl Need {
     }
 }
 
+/// The data of an operation that may use any keys. It lacks those that a script or a pattern of SORT computes.
+#[derive(Debug, Default)]
+pub struct Reach<'a> {
+    keys: SmallVec<[&'a [u8]; 4]>,
+    needs_first: bool,
+}
+
+impl<'a> Reach<'a> {
+    /// Adds a command. The caller has checked the arity.
+    ///
+    /// # Errors
+    /// Returns the reason if no loan lets it run.
+    pub fn add(
+        &mut self,
+        spec: &CommandSpec,
+        database: u8,
+        args: &[&'a [u8]],
+    ) -> Result<(), Refusal> {
+        match (need(spec, database, args), spec.shard_rule()) {
+            (Ok(Need::Nothing), _) => {}
+            (Ok(Need::FirstShard), _) => self.needs_first = true,
+            (Ok(Need::Keyspace | Need::Flush), _) => return Err(Refusal::WholeKeyspace),
+            (Ok(Need::Slot(_)) | Err(Refusal::CrossSlot | Refusal::SortPattern), _)
+                if !names_channels(spec) =>
+            {
+                self.keys.extend(keys_of(spec, args));
+            }
+            (Err(Refusal::TwoDatabases), rule @ (Rule::MoveToDatabase | Rule::CopyToDatabase)) => {
+                // The last option DB decides, so either key of COPY may be in database 0.
+                self.keys
+                    .extend_from_slice(&args[1..2 + usize::from(rule == Rule::CopyToDatabase)]);
+                self.needs_first = true;
+            }
+            (Ok(Need::Slot(_)), _) => {}
+            (Err(refusal), _) => return Err(refusal),
+        }
+        Ok(())
+    }
+
+    /// Adds a watched key.
+    pub fn add_key(&mut self, database: u8, key: &'a [u8]) {
+        match database {
+            0 => self.keys.push(key),
+            _ => self.needs_first = true,
+        }
+    }
+
+    /// Returns the keys in database 0. They may repeat.
+    pub fn keys(&self) -> &[&'a [u8]] {
+        &self.keys
+    }
+
+    /// Returns true if the operation uses databases 1 to 15.
+    pub fn needs_first(&self) -> bool {
+        self.needs_first
+    }
+
+    /// Returns true if the operation uses more than one slot, or a slot and another database.
+    pub fn crosses(&self) -> bool {
+        let mut slots = self.keys.iter().map(|key| key_slot(key));
+        (slots.next()).is_some_and(|first| self.needs_first || slots.any(|slot| slot != first))
+    }
+}
+
+/// Returns true if the key specification of a command names shard channels.
+pub fn names_channels(spec: &CommandSpec) -> bool {
+    (spec.key_specs.first()).is_some_and(|it| it.flags.contains(KeyFlags::NOT_KEY))
+}
+
 /// Returns the need of a command within a script or transaction.
 fn need_of_part(spec: &CommandSpec, database: u8, args: &[&[u8]]) -> Result<Need, Refusal> {
     let is_select = spec.shard_rule() == Rule::Select;
@@ -168,41 +241,66 @@ fn need_of_part(spec: &CommandSpec, database: u8, args: &[&[u8]]) -> Result<Need
     }
 }
 
-/// Finds the one slot of a command's keys. The key specifications of some commands miss keys, or
-/// take other arguments for keys. A command with malformed arguments fails before it uses any key.
+/// Finds the one slot of a command's keys.
 fn slot_of_keys(spec: &CommandSpec, args: &[&[u8]]) -> Result<Need, Refusal> {
     match spec.shard_rule() {
         Rule::Sort => slot_of_sort(args),
-        Rule::LastStore => {
-            let options = &args[spec.arity.unsigned_abs() as usize..];
-            let destination = values_of(options, &["store", "storedist"]).last();
-            one_slot([args[1]].into_iter().chain(destination))
-        }
-        Rule::GroupRead => {
-            let keys = StreamRequest::parse_of_group(args).map_or(&[][..], |(it, _)| it.keys);
-            one_slot(keys.iter().copied())
-        }
-        rule => {
-            let skipped = usize::from(rule == Rule::Migrate && args[3].is_empty());
-            let places = spec.key_specs[skipped..].iter();
-            let places = places.filter_map(|it| it.places(args)).flatten();
-            one_slot(places.map(|place| args[place]))
-        }
+        Rule::LastStore | Rule::GroupRead => one_slot(keys_of(spec, args).into_iter()),
+        _ => one_slot(specified_keys(spec, args)),
     }
 }
 
+/// Returns a command's keys. The key specifications of some commands miss keys, or take other arguments
+/// for keys. A command with malformed arguments fails before it uses any key.
+fn keys_of<'a>(spec: &CommandSpec, args: &[&'a [u8]]) -> SmallVec<[&'a [u8]; 4]> {
+    match spec.shard_rule() {
+        Rule::Sort => {
+            let destinations = sort_options(args).filter(|(is_pattern, _)| !is_pattern);
+            [args[1]]
+                .into_iter()
+                .chain(destinations.map(|it| it.1))
+                .collect()
+        }
+        Rule::LastStore => {
+            let options = &args[spec.arity.unsigned_abs() as usize..];
+            let destination = values_of(options, &["store", "storedist"]).last();
+            [args[1]].into_iter().chain(destination).collect()
+        }
+        Rule::GroupRead => {
+            let keys = StreamRequest::parse_of_group(args).map_or(&[][..], |(it, _)| it.keys);
+            // The request borrows the list, and the keys must outlive that.
+            let first = args.len() - 2 * keys.len();
+            SmallVec::from_slice(&args[first..first + keys.len()])
+        }
+        _ => specified_keys(spec, args).collect(),
+    }
+}
+
+fn specified_keys<'a>(spec: &CommandSpec, args: &[&'a [u8]]) -> impl Iterator<Item = &'a [u8]> {
+    let skipped = usize::from(spec.shard_rule() == Rule::Migrate && args[3].is_empty());
+    let places = spec.key_specs[skipped..].iter();
+    let places = places.filter_map(|it| it.places(args)).flatten();
+    places.map(|place| args[place])
+}
+
+/// Returns the patterns and the destinations of SORT, each with true if it is a pattern.
+pub(super) fn sort_options<'a>(args: &[&'a [u8]]) -> impl Iterator<Item = (bool, &'a [u8])> {
+    let mut words = args[2..].iter().copied();
+    std::iter::from_fn(move || {
+        let is = |word: &[u8], name: &str| word.eq_ignore_ascii_case(name.as_bytes());
+        let option = words.find(|it| is(it, "by") || is(it, "get") || is(it, "store"))?;
+        Some((!is(option, "store"), words.next()?))
+    })
+}
+
 fn slot_of_sort(args: &[&[u8]]) -> Result<Need, Refusal> {
-    let (slot, mut options) = (key_slot(args[1]), &args[2..]);
-    while let [option, value, ..] = options {
-        let is = |name: &str| option.eq_ignore_ascii_case(name.as_bytes());
-        let is_pattern = is("by") || is("get");
-        if is_pattern && !stays_in_slot(value, slot) {
-            return Err(Refusal::SortPattern);
+    let slot = key_slot(args[1]);
+    for (is_pattern, value) in sort_options(args) {
+        match is_pattern {
+            true if !stays_in_slot(value, slot) => return Err(Refusal::SortPattern),
+            false if key_slot(value) != slot => return Err(Refusal::CrossSlot),
+            _ => {}
         }
-        if is("store") && key_slot(value) != slot {
-            return Err(Refusal::CrossSlot);
-        }
-        options = &options[1 + usize::from(is_pattern || is("store"))..];
     }
     Ok(Need::Slot(slot))
 }
@@ -223,10 +321,7 @@ fn one_slot<'a>(mut keys: impl Iterator<Item = &'a [u8]>) -> Result<Need, Refusa
 }
 
 /// Returns the argument after each of the options with these names.
-fn values_of<'a>(
-    options: &'a [&'a [u8]],
-    names: &'a [&'a str],
-) -> impl Iterator<Item = &'a [u8]> + 'a {
+fn values_of<'a>(options: &[&'a [u8]], names: &[&str]) -> impl Iterator<Item = &'a [u8]> {
     let mut words = options.iter().copied();
     std::iter::from_fn(move || {
         words.find(|word| (names.iter()).any(|name| word.eq_ignore_ascii_case(name.as_bytes())))?;

@@ -1,4 +1,7 @@
-//! This shard's [`shards::State`]: its records in the system database, and their parsed form.
+//! This shard's [`shards::State`]: its records in the system database, their parsed form, and the refusals that
+//! follow from it.
+
+use shards::{ShardId, Standing};
 
 use super::state::State;
 use crate::system::{System, tables};
@@ -20,5 +23,51 @@ impl State {
             self.set_record(&tables::SHARD, record.name().as_bytes(), Some(&bytes));
         }
         result
+    }
+
+    /// Returns the reply to a shard that is asked for databases 1 to 15, but is not the first.
+    pub(crate) fn first_shard_error(&self) -> String {
+        let first = self.shards().roster().get(ShardId::FIRST);
+        let leader = first.and_then(|first| first.contact.direct_leader());
+        format!(
+            "ERR databases 1 to 15 are on the first shard, nothing was read or written; connect to {}",
+            leader.map_or("one of its nodes", |it| it.client_address.as_str())
+        )
+    }
+
+    /// Returns the reply of a shard that serves no keys, or knows no owner of a slot.
+    pub(crate) fn down_error(&self) -> String {
+        let (reason, advice) = match (self.shards().standing(), self.shards().number()) {
+            (Standing::Closed, Some(number)) => (
+                "this shard was recovered or restored, and is still closed",
+                format!("run \"quorate add-shard --replace {number}\""),
+            ),
+            (Standing::Closed | Standing::Unsharded, _) => (
+                "this node is not part of a sharded cluster yet",
+                "run \"quorate add-shard\"".to_owned(),
+            ),
+            (Standing::Retired, _) => (
+                "this shard was removed or replaced",
+                "connect to another shard".to_owned(),
+            ),
+            (Standing::Open, _) => (
+                "this shard knows no owner of the slot",
+                "try again, or see \"quorate status\"".to_owned(),
+            ),
+        };
+        format!("CLUSTERDOWN {reason}, nothing was read or written; {advice}")
+    }
+
+    /// Returns the redirect to the direct port of a shard.
+    pub(crate) fn moved(&self, slot: u16, owner: ShardId) -> String {
+        let shard = self.shards().roster().get(owner);
+        match shard.and_then(|shard| shard.contact.direct_leader()) {
+            // Redis writes an IPv6 address without brackets.
+            Some(it) => format!("MOVED {slot} {}", it.direct_address.replace(['[', ']'], "")),
+            None => format!(
+                "CLUSTERDOWN slot {slot} is on shard {owner}, whose direct address is unknown here, \
+                 nothing was read or written; see \"quorate status\""
+            ),
+        }
     }
 }

@@ -11,6 +11,7 @@ use super::changes::Changes;
 use super::command::CommandTable;
 use super::feeds::{Feeds, Listed};
 use super::following::Following;
+use super::loans::Loans;
 use super::memory::MemoryLimit;
 use super::scripts::PausedScript;
 use super::trace::Trace;
@@ -95,6 +96,7 @@ pub(crate) struct State {
     pub(super) following: Following,
     pub(super) feeds: Feeds,
     pub(super) shards: shards::State,
+    pub(crate) loans: Loans,
     pub(super) users: Users,
     pub(super) acting: Acting,
     /// The time that the last read-only script saw at this node.
@@ -126,6 +128,7 @@ impl State {
             following: Following::of(system),
             feeds: Feeds::of(system),
             shards: super::shard::load(system),
+            loans: Loans::of(system, (applied, time_ms)),
             databases,
             secret,
             time_ms,
@@ -252,7 +255,8 @@ impl State {
         self.unsettled.is_none()
     }
 
-    /// Removes all keys of some databases, except the streams of feeds. A small data set is freed at once.
+    /// Removes all keys of some databases, except the streams of feeds and borrowed keys. A small data set is
+    /// freed at once.
     pub(crate) fn flush(&mut self, databases: impl IntoIterator<Item = u8>) {
         self.record_results_beside_feeds();
         let mut flush = Flush {
@@ -263,7 +267,8 @@ impl State {
         };
         for (place, number) in databases.into_iter().enumerate() {
             self.waits.note_changes(number);
-            let streams = self.feed_streams(number);
+            let mut streams = self.feed_streams(number);
+            streams.extend(self.borrowed_entries(number));
             let database = &mut self.databases[usize::from(number)];
             // The first keys are freed at once.
             let key_count = database.keys().key_count();

@@ -4,7 +4,8 @@ use resp::Encoder;
 
 use super::Store;
 use super::unit::Ending;
-use crate::commands::SHARD_STEP;
+use crate::commands::{SHARD_LOAN, SHARD_STEP};
+use crate::runtime::routing::{Need, need};
 use crate::runtime::{
     Bound, Budget, CommandFlags, CommandSpec, Effects, Estimate, FEATURE_LEVEL, Feed, Footprint,
     Handler, LOADING, ReadContext, ReadEnv, ReadHandler, ReadOutcome, Trace, WriteOutcome,
@@ -75,6 +76,9 @@ impl Store {
                 out.ok();
                 return self.apply_shard_step(args, effects);
             }
+            if spec.id == SHARD_LOAN.id {
+                return self.apply_loan_entry(args, effects, out);
+            }
             out.error(format!("ERR '{}' is not a command of the log", spec.name));
             return WriteOutcome::Done;
         };
@@ -93,9 +97,10 @@ impl Store {
             out.error(error_text::feature_level(spec, args, level));
             return WriteOutcome::Done;
         }
-        if let Some(error) = self.route_error(spec, database, args) {
-            out.error(error);
-            return WriteOutcome::Done;
+        if self.shards().is_sharded()
+            && let Some(error) = self.write_error(spec, database, args)
+        {
+            return self.refuse_write(error, out);
         }
         if !self.state.admit_write(spec, database, args) {
             out.error(self.memory_error());
@@ -115,6 +120,30 @@ impl Store {
             return WriteOutcome::Paused;
         }
         self.end_write(spec, database, args, effects)
+    }
+
+    /// Returns the reply to a write that this shard cannot run now.
+    #[inline]
+    fn write_error(&mut self, spec: &CommandSpec, database: u8, args: &[&[u8]]) -> Option<String> {
+        let is_relayed = self.is_batch_relayed();
+        let error = self.route_error_for(is_relayed, spec, database, args);
+        let is_flush =
+            || spec.key_specs.is_empty() && need(spec, database, args) == Ok(Need::Flush);
+        error.or_else(|| is_flush().then(|| self.hold_flush(is_relayed))?)
+    }
+
+    #[cold]
+    fn refuse_write(&mut self, error: String, out: &mut Encoder<'_>) -> WriteOutcome {
+        self.state.fence();
+        // A transaction is checked before it begins, except for the keys that the patterns of SORT name.
+        if self.state.is_in_transaction() && self.state.budget().is_some() && self.allows_crossing()
+        {
+            self.state.work().stop(error);
+            self.state.work().take_stop();
+            return self.end_stopped();
+        }
+        out.error(error);
+        WriteOutcome::Done
     }
 
     /// Ends a write whose handler has finished.

@@ -46,7 +46,7 @@ pub use self::monitoring::FeedFigures;
 pub use self::old_keys::OldKeys;
 pub use self::parts::PARTS_KEPT_MS;
 pub use self::prefetch::Prefetch;
-pub use self::shards::RangeCopy;
+pub use self::shards::{LoanFigures, RangeCopy};
 pub use self::snapshot::{
     BLOCK_BYTES_TARGET, BlockKeys, Blocks, DecodedBlock, Frozen, KeyReader, LoadError,
     SnapshotLoader,
@@ -70,6 +70,8 @@ pub struct Store {
     paused_read: RefCell<Option<Box<PausedRead>>>,
     waits: WaitIndex,
     transit: Transit,
+    /// See [`Store::set_reads_relayed`].
+    are_reads_relayed: Cell<bool>,
 }
 
 impl Store {
@@ -86,6 +88,7 @@ impl Store {
             paused_read: RefCell::default(),
             waits: WaitIndex::default(),
             transit: Transit::default(),
+            are_reads_relayed: Cell::new(false),
         };
         store.index_waits();
         store

@@ -1,13 +1,15 @@
-//! Decides whether this shard serves an operation, and words the reply if it does not.
+//! Decides whether this shard serves an operation.
 //!
-//! Only the replicated state decides, so all replicas refuse the same writes.
+//! Only the replicated state decides, so all replicas refuse the same writes. Below the feature level of loans, an
+//! operation must stay within one slot. From then on, it runs wherever all its keys are served.
 
-use shards::{Route, ShardId, Standing};
+use shards::loans::LEVEL;
+use shards::{Route, Standing};
 
 use super::Store;
 use crate::commands::changes_common_state;
 use crate::runtime::CommandSpec;
-use crate::runtime::routing::{Need, need};
+use crate::runtime::routing::{Misses, Need, Reach, Refusal, names_channels, need};
 
 /// Marks the watched version of an absent key. No log position reaches this bit.
 const ABSENT: u64 = 1 << 62;
@@ -18,23 +20,61 @@ const SHARDED_MEANWHILE: &str =
     "TRYAGAIN the cluster has just got its second shard, nothing was changed; repeat the command";
 
 impl Store {
-    /// Returns the reply to a command that this shard does not serve. An unsharded cluster serves all.
+    /// Says whether a relay has sent the following reads. Only a relay understands a miss, and only its scripts
+    /// may leave their slot.
+    #[inline]
+    pub fn set_reads_relayed(&self, is_relayed: bool) {
+        self.are_reads_relayed.set(is_relayed);
+    }
+
+    #[inline]
+    pub fn are_reads_relayed(&self) -> bool {
+        self.are_reads_relayed.get()
+    }
+
+    /// Returns true if a relay has sent the batch that is being applied.
+    #[inline]
+    pub fn is_batch_relayed(&self) -> bool {
+        self.state.waits.relayed.is_some()
+    }
+
+    /// Returns true if operations may use several slots in this shard.
+    #[inline]
+    pub fn allows_crossing(&self) -> bool {
+        self.feature_level() >= LEVEL
+    }
+
+    /// Returns the reply to a read that this shard does not serve. An unsharded cluster serves all.
     #[inline]
     pub fn route_error(&self, spec: &CommandSpec, database: u8, args: &[&[u8]]) -> Option<String> {
+        self.route_error_for(self.are_reads_relayed.get(), spec, database, args)
+    }
+
+    /// Does the same for any command, which a relay has sent or not.
+    #[inline]
+    pub fn route_error_for(
+        &self,
+        is_relayed: bool,
+        spec: &CommandSpec,
+        database: u8,
+        args: &[&[u8]],
+    ) -> Option<String> {
         match self.shards().is_sharded() {
             false => None,
-            true => self.sharded_error(spec, database, args),
+            true => self.sharded_error(is_relayed, (spec, database, args)),
         }
     }
 
-    /// Returns the reply to an operation whose data this shard does not serve.
+    /// Returns the reply to an operation whose slot or database this shard does not serve. It ignores loans.
     pub fn need_error(&self, need: Need) -> Option<String> {
         let shards = self.shards();
         match (need, shards.standing()) {
             (Need::Nothing, _) | (_, Standing::Unsharded) => None,
             (Need::Slot(slot), _) => match shards.route(slot) {
                 Route::Here => None,
-                Route::Arriving(owner) | Route::Elsewhere(owner) => Some(self.moved(slot, owner)),
+                Route::Arriving(owner) | Route::Elsewhere(owner) => {
+                    Some(self.state.moved(slot, owner))
+                }
                 Route::Nowhere => Some(self.down_error()),
             },
             (Need::FirstShard, Standing::Open | Standing::Retired) if !shards.is_first() => {
@@ -45,76 +85,110 @@ impl Store {
         }
     }
 
+    /// Returns the reply to an operation with these keys, unless this shard serves them all.
+    pub fn reach_error(&self, reach: &Reach<'_>, is_relayed: bool) -> Option<String> {
+        let mut misses = Misses::default();
+        self.state.find_misses(reach, reach.crosses(), &mut misses);
+        self.state.miss_error(&misses, is_relayed)
+    }
+
     /// Returns the reply to a shard that is asked for databases 1 to 15, but is not the first.
     pub fn first_shard_error(&self) -> String {
-        let first = self.shards().roster().get(ShardId::FIRST);
-        let leader = first.and_then(|first| first.contact.direct_leader());
-        format!(
-            "ERR databases 1 to 15 are on the first shard, nothing was read or written; connect to {}",
-            leader.map_or("one of its nodes", |it| it.client_address.as_str())
-        )
+        self.state.first_shard_error()
     }
 
     /// Returns the reply of a shard that serves no keys, or knows no owner of a slot.
     pub fn down_error(&self) -> String {
-        let (reason, advice) = match (self.shards().standing(), self.shards().number()) {
-            (Standing::Closed, Some(number)) => (
-                "this shard was recovered or restored, and is still closed",
-                format!("run \"quorate add-shard --replace {number}\""),
-            ),
-            (Standing::Closed | Standing::Unsharded, _) => (
-                "this node is not part of a sharded cluster yet",
-                "run \"quorate add-shard\"".to_owned(),
-            ),
-            (Standing::Retired, _) => (
-                "this shard was removed or replaced",
-                "connect to another shard".to_owned(),
-            ),
-            (Standing::Open, _) => (
-                "this shard knows no owner of the slot",
-                "try again, or see \"quorate status\"".to_owned(),
-            ),
-        };
-        format!("CLUSTERDOWN {reason}, nothing was read or written; {advice}")
+        self.state.down_error()
     }
 
-    /// Returns the number that WATCH compares: usually [`Store::version`].
-    ///
-    /// A key that arrives at a shard gets a new version. An absent key has none, so it takes the shard's
-    /// epoch, which rises with each arrival. A watch therefore fails if its slot has left and returned.
-    pub fn watched_version(&self, database: u8, key: &[u8]) -> u64 {
-        match self.version(database, key) {
-            0 if database == 0 && self.shards().is_sharded() => ABSENT | self.shards().epoch(),
-            version => version,
+    /// Returns true if the script that has ended last was stopped by a miss.
+    pub fn has_script_missed(&self) -> bool {
+        self.state.loans.has_script_missed.get()
+    }
+
+    /// Notes the chain of the next record of a relayed batch, or 0. Returns true if the record must not run,
+    /// because an earlier one of its chain was refused.
+    #[inline]
+    pub fn begin_chain(&mut self, chain: u64) -> bool {
+        self.state.begin_chain(chain)
+    }
+
+    /// Refuses the rest of the chain if this shard does not serve a read of it. A write does that itself.
+    pub fn check_read_in_chain(&mut self, spec: &CommandSpec, database: u8, args: &[&[u8]]) {
+        if self.route_error_for(true, spec, database, args).is_some() {
+            self.state.fence();
         }
     }
 
+    /// Returns the number that WATCH compares: [`Store::version`], unless the cluster is sharded.
+    ///
+    /// A key that arrives with its slot gets a new version. An absent key has none, so it takes the shard's
+    /// epoch, which rises with each arrival. A watch therefore fails if its slot has left and returned.
+    /// A borrowed key keeps the number of its home until it changes.
+    pub fn watched_version(&self, database: u8, key: &[u8]) -> u64 {
+        let version = self.version(database, key);
+        if !self.shards().is_sharded() {
+            return version;
+        }
+        let is_borrower = database == 0 && self.shards().is_first();
+        match (self.state.loans.get(key).filter(|_| is_borrower), version) {
+            (Some(loan), 0) => loan.absent,
+            (Some(loan), _) if version == loan.version => loan.watched,
+            (None, 0) if database == 0 => self.absent_version(),
+            _ => self.qualified(version),
+        }
+    }
+
+    /// Returns true if a key has not changed since WATCH has seen this number.
+    pub fn holds_watch(&self, database: u8, key: &[u8], seen: u64) -> bool {
+        let watched = self.watched_version(database, key);
+        // A session's watch may be older than the feature level of loans.
+        watched == seen || (self.shards().is_sharded() && watched == self.qualified(seen))
+    }
+
+    pub(super) fn absent_version(&self) -> u64 {
+        self.qualified(ABSENT | self.shards().epoch())
+    }
+
+    /// Makes a version differ from those of all other logs. A transaction may run far from its WATCH.
+    fn qualified(&self, version: u64) -> u64 {
+        let scattered = self.shards().identity().wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        version ^ (scattered * u64::from(self.allows_crossing()))
+    }
+
     #[inline(never)]
-    fn sharded_error(&self, spec: &CommandSpec, database: u8, args: &[&[u8]]) -> Option<String> {
+    fn sharded_error(
+        &self,
+        is_relayed: bool,
+        command: (&CommandSpec, u8, &[&[u8]]),
+    ) -> Option<String> {
         if self.state.is_paused() {
             // The command was checked when it began.
             return None;
         }
-        match need(spec, database, args) {
+        let ((spec, database, args), loans) = (command, &self.state.loans);
+        let is_relayed = is_relayed && self.allows_crossing();
+        loans.is_relayed.set(is_relayed);
+        let crosses = match need(spec, database, args) {
             Ok(Need::Nothing) if changes_common_state(spec, args) => {
                 // A node's own change names no command, and nobody waits for it.
                 let sent = self.commands().lookup_request(args);
-                sent.map(|_| SHARDED_MEANWHILE.to_owned())
+                return sent.map(|_| SHARDED_MEANWHILE.to_owned());
             }
-            Ok(need) => self.need_error(need),
+            Ok(Need::Slot(slot)) if loans.touches(slot) && !names_channels(spec) => false,
+            Ok(need) => return self.need_error(need),
+            Err(Refusal::CrossSlot | Refusal::TwoDatabases | Refusal::SortPattern)
+                if self.allows_crossing() && !names_channels(spec) =>
+            {
+                true
+            }
+            Err(refusal) => return Some(refusal.to_string()),
+        };
+        let mut misses = Misses::default();
+        match self.state.find_misses_of(command, crosses, &mut misses) {
+            Ok(()) => self.state.miss_error(&misses, is_relayed),
             Err(refusal) => Some(refusal.to_string()),
-        }
-    }
-
-    fn moved(&self, slot: u16, owner: ShardId) -> String {
-        let shard = self.shards().roster().get(owner);
-        match shard.and_then(|shard| shard.contact.direct_leader()) {
-            // Redis writes an IPv6 address without brackets.
-            Some(it) => format!("MOVED {slot} {}", it.direct_address.replace(['[', ']'], "")),
-            None => format!(
-                "CLUSTERDOWN slot {slot} is on shard {owner}, whose direct address is unknown here, \
-                 nothing was read or written; see \"quorate status\""
-            ),
         }
     }
 }

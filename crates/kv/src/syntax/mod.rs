@@ -9,6 +9,7 @@ pub mod glob;
 mod key_spec;
 pub mod number;
 mod options;
+mod sort_pattern;
 mod timeout;
 mod xread;
 
@@ -20,6 +21,7 @@ pub(crate) use self::key_spec::{legacy_range, names_of_bits};
 pub(crate) use self::number::{index_range, parse_cursor};
 pub(crate) use self::number::{integer_text_len, parse_integer, parse_size};
 pub(crate) use self::options::{is_flush_mode, parse_mpop, parse_pick_count};
+pub(crate) use self::sort_pattern::{KeyPattern, split_pattern};
 pub(crate) use self::timeout::parse_timeout;
 pub(crate) use self::xread::{
     Member, StreamRequest, member_of, parse_count, read_level, unbalanced, waits_for_entries,

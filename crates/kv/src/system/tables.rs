@@ -78,6 +78,15 @@ pub(crate) const SHARD: Table<Slot, [u8], [u8]> = Table::new("shard:");
 /// The beginning of the key that a move is sending to this shard.
 pub(crate) const ARRIVING: Table<Slot, (), [u8]> = Table::new("arriving");
 
+/// The record of each key that this shard has [lent or borrowed](shards::loans).
+pub(crate) const LOANS: Table<Slot, [u8], [u8]> = Table::new("loan:key:");
+/// The [`Pair`](shards::loans::Pair) with each shard, the pieces for it, and its unfinished bundle.
+pub(crate) const LOAN_PAIRS: Table<Slot, [u8], [u8]> = Table::new("loan:pair:");
+pub(crate) const LOAN_PIECES: Table<Slot, [u8], [u8]> = Table::new("loan:piece:");
+pub(crate) const LOAN_ARRIVING: Table<Slot, [u8], [u8]> = Table::new("loan:arriving:");
+/// The last refused chain of each relayed connection.
+pub(crate) const FENCES: Table<Gateway, [u8], [u8]> = Table::new("fence:");
+
 /// The version of the records that all shards share: see [`is_common`].
 pub(crate) const COMMON_VERSION: Table<Cluster, (), u64> = Table::new("common:version");
 /// The first shard's [`Ledger`](shards::common::Ledger).

@@ -1,7 +1,7 @@
 //! Gives a client's parts to the lanes of their shards, and takes the lanes' answers.
 
 use bytes::{Bytes, BytesMut};
-use group::entry::batch::{Watch, push_transaction};
+use group::entry::batch::{Watch, push_chain, push_transaction};
 use group::entry::command::push_command;
 use group::entry::relayed::Style;
 use kv::{CommandId, WAIT_NOTE};
@@ -13,18 +13,11 @@ use crate::job::{Kind, Stage};
 use crate::lane::{Answer, Failure, Ticket};
 use crate::replies::{self, SCRIPT_ERROR, contents, elements};
 
+use super::loans::LOAN_TICKET;
 use super::{Client, Shared};
 
 /// The bytes that a record, and each of its watches, may have beyond those of its request.
-const HEAD_BYTES: usize = 16;
-
-/// The keys that a client watches in a shard that has a lane. A version is valid on every replica.
-#[derive(Debug)]
-pub(super) struct Watched {
-    pub(super) shard: ShardId,
-    pub(super) identity: u64,
-    watches: Vec<Watch>,
-}
+const HEAD_BYTES: usize = 32;
 
 impl<K: Copy + Ord> Client<K> {
     /// Adds a part to the open lane of its shard.
@@ -41,8 +34,10 @@ impl<K: Copy + Ord> Client<K> {
             job: self.first_job + job as u64,
             part,
         };
-        let watches = match (kind, &self.watched) {
-            (Kind::Transaction { has_watches: true }, Some(watched)) => &watched.watches[..],
+        // The other kinds run alone.
+        let chain = matches!(kind, Kind::Plain | Kind::Script { .. }).then(|| self.chain(shared));
+        let watches = match kind {
+            Kind::Transaction { has_watches: true } => &self.watches[..],
             _ => &[],
         };
         // No session tracks the keys of a read in the log.
@@ -56,13 +51,13 @@ impl<K: Copy + Ord> Client<K> {
         let lane = shared.lanes.open.get_mut(&shard).expect("the lane is open");
         let may_pop = matches!(kind, Kind::Blocking(..));
         let records = lane.add(ticket, (style, may_pop), bytes, place.now_us);
+        chain.into_iter().for_each(|it| push_chain(records, it));
         records.extend_from_slice(&self.caller);
         let database = self.context.database;
         match kind {
             Kind::Transaction { .. } => {
-                let count = sent.reply_count - 2;
-                push_transaction(records, watches, count);
-                for request in replies::split(request).skip(1).take(count as usize) {
+                push_transaction(records, watches, sent.reply_count - 2);
+                for (database, request) in kind.commands(request, database) {
                     push_request(records, request, database);
                 }
             }
@@ -85,8 +80,11 @@ impl<K: Copy + Ord> Client<K> {
         ticket: Ticket<K>,
         answer: Answer,
     ) {
-        let (job, part) = ((ticket.job - self.first_job) as usize, ticket.part);
         (self.sent_count, self.logged_count) = (self.sent_count - 1, self.logged_count - 1);
+        if ticket.part & LOAN_TICKET != 0 {
+            return self.take_loan_answer(shared, shard, ticket, answer);
+        }
+        let (job, part) = ((ticket.job - self.first_job) as usize, ticket.part);
         let is_write = self.jobs[job].is_write;
         match answer {
             Answer::Reply(reply, index) => {
@@ -115,25 +113,40 @@ impl<K: Copy + Ord> Client<K> {
         }
     }
 
-    /// Takes the versions that a WATCH has seen. Watches in two shards, or two lives of one, cannot hold.
-    pub(super) fn take_watches(&mut self, shared: &Shared<K>, shard: ShardId, note: &[u8]) {
-        let identity = shared.lanes.open.get(&shard).map_or(0, |it| it.identity());
-        let watched = self.watched.get_or_insert(Watched {
-            shard,
-            identity,
-            watches: Vec::new(),
-        });
+    /// Takes the versions that a WATCH has seen.
+    pub(super) fn take_watches(&mut self, note: &[u8]) {
         let seen: Option<Vec<(u8, Vec<u8>, u64)>> = borsh::from_slice(contents(note)).ok();
-        self.has_lost_watch |= seen.is_none() || watched.identity != identity;
-        let watches = &mut watched.watches;
-        watches.extend(seen.into_iter().flatten().map(|(db, key, version)| Watch {
+        self.has_lost_watch |= seen.is_none();
+        self.add_watches(seen.into_iter().flatten().map(|(db, key, version)| Watch {
             db,
             key: key.into(),
             version,
         }));
+    }
+
+    pub(super) fn add_watches(&mut self, added: impl Iterator<Item = Watch>) {
+        let watches = &mut self.watches;
+        watches.extend(added);
         // A key keeps its first version, because the sort is stable.
         watches.sort_by(|left, right| (left.db, &left.key).cmp(&(right.db, &right.key)));
         watches.dedup_by(|left, right| left.db == right.db && left.key == right.key);
+    }
+
+    /// Begins a new chain, because a shard may have fenced the old one.
+    pub(super) fn restart_chain(&mut self) {
+        if self.chain != 0 {
+            let count = (self.chain as u32).wrapping_add(1);
+            self.chain = self.chain >> 32 << 32 | u64::from(count);
+        }
+    }
+
+    #[inline]
+    fn chain(&mut self, shared: &mut Shared<K>) -> u64 {
+        if self.chain == 0 {
+            shared.chain_count = shared.chain_count.wrapping_add(1).max(1);
+            self.chain = u64::from(shared.chain_count) << 32;
+        }
+        self.chain
     }
 
     fn note_written(&mut self, shard: ShardId, index: u64) {

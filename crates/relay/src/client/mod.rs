@@ -6,14 +6,18 @@
 //! therefore starts nothing while the routes differ from those of its parts in flight.
 //!
 //! A part *bounces* if it is known not to have run. The client then starts nothing, waits until no part is in
-//! flight, and sends the bounced ones again in order. A lane runs no later part of that slot meanwhile. A session
-//! may, if the slot has left and returned. The bounced part then fails instead.
+//! flight, and sends the bounced ones again in order. A lane runs no later part meanwhile, because they share a
+//! *chain*. A session may. A later read then bounces too, and after a later write the bounced part fails.
+//!
+//! A part with a [span](crate::job::Span) may go to another shard than the other parts of its slots. So it is in flight
+//! only together with parts that take the same way. Otherwise it stays unsent, like a bounced one.
 //!
 //! `route` chooses the way of each part, and `logged` or `connections` sends it. `outcomes` takes the replies and
-//! failures, and `caching` the invalidations.
+//! failures, and `caching` the invalidations. `loans` gathers the keys of a span.
 
 mod caching;
 mod connections;
+mod loans;
 mod logged;
 mod outcomes;
 mod route;
@@ -21,24 +25,23 @@ mod route;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
-use group::entry::batch::push_caller;
-use kv::ScriptDigest;
-use kv::routing::Need;
+use group::entry::batch::{Watch, push_caller};
 use kv::users::Caller;
 use resp::Protocol;
-use shards::ShardId;
+use shards::{ShardId, Standing};
 
 use crate::channel::{Context, Place};
 use crate::gateways::Gateways;
-use crate::job::{Job, Join, Operation, Setting, Stage};
+use crate::job::{Job, Join, Setting, Stage};
 use crate::lanes::Lanes;
+use crate::lent::LentKeys;
+use crate::relay::Request;
 use crate::replies;
 use crate::routes::Routes;
 use crate::scripts::Scripts;
 use crate::tracking::{Changes, Tracking};
 
 use self::connections::Connection;
-use self::logged::Watched;
 
 /// A client starts nothing while it has this many parts, or bytes of requests, that are not answered.
 const PARTS_MAX: usize = 1_024;
@@ -56,6 +59,9 @@ const RETRY_US: u64 = 20_000;
 pub(crate) struct Shared<K> {
     pub(crate) gateways: Gateways,
     pub(crate) routes: Routes,
+    pub(crate) lent: LentKeys,
+    /// The number of clients that have got a chain.
+    pub(crate) chain_count: u32,
     pub(crate) scripts: Scripts,
     /// The client and the channel of each inner connection.
     pub(crate) connections: BTreeMap<u64, (K, u64)>,
@@ -94,7 +100,14 @@ pub(crate) struct Client<K> {
     /// The time of the first attempt since the last progress, and that of the next one.
     failing_since_us: Option<u64>,
     retry_us: u64,
-    watched: Option<Watched>,
+    /// The shard of all parts in flight and true for its lane, if they share one way.
+    only_way: Option<(ShardId, bool)>,
+    /// True if one of those parts has a span.
+    has_sent_span: bool,
+    /// The chain of its records in lanes, or 0 before the first.
+    chain: u64,
+    /// The keys that it watches in shards that have lanes. A version is valid in all shards.
+    watches: Vec<Watch>,
     /// True if a watch of this client is not in force.
     has_lost_watch: bool,
     /// True if a write may still take effect, after any later one. The client is closed after its replies.
@@ -132,7 +145,10 @@ impl<K: Copy + Ord> Client<K> {
             logged_count: 0,
             logged_us: 0,
             written: Vec::new(),
-            watched: None,
+            only_way: None,
+            has_sent_span: false,
+            chain: 0,
+            watches: Vec::new(),
             tracking: None,
             is_listening: false,
             changes: Changes::default(),
@@ -222,8 +238,8 @@ impl<K: Copy + Ord> Client<K> {
         }
         if !has_watches {
             self.close_where(shared, |it| it.is_watching);
-            (self.watched, self.has_lost_watch) = (None, false);
-        } else if self.watched.is_none() && !self.connections.iter().any(|it| it.is_watching) {
+            (self.watches, self.has_lost_watch) = (Vec::new(), false);
+        } else if self.watches.is_empty() && !self.connections.iter().any(|it| it.is_watching) {
             self.has_lost_watch = true;
         }
     }
@@ -231,33 +247,49 @@ impl<K: Copy + Ord> Client<K> {
     pub(crate) fn start(
         &mut self,
         (shared, place): (&mut Shared<K>, &Place<'_>),
-        (operation, need): (&Operation<'_>, Option<Need>),
-        has_watches: bool,
-        source_of: &dyn Fn(&ScriptDigest) -> Option<Vec<u8>>,
+        request: &Request<'_>,
     ) {
+        if !request.own_watches.is_empty() {
+            self.add_watches(request.own_watches.iter().cloned());
+        }
         let setting = &mut Setting {
             routes: &shared.routes,
             scripts: &mut shared.scripts,
-            source_of,
+            source_of: request.source_of,
             state: place.state,
             connected: &|| self.connected_shards(),
-            has_watches,
+            has_watches: request.has_watches || !request.own_watches.is_empty(),
             now_us: place.now_us,
         };
-        let job = Job::new(operation, need, setting);
-        self.add_job(shared, place, job);
+        let job = Job::new(&request.operation, request.need, setting);
+        if !request.crosses {
+            return self.add_job(shared, place, job);
+        }
+        let at = (self.keep_job(shared, job), 0);
+        let own = place
+            .state
+            .number()
+            .filter(|_| place.state.standing() == Standing::Open);
+        self.span_of(own.unwrap_or(ShardId::FIRST), at).crosses = true;
+        self.send((shared, place), at, false, false);
     }
 
     #[inline]
-    pub(crate) fn add_job(&mut self, shared: &mut Shared<K>, place: &Place<'_>, mut job: Job) {
+    pub(crate) fn add_job(&mut self, shared: &mut Shared<K>, place: &Place<'_>, job: Job) {
+        let (part_count, job) = (job.parts.len(), self.keep_job(shared, job));
+        for part in 0..part_count {
+            self.send((shared, place), (job, part), false, false);
+        }
+    }
+
+    /// Adds a job without sending it. Returns its index.
+    #[inline]
+    fn keep_job(&mut self, shared: &Shared<K>, mut job: Job) -> usize {
         job.is_reversed = std::mem::take(&mut self.is_reversed);
-        let part_count = job.parts.len();
         self.count_parts(&job);
         self.jobs.push_back(job);
         self.routes_version = shared.routes.version();
-        for part in 0..part_count {
-            self.send((shared, place), (self.jobs.len() - 1, part), false, false);
-        }
+        self.jobs.len() - 1
     }
 
     pub(crate) fn must_retry(&self, now_us: u64) -> bool {
@@ -270,20 +302,39 @@ impl<K: Copy + Ord> Client<K> {
         let gives_up = self.is_doomed || waited_us >= place.timeout_us;
         (self.retry_us, self.routes_version) = (place.now_us + RETRY_US, shared.routes.version());
         let has_write = (self.jobs.iter()).any(|job| job.is_write && job.open_count > 0);
+        self.restart_chain();
+        self.has_sent_span = false;
+        // A span passes no unsent part, and no part passes a span.
+        let (mut has_gap, mut is_held) = (false, false);
         for job in 0..self.jobs.len() {
             for part in 0..self.jobs[job].parts.len() {
                 if !matches!(self.jobs[job].parts[part].stage, Stage::Unsent(_)) {
                     continue;
                 }
-                self.bounced_count -= 1;
-                if !gives_up {
-                    self.send((shared, place), (job, part), true, has_write);
+                if gives_up {
+                    self.give_up(shared, (job, part), waited_us / 1_000);
                     continue;
                 }
-                let shard = self.shard_of(&shared.routes, (job, part));
-                self.finish((job, part), unsent_error(shard, waited_us / 1_000));
+                self.guess_loans(shared, place.now_us, (job, part));
+                let has_span = self.jobs[job].parts[part].span.is_some();
+                is_held |= has_gap && (has_span || self.has_sent_span);
+                if !is_held {
+                    self.bounced_count -= 1;
+                    self.send((shared, place), (job, part), true, has_write);
+                    let is_unsent = matches!(self.jobs[job].parts[part].stage, Stage::Unsent(_));
+                    (has_gap, is_held) = (has_gap || is_unsent, has_span && is_unsent);
+                }
             }
         }
+    }
+
+    fn give_up(&mut self, shared: &Shared<K>, (job, part): (usize, usize), waited_ms: u64) {
+        let error = match &self.jobs[job].parts[part].span {
+            Some(span) if span.miss_count > 0 => loans::scattered_error(waited_ms),
+            _ => unsent_error(self.shard_of(&shared.routes, (job, part)), waited_ms),
+        };
+        self.bounced_count -= 1;
+        self.finish((job, part), error);
     }
 
     /// Passes the finished replies to `deliver`.

@@ -2,15 +2,16 @@
 
 use bytes::{Buf, Bytes, BytesMut};
 use kv::ShardRule;
-use shards::ShardId;
+use shards::{SLOT_COUNT, ShardId};
 
 use crate::channel::Place;
-use crate::job::{Kind, Stage, Target, rewrite};
+use crate::job::{Kind, Part, Stage, Target, rewrite};
 use crate::replies::{self, SCRIPT_ERROR, Walk};
 
+use super::loans::misses_of;
 use super::{Client, Shared};
 
-const OVERTAKEN: &str = "TRYAGAIN the key's slot has moved away and back during this pipeline, nothing was read \
+const OVERTAKEN: &str = "TRYAGAIN the key has moved away and back during this pipeline, nothing was read \
     or written; later commands on that slot have run";
 
 /// A blocking command that has waited this long has reached its shard. A later failure gets a new deadline.
@@ -114,7 +115,7 @@ impl<K: Copy + Ord> Client<K> {
         let source = (shard, connection.sent_us);
         match note {
             _ if kind != Kind::Watch || replies::is_error(&reply) => {}
-            Some(note) => self.take_watches(shared, shard, &note),
+            Some(note) => self.take_watches(&note),
             None => connection.is_watching = true,
         }
         self.take_reply((shared, place), source, (job, part), (reply, is_of_script));
@@ -132,13 +133,14 @@ impl<K: Copy + Ord> Client<K> {
         let is_write = self.jobs[job].is_write;
         if !is_of_script
             && (kind != Kind::Plain || replies::is_error(&reply))
-            && let Target::Slot(slot) = target
-            && let Some(address) = replies::split(&reply).find_map(|it| redirect(it, slot))
+            && self.take_refusal(
+                (shared, place),
+                (shard, place.now_us - sent_us),
+                (job, part),
+                &reply,
+            )
         {
-            shared.routes.redirect(place.state, slot, address);
-            shared.redirect_count += 1;
-            let error = replies::error(OVERTAKEN).into();
-            return self.bounce((job, part), Some(error), place.now_us - sent_us);
+            return shared.redirect_count += 1;
         }
         match kind {
             Kind::Script { digest, has_source } => {
@@ -158,9 +160,58 @@ impl<K: Copy + Ord> Client<K> {
             _ => {}
         }
         if self.bounced_count > 0 {
+            if !is_write && self.has_overtaken((job, part)) {
+                return self.bounce((job, part), None, 0);
+            }
             self.fail_overtaken(job, target);
         }
         self.finish((job, part), reply);
+    }
+
+    /// Bounces a part if its reply says that another shard has its keys. Returns false for any other reply.
+    fn take_refusal(
+        &mut self,
+        (shared, place): (&mut Shared<K>, &Place<'_>),
+        source: (ShardId, u64),
+        (job, part): (usize, usize),
+        reply: &[u8],
+    ) -> bool {
+        let (sent, is_write) = (&self.jobs[job].parts[part], self.jobs[job].is_write);
+        let last = replies::split(reply).last().unwrap_or_default();
+        // A read can miss in the middle of a transaction. One without writes may simply run again.
+        let is_repeatable = matches!(self.jobs[job].kind, Kind::Transaction { .. }) && !is_write;
+        let inner = replies::split_array(last).filter(|_| is_repeatable);
+        let mut all = replies::split(reply).chain(inner.into_iter().flatten());
+        if let Some(misses) = all.find_map(misses_of) {
+            self.take_miss((shared, place), source, (job, part), misses);
+            return true;
+        }
+        match (replies::split(reply).find_map(redirect), sent.target) {
+            (Some(moved), _) if sent.span.is_some() => {
+                self.take_redirect((shared, place), source, (job, part), moved);
+            }
+            (Some((slot, address)), target) if target == Target::Slot(slot) => {
+                shared.routes.redirect(place.state, slot, address);
+                self.bounce(
+                    (job, part),
+                    Some(replies::error(OVERTAKEN).into()),
+                    source.1,
+                );
+            }
+            _ => return false,
+        }
+        true
+    }
+
+    /// Returns true if an earlier part that may use the same keys has bounced.
+    fn has_overtaken(&self, (job, part): (usize, usize)) -> bool {
+        let crosses = |part: &Part| part.span.as_ref().is_some_and(|it| it.crosses);
+        let later = &self.jobs[job].parts[part];
+        let mut earlier = self.jobs.range(..job).flat_map(|it| &it.parts);
+        earlier.any(|it| {
+            matches!(it.stage, Stage::Unsent(_))
+                && (it.target == later.target || crosses(it) || crosses(later))
+        })
     }
 
     /// Notes that a part has not run. `waited_us` is the time since it was sent.
@@ -225,9 +276,9 @@ impl<K: Copy + Ord> Client<K> {
     }
 }
 
-/// Returns the address of a `MOVED` for this slot.
-fn redirect(reply: &[u8], slot: u16) -> Option<&str> {
+/// Returns the slot and the address of a `MOVED`.
+fn redirect(reply: &[u8]) -> Option<(u16, &str)> {
     let text = str::from_utf8(reply.strip_prefix(b"-MOVED ")?).ok()?;
     let (number, address) = text.trim_end().split_once(' ')?;
-    (number.parse() == Ok(slot)).then_some(address)
+    Some((number.parse().ok().filter(|it| *it < SLOT_COUNT)?, address))
 }

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use group::entry::batch::Watch;
 use resp::{Encoder, Protocol};
-use shards::{SlotSet, Standing, State};
+use shards::{SLOT_COUNT, SlotRange, SlotSet, Standing, State};
 
 use crate::channel::{self, CREDIT_BYTES, Channel, Context, Control, Frame, Packet, Place};
 use crate::tracking::{Changes, Tracking};
@@ -86,6 +86,19 @@ pub trait Sessions {
     /// Counts the keys of some slots in database 0. Returns `None` if the node has freed them for a snapshot.
     fn count_keys(&self, slots: &SlotSet) -> Option<u64>;
 
+    /// Returns a number that rises with each change of the shard's loans.
+    fn loan_stamp(&self) -> u64 {
+        0
+    }
+
+    /// Returns the first of some slots that has lacked a lent key since that number was `stamp`.
+    fn first_lent_slot(&self, _slots: &SlotSet, _stamp: u64) -> Option<u16> {
+        None
+    }
+
+    /// Asks for the lent keys of some slots.
+    fn recall(&mut self, _slots: SlotSet) {}
+
     /// Returns true if the node knows a leader, and is not behind.
     fn is_fit(&self) -> bool;
 
@@ -127,8 +140,8 @@ struct Guest {
 enum Note {
     Cover {
         wanted: SlotSet,
-        /// The [`stamp`] before the request.
-        before: (u64, u16),
+        /// The [`stamp`] before the request, and that of the loans.
+        before: ((u64, u16), u64),
     },
     Watches,
 }
@@ -271,7 +284,7 @@ impl<S: Copy + Ord> Endpoint<S> {
             Frame::Control(Control::UseMarks) => return node.use_marks(session),
             Frame::Control(Control::Close) => return self.end_session(session, None, node),
             Frame::Control(Control::Cover(wanted)) => {
-                let before = stamp(place.state);
+                let before = (stamp(place.state), node.loan_stamp());
                 (guest.note, guest.is_answered) = (Some(Note::Cover { wanted, before }), false);
                 return;
             }
@@ -435,11 +448,23 @@ fn stamp(state: &State) -> (u64, u16) {
 }
 
 /// Encodes the reply that [`Control::Cover`] asks for. A request that has met a move has covered nothing.
-fn covered(state: &State, wanted: &SlotSet, before: (u64, u16), node: &impl Sessions) -> Vec<u8> {
-    let slots = match stamp(state) == before && state.standing() == Standing::Open {
+/// The cover ends before a slot with a lent key. If that leaves nothing, the keys are recalled for the next request.
+fn covered(
+    state: &State,
+    wanted: &SlotSet,
+    (before, loan_stamp): ((u64, u16), u64),
+    node: &mut impl Sessions,
+) -> Vec<u8> {
+    let mut slots = match stamp(state) == before && state.standing() == Standing::Open {
         true => wanted.within(state.slots()),
         false => SlotSet::default(),
     };
+    if let Some(lent) = node.first_lent_slot(&slots, loan_stamp) {
+        if slots.slots().next() == Some(lent) {
+            node.recall(slots.clone());
+        }
+        slots.remove(SlotRange::new(lent, SLOT_COUNT - 1));
+    }
     match node.count_keys(&slots) {
         Some(count) => cover_note(&slots, count),
         None => cover_note(&SlotSet::default(), 0),

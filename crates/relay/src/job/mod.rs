@@ -1,11 +1,12 @@
 //! A *job* is one request of a client. It has a *part* for each slot or shard that it needs.
 //!
 //! `join` makes one reply of the parts' replies, `cover` runs the commands on all of database 0, and `rewrite`
-//! adapts a request before it is sent.
+//! adapts a request before it is sent. `span` has the keys of a part that needs loans.
 
 mod cover;
 mod join;
 pub(crate) mod rewrite;
+mod span;
 
 use std::collections::BTreeMap;
 
@@ -16,18 +17,23 @@ use resp::encode_request;
 use shards::{ShardId, SlotSet};
 use smallvec::{SmallVec, smallvec};
 
+use crate::replies;
 use crate::routes::Routes;
 use crate::scripts::Scripts;
 
 pub(crate) use self::cover::Cover;
 pub(crate) use self::join::Join;
+pub(crate) use self::span::Span;
+
+/// The start of the request by which a transaction changes its database.
+const SELECT: &[u8] = b"*2\r\n$6\r\nSELECT\r\n";
 
 /// A request that the client's session has checked.
 #[derive(Clone, Copy, Debug)]
 pub enum Operation<'a> {
     /// A command that has keys, [is split](is_split) or [spans the shards](spans_shards).
     Command(&'a CommandSpec, &'a [&'a [u8]]),
-    /// EXEC, with the queued commands.
+    /// EXEC, with the queued commands on data. A `SELECT`, in capitals, comes before each change of their database.
     Transaction(&'a [(&'a CommandSpec, Vec<&'a [u8]>)]),
 }
 
@@ -73,6 +79,8 @@ pub(crate) struct Part {
     /// True if that attempt has sent CLIENT CACHING before it, and true if it has asked for the watches after it.
     pub(crate) has_reversal: bool,
     pub(crate) has_watches: bool,
+    /// With a span, the keys decide the shard, and not the target.
+    pub(crate) span: Option<Box<Span>>,
     pub(crate) stage: Stage,
 }
 
@@ -91,6 +99,7 @@ impl Part {
             is_adapted: false,
             has_reversal: false,
             has_watches: false,
+            span: None,
             stage: Stage::Unsent(None),
         }
     }
@@ -126,12 +135,36 @@ pub(crate) enum Kind {
     Unblock,
 }
 
+impl Kind {
+    /// Returns the encoded commands in the request of a part, each with its database.
+    pub(crate) fn commands(
+        self,
+        request: &[u8],
+        mut database: u8,
+    ) -> impl Iterator<Item = (u8, &[u8])> {
+        let mut all = SmallVec::<[&[u8]; 8]>::from_iter(replies::split(request));
+        if matches!(self, Kind::Transaction { .. }) {
+            all.pop();
+            all.remove(0);
+        }
+        all.into_iter().filter_map(move |command| {
+            let Some(number) = command.strip_prefix(SELECT) else {
+                return Some((database, command));
+            };
+            database = resp::parse_i64(replies::contents(number))? as u8;
+            None
+        })
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct Job {
     pub(crate) kind: Kind,
     pub(crate) is_write: bool,
     /// True if the log can run it. Otherwise it needs a session.
     pub(crate) is_data: bool,
+    /// True for a transaction over several databases. Only the log can run it.
+    pub(crate) selects: bool,
     /// True if CLIENT CACHING came before it.
     pub(crate) is_reversed: bool,
     pub(crate) join: Join,
@@ -221,6 +254,7 @@ impl Job {
             kind: Kind::Plain,
             is_write: false,
             is_data: false,
+            selects: false,
             is_reversed: false,
             join,
             open_count: parts.len(),
@@ -254,12 +288,18 @@ impl Job {
             }
         }
         encode_request(&mut part.request, &["EXEC"]);
-        part.reply_count = commands.len() as u32 + 2;
+        let on_data = || {
+            commands
+                .iter()
+                .filter(|(spec, _)| spec.shard_rule() != Rule::Select)
+        };
+        part.reply_count = on_data().count() as u32 + 2;
         let has_watches = setting.has_watches;
         Job {
             kind: Kind::Transaction { has_watches },
             is_write: commands.iter().any(|(spec, _)| spec.is_write()),
-            is_data: commands.iter().all(|(spec, _)| is_data(spec)),
+            is_data: on_data().all(|(spec, _)| is_data(spec)),
+            selects: on_data().count() < commands.len(),
             ..Job::of_parts(Join::Transaction, smallvec![part])
         }
     }

@@ -8,6 +8,14 @@ use shards::{Overview, Protection, ShardId, State};
 use super::Replica;
 
 impl Replica {
+    /// Gives the agent its turn. Returns true if that calls for another round.
+    #[inline]
+    pub(super) fn run_agent(&mut self) -> bool {
+        let has_written = self.node().run_agent();
+        let awaited_ms = self.gateway.awaited_time_ms();
+        awaited_ms.is_some_and(|it| self.group.hasten_time(it)) || has_written
+    }
+
     /// Takes a message from [`Output::links`](crate::Output::links) of a node of any shard.
     pub fn link_message(&mut self, now: Now, bytes: Vec<u8>) {
         self.set_now(now);

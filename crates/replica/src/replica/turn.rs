@@ -40,7 +40,7 @@ impl Replica {
             self.run_reads();
             self.run_early_reads();
             self.node().refresh_copies();
-            let has_steps = self.has_whole_state() && self.node().run_agent();
+            let has_steps = self.has_whole_state() && self.run_agent();
             self.run_broadcast();
             let has_reported = self.node().report_subscribers();
             let has_relayed = self.node().run_relay();

@@ -50,14 +50,14 @@ fn key_of(shards: &mut Shards, group: usize) -> String {
     keys.find(|key| shards.owner(key) == group).expect("a key")
 }
 
-fn await_open(shards: &mut Shards, group: usize) {
+pub fn await_open(shards: &mut Shards, group: usize) {
     shards.run_until("the shard opens", |it| {
         it.state(group).standing() == Standing::Open
     });
 }
 
 /// Takes a snapshot of a group with one node.
-fn back_up(shards: &mut Shards, group: usize) -> Stored {
+pub fn back_up(shards: &mut Shards, group: usize) -> Stored {
     let world = shards.group(group);
     let now = world.now;
     world.replica(1).request_snapshot(now);
@@ -66,7 +66,7 @@ fn back_up(shards: &mut Shards, group: usize) -> Stored {
 }
 
 /// Starts a closed group from the backup of a shard, and returns the group's number.
-fn restore(shards: &mut Shards, backup: &Stored, has_users: bool) -> usize {
+pub fn restore(shards: &mut Shards, backup: &Stored, has_users: bool) -> usize {
     let mut state = backup.load();
     state.close_shard();
     let snapshot = match has_users {

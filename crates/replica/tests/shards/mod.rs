@@ -12,6 +12,7 @@ mod feeds;
 mod joining;
 mod lanes;
 mod large;
+mod loans;
 mod merged_feeds;
 mod moves;
 mod plain;

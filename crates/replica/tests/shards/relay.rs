@@ -37,8 +37,11 @@ fn any_node_serves_any_key_in_the_order_of_a_pipeline() {
 }
 
 #[test]
-fn commands_on_many_keys_are_split_or_refused() {
-    let mut shards = Shards::resting(3, 1);
+fn below_the_level_of_loans_commands_on_many_keys_are_split_or_refused() {
+    let mut shards = Shards::new(1, |config| config.feature_level_max = 5);
+    shards.add();
+    shards.add();
+    shards.rest();
     let plain = Plain::new(&mut shards, 3);
     let split = "MSET a 1 b 2 c 3 a 4;MGET c x a b a;EXISTS a a b x;DEL a c x;TOUCH a b";
     assert_eq!(plain.ask(&mut shards, split), "OK;[3 nil 4 2 4];3;2;1");

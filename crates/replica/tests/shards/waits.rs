@@ -94,8 +94,8 @@ fn waits_of_a_departing_slot_are_redirected_and_others_keep_their_turn() {
 }
 
 #[test]
-fn sharding_ends_the_waits_over_several_slots() {
-    let mut shards = Shards::new(3, |_| {});
+fn sharding_below_the_level_of_loans_ends_the_waits_over_several_slots() {
+    let mut shards = Shards::new(3, |config| config.feature_level_max = 5);
     let node = shards.group(1).follower();
     let lines = [
         "BLMOVE {b} {a} LEFT LEFT 0",

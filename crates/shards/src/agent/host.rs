@@ -50,6 +50,11 @@ pub trait Host {
         false
     }
 
+    /// Returns true if a key of a range may be [lent](crate::loans). The range cannot depart then.
+    fn has_lent(&self, _range: SlotRange) -> bool {
+        false
+    }
+
     /// Continues a *round* over the keys of the outgoing range, or begins the next.
     ///
     /// A round encodes every difference between those keys and `copy`, and records it there. The keys are in

@@ -8,6 +8,7 @@
 //! | `farewell` | tells a removed shard of its removal, and of later changes |
 //! | `common/` | passes changes of users, functions and settings on, and copies their state |
 //! | `feeds/` | sends and collects the entries of merged feeds |
+//! | `loans` | carries lent keys to the first shard and back |
 //! | `leader` | the duties of any shard's leader |
 //! | `first` | the further duties of the first shard's leader |
 //! | `source`, `range` | copy a range to another shard, and choose it |
@@ -23,6 +24,7 @@ mod first;
 mod host;
 mod late;
 mod leader;
+mod loans;
 mod outbox;
 mod peers;
 mod range;
@@ -125,6 +127,7 @@ pub struct Agent<C> {
     requests: Requests,
     common: Common,
     feeds: feeds::Feeds,
+    loans: loans::Loans,
     broadcast: Broadcast,
     shard_broadcast: Broadcast,
     leader: Option<Leader<C>>,
@@ -156,6 +159,7 @@ impl<C: Default> Agent<C> {
             requests: Requests::default(),
             common: Common::new(random),
             feeds: feeds::Feeds::default(),
+            loans: loans::Loans::default(),
             broadcast: Broadcast::default(),
             shard_broadcast: Broadcast::default(),
             leader: None,
@@ -261,6 +265,16 @@ impl<C: Default> Agent<C> {
             if sender.cluster != 0 && sender.cluster == state.cluster() {
                 let from = (sender.identity, message.address);
                 broadcast.receive(state, from, packet, now_us);
+            }
+            return;
+        }
+        if let Body::Loan(note) = message.body {
+            let (state, sender) = (host.state(), message.sender);
+            let listed = state.roster().get(sender.number);
+            if sender.cluster == state.cluster()
+                && listed.is_some_and(|it| it.identity == sender.identity)
+            {
+                self.loans.inbox.push((sender, note));
             }
             return;
         }

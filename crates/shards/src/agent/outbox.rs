@@ -50,6 +50,12 @@ impl Outbox {
         self.write(step.encode(), Output::Step, now_us);
     }
 
+    /// Lets a step be proposed again at once.
+    pub(super) fn forget(&mut self, step: &Step) {
+        let hash = xxh3_64(&step.encode());
+        self.proposed.retain(|(known, _)| *known != hash);
+    }
+
     pub(super) fn propose_common(&mut self, entry: &Entry, now_us: u64) {
         self.write(entry.encode(), Output::Common, now_us);
     }

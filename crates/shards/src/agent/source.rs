@@ -56,6 +56,8 @@ pub(super) struct Source<C> {
     unapplied: VecDeque<Piece>,
     progress_us: u64,
     sent_us: u64,
+    /// True if the range had lent keys when it should depart.
+    has_lent: bool,
 }
 
 impl<C: Default> Source<C> {
@@ -71,6 +73,7 @@ impl<C: Default> Source<C> {
             unapplied: VecDeque::new(),
             progress_us: turn.now_us,
             sent_us: turn.now_us,
+            has_lent: false,
         };
         if let Some(outgoing) = turn.state.outgoing() {
             source.push(turn, peers, Content::Start(outgoing.range));
@@ -152,7 +155,7 @@ impl<C: Default> Source<C> {
         let is_last = outgoing.departed_ms.is_some();
         match self.phase {
             _ if !self.unapplied.is_empty() => {}
-            Phase::Due if !is_last => turn.propose(&Step::Depart { id: outgoing.id }),
+            Phase::Due if !is_last => self.depart(turn, outgoing),
             Phase::Between | Phase::Due => {
                 (self.phase, self.round_us) = (Phase::Round { is_last, bytes: 0 }, turn.now_us);
             }
@@ -173,6 +176,18 @@ impl<C: Default> Source<C> {
             let is_due = self.count_round(bytes, turn.now_us, limits);
             self.end_round(turn, peers, digest, departed_ms, is_due);
         }
+    }
+
+    /// Proposes the commit point. If keys are lent, that step only recalls them, and must be repeated afterwards.
+    fn depart<H: Host>(&mut self, turn: &mut Turn<'_, H>, outgoing: &Outgoing) {
+        let (step, has_lent) = (
+            Step::Depart { id: outgoing.id },
+            turn.host.has_lent(outgoing.range),
+        );
+        if std::mem::replace(&mut self.has_lent, has_lent) && !has_lent {
+            turn.outbox.forget(&step);
+        }
+        turn.propose(&step);
     }
 
     /// Notes a round of this size. Returns true if more rounds are not worth their time.

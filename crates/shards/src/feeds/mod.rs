@@ -11,6 +11,7 @@
 //! The collector takes the target's later entries only after those numbers. So the changes of a key keep
 //! their order, and no move waits for the collector. The range also brings its source's [`Definitions`], because
 //! its target may not have copied them yet. So a feed that has one change of a key has all later ones.
+//! Lent and returned keys bring the same marks.
 //!
 //! # Gaps
 //!
@@ -39,6 +40,11 @@ pub type FeedId = u64;
 /// The feeds of a shard, as its agent reads them.
 pub trait Stored {
     fn progress(&self) -> &Progress;
+
+    /// Returns true if the key of a stream is [lent](crate::loans), so that its home cannot create it yet.
+    fn is_lent(&self, _place: &Place) -> bool {
+        false
+    }
 
     /// Returns the feeds that this shard knows, each with the place of its stream.
     fn places(&self) -> Vec<(FeedId, &Place)>;
@@ -315,6 +321,22 @@ impl Progress {
 
 /// Encodes what the target of a departed range needs to continue the feeds. Returns nothing without feeds.
 pub fn handover(state: &State, stored: &dyn Stored, definitions: Definitions) -> Vec<u8> {
+    let mut collectors = stored.progress().collectors.clone();
+    collectors.retain(|_, it| it.place.has_departed(state));
+    encode_handover(state, stored, definitions, collectors)
+}
+
+/// Does the same for keys that are [lent](crate::loans) or returned. No stream is among them.
+pub fn handover_of_loans(state: &State, stored: &dyn Stored, definitions: Definitions) -> Vec<u8> {
+    encode_handover(state, stored, definitions, BTreeMap::new())
+}
+
+fn encode_handover(
+    state: &State,
+    stored: &dyn Stored,
+    definitions: Definitions,
+    collectors: BTreeMap<FeedId, Collector>,
+) -> Vec<u8> {
     let progress = stored.progress();
     let Some(shard) = state.number().filter(|_| *progress != Progress::default()) else {
         return Vec::new();
@@ -329,8 +351,6 @@ pub fn handover(state: &State, stored: &dyn Stored, definitions: Definitions) ->
         });
         (*feed, marks)
     });
-    let mut collectors = progress.collectors.clone();
-    collectors.retain(|_, it| it.place.has_departed(state));
     crate::encode(&Handover {
         marks: marks.collect(),
         collectors,

@@ -2,7 +2,7 @@
 
 use crate::commands::{dump, feeds, settings};
 use crate::runtime::row::flag::{
-    ADMIN, DENYOOM, NO_MANDATORY_KEYS, NO_MULTI, NOSCRIPT, STALE, WRITE,
+    ADMIN, DENYOOM, NO_MANDATORY_KEYS, NO_MULTI, NOSCRIPT, SKIP_MONITOR, STALE, WRITE,
 };
 use crate::runtime::row::{Equivalent, access, category, container, keys, subcommand};
 use crate::runtime::{Bound, CommandSpec, FEED_COMMAND, Group, Propagation, ShardRule};
@@ -13,6 +13,13 @@ pub static SHARD_STEP: CommandSpec = subcommand(786, "shard", "step", 2)
     .flags(&[WRITE, ADMIN, NOSCRIPT])
     .level(shards::LEVEL)
     .bound(Bound::Exempt);
+
+/// Applies the encoded [`shards::loans::Entry`] in its last argument, in the same way.
+pub static SHARD_LOAN: CommandSpec = subcommand(798, "shard", "loan", 2)
+    .flags(&[WRITE, ADMIN, NOSCRIPT, SKIP_MONITOR])
+    .level(shards::loans::LEVEL)
+    .bound(Bound::Exempt)
+    .shards(ShardRule::Local);
 
 const SUMMARY: &str = "Inspects and changes the members of the cluster.";
 

@@ -1,12 +1,15 @@
 //! Keeps the records and streams of [merged feeds](shards::feeds) in line with this shard's state.
 
+use shards::SlotRange;
 use shards::feeds::{
     Collector, Definitions, FeedId, LEVEL, Place, Progress, Role, Stored as _, handover,
+    handover_of_loans,
 };
 
 use super::Feed;
 use super::outbox::{gap_fields, outbox_name};
 use crate::data::{Expiry, Key, KeyEvent, Stream, Value};
+use crate::runtime::loans::COUNT_GRACE_MS;
 use crate::runtime::{State, WriteContext};
 use crate::system::{FeedDefinition, MergedFeed, SYSTEM_DATABASE, System, tables};
 
@@ -63,7 +66,16 @@ impl State {
         handover(self.shards(), self, definitions)
     }
 
-    /// Takes the result of [`State::hand_feeds_over`] when its range opens.
+    /// Encodes the marks and the definitions that go with lent or returned keys.
+    pub(crate) fn hand_feed_marks_over(&self) -> Vec<u8> {
+        if self.progress().outboxes.is_empty() {
+            return Vec::new();
+        }
+        let definitions = newest_definitions(self.system(), self.progress());
+        handover_of_loans(self.shards(), self, definitions)
+    }
+
+    /// Takes the result of either, when its keys arrive.
     pub(crate) fn take_over_feeds(&mut self, handover: &[u8]) {
         if self.feature_level() >= LEVEL && !handover.is_empty() {
             let mut progress = self.progress().clone();
@@ -202,6 +214,11 @@ impl WriteContext<'_> {
     fn take_role(&mut self, feed: &MergedFeed, progress: &mut Progress) -> Role {
         let place = &feed.place;
         if !place.is_served(self.state().shards()) {
+            return Role::Sends;
+        }
+        if self.state().is_lent(place) {
+            let slots = SlotRange::new(place.slot, place.slot).into();
+            self.state_mut().recall(&slots, COUNT_GRACE_MS);
             return Role::Sends;
         }
         match self.is_stream_at(place) {

@@ -14,7 +14,7 @@ use super::run::Limits;
 use crate::data::{Position, SLOT_COUNT};
 use crate::runtime::budget::Limit;
 use crate::runtime::error_text;
-use crate::runtime::routing::Refusal;
+use crate::runtime::routing::{Misses, Refusal};
 use crate::runtime::{
     Budget, CommandFlags, CommandSpec, Handler, READ_ONLY, ReadContext, ReadEnv, State,
     WriteContext, argument_steps,
@@ -61,7 +61,7 @@ pub(super) trait Target {
 const CALL_STEPS: u64 = 10;
 
 /// The part of a run's state that its commands use.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 pub(super) struct Progress {
     /// The database that SELECT has chosen, for this run alone.
     pub(super) database: u8,
@@ -75,6 +75,8 @@ pub(super) struct Progress {
     pub(super) exceeded: Option<Limit>,
     /// The reason why a sharded cluster has refused a command. It stops the script.
     pub(super) refusal: Option<Refusal>,
+    /// The keys that its commands have used, and that another shard serves. They undo the script at its end.
+    pub(super) misses: Misses,
     /// The bytes that its commands have written, by their [`Cost`].
     written_bytes: u64,
 }
@@ -97,6 +99,7 @@ impl Progress {
             time_us: None,
             exceeded: None,
             refusal: None,
+            misses: Misses::default(),
             written_bytes: 0,
         }
     }
@@ -219,7 +222,8 @@ impl<T: Target> Commands<'_, T> {
         let (state, database) = (self.target.state(), self.progress.database);
         state.trace_call(database, args);
         if let Some(need) = self.limits.need
-            && let Err(refusal) = need.check_call(spec, database, args)
+            && let Err(refusal) =
+                state.check_call(need, (spec, database, args), &mut self.progress.misses)
         {
             self.progress.refusal = Some(refusal);
             return Err(Stop::Writes);

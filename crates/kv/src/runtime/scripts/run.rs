@@ -36,8 +36,8 @@ pub(crate) struct Limits {
     /// The steps of starting the run.
     start_steps: u64,
     pub(super) heap: Limit,
-    /// The data that the script may use, if the cluster is sharded.
-    pub(super) need: Option<Need>,
+    /// The need of its request if the cluster is sharded, and true if a relay has sent that.
+    pub(super) need: Option<(Need, bool)>,
 }
 
 impl Limits {
@@ -54,7 +54,12 @@ impl Limits {
             steps_max: own,
             start_steps: 0,
             heap: Limit::ScriptHeap(MEMORY_MAX as u64),
-            need: (state.shards().is_sharded()).then(|| Need::of_script(database, args)),
+            need: (state.shards().is_sharded()).then(|| {
+                (
+                    Need::of_script(database, args),
+                    state.loans.is_relayed.get(),
+                )
+            }),
         };
         let Some(budget) = budget else {
             return limits;
@@ -222,6 +227,9 @@ impl Run {
             clock::keep(context, time_us);
         }
         context.end_script(is_completed);
+        if !self.progress.misses.is_empty() {
+            context.state_mut().fence();
+        }
         let state = context.state();
         // A command that a limit has stopped reports no steps to the engine.
         let exceeded_steps = self.progress.exceeded.map(|_| self.limits.steps_max);
@@ -304,7 +312,19 @@ impl Run {
             (self.progress.gate, self.result) = (Gate::Reached, Some(result));
             return (Ended::Paused, target);
         }
-        (self.conclude(result, has_budget, out), target)
+        let ended = match self.miss_error(target.state()).filter(|_| result.is_some()) {
+            Some(error) => Ended::Stopped(error),
+            None => self.conclude(result, has_budget, out),
+        };
+        (ended, target)
+    }
+
+    /// Returns the error of a script that has missed keys. Its own result rests on their absence, and means nothing.
+    fn miss_error(&self, state: &State) -> Option<String> {
+        let (_, is_relayed) = self.limits.need?;
+        let error = state.miss_error(&self.progress.misses, is_relayed);
+        state.loans.has_script_missed.set(error.is_some());
+        error
     }
 
     /// Runs the engine for one turn.

@@ -1,6 +1,6 @@
 //! Applies the steps of crate [`shards`], and moves keys for them.
 //!
-//! Database 0 holds only the keys of this shard's slots. The keys of a range that is arriving, or that has
+//! Apart from loans, database 0 holds only the keys of this shard's slots. The keys of a range that is arriving, or that has
 //! departed, are in the *transit database*. No command names it, and nothing expires or is evicted there. So
 //! scans, counts, expiry and exports know nothing of moves.
 //!
@@ -9,6 +9,7 @@
 //! | `copy` | finds the changes of a range at its source |
 //! | `feeds` | change feeds, which follow the slots |
 //! | `held` | the clones of large values that a source keeps |
+//! | `loans/` | lends keys to the first shard, and returns them |
 //! | `patch` | the encoding of changes, and its reader at the target |
 //! | `room` | the room for arriving keys, and the evictions that make it |
 //! | `waits` | blocked clients and their elements |
@@ -16,6 +17,7 @@
 mod copy;
 mod feeds;
 mod held;
+mod loans;
 mod patch;
 mod room;
 mod waits;
@@ -33,6 +35,8 @@ use crate::work::steps;
 
 pub use self::copy::RangeCopy;
 use self::held::Bin;
+use self::loans::Bundles;
+pub use self::loans::LoanFigures;
 use self::patch::Reader;
 use self::room::Eviction;
 
@@ -49,6 +53,7 @@ pub(super) struct Transit {
     bin: OnceCell<Bin>,
     /// The eviction that follows the chores.
     eviction: Option<Eviction>,
+    bundles: Bundles,
 }
 
 /// Work on many keys. It pauses when the turn is used up.
@@ -64,6 +69,8 @@ enum Chore {
     Discard,
     /// Adapts the merged feeds to the shard's new state.
     Align,
+    /// Unpacks and packs the keys of loans.
+    Bundles,
 }
 
 impl Store {
@@ -140,6 +147,10 @@ impl Store {
             return WriteOutcome::Done;
         };
         self.state.count_operations(1);
+        if self.holds_departure(&step) {
+            return WriteOutcome::Done;
+        }
+        let standing = self.shards().standing();
         let facts = Facts {
             time_ms: self.time_ms(),
             has_keys: self.client_data().0 > 0,
@@ -150,8 +161,9 @@ impl Store {
         let effect = self
             .state
             .change_shards(|state| state.apply_at(level, step, &facts));
+        self.align_loans(standing, effects);
         self.adapt_waits(&effect, effects);
-        let mut chores = Vec::new();
+        let mut chores = vec![Chore::Bundles];
         match effect {
             Effect::None | Effect::Notice(_) => {}
             Effect::Found => {
@@ -193,6 +205,7 @@ impl Store {
                     self.transit.reader = None;
                     true
                 }
+                Chore::Bundles => self.continue_bundles(effects),
                 Chore::Align => {
                     self.align_feeds(false, effects);
                     true

@@ -4,12 +4,14 @@
 //! node then renews it, and gets `MOVED`. An answer at once would be wrong: a node that catches up from a
 //! snapshot takes a vanished wait for a successful claim, and would hand out the returned element.
 //!
-//! An element can also return after its slot has left. It then travels to the owner as a notice.
+//! An element can also return after its slot has left. It then travels to the owner as a notice, and from there
+//! after its key if that is lent.
 
 use shards::{Effect, SlotRange, SlotSet};
 
 use crate::data::key_slot;
 use crate::runtime::Effects;
+use crate::runtime::loans::Item;
 use crate::store::Store;
 use crate::system::Record;
 
@@ -17,12 +19,15 @@ impl Store {
     /// Follows a step that the state of the shard has applied. No key has moved yet.
     pub(super) fn adapt_waits(&mut self, effect: &Effect, effects: &mut dyn Effects) {
         let (lost, keeps_parcels) = match effect {
-            Effect::Found => (SlotSet::default(), true),
+            Effect::Found => {
+                self.index_keys_of_waits();
+                (SlotSet::default(), true)
+            }
             Effect::Depart(range) => (SlotSet::from(*range), true),
             // Another shard has a newer copy of these keys, and may have handed the elements out.
             Effect::Grant { lost, .. } => (lost.clone(), false),
             Effect::Retire => (SlotRange::ALL.into(), false),
-            Effect::Notice(record) => return self.put_back(record, effects),
+            Effect::Notice(record) => return self.return_parcel(record, effects),
             Effect::None | Effect::Discard | Effect::Patch(_) | Effect::Open(_) => return,
         };
         let waits = self.waiting_gateways().flat_map(|it| self.waits_of(it));
@@ -44,14 +49,17 @@ impl Store {
         let Some(parcel) = record.and_then(|record| record.parcel) else {
             return self.put_back(bytes, effects);
         };
-        let [slot, other] = parcel.keys().map(key_slot);
-        let slots = self.shards().slots();
-        if slots.contains(slot) && slots.contains(other) {
+        let (keys, state) = (parcel.keys(), &mut self.state);
+        let [slot, other] = keys.map(key_slot);
+        if keys.iter().all(|key| state.holds(key)) {
             self.put_back(bytes, effects);
-        } else if slot == other {
-            // A BLMOVE from before the sharding can have two slots. Its element stays in the destination.
-            self.state
-                .change_shards(|shards| shards.keep_for_owner(slot, bytes.to_vec()));
+        } else if !state.shards().is_first()
+            && keys.iter().all(|key| state.loans.get(key).is_some())
+        {
+            state.tell_first_shard(Item::Parcel(bytes.to_vec()));
+        } else if slot == other && !state.shards().slots().contains(slot) {
+            state.change_shards(|shards| shards.keep_for_owner(slot, bytes.to_vec()));
         }
+        // Otherwise the two keys of a BLMOVE are apart by now. Its element stays in the destination.
     }
 }

@@ -103,12 +103,17 @@ impl Store {
 
     fn wait_refusal(&self, record: &Record<'_>) -> Option<String> {
         let spec = by_id(CommandId(record.command_id))?;
-        self.route_error(spec, record.database, &record.args)
+        self.route_error_for(
+            record.relayed.is_some(),
+            spec,
+            record.database,
+            &record.args,
+        )
     }
 
     /// Removes a dropped wait if it belongs to `gateway`.
     pub(super) fn discard(&mut self, gateway: u64, wait: WaitId) {
-        if unlist(&mut self.waits.dropped, gateway, wait) {
+        if unlist(&mut self.waits.dropped, &gateway, wait) {
             self.state.set_record(&tables::DROPPED_WAITS, &wait, None);
         }
     }

@@ -24,11 +24,13 @@ mod note;
 mod read;
 mod serve;
 
+use std::borrow::Borrow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Store;
 use crate::commands::by_id;
 use crate::data::{Key, StringValue};
+use crate::runtime::routing::Reach;
 use crate::runtime::{CommandId, Group, Lane};
 use crate::syntax::member_of;
 use crate::system::{Record, System, Table, WaitId, tables};
@@ -46,6 +48,8 @@ pub(super) struct WaitIndex {
     gateways: BTreeMap<u64, BTreeSet<WaitId>>,
     /// The dropped waits of each node.
     dropped: BTreeMap<u64, BTreeSet<WaitId>>,
+    /// The waits and parcels that use each key of database 0, also as a destination. Only a shard needs them.
+    users: BTreeMap<Key, BTreeSet<WaitId>>,
     /// The wait whose command has paused.
     attempt: Option<Box<serve::Attempt>>,
 }
@@ -69,6 +73,43 @@ impl Store {
         }
     }
 
+    /// Indexes the keys of all waits, when the cluster becomes a shard.
+    pub(super) fn index_keys_of_waits(&mut self) {
+        for (wait, bytes) in records(&tables::WAITS, self.state.system()) {
+            if let Some(record) = Record::decode(&bytes) {
+                self.index_keys(wait, &record);
+            }
+        }
+    }
+
+    /// Returns true if a wait or a parcel of a shard uses a key of database 0.
+    pub(super) fn is_awaited(&self, key: &[u8]) -> bool {
+        self.waits.users.contains_key(key)
+    }
+
+    /// Returns those that use any of some keys, the oldest first.
+    pub(super) fn waits_using(&self, keys: &[Key]) -> Vec<WaitId> {
+        let waits = keys.iter().filter_map(|key| self.waits.users.get(key));
+        Vec::from_iter(BTreeSet::from_iter(waits.flatten().copied()))
+    }
+
+    fn index_keys(&mut self, wait: WaitId, record: &Record<'_>) {
+        for key in self.reach_of(record).keys() {
+            (self.waits.users.entry(Key::new(key)).or_default()).insert(wait);
+        }
+    }
+
+    /// Returns the keys of a wait, or none in an unsharded cluster.
+    fn reach_of<'a>(&self, record: &Record<'a>) -> Reach<'a> {
+        let (mut reach, spec) = (Reach::default(), by_id(CommandId(record.command_id)));
+        let spec = spec.filter(|it| it.accepts_argument_count(record.args.len()));
+        if let Some(spec) = spec.filter(|_| self.shards().is_sharded()) {
+            // No blocking command is refused.
+            _ = reach.add(spec, record.database, &record.args);
+        }
+        reach
+    }
+
     fn put_record(&mut self, wait: WaitId, record: &Record<'_>) {
         self.state
             .set_record(&tables::WAITS, &wait, Some(&record.encode()));
@@ -76,6 +117,7 @@ impl Store {
     }
 
     fn index_wait(&mut self, wait: WaitId, record: &Record<'_>) {
+        self.index_keys(wait, record);
         self.waits
             .gateways
             .entry(record.gateway)
@@ -101,7 +143,10 @@ impl Store {
 
     fn remove_record(&mut self, wait: WaitId, record: &Record<'_>) {
         self.state.set_record(&tables::WAITS, &wait, None);
-        unlist(&mut self.waits.gateways, record.gateway, wait);
+        unlist(&mut self.waits.gateways, &record.gateway, wait);
+        for key in self.reach_of(record).keys() {
+            unlist(&mut self.waits.users, *key, wait);
+        }
         self.dequeue(wait, record);
     }
 
@@ -135,11 +180,15 @@ fn records<S>(table: &Table<S, WaitId, [u8]>, system: System<'_>) -> Vec<(WaitId
     records.collect()
 }
 
-/// Removes a wait from a node's list. Returns true if it was there.
-fn unlist(lists: &mut BTreeMap<u64, BTreeSet<WaitId>>, gateway: u64, wait: WaitId) -> bool {
-    let is_removed = lists.get_mut(&gateway).is_some_and(|it| it.remove(&wait));
-    if is_removed && lists[&gateway].is_empty() {
-        lists.remove(&gateway);
+/// Removes a wait from the list of a node or a key. Returns true if it was there.
+fn unlist<K: Ord + Borrow<Q>, Q: Ord + ?Sized>(
+    lists: &mut BTreeMap<K, BTreeSet<WaitId>>,
+    name: &Q,
+    wait: WaitId,
+) -> bool {
+    let is_removed = lists.get_mut(name).is_some_and(|it| it.remove(&wait));
+    if is_removed && lists[name].is_empty() {
+        lists.remove(name);
     }
     is_removed
 }

@@ -155,6 +155,7 @@ impl Creation {
 pub(super) fn verdict(state: &State, stored: &dyn Stored, place: &Place) -> Option<bool> {
     let mut places = stored.places().into_iter();
     let (feed, _) = places.find(|(_, it)| *it == place && place.is_served(state))?;
+    (!stored.is_lent(place)).then_some(())?;
     Some(stored.progress().outboxes.get(&feed)?.role == Role::Void)
 }
 

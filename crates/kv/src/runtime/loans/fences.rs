@@ -1,0 +1,76 @@
+//! Keeps a relayed pipeline in order when one of its commands must run elsewhere.
+//!
+//! A relay gives the records of one connection the same *chain*: the connection's number in the high half, and a
+//! count of its restarts in the low half. A refusal *fences* that chain, so that its later records are refused too.
+//! The relay sends them all again, in order and in a new chain.
+
+use std::collections::BTreeMap;
+use std::ops::Bound::{Excluded, Unbounded};
+
+use super::{decode, encode};
+use crate::runtime::State;
+use crate::system::{System, tables};
+
+/// The age at which a fence may be dropped. Its relay has long had the refusal, or has given its requests up.
+const KEPT_MS: u64 = 60_000;
+
+/// The number of other fences whose age each new one checks. So old ones go faster than new ones come.
+const CHECKED_COUNT: usize = 2;
+
+/// A relay's gateway id, and the number of one of its connections.
+type Connection = (u64, u32);
+
+#[derive(Debug, Default)]
+pub(super) struct Fences {
+    /// The last fenced chain of each connection, and the log time of that.
+    chains: BTreeMap<Connection, (u64, u64)>,
+    /// The chain of the current record, or 0.
+    current: u64,
+}
+
+impl Fences {
+    pub(super) fn of(system: System<'_>) -> Fences {
+        let records = tables::FENCES.entries(system);
+        let chains = records.filter_map(|(name, it)| borsh::from_slice(name).ok().zip(decode(it)));
+        Fences {
+            chains: chains.collect(),
+            current: 0,
+        }
+    }
+}
+
+impl State {
+    /// Notes the chain of the next record. Returns true if it is fenced.
+    #[inline]
+    pub(crate) fn begin_chain(&mut self, chain: u64) -> bool {
+        self.loans.fences.current = chain;
+        let fenced = || self.loans.fences.chains.get(&self.connection());
+        chain != 0 && fenced().is_some_and(|(it, _)| *it == chain)
+    }
+
+    /// Fences the chain of the current record, if it has one. No journal undoes this.
+    pub(crate) fn fence(&mut self) {
+        let (connection, fence) = (
+            self.connection(),
+            (self.loans.fences.current, self.time_ms()),
+        );
+        if fence.0 == 0 {
+            return;
+        }
+        let chains = &mut self.loans.fences.chains;
+        chains.insert(connection, fence);
+        let later = chains.range((Excluded(connection), Unbounded));
+        let others = later.chain(chains.range(..connection)).take(CHECKED_COUNT);
+        let old = others.filter(|(_, (_, time_ms))| time_ms + KEPT_MS <= fence.1);
+        for other in Vec::from_iter(old.map(|(other, _)| *other)) {
+            self.loans.fences.chains.remove(&other);
+            self.set_record(&tables::FENCES, &encode(&other), None);
+        }
+        self.set_record(&tables::FENCES, &encode(&connection), Some(&encode(&fence)));
+    }
+
+    #[inline]
+    fn connection(&self) -> Connection {
+        (self.waits.gateway, (self.loans.fences.current >> 32) as u32)
+    }
+}

@@ -1,0 +1,214 @@
+//! Finds the keys of an operation that this shard does not serve, and words the *miss* that tells a relay of them.
+//!
+//! A miss is an error. Behind its text and a `|`, it has one word for each key: the shard to ask, a colon, and the
+//! key in hex. Shard 0 stands for a loan. The word `*` says that the operation needs databases 1 to 15.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+
+use shards::{Route, ShardId, Standing};
+
+use crate::data::{Value, key_slot};
+use crate::runtime::routing::{Need, Reach, Refusal, sort_options};
+use crate::runtime::{CommandSpec, ShardRule, State};
+use crate::syntax::split_pattern;
+
+const TEXT: &str = "ELSEWHERE another shard has a key that this command uses, nothing was read or written; \
+    declare all keys of a script, or send the command alone |";
+
+/// A miss names no more keys once their names have this size. The next attempt finds the others.
+const NAMED_BYTES_MAX: usize = 1 << 20;
+
+/// The most keys that the patterns of one SORT may name in other shards.
+const PATTERN_KEYS_MAX: usize = 50_000;
+
+/// The data of an operation that is elsewhere.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Misses {
+    /// Each key with the owner of its slot, or with `None` if it is lent.
+    pub keys: BTreeMap<Vec<u8>, Option<ShardId>>,
+    /// True if the operation uses databases 1 to 15.
+    pub needs_first: bool,
+    /// True if this shard is closed, or knows no owner of a slot.
+    is_down: bool,
+    named_bytes: usize,
+}
+
+impl Misses {
+    /// Returns true if an error, without its `-`, is a miss.
+    pub fn is_miss(error: &[u8]) -> bool {
+        error.starts_with(b"ELSEWHERE ")
+    }
+
+    /// Returns `None` unless the error is a well-formed miss.
+    pub fn decode(error: &[u8]) -> Option<Misses> {
+        let words = str::from_utf8(error.strip_prefix(TEXT.as_bytes())?).ok()?;
+        let mut misses = Misses::default();
+        for word in words.split_ascii_whitespace() {
+            let Some((shard, hex)) = word.split_once(':') else {
+                misses.needs_first = true;
+                continue;
+            };
+            let byte = |at| u8::from_str_radix(hex.get(at..at + 2)?, 16).ok();
+            let key = (0..hex.len()).step_by(2).map(byte).collect::<Option<_>>()?;
+            let shard = ShardId(shard.parse().ok()?);
+            misses.keys.insert(key, (shard.0 != 0).then_some(shard));
+        }
+        Some(misses)
+    }
+
+    /// Returns the error. One without keys says only that the command has not run.
+    pub fn encode(&self) -> String {
+        let mut error = TEXT.to_owned();
+        if self.needs_first {
+            error.push_str(" *");
+        }
+        for (key, shard) in &self.keys {
+            _ = write!(error, " {}:", shard.map_or(0, |it| it.0));
+            key.iter().for_each(|byte| _ = write!(error, "{byte:02x}"));
+        }
+        error
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.keys.is_empty() && !self.needs_first && !self.is_down
+    }
+
+    pub(crate) fn add(&mut self, key: &[u8], shard: Option<ShardId>) {
+        if self.named_bytes < NAMED_BYTES_MAX && self.keys.insert(key.to_vec(), shard).is_none() {
+            self.named_bytes += key.len() + 8;
+        }
+    }
+}
+
+impl State {
+    /// Adds the data of an operation that is elsewhere. With `renews`, its borrowed keys count as used.
+    pub(crate) fn find_misses(&self, reach: &Reach<'_>, renews: bool, misses: &mut Misses) {
+        if reach.needs_first() {
+            match self.shards.standing() {
+                Standing::Open | Standing::Retired if !self.shards.is_first() => {
+                    misses.needs_first = true;
+                }
+                standing => misses.is_down |= standing != Standing::Open,
+            }
+        }
+        (reach.keys().iter()).for_each(|key| self.find_miss(key, renews, misses));
+    }
+
+    /// Does the same for one command, with the keys that the patterns of SORT name.
+    pub(crate) fn find_misses_of(
+        &self,
+        (spec, database, args): (&CommandSpec, u8, &[&[u8]]),
+        renews: bool,
+        misses: &mut Misses,
+    ) -> Result<(), Refusal> {
+        let mut reach = Reach::default();
+        reach.add(spec, database, args)?;
+        self.find_misses(&reach, renews, misses);
+        if spec.shard_rule() == ShardRule::Sort
+            && database == 0
+            && let Some(source) = self.database(0).live(args[1], self.time_ms())
+        {
+            let visit = |key: &[u8]| self.find_miss(key, renews, misses);
+            if !visit_pattern_keys(args, &source.value.unpack(), visit) {
+                return Err(Refusal::SortPattern);
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks a command that a script calls. `need` is that of the script's own request.
+    ///
+    /// The script goes on after a miss as if the key were absent, so that one attempt finds most of its keys.
+    #[inline]
+    pub(crate) fn check_call(
+        &self,
+        (need, is_relayed): (Need, bool),
+        (spec, database, args): (&CommandSpec, u8, &[&[u8]]),
+        misses: &mut Misses,
+    ) -> Result<(), Refusal> {
+        let verdict = need.check_call(spec, database, args);
+        match (verdict, need) {
+            (Ok(()), Need::Slot(slot)) if self.loans.touches(slot) => {}
+            (Err(_), _) if is_relayed => {}
+            _ => return verdict,
+        }
+        self.find_misses_of((spec, database, args), verdict.is_err(), misses)
+    }
+
+    /// Returns the reply to an operation with these misses. Only a relay understands a miss.
+    pub(crate) fn miss_error(&self, misses: &Misses, is_relayed: bool) -> Option<String> {
+        if misses.is_empty() {
+            return None;
+        }
+        self.loans.counts.misses.update(|count| count + 1);
+        Some(match misses.keys.first_key_value() {
+            _ if misses.is_down => self.down_error(),
+            _ if is_relayed => misses.encode(),
+            // The home relays the next request for a lent key.
+            Some((key, owner)) => {
+                let owner = owner.or(self.shards.number());
+                self.moved(key_slot(key), owner.unwrap_or(ShardId::FIRST))
+            }
+            None => self.first_shard_error(),
+        })
+    }
+
+    fn find_miss(&self, key: &[u8], renews: bool, misses: &mut Misses) {
+        let slot = key_slot(key);
+        let loan = self.loans.slots.get(&slot).and_then(|loans| loans.get(key));
+        let is_borrower = self.shards.is_first() && self.shards.standing() == Standing::Open;
+        match (self.shards.route(slot), loan) {
+            (_, Some((_, used_ms))) if is_borrower => {
+                if renews {
+                    used_ms.set(self.time_ms());
+                }
+            }
+            (Route::Here, None) if !self.loans.is_in_doubt => {}
+            (Route::Here, _) => misses.add(key, None),
+            (Route::Arriving(owner) | Route::Elsewhere(owner), _) => misses.add(key, Some(owner)),
+            (Route::Nowhere, _) => misses.is_down = true,
+        }
+    }
+}
+
+/// Visits the keys that the patterns of SORT name for the elements of `source`. Returns false if they are too many.
+fn visit_pattern_keys(args: &[&[u8]], source: &Value, mut visit: impl FnMut(&[u8])) -> bool {
+    let patterns = sort_options(args).filter(|(is_pattern, _)| *is_pattern);
+    let patterns = Vec::from_iter(patterns.filter_map(|(_, text)| split_pattern(text)));
+    let count = source.element_count();
+    if patterns.is_empty() || count.saturating_mul(patterns.len()) > PATTERN_KEYS_MAX {
+        return patterns.is_empty();
+    }
+    let mut visit_all = |element: &[u8]| {
+        (patterns.iter()).for_each(|it| visit(&[it.before, element, it.behind].concat()));
+    };
+    match source {
+        Value::List(list) => list.range(0..count).for_each(visit_all),
+        Value::SortedSet(zset) => zset.range(0..count).for_each(|it| visit_all(it.0)),
+        Value::Set(set) => set.iter_from(0).for_each(|member| visit_all(&member)),
+        _ => {}
+    }
+    true
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_miss_reads_back_and_no_other_text_does() {
+        let mut misses = Misses::default();
+        misses.add(b"", None);
+        misses.add(b"a \r\n\xff:", Some(ShardId(12)));
+        misses.needs_first = true;
+        let error = misses.encode();
+        assert!(Misses::is_miss(error.as_bytes()) && error.ends_with("| * 0: 12:61200d0aff3a"));
+        let decoded = Misses::decode(error.as_bytes()).expect("a miss");
+        assert_eq!((decoded.keys, decoded.needs_first), (misses.keys, true));
+        for words in [" 1:6", " 1:zz", " x:61", " 1:6é"] {
+            assert_eq!(Misses::decode([TEXT, words].concat().as_bytes()), None);
+        }
+    }
+}

@@ -1,0 +1,172 @@
+//! The pieces that wait for another shard's confirmation, the bundle that is arriving, and a home's recalls.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use shards::loans::{Lives, PIECE_BYTES_MAX, Piece, Recall};
+use shards::{ShardId, SlotSet};
+
+use super::{Item, Loans, Packer, decode, encode};
+use crate::runtime::State;
+use crate::system::{System, tables};
+
+/// The time for which recalled slots stay at home: for a command that counts or lists their keys, and for a move or
+/// a flush. The latter two end the recall themselves.
+pub(crate) const COUNT_GRACE_MS: u64 = 50;
+pub(crate) const LONG_GRACE_MS: u64 = 1_000;
+
+/// The index of the pieces for one shard.
+#[derive(Debug, Default)]
+pub(super) struct Outbox {
+    /// The number and the size of each piece, and true if it ends its bundle.
+    pieces: VecDeque<(u64, usize, bool)>,
+    bytes: usize,
+}
+
+impl Outbox {
+    pub(super) fn all_of(system: System<'_>) -> BTreeMap<ShardId, Outbox> {
+        let mut outboxes = BTreeMap::<ShardId, Outbox>::new();
+        for (name, entry) in tables::LOAN_PIECES.entries(system) {
+            if let Some(((peer, _), piece)) =
+                (borsh::from_slice::<(ShardId, u64)>(name).ok()).zip(decode(entry))
+            {
+                outboxes.entry(peer).or_default().push(&piece);
+            }
+        }
+        for outbox in outboxes.values_mut() {
+            outbox.pieces.make_contiguous().sort_unstable();
+        }
+        outboxes
+    }
+
+    fn push(&mut self, piece: &Piece) {
+        self.bytes += piece.bytes.len();
+        self.pieces
+            .push_back((piece.number, piece.bytes.len(), piece.ends_bundle));
+    }
+}
+
+impl Loans {
+    /// Returns the numbers of the unconfirmed pieces for a shard that are above `after`.
+    pub(crate) fn numbers(&self, peer: ShardId, after: u64) -> impl Iterator<Item = u64> {
+        self.outboxes.get(&peer).into_iter().flat_map(move |it| {
+            let first = it.pieces.partition_point(|(number, ..)| *number <= after);
+            it.pieces.range(first..).map(|(number, ..)| *number)
+        })
+    }
+
+    pub(crate) fn unconfirmed_bytes(&self, peer: ShardId) -> usize {
+        self.outboxes.get(&peer).map_or(0, |it| it.bytes)
+    }
+}
+
+impl State {
+    pub(crate) fn piece(&self, peer: ShardId, number: u64) -> Option<Piece> {
+        decode(tables::LOAN_PIECES.entry(self.system(), &encode(&(peer, number)))?)
+    }
+
+    /// Turns the encoded bytes of a bundle into pieces. It keeps the last one back until the bundle is done.
+    pub(crate) fn store_pieces(&mut self, peer: ShardId, packer: &mut Packer) {
+        let end = match packer.is_done() {
+            true => packer.bytes.len(),
+            false => packer.bytes.len().saturating_sub(1) / PIECE_BYTES_MAX * PIECE_BYTES_MAX,
+        };
+        let time_ms = self.time_ms();
+        for start in (0..end).step_by(PIECE_BYTES_MAX) {
+            let bytes = packer.bytes[start..end.min(start + PIECE_BYTES_MAX)].to_vec();
+            let is_first = !std::mem::replace(&mut packer.has_begun, true);
+            let place = (is_first, start + bytes.len() == packer.bytes.len());
+            let piece =
+                self.change_pair(peer, |it, shards| it.piece(shards, time_ms, place, bytes));
+            let name = encode(&(peer, piece.number));
+            self.set_record(&tables::LOAN_PIECES, &name, Some(&encode(&piece)));
+            self.loans.outboxes.entry(peer).or_default().push(&piece);
+        }
+        packer.bytes.drain(..end);
+    }
+
+    /// Sends one small item to the first shard.
+    pub(crate) fn tell_first_shard(&mut self, item: Item) {
+        let mut packer = Packer::default();
+        packer.push(item);
+        packer.step();
+        self.store_pieces(ShardId::FIRST, &mut packer);
+    }
+
+    /// Drops the whole bundles up to a number. A restored receiver needs a bundle from its beginning.
+    pub(crate) fn drop_pieces(&mut self, peer: ShardId, number: u64) {
+        let Some(outbox) = self.loans.outboxes.get_mut(&peer) else {
+            return;
+        };
+        let taken = outbox.pieces.partition_point(|it| it.0 <= number);
+        let last = outbox.pieces.range(..taken).rposition(|it| it.2);
+        let dropped = Vec::from_iter(outbox.pieces.drain(..last.map_or(0, |it| it + 1)));
+        outbox.bytes -= dropped.iter().map(|it| it.1).sum::<usize>();
+        for (number, ..) in dropped {
+            self.set_record(&tables::LOAN_PIECES, &encode(&(peer, number)), None);
+        }
+    }
+
+    /// Keeps a piece that this shard has taken. Returns its bundle if that is complete.
+    pub(crate) fn join_piece(&mut self, peer: ShardId, piece: &Piece) -> Option<Vec<u8>> {
+        let (table, name) = (&tables::LOAN_ARRIVING, encode(&peer));
+        if piece.begins_bundle {
+            // The sender may have been restored in the middle of another one.
+            self.set_record(table, &name, None);
+        }
+        if !piece.ends_bundle {
+            self.extend_record(table, &name, &piece.bytes);
+            return None;
+        }
+        let mut bundle = table.get(self.system(), &name).unwrap_or_default();
+        self.set_record(table, &name, None);
+        bundle.extend_from_slice(&piece.bytes);
+        Some(bundle)
+    }
+
+    /// Returns the slots that this home must not lend now.
+    pub(crate) fn recalled_slots(&self) -> Option<&SlotSet> {
+        let recall = &self.loans.pairs.get(&ShardId::FIRST)?.recall;
+        let is_in_force = self.time_ms() < recall.since_ms.saturating_add(recall.grace_ms)
+            || self.loans.touches_any(&recall.slots);
+        is_in_force.then_some(&recall.slots)
+    }
+
+    /// Asks for the lent keys of some slots, and keeps those slots at home for a while.
+    pub(crate) fn recall(&mut self, slots: &SlotSet, grace_ms: u64) {
+        let (known, time_ms) = (self.recalled_slots().cloned(), self.time_ms());
+        let new = slots.without(known.as_ref().unwrap_or(&SlotSet::default()));
+        self.change_pair(ShardId::FIRST, |pair, _| {
+            if known.is_none() {
+                pair.recall = Recall::default();
+            }
+            let recall = &mut pair.recall;
+            recall.slots.extend(new.ranges().iter().copied());
+            (recall.grace_ms, recall.since_ms) = (recall.grace_ms.max(grace_ms), time_ms);
+        });
+        if self.loans.within(new.ranges()).next().is_some() {
+            self.tell_first_shard(Item::Recall(new));
+        }
+    }
+
+    /// Lets a home lend again at once, if no key is on its way back.
+    pub(crate) fn end_recall(&mut self) {
+        if (self.recalled_slots()).is_some_and(|slots| !self.loans.touches_any(slots)) {
+            self.change_pair(ShardId::FIRST, |pair, _| pair.recall = Recall::default());
+        }
+    }
+
+    /// Returns true if this home and the first shard agree on the loans. Otherwise asks for that, once.
+    pub(crate) fn seek_agreement(&mut self) -> bool {
+        let Some(lives) = Lives::of(&self.shards, ShardId::FIRST) else {
+            return false;
+        };
+        let (is_agreed, has_asked) = self.change_pair(ShardId::FIRST, |pair, _| {
+            let has_asked = std::mem::replace(&mut pair.asked, lives) == lives;
+            (pair.agreed == lives, has_asked)
+        });
+        if !is_agreed && !has_asked {
+            self.tell_first_shard(Item::Ask(lives));
+        }
+        is_agreed
+    }
+}

@@ -1,0 +1,128 @@
+//! The first shard takes lent keys, and sends them home.
+//!
+//! Only the leader's choice of idle keys depends on their use. So a use writes nothing.
+
+use shards::loans::Pair;
+use shards::{ShardId, SlotRange};
+
+use crate::data::{Entry, Key, entry_bytes};
+use crate::runtime::Effects;
+use crate::runtime::loans::{Arrival, Head, Item, Loan};
+use crate::store::Store;
+
+/// A key goes home after this time without a use. Each [`BYTES_PER_LEASE`] of its size add as much again.
+const LEASE_MS: u64 = 1_000;
+const BYTES_PER_LEASE: u64 = 100 << 10;
+const LEASE_MS_MAX: u64 = 600_000;
+
+/// Above these sizes, the first shard is *crowded*. Leases then shrink by a factor, and to a maximum.
+const CROWDED_KEY_COUNT: u64 = 16_384;
+const CROWDED_BYTES: u64 = 64 << 20;
+const CROWDED_FACTOR: u64 = 16;
+const CROWDED_LEASE_MS_MAX: u64 = 2_000;
+
+/// The most keys that one entry sends home, and the size after which it takes no more.
+const RETURNED_KEYS_MAX: usize = 4_096;
+const RETURNED_BYTES_MAX: u64 = 4 << 20;
+
+impl Store {
+    /// Applies an item of a home.
+    pub(super) fn take_as_borrower(
+        &mut self,
+        home: ShardId,
+        arrival: Arrival,
+        effects: &mut dyn Effects,
+    ) {
+        match arrival {
+            Arrival::Key(head, entry) => self.borrow(home, head, entry),
+            Arrival::Other(Item::Recall(slots)) => {
+                self.send_all_home(home, slots.ranges(), effects)
+            }
+            Arrival::Other(Item::Parcel(record)) => self.return_parcel(&record, effects),
+            Arrival::Other(Item::Ask(lives)) => {
+                self.send_all_home(home, &[SlotRange::ALL], effects);
+                self.packer(home).push(Item::Done(lives));
+                self.state.change_pair(home, |pair, _| pair.agreed = lives);
+            }
+            Arrival::Other(_) | Arrival::Unfinished => {}
+        }
+    }
+
+    fn borrow(&mut self, home: ShardId, mut head: Head, entry: Option<Entry>) {
+        let is_agreed = |pair: &Pair| pair.is_agreed(self.shards(), home);
+        if !self.state.loans.pairs().get(&home).is_some_and(is_agreed) {
+            head.is_unchanged = true;
+            return self.packer(home).push_key(head, entry);
+        }
+        let (key, version) = (&head.key[..], self.state.current_version());
+        let loan = Loan {
+            home,
+            number: head.number,
+            version: entry.as_ref().map_or(0, |_| version),
+            watched: head.watched,
+            absent: head.absent,
+            bytes: (entry.as_ref()).map_or(key.len() as u64, |it| entry_bytes(it.view())),
+        };
+        let entry = entry.map(|entry| Entry { version, ..entry });
+        self.state.database_mut(0).restore(key, entry);
+        self.state.set_loan(key, Some(loan));
+    }
+
+    /// Returns the keys that a home has lent from some slots.
+    pub(super) fn send_all_home(
+        &mut self,
+        home: ShardId,
+        slots: &[SlotRange],
+        effects: &mut dyn Effects,
+    ) {
+        let loans = self.state.loans.within(slots);
+        let keys = loans.filter(|(_, loan, _)| loan.home == home);
+        self.send_home(keys.map(|(key, ..)| key.clone()).collect(), effects);
+    }
+
+    pub(super) fn send_home(&mut self, mut keys: Vec<Key>, effects: &mut dyn Effects) {
+        keys.retain(|key| self.state.loans.get(key).is_some());
+        self.drop_waits_for(&keys, effects);
+        for key in &keys {
+            if let Some(loan) = self.state.set_loan(key, None) {
+                let head = Head::of(key, &loan, self.version(0, key) == loan.version);
+                let entry = self.take_away(key, effects);
+                self.packer(loan.home).push_key(head, entry);
+            }
+        }
+    }
+
+    /// See [`shards::loans::Stored::idle_keys`]. A wait keeps its keys.
+    pub(super) fn find_idle_keys(&self, time_ms: u64, name_bytes_max: usize) -> Vec<Vec<u8>> {
+        let (key_count, bytes) = self.state.loans.size();
+        let is_crowded = key_count > CROWDED_KEY_COUNT || bytes > CROWDED_BYTES;
+        let (mut keys, mut name_bytes, mut bytes) = (Vec::new(), 0, 0);
+        for (key, loan, used_ms) in self.state.loans.all() {
+            let idle_ms = time_ms.saturating_sub(used_ms);
+            if idle_ms < lease_ms(0, is_crowded) || self.is_awaited(key) {
+                continue;
+            }
+            let key_bytes = self.state.database(0).raw(key).map_or(0, entry_bytes);
+            if idle_ms < lease_ms(key_bytes, is_crowded) || self.is_congested_towards(loan.home) {
+                continue;
+            }
+            (name_bytes, bytes) = (name_bytes + key.len() + 4, bytes + key_bytes);
+            if name_bytes > name_bytes_max && !keys.is_empty() {
+                break;
+            }
+            keys.push(key.to_vec());
+            if keys.len() == RETURNED_KEYS_MAX || bytes > RETURNED_BYTES_MAX {
+                break;
+            }
+        }
+        keys
+    }
+}
+
+fn lease_ms(bytes: u64, is_crowded: bool) -> u64 {
+    let lease_ms = LEASE_MS + bytes.saturating_mul(LEASE_MS) / BYTES_PER_LEASE;
+    match is_crowded {
+        true => (lease_ms / CROWDED_FACTOR).min(CROWDED_LEASE_MS_MAX),
+        false => lease_ms.min(LEASE_MS_MAX),
+    }
+}

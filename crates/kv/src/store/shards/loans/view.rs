@@ -1,0 +1,108 @@
+//! The loans of a store, as its agent, its relay and monitoring see them.
+
+use shards::loans::{Pair, Piece, Stored};
+use shards::{ShardId, SlotSet};
+
+use super::home::UNCONFIRMED_BYTES_MAX;
+use crate::store::Store;
+
+/// The loans of one shard. A home counts its lent keys, and the first shard its borrowed ones.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LoanFigures {
+    pub key_count: u64,
+    /// The size with which those keys were lent.
+    pub bytes: u64,
+    /// The bytes that another shard has not confirmed yet.
+    pub unconfirmed_bytes: u64,
+    /// The loans that have begun since this store was loaded, and the operations that have missed a key.
+    pub begun_count: u64,
+    pub miss_count: u64,
+}
+
+impl Store {
+    pub fn loan_figures(&self) -> LoanFigures {
+        let loans = &self.state.loans;
+        let (key_count, bytes) = loans.size();
+        let unconfirmed = loans.pairs().keys().map(|it| loans.unconfirmed_bytes(*it));
+        LoanFigures {
+            key_count,
+            bytes,
+            unconfirmed_bytes: unconfirmed.sum::<usize>() as u64,
+            begun_count: loans.counts.begun,
+            miss_count: loans.counts.misses.get(),
+        }
+    }
+
+    /// Returns the keys of database 0 that this home has lent, or that the first shard has borrowed.
+    pub fn loaned_keys(&self) -> impl Iterator<Item = &[u8]> {
+        self.state.loans.all().map(|(key, ..)| &key[..])
+    }
+
+    /// Returns a number that rises with each change of the loans.
+    #[inline]
+    pub fn loan_stamp(&self) -> u64 {
+        self.state.loans.stamp()
+    }
+
+    /// Returns true if any key may be lent or borrowed.
+    #[inline]
+    pub fn has_loans(&self) -> bool {
+        self.state.loans.is_in_use()
+    }
+
+    /// Returns true if a key of this slot may be lent or borrowed.
+    #[inline]
+    pub fn has_loans_in(&self, slot: u16) -> bool {
+        self.state.loans.touches(slot)
+    }
+
+    /// Returns true if this shard is a home, and may lack a key of these slots.
+    pub fn has_lent(&self, slots: &SlotSet) -> bool {
+        !self.shards().is_first() && self.state.loans.touches_any(slots)
+    }
+
+    /// Returns the first of some slots that has lacked a key since [`Store::loan_stamp`] was `stamp`.
+    pub fn first_lent_slot(&self, slots: &SlotSet, stamp: u64) -> Option<u16> {
+        let loans = &self.state.loans;
+        if self.shards().is_first() || loans.pairs().is_empty() {
+            return None;
+        }
+        (slots.slots()).find(|slot| !loans.is_untouched_since(*slot, stamp))
+    }
+
+    pub(super) fn is_congested_towards(&self, peer: ShardId) -> bool {
+        self.state.loans.unconfirmed_bytes(peer) >= UNCONFIRMED_BYTES_MAX
+    }
+}
+
+impl Stored for Store {
+    fn peers(&self) -> Vec<ShardId> {
+        self.state.loans.pairs().keys().copied().collect()
+    }
+
+    fn pair(&self, peer: ShardId) -> Option<&Pair> {
+        self.state.loans.pairs().get(&peer)
+    }
+
+    fn pieces(&self, peer: ShardId, after: u64) -> Box<dyn Iterator<Item = Piece> + '_> {
+        let numbers = self.state.loans.numbers(peer, after);
+        Box::new(numbers.map_while(move |number| self.state.piece(peer, number)))
+    }
+
+    fn oldest(&self, peer: ShardId) -> Option<u64> {
+        self.state.loans.numbers(peer, 0).next()
+    }
+
+    fn is_congested(&self, peer: ShardId) -> bool {
+        self.is_congested_towards(peer)
+    }
+
+    fn idle_keys(&self, time_ms: u64, bytes_max: usize) -> Vec<Vec<u8>> {
+        self.find_idle_keys(time_ms, bytes_max)
+    }
+
+    fn return_count(&self) -> u64 {
+        self.state.loans.counts.return_entries
+    }
+}

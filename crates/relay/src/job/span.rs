@@ -1,0 +1,140 @@
+//! The keys of a part whose slot does not tell its shard: it uses several slots, or a lent key.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use group::entry::batch::Watch;
+use kv::key_slot;
+use kv::routing::{Misses, Reach};
+use shards::ShardId;
+
+use crate::lent::LentKeys;
+use crate::routes::Routes;
+
+#[derive(Debug)]
+pub(crate) struct Span {
+    /// The known keys in database 0, each with true if the first shard should have it.
+    keys: BTreeMap<Vec<u8>, bool>,
+    needs_first: bool,
+    /// True if the part may use more than one slot.
+    pub(crate) crosses: bool,
+    /// The shard that it has turned to last. A script without keys begins there.
+    pub(crate) shard: ShardId,
+    /// True once shards have told it about its keys. It then trusts them, and not the relay's memory.
+    is_informed: bool,
+    pub(crate) miss_count: u32,
+    /// The error with which a home has refused a key for good.
+    pub(crate) refusal: Option<Vec<u8>>,
+}
+
+impl Span {
+    /// Collects the keys of some commands, each with its database, and of their watches.
+    pub(crate) fn new<'a>(
+        commands: impl Iterator<Item = (u8, Vec<&'a [u8]>)>,
+        watches: &'a [Watch],
+        shard: ShardId,
+    ) -> Box<Span> {
+        let mut reach = Reach::default();
+        watches.iter().for_each(|it| reach.add_key(it.db, &it.key));
+        for (database, args) in commands {
+            // The shard words a refusal.
+            _ = kv::lookup_request(&args).map(|spec| reach.add(spec, database, &args));
+        }
+        Box::new(Span {
+            keys: reach
+                .keys()
+                .iter()
+                .map(|key| (key.to_vec(), false))
+                .collect(),
+            needs_first: reach.needs_first(),
+            crosses: reach.crosses(),
+            shard,
+            is_informed: false,
+            miss_count: 0,
+            refusal: None,
+        })
+    }
+
+    /// Takes the relay's guesses, unless the span knows better.
+    pub(crate) fn guess(&mut self, lent: &LentKeys, now_us: u64) {
+        for (key, is_lent) in self.keys.iter_mut().filter(|_| !self.is_informed) {
+            *is_lent = lent.contains(key, now_us);
+        }
+    }
+
+    pub(crate) fn has_loans(&self) -> bool {
+        self.keys.values().any(|is_lent| *is_lent)
+    }
+
+    pub(crate) fn key_count(&self) -> usize {
+        self.keys.len()
+    }
+
+    /// Returns the shard that should have all the data. Otherwise returns the homes that must lend keys first.
+    pub(crate) fn place(&self, routes: &Routes) -> Result<ShardId, BTreeSet<ShardId>> {
+        let shards = self.keys.iter().map(|(key, is_lent)| match is_lent {
+            true => ShardId::FIRST,
+            false => routes.owner(key_slot(key)),
+        });
+        let mut shards =
+            BTreeSet::from_iter(shards.chain(self.needs_first.then_some(ShardId::FIRST)));
+        if shards.len() <= 1 {
+            return Ok(shards.pop_first().unwrap_or(self.shard));
+        }
+        shards.remove(&ShardId::FIRST);
+        Err(shards)
+    }
+
+    /// Returns the keys for which a home must be asked, and counts them as lent.
+    pub(crate) fn ask(&mut self, routes: &Routes, home: ShardId) -> Vec<Vec<u8>> {
+        self.is_informed = true;
+        let keys = self.keys.iter_mut();
+        let asked = keys.filter(|(key, is_lent)| !**is_lent && routes.owner(key_slot(key)) == home);
+        let asked = asked.map(|(key, is_lent)| {
+            *is_lent = true;
+            key.clone()
+        });
+        asked.collect()
+    }
+
+    /// Tells the relay's memory of the lent keys, which are about to be used.
+    pub(crate) fn remember(&self, lent: &mut LentKeys, now_us: u64) {
+        let keys = self.keys.iter().filter(|(_, is_lent)| **is_lent);
+        keys.for_each(|(key, _)| lent.insert(key, now_us));
+    }
+
+    /// Counts the keys of some slots as not lent.
+    pub(crate) fn forget(&mut self, lent: &mut LentKeys, selects: impl Fn(u16) -> bool) {
+        self.is_informed = true;
+        for (key, is_lent) in self.keys.iter_mut().filter(|it| selects(key_slot(it.0))) {
+            *is_lent = false;
+            lent.remove(key);
+        }
+    }
+
+    /// Takes the miss of a shard.
+    pub(crate) fn learn(
+        &mut self,
+        shard: ShardId,
+        misses: Misses,
+        lent: &mut LentKeys,
+        now_us: u64,
+    ) {
+        self.crosses |= misses.needs_first && !self.keys.is_empty();
+        (self.is_informed, self.needs_first) = (true, self.needs_first || misses.needs_first);
+        for (key, owner) in misses.keys {
+            let known = self.keys.get(&key).copied();
+            // Only its home and the first shard know whether a key is lent.
+            let is_lent = match owner {
+                None => true,
+                Some(_) if shard == ShardId::FIRST => false,
+                Some(_) => known.unwrap_or_else(|| lent.contains(&key, now_us)),
+            };
+            match is_lent {
+                true => lent.insert(&key, now_us),
+                false => lent.remove(&key),
+            }
+            self.crosses |= known.is_none();
+            self.keys.insert(key, is_lent);
+        }
+    }
+}

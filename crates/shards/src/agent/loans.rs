@@ -1,0 +1,281 @@
+//! A leader's duties for [loans](crate::loans): it carries pieces both ways, and sends idle keys home.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use crate::loans::{Entry, LEVEL, Note, Receipt, Shipment, Stored};
+use crate::message::{Body, Sender};
+use crate::roster::ShardId;
+use crate::state::Standing;
+
+use super::host::Host;
+use super::peers::Peers;
+use super::{Agent, Turn};
+
+/// The time without progress after which shipments and entries of the log count as lost.
+const REPEAT_US: u64 = 200_000;
+
+/// The least interval between two entries that drop confirmed pieces, and between two searches for idle keys.
+const REST_US: u64 = 20_000;
+
+/// The most unconfirmed shipments, and the number of full ones that their bytes may fill.
+const WINDOW: usize = 256;
+const WINDOW_FULL: usize = 4;
+
+/// The bytes that a piece takes beside its contents.
+const PIECE_HEAD_BYTES: usize = 32;
+
+#[derive(Debug, Default)]
+pub(super) struct Loans {
+    /// The notes since the last poll.
+    pub(super) inbox: Vec<(Sender, Note)>,
+    /// The term to which the other fields belong.
+    term: Option<u64>,
+    exchanges: BTreeMap<ShardId, Exchange>,
+    /// The time of the next search for idle keys, or of the next [`Entry::Trust`].
+    search_us: u64,
+    /// The count of returns before the last one was proposed, and the time of that.
+    returning: Option<(u64, u64)>,
+}
+
+/// The traffic with one life of another shard.
+#[derive(Debug, Default)]
+struct Exchange {
+    life: u64,
+    /// Its last receipt, and the last one that was proposed.
+    confirmed: Receipt,
+    trimmed: (u64, u64),
+    /// The last number and the size of each unconfirmed shipment.
+    in_flight: VecDeque<(u64, usize)>,
+    /// The time of the last confirmation, or of the first shipment after a rest.
+    progress_us: u64,
+    /// Its shipments that wait for the log's time, or for room.
+    arrived: VecDeque<Shipment>,
+    /// The last number that it was told of. `None` if it has sent something again.
+    told: Option<u64>,
+}
+
+/// The means of a leader's poll.
+struct Duty<'a, 'b, H> {
+    turn: &'a mut Turn<'b, H>,
+    peers: &'a Peers,
+    stored: &'a dyn Stored,
+    shipment_bytes: usize,
+    entries: Vec<Vec<u8>>,
+}
+
+impl<C: Default> Agent<C> {
+    /// Returns encoded [`Entry`]s for the log. Call it after each [`Agent::poll`], and when the loans have changed.
+    pub fn poll_loans<H: Host<Copy = C>>(
+        &mut self,
+        host: &H,
+        stored: &dyn Stored,
+        now_us: u64,
+    ) -> Vec<Vec<u8>> {
+        let (loans, peers) = (&mut self.loans, stored.peers());
+        if peers.is_empty() && loans.inbox.is_empty() && loans.exchanges.is_empty() {
+            return Vec::new();
+        }
+        let turn = &mut Turn::new(host, now_us, &mut self.outbox);
+        let is_able = turn.state.standing() == Standing::Open && turn.local.figures.level >= LEVEL;
+        let leader = self.leader.as_ref().filter(|_| is_able);
+        let (term, inbox) = (leader.map(|it| it.term), std::mem::take(&mut loans.inbox));
+        if loans.term != term {
+            *loans = Loans {
+                term,
+                ..Loans::default()
+            };
+        }
+        let Some(leader) = leader else {
+            return Vec::new();
+        };
+        let mut duty = Duty {
+            turn,
+            peers: &leader.peers,
+            stored,
+            shipment_bytes: self.limits.piece_bytes,
+            entries: Vec::new(),
+        };
+        loans.lead(&mut duty, peers, inbox);
+        duty.entries
+    }
+
+    /// Returns the log time that the next shipment waits for, if one does.
+    pub fn awaited_time_ms(&self) -> Option<u64> {
+        let exchanges = self.loans.exchanges.values();
+        let firsts = exchanges.filter_map(|it| it.arrived.front()?.pieces.last());
+        firsts.map(|piece| piece.time_ms).min()
+    }
+}
+
+impl Loans {
+    fn lead(
+        &mut self,
+        duty: &mut Duty<'_, '_, impl Host>,
+        peers: Vec<ShardId>,
+        inbox: Vec<(Sender, Note)>,
+    ) {
+        let roster = duty.turn.state.roster();
+        self.exchanges
+            .retain(|peer, it| roster.is_current(*peer, it.life));
+        let senders = inbox.iter().map(|(sender, _)| sender.number);
+        for peer in peers.into_iter().chain(senders) {
+            if let Some(life) = roster.get(peer).map(|it| it.life) {
+                self.exchanges.entry(peer).or_insert_with(|| Exchange {
+                    life,
+                    ..Exchange::default()
+                });
+            }
+        }
+        for (sender, note) in inbox {
+            if let Some(exchange) = self.exchanges.get_mut(&sender.number) {
+                exchange.hear(duty, sender, note);
+            }
+        }
+        for (peer, exchange) in &mut self.exchanges {
+            exchange.take(duty, *peer);
+            exchange.trim(duty, *peer);
+            exchange.send(duty, *peer);
+        }
+        match duty.turn.state.is_first() {
+            true => self.return_idle_keys(duty),
+            false => self.trust_old_shard(duty),
+        }
+    }
+
+    fn return_idle_keys(&mut self, duty: &mut Duty<'_, '_, impl Host>) {
+        let (now_us, count) = (duty.turn.now_us, duty.stored.return_count());
+        self.returning
+            .take_if(|(before, at_us)| *before != count || now_us >= *at_us + REPEAT_US);
+        if self.returning.is_some() || now_us < self.search_us {
+            return;
+        }
+        let time_ms = duty.turn.local.figures.time_ms;
+        let keys = duty.stored.idle_keys(time_ms, duty.shipment_bytes);
+        self.search_us = now_us + REST_US;
+        if !keys.is_empty() {
+            self.returning = Some((count, now_us));
+            duty.entries.push(Entry::Return(keys).encode());
+        }
+    }
+
+    fn trust_old_shard(&mut self, duty: &mut Duty<'_, '_, impl Host>) {
+        let (pair, now_us) = (duty.stored.pair(ShardId::FIRST), duty.turn.now_us);
+        let first = duty.peers.report(duty.turn.state, ShardId::FIRST);
+        let is_old = first.is_some_and(|report| report.figures.level < LEVEL);
+        if is_old && pair.is_some_and(|it| it.is_in_doubt) && now_us >= self.search_us {
+            self.search_us = now_us + REPEAT_US;
+            duty.entries.push(Entry::Trust.encode());
+        }
+    }
+}
+
+impl Exchange {
+    fn hear(&mut self, duty: &Duty<'_, '_, impl Host>, sender: Sender, note: Note) {
+        match note {
+            _ if sender.life != self.life => {}
+            Note::Receipt(receipt) if receipt.number > self.confirmed.number => {
+                (self.confirmed, self.progress_us) = (receipt, duty.turn.now_us);
+                self.in_flight.retain(|(last, _)| *last > receipt.number);
+            }
+            Note::Receipt(_) => {}
+            Note::Shipment(shipment)
+                if (shipment.from, shipment.life) != (sender.number, self.life) => {}
+            Note::Shipment(shipment) => {
+                let taken = duty
+                    .stored
+                    .pair(sender.number)
+                    .map_or(0, |it| it.taken.number);
+                let first = shipment.pieces.first().map_or(0, |it| it.number);
+                let last = shipment.pieces.last().map_or(0, |it| it.number);
+                if first <= taken {
+                    self.told = None;
+                }
+                // The sender has started again, and repeats all later shipments too.
+                let is_earlier =
+                    |it: &Shipment| it.pieces.last().is_some_and(|it| it.number < first);
+                if last > taken {
+                    self.arrived.retain(is_earlier);
+                    self.arrived.push_back(shipment);
+                    self.arrived.truncate(WINDOW);
+                }
+            }
+        }
+    }
+
+    /// Logs the shipments whose time has come, and confirms those that the log has taken.
+    fn take(&mut self, duty: &mut Duty<'_, '_, impl Host>, peer: ShardId) {
+        let time_ms = duty.turn.local.figures.time_ms;
+        // A home always takes returns, so the two sides never wait for each other.
+        let has_room = !duty.turn.state.is_first() || !duty.stored.is_congested(peer);
+        let is_due = |it: &&Shipment| has_room && it.pieces.iter().all(|it| it.time_ms <= time_ms);
+        let due_count = self.arrived.iter().take_while(is_due).count();
+        let due = self.arrived.drain(..due_count);
+        duty.entries.extend(due.map(|it| Entry::Take(it).encode()));
+        let taken = duty.stored.pair(peer).map(|it| it.taken);
+        if let Some(taken) = taken.filter(|it| it.number > 0 && self.told != Some(it.number)) {
+            self.told = Some(taken.number);
+            let note = Body::Loan(Note::Receipt(taken));
+            duty.peers.send(duty.turn, peer, note);
+        }
+    }
+
+    fn trim(&mut self, duty: &mut Duty<'_, '_, impl Host>, peer: ShardId) {
+        let (now_us, (number, at_us)) = (duty.turn.now_us, self.trimmed);
+        let interval_us = match number == self.confirmed.number {
+            true => REPEAT_US,
+            false => REST_US,
+        };
+        let oldest = duty.stored.oldest(peer);
+        if oldest.is_some_and(|it| it <= self.confirmed.number)
+            && now_us >= at_us + interval_us
+            && duty.turn.local.figures.time_ms >= self.confirmed.time_ms
+        {
+            self.trimmed = (self.confirmed.number, now_us);
+            let entry = Entry::Confirm(peer, self.confirmed);
+            duty.entries.push(entry.encode());
+        }
+    }
+
+    fn send(&mut self, duty: &mut Duty<'_, '_, impl Host>, peer: ShardId) {
+        let (state, now_us) = (duty.turn.state, duty.turn.now_us);
+        let (Some(oldest), Some(from)) = (duty.stored.oldest(peer), state.number()) else {
+            return self.in_flight.clear();
+        };
+        if now_us >= self.progress_us + REPEAT_US {
+            self.in_flight.clear();
+        }
+        while self.has_room(duty.shipment_bytes) {
+            let sent = self.in_flight.back().map(|(last, _)| *last);
+            let (mut pieces, mut bytes) = (Vec::new(), 0);
+            for piece in duty
+                .stored
+                .pieces(peer, sent.unwrap_or(self.confirmed.number))
+            {
+                let piece_bytes = PIECE_HEAD_BYTES + piece.bytes.len();
+                if bytes > 0 && bytes + piece_bytes > duty.shipment_bytes {
+                    break;
+                }
+                bytes += piece_bytes;
+                pieces.push(piece);
+            }
+            let Some(last) = pieces.last() else { return };
+            if sent.is_none() {
+                self.progress_us = now_us;
+            }
+            self.in_flight.push_back((last.number, bytes));
+            let shipment = Shipment {
+                from,
+                life: state.life(),
+                oldest,
+                pieces,
+            };
+            let note = Body::Loan(Note::Shipment(shipment));
+            duty.peers.send(duty.turn, peer, note);
+        }
+    }
+
+    fn has_room(&self, shipment_bytes: usize) -> bool {
+        let bytes: usize = self.in_flight.iter().map(|(_, bytes)| bytes).sum();
+        self.in_flight.len() < WINDOW && bytes < WINDOW_FULL * shipment_bytes.max(1)
+    }
+}

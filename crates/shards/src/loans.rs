@@ -1,0 +1,247 @@
+//! *Loans*: a key's *home*, the owner of its slot, lends it to the first shard.
+//!
+//! An operation whose keys lie in several shards runs there, as one entry. One shard serves a key at a time, so
+//! there is no commit protocol and no lock. An absent key is lent too.
+//!
+//! | | log | effect |
+//! |---|---|---|
+//! | [`Entry::Lend`] | home | Marks the key, and moves it into the outbox. Nobody serves it. |
+//! | [`Entry::Take`] | first | Serves the key. |
+//! | [`Entry::Return`] | first | Moves the idle key into the outbox. |
+//! | [`Entry::Take`] | home | Removes the mark, and serves the key. |
+//!
+//! Each direction of a [`Pair`] is a queue of numbered [`Piece`]s. The receiver's log takes each number once and in
+//! order, and the sender keeps it until [`Entry::Confirm`]. Both wait until their log's time has reached that of
+//! their cause. So logs that are cut at one time hold each key exactly once.
+//!
+//! Marks never travel. A home *recalls* the loans of a range before that departs, and before it counts or empties
+//! it. So a key always returns to the shard that has lent it.
+//!
+//! # A lost shard
+//!
+//! A restored shard has forgotten a part of the exchange, so a new life of either shard ends all loans of their pair:
+//!
+//! - The first shard returns all keys of that home, and sends back those that still arrive.
+//! - The home lends nothing, and asks for the end of these returns. It then drops its other marks, whose keys are lost.
+//! - A home that was itself restored serves nothing until then, and takes returns without a mark too. They are
+//!   newer than its own copies.
+
+use borsh::{BorshDeserialize, BorshSerialize};
+
+use crate::roster::{ShardId, Status};
+use crate::slots::SlotSet;
+use crate::state::{Standing, State};
+
+/// The feature level that loans need.
+pub const LEVEL: u32 = 6;
+
+/// The most bytes in a piece. It fits into an entry of the lowest `max-entry-size`.
+pub const PIECE_BYTES_MAX: usize = 4 << 10;
+
+/// The low bits of a piece's number, which count within one life.
+const COUNT_BITS: u32 = 44;
+
+/// The loans of a shard, as its agent reads them.
+pub trait Stored {
+    /// Returns the shards with which this one has exchanged pieces.
+    fn peers(&self) -> Vec<ShardId>;
+
+    fn pair(&self, peer: ShardId) -> Option<&Pair>;
+
+    /// Returns the unconfirmed pieces for a shard whose numbers are above `after`.
+    fn pieces(&self, peer: ShardId, after: u64) -> Box<dyn Iterator<Item = Piece> + '_>;
+
+    /// Returns the number of the oldest of all those pieces.
+    fn oldest(&self, peer: ShardId) -> Option<u64>;
+
+    /// Returns true if so much waits for a shard that no more should be added.
+    fn is_congested(&self, peer: ShardId) -> bool;
+
+    /// Returns borrowed keys that should go home. Their names take about `bytes_max` bytes at most.
+    fn idle_keys(&self, time_ms: u64, bytes_max: usize) -> Vec<Vec<u8>>;
+
+    /// Counts the [`Entry::Return`]s that this node has applied.
+    fn return_count(&self) -> u64;
+}
+
+/// An entry of a shard's log that concerns loans. A repeated or outdated one is harmless.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub enum Entry {
+    /// A relay asks a home for keys. Their operation needs `needed_count` keys in all.
+    Lend {
+        keys: Vec<Vec<u8>>,
+        needed_count: u64,
+    },
+    /// A home asks for the lent keys of some slots, and lends none of them for a moment.
+    Recall(SlotSet),
+    /// The first shard sends keys home.
+    Return(Vec<Vec<u8>>),
+    Take(Shipment),
+    /// Drops the pieces that a shard has taken.
+    Confirm(ShardId, Receipt),
+    /// Ends a restored home's wait for a first shard that is too old to have borrowed anything.
+    Trust,
+}
+
+impl Entry {
+    pub fn encode(&self) -> Vec<u8> {
+        crate::encode(self)
+    }
+
+    /// Returns `None` if the bytes are malformed.
+    pub fn decode(bytes: &[u8]) -> Option<Entry> {
+        borsh::from_slice(bytes).ok()
+    }
+}
+
+/// A part of a *bundle*: the bytes that one entry of the log sends to one shard.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub struct Piece {
+    pub number: u64,
+    previous: u64,
+    /// The log time of its entry.
+    pub time_ms: u64,
+    pub begins_bundle: bool,
+    pub ends_bundle: bool,
+    pub bytes: Vec<u8>,
+}
+
+/// Consecutive pieces on their way.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub struct Shipment {
+    pub from: ShardId,
+    pub(crate) life: u64,
+    /// The oldest number that the sender still has.
+    pub(crate) oldest: u64,
+    pub pieces: Vec<Piece>,
+}
+
+impl Shipment {
+    /// Returns true if the sender is the current life of a shard that deals with this one.
+    pub fn is_for(&self, state: &State) -> bool {
+        state.standing() == Standing::Open
+            && state.roster().is_current(self.from, self.life)
+            && state.is_first() != (self.from == ShardId::FIRST)
+    }
+}
+
+/// The last piece that a shard has taken, and the log time of that.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub struct Receipt {
+    pub number: u64,
+    pub time_ms: u64,
+}
+
+/// The lives of a home and of the first shard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub struct Lives {
+    home: u64,
+    first: u64,
+}
+
+impl Lives {
+    /// Returns the lives of this shard and another, or `None` if the other has left.
+    pub fn of(state: &State, peer: ShardId) -> Option<Lives> {
+        let listed = state.roster().get(peer);
+        let other = listed.filter(|it| it.status != Status::Removed)?.life;
+        let (home, first) = match state.is_first() {
+            true => (other, state.life()),
+            false => (state.life(), other),
+        };
+        Some(Lives { home, first })
+    }
+}
+
+impl Default for Lives {
+    fn default() -> Self {
+        Lives { home: 1, first: 1 }
+    }
+}
+
+/// One side's state of the exchange between a home and the first shard.
+#[derive(Clone, Debug, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub struct Pair {
+    /// The number of the last piece that this side has made.
+    last_number: u64,
+    pub taken: Receipt,
+    /// The lives for which both sides agree on the loans.
+    pub agreed: Lives,
+    /// The lives for which the home has asked last.
+    pub asked: Lives,
+    /// True while a restored home does not know which of its keys are lent.
+    pub is_in_doubt: bool,
+    pub recall: Recall,
+}
+
+/// The slots that a home does not lend. That lasts until their keys are back, and then for `grace_ms`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub struct Recall {
+    pub slots: SlotSet,
+    pub grace_ms: u64,
+    /// The log time of the last request for these slots, or of the last return of one of their keys.
+    pub since_ms: u64,
+}
+
+impl Pair {
+    /// Returns the number of the next piece. Each life has its own range, above those of earlier lives.
+    pub fn next_number(&self, state: &State) -> u64 {
+        let earlier_lives = state.life().saturating_sub(1).min(u16::MAX.into());
+        self.last_number.max(earlier_lives << COUNT_BITS) + 1
+    }
+
+    /// Numbers the next piece.
+    pub fn piece(
+        &mut self,
+        state: &State,
+        time_ms: u64,
+        (begins_bundle, ends_bundle): (bool, bool),
+        bytes: Vec<u8>,
+    ) -> Piece {
+        let number = self.next_number(state);
+        Piece {
+            number,
+            previous: std::mem::replace(&mut self.last_number, number),
+            time_ms,
+            begins_bundle,
+            ends_bundle,
+            bytes,
+        }
+    }
+
+    /// Takes a piece of a shipment at a log time. Returns false if it is not the next one, or too early.
+    ///
+    /// The sender's oldest piece always counts as the next, because only a restore leaves a gap before it.
+    pub fn take(&mut self, shipment: &Shipment, piece: &Piece, time_ms: u64) -> bool {
+        let follows = piece.previous == self.taken.number || piece.number == shipment.oldest;
+        let is_taken = follows && piece.number > self.taken.number && time_ms >= piece.time_ms;
+        if is_taken {
+            let number = piece.number;
+            self.taken = Receipt { number, time_ms };
+        }
+        is_taken
+    }
+
+    pub fn is_agreed(&self, state: &State, peer: ShardId) -> bool {
+        Lives::of(state, peer) == Some(self.agreed)
+    }
+}
+
+/// Returns true if a step has opened a home that was restored or replaced. It had the standing `before`.
+pub fn has_reopened(before: Standing, state: &State) -> bool {
+    (before, state.standing()) == (Standing::Closed, Standing::Open)
+        && state.life() > 1
+        && !state.is_first()
+}
+
+/// Returns true if a restored home has got a slot when it opened.
+pub fn was_granted(state: &State, slot: u16) -> bool {
+    let listed = state.number().and_then(|own| state.roster().get(own));
+    listed.is_some_and(|shard| shard.grant.slots.contains(slot))
+}
+
+/// A message between the leaders of a pair.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub(crate) enum Note {
+    Shipment(Shipment),
+    Receipt(Receipt),
+}
