@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use group::entry::batch::Watch;
 use kv::routing::Need;
 use kv::{PopId, ScriptDigest, UnblockReply, WaitNote};
-use shards::ShardId;
+use shards::loans::BEHIND_MS_MAX;
+use shards::{Overview, ShardId, ShardView};
 
 use crate::channel::{self, Context, Control, Frame, Packet, Place};
 use crate::client::{Client, Shared};
@@ -123,6 +124,7 @@ impl<K: Copy + Ord> Relay<K> {
                 gateways: Gateways::new(random),
                 routes: Routes::default(),
                 lent: LentKeys::default(),
+                early_homes: Vec::new(),
                 chain_count: 0,
                 scripts: Scripts::default(),
                 connections: BTreeMap::new(),
@@ -147,6 +149,17 @@ impl<K: Copy + Ord> Relay<K> {
     pub fn with_lanes(mut self, node: u64, incarnation: u64) -> Self {
         self.shared.lanes.node = Some((node, incarnation));
         self
+    }
+
+    /// Takes the shards' clocks. No home is asked for a loan while the first shard is far behind it.
+    pub fn follow_clocks(&mut self, overview: Option<&Overview>) {
+        let shards = overview.map_or(&[][..], |it| &it.shards);
+        let first = shards.iter().find(|it| it.number == ShardId::FIRST);
+        let is_early = |home: &&ShardView| {
+            first
+                .is_some_and(|it| home.clock_off_ms.saturating_sub(it.clock_off_ms) > BEHIND_MS_MAX)
+        };
+        self.shared.early_homes = shards.iter().filter(is_early).map(|it| it.number).collect();
     }
 
     /// Returns true if any client has a request in flight, or if notes about waits may soon arrive.

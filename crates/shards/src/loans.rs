@@ -17,6 +17,9 @@
 //! Marks never travel. A home *recalls* the loans of a range before that departs, and before it counts or empties
 //! it. So a key always returns to the shard that has lent it.
 //!
+//! Each shard raises its feature level alone, and an older node cannot follow a lent key. So a shard that was upgraded
+//! asks for no loan before [`Entry::Begin`].
+//!
 //! # A lost shard
 //!
 //! A restored shard has forgotten a part of the exchange, so a new life of either shard ends all loans of their pair:
@@ -38,11 +41,17 @@ pub const LEVEL: u32 = 6;
 /// The most bytes in a piece. It fits into an entry of the lowest `max-entry-size`.
 pub const PIECE_BYTES_MAX: usize = 4 << 10;
 
+/// No key is sent to a shard whose log's time is further behind, because it would be down for that long.
+pub const BEHIND_MS_MAX: i64 = 1_000;
+
 /// The low bits of a piece's number, which count within one life.
 const COUNT_BITS: u32 = 44;
 
 /// The loans of a shard, as its agent reads them.
 pub trait Stored {
+    /// Returns true if all shards have the feature level of loans.
+    fn has_begun(&self) -> bool;
+
     /// Returns the shards with which this one has exchanged pieces.
     fn peers(&self) -> Vec<ShardId>;
 
@@ -57,8 +66,8 @@ pub trait Stored {
     /// Returns true if so much waits for a shard that no more should be added.
     fn is_congested(&self, peer: ShardId) -> bool;
 
-    /// Returns borrowed keys that should go home. Their names take about `bytes_max` bytes at most.
-    fn idle_keys(&self, time_ms: u64, bytes_max: usize) -> Vec<Vec<u8>>;
+    /// Returns borrowed keys that should go to one of these homes. Their names take about `bytes_max` bytes at most.
+    fn idle_keys(&self, homes: &[ShardId], time_ms: u64, bytes_max: usize) -> Vec<Vec<u8>>;
 
     /// Counts the [`Entry::Return`]s that this node has applied.
     fn return_count(&self) -> u64;
@@ -81,6 +90,8 @@ pub enum Entry {
     Confirm(ShardId, Receipt),
     /// Ends a restored home's wait for a first shard that is too old to have borrowed anything.
     Trust,
+    /// Records that all shards have reported the feature level of loans.
+    Begin,
 }
 
 impl Entry {

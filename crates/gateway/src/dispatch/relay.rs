@@ -151,7 +151,7 @@ impl Node<'_> {
                 session().is_some_and(|it| Reach::default().add(spec, it.queued_db(), args).is_ok())
             }
         };
-        crosses && self.group.store().allows_crossing() && self.gateway.old_shard().is_none()
+        crosses && self.group.store().may_borrow() && self.gateway.old_shard().is_none()
     }
 
     fn spans_shards(&self, client: ClientId, spec: &CommandSpec) -> bool {

@@ -63,7 +63,9 @@ impl Node<'_> {
         let gateway = &mut *self.gateway;
         gateway.reports.forget_silent(gateway.now.mono_us);
         gateway.sessions.account.report_bytes = gateway.reports.counted_bytes();
-        if gateway.relaying.is_some() {
+        if let Some(relaying) = &mut gateway.relaying {
+            let overview = gateway.sharding.agent.overview(gateway.now.mono_us);
+            relaying.relay.follow_clocks(overview);
             self.check_lane_pops();
         }
         if self.group.store().shards().is_sharded() {

@@ -84,6 +84,8 @@ pub(crate) const LOANS: Table<Slot, [u8], [u8]> = Table::new("loan:key:");
 pub(crate) const LOAN_PAIRS: Table<Slot, [u8], [u8]> = Table::new("loan:pair:");
 pub(crate) const LOAN_PIECES: Table<Slot, [u8], [u8]> = Table::new("loan:piece:");
 pub(crate) const LOAN_ARRIVING: Table<Slot, [u8], [u8]> = Table::new("loan:arriving:");
+/// Exists once all shards have the feature level of loans.
+pub(crate) const LOANS_BEGUN: Table<Slot, (), [u8]> = Table::new("loan:begun");
 /// The last refused chain of each relayed connection.
 pub(crate) const FENCES: Table<Gateway, [u8], [u8]> = Table::new("fence:");
 

@@ -79,6 +79,7 @@ impl<K: Copy + Ord> Client<K> {
         for shard in homes.iter().copied().chain([ShardId::FIRST]) {
             span.shard = shard;
             match shared.lanes.way(place, &mut shared.gateways, shard) {
+                Way::Lane if shared.early_homes.contains(&shard) => return None,
                 Way::Lane => {}
                 Way::Unknown => return None,
                 Way::Sessions => return Some(replies::error(Refusal::CrossSlot)),

@@ -60,6 +60,8 @@ pub(crate) struct Shared<K> {
     pub(crate) gateways: Gateways,
     pub(crate) routes: Routes,
     pub(crate) lent: LentKeys,
+    /// The homes whose log's time is so far ahead that their lent keys would be down for long.
+    pub(crate) early_homes: Vec<ShardId>,
     /// The number of clients that have got a chain.
     pub(crate) chain_count: u32,
     pub(crate) scripts: Scripts,

@@ -132,7 +132,7 @@ impl<K: Copy + Ord> Client<K> {
         let (kind, target) = (self.jobs[job].kind, self.jobs[job].parts[part].target);
         let is_write = self.jobs[job].is_write;
         if !is_of_script
-            && (kind != Kind::Plain || replies::is_error(&reply))
+            && (matches!(kind, Kind::Transaction { .. }) || replies::is_error(&reply))
             && self.take_refusal(
                 (shared, place),
                 (shard, place.now_us - sent_us),

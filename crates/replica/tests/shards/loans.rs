@@ -512,3 +512,59 @@ fn a_restore_of_all_shards_keeps_the_total_at_every_step_of_a_loan() {
         assert!(["10;20", "9;21"].contains(&&*reply), "{delay_ms}: {reply}");
     }
 }
+
+#[test]
+fn nothing_is_lent_before_all_shards_have_the_level() {
+    let mut shards = Shards::new(3, |config| config.feature_level_max = 5);
+    shards.add();
+    shards.add();
+    shards.rest();
+    let [a, b, _] = keys(&mut shards, "k");
+    let raise = |shards: &mut Shards, group| {
+        for id in 1..=3 {
+            let admin = Plain(group, shards.client(group, id));
+            assert_eq!(admin.ask(shards, "CONFIG SET feature-level-max 6"), "OK");
+        }
+        shards.run_until("the level rises", |it| {
+            store(it, group).feature_level() == 6
+        });
+    };
+    (1..=2).for_each(|group| raise(&mut shards, group));
+    // The new leader never hears of the old shard.
+    shards.cut.insert((3, 1));
+    let old = shards.leader(1);
+    shards.group(1).crash(old);
+    let new = shards.leader(1);
+    shards.run_ms(3_000);
+    let plain = Plain(1, shards.group(1).client(new));
+    let text = format!("MSET {a} 1 {b} 2;COPY {a} {b} REPLACE");
+    let replies = plain.ask(&mut shards, &text);
+    assert!(replies.starts_with("OK;-CROSSSLOT"), "{replies}");
+    shards.cut.clear();
+    raise(&mut shards, 3);
+    shards.run_until("keys are lent", |it| plain.ask(it, &text) == "OK;1");
+}
+
+#[test]
+fn no_key_goes_to_a_shard_whose_time_is_far_behind() {
+    for early in [1, 2] {
+        let mut shards = Shards::resting(2, 1);
+        let [a, b] = keys(&mut shards, "k");
+        let world = shards.group(early);
+        world.crash(1);
+        world.node(1).clock_offset_ms = 3_600_000;
+        world.now.wall_ms += 3_600_000;
+        world.start(1);
+        world.now.wall_ms -= 3_600_000;
+        let plain = Plain::new(&mut shards, 1);
+        plain.ask(&mut shards, &format!("SET {b} 1"));
+        shards.run_ms(3_000);
+        let reply = plain.ask(&mut shards, &format!("COPY {b} {a}"));
+        assert!(
+            reply.starts_with(["1", "-CLUSTERDOWN"][early - 1]),
+            "{reply}"
+        );
+        shards.run_ms(3_000);
+        assert_eq!(plain.ask(&mut shards, &format!("GET {b}")), "1");
+    }
+}

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::loans::{Entry, LEVEL, Note, Receipt, Shipment, Stored};
+use crate::loans::{BEHIND_MS_MAX, Entry, LEVEL, Note, Receipt, Shipment, Stored};
 use crate::message::{Body, Sender};
 use crate::roster::ShardId;
 use crate::state::Standing;
@@ -31,8 +31,9 @@ pub(super) struct Loans {
     /// The term to which the other fields belong.
     term: Option<u64>,
     exchanges: BTreeMap<ShardId, Exchange>,
-    /// The time of the next search for idle keys, or of the next [`Entry::Trust`].
+    /// The time of the next search for idle keys, and that of the next entry about feature levels.
     search_us: u64,
+    level_us: u64,
     /// The count of returns before the last one was proposed, and the time of that.
     returning: Option<(u64, u64)>,
 }
@@ -72,7 +73,8 @@ impl<C: Default> Agent<C> {
         now_us: u64,
     ) -> Vec<Vec<u8>> {
         let (loans, peers) = (&mut self.loans, stored.peers());
-        if peers.is_empty() && loans.inbox.is_empty() && loans.exchanges.is_empty() {
+        let is_unused = peers.is_empty() && loans.inbox.is_empty() && loans.exchanges.is_empty();
+        if is_unused && (stored.has_begun() || self.leader.is_none()) {
             return Vec::new();
         }
         let turn = &mut Turn::new(host, now_us, &mut self.outbox);
@@ -136,9 +138,14 @@ impl Loans {
             exchange.trim(duty, *peer);
             exchange.send(duty, *peer);
         }
-        match duty.turn.state.is_first() {
-            true => self.return_idle_keys(duty),
-            false => self.trust_old_shard(duty),
+        if duty.turn.state.is_first() {
+            self.return_idle_keys(duty);
+        }
+        if duty.turn.now_us >= self.level_us
+            && let Some(entry) = duty.entry_about_levels()
+        {
+            self.level_us = duty.turn.now_us + REPEAT_US;
+            duty.entries.push(entry.encode());
         }
     }
 
@@ -150,22 +157,33 @@ impl Loans {
             return;
         }
         let time_ms = duty.turn.local.figures.time_ms;
-        let keys = duty.stored.idle_keys(time_ms, duty.shipment_bytes);
+        // A key stays here, and in service, while its home could not take it.
+        let mut homes = duty.stored.peers();
+        homes.retain(|home| {
+            let heard = duty.peers.get(duty.turn.state, *home);
+            heard.is_some_and(|it| it.is_recent(now_us) && it.clock_off_ms >= -BEHIND_MS_MAX)
+                && !duty.stored.is_congested(*home)
+        });
+        let keys = duty.stored.idle_keys(&homes, time_ms, duty.shipment_bytes);
         self.search_us = now_us + REST_US;
         if !keys.is_empty() {
             self.returning = Some((count, now_us));
             duty.entries.push(Entry::Return(keys).encode());
         }
     }
+}
 
-    fn trust_old_shard(&mut self, duty: &mut Duty<'_, '_, impl Host>) {
-        let (pair, now_us) = (duty.stored.pair(ShardId::FIRST), duty.turn.now_us);
-        let first = duty.peers.report(duty.turn.state, ShardId::FIRST);
-        let is_old = first.is_some_and(|report| report.figures.level < LEVEL);
-        if is_old && pair.is_some_and(|it| it.is_in_doubt) && now_us >= self.search_us {
-            self.search_us = now_us + REPEAT_US;
-            duty.entries.push(Entry::Trust.encode());
+impl<H: Host> Duty<'_, '_, H> {
+    fn entry_about_levels(&self) -> Option<Entry> {
+        let state = self.turn.state;
+        let is_able = |shard| Some(self.peers.report(state, shard)?.figures.level >= LEVEL);
+        let pair = self.stored.pair(ShardId::FIRST);
+        if pair.is_some_and(|it| it.is_in_doubt) && is_able(ShardId::FIRST) == Some(false) {
+            return Some(Entry::Trust);
         }
+        let mut shards = state.roster().shards();
+        let begins = !self.stored.has_begun() && shards.all(|(it, _)| is_able(it) == Some(true));
+        begins.then_some(Entry::Begin)
     }
 }
 

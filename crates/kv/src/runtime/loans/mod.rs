@@ -55,6 +55,7 @@ pub(crate) struct Loans {
     slots: BTreeMap<u16, BTreeMap<Key, (Loan, Cell<u64>)>>,
     key_count: u64,
     bytes: u64,
+    pub(crate) has_begun: bool,
     pairs: BTreeMap<ShardId, Pair>,
     /// A copy of [`Pair::is_in_doubt`].
     is_in_doubt: bool,
@@ -98,6 +99,7 @@ impl Loans {
                 .into_iter()
                 .for_each(|loan| loans.insert(key, loan, time_ms));
         }
+        loans.has_begun = tables::LOANS_BEGUN.entry(system, &()).is_some();
         loans.outboxes = Outbox::all_of(system);
         loans.fences = Fences::of(system);
         loans
@@ -195,6 +197,12 @@ impl State {
             Some(_) => self.shards.is_first(),
             None => self.shards.slots().contains(key_slot(key)),
         }
+    }
+
+    /// Records that all shards have the feature level of loans.
+    pub(crate) fn begin_loans(&mut self) {
+        self.loans.has_begun = true;
+        self.set_record(&tables::LOANS_BEGUN, &(), Some(&[][..]));
     }
 
     /// Records a loan, or its end. Returns the key's earlier loan.

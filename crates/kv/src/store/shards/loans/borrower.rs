@@ -93,17 +93,25 @@ impl Store {
     }
 
     /// See [`shards::loans::Stored::idle_keys`]. A wait keeps its keys.
-    pub(super) fn find_idle_keys(&self, time_ms: u64, name_bytes_max: usize) -> Vec<Vec<u8>> {
+    pub(super) fn find_idle_keys(
+        &self,
+        homes: &[ShardId],
+        time_ms: u64,
+        name_bytes_max: usize,
+    ) -> Vec<Vec<u8>> {
         let (key_count, bytes) = self.state.loans.size();
         let is_crowded = key_count > CROWDED_KEY_COUNT || bytes > CROWDED_BYTES;
         let (mut keys, mut name_bytes, mut bytes) = (Vec::new(), 0, 0);
         for (key, loan, used_ms) in self.state.loans.all() {
             let idle_ms = time_ms.saturating_sub(used_ms);
-            if idle_ms < lease_ms(0, is_crowded) || self.is_awaited(key) {
+            if idle_ms < lease_ms(0, is_crowded)
+                || !homes.contains(&loan.home)
+                || self.is_awaited(key)
+            {
                 continue;
             }
             let key_bytes = self.state.database(0).raw(key).map_or(0, entry_bytes);
-            if idle_ms < lease_ms(key_bytes, is_crowded) || self.is_congested_towards(loan.home) {
+            if idle_ms < lease_ms(key_bytes, is_crowded) {
                 continue;
             }
             (name_bytes, bytes) = (name_bytes + key.len() + 4, bytes + key_bytes);

@@ -72,6 +72,7 @@ impl Store {
                 self.state.drop_pieces(peer, receipt.number);
             }
             LoanEntry::Trust if is_home && self.state.loans.is_in_doubt() => self.drop_marks(None),
+            LoanEntry::Begin => self.state.begin_loans(),
             _ => {}
         }
         match error {
@@ -87,6 +88,10 @@ impl Store {
     pub(super) fn align_loans(&mut self, before: Standing, effects: &mut dyn Effects) {
         if self.feature_level() < LEVEL {
             return;
+        }
+        // A new shard needs the level of the first, so a cluster that is sharded at this level has no older one.
+        if before == Standing::Unsharded && self.shards().is_sharded() {
+            self.state.begin_loans();
         }
         if loans::has_reopened(before, self.shards()) {
             (self.state).change_pair(ShardId::FIRST, |pair, _| pair.is_in_doubt = true);

@@ -45,6 +45,11 @@ impl Store {
         self.state.loans.stamp()
     }
 
+    /// Returns true if this shard's relays may ask for loans, because all shards can follow them.
+    pub fn may_borrow(&self) -> bool {
+        self.state.loans.has_begun
+    }
+
     /// Returns true if any key may be lent or borrowed.
     #[inline]
     pub fn has_loans(&self) -> bool {
@@ -70,13 +75,13 @@ impl Store {
         }
         (slots.slots()).find(|slot| !loans.is_untouched_since(*slot, stamp))
     }
-
-    pub(super) fn is_congested_towards(&self, peer: ShardId) -> bool {
-        self.state.loans.unconfirmed_bytes(peer) >= UNCONFIRMED_BYTES_MAX
-    }
 }
 
 impl Stored for Store {
+    fn has_begun(&self) -> bool {
+        self.may_borrow()
+    }
+
     fn peers(&self) -> Vec<ShardId> {
         self.state.loans.pairs().keys().copied().collect()
     }
@@ -95,11 +100,11 @@ impl Stored for Store {
     }
 
     fn is_congested(&self, peer: ShardId) -> bool {
-        self.is_congested_towards(peer)
+        self.state.loans.unconfirmed_bytes(peer) >= UNCONFIRMED_BYTES_MAX
     }
 
-    fn idle_keys(&self, time_ms: u64, bytes_max: usize) -> Vec<Vec<u8>> {
-        self.find_idle_keys(time_ms, bytes_max)
+    fn idle_keys(&self, homes: &[ShardId], time_ms: u64, bytes_max: usize) -> Vec<Vec<u8>> {
+        self.find_idle_keys(homes, time_ms, bytes_max)
     }
 
     fn return_count(&self) -> u64 {
