@@ -36,6 +36,7 @@
 //! | `reports` | the replies that every replica keeps |
 //! | `gateways` | the channels to other nodes, and the choice of one for reads |
 //! | `routes`, `lent`, `scripts` | the believed owner of each slot; the keys that are probably lent; the sources of recent scripts |
+//! | `successors` | guesses the next keys of a script that numbers them |
 //! | `channel` | a reliable stream of frames over links, which may lose, repeat and reorder packets |
 //! | `wire`, `tracking` | the messages of lanes; those of client-side caches |
 //! | `replies` | finds the ends of replies without decoding them |
@@ -53,6 +54,7 @@ mod replies;
 mod reports;
 mod routes;
 mod scripts;
+mod successors;
 mod tracking;
 mod wire;
 

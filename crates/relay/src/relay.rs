@@ -17,6 +17,7 @@ use crate::lanes::{Lanes, Way};
 use crate::lent::LentKeys;
 use crate::routes::Routes;
 use crate::scripts::Scripts;
+use crate::successors::Successors;
 use crate::tracking::{Changes, Tracking};
 use crate::wire::{Offer, ToLane};
 
@@ -124,6 +125,7 @@ impl<K: Copy + Ord> Relay<K> {
                 gateways: Gateways::new(random),
                 routes: Routes::default(),
                 lent: LentKeys::default(),
+                successors: Successors::default(),
                 early_homes: Vec::new(),
                 chain_count: 0,
                 scripts: Scripts::default(),

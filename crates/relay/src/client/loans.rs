@@ -3,7 +3,7 @@
 //! The part asks the homes to lend its keys, and then runs on the first shard. A shard that lacks a key answers with
 //! a miss, and the part tries again. Nothing here decides who serves a key, so a wrong guess only costs a round.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use group::entry::command::push_command;
 use group::entry::relayed::Style;
@@ -23,8 +23,14 @@ use super::{Client, Shared};
 /// Marks the part of a ticket as a request for loans.
 pub(super) const LOAN_TICKET: usize = 1 << (usize::BITS - 1);
 
+/// The job in the ticket of a request whose answer concerns none.
+const NO_JOB: u64 = u64::MAX;
+
 /// The size of the names in one request for loans. It is half of the lowest `max-entry-size`.
 const REQUEST_BYTES_MAX: usize = 8 << 10;
+
+/// A part takes no more guesses once it has this many.
+const SUCCESSORS_MAX: usize = 1_024;
 
 /// A part tries again at once after this many misses. Later attempts wait, because its keys are large or far away.
 const HURRIED_MISSES_MAX: u32 = 8;
@@ -91,22 +97,49 @@ impl<K: Copy + Ord> Client<K> {
             part: part | LOAN_TICKET,
         };
         let needed_count = span.key_count() as u64;
-        for home in homes {
-            let lane = shared.lanes.open.get_mut(&home).expect("the lane is open");
-            for keys in in_requests(span.ask(&shared.routes, home)) {
-                let entry = Entry::Lend { keys, needed_count }.encode();
-                let records = lane.add(
-                    ticket,
-                    (Style::default(), false),
-                    entry.len() + 32,
-                    place.now_us,
-                );
-                push_command(records, SHARD_LOAN.id, 0, [&[][..], &entry].into_iter());
-                (self.sent_count, self.logged_count) = (self.sent_count + 1, self.logged_count + 1);
+        let needed = homes
+            .into_iter()
+            .map(|home| (home, span.ask(&shared.routes, home)));
+        let (needed, successors) = (Vec::from_iter(needed), std::mem::take(&mut span.successors));
+        for (home, keys) in needed {
+            self.ask_home(shared, (home, ticket), (keys, needed_count), place.now_us);
+        }
+        let mut guessed = BTreeMap::<ShardId, Vec<Vec<u8>>>::new();
+        for key in successors {
+            guessed
+                .entry(shared.routes.owner(key_slot(&key)))
+                .or_default()
+                .push(key);
+        }
+        guessed.retain(|home, _| *home != ShardId::FIRST && !shared.early_homes.contains(home));
+        for (home, keys) in guessed {
+            if shared.lanes.way(place, &mut shared.gateways, home) == Way::Lane {
+                let ticket = Ticket {
+                    job: NO_JOB,
+                    ..ticket
+                };
+                self.ask_home(shared, (home, ticket), (keys, 0), place.now_us);
             }
         }
-        self.only_way = None;
         None
+    }
+
+    /// Adds requests for loans to the open lane of a home.
+    fn ask_home(
+        &mut self,
+        shared: &mut Shared<K>,
+        (home, ticket): (ShardId, Ticket<K>),
+        (keys, needed_count): (Vec<Vec<u8>>, u64),
+        now_us: u64,
+    ) {
+        let lane = shared.lanes.open.get_mut(&home).expect("the lane is open");
+        for keys in in_requests(keys) {
+            let entry = Entry::Lend { keys, needed_count }.encode();
+            let records = lane.add(ticket, (Style::default(), false), entry.len() + 32, now_us);
+            push_command(records, SHARD_LOAN.id, 0, [&[][..], &entry].into_iter());
+            (self.sent_count, self.logged_count) = (self.sent_count + 1, self.logged_count + 1);
+        }
+        self.only_way = None;
     }
 
     /// Takes a home's answer to a request for loans.
@@ -158,6 +191,15 @@ impl<K: Copy + Ord> Client<K> {
             follow_owners(shared, shard, &misses);
             let span = self.span_of(shard, at);
             span.guess(&shared.lent, place.now_us);
+            for key in misses.keys.keys() {
+                if !span.has_key(key) {
+                    // A script that competes for new keys must not fall behind those that have just begun.
+                    span.miss_count = 0;
+                    if span.successors.len() < SUCCESSORS_MAX {
+                        span.successors.extend(shared.successors.after(key));
+                    }
+                }
+            }
             span.learn(shard, misses, &mut shared.lent, place.now_us);
             self.count_miss(at, waited_us);
         }

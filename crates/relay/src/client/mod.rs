@@ -39,6 +39,7 @@ use crate::relay::Request;
 use crate::replies;
 use crate::routes::Routes;
 use crate::scripts::Scripts;
+use crate::successors::Successors;
 use crate::tracking::{Changes, Tracking};
 
 use self::connections::Connection;
@@ -60,6 +61,7 @@ pub(crate) struct Shared<K> {
     pub(crate) gateways: Gateways,
     pub(crate) routes: Routes,
     pub(crate) lent: LentKeys,
+    pub(crate) successors: Successors,
     /// The homes whose log's time is so far ahead that their lent keys would be down for long.
     pub(crate) early_homes: Vec<ShardId>,
     /// The number of clients that have got a chain.

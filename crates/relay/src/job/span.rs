@@ -21,7 +21,10 @@ pub(crate) struct Span {
     pub(crate) shard: ShardId,
     /// True once shards have told it about its keys. It then trusts them, and not the relay's memory.
     is_informed: bool,
+    /// Its misses since the last one that has named a new key.
     pub(crate) miss_count: u32,
+    /// The keys that later scripts will probably need. They go with its next request for loans.
+    pub(crate) successors: Vec<Vec<u8>>,
     /// The error with which a home has refused a key for good.
     pub(crate) refusal: Option<Vec<u8>>,
 }
@@ -50,6 +53,7 @@ impl Span {
             shard,
             is_informed: false,
             miss_count: 0,
+            successors: Vec::new(),
             refusal: None,
         })
     }
@@ -63,6 +67,10 @@ impl Span {
 
     pub(crate) fn has_loans(&self) -> bool {
         self.keys.values().any(|is_lent| *is_lent)
+    }
+
+    pub(crate) fn has_key(&self, key: &[u8]) -> bool {
+        self.keys.contains_key(key)
     }
 
     pub(crate) fn key_count(&self) -> usize {

@@ -568,3 +568,20 @@ fn no_key_goes_to_a_shard_whose_time_is_far_behind() {
         assert_eq!(plain.ask(&mut shards, &format!("GET {b}")), "1");
     }
 }
+
+#[test]
+fn scripts_that_number_their_keys_seldom_miss() {
+    let mut shards = Shards::resting(3, 1);
+    let ([counter, list, _], plain) = (keys(&mut shards, "k"), Plain::new(&mut shards, 2));
+    let source = "return(redis.call('incr','job:'..redis.call('incr',KEYS[1])..':runs'))";
+    let text = lines(600, |_| format!("EVAL {source} 2 {counter} {list}"));
+    assert_eq!(
+        plain.ask(&mut shards, &text),
+        lines(600, |_| "1".to_owned())
+    );
+    assert!(store(&mut shards, 1).loan_figures().miss_count < 60);
+    assert_eq!(
+        plain.ask(&mut shards, &format!("GET {counter};DBSIZE")),
+        "600;601"
+    );
+}
