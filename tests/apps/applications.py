@@ -30,12 +30,12 @@ class Application:
     polls: bool = False
     # The client has the roles `prepare` and `verify`.
     has_data: bool = False
+    # Those roles use a cluster client that adds up the answers of all nodes, so no shard may come or go meanwhile.
+    asks_all_nodes: bool = False
     judge: Callable | None = None
-    # The application uses keys of several slots together, so with shards it needs database 1.
-    spans_slots: bool = False
 
-    def is_drained(self, node, database=0):
-        return not self.queue_keys or ask(node, f"EXISTS {self.queue_keys}", database).startswith(":0")
+    def is_drained(self, node):
+        return not self.queue_keys or ask(node, f"EXISTS {self.queue_keys}").startswith(":0")
 
 
 def one_holder_at_a_time(events, _job_count):
@@ -76,19 +76,14 @@ APPLICATIONS = {
         node("bullmq"),
         [*node("bullmq"), "worker"],
         queue_keys="bull:jobs:wait bull:jobs:prioritized bull:jobs:delayed bull:jobs:active",
-        spans_slots=True,
         redelivers=True,
     ),
-    "same-as-redis": Application(node("same-as-redis"), spans_slots=True),
-    "celery": Application(
-        python("celery_jobs"), celery_worker("celery_jobs", "threads"), queue_keys="celery", dies_with_node=True,
-        spans_slots=True,
-    ),
+    "same-as-redis": Application(node("same-as-redis")),
+    "celery": Application(python("celery_jobs"), celery_worker("celery_jobs", "threads"), queue_keys="celery", dies_with_node=True),
     "celery-acks-late": Application(
         python("celery_acks_late"),
         celery_worker("celery_acks_late", "prefork"),
         queue_keys="celery unacked",
-        spans_slots=True,
         dies_with_node=True,
         redelivers=True,
         drops_received_job=True,
@@ -97,19 +92,14 @@ APPLICATIONS = {
         python("rq_jobs"),
         [*python("rq_jobs"), "worker"],
         queue_keys="rq:queue:default rq:queue:default:intermediate rq:wip:default",
-        spans_slots=True,
         dies_with_node=True,
         redelivers=True,
     ),
-    "sidekiq": Application(
-        ["ruby", SIDEKIQ], ["sidekiq", "-c", "3", "-r", SIDEKIQ], queue_keys="queue:default", dies_with_node=True,
-        spans_slots=True,
-    ),
+    "sidekiq": Application(["ruby", SIDEKIQ], ["sidekiq", "-c", "3", "-r", SIDEKIQ], queue_keys="queue:default", dies_with_node=True),
     "dramatiq": Application(
         python("dramatiq_jobs"),
         "env dramatiq_worker_timeout=100 python -m dramatiq dramatiq_jobs -p 1 -t 2".split(),
         queue_keys="dramatiq:default.msgs",
-        spans_slots=True,
         dies_with_node=True,
         is_supervised=True,
         redelivers=True,
@@ -121,9 +111,10 @@ APPLICATIONS = {
         queue_keys="huey.redis.huey",
         dies_with_node=True,
     ),
-    "socket.io": Application(node("socket-io"), has_data=True),
+    "socket.io": Application(node("socket-io"), has_data=True, asks_all_nodes=True),
     "node-redis-cache": Application(node("client-cache")),
     "django-redis": Application(python("django_cache"), has_data=True),
+    "redis-py-pipeline": Application(python("transfers"), has_data=True),
     "leaderboard": Application(python("leaderboard"), has_data=True),
     "stream-groups": Application(
         python("stream_groups"), [*python("stream_groups"), "worker"], redelivers=True, has_data=True

@@ -1,4 +1,4 @@
-"""Django's cache on django-redis: values, counters, hashes, sets, and a list on its raw connection."""
+"""Django's cache on django-redis: values, several at once, counters, hashes, sets, and a list on its raw connection."""
 
 from django.conf import settings
 from django.core.cache import cache
@@ -19,6 +19,10 @@ def submit(job):
     assert cache.hset("hash", str(job), job) == 1
     assert cache.sadd("set", job) == 1
     cache.incr("count")
+    several = {f"{name}:{job}": job for name in ("page", "menu", "user")}
+    cache.set_many(several)
+    assert cache.get_many(several) == several
+    assert cache.delete_many(several) == len(several)
     get_redis_connection().rpush("list", job)
     record("end", job)
 
