@@ -267,21 +267,26 @@ impl State {
         };
         for (place, number) in databases.into_iter().enumerate() {
             self.waits.note_changes(number);
-            let mut streams = self.feed_streams(number);
-            streams.extend(self.borrowed_entries(number));
+            let (streams, borrowed) = (self.feed_streams(number), self.borrowed_entries(number));
+            let kept = || streams.iter().chain(&borrowed);
             let database = &mut self.databases[usize::from(number)];
             // The first keys are freed at once.
             let key_count = database.keys().key_count();
             flush.database = (place == 0).then_some(number);
-            flush.key_count += key_count.saturating_sub(streams.len()) as u64;
+            flush.key_count += key_count.saturating_sub(kept().count()) as u64;
             meter::charge(key_count.min(2_000) / 2 + key_count / 128);
             let bytes = database.keys().count().at_level(self.feature_level);
-            let kept_bytes: u64 = streams.iter().map(|it| entry_bytes(it.view())).sum();
+            let kept_bytes: u64 = kept().map(|it| entry_bytes(it.view())).sum();
             match self.unit.journal() {
                 Some(journal) => journal.flush(number, database, bytes - kept_bytes),
                 None => database.clear(),
             }
             self.end_flush(number, streams);
+            for entry in borrowed {
+                let key = entry.key.clone();
+                self.database_mut(number).restore(&key, Some(entry));
+                self.record_loan(&key);
+            }
         }
         self.remember(flush);
         self.forget_flushed();

@@ -217,6 +217,11 @@ impl State {
         }
     }
 
+    /// Records the state of a key of database 0 that a loan has brought, kept or taken away.
+    pub(crate) fn record_loan(&mut self, key: &[u8]) {
+        self.record(0, |changes| changes.value(key));
+    }
+
     /// Records that a key has expired or was evicted.
     pub(super) fn record_removal(&mut self, database: u8, key: &[u8]) {
         self.record(database, |changes| changes.command(&[b"DEL", key]));

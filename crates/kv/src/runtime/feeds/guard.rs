@@ -61,9 +61,9 @@ impl State {
         ))
     }
 
-    /// Overrules the row of FLUSHALL. Its request would take the streams from a Redis replica.
+    /// Overrules the row of FLUSHALL. Its request would take the streams and borrowed keys from a Redis replica.
     pub(in crate::runtime) fn record_results_beside_feeds(&mut self) {
-        if !self.feeds.is_empty() {
+        if !self.feeds.is_empty() || self.loans.is_in_use() {
             self.begin_changes(Propagation::Results);
         }
     }

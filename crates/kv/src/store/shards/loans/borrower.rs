@@ -65,6 +65,7 @@ impl Store {
         };
         let entry = entry.map(|entry| Entry { version, ..entry });
         self.state.database_mut(0).restore(key, entry);
+        self.state.record_loan(key);
         self.state.set_loan(key, Some(loan));
     }
 

@@ -118,6 +118,7 @@ impl Store {
         let version = kept.map_or(self.state.current_version(), |it| it.version);
         let entry = entry.map(|entry| Entry { version, ..entry });
         self.state.database_mut(0).restore(key, entry);
+        self.state.record_loan(key);
         if (self.state.recalled_slots()).is_some_and(|slots| slots.contains(slot)) {
             (self.state).change_pair(ShardId::FIRST, |pair, _| pair.recall.since_ms = time_ms);
         }
@@ -130,8 +131,12 @@ impl Store {
         for key in &keys {
             self.state.set_loan(key, None);
         }
-        if !keys.is_empty() {
-            tracing::warn!("{} lent keys were lost with the first shard", keys.len());
+        // A restore brings the values of lent keys with it.
+        let lost = keys
+            .iter()
+            .filter(|it| self.state.database(0).raw(it).is_none());
+        if let count @ 1.. = lost.count() {
+            tracing::warn!("up to {count} lent keys were lost with the first shard");
         }
         self.state.change_pair(ShardId::FIRST, |pair, _| {
             (pair.agreed, pair.is_in_doubt) = (lives.unwrap_or(pair.agreed), false);

@@ -199,6 +199,7 @@ impl Store {
     fn take_away(&mut self, key: &[u8], effects: &mut dyn Effects) -> Option<Entry> {
         effects.key_left(key);
         self.state.forget_use(0, key);
-        self.state.database_mut(0).take(key, 0)
+        let entry = self.state.database_mut(0).take(key, 0);
+        entry.inspect(|_| self.state.record_loan(key))
     }
 }
