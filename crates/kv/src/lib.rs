@@ -107,6 +107,7 @@ pub use system::{STREAM_IDMP_DURATION, STREAM_IDMP_MAXSIZE};
 /// Writes the data as an RDB file. See [`export::Export`].
 pub mod export {
     pub use crate::store::{Affected, BlockKeys, Contents, Export, KeyReader, Payload, Survey};
+    pub use crate::store::{CutError, InFlight, LentValues, LoanRecords};
     pub use rdb::{Sink, Target};
 }
 

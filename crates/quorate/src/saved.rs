@@ -22,6 +22,7 @@ use crate::{
         stored::{self, Found},
     },
     failure::Failure,
+    progress::grouped,
 };
 
 /// The data at an address.
@@ -171,7 +172,8 @@ impl Snapshots {
             };
             let _ = backup.each_block(add, watch)?;
         }
-        Ok(())
+        let (first, _) = &self.parts[0];
+        survey.end_parts().map_err(|error| first.failure(error))
     }
 
     /// Adds the same keys to an export, until that breaks.
@@ -192,10 +194,23 @@ impl Snapshots {
 
 /// Says so if a survey has covered only one shard.
 pub(crate) fn mention_lone_shard(survey: &Survey) {
+    if let count @ 1.. = survey.missing_loan_count() {
+        eprintln!(
+            "quorate: warning: up to {} keys of this shard are missing, because it had lent them to the first \
+             shard; take all shards to get them",
+            grouped(count as u64)
+        );
+    }
     let Some((number, state)) = survey.lone_shard().and_then(|it| Some((it.number()?, it))) else {
         return;
     };
-    eprintln!("note: the source is shard {number} of a cluster, so it has no keys of other shards");
+    let exception = match state.is_first() {
+        true => ", except those that it had borrowed",
+        false => "",
+    };
+    eprintln!(
+        "note: the source is shard {number} of a cluster, so it has no keys of other shards{exception}"
+    );
     if let Some(range) = state.transfer().and_then(|it| it.departed()) {
         eprintln!(
             "quorate: warning: the slots {range} were leaving this shard; their keys are included, but \
@@ -235,7 +250,7 @@ impl Backup {
     }
 
     /// Passes the keys to `take` until it breaks.
-    fn each_block(
+    pub(crate) fn each_block(
         &self,
         mut take: impl FnMut(&BlockKeys) -> ControlFlow<()>,
         watch: &mut dyn FnMut(u64, u64) -> bool,

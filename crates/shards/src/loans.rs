@@ -173,7 +173,7 @@ impl Default for Lives {
 #[derive(Clone, Debug, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Pair {
     /// The number of the last piece that this side has made.
-    last_number: u64,
+    pub last_number: u64,
     pub taken: Receipt,
     /// The lives for which both sides agree on the loans.
     pub agreed: Lives,

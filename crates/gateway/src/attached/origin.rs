@@ -31,6 +31,7 @@ impl Origin {
                 ControlFlow::Continue(())
             })?;
         }
+        survey.end_parts().map_err(|error| error.to_string())?;
         Ok(survey)
     }
 

@@ -1,6 +1,7 @@
 //! Snapshots of the replicated state, for writing and loading.
 
 use bytes::Bytes;
+use kv::export::{CutError, LentValues};
 use kv::{DecodedBlock, Frozen, LoadError};
 use raft::SnapshotMeta;
 use snapshot::Unloadable;
@@ -152,6 +153,11 @@ impl LoadedSnapshot {
         if self.store().shards().is_sharded() {
             self.machine.store.close_shard();
         }
+    }
+
+    /// See [`kv::Store::add_lent_values`].
+    pub fn add_lent_values(&mut self, values: LentValues) -> Result<usize, CutError> {
+        self.machine.store.add_lent_values(values)
     }
 
     /// Removes users and passwords, and returns the state for writing.

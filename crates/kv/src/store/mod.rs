@@ -42,6 +42,7 @@ use crate::system::TRANSIT_DATABASE;
 pub use self::bulk::BulkWrite;
 pub use self::execute::Suspended;
 pub use self::export::{Affected, Contents, Export, Payload, Survey};
+pub use self::export::{CutError, InFlight, LentValues, LoanRecords};
 pub use self::monitoring::FeedFigures;
 pub use self::old_keys::OldKeys;
 pub use self::parts::PARTS_KEPT_MS;

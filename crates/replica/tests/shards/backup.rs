@@ -39,6 +39,7 @@ fn exported(parts: &[(&LoadedSnapshot, Option<bool>)]) -> u64 {
         survey.begin_part(*has_departed_keys);
         survey.add_frozen(&snapshot.store().freeze());
     }
+    survey.end_parts().expect("a cut");
     let mut sink = |_: &[u8]| ControlFlow::Continue(());
     let mut export = Export::new(&survey, Target::Redis70, &mut sink);
     for (snapshot, _) in parts {

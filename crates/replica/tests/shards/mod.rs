@@ -6,6 +6,7 @@ mod backup;
 mod caching;
 mod clients;
 mod common;
+mod cuts;
 mod eviction;
 mod farewell;
 mod feeds;

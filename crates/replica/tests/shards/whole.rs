@@ -279,7 +279,7 @@ fn a_move_ends_a_subscription_on_the_direct_port() {
 }
 
 /// Sends the requests of `redis-cli --rdb` to node 1 of a group.
-fn ask_for_copy(shards: &mut Shards, group: usize, options: &str) -> Client {
+pub fn ask_for_copy(shards: &mut Shards, group: usize, options: &str) -> Client {
     let client = shards.group(group).client(1);
     send(shards, group, client, &format!("REPLCONF {options}"));
     assert_eq!(show(&shards.reply(group, client)), "OK");
@@ -288,7 +288,7 @@ fn ask_for_copy(shards: &mut Shards, group: usize, options: &str) -> Client {
 }
 
 /// Does the work of the shell for a copy. Calls `meanwhile` in each tick in which the copy waits for a shard.
-fn write_copy(
+pub fn write_copy(
     shards: &mut Shards,
     (group, client): (usize, Client),
     mut meanwhile: impl FnMut(&mut Shards),

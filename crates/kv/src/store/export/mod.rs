@@ -2,17 +2,21 @@
 //!
 //! An export reads the data twice. A [`Survey`] first finds what the file needs before its keys: the
 //! version of the format, the libraries and the counts. An [`Export`] then writes the keys. Both take
-//! a [`Frozen`] state, or the blocks of a snapshot one at a time. Neither holds more than one value.
+//! a [`Frozen`] state, or the blocks of a snapshot one at a time. Neither holds more than one value,
+//! apart from those that travel between shards.
 //!
 //! # Shards
 //! A file may join several *parts*, one for each shard. Keys in the transit database belong to it only if
-//! they have departed, and no other shard has opened their range.
+//! they have departed, and no other shard has opened their range. The keys that are [in flight](InFlight)
+//! follow the last part.
 //!
 //! # Elements that are set aside
 //! An element leaves its list when a blocking pop is served, but its client may never receive it. A
 //! file that stands alone puts such elements back, as a restored backup does. A file for a replica
 //! leaves them out, because the changes that follow return them if necessary.
 
+mod in_flight;
+mod lent_values;
 mod payload;
 mod survey;
 mod value;
@@ -26,6 +30,8 @@ use super::snapshot::{BlockKeys, Frozen};
 use crate::data::{EntryRef, List, Value, ZSetValue};
 use crate::system::Parcel;
 
+pub use self::in_flight::{CutError, InFlight, LoanRecords};
+pub use self::lent_values::LentValues;
 pub use self::payload::Payload;
 use self::survey::Counts;
 pub use self::survey::{Affected, Survey};
@@ -65,7 +71,11 @@ pub struct Export<'a> {
 
 impl<'a> Export<'a> {
     /// Begins a file, and writes the libraries.
+    ///
+    /// # Panics
+    /// Panics if the file would lack lent keys, because [`Survey::end_parts`] was not called.
     pub fn new(survey: &'a Survey, target: Target, sink: Sink<'a>) -> Self {
+        assert!(!survey.has_unread_pieces(), "the survey has not ended");
         let mut file = FileWriter::new(target, survey.time_ms(), sink);
         survey.libraries().for_each(|source| file.library(source));
         let mut parcels: BTreeMap<_, BTreeMap<_, Vec<_>>> = BTreeMap::new();
@@ -113,6 +123,9 @@ impl<'a> Export<'a> {
 
     /// Ends the file. Returns the number of its keys.
     pub fn finish(mut self) -> ControlFlow<(), u64> {
+        for entry in self.survey.in_flight().entries() {
+            self.add_key(0, entry)?;
+        }
         // These keys have no other elements.
         for (database, keys) in std::mem::take(&mut self.parcels) {
             for (name, parcels) in keys {
@@ -133,7 +146,14 @@ impl<'a> Export<'a> {
     }
 
     fn add(&mut self, database: u8, entry: EntryRef<'_>) -> ControlFlow<()> {
-        let database = self.survey.database_in_file(self.part_count, database);
+        match self.survey.database_in_file(self.part_count, database) {
+            // A restored home may have an older copy.
+            0 if self.survey.in_flight().covers(entry.key) => ControlFlow::Continue(()),
+            database => self.add_key(database, entry),
+        }
+    }
+
+    fn add_key(&mut self, database: u8, entry: EntryRef<'_>) -> ControlFlow<()> {
         if !self.survey.is_exported(database, entry) {
             return ControlFlow::Continue(());
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use rdb::Target;
 
-use super::Contents;
+use super::{Contents, CutError, InFlight, LoanRecords};
 use crate::data::{EntryRef, Stream, Value, ValueRef};
 use crate::store::snapshot::{BlockKeys, Frozen};
 use crate::syntax::glob;
@@ -27,6 +27,10 @@ pub struct Survey {
     parts: Vec<Option<bool>>,
     /// The shard's state of a part that began with `None`.
     lone_shard: Option<shards::State>,
+    /// The loans of each part, until [`Survey::end_parts`] finds the keys in flight.
+    loans: Vec<LoanRecords>,
+    in_flight: InFlight,
+    missing_loan_count: usize,
     field_expiries: Option<Affected>,
     active_times: Option<Affected>,
     json_documents: Option<Affected>,
@@ -60,6 +64,9 @@ impl Survey {
             parcels: BTreeMap::new(),
             parts: Vec::new(),
             lone_shard: None,
+            loans: Vec::new(),
+            in_flight: InFlight::default(),
+            missing_loan_count: 0,
             field_expiries: None,
             active_times: None,
             json_documents: None,
@@ -84,6 +91,35 @@ impl Survey {
     /// argument. With `None` the other shards are unknown, so departed keys count.
     pub fn begin_part(&mut self, has_departed_keys: Option<bool>) {
         self.parts.push(has_departed_keys);
+        self.loans.push(LoanRecords::default());
+    }
+
+    /// Gives the arguments of [`Survey::begin_part`] that were unknown. The counts may then be too high.
+    pub fn set_departed_keys(&mut self, parts: impl IntoIterator<Item = bool>) {
+        (self.parts, self.lone_shard) = (parts.into_iter().map(Some).collect(), None);
+    }
+
+    /// Adds the keys that travel between the parts. Call it after the last part.
+    ///
+    /// # Errors
+    /// Fails if the parts are of different moments, and so lack a lent key or have it twice.
+    pub fn end_parts(&mut self) -> Result<(), CutError> {
+        let loans = std::mem::take(&mut self.loans);
+        if !self.contents.has_keys {
+            return Ok(());
+        }
+        if let [lone] = &loans[..]
+            && !lone.state().is_first()
+        {
+            self.missing_loan_count = lone.loans.len();
+        }
+        let in_flight = InFlight::among(&loans)?;
+        in_flight.entries().for_each(|entry| self.add(0, entry));
+        for (number, record) in (0_u64..).zip(&in_flight.parcels) {
+            self.add_parcel(&[&b"lent"[..], &number.to_be_bytes()].concat(), record);
+        }
+        self.in_flight = in_flight;
+        Ok(())
     }
 
     /// Adds the keys of a state.
@@ -144,6 +180,11 @@ impl Survey {
         self.lone_shard.as_ref()
     }
 
+    /// Returns the number of keys that the file lacks, because its only part has lent them. Some may be absent.
+    pub fn missing_loan_count(&self) -> usize {
+        self.missing_loan_count
+    }
+
     /// Returns the sources of the libraries.
     pub fn libraries(&self) -> impl ExactSizeIterator<Item = &[u8]> {
         self.libraries.values().map(Vec::as_slice)
@@ -183,6 +224,14 @@ impl Survey {
         self.counts[usize::from(database)]
     }
 
+    pub(super) fn in_flight(&self) -> &InFlight {
+        &self.in_flight
+    }
+
+    pub(super) fn has_unread_pieces(&self) -> bool {
+        self.loans.len() > 1 && self.loans.iter().any(LoanRecords::has_pieces)
+    }
+
     pub(super) fn contents(&self) -> Contents {
         self.contents
     }
@@ -202,6 +251,9 @@ impl Survey {
                 self.add_parcel(wait, &record);
             }
             self.add_shard(entry);
+            if let Some(loans) = self.loans.last_mut() {
+                loans.add(entry);
+            }
         }
         let database = self.database_in_file(self.parts.len(), database);
         if !self.is_exported(database, entry) {

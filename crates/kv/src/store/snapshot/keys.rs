@@ -19,6 +19,11 @@ pub struct BlockKeys {
 }
 
 impl KeyReader {
+    /// Returns the database of a block without decoding it. A reader may skip all blocks of a database.
+    pub fn database_of(block: &[u8]) -> Option<u8> {
+        block.get(1).copied()
+    }
+
     /// Decodes the next block.
     pub fn block(&mut self, block: &[u8]) -> Result<BlockKeys, LoadError> {
         let block = DecodedBlock::new(block)?;
@@ -46,6 +51,10 @@ impl KeyReader {
 }
 
 impl BlockKeys {
+    pub fn key_count(&self) -> usize {
+        self.entries.len()
+    }
+
     /// Returns the entries, each with its database.
     pub(crate) fn entries(&self) -> impl Iterator<Item = (u8, EntryRef<'_>)> {
         self.entries
