@@ -290,8 +290,8 @@ impl Load for DecoderLoader {
     }
 
     fn block(&mut self, block: Vec<u8>) -> Result<(), Unloadable> {
-        // The second byte of a block names its database. The system database follows the others.
-        if block.get(1) == Some(&kv::DATABASE_COUNT) {
+        // The system database follows the others.
+        if kv::export::KeyReader::database_of(&block) == Some(kv::DATABASE_COUNT) {
             self.0.block(&block).map_err(SnapshotError::from)?;
         }
         Ok(())

@@ -6,8 +6,9 @@ use std::fmt;
 
 use gateway::COMMANDS;
 use kv::users::CHANGE;
-use kv::{CommandId, SHARD_COMMON, WAIT_NOTE, WaitNote};
+use kv::{CommandId, SHARD_COMMON, SHARD_LOAN, WAIT_NOTE, WaitNote};
 use shards::common::Entry;
+use shards::loans::Entry as LoanEntry;
 
 use super::{BatchRecord, LoggedCommand, Remark};
 
@@ -53,6 +54,14 @@ impl<'a> LoggedCommand<'a> {
             let entry = self.args.last().and_then(|bytes| Entry::decode(bytes));
             return common_words(entry).into_iter().map(Cow::Owned).collect();
         }
+        if self.id == SHARD_LOAN.id {
+            let entry = self.args.last().and_then(|bytes| LoanEntry::decode(bytes));
+            return entry
+                .into_iter()
+                .flat_map(loan_words)
+                .map(Cow::Owned)
+                .collect();
+        }
         let words = words.skip(name.split(' ').count());
         let is_password = |word: &&[u8]| word.eq_ignore_ascii_case(b"masterauth");
         if name == "QUORATE SET" && self.args.iter().any(is_password) {
@@ -88,6 +97,29 @@ fn common_words(entry: Option<Entry>) -> Vec<Vec<u8>> {
         words.extend(command.arguments().into_iter().map(Cow::into_owned));
     }
     words
+}
+
+/// Shows a step of a loan. It changes no key, so a search for a key does not find it.
+fn loan_words(entry: LoanEntry) -> Vec<Vec<u8>> {
+    let (text, keys) = match entry {
+        LoanEntry::Lend { keys, .. } => ("lend".to_owned(), keys),
+        LoanEntry::Return(keys) => ("return".to_owned(), keys),
+        LoanEntry::Recall(slots) => (format!("recall slots {slots}"), Vec::new()),
+        LoanEntry::Take(shipment) => {
+            let last = shipment.pieces.last().map_or(0, |it| it.number);
+            (
+                format!("take up to piece {last} of shard {}", shipment.from),
+                Vec::new(),
+            )
+        }
+        LoanEntry::Confirm(peer, receipt) => (
+            format!("drop up to piece {} for shard {peer}", receipt.number),
+            Vec::new(),
+        ),
+        LoanEntry::Trust => ("trust the restored keys".to_owned(), Vec::new()),
+        LoanEntry::Begin => ("begin".to_owned(), Vec::new()),
+    };
+    text.split(' ').map(Vec::from).chain(keys).collect()
 }
 
 fn note_text(note: WaitNote) -> String {

@@ -1,5 +1,5 @@
 use bytes::Bytes;
-use group::entry::batch::{HEADER_LENGTH, Watch, push_transaction};
+use group::entry::batch::{HEADER_LENGTH, Watch, push_chain, push_transaction};
 use group::entry::command::push_command;
 use kv::{CommandId, WAIT_NOTE, WaitId, WaitNote};
 use raft::{EntryId, Random};
@@ -105,6 +105,33 @@ fn every_record_of_a_batch_is_one_line() {
         "default: UNKNOWN-60000 x",
         &format!("default: DEL {long} ...(2 more arguments)"),
         "Malformed",
+    ];
+    assert_eq!(Log::default().add(&records.concat()), expected);
+}
+
+#[test]
+fn a_loan_is_shown_in_words_and_a_chain_hides_no_write() {
+    use shards::loans::{Entry, Receipt};
+    let step = |entry: Entry| raw(kv::SHARD_LOAN.id, 0, &[b"", &entry.encode()]);
+    let (keys, needed_count) = (vec![b"a b".to_vec(), b"c".to_vec()], 2);
+    let (mut chain, number, time_ms) = (Vec::new(), 7, 0);
+    push_chain(&mut chain, 9);
+    let records = [
+        step(Entry::Lend { keys, needed_count }),
+        [chain.clone(), of_user(4, "incr n")].concat(),
+        [chain, watching("incr n")].concat(),
+        step(Entry::Confirm(
+            shards::ShardId(2),
+            Receipt { number, time_ms },
+        )),
+        raw(kv::SHARD_LOAN.id, 0, &[b"", b"\xff"]),
+    ];
+    let expected = [
+        r#"node: SHARD LOAN lend "a b" c"#,
+        "#4: INCR n",
+        "default: WATCH w; MULTI; INCR n; EXEC",
+        "node: SHARD LOAN drop up to piece 7 for shard 2",
+        "node: SHARD LOAN",
     ];
     assert_eq!(Log::default().add(&records.concat()), expected);
 }
