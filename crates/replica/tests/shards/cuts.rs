@@ -12,7 +12,7 @@ use shards::Standing;
 use super::Shards;
 use super::common::{await_open, back_up, restore};
 use super::plain::{Plain, key_of, lines};
-use super::whole::write_copy;
+use super::whole::{ask_for_copy, write_copy};
 use crate::common::{Stored, TICK_MS, show};
 
 /// The elements of each key in a file. A string has one.
@@ -205,6 +205,36 @@ fn an_export_has_the_elements_that_follow_a_lent_key() {
         assert_eq!(export_now(shards, &[1, 2]), keys([(&b, &["1", "2", "3"])]));
         is_at_rest(shards, &[1, 2])
     });
+}
+
+#[test]
+fn a_copy_of_the_ordinary_port_has_the_keys_in_flight() {
+    let mut shards = resting(3);
+    let [a, b] = [1, 2].map(|group| key_of(&mut shards, group));
+    let plain = Plain::new(&mut shards, 3);
+    plain.ask(&mut shards, &format!("SET {b} <old>"));
+    plain.send(
+        &mut shards,
+        &format!("MULTI;SET {a} <other>;SET {b} <new>;EXEC"),
+    );
+    for (link, expected) in [((2, 1), [1, 0, 0]), ((1, 2), [0, 1, 1])] {
+        shards.cut = [link].into();
+        shards.run_until("the key travels", |shards| {
+            let in_flight = InFlight::of([1, 2].map(|it| store(shards, it))).expect("a cut");
+            in_flight.keys().eq([b.as_bytes()])
+        });
+        let client = ask_for_copy(&mut shards, 3, "rdb-only 1 capa eof");
+        let (is_whole, file) = write_copy(&mut shards, (3, client), |_| {});
+        assert!(is_whole, "{file}");
+        assert_eq!(
+            ["<old>", "<new>", "<other>"].map(|it| file.matches(it).count()),
+            expected
+        );
+        shards.cut.clear();
+        shards.run_until("the transaction", |it| {
+            store(it, 1).version(0, a.as_bytes()) != 0
+        });
+    }
 }
 
 #[test]
