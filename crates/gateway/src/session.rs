@@ -138,6 +138,9 @@ pub(crate) struct Session {
     pub(crate) quiet_id: Option<u64>,
     /// True for the far session of a relay that knows the marks of [`relay::Sessions::use_marks`].
     pub(crate) uses_marks: bool,
+    /// True if that relay wants to confirm the next read, and the stamp of the last such read.
+    pub(crate) stamps_read: bool,
+    pub(crate) read_stamp: Option<Box<kv::ReadStamp>>,
     /// True if the session is in the list of runnable sessions.
     is_runnable: bool,
     /// True if the session is in the list of sessions with output.

@@ -72,7 +72,7 @@ pub use commands::{
     DATA_COMMANDS, MIGRATE_DELETE, MIGRATE_READ, SHARD_STEP, by_id, lookup, lookup_request,
 };
 pub use commands::{SHARD_COMMON, SHARD_FEED, SHARD_LOAN, changes_common_state};
-pub use data::{Key, KeyEvent, SLOT_COUNT, key_slot};
+pub use data::{Key, KeyEvent, SLOT_COUNT, key_hash, key_slot};
 pub use data::{compression, tree};
 pub use runtime::{
     AclCategories, ArgumentsLevel, Bound, CHANGES_BYTES_MAX, ChangesLost, CommandFlags, CommandId,
@@ -89,8 +89,8 @@ pub use runtime::{error_text, routing, users};
 pub use store::BulkWrite;
 pub use store::{
     BLOCK_BYTES_TARGET, Blocks, DecodedBlock, FeedFigures, Frozen, LoadError, LoanFigures, OldKeys,
-    PARTS_KEPT_MS, Prefetch, RangeCopy, SnapshotLoader, Stats, Store, Suspended, UnblockReply,
-    WaitNote,
+    PARTS_KEPT_MS, Prefetch, RangeCopy, ReadStamp, SnapshotLoader, Stats, Store, Suspended,
+    UnblockReply, WaitNote,
 };
 pub use syntax::{BeginSearch, FindKeys, KeyFlags, KeySpec};
 pub use syntax::{glob, number};
@@ -99,7 +99,7 @@ pub use system::{
     COMMAND_BYTES_MAX, COMMAND_STEPS_MAX, CONFIGURED_PREFIX, CONFIRM_BLOCKING_POPS, DATABASE_COUNT,
     HeatChange, LFU_DECAY_TIME, LFU_LOG_FACTOR, MAXMEMORY, MAXMEMORY_POLICY, MEMORY_ROOM_LEVEL,
     MemoryRoom, NOTIFY_KEYSPACE_EVENTS, Notifications, REDIS_MODE, SCRIPT_STEPS_MAX, SETTINGS,
-    Setting, VictimChange, Victims, WaitId, is_panic_caught,
+    SPLIT_COMMANDS, Setting, VictimChange, Victims, WaitId, is_panic_caught,
 };
 pub use system::{COUNTED_NAME_BYTES_MAX, SUBSCRIBERS_LEVEL, SubscriberCount, Topic};
 pub use system::{STREAM_IDMP_DURATION, STREAM_IDMP_MAXSIZE};

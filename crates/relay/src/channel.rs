@@ -163,6 +163,11 @@ pub(crate) enum Control {
     /// Follows [`Control::Open`], and asks for [`Control::Changed`]. With true, the first names everything.
     Track(Tracking, bool),
     Changed(Changes),
+    /// Makes the session stamp the state that its next request reads.
+    Stamp,
+    /// Stands for a request. After a new read index, its reply says whether the keys with these
+    /// [hashes](kv::key_hash) are as they were at the stamp.
+    Confirm(Vec<u32>),
 }
 
 #[derive(Debug, PartialEq, Eq)]

@@ -14,6 +14,7 @@
 //!   keys waits for all earlier ones, and holds the later ones. So does one over several slots, unless the others
 //!   take the same way.
 //! - **Any keys.** An operation whose keys are in several shards [borrows](shards::loans) them, and runs on the first.
+//!   A read that treats each key separately asks their shards instead, and then has them confirm their replies.
 //! - **Exactly once.** A lane sends a batch again through another node, and the log applies it once. Waits and
 //!   watches belong to the relay. So the death of any other node is a pause, while each shard has its majority.
 //! - **Bounds.** Each client has a window of requests, and each inner connection one of replies. So a slow client

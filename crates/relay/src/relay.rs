@@ -59,10 +59,12 @@ pub trait Clients<K> {
 /// A request with the facts of its session.
 pub struct Request<'a> {
     pub operation: Operation<'a>,
-    /// `None` for a command that is split.
+    /// `None` for an operation that is split. It must [be divisible](Operation::is_divisible).
     pub need: Option<Need>,
     /// True if the operation may use any keys. Its need is then [`Need::FirstShard`].
     pub crosses: bool,
+    /// True if it crosses, is divisible and only reads. It then borrows only if its keys keep changing.
+    pub is_joint_read: bool,
     /// True if the relay has watched keys for the session.
     pub has_watches: bool,
     /// The keys that the session has watched itself. Only EXEC has them.
@@ -76,7 +78,7 @@ pub struct Request<'a> {
 impl Request<'_> {
     /// Returns true if no later request of the client may start before this one is answered.
     pub fn runs_alone(&self) -> bool {
-        Job::runs_alone(&self.operation, self.need)
+        self.is_joint_read || Job::runs_alone(&self.operation, self.need)
     }
 }
 
@@ -502,7 +504,7 @@ impl<K: Copy + Ord> Relay<K> {
     ) -> Option<u64> {
         let client = self.clients.get_mut(&key)?;
         let mut has_delivered = false;
-        client.deliver_finished(&self.shared, &mut |reply| {
+        client.deliver_finished((&mut self.shared, place), &mut |reply| {
             sessions.deliver(key, reply);
             has_delivered = true;
         });

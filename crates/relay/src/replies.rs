@@ -5,6 +5,10 @@ use resp::{ReplyParser, Value, parse_i64};
 /// Replaces the `-` of an error that a script may have made up. The relay passes it on, whatever its text says.
 pub const SCRIPT_ERROR: u8 = b'^';
 
+/// The replies to a [confirmation](crate::channel::Control::Confirm).
+pub(crate) const CONFIRMED: &[u8] = b":1\r\n";
+pub(crate) const CHANGED: &[u8] = b":0\r\n";
+
 /// Walks over a number of replies. It continues where the bytes have ended, so the work stays linear.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Walk {

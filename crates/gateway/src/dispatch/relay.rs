@@ -9,7 +9,7 @@ use bytes::Bytes;
 use group::entry::batch::Watch;
 use group::entry::command::Reader;
 use kv::routing::{Need, Reach, Refusal, names_channels};
-use kv::{Bound, CommandFlags, CommandSpec, ShardRule};
+use kv::{Bound, CommandFlags, CommandSpec, SPLIT_COMMANDS, ShardRule, Store};
 use relay::{Context, Operation, Request};
 use resp::Protocol;
 use shards::{Route, Standing};
@@ -42,9 +42,9 @@ const DATABASES: [&[u8]; kv::DATABASE_COUNT as usize] = [
 #[derive(Clone, Copy, Debug)]
 enum Form {
     Whole(Need),
-    /// It runs once for each slot of its keys.
+    /// It runs once for each slot of its keys, because a shard is below the feature level of loans.
     Split,
-    /// It may use any keys, and borrows them if need be.
+    /// It may use any keys. It borrows them, unless it is divisible and only reads, or `split-commands` is on.
     Crossing,
 }
 
@@ -145,6 +145,7 @@ impl Node<'_> {
             Ok(_) => false,
             // Each of its commands was checked when it was queued.
             Err(_) if is_exec() => true,
+            Err(Refusal::CrossSlot) if relay::is_split(spec, args) => true,
             // A misplaced password of MIGRATE looks like a key, and a loan would write it to the log.
             Err(_) if names_channels(spec) || spec.shard_rule() == ShardRule::Migrate => false,
             Err(_) => {
@@ -188,11 +189,15 @@ impl Node<'_> {
             let watches = session.watches().iter();
             own_watches.extend(watches.filter(|it| it.version != AT_RELAY).cloned());
         }
+        let operation = match &queued {
+            Some(commands) => Operation::Transaction(commands),
+            None => Operation::Command(spec, args),
+        };
+        let is_watched = queued.is_some() && !session.watches().is_empty();
+        let (form, is_joint_read) = refine(form, (&operation, is_watched), store);
         let request = Request {
-            operation: match &queued {
-                Some(commands) => Operation::Transaction(commands),
-                None => Operation::Command(spec, args),
-            },
+            operation,
+            is_joint_read,
             need: match form {
                 Form::Whole(need) => Some(need),
                 Form::Split => None,
@@ -250,6 +255,22 @@ impl Node<'_> {
             no_touch: session.no_touch,
             address: session.info.peer_addr.clone(),
         })
+    }
+}
+
+/// Returns the final form of an operation, and true if it is a joint read.
+#[inline]
+fn refine(
+    form: Form,
+    (operation, is_watched): (&Operation<'_>, bool),
+    store: &Store,
+) -> (Form, bool) {
+    if !matches!(form, Form::Crossing) || is_watched || !operation.is_divisible() {
+        return (form, false);
+    }
+    match store.setting(&SPLIT_COMMANDS) {
+        0 => (Form::Crossing, !operation.is_write()),
+        _ => (Form::Split, false),
     }
 }
 

@@ -131,6 +131,11 @@ impl Node<'_> {
         spec: &CommandSpec,
         args: &[&[u8]],
     ) -> ControlFlow<(), Option<String>> {
+        // A joint read has many keys, and the store checks them when it runs.
+        if !spec.is_write() && relay::is_split(spec, args) && self.session(client).multi().is_none()
+        {
+            return Continue(None);
+        }
         let (database, store) = (self.session(client).queued_db(), self.group.store());
         // EXEC is judged when it runs.
         match store.route_error_for(true, spec, database, args) {

@@ -31,10 +31,20 @@ impl Runner<'_> {
             return true;
         }
         let user = session.is_authenticated().then_some(session.login.user());
+        if session.stamps_read && matches!(spec.handler, kv::Handler::Read(_)) {
+            self.stamp_read(store);
+        }
         let verdict = store.authorize(user, spec, &command.args);
         verdict
             .map_err(|denial| self.refuse(command, &denial))
             .is_ok()
+    }
+
+    #[cold]
+    fn stamp_read(&mut self, store: &kv::Store) {
+        if let Some(session) = self.session_mut() {
+            (session.stamps_read, session.read_stamp) = (false, Some(Box::new(store.stamp_read())));
+        }
     }
 
     #[cold]

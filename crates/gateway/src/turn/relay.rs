@@ -11,6 +11,7 @@ use shards::{SlotSet, Standing};
 use crate::client::{ClientId, ClientInfo, ClientPort};
 use crate::node::{Gateway, Node};
 use crate::relaying::FOR_RELAY;
+use crate::session::CatchUp;
 use crate::session::blocked::Blocked;
 use crate::session::login::Round;
 use crate::session::tracker::{Mode, Tracker};
@@ -267,6 +268,41 @@ impl Sessions for Node<'_> {
     fn take_watches(&mut self, client: ClientId) -> Vec<Watch> {
         let session = self.gateway.sessions.find_mut(client);
         session.map(|it| it.take_watches()).unwrap_or_default()
+    }
+
+    fn stamp_read(&mut self, client: ClientId) {
+        if let Some(session) = self.gateway.sessions.find_mut(client) {
+            (session.stamps_read, session.read_stamp) = (true, None);
+        }
+    }
+
+    fn begin_confirmation(&mut self, client: ClientId) {
+        let Some(session) = self.gateway.sessions.find_mut(client) else {
+            return;
+        };
+        session.catch_up = Some(CatchUp {
+            input_bytes: 0,
+            failure: None,
+        });
+        // An empty run of reads ends when this node has applied its read index.
+        session.begin_run(false);
+        let plan = self.gateway.reads.gathering();
+        plan.end_run(client);
+        plan.arrived_us.get_or_insert(self.gateway.now.mono_us);
+    }
+
+    fn confirm(&mut self, client: ClientId, hashes: &mut [u32]) -> Result<bool, String> {
+        let Some(session) = self.gateway.sessions.find_mut(client) else {
+            return Ok(false);
+        };
+        match (
+            session.catch_up.take().map(|it| it.failure),
+            session.read_stamp.take(),
+        ) {
+            (Some(Some(failure)), _) => Err(failure.of_read()),
+            (Some(None), Some(stamp)) => Ok(self.group.store().is_unchanged(hashes, &stamp)),
+            _ => Ok(false),
+        }
     }
 
     fn set_written(&mut self, client: ClientId, index: u64) {

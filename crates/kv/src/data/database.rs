@@ -8,6 +8,7 @@ use super::events::KeyEvent;
 use super::expiries::{Due, Expiries, Schedule};
 use super::garbage::GarbageQueue;
 use super::keyspace::{Entry, EntryRef, Key, Keyspace, NewEntry, Place, Position};
+use super::recent::RecentKeys;
 use super::tree::Garbage;
 use super::values::{DataType, NewValue, Value};
 
@@ -62,6 +63,8 @@ pub(crate) struct Database {
     expired: Vec<Entry>,
     /// Removed data that is not yet freed. Not replicated.
     garbage: GarbageQueue,
+    /// Not replicated.
+    recent: RecentKeys,
 }
 
 impl Database {
@@ -73,6 +76,7 @@ impl Database {
             expired_count: Cell::new(0),
             expired: Vec::new(),
             garbage: GarbageQueue::default(),
+            recent: RecentKeys::default(),
         }
     }
 
@@ -111,6 +115,7 @@ impl Database {
             entry.expire_at = old.expire_at;
         }
         self.expiries.update(key, before, Due::of_new(&entry));
+        self.recent.note(key);
         self.keys.replace(place, entry, &mut self.garbage);
         is_expired
     }
@@ -282,6 +287,7 @@ impl Database {
 
     pub(crate) fn clear(&mut self) {
         if self.keys.key_count() > 0 {
+            self.recent.note_all();
             let expiries = std::mem::take(&mut self.expiries);
             self.garbage.add_database(self.keys.take_all(), expiries);
         }
@@ -289,6 +295,7 @@ impl Database {
 
     /// Moves all keys into a new database.
     pub(crate) fn take_contents(&mut self) -> Database {
+        self.recent.note_all();
         Database {
             expiries: std::mem::take(&mut self.expiries),
             ..Database::from_parts(self.keys.take(), Vec::new())
@@ -299,6 +306,11 @@ impl Database {
     pub(crate) fn put_contents(&mut self, contents: Database) {
         self.clear();
         (self.keys, self.expiries) = (contents.keys, contents.expiries);
+    }
+
+    /// Fails the confirmation of earlier reads of a key, also of an absent one.
+    pub(crate) fn note_change(&mut self, key: &[u8]) {
+        self.recent.note(key);
     }
 
     /// Queues data to be freed later.
@@ -354,6 +366,10 @@ impl Database {
         &self.keys
     }
 
+    pub(crate) fn recent(&self) -> &RecentKeys {
+        &self.recent
+    }
+
     /// The keys that have a time to live, in the order of expiry.
     pub(crate) fn volatile(&self) -> &Schedule {
         &self.expiries.volatile
@@ -393,6 +409,7 @@ impl Database {
 
     fn insert(&mut self, place: Place, entry: NewEntry<'_>) {
         self.expiries.update(entry.key, None, Due::of_new(&entry));
+        self.recent.note(entry.key);
         self.keys.insert(place, entry);
     }
 
@@ -400,6 +417,7 @@ impl Database {
     #[inline]
     fn change<R>(&mut self, place: Place, change: impl FnOnce(&mut Entry) -> R) -> R {
         let changed = self.keys.change(place, |entry| {
+            self.recent.note(&entry.key);
             let before = Due::of(entry.view());
             // The budget may stop the change halfway. The undo must then find the key in order.
             let changed = catch_unwind(AssertUnwindSafe(|| change(entry)));
@@ -416,6 +434,7 @@ impl Database {
 
     fn take_at(&mut self, place: Place) -> Entry {
         let entry = self.keys.remove(place);
+        self.recent.note(&entry.key);
         self.expiries
             .update(&entry.key, Due::of(entry.view()), None);
         entry

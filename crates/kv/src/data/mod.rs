@@ -16,6 +16,7 @@ mod garbage;
 pub(crate) mod keyspace;
 mod pool;
 mod random;
+mod recent;
 pub(crate) mod rolling;
 pub mod tree;
 pub(crate) mod values;
@@ -34,6 +35,8 @@ pub(crate) use self::keyspace::{
 pub use self::keyspace::{Key, SLOT_COUNT, key_slot};
 pub(crate) use self::pool::Pool;
 pub(crate) use self::random::Random;
+pub(crate) use self::recent::Bookmark;
+pub use self::recent::key_hash;
 pub(crate) use self::tree::Garbage;
 pub(crate) use self::values::{
     DataType, HashValue, JsonValue, List, MalformedPiece, NewValue, SetValue, Stream, StringValue,

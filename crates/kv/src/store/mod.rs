@@ -18,6 +18,7 @@ mod routing;
 mod scripts;
 mod shards;
 mod snapshot;
+mod stamps;
 mod subscribers;
 mod unit;
 mod users;
@@ -52,6 +53,7 @@ pub use self::snapshot::{
     BLOCK_BYTES_TARGET, BlockKeys, Blocks, DecodedBlock, Frozen, KeyReader, LoadError,
     SnapshotLoader,
 };
+pub use self::stamps::ReadStamp;
 pub use self::waits::{UnblockReply, WaitNote};
 
 /// The data set of one replica. It changes only by applying log entries.

@@ -191,6 +191,18 @@ pub const FOLLOW_ALLOW_SKIPPED: Setting = Setting {
     },
 };
 
+/// Lets relays run an operation once for each slot, if it treats each of its keys separately.
+pub const SPLIT_COMMANDS: Setting = Setting {
+    name: "split-commands",
+    default: 0,
+    feature_level: shards::loans::LEVEL,
+    index: 13,
+    syntax: Syntax::Choice {
+        words: &["no", "yes"],
+        note: "",
+    },
+};
+
 /// All settings.
 pub const SETTINGS: &[Setting] = &[
     SCRIPT_STEPS_MAX,
@@ -206,6 +218,7 @@ pub const SETTINGS: &[Setting] = &[
     STREAM_IDMP_DURATION,
     STREAM_IDMP_MAXSIZE,
     FOLLOW_ALLOW_SKIPPED,
+    SPLIT_COMMANDS,
 ];
 
 impl Setting {

@@ -6,7 +6,7 @@ use bytes::BytesMut;
 use shards::ShardId;
 
 use crate::channel::{CREDIT_BYTES, Control, Place};
-use crate::job::{Kind, Stage};
+use crate::job::{Join, Kind, Stage};
 use crate::replies::Walk;
 
 use super::{Client, Shared};
@@ -77,6 +77,11 @@ impl<K: Copy + Ord> Client<K> {
             return;
         };
         let (kind, is_reversed) = (self.jobs[job].kind, self.jobs[job].is_reversed);
+        if let Join::Joint(read) = &self.jobs[job].join
+            && let Some(control) = read.control(part, self.jobs[job].parts.len())
+        {
+            outbound.channel.push(connection.id, &control);
+        }
         let (channel, sent) = (&mut outbound.channel, &mut self.jobs[job].parts[part]);
         if let Some(wanted) = &sent.wanted {
             channel.push(connection.id, &Control::Cover((**wanted).clone()));
@@ -87,8 +92,8 @@ impl<K: Copy + Ord> Client<K> {
         {
             channel.push(connection.id, &Control::Written(*index));
         }
-        // A note follows the first reply.
-        let has_note = sent.wanted.is_some() || sent.has_watches;
+        // A note follows the first reply. A confirmation has no request, and only its note.
+        let has_note = sent.wanted.is_some() || sent.has_watches || sent.request.is_empty();
         let reversed = self.tracking.as_ref().filter(|_| is_reversed && !has_note);
         if let Some(tracking) = reversed {
             channel.push_data(connection.id, tracking.reversal());

@@ -33,7 +33,7 @@ const REQUEST_BYTES_MAX: usize = 8 << 10;
 const SUCCESSORS_MAX: usize = 1_024;
 
 /// A part tries again at once after this many misses. Later attempts wait, because its keys are large or far away.
-const HURRIED_MISSES_MAX: u32 = 8;
+pub(super) const HURRIED_MISSES_MAX: u32 = 8;
 
 /// A blocking command that misses after this time has waited, and its keys have left since.
 const WAITED_US: u64 = 100_000;
@@ -253,7 +253,7 @@ pub(super) fn scattered_error(waited_ms: u64) -> Vec<u8> {
 }
 
 /// Corrects the routes of the slots that a shard has denied to own.
-fn follow_owners<K>(shared: &mut Shared<K>, shard: ShardId, misses: &Misses) {
+pub(super) fn follow_owners<K>(shared: &mut Shared<K>, shard: ShardId, misses: &Misses) {
     for (key, owner) in &misses.keys {
         let slot = key_slot(key);
         if let Some(owner) = owner.filter(|_| shared.routes.owner(slot) == shard) {

@@ -13,10 +13,12 @@
 //! only together with parts that take the same way. Otherwise it stays unsent, like a bounced one.
 //!
 //! `route` chooses the way of each part, and `logged` or `connections` sends it. `outcomes` takes the replies and
-//! failures, and `caching` the invalidations. `loans` gathers the keys of a span.
+//! failures, and `caching` the invalidations. `loans` gathers the keys of a span. `joint` has the rounds of a
+//! joint read.
 
 mod caching;
 mod connections;
+mod joint;
 mod loans;
 mod logged;
 mod outcomes;
@@ -32,7 +34,7 @@ use shards::{ShardId, Standing};
 
 use crate::channel::{Context, Place};
 use crate::gateways::Gateways;
-use crate::job::{Job, Join, Setting, Stage};
+use crate::job::{Job, Join, JointRead, Setting, Stage};
 use crate::lanes::Lanes;
 use crate::lent::LentKeys;
 use crate::relay::Request;
@@ -173,6 +175,7 @@ impl<K: Copy + Ord> Client<K> {
         let partial = self.connections.iter().map(Connection::partial_bytes);
         let listed = match self.jobs.front().map(|job| &job.join) {
             Some(Join::Cover(cover)) => cover.held_bytes(),
+            Some(Join::Joint(read)) => read.held_bytes(),
             _ => 0,
         };
         self.reply_bytes + partial.sum::<usize>() + listed
@@ -253,6 +256,11 @@ impl<K: Copy + Ord> Client<K> {
         (shared, place): (&mut Shared<K>, &Place<'_>),
         request: &Request<'_>,
     ) {
+        if request.is_joint_read {
+            let places = (&shared.routes, &mut shared.lent);
+            let job = JointRead::job(&request.operation, places, place.now_us);
+            return self.add_job(shared, place, job);
+        }
         if !request.own_watches.is_empty() {
             self.add_watches(request.own_watches.iter().cloned());
         }
@@ -342,7 +350,11 @@ impl<K: Copy + Ord> Client<K> {
     }
 
     /// Passes the finished replies to `deliver`.
-    pub(crate) fn deliver_finished(&mut self, shared: &Shared<K>, deliver: &mut impl FnMut(&[u8])) {
+    pub(crate) fn deliver_finished(
+        &mut self,
+        (shared, place): (&mut Shared<K>, &Place<'_>),
+        deliver: &mut impl FnMut(&[u8]),
+    ) {
         let protocol = self.protocol();
         while self.is_joining()
             && let Some(mut job) = self.jobs.pop_front()
@@ -362,16 +374,25 @@ impl<K: Copy + Ord> Client<K> {
                     Some(reply) => deliver(&reply),
                     None => {
                         job.parts = cover.next_round(&shared.routes);
-                        (job.open_count, self.bounced_count) = (job.parts.len(), job.parts.len());
-                        self.count_parts(&job);
-                        return self.jobs.push_front(job);
+                        return self.begin_round(job);
                     }
+                },
+                (Join::Joint(_), _) => match self.end_joint_round((shared, place), job) {
+                    Some(reply) => deliver(&reply),
+                    None => return,
                 },
                 (join, _) => deliver(&join.reply(&job.parts, job.is_write, protocol)),
             }
             (self.first_job, self.is_listening) = (self.first_job + 1, true);
             (self.failing_since_us, self.retry_us) = (None, 0);
         }
+    }
+
+    /// Takes back a job that runs alone, and has new parts. They are sent like bounced ones.
+    fn begin_round(&mut self, mut job: Job) {
+        (job.open_count, self.bounced_count) = (job.parts.len(), job.parts.len());
+        self.count_parts(&job);
+        self.jobs.push_front(job);
     }
 
     fn count_parts(&mut self, job: &Job) {

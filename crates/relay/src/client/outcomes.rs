@@ -5,7 +5,7 @@ use kv::ShardRule;
 use shards::{SLOT_COUNT, ShardId};
 
 use crate::channel::Place;
-use crate::job::{Kind, Part, Stage, Target, rewrite};
+use crate::job::{Join, Kind, Part, Stage, Target, rewrite};
 use crate::replies::{self, SCRIPT_ERROR, Walk};
 
 use super::loans::misses_of;
@@ -164,6 +164,10 @@ impl<K: Copy + Ord> Client<K> {
                 return self.bounce((job, part), None, 0);
             }
             self.fail_overtaken(job, target);
+            if matches!(target, Target::Slot(_)) && self.jobs[job].parts.len() > 1 {
+                // Lent keys make the parts of a split job take turns, and each turn is progress.
+                (self.failing_since_us, self.retry_us) = (None, 0);
+            }
         }
         self.finish((job, part), reply);
     }
@@ -176,6 +180,9 @@ impl<K: Copy + Ord> Client<K> {
         (job, part): (usize, usize),
         reply: &[u8],
     ) -> bool {
+        if let Join::Joint(_) = self.jobs[job].join {
+            return false;
+        }
         let (sent, is_write) = (&self.jobs[job].parts[part], self.jobs[job].is_write);
         let last = replies::split(reply).last().unwrap_or_default();
         // A read can miss in the middle of a transaction. One without writes may simply run again.
@@ -277,7 +284,7 @@ impl<K: Copy + Ord> Client<K> {
 }
 
 /// Returns the slot and the address of a `MOVED`.
-fn redirect(reply: &[u8]) -> Option<(u16, &str)> {
+pub(super) fn redirect(reply: &[u8]) -> Option<(u16, &str)> {
     let text = str::from_utf8(reply.strip_prefix(b"-MOVED ")?).ok()?;
     let (number, address) = text.trim_end().split_once(' ')?;
     Some((number.parse().ok().filter(|it| *it < SLOT_COUNT)?, address))

@@ -11,6 +11,7 @@ use resp::{Encoder, Protocol};
 use shards::{SLOT_COUNT, SlotRange, SlotSet, Standing, State};
 
 use crate::channel::{self, CREDIT_BYTES, Channel, Context, Control, Frame, Packet, Place};
+use crate::replies;
 use crate::tracking::{Changes, Tracking};
 use crate::wire::Offer;
 
@@ -54,6 +55,20 @@ pub trait Sessions {
     /// Ends a session's watches, and returns them.
     fn take_watches(&mut self, _session: Self::Id) -> Vec<Watch> {
         Vec::new()
+    }
+
+    /// Makes a session stamp the state that its next request reads.
+    fn stamp_read(&mut self, _session: Self::Id) {}
+
+    /// Keeps an idle session running until the node has applied a new read index.
+    fn begin_confirmation(&mut self, _session: Self::Id) {}
+
+    /// Follows that. Returns true if the keys with these hashes are as they were at the session's stamp.
+    ///
+    /// # Errors
+    /// Returns the reply to a read if the read index has failed.
+    fn confirm(&mut self, _session: Self::Id, _hashes: &mut [u32]) -> Result<bool, String> {
+        Ok(false)
     }
 
     /// Makes WAIT count the copies of the entry with this index.
@@ -144,6 +159,8 @@ enum Note {
         before: ((u64, u16), u64),
     },
     Watches,
+    /// It is the only reply. It holds the hashes of the keys.
+    Confirm(Vec<u32>),
 }
 
 /// Serves the relays of all nodes, this one included. `S` names a session.
@@ -281,6 +298,11 @@ impl<S: Copy + Ord> Endpoint<S> {
                 (guest.note, guest.is_answered) = (Some(Note::Watches), false);
                 return;
             }
+            Frame::Control(Control::Stamp) => return node.stamp_read(session),
+            Frame::Control(Control::Confirm(hashes)) => {
+                (guest.note, guest.is_answered) = (Some(Note::Confirm(hashes)), true);
+                node.begin_confirmation(session);
+            }
             Frame::Control(Control::UseMarks) => return node.use_marks(session),
             Frame::Control(Control::Close) => return self.end_session(session, None, node),
             Frame::Control(Control::Cover(wanted)) => {
@@ -379,6 +401,7 @@ impl<S: Copy + Ord> Endpoint<S> {
             let note = match note {
                 Note::Cover { wanted, before } => covered(place.state, &wanted, before, node),
                 Note::Watches => watched(&node.take_watches(session)),
+                Note::Confirm(mut hashes) => confirmed(node.confirm(session, &mut hashes)),
             };
             channel.push_data(guest.connection, &note);
             guest.credit = guest.credit.saturating_sub(note.len() as u64);
@@ -480,6 +503,15 @@ pub fn cover_note(slots: &SlotSet, key_count: u64) -> Vec<u8> {
 fn watched(watches: &[Watch]) -> Vec<u8> {
     let watches = watches.iter().map(|it| (it.db, &it.key[..], it.version));
     encoded_note(&Vec::from_iter(watches))
+}
+
+/// Encodes the reply to a [`Control::Confirm`].
+fn confirmed(verdict: Result<bool, String>) -> Vec<u8> {
+    match verdict {
+        Ok(true) => replies::CONFIRMED.to_vec(),
+        Ok(false) => replies::CHANGED.to_vec(),
+        Err(error) => replies::error(error),
+    }
 }
 
 fn encoded_note(note: &impl borsh::BorshSerialize) -> Vec<u8> {

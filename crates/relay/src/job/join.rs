@@ -7,7 +7,7 @@ use resp::{Encoder, Protocol, Value};
 
 use crate::replies::{self, is_error, is_uncertain};
 
-use super::{Cover, Part};
+use super::{Cover, JointRead, Part};
 
 #[derive(Debug)]
 pub(crate) enum Join {
@@ -17,6 +17,8 @@ pub(crate) enum Join {
     Transaction,
     /// MGET. Holds the part of each key.
     Values(Vec<usize>),
+    /// EXEC in several parts. Holds the part of each command.
+    Transactions(Vec<usize>),
     /// Adds the numbers, in arrays too. Other replies are equal.
     Sum,
     /// Takes the least of the numbers, in arrays too.
@@ -28,6 +30,7 @@ pub(crate) enum Join {
     /// Answers OK, unless a shard was not reached.
     Reached,
     Cover(Box<Cover>),
+    Joint(Box<JointRead>),
 }
 
 impl Join {
@@ -42,10 +45,16 @@ impl Join {
         }
     }
 
-    /// Joins the replies of parts that are done. [`Join::Only`] and [`Join::Cover`] are the caller's.
+    /// Joins the replies of parts that are done. [`Join::Only`] and the jobs with rounds are the caller's.
     pub(crate) fn reply(&self, parts: &[Part], is_write: bool, protocol: Protocol) -> Vec<u8> {
         if let (Join::Transaction, [part]) = (self, parts) {
             return reply_to_exec(part.reply());
+        }
+        if let Join::Transactions(order) = self {
+            let execs = Vec::from_iter(parts.iter().map(|part| reply_to_exec(part.reply())));
+            let all = execs.iter().map(Vec::as_slice);
+            return failure_of(all.clone(), is_write, false)
+                .unwrap_or_else(|| in_order(all, order, protocol));
         }
         if let Join::Reached = self {
             let mut replies = parts.iter().map(Part::reply);
@@ -60,20 +69,13 @@ impl Join {
         if let Some(error) = failure(parts, is_write, false) {
             return error;
         }
+        if let Join::Values(order) = self {
+            return in_order(parts.iter().map(Part::reply), order, protocol);
+        }
         let mut reply = Vec::new();
         let out = &mut Encoder::new(&mut reply, protocol);
         let elements = || parts.iter().map(|part| replies::elements(part.reply()));
         match self {
-            Join::Values(order) => {
-                let mut values: Vec<_> = elements().collect();
-                out.array(order.len());
-                for part in order {
-                    match values[*part].next() {
-                        Some(value) => out.raw(value),
-                        None => out.null(),
-                    }
-                }
-            }
             Join::Union => {
                 let all: BTreeSet<&[u8]> = elements().flatten().collect();
                 out.array(all.len());
@@ -95,9 +97,36 @@ impl Join {
     }
 }
 
+/// Makes one array of the elements of several. `order` names the array of each element.
+fn in_order<'a>(
+    arrays: impl Iterator<Item = &'a [u8]> + Clone,
+    order: &[usize],
+    protocol: Protocol,
+) -> Vec<u8> {
+    let mut reply = Vec::with_capacity(32 + arrays.clone().map(<[u8]>::len).sum::<usize>());
+    let out = &mut Encoder::new(&mut reply, protocol);
+    let mut values = Vec::from_iter(arrays.map(replies::elements));
+    out.array(order.len());
+    for array in order {
+        match values[*array].next() {
+            Some(value) => out.raw(value),
+            None => out.null(),
+        }
+    }
+    reply
+}
+
 /// Returns the reply to a job in which a part has failed. `has_effect` is true if an earlier round has run.
 pub(super) fn failure(parts: &[Part], is_write: bool, has_effect: bool) -> Option<Vec<u8>> {
-    let all = || parts.iter().map(Part::reply);
+    failure_of(parts.iter().map(Part::reply), is_write, has_effect)
+}
+
+fn failure_of<'a>(
+    replies: impl Iterator<Item = &'a [u8]> + Clone,
+    is_write: bool,
+    has_effect: bool,
+) -> Option<Vec<u8>> {
+    let all = || replies.clone();
     let error = all().find(|reply| is_error(reply))?;
     let may_have_effect = has_effect || all().any(|it| !is_error(it) || is_uncertain(it));
     let first = replies::split(error).next().unwrap_or(error);

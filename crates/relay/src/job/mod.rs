@@ -1,18 +1,19 @@
 //! A *job* is one request of a client. It has a *part* for each slot or shard that it needs.
 //!
 //! `join` makes one reply of the parts' replies, `cover` runs the commands on all of database 0, and `rewrite`
-//! adapts a request before it is sent. `span` has the keys of a part that needs loans.
+//! adapts a request before it is sent. `span` has the keys of a part that needs loans. `items` divides an operation by
+//! its keys, and `joint` reads those of several shards at one moment.
 
 mod cover;
+mod items;
 mod join;
+mod joint;
 pub(crate) mod rewrite;
 mod span;
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use kv::routing::Need;
-use kv::{CommandFlags, CommandSpec, Handler, ScriptDigest, ShardRule as Rule, WaitNote, key_slot};
+use kv::{CommandFlags, CommandSpec, Handler, ScriptDigest, ShardRule as Rule, WaitNote};
 use resp::encode_request;
 use shards::{ShardId, SlotSet};
 use smallvec::{SmallVec, smallvec};
@@ -21,8 +22,11 @@ use crate::replies;
 use crate::routes::Routes;
 use crate::scripts::Scripts;
 
+use self::items::Items;
+
 pub(crate) use self::cover::Cover;
 pub(crate) use self::join::Join;
+pub(crate) use self::joint::{JointRead, Next};
 pub(crate) use self::span::Span;
 
 /// The start of the request by which a transaction changes its database.
@@ -37,7 +41,7 @@ pub enum Operation<'a> {
     Transaction(&'a [(&'a CommandSpec, Vec<&'a [u8]>)]),
 }
 
-/// Returns true if a command runs once for each slot of its keys. It is then not atomic.
+/// Returns true if a command can run once for each slot of its keys. It is then not atomic.
 pub fn is_split(spec: &CommandSpec, args: &[&[u8]]) -> bool {
     matches!(spec.shard_rule(), Rule::SplitSum | Rule::SplitValues)
         && args[1..].len().is_multiple_of(spec.key_step as usize)
@@ -49,7 +53,7 @@ pub fn spans_shards(spec: &CommandSpec) -> bool {
 }
 
 /// The receiver of a part.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Target {
     /// The owner of a slot.
     Slot(u16),
@@ -90,6 +94,11 @@ impl Part {
         let bytes = args.iter().map(|arg| arg.as_ref().len() + 12);
         let mut request = Vec::with_capacity(32 + bytes.sum::<usize>());
         encode_request(&mut request, args);
+        Part::of_request(target, request)
+    }
+
+    #[inline]
+    fn of_request(target: Target, request: Vec<u8>) -> Part {
         Part {
             target,
             request,
@@ -198,7 +207,7 @@ impl Job {
         }
     }
 
-    /// `need` is `None` for a command that is split.
+    /// `need` is `None` for an operation that is split.
     pub(crate) fn new(
         operation: &Operation<'_>,
         need: Option<Need>,
@@ -206,22 +215,22 @@ impl Job {
     ) -> Job {
         let target = match need {
             Some(Need::Slot(slot)) => Target::Slot(slot),
-            _ => Target::Shard(ShardId::FIRST),
+            Some(_) => Target::Shard(ShardId::FIRST),
+            None => return Items::new(operation).split(),
         };
         let (spec, args) = match *operation {
             Operation::Command(spec, args) => (spec, args),
             Operation::Transaction(commands) => return Job::transaction(target, commands, setting),
         };
         let (kind, (join, parts)) = match need {
-            None => (Kind::Plain, split(spec, args)),
             Some(Need::Slot(_) | Need::FirstShard) => {
                 let part = Part::new(target, args);
                 (kind_of(spec, args, setting), (Join::Only, smallvec![part]))
             }
-            Some(_) if spec.shard_rule() == Rule::EachWritten => {
+            _ if spec.shard_rule() == Rule::EachWritten => {
                 (Kind::Copies, spread(spec, args, setting))
             }
-            Some(_) => (Kind::Plain, spread(spec, args, setting)),
+            _ => (Kind::Plain, spread(spec, args, setting)),
         };
         Job {
             kind,
@@ -324,31 +333,6 @@ fn kind_of(spec: &CommandSpec, args: &[&[u8]], setting: &mut Setting<'_>) -> Kin
         false => (setting.source_of)(&digest),
     });
     Kind::Script { digest, has_source }
-}
-
-/// Makes one command for each slot of the keys.
-fn split(spec: &CommandSpec, args: &[&[u8]]) -> (Join, SmallVec<[Part; 1]>) {
-    let mut commands: Vec<(u16, Vec<&[u8]>)> = Vec::new();
-    let mut by_slot = BTreeMap::new();
-    let items = args[1..].chunks(spec.key_step as usize);
-    let order = items.map(|item| {
-        let slot = key_slot(item[0]);
-        let index = *by_slot.entry(slot).or_insert_with(|| {
-            commands.push((slot, vec![args[0]]));
-            commands.len() - 1
-        });
-        commands[index].1.extend(item);
-        index
-    });
-    let order: Vec<usize> = order.collect();
-    let join = match spec.shard_rule() {
-        Rule::SplitValues => Join::Values(order),
-        _ => Join::Sum,
-    };
-    let parts = commands
-        .iter()
-        .map(|(slot, args)| Part::new(Target::Slot(*slot), args));
-    (join, parts.collect())
 }
 
 /// Makes the parts of a command without keys.

@@ -11,6 +11,7 @@ mod eviction;
 mod farewell;
 mod feeds;
 mod joining;
+mod joint_reads;
 mod lanes;
 mod large;
 mod loans;

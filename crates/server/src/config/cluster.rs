@@ -47,6 +47,7 @@ cluster_value!(
 );
 cluster_value!(RedisMode, "redis-mode", <String as Value>::parse);
 cluster_value!(Confirmation, "confirm-blocking-pops", yes_or_no);
+cluster_value!(Splitting, "split-commands", yes_or_no);
 
 fn yes_or_no(text: &str) -> Result<String, String> {
     Ok(if <bool as Value>::parse(text)? {
@@ -78,6 +79,7 @@ impl Config {
             self.notify_keyspace_events.as_ref().map(|it| &it.1),
             self.redis_mode.as_ref().map(|it| &it.1),
             self.confirm_blocking_pops.as_ref().map(|it| &it.1),
+            self.split_commands.as_ref().map(|it| &it.1),
         ];
         settings.into_iter().flatten().cloned().collect()
     }

@@ -44,7 +44,7 @@ pub use self::{
     archive::Keep,
     cluster::{
         Confirmation, DecayTime, EventClasses, EvictionPolicy, IdmpDuration, IdmpSize, LogFactor,
-        MemoryLimit, RedisMode,
+        MemoryLimit, RedisMode, Splitting,
     },
     error::{ConfigError, Problem},
     home::expand_home,
@@ -194,6 +194,10 @@ settings! {
     /// Keeps an element until its waiting client is known to be connected (yes unless set).
     /// With no, a dead node's waiting clients lose jobs.
     "confirm-blocking-pops" confirm_blocking_pops: Option<Confirmation>, "yes|no", "";
+
+    /// With shards, runs MSET, DEL, MGET and the like once for each slot (no unless set). They then scale,
+    /// but are not atomic.
+    "split-commands" split_commands: Option<Splitting>, "yes|no", "";
 
     /// Maximum number of client connections.
     "max-clients" max_clients: u32, "COUNT", "10000";

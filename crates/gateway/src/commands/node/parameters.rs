@@ -451,6 +451,7 @@ pub(super) static PARAMETERS: &[Parameter] = &[
     hint("stream-node-max-bytes", "4096", Unit::Bytes),
     hint("stream-node-max-entries", "100", COUNT),
     shared(&SCRIPT_STEPS_MAX),
+    shared(&kv::SPLIT_COMMANDS),
     shared(&kv::COMMAND_STEPS_MAX),
     shared(&kv::COMMAND_BYTES_MAX),
     fixed("supervised", |_| b"no".to_vec()),

@@ -28,7 +28,7 @@ shard_rules! {
     /// the manual must list it.
     Local,
 
-    // The relay runs these once for each slot of their keys.
+    // The relay may run these in parts, each with some of their keys.
     /// Its reply is the sum of the parts' numbers, or their common status.
     SplitSum,
     /// Its reply has one value for each key, in the order of the request.

@@ -207,6 +207,7 @@ impl State {
 
     /// Records a loan, or its end. Returns the key's earlier loan.
     pub(crate) fn set_loan(&mut self, key: &[u8], loan: Option<Loan>) -> Option<Loan> {
+        self.database_mut(0).note_change(key);
         let earlier = self.loans.remove(key);
         if let Some(loan) = loan {
             self.loans.insert(key, loan, self.time_ms());
