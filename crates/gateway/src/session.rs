@@ -130,6 +130,8 @@ pub(crate) struct Session {
     is_relayed: bool,
     /// True if the last of those may wait for a key.
     waits_at_relay: bool,
+    /// True once a shard has begun that wait.
+    is_blocked_in_shard: bool,
     /// The transaction at the relay, if it has session commands.
     pub(crate) relayed_exec: Option<Box<Multi>>,
     /// True if the relay has options of this client's CLIENT TRACKING.
@@ -297,7 +299,13 @@ impl Session {
     /// Notes that the relay has answered all requests.
     pub(crate) fn end_relayed(&mut self) {
         (self.is_relayed, self.waits_at_relay) = (false, false);
+        self.is_blocked_in_shard = false;
         self.end_run();
+    }
+
+    /// Notes that a shard has begun the wait of the request at the relay.
+    pub(crate) fn block_in_shard(&mut self) {
+        self.is_blocked_in_shard = self.waits_at_relay;
     }
 
     /// Returns true if the relay may bring a reply that is older than an invalidation.
@@ -395,7 +403,7 @@ impl Session {
     /// Returns true if Redis would count this client as blocked.
     pub(crate) fn is_blocked(&self) -> bool {
         self.is_paused
-            || self.waits_at_relay
+            || self.is_blocked_in_shard
             || !matches!(self.blocked, None | Some(Blocked::Deferred(..)))
     }
 

@@ -35,6 +35,9 @@ pub trait Clients<K> {
     /// Notes that some requests are answered, so that later ones may start.
     fn resume(&mut self, client: K, is_idle: bool);
 
+    /// Notes that a shard has begun the wait of a client's blocking command, and so sees all later writes.
+    fn note_blocked(&mut self, _client: K) {}
+
     /// Returns true if a client must read its replies before it gets more.
     fn is_behind(&self, client: K) -> bool;
 
@@ -385,7 +388,10 @@ impl<K: Copy + Ord> Relay<K> {
                         outbound.channel.push(connection, &Control::Here);
                     }
                 }
-                Frame::Control(Control::Resolved(args)) => client.resolve(connection, &args),
+                Frame::Control(Control::Resolved(args)) => {
+                    client.resolve(connection, &args);
+                    shared.lanes.out.blocked.push(key);
+                }
                 Frame::Control(Control::Changed(changes)) => client.note_changes(changes),
                 Frame::Control(_) => {}
             }
@@ -415,6 +421,9 @@ impl<K: Copy + Ord> Relay<K> {
             self.shared.lanes.tick(place, &mut self.shared.gateways);
             self.take_answers(place);
             self.keep_listening(place);
+        }
+        for key in self.shared.lanes.out.blocked.drain(..) {
+            sessions.note_blocked(key);
         }
         let mut due = Vec::new();
         for key in std::mem::take(&mut self.touched) {

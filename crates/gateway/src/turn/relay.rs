@@ -162,6 +162,12 @@ impl Clients<ClientId> for Gateway {
         self.sessions.flush(client);
     }
 
+    fn note_blocked(&mut self, client: ClientId) {
+        if let Some(session) = self.sessions.find_mut(client) {
+            session.block_in_shard();
+        }
+    }
+
     fn is_behind(&self, client: ClientId) -> bool {
         let unread_bytes = Clients::unread_bytes(self, client);
         self.output_limits.stops_requests(unread_bytes, true)

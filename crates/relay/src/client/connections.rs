@@ -105,6 +105,10 @@ impl<K: Copy + Ord> Client<K> {
             .push_back((self.first_job + job as u64, part));
         (sent.stage, connection.sent_us) = (Stage::Sent, place.now_us);
         self.sent_count += 1;
+        if matches!(kind, Kind::Blocking(..)) && self.jobs[job].is_write {
+            // A shard without lanes does not report that a pop waits.
+            shared.lanes.out.blocked.push(self.key);
+        }
     }
 
     /// Gives a connection's session the client's context, unless it has that already.

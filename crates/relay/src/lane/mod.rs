@@ -97,6 +97,8 @@ pub enum PopEvent<K> {
 pub(crate) struct Outcomes<K> {
     pub(crate) answers: Vec<(ShardId, Ticket<K>, Answer)>,
     pub(crate) pops: Vec<(u64, PopEvent<K>)>,
+    /// The clients whose waits have begun, also in inner connections.
+    pub(crate) blocked: Vec<K>,
     pub(crate) sent_count: u64,
     pub(crate) resent_count: u64,
     /// The number of times that a lane has left a node that failed.
@@ -108,6 +110,7 @@ impl<K> Default for Outcomes<K> {
         Outcomes {
             answers: Vec::new(),
             pops: Vec::new(),
+            blocked: Vec::new(),
             sent_count: 0,
             resent_count: 0,
             failover_count: 0,

@@ -55,6 +55,7 @@ impl<K: Copy + Ord> Lane<K> {
                 let until_us = (until_ms > 0).then(|| now_us.saturating_add(left_us));
                 self.waits.insert(WaitId(wait), Wait { ticket, until_us });
                 self.wait_of.insert(ticket.client, WaitId(wait));
+                out.blocked.push(ticket.client);
             }
             Event::SetAside { wait } => self.claim(WaitId(wait)),
             Event::Dropped { wait, renewal } => self.renew(WaitId(wait), renewal),

@@ -281,6 +281,33 @@ fn client_unblock_ends_a_relayed_wait() {
 }
 
 #[test]
+fn a_client_counts_as_blocked_only_when_its_shard_has_the_wait() {
+    let (mut shards, plain, key) = started();
+    let is_blocked = |shards: &mut Shards| {
+        let info = plain.ask(shards, "INFO clients");
+        info.contains("blocked_clients:1")
+    };
+    for (request, write) in [
+        (format!("BLPOP {key} 0"), format!("RPUSH {key} news")),
+        (
+            format!("XREAD BLOCK 0 STREAMS {key} $"),
+            format!("XADD {key} * news 1"),
+        ),
+    ] {
+        let waiting = Plain::new(&mut shards, 1);
+        (1..=3).for_each(|id| shards.group(2).kill(id));
+        waiting.send(&mut shards, &request);
+        shards.run_ms(200);
+        assert!(!is_blocked(&mut shards), "{request}");
+        (1..=3).for_each(|id| shards.group(2).start(id));
+        shards.run_until("the wait", is_blocked);
+        plain.ask(&mut shards, &write);
+        assert!(waiting.reply(&mut shards).contains("news"));
+        assert!(!is_blocked(&mut shards), "{request}");
+    }
+}
+
+#[test]
 fn a_revoked_right_ends_a_relayed_wait() {
     let (mut shards, plain, key) = started();
     shards.show(1, "ACL SETUSER app on nopass ~* +@all");
