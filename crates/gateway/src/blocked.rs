@@ -17,6 +17,7 @@ use raft::LogIndex;
 
 use crate::client::{AFTER_ENTRY, ClientId, ClientPort, NOBODY, Witness};
 use crate::outbox::Outbox;
+use crate::reply::is_elsewhere;
 use crate::session::Sessions;
 use crate::session::account::Message;
 use crate::session::blocked::{Awaited, Blocked, Deadline};
@@ -162,7 +163,8 @@ impl Blocking<'_> {
         }
         let offset = session.output.end();
         let index = LogIndex(self.group.store().applied());
-        if reply.starts_with(b"-")
+        if let Some(error) = reply.strip_prefix(b"-")
+            && !(session.uses_marks && is_elsewhere(error))
             && let Some(spec) = session.last_command
         {
             self.stats.count_late_error(spec.id, reply);

@@ -76,7 +76,9 @@ pub use commands::{
     AttachedReport, ClientsReport, FeedReport, FlushReport, PauseReport, SourceReport,
 };
 pub use commands::{COMMANDS, NodeParameter};
-pub use commands::{MemberReport, RaftReport, ScriptReport, ServerReport, StatusReport};
+pub use commands::{
+    MemberReport, PrefixReport, RaftReport, ScriptReport, ServerReport, StatusReport,
+};
 pub use errors::Failure;
 pub use metrics::{Figure, Metrics};
 pub use migration::{MigrateAnswer, MigrateError, MigrateRequest};

@@ -42,6 +42,7 @@ metrics! {
     fn of(gateway, group) {
         let (consensus, store, stats) = (group.consensus(), group.store(), &gateway.stats);
         let (keyspace, last) = (store.stats(), group.compaction().last());
+        let loans = store.loan_figures();
         let relay = gateway.relaying.as_ref().map(|it| it.relay.counts()).unwrap_or_default();
     }
     gauges {
@@ -89,6 +90,14 @@ metrics! {
         "keys_with_expiry" keys_with_expiry: u64 = keys_with_expiry(group);
         /// Changes of this shard that wait for the stream of their feed
         "feed_outbox_entries" feed_outbox_entries: u64 = store.feed_outbox_count();
+        /// Keys that the first shard has borrowed, or that another shard has lent
+        "loan_keys" loan_keys: u64 = loans.key_count;
+        /// Size of the lent or borrowed keys at the start of their loans
+        "loan_bytes" loan_bytes: u64 = loans.bytes;
+        /// Bytes of lent or returned keys that another shard has not confirmed yet
+        "loan_unconfirmed_bytes" loan_unconfirmed_bytes: u64 = loans.unconfirmed_bytes;
+        /// 1 while the first shard has so many loans that it shortens them
+        "loans_crowded" loans_crowded: bool = loans.is_crowded;
         /// 1 while writes are refused for lack of space
         "disk_full" disk_full: bool = consensus.disk_full;
         /// 1 while the cluster refuses new data because this node's memory is nearly full
@@ -125,6 +134,14 @@ metrics! {
         "relay_batches_resent" relay_batches_resent: u64 = relay.resent_batches;
         /// Times that the relay has left a failing node of a shard
         "relay_failovers" relay_failovers: u64 = relay.failovers;
+        /// Operations of this node's clients that have run across shards, with lent keys
+        "relay_crossings" relay_crossings: u64 = relay.crossings;
+        /// Attempts that the relay has repeated because a shard lacked one of their keys
+        "relay_misses" relay_misses: u64 = relay.misses;
+        /// Operations answered with TRYAGAIN because their keys did not meet in time
+        "relay_loan_timeouts" relay_loan_timeouts: u64 = relay.loan_timeouts;
+        /// Loans of single keys that this shard has given or, as the first, taken
+        "loans_begun" loans_begun: u64 = loans.begun_count;
         /// Groups of reads that a quorum confirmed
         "read_rounds" read_rounds: u64 = stats.read_rounds;
         /// Commands answered with NOQUORUM

@@ -30,6 +30,7 @@ use self::pause::PartialReply;
 use self::transaction::Transaction;
 
 pub use self::pause::PausedPlan;
+pub(crate) use self::relayed::is_elsewhere;
 pub use self::reporter::Reporter;
 
 impl Node<'_> {
@@ -441,13 +442,19 @@ impl<'a> Runner<'a> {
         }
     }
 
-    /// Counts a command in the statistics, if its client is connected here.
+    /// Counts a command in the statistics, if its client is connected here. Returns false if monitors must not see it.
     #[inline(always)]
-    fn count(&mut self, group: &Group, command: &Command<'_>, length: usize) {
-        let Some(client) = self.client else { return };
+    fn count(&mut self, group: &Group, command: &Command<'_>, length: usize) -> bool {
+        let Some(client) = self.client else {
+            return false;
+        };
+        let is_error = self.out.get(length) == Some(&b'-');
         let duration_us = self.gateway.now.since_us(self.arrived_us);
         for denial in group.store().take_script_denials() {
             log_denial(self.gateway, client, &denial, Context::Script);
+        }
+        if is_error && self.hides_error(group.store(), command, length) {
+            return false;
         }
         let reply = &self.out[length..];
         if command.id == WAIT_NOTE {
@@ -455,7 +462,7 @@ impl<'a> Runner<'a> {
             if let Some(spec) = COMMANDS.lookup_full_name(b"client|unblock") {
                 self.gateway.stats.count_call(spec.id, reply, false);
             }
-            return;
+            return true;
         }
         self.gateway.note_call(
             client,
@@ -464,8 +471,9 @@ impl<'a> Runner<'a> {
             reply,
             duration_us,
         );
-        if reply.first() == Some(&b'-') {
+        if is_error {
             self.mark_script_error(group.store(), command, length);
         }
+        true
     }
 }

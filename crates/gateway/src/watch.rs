@@ -233,8 +233,11 @@ impl Watchers {
         client: ClientId,
         command: &[u8],
     ) {
-        self.show_monitors(sessions, now, client, Source::Client, &[b"multi"]);
-        self.show_monitors(sessions, now, client, Source::Client, &[command]);
+        // A relay sends a refused transaction again.
+        if sessions.find(client).is_some_and(|it| !it.uses_marks) {
+            self.show_monitors(sessions, now, client, Source::Client, &[b"multi"]);
+            self.show_monitors(sessions, now, client, Source::Client, &[command]);
+        }
         // Earlier reads of a pipeline may still need a CLIENT CACHING YES.
         if tracker(sessions, client).is_some_and(|tracker| !tracker.remembers()) {
             self.end_caching(sessions, client);
@@ -357,7 +360,7 @@ impl Watchers {
     }
 
     /// Ends the effect of CLIENT CACHING, unless the client's transaction is still running.
-    fn end_caching(&mut self, sessions: &mut Sessions, client: ClientId) {
+    pub(crate) fn end_caching(&mut self, sessions: &mut Sessions, client: ClientId) {
         if self.in_transaction != Some(client)
             && let Some(tracker) = sessions.find_mut(client).and_then(|it| it.tracker.as_mut())
         {

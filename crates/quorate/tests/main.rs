@@ -33,6 +33,7 @@ mod serve;
 mod shard_check;
 mod shard_commands;
 mod shard_data;
+mod shard_loans;
 mod snapshots;
 mod streams;
 #[path = "../../kv/tests/support/mod.rs"]

@@ -99,6 +99,11 @@ pub struct Counts {
     pub resent_batches: u64,
     /// The times that a lane has left a node that failed.
     pub failovers: u64,
+    /// The operations over several slots, and the scripts, that have ended with a lent key.
+    pub crossings: u64,
+    /// The attempts that have found a key elsewhere, and the operations whose keys have never met.
+    pub misses: u64,
+    pub loan_timeouts: u64,
 }
 
 /// See the [crate] documentation. Call [`Relay::poll`] after each group of inputs, and at each tick.
@@ -137,6 +142,9 @@ impl<K: Copy + Ord> Relay<K> {
                 connections: BTreeMap::new(),
                 lanes: Lanes::new(),
                 redirect_count: 0,
+                crossing_count: 0,
+                miss_count: 0,
+                loan_timeout_count: 0,
             },
             touched: BTreeSet::new(),
             waiting: BTreeSet::new(),
@@ -184,6 +192,9 @@ impl<K: Copy + Ord> Relay<K> {
             sent_batches: lanes.out.sent_count,
             resent_batches: lanes.out.resent_count,
             failovers: lanes.out.failover_count,
+            crossings: self.shared.crossing_count,
+            misses: self.shared.miss_count,
+            loan_timeouts: self.shared.loan_timeout_count,
         }
     }
 

@@ -46,7 +46,9 @@ pub use gateway::{
 pub use gateway::{
     AttachedReport, ClientsReport, FeedReport, FlushReport, PauseReport, SourceReport,
 };
-pub use gateway::{MemberReport, RaftReport, ScriptReport, ServerReport, StatusReport};
+pub use gateway::{
+    MemberReport, PrefixReport, RaftReport, ScriptReport, ServerReport, StatusReport,
+};
 pub use gateway::{MigrateAnswer, MigrateError, MigrateRequest};
 pub use gateway::{SentStep, SourceWrites, Step, StepOutcome};
 pub use gateway::{record, report, values};

@@ -17,6 +17,7 @@ use crate::client::ClientId;
 use crate::commands::kinds::{Kind, kind};
 use crate::commands::unsharded_error;
 use crate::node::Node;
+use crate::reply::is_elsewhere;
 
 use super::multi::leaves_queue;
 use super::{Run, Taken};
@@ -69,8 +70,10 @@ impl Node<'_> {
         };
         let taken = self.reply_error(client, run, error.as_bytes());
         if taken == Taken::Yes {
-            let stats = &mut self.gateway.stats;
-            stats.count_rejection(spec.id, error.as_bytes());
+            if !(self.session(client).uses_marks && is_elsewhere(error.as_bytes())) {
+                let stats = &mut self.gateway.stats;
+                stats.count_rejection(spec.id, error.as_bytes());
+            }
             self.session(client).abort_transaction();
         }
         // As in Redis Cluster, a refused EXEC gets the plain error, and ends its transaction.

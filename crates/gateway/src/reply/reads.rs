@@ -159,13 +159,11 @@ impl<'a> Runner<'a> {
             group.store().give_up_read();
             outcome = ReadOutcome::DueByClock;
         }
-        if outcome == ReadOutcome::Done {
-            if self.transaction.is_none() {
-                self.note_executed();
-            }
-            self.count(group, &command, length);
+        if outcome == ReadOutcome::Done && self.transaction.is_none() {
+            self.note_executed();
         }
-        let answered = self.client.filter(|_| outcome == ReadOutcome::Done);
+        let is_shown = outcome == ReadOutcome::Done && self.count(group, &command, length);
+        let answered = self.client.filter(|_| is_shown);
         self.gateway.watchers.after_command(
             &mut self.gateway.sessions,
             self.gateway.now,

@@ -1,6 +1,7 @@
 //! The replies to relayed requests that need more than the far shard's bytes.
 
 use group::entry::command::{Command, Reader};
+use kv::routing::Misses;
 use kv::users::Context;
 use kv::{Bound, ShardRule, Store};
 
@@ -13,6 +14,33 @@ use crate::session::Multi;
 use super::Runner;
 
 impl Runner<'_> {
+    /// Returns true if the error at `start` only sends a relay elsewhere. The command counts when it runs there.
+    #[cold]
+    pub(super) fn hides_error(
+        &mut self,
+        store: &Store,
+        command: &Command<'_>,
+        start: usize,
+    ) -> bool {
+        let is_hidden =
+            self.sends_relay_elsewhere(&self.out[start + 1..]) && !is_script_error(store, command);
+        if is_hidden {
+            self.end_caching();
+        }
+        is_hidden
+    }
+
+    pub(super) fn sends_relay_elsewhere(&self, error: &[u8]) -> bool {
+        is_elsewhere(error) && self.session().is_some_and(|it| it.uses_marks)
+    }
+
+    /// Uses up CLIENT CACHING, as any refused command does.
+    pub(super) fn end_caching(&mut self) {
+        if let Some(client) = self.client {
+            (self.gateway.watchers).end_caching(&mut self.gateway.sessions, client);
+        }
+    }
+
     /// Marks the error at `start` if it is a script's own, and a relay will read it.
     #[cold]
     pub(super) fn mark_script_error(&mut self, store: &Store, command: &Command<'_>, start: usize) {
@@ -54,6 +82,11 @@ impl Node<'_> {
         let denial = store.check_user(user, COMMANDS.by_id(command.id)?, &command.args);
         Some(denial.err()?.error(Context::Transaction))
     }
+}
+
+/// Returns true if an error, without its `-`, makes a relay send its request to another shard. No client sees it.
+pub(crate) fn is_elsewhere(error: &[u8]) -> bool {
+    Misses::is_miss(error) || error.starts_with(b"MOVED ")
 }
 
 /// Returns true if a command's error comes from its script, which can return any text, such as that of `MOVED`.

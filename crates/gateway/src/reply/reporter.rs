@@ -18,7 +18,7 @@ use crate::node::Gateway;
 use crate::outbox::plan::Plan;
 use crate::relayed_replies::RelayedReplies;
 
-use super::relayed::is_script_error;
+use super::relayed::{is_elsewhere, is_script_error};
 
 /// The sink of a relayed batch.
 #[derive(Debug)]
@@ -96,10 +96,12 @@ impl<'a> Reporter<'a> {
         let (replies, gateway) = (&mut self.replies, &mut *self.gateway);
         let reply = replies.out.get(replies.command_start..).unwrap_or_default();
         // The relay does not look into the reply to EXEC.
-        let is_error = reply.starts_with(b"-") && replies.transaction.is_none();
-        let is_of_script = is_error && is_script_error(store, command);
+        let is_of_script = reply.starts_with(b"-")
+            && replies.transaction.is_none()
+            && is_script_error(store, command);
         // The relay sends a command that has missed again, and it counts then.
-        let has_missed = is_error && !is_of_script && Misses::is_miss(&reply[1..]);
+        let has_missed =
+            reply.strip_prefix(b"-").is_some_and(is_elsewhere) && !is_script_error(store, command);
         if let Some((client, arrived_us)) = replies.counted {
             if ![WAIT_NOTE, SHARD_LOAN.id].contains(&command.id)
                 && !has_missed

@@ -19,6 +19,8 @@ pub(super) struct Transaction {
     pub(super) read_steps: u64,
     /// The client's database at its start.
     database: u8,
+    /// False if it only sends a relay elsewhere, so that monitors must not see it.
+    is_shown: bool,
 }
 
 impl Runner<'_> {
@@ -64,7 +66,9 @@ impl Runner<'_> {
             step => unreachable!("{step:?} begins no transaction"),
         };
         self.skip(1);
-        if let Some(client) = self.client {
+        let is_shown =
+            !matches!(&start, Start::Refused(it) if self.sends_relay_elsewhere(it.as_bytes()));
+        if let Some(client) = self.client.filter(|_| is_shown) {
             self.gateway.watchers.watch_transaction(
                 &mut self.gateway.sessions,
                 self.gateway.now,
@@ -98,6 +102,7 @@ impl Runner<'_> {
             steps_left: if runs { steps_left } else { 0 },
             is_logged: is_logged && runs,
             read_steps: 0,
+            is_shown,
             database: session.map_or(0, |session| session.db()),
         });
     }
@@ -118,8 +123,9 @@ impl Runner<'_> {
 
     /// Ends a transaction whose steps have all run or were skipped.
     pub(super) fn end_exec(&mut self, group: &Group) {
-        self.transaction = None;
-        if let Some(client) = self.client {
+        if self.transaction.take().is_some_and(|it| !it.is_shown) {
+            self.end_caching();
+        } else if let Some(client) = self.client {
             self.gateway.watchers.watch_transaction_end(
                 &mut self.gateway.sessions,
                 self.gateway.now,

@@ -201,7 +201,7 @@ impl<K: Copy + Ord> Client<K> {
                 }
             }
             span.learn(shard, misses, &mut shared.lent, place.now_us);
-            self.count_miss(at, waited_us);
+            self.count_miss(shared, at, waited_us);
         }
         self.bounce(at, None, waited_us);
     }
@@ -221,11 +221,23 @@ impl<K: Copy + Ord> Client<K> {
             self.span_of(shard, at)
                 .forget(&mut shared.lent, |it| it == slot);
         }
-        self.count_miss(at, waited_us);
+        self.count_miss(shared, at, waited_us);
         self.bounce(at, None, waited_us);
     }
 
-    fn count_miss(&mut self, (job, part): (usize, usize), waited_us: u64) {
+    /// Counts a part that has its reply, if it has needed keys of several shards.
+    #[inline]
+    pub(super) fn count_crossing(&self, shared: &mut Shared<K>, (job, part): (usize, usize)) {
+        let job = &self.jobs[job];
+        if let Some(span) = &job.parts[part].span {
+            // Only its shard sees the other keys of a script.
+            let crosses = span.crosses || matches!(job.kind, Kind::Script { .. });
+            shared.crossing_count += u64::from(crosses && span.has_loans());
+        }
+    }
+
+    fn count_miss(&mut self, shared: &mut Shared<K>, (job, part): (usize, usize), waited_us: u64) {
+        shared.miss_count += 1;
         let job = &mut self.jobs[job];
         let Some(span) = &mut job.parts[part].span else {
             return;

@@ -73,6 +73,9 @@ pub(crate) struct Shared<K> {
     pub(crate) connections: BTreeMap<u64, (K, u64)>,
     pub(crate) lanes: Lanes<K>,
     pub(crate) redirect_count: u64,
+    pub(crate) crossing_count: u64,
+    pub(crate) miss_count: u64,
+    pub(crate) loan_timeout_count: u64,
 }
 
 #[derive(Debug)]
@@ -340,9 +343,12 @@ impl<K: Copy + Ord> Client<K> {
         }
     }
 
-    fn give_up(&mut self, shared: &Shared<K>, (job, part): (usize, usize), waited_ms: u64) {
+    fn give_up(&mut self, shared: &mut Shared<K>, (job, part): (usize, usize), waited_ms: u64) {
         let error = match &self.jobs[job].parts[part].span {
-            Some(span) if span.miss_count > 0 => loans::scattered_error(waited_ms),
+            Some(span) if span.miss_count > 0 => {
+                shared.loan_timeout_count += 1;
+                loans::scattered_error(waited_ms)
+            }
             _ => unsent_error(self.shard_of(&shared.routes, (job, part)), waited_ms),
         };
         self.bounced_count -= 1;

@@ -140,7 +140,7 @@ impl<K: Copy + Ord> Client<K> {
                 &reply,
             )
         {
-            return shared.redirect_count += 1;
+            return;
         }
         match kind {
             Kind::Script { digest, has_source } => {
@@ -169,6 +169,7 @@ impl<K: Copy + Ord> Client<K> {
                 (self.failing_since_us, self.retry_us) = (None, 0);
             }
         }
+        self.count_crossing(shared, (job, part));
         self.finish((job, part), reply);
     }
 
@@ -199,6 +200,7 @@ impl<K: Copy + Ord> Client<K> {
             }
             (Some((slot, address)), target) if target == Target::Slot(slot) => {
                 shared.routes.redirect(place.state, slot, address);
+                shared.redirect_count += 1;
                 self.bounce(
                     (job, part),
                     Some(replies::error(OVERTAKEN).into()),

@@ -579,7 +579,7 @@ fn scripts_that_number_their_keys_seldom_miss() {
         plain.ask(&mut shards, &text),
         lines(600, |_| "1".to_owned())
     );
-    assert!(store(&mut shards, 1).loan_figures().miss_count < 60);
+    assert!(shards.group(2).replica(1).metrics().relay_misses < 60);
     assert_eq!(
         plain.ask(&mut shards, &format!("GET {counter};DBSIZE")),
         "600;601"

@@ -14,6 +14,7 @@ mod joining;
 mod joint_reads;
 mod lanes;
 mod large;
+mod loan_figures;
 mod loans;
 mod merged_feeds;
 mod moves;

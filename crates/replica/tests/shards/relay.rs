@@ -241,11 +241,8 @@ fn a_script_follows_its_slot() {
         it.state(2).slots().is_empty()
     });
     assert!((1..=count).all(|it| plain.reply(&mut shards) == it.to_string()));
-    assert!(
-        shards
-            .show(2, "INFO errorstats")
-            .contains("errorstat_MOVED")
-    );
+    assert!(shards.group(plain.0).replica(1).metrics().relay_redirects > 0);
+    assert!(!shards.show(2, "INFO errorstats").contains("errorstat_"));
 }
 
 #[test]

@@ -80,13 +80,14 @@ impl Collector for SnapshotCollector {
     }
 }
 
-/// Leaves out the figures of the relay and of outboxes, unless the cluster has shards.
+/// Leaves out the figures of the relay, of loans and of outboxes, unless the cluster has shards.
 fn exported<'a>(
     mut figures: Vec<(&'a str, &'a str, u64)>,
     snapshot: &Snapshot,
 ) -> Vec<(&'a str, &'a str, u64)> {
     if !snapshot.own.as_ref().is_some_and(|own| own.is_sharded()) {
-        figures.retain(|(name, ..)| !name.starts_with("relay_") && *name != "feed_outbox_entries");
+        let starts = ["relay_", "loan", "feed_outbox_entries"];
+        figures.retain(|(name, ..)| !starts.iter().any(|it| name.starts_with(it)));
     }
     figures
 }

@@ -86,6 +86,7 @@ impl Status {
                 self.nodes().filter_map(client_cells).collect(),
             ),
         ];
+        lists.splice(..0, self.loan_lists());
         lists.retain(|list| !list.rows.is_empty());
         lists
     }

@@ -111,6 +111,11 @@ impl NodeInfo {
         self.role == "leader"
     }
 
+    /// Returns the feature level of its cluster, or 0 if that is unknown.
+    pub fn feature_level(&self) -> u64 {
+        self.raft.level
+    }
+
     /// Returns the digits that tell clusters of one name apart; empty if unknown.
     pub(super) fn history(&self) -> &str {
         self.raft.history.trim_start_matches('0')

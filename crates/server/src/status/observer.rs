@@ -15,7 +15,9 @@ use super::events::EventLog;
 use super::history::{Range, Recorder};
 use super::journal::Event;
 use super::load::{Load, Sampler};
-use super::shards::{Bulletins, Membership, ShardChanges, ShardTable, ShardWatch};
+use super::shards::{
+    Bulletins, LoanReport, LoanWatch, Membership, ShardChanges, ShardTable, ShardWatch,
+};
 use super::slowest::{CommandTime, SlowCommands};
 use super::text::clock_text;
 use super::writes::Refusals;
@@ -46,6 +48,7 @@ pub(crate) struct Observer {
     shards: ShardWatch,
     shard_changes: ShardChanges,
     bulletins: Bulletins,
+    loans: LoanWatch,
     paused_peers: Vec<u64>,
     /// The wall-clock time when each peer was last heard.
     heard_ms: BTreeMap<u64, u64>,
@@ -105,6 +108,8 @@ record! {
     /// `None` in an unsharded cluster.
     "" pub(crate) membership: Option<Membership> =
         replica.shards().is_sharded().then(|| Membership::of(replica.shards()));
+    "" pub(super) loans: Option<LoanReport> =
+        replica.shards().is_sharded().then(|| LoanReport::of(&snapshot.replica, &observer.loans));
     /// The peer addresses of the new shards that wait to be added, with spaces between them.
     "shards_waiting" pub(super) waiting_shards: Option<String> =
         Some(Vec::from_iter(replica.shards_waiting()).join(" ")).filter(|it| !it.is_empty());
@@ -169,6 +174,7 @@ impl Observer {
             shards: ShardWatch::default(),
             shard_changes: ShardChanges::default(),
             bulletins: Bulletins::default(),
+            loans: LoanWatch::default(),
             paused_peers: Vec::new(),
             heard_ms: BTreeMap::new(),
             backup: None,
@@ -187,6 +193,7 @@ impl Observer {
     ) {
         snapshot.traffic = replica.traffic();
         let sample_count = self.sampler.observe(now.mono_us, &snapshot.traffic);
+        (self.loans).observe(now.mono_us, &snapshot.replica, sample_count > 0);
         if sample_count > 0 {
             self.slow_commands.sample(replica.command_latencies());
         }

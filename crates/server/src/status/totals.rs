@@ -6,6 +6,7 @@ use replica::{AttachedReport, FeedReport, record};
 
 use super::history::{Range, Sample};
 use super::journal::{Event, merged};
+use super::shards::LoanReport;
 use super::slowest::{CommandTime, slowest};
 use super::text::{duration_text, grouped, latency_text, size_text};
 use super::{NodeInfo, Status};
@@ -25,6 +26,7 @@ record! {
     "memory" memory_bytes: Option<u64> = status.nodes().filter_map(|it| it.shell.memory_bytes).max();
     "outbox" outbox_count: Option<u64> = status.newest().map(|it| it.shell.outbox_count);
     "backup" pub(super) backup_seconds: Option<u64> = status.nodes().filter_map(NodeInfo::backup_seconds).max();
+    "" pub(super) loans: Option<LoanReport> = status.own_loans();
 }
 
 /// The figures of the whole cluster.

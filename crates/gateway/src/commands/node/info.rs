@@ -3,6 +3,8 @@
 //! Every value is real. Fields for missing features, such as forks and AOF rewrites, appear only if
 //! tools require them.
 
+use kv::users::UserId;
+
 use crate::all_shards::{Census, Counts};
 use crate::commands::facts::{answers_for_cluster, is_standalone, peers};
 use crate::commands::modules;
@@ -130,6 +132,7 @@ fn report(
     let mut fields = Fields {
         lines: String::new(),
         is_direct: node.session(client).is_direct(),
+        shows_keys: shows(args, "status", false) && may_scan(node, client),
         of_cluster,
     };
     let sections = match node.session(client).is_sentinel_client() {
@@ -143,6 +146,17 @@ fn report(
         }
     }
     text(out, fields.lines.as_bytes());
+}
+
+/// Returns true if a client may run SCAN, which shows the names of all keys.
+fn may_scan(node: &Node, client: ClientId) -> bool {
+    let (store, session) = (node.group.store(), node.gateway.sessions.find(client));
+    let user = session.and_then(|it| match it.login.user() {
+        UserId::DEFAULT => Some(node.default_user()),
+        id => store.users().by_id(id).cloned(),
+    });
+    let both = user.zip(COMMANDS.lookup(b"scan"));
+    both.is_some_and(|(user, spec)| store.check_user(&user, spec, &[b"scan", b"0"]).is_ok())
 }
 
 /// Returns true if a request selects a section.

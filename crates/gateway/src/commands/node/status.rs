@@ -95,7 +95,7 @@ record! {
     /// The gateway's part of the section `status` of INFO. The shell adds its own.
     #[derive(Default)]
     pub struct StatusReport;
-    fn of(node: &Node);
+    fn of(node: &Node, shows_keys: bool);
     "cluster_name" pub cluster_name: String = node.gateway.config.info.cluster_name.clone();
     /// The wall-clock time of the node's start.
     "started_ms" pub started_ms: u64 = node.gateway.started.wall_ms;
@@ -121,6 +121,19 @@ record! {
         numbered(node.group.store().feed_figures().iter().map(|it| FeedReport::of(node.group, it)));
     /// The latest flushes, oldest first.
     "flush_" pub flushes: BTreeMap<u64, FlushReport> = numbered(node.group.store().flushes().map(FlushReport::of));
+    /// The busiest prefixes of borrowed keys. Only a client that may list all keys gets them.
+    "loan_prefix_" pub loan_prefixes: BTreeMap<u64, PrefixReport> =
+        if shows_keys { busiest_prefixes(node) } else { BTreeMap::new() };
+}
+
+record! {
+    /// The borrowed keys with one prefix.
+    pub struct PrefixReport;
+    fn of(prefix: &[u8], share: u64);
+    /// The prefix and a `*`, in printable ASCII.
+    "keys" pub pattern: String = escaped(prefix) + "*";
+    /// Their share of the recent uses.
+    "percent" pub percent: u64 = share;
 }
 
 record! {
@@ -172,7 +185,7 @@ pub(super) fn raft(node: &Node, fields: &mut Fields) {
 }
 
 pub(super) fn section(node: &Node, fields: &mut Fields) {
-    fields.extend(&written(&StatusReport::of(node)));
+    fields.extend(&written(&StatusReport::of(node, fields.shows_keys)));
     fields.extend(&node.gateway.stats.status_fields);
 }
 
@@ -189,6 +202,24 @@ fn running_script(node: &Node) -> Option<ScriptReport> {
     let (command, busy_ms) = node.gateway.busy_script()?;
     let script = node.group.store().paused_script()?;
     Some(ScriptReport::of(command.is_function, &script, busy_ms))
+}
+
+fn busiest_prefixes(node: &Node) -> BTreeMap<u64, PrefixReport> {
+    let prefixes = (node.group.store()).busiest_loan_prefixes(node.gateway.now.wall_ms);
+    numbered(
+        prefixes
+            .iter()
+            .map(|(it, share)| PrefixReport::of(it, *share)),
+    )
+}
+
+/// Escapes the bytes that mean something to a terminal or to a reader of INFO.
+fn escaped(name: &[u8]) -> String {
+    let escape = |byte: &u8| match byte.is_ascii_graphic() && !br"\,=".contains(byte) {
+        true => char::from(*byte).to_string(),
+        false => format!("\\x{byte:02x}"),
+    };
+    name.iter().map(escape).collect()
 }
 
 fn follows(group: &Group) -> Option<String> {

@@ -142,7 +142,7 @@ impl State {
         if misses.is_empty() {
             return None;
         }
-        self.loans.counts.misses.update(|count| count + 1);
+
         Some(match misses.keys.first_key_value() {
             _ if misses.is_down => self.down_error(),
             _ if is_relayed => misses.encode(),
@@ -161,8 +161,13 @@ impl State {
         let is_borrower = self.shards.is_first() && self.shards.standing() == Standing::Open;
         match (self.shards.route(slot), loan) {
             (_, Some((_, used_ms))) if is_borrower => {
-                if renews {
-                    used_ms.set(self.time_ms());
+                // An operation is checked several times, and counts once.
+                if renews && used_ms.replace(self.time_ms()) != self.time_ms() {
+                    self.loans
+                        .counts
+                        .prefixes
+                        .borrow_mut()
+                        .add(key, self.time_ms());
                 }
             }
             (Route::Here, None) if !self.loans.is_in_doubt => {}

@@ -9,13 +9,15 @@
 //! | `outbox` | the pieces that wait for their confirmation, and recalls |
 //! | `misses` | finds the keys of an operation that are elsewhere |
 //! | `fences` | keeps a pipeline in order after a miss |
+//! | `prefixes` | counts the uses of borrowed keys, for monitoring |
 
 mod bundle;
 mod fences;
 mod misses;
 mod outbox;
+mod prefixes;
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
 use borsh::{BorshDeserialize, BorshSerialize};
@@ -28,10 +30,12 @@ use crate::system::{System, tables};
 
 use self::fences::Fences;
 use self::outbox::Outbox;
+use self::prefixes::Prefixes;
 
 pub(crate) use self::bundle::{Arrival, Head, Item, Packer, Unpacker};
 pub use self::misses::Misses;
 pub(crate) use self::outbox::{COUNT_GRACE_MS, LONG_GRACE_MS};
+pub use self::prefixes::key_prefix;
 
 /// The record of one lent or borrowed key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
@@ -72,12 +76,12 @@ pub(crate) struct Loans {
     pub(crate) counts: Counts,
 }
 
-/// The counters of this node, since its state was loaded.
+/// The counters of this node. They are not replicated.
 #[derive(Debug, Default)]
 pub(crate) struct Counts {
     pub(crate) begun: u64,
     pub(crate) return_entries: u64,
-    pub(crate) misses: Cell<u64>,
+    pub(crate) prefixes: RefCell<Prefixes>,
 }
 
 impl Loans {
@@ -212,6 +216,13 @@ impl State {
         if let Some(loan) = loan {
             self.loans.insert(key, loan, self.time_ms());
             self.loans.counts.begun += 1;
+            if self.shards.is_first() {
+                self.loans
+                    .counts
+                    .prefixes
+                    .borrow_mut()
+                    .add(key, self.time_ms());
+            }
         }
         self.set_record(&tables::LOANS, key, loan.map(|it| encode(&it)).as_deref());
         let stamp = self.raise_stamp();

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use shards::{Move, SLOT_COUNT, ShardId, SlotRange, SlotSet, Standing};
 
 use super::problems::counted;
-use super::{ShardInfo, ShardTable};
+use super::{LoanReport, ShardInfo, ShardTable};
 use crate::status::page::{escape, link};
 use crate::status::text::{duration_text, size_text};
 use crate::status::totals::Vitals;
@@ -44,6 +44,8 @@ impl Status {
         }
         let shards = table.iter().flat_map(|table| self.shard_lines(table));
         let moves = table.iter().flat_map(|table| table.moves.values());
+        let prefixes = self.loan_prefixes();
+        let prefixes = prefixes.map(|(keys, percent)| json!({"keys": keys, "percent": percent}));
         Some(json!({
             "shard": membership.and_then(|it| it.number).map(|number| number.0),
             "standing": membership.map_or(Standing::Unsharded, |it| it.standing).name(),
@@ -53,6 +55,7 @@ impl Status {
             "moves": moves.map(move_json).collect::<Value>(),
             "lacking_slots": table.map_or(json!([]), |table| ranges_json(&table.lacking())),
             "waiting": waiting,
+            "loan_prefixes": prefixes.collect::<Value>(),
         }))
     }
 
@@ -76,7 +79,7 @@ impl Status {
     }
 
     /// Returns the lines of the table. That of this shard gets its vitals from the rows.
-    fn shard_lines(&self, table: &ShardTable) -> impl Iterator<Item = ShardInfo> {
+    pub(super) fn shard_lines(&self, table: &ShardTable) -> impl Iterator<Item = ShardInfo> {
         let own = self.membership().and_then(|it| it.number);
         table.shards.values().cloned().map(move |mut shard| {
             if Some(shard.number) == own {
@@ -173,6 +176,7 @@ fn shard_json(shard: &ShardInfo) -> Value {
         "hindrance": shard.hindrance(),
         "clients": shard.current_vitals().and_then(|it| it.client_count),
         "commands_per_second": shard.current_vitals().and_then(|it| it.command_rate),
+        "loans": shard.current_vitals().and_then(|it| it.loans).map(LoanReport::to_json),
         "old_users": shard.has_old_users(),
         "feature_level": shard.figures.map(|it| it.level),
         "clock_off_ms": shard.figures.map(|it| it.clock_off_ms),

@@ -9,6 +9,7 @@
 //! | `watch` | builds that view |
 //! | `bulletins` | adds what the other shards say about themselves |
 //! | `changes` | adds the events of the cluster as a whole |
+//! | `loans` | measures and lists the operations across shards |
 //! | `problems` | finds the faults |
 //! | `faces` | prints the shards as text, JSON and HTML |
 
@@ -16,6 +17,7 @@ mod bulletins;
 mod changes;
 mod faces;
 mod info;
+mod loans;
 mod problems;
 mod watch;
 
@@ -28,6 +30,7 @@ pub(super) use self::changes::ShardChanges;
 pub use self::faces::uneven_text;
 pub(super) use self::info::Figures;
 pub(crate) use self::info::{Membership, ShardInfo, ShardTable};
+pub(super) use self::loans::{LoanReport, LoanWatch};
 pub(super) use self::watch::ShardWatch;
 use super::{NodeInfo, Status, grouped};
 

@@ -27,6 +27,7 @@ impl Status {
             }
             problems.extend(clocks(table));
             problems.extend(levels(table));
+            problems.extend(self.crowding(table));
         }
         problems.extend(self.hindered_shards().map(|(shard, hindrance)| {
             Severity::Warning.problem(
@@ -240,7 +241,7 @@ fn levels(table: &ShardTable) -> Option<Problem> {
 }
 
 /// Returns a command line for the nodes of a shard.
-fn tool(shard: &ShardInfo, name: &str) -> String {
+pub(super) fn tool(shard: &ShardInfo, name: &str) -> String {
     match shard.leader.as_str() {
         "" => format!("quorate {name} --cluster HOST:PORT"),
         leader => format!("quorate {name} --cluster {leader}"),

@@ -329,3 +329,49 @@ fn only_a_lasting_silence_or_lag_is_reported() {
         assert!(second.ends_with(expected), "{text}");
     }
 }
+
+#[test]
+fn loans_are_added_up_by_shard_and_a_crowded_first_shard_is_a_problem() {
+    let table = format!(
+        "{OPEN}{FIRST}shard_2:slots=8192-16383,nodes=3,keys=9,level=5,loan_keys=20000,loan_bytes=2048,\
+         loan_crossings_per_second=4\nshard_3:nodes=3,keys=0,level=5\nshards_resting:1\n"
+    );
+    let own = "loan_keys:20000\nloan_bytes:2048\nloans_per_second:7\nloan_misses_per_second:2\nloan_timeouts:1\n";
+    let status = |more: &str| {
+        // Node 3 and shard 3 run a release without loans.
+        Status::new(vec![
+            node(1, &format!("{table}{own}{more}")),
+            node(2, own),
+            node(3, ""),
+        ])
+    };
+    let calm = status("");
+    let expected = "Operations across shards:\n  \
+        SHARD  KEYS             DATA    LOANS/S  CROSSINGS/S  MISSES/S  TIMEOUTS\n  \
+        1      20,000 borrowed  2.0KiB  7        0            4         2\n  \
+        2      20,000 lent      2.0KiB  0        4            0         0\n  \
+        quorate status at shard 1 lists the busiest prefixes";
+    assert!(calm.to_text().contains(expected), "{}", calm.to_text());
+    assert!(calm.problems().is_empty());
+    let json = &calm.to_json()["sharding"]["shards"];
+    assert!(json[0]["loans"]["timeouts"] == 2 && json[2]["loans"].is_null());
+
+    let crowded = status("loans_crowded:1\nloan_prefix_0:keys=<b>:*,percent=62");
+    let [problem] = &crowded.problems()[..] else {
+        panic!("{}", crowded.to_text());
+    };
+    assert!(
+        problem
+            .text
+            .starts_with("shard 1 is crowded by loans, and holds 20,000 keys")
+    );
+    assert_eq!(problem.command, "quorate status --cluster a:1");
+    assert!(crowded.serves_all_slots() && crowded.to_text().contains("62 %   <b>:*"));
+    let page = page::render(&crowded, None, page::View::default());
+    assert!(page.contains("20,000 borrowed") && page.contains("&lt;b&gt;:*"));
+    assert!(
+        !two("loan_keys=0", "loan_keys:0")
+            .to_text()
+            .contains("across")
+    );
+}

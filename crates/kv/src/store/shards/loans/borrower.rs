@@ -93,6 +93,11 @@ impl Store {
         }
     }
 
+    pub(super) fn is_crowded(&self) -> bool {
+        let (key_count, bytes) = self.state.loans.size();
+        key_count > CROWDED_KEY_COUNT || bytes > CROWDED_BYTES
+    }
+
     /// See [`shards::loans::Stored::idle_keys`]. A wait keeps its keys.
     pub(super) fn find_idle_keys(
         &self,
@@ -100,8 +105,7 @@ impl Store {
         time_ms: u64,
         name_bytes_max: usize,
     ) -> Vec<Vec<u8>> {
-        let (key_count, bytes) = self.state.loans.size();
-        let is_crowded = key_count > CROWDED_KEY_COUNT || bytes > CROWDED_BYTES;
+        let is_crowded = self.is_crowded();
         let (mut keys, mut name_bytes, mut bytes) = (Vec::new(), 0, 0);
         for (key, loan, used_ms) in self.state.loans.all() {
             let idle_ms = time_ms.saturating_sub(used_ms);

@@ -15,9 +15,10 @@ pub struct LoanFigures {
     pub bytes: u64,
     /// The bytes that another shard has not confirmed yet.
     pub unconfirmed_bytes: u64,
-    /// The loans that have begun since this store was loaded, and the operations that have missed a key.
+    /// The loans whose beginning this process has applied.
     pub begun_count: u64,
-    pub miss_count: u64,
+    /// True if this is the first shard, and it shortens its loans because it has so many.
+    pub is_crowded: bool,
 }
 
 impl Store {
@@ -30,8 +31,21 @@ impl Store {
             bytes,
             unconfirmed_bytes: unconfirmed.sum::<usize>() as u64,
             begun_count: loans.counts.begun,
-            miss_count: loans.counts.misses.get(),
+            is_crowded: self.shards().is_first() && self.is_crowded(),
         }
+    }
+
+    /// Carries over the counts of the store that this one replaces when a snapshot is installed.
+    pub fn continue_loan_counts(&mut self, old: &Store) {
+        let (counts, old) = (&mut self.state.loans.counts, &old.state.loans.counts);
+        (counts.begun, counts.prefixes) = (old.begun, old.prefixes.clone());
+    }
+
+    /// Returns the [prefixes](crate::routing::key_prefix) whose keys the first shard has borrowed and used most in
+    /// the last seconds, each with its share in percent.
+    pub fn busiest_loan_prefixes(&self, wall_ms: u64) -> Vec<(Vec<u8>, u64)> {
+        let prefixes = self.state.loans.counts.prefixes.borrow().clone();
+        prefixes.into_busiest(wall_ms)
     }
 
     /// Returns the keys of database 0 that this home has lent, or that the first shard has borrowed.
