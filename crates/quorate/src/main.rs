@@ -94,7 +94,7 @@ enum Command {
     Demote(members::TakeArguments),
     /// Transfer leadership to a node.
     Transfer(members::NodeArguments),
-    /// List the live commands that a sharded cluster would refuse.
+    /// List the live commands that would cross shards, or that shards would refuse.
     ShardCheck(shard_check::ShardCheckArguments),
     /// Add a shard, or put one in the place of a lost shard.
     AddShard(sharding::AddArguments),

@@ -1,15 +1,17 @@
-//! `quorate shard-check`: lists the live commands that would stop working in a sharded cluster.
+//! `quorate shard-check`: lists the live commands that would cross shards, or stop working with them.
 //!
 //! | module | job |
 //! |---|---|
 //! | `watch` | runs MONITOR on every node |
 //! | `judge` | puts one node's lines together, and applies the rules of [`kv::routing`] |
 //! | `example` | describes a command without values or secrets |
+//! | `verdict` | names the fates of a command, each with its remedy |
 //! | `report` | counts the findings, and prints them |
 
 mod example;
 mod judge;
 mod report;
+mod verdict;
 mod watch;
 
 use std::{
@@ -33,7 +35,8 @@ const SHORT_CHECK: Duration = Duration::from_secs(3);
 #[command(
     after_help = "It runs MONITOR on every node, which slows a busy cluster. Ctrl-C prints the result \
                   so far. The exit code is 0 if no command would be refused, and 1 if \
-                  one would or a node was not watched all the time."
+                  one would or a node was not watched all the time. Commands that would cross shards \
+                  do not change it."
 )]
 pub(crate) struct ShardCheckArguments {
     #[command(flatten)]
@@ -50,7 +53,8 @@ pub(crate) fn run(arguments: &ShardCheckArguments) -> Result<ExitCode, Failure> 
     let (seeds, login) = arguments.cluster.resolve()?;
     let nodes = Nodes::find(&seeds, &login)?.ok_or_else(|| {
         Failure::usage(
-            "this cluster is sharded already; `quorate cli info errorstats` counts what a node refuses",
+            "this cluster is sharded already; `quorate status` shows the operations across shards, and \
+             `quorate cli info errorstats` counts what a node refuses",
         )
     })?;
     let stop = Arc::new(AtomicBool::new(false));
@@ -77,6 +81,9 @@ pub(crate) fn refuse_if_unfit(seeds: &[Address], login: &Login) -> Result<(), Fa
         ))
     })?;
     if report.is_fit() {
+        if let Some(share) = report.crossing_share() {
+            eprintln!("quorate: {share}; `quorate shard-check` lists them, each with a remedy");
+        }
         return Ok(());
     }
     eprintln!("{}", report.to_text());

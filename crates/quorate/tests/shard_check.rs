@@ -38,8 +38,8 @@ fn findings(report: &Value) -> Vec<String> {
 }
 
 #[test]
-fn the_check_lists_what_shards_would_refuse_on_any_node() {
-    let cluster = Cluster::start(&Plan::of(3).for_large_writes());
+fn below_level_6_the_check_lists_what_shards_would_refuse_on_any_node() {
+    let cluster = Cluster::start(&Plan::of(3).for_large_writes().set("feature-level-max", "5"));
     let [mut web, mut jobs, mut good] = [1, 2, 3].map(|id| cluster.node(id).connect());
     send(&mut web, "CLIENT SETNAME web");
     let mut check = start(&cluster, &["--json"]);
@@ -108,6 +108,115 @@ fn the_check_lists_what_shards_would_refuse_on_any_node() {
     );
     let totals = ["nodes", "complete", "refused", "split"].map(|name| &report[name]);
     assert_eq!(json!(totals), json!([3, true, 9, 3]));
+}
+
+#[test]
+fn the_check_tells_who_would_cross_shards_and_still_succeeds() {
+    let cluster = Cluster::start(&Plan::of(1));
+    let [mut web, mut jobs] = [1, 1].map(|id| cluster.node(id).connect());
+    send(
+        &mut web,
+        "ACL SETUSER ann on >word ~* +@all; AUTH ann word; CLIENT SETNAME web",
+    );
+    send(&mut web, "CLIENT SETINFO LIB-NAME redis-py");
+    let [mut check, mut text] = [&["--json"][..], &[]].map(|flags| start(&cluster, flags));
+
+    send(
+        &mut web,
+        "MSET page:1 secret page:2 secret; MGET page:1 page:2; GET a; GET b",
+    );
+    send(&mut web, "MULTI; SET a 1; PING; INCR user:17:visits; EXEC");
+    send(
+        &mut web,
+        "RENAME a session:9f8e7d6c5b4a; MOVE page:2 1; SORT l BY w*",
+    );
+    send(
+        &mut jobs,
+        "CLIENT SETINFO LIB-NAME bull; WATCH w; MULTI; SET a 1; SET b 1; EXEC",
+    );
+    send(
+        &mut jobs,
+        "MULTI; INCR {t}a; INCR {t}b; EXEC; SELECT 1; MSET a 1 b 2; SELECT 0",
+    );
+    let script = "return(redis.call('get',ARGV[1]))";
+    send(
+        &mut jobs,
+        &format!("MULTI; INCR n; EVAL {script} 0 job:7; EXEC; EVAL {script} 2 a b job:8"),
+    );
+    send(&mut jobs, &format!("GET a; EVAL {script} 1 a job:9"));
+
+    assert_eq!([&mut check, &mut text].map(interrupt), [0, 0]);
+    let line = check.wait_for("\"findings\"");
+    assert!(!line.contains("secret") && !line.contains("9f8e"), "{line}");
+    let report: Value = serde_json::from_str(&line).expect("JSON");
+    let digest = harness::text(&web.call(&["SCRIPT", "LOAD", script]));
+    let (web, jobs) = ("127.0.0.1 (web) 0", "127.0.0.1 (bull) 0");
+    assert_eq!(
+        findings(&report),
+        [
+            format!("1 cross-slot {jobs} script {digest}: EVAL a b"),
+            format!("1 cross-slot {jobs} transaction with WATCH and SET: WATCH w; SET a"),
+            format!("1 cross-slot {web} RENAME: RENAME a session:*"),
+            format!("2 undeclared-key {jobs} script {digest}: EVAL, which calls GET job:7"),
+            format!("1 two-databases {web} MOVE: MOVE page:2"),
+            format!("1 sort-pattern {web} SORT: SORT l"),
+            format!("1 splittable {web} MSET: MSET page:1 page:2"),
+            format!("1 splittable {web} transaction with SET and INCR: SET a; INCR user:17:visits"),
+            format!("1 gathered {web} MGET: MGET page:1 page:2"),
+        ]
+    );
+    let totals =
+        ["fit", "refused", "commands", "crossing", "crossing_percent"].map(|name| &report[name]);
+    assert_eq!(json!(totals), json!([true, 0, 20, 13, 65.0]));
+    assert_eq!(report["findings"][7]["prefixes"], json!(["a*", "user:*"]));
+    let sender = json!({
+        "client": "127.0.0.1 (web)", "library": "redis-py", "user": "ann", "crossing": 6, "crossing_percent": 30.0
+    });
+    assert_eq!(report["senders"][1], sender);
+    for part in [
+        "keys: page:*",
+        "set split-commands",
+        "30.0 %  127.0.0.1 (web), library redis-py, user ann",
+        "65.0 % of the commands with keys can cross shards",
+        "would serve all these commands",
+    ] {
+        text.wait_for(part);
+    }
+}
+
+#[test]
+fn the_check_finds_a_refusal_behind_a_crossing() {
+    let cluster = Cluster::start(&Plan::of(1));
+    let (mut client, mut check) = (cluster.node(1).connect(), start(&cluster, &["--json"]));
+    let scripts = [
+        "return{redis.call('get','c'),redis.call('keys','*')}",
+        "return{redis.call('select',0),redis.call('get','c')}",
+    ];
+    send(
+        &mut client,
+        "MULTI; SET a 1; SET b 1; DBSIZE; EXEC; SWAPDB 0 1; SWAPDB 1 2",
+    );
+    send(
+        &mut client,
+        &format!("EVAL {} 2 a b; SELECT 1; EVAL {} 0", scripts[0], scripts[1]),
+    );
+
+    assert_eq!(interrupt(&mut check), 1);
+    let report: Value = serde_json::from_str(&check.wait_for("\"findings\"")).expect("JSON");
+    let [keys, select] = scripts.map(|it| harness::text(&client.call(&["SCRIPT", "LOAD", it])));
+    assert_eq!(
+        findings(&report),
+        [
+            format!("1 whole-keyspace 127.0.0.1 0 script {keys}: EVAL a b, which calls KEYS"),
+            "1 whole-keyspace 127.0.0.1 0 transaction with DBSIZE: DBSIZE".to_owned(),
+            "1 two-databases 127.0.0.1 0 SWAPDB: SWAPDB".to_owned(),
+            format!("1 two-databases 127.0.0.1 1 script {select}: EVAL, which calls SELECT"),
+        ]
+    );
+    assert_eq!(
+        json!([report["refused"], report["crossing"]]),
+        json!([4, 0])
+    );
 }
 
 #[test]

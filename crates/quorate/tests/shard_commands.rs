@@ -140,23 +140,35 @@ fn a_removal_that_cannot_fit_is_refused_and_one_that_is_stuck_is_taken_back() {
     assert_eq!(size(&shards, 1) + size(&shards, 2), 60);
 }
 
-#[test]
-fn the_first_addition_is_refused_while_clients_cross_slots() {
+/// Runs the first `add-shard` while a client repeats a command, which must work before and after.
+fn add_beside(request: &[&str]) -> Running {
     let mut shards = Shards::start(&Plan::of(1));
     let second = shards.start_group();
     let mut client = shards.node((1, 1)).connect();
-    let mut addition = Running::start(&mut command(
-        &shards,
-        1,
-        &["add-shard", &shards.peer_address(second)],
-    ));
+    let args = ["add-shard", &shards.peer_address(second), "--no-wait"];
+    let mut addition = Running::start(&mut command(&shards, 1, &args));
     harness::wait_until("the command ends", || {
-        client.call(&["SUNIONSTORE", "a", "b"]);
+        client.call(request);
         addition.child.try_wait().expect("a child").is_some()
     });
+    harness::wait_until("the command works", || {
+        client.call(request).as_error().is_none()
+    });
+    addition
+}
+
+#[test]
+fn the_first_addition_is_refused_while_clients_send_what_shards_refuse() {
+    let mut addition = add_beside(&["SWAPDB", "0", "1"]);
     assert_eq!(addition.wait(), 2);
     addition.wait_for("or add --force. Nothing was changed");
-    client.call(&["SUNIONSTORE", "a", "b"]);
+}
+
+#[test]
+fn the_first_addition_only_mentions_clients_that_cross_shards() {
+    let mut addition = add_beside(&["SUNIONSTORE", "a", "b"]);
+    assert_eq!(addition.wait(), 0);
+    addition.wait_for("100.0 % of the commands with keys can cross shards");
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use kv::routing::key_prefix;
 use kv::{Bound, CommandSpec, ShardRule, command_keys, key_slot};
 
 /// The most characters of a key or a name that are shown.
@@ -12,6 +13,8 @@ pub(super) struct Excerpt {
     name: String,
     keys: Vec<String>,
     has_more_keys: bool,
+    /// The patterns of those keys, such as `user:*`.
+    pub(super) prefixes: Vec<String>,
 }
 
 impl Excerpt {
@@ -20,11 +23,13 @@ impl Excerpt {
         let mut keys = places.iter().filter_map(|place| args.get(*place));
         let first = keys.next();
         let other = keys.find(|key| first.is_some_and(|first| key_slot(first) != key_slot(key)));
-        let keys = Vec::from_iter(first.into_iter().chain(other).map(|key| masked(key)));
+        let chosen = || first.into_iter().chain(other);
+        let keys = Vec::from_iter(chosen().map(|key| masked(key)));
         let name = format!("{} {}", spec.container, spec.name);
         Excerpt {
             name: name.trim_start().to_uppercase(),
             has_more_keys: places.len() > keys.len(),
+            prefixes: chosen().map(|key| pattern(key)).collect(),
             keys,
         }
     }
@@ -53,6 +58,10 @@ pub(super) fn script_name(spec: &CommandSpec, args: &[&[u8]]) -> Option<String> 
         (_, Bound::Script) => Some(format!("function {}", shown(body))),
         _ => None,
     }
+}
+
+fn pattern(key: &[u8]) -> String {
+    masked(key_prefix(key)).trim_end_matches('*').to_owned() + "*"
 }
 
 /// Replaces the parts of a key that look like tokens, ids or mail addresses with `*`. The key of a

@@ -1,16 +1,18 @@
 //! Puts the lines of one node's MONITOR together into commands, transactions and scripts.
 //!
 //! A transaction appears as a whole, from MULTI to EXEC. The calls of a script follow its own line
-//! at once. The verdicts come from [`kv::routing`], which a sharded node also asks.
+//! at once. The verdicts come from [`kv::routing`], which a sharded node also asks. Each operation counts once, at
+//! its end and with its worst verdict.
 
 use std::collections::HashMap;
 
-use kv::routing::{self, Need, Refusal};
-use kv::{CommandSpec, ShardRule};
+use kv::routing::{self, Need, Reach, Refusal};
+use kv::{CommandSpec, Handler, ShardRule, command_keys};
 use replica::COMMANDS;
 
 use super::example::{self, Excerpt};
-use super::report::{Finding, Report, Verdict};
+use super::report::{Case, Report, Sender};
+use super::verdict::{Crossing, Verdict};
 
 /// The most connections that a judge remembers. MONITOR does not show when one ends.
 const CLIENTS_MAX: usize = 50_000;
@@ -18,10 +20,20 @@ const CLIENTS_MAX: usize = 50_000;
 /// The state of one node's clients, each by its address.
 #[derive(Default)]
 pub(super) struct Judge {
-    names: HashMap<String, String>,
+    names: HashMap<String, Names>,
     transactions: HashMap<String, Transaction>,
-    /// The script of the last line, unless it was refused already.
+    /// The script of the last line.
     script: Option<Script>,
+    /// The setting `split-commands`.
+    splits: bool,
+}
+
+/// The masked names of a connection. Unknown ones are empty.
+#[derive(Clone, Default)]
+struct Names {
+    own: String,
+    library: String,
+    user: String,
 }
 
 /// The watched keys and the commands of a client, up to its EXEC.
@@ -33,15 +45,23 @@ struct Transaction {
     /// The database after the last step. MONITOR shows a SELECT with its new database.
     database: u8,
     has_begun: bool,
-    is_refused: bool,
+    /// True if `split-commands` would not split it.
+    is_indivisible: bool,
+    has_write: bool,
+    /// Its commands with keys.
+    command_count: u64,
+    worst: Option<Case>,
 }
 
 struct Script {
-    client: String,
+    caller: String,
     database: u8,
     subject: String,
     call: Excerpt,
     need: Need,
+    /// True once it counts as a command with keys.
+    is_counted: bool,
+    worst: Option<Case>,
 }
 
 /// A line of MONITOR.
@@ -55,14 +75,17 @@ struct Line<'a> {
 
 impl Judge {
     /// `clients` is the reply to CLIENT LIST.
-    pub(super) fn new(clients: &[u8]) -> Judge {
-        let mut judge = Judge::default();
+    pub(super) fn new(clients: &[u8], splits: bool) -> Judge {
+        let mut judge = Judge {
+            splits,
+            ..Judge::default()
+        };
         for line in String::from_utf8_lossy(clients).lines() {
             let field = |name| line.split(' ').find_map(|it| it.strip_prefix(name));
-            let mut names = [field("name="), field("lib-name=")].into_iter().flatten();
-            let name = names.find(|name| !name.is_empty());
-            if let Some((address, name)) = field("addr=").zip(name) {
-                judge.name(address, name.as_bytes());
+            let [own, library, user] = ["name=", "lib-name=", "user="]
+                .map(|name| example::masked(field(name).unwrap_or_default().as_bytes()));
+            if let Some(address) = field("addr=") {
+                *judge.names_of(address) = Names { own, library, user };
             }
         }
         judge
@@ -87,19 +110,30 @@ impl Judge {
         if caller == "lua" {
             return self.take_call(&line, report);
         }
-        self.script = None;
+        self.end_script(report);
         self.take_name(&line);
+        if self.transactions.len() >= CLIENTS_MAX {
+            self.finish(report);
+        }
         let has_begun = self.transactions.get(caller).is_some_and(|it| it.has_begun);
         match (spec.container, spec.name) {
             ("", "multi") => {
-                let transaction = self.transaction(caller);
+                let transaction = self.transactions.entry(caller.to_owned()).or_default();
                 (transaction.has_begun, transaction.database) = (true, database);
             }
-            ("", "exec" | "discard" | "reset") => drop(self.transactions.remove(caller)),
-            ("", "unwatch") if !has_begun => drop(self.transactions.remove(caller)),
+            ("", "exec" | "discard" | "reset") => self.end_transaction(caller, report),
+            ("", "unwatch") if !has_begun => self.end_transaction(caller, report),
             ("", "watch") => self.take_step(&line, report),
             _ if has_begun => self.take_step(&line, report),
             _ => self.take_command(&line, report),
+        }
+    }
+
+    /// Reports the operations whose end MONITOR has not shown.
+    pub(super) fn finish(&mut self, report: &mut Report) {
+        self.end_script(report);
+        for caller in Vec::from_iter(self.transactions.keys().cloned()) {
+            self.end_transaction(&caller, report);
         }
     }
 
@@ -109,139 +143,240 @@ impl Judge {
         if need != Ok(Need::Nothing) {
             report.count_command(line.database);
         }
-        let rule = line.spec.shard_rule();
-        let is_split = matches!(rule, ShardRule::SplitSum | ShardRule::SplitValues);
-        let verdict = match need {
-            Ok(Need::Keyspace | Need::Flush) => return,
-            Ok(need) => return self.begin_script(line, need),
-            Err(Refusal::CrossSlot) if is_split => Verdict::Split,
-            Err(refusal) => Verdict::Refused(refusal),
+        self.script = Script::of(line, need);
+        let Err(refusal) = need else {
+            return;
         };
-        let step = Excerpt::new(line.spec, line.args);
-        let subject = example::script_name(line.spec, line.args);
-        let finding = Finding {
+        let is_divisible = matches!(
+            line.spec.shard_rule(),
+            ShardRule::SplitSum | ShardRule::SplitValues
+        );
+        let verdict = match refusal {
+            Refusal::CrossSlot if is_divisible => {
+                self.judge_divisible(line.spec.is_write(), report)
+            }
+            _ => line.verdict(line.database, refusal, report),
+        };
+        let case = Case::of(
             verdict,
-            client: self.label(line.caller),
-            database: line.database,
-            subject: subject.unwrap_or_else(|| step.name().to_owned()),
-        };
-        report.add(finding, || step.to_string());
+            line.database,
+            &[&Excerpt::new(line.spec, line.args)],
+        );
+        match &mut self.script {
+            Some(script) => script.note(case),
+            None => report.add(self.sender(line.caller), case, 1),
+        }
     }
 
-    /// Judges a WATCH, or a command between MULTI and EXEC. A transaction counts once.
+    /// Judges a WATCH, or a command between MULTI and EXEC.
     fn take_step(&mut self, line: &Line<'_>, report: &mut Report) {
-        let (spec, args, transaction) = (line.spec, line.args, self.transaction(line.caller));
+        let (spec, args, rule) = (line.spec, line.args, line.spec.shard_rule());
+        let transaction = self.transactions.entry(line.caller.to_owned()).or_default();
         let before = std::mem::replace(&mut transaction.database, line.database);
-        let database = match spec.shard_rule() {
-            ShardRule::Select => before,
-            _ => line.database,
+        let database = if rule == ShardRule::Select {
+            before
+        } else {
+            line.database
         };
         let own = routing::need(spec, database, args);
         if own != Ok(Need::Nothing) {
             report.count_command(database);
+            transaction.command_count += 1;
         }
-        if transaction.is_refused {
-            return;
-        }
+        self.script = Script::of(line, own);
+        transaction.is_indivisible |= self.script.is_some() || !line.is_item();
+        transaction.has_write |= spec.is_write();
         let mut keys = args.iter().skip(1);
-        let need = match spec.shard_rule() {
+        let need = match rule {
             ShardRule::Watch => {
                 keys.try_fold(transaction.need, |it, key| it.with_key(database, key))
             }
             _ => transaction.need.with(spec, database, args),
         };
-        let needs_all_shards = spec.shard_rule().needs_all_shards();
         let verdict = match need {
-            _ if needs_all_shards => Verdict::AllShards,
-            Err(refusal) => Verdict::Refused(refusal),
+            _ if rule.needs_all_shards() => Verdict::AllShards,
+            Err(refusal) => line.verdict(database, refusal, report),
+            Ok(need) if need == transaction.need => return,
             Ok(need) => {
-                if need != transaction.need {
-                    (transaction.need, transaction.anchor) = (need, Some(Excerpt::new(spec, args)));
-                }
-                return self.begin_script(line, own.unwrap_or_default());
+                (transaction.need, transaction.anchor) = (need, Some(Excerpt::new(spec, args)));
+                return;
             }
         };
-        transaction.is_refused = true;
-        let anchor = transaction.anchor.take();
-        let anchor = anchor.filter(|_| own.is_ok() && !needs_all_shards);
-        let steps = Vec::from_iter(anchor.into_iter().chain([Excerpt::new(spec, args)]));
-        let names = Vec::from_iter(steps.iter().map(Excerpt::name));
-        let finding = Finding {
-            verdict,
-            client: self.label(line.caller),
-            database,
-            subject: format!("transaction with {}", names.join(" and ")),
-        };
-        let texts = steps.iter().map(Excerpt::to_string);
-        report.add(finding, || Vec::from_iter(texts).join("; "));
+        transaction.is_indivisible |= verdict != Verdict::Crossing(Crossing::Slots);
+        let is_alone =
+            own.is_err() || rule.needs_all_shards() || need == Err(Refusal::WholeKeyspace);
+        let (anchor, step) = (transaction.anchor.as_ref(), Excerpt::new(spec, args));
+        let steps = Vec::from_iter(anchor.filter(|_| !is_alone).into_iter().chain([&step]));
+        let mut case = Case::of(verdict, database, &steps);
+        case.subject.insert_str(0, "transaction with ");
+        keep_worse(&mut transaction.worst, case);
     }
 
-    fn begin_script(&mut self, line: &Line<'_>, need: Need) {
-        self.script = example::script_name(line.spec, line.args).map(|subject| Script {
-            client: self.label(line.caller),
-            database: line.database,
-            subject,
-            call: Excerpt::new(line.spec, line.args),
-            need,
-        });
-    }
-
-    /// Judges a command that a script has called. A run of a script counts once.
+    /// Judges a command that a script has called.
     fn take_call(&mut self, line: &Line<'_>, report: &mut Report) {
-        let check = |script: &Script| script.need.check_call(line.spec, line.database, line.args);
-        if let Some(Err(refusal)) = self.script.as_ref().map(check)
-            && let Some(script) = self.script.take()
-        {
-            if script.need == Need::Nothing {
-                report.count_command(script.database);
-            }
-            let finding = Finding {
-                verdict: Verdict::Refused(refusal),
-                client: script.client,
-                database: script.database,
-                subject: script.subject,
-            };
+        let Some(script) = &mut self.script else {
+            return;
+        };
+        let Err(refusal) = script.need.check_call(line.spec, line.database, line.args) else {
+            return;
+        };
+        if !std::mem::replace(&mut script.is_counted, true) {
+            report.count_command(script.database);
+            let transaction = self.transactions.get_mut(&script.caller);
+            transaction
+                .filter(|it| it.has_begun)
+                .into_iter()
+                .for_each(|it| it.command_count += 1);
+        }
+        let verdict = match line.verdict(line.database, refusal, report) {
+            Verdict::Crossing(_) if script.database != 0 => Verdict::EntersDatabaseZero,
+            verdict => verdict,
+        };
+        // A script may make many calls, and one example is enough.
+        if script.worst.as_ref().is_none_or(|it| verdict < it.verdict) {
             let inner = Excerpt::new(line.spec, line.args);
-            report.add(finding, || format!("{}, which calls {inner}", script.call));
+            script.note(Case {
+                example: format!("{}, which calls {inner}", script.call),
+                ..Case::of(verdict, script.database, &[&script.call, &inner])
+            });
         }
     }
 
-    /// Notes the name that a client gives itself, or else that of its library.
+    fn end_script(&mut self, report: &mut Report) {
+        let script = self.script.take();
+        let Some((caller, case)) = script.and_then(|it| Some((it.caller, it.worst?))) else {
+            return;
+        };
+        match self.transactions.get_mut(&caller).filter(|it| it.has_begun) {
+            Some(transaction) => keep_worse(&mut transaction.worst, case),
+            None => report.add(self.sender(&caller), case, 1),
+        }
+    }
+
+    fn end_transaction(&mut self, caller: &str, report: &mut Report) {
+        if let Some(transaction) = self.transactions.remove(caller)
+            && let Some(mut case) = transaction.worst
+        {
+            if case.verdict == Verdict::Crossing(Crossing::Slots) && !transaction.is_indivisible {
+                case.verdict = self.judge_divisible(transaction.has_write, report);
+            }
+            report.add(self.sender(caller), case, transaction.command_count);
+        }
+    }
+
+    /// Notes the names that a client gives itself and its library. MONITOR hides the user of a login.
     fn take_name(&mut self, line: &Line<'_>) {
         let is = |word: &[u8], name: &str| word.eq_ignore_ascii_case(name.as_bytes());
         match (line.spec.container, line.spec.name, line.args) {
-            ("client", "setname", [_, _, name]) => self.name(line.caller, name),
-            ("", "hello", [.., word, name]) if is(word, "setname") => self.name(line.caller, name),
-            ("client", "setinfo", [_, _, word, name])
-                if is(word, "lib-name") && !self.names.contains_key(line.caller) =>
-            {
-                self.name(line.caller, name);
+            ("client", "setname", [_, _, name]) => {
+                self.names_of(line.caller).own = example::masked(name)
+            }
+            ("client", "setinfo", [_, _, word, name]) if is(word, "lib-name") => {
+                self.names_of(line.caller).library = example::masked(name);
+            }
+            ("", "auth" | "reset", _) => self.names_of(line.caller).user.clear(),
+            ("", "hello", args) => {
+                let names = self.names_of(line.caller);
+                if args.iter().any(|word| is(word, "auth")) {
+                    names.user.clear();
+                }
+                if let [.., word, name] = args
+                    && is(word, "setname")
+                {
+                    names.own = example::masked(name);
+                }
             }
             _ => {}
         }
     }
 
-    fn name(&mut self, address: &str, name: &[u8]) {
+    fn names_of(&mut self, address: &str) -> &mut Names {
         if self.names.len() >= CLIENTS_MAX {
             self.names.clear();
         }
-        self.names.insert(address.to_owned(), example::masked(name));
+        self.names.entry(address.to_owned()).or_default()
     }
 
-    fn transaction(&mut self, address: &str) -> &mut Transaction {
-        if self.transactions.len() >= CLIENTS_MAX && !self.transactions.contains_key(address) {
-            self.transactions.clear();
+    /// Judges an operation over several slots that treats each key separately.
+    fn judge_divisible(&self, is_write: bool, report: &Report) -> Verdict {
+        match is_write {
+            _ if self.splits || !report.has_loans() => Verdict::Split,
+            true => Verdict::Crossing(Crossing::Divisible),
+            false => Verdict::Gathered,
         }
-        self.transactions.entry(address.to_owned()).or_default()
     }
 
-    /// Names a client by its host and its name. Its port changes with each connection.
-    fn label(&self, address: &str) -> String {
+    /// Names a client by its host and its names. Its port changes with each connection.
+    fn sender(&self, address: &str) -> Sender {
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-        match self.names.get(address).filter(|name| !name.is_empty()) {
+        let Names { own, library, user } = self.names.get(address).cloned().unwrap_or_default();
+        let [own, library, user] =
+            [own, library, user].map(|it| Some(it).filter(|it| !it.is_empty()));
+        let client = match own.as_ref().or(library.as_ref()) {
             Some(name) => format!("{host} ({name})"),
             None => host.to_owned(),
+        };
+        Sender {
+            client,
+            library,
+            user,
         }
+    }
+}
+
+impl Script {
+    /// Returns `None` unless the line runs a script. `need` is that of its request.
+    fn of(line: &Line<'_>, need: Result<Need, Refusal>) -> Option<Script> {
+        Some(Script {
+            subject: example::script_name(line.spec, line.args)?,
+            caller: line.caller.to_owned(),
+            database: line.database,
+            call: Excerpt::new(line.spec, line.args),
+            need: need.unwrap_or_default(),
+            is_counted: need != Ok(Need::Nothing),
+            worst: None,
+        })
+    }
+
+    fn note(&mut self, case: Case) {
+        let subject = self.subject.clone();
+        keep_worse(&mut self.worst, Case { subject, ..case });
+    }
+}
+
+impl Line<'_> {
+    /// Returns true if a transaction of such commands can run in parts, each with some of its keys.
+    fn is_item(&self) -> bool {
+        let key_count = || command_keys(self.spec, self.args).map_or(0, |it| it.len());
+        match self.spec.shard_rule() {
+            ShardRule::Watch | ShardRule::Sort => false,
+            _ => matches!(self.spec.handler, Handler::Session) || key_count() == 1,
+        }
+    }
+
+    /// Judges a command that leaves the slot of its operation. Loans serve most of them.
+    fn verdict(&self, database: u8, refusal: Refusal, report: &Report) -> Verdict {
+        if !report.has_loans() || self.spec.shard_rule() == ShardRule::Migrate {
+            return Verdict::Refused(refusal);
+        }
+        match (
+            Reach::default().add(self.spec, database, self.args),
+            refusal,
+        ) {
+            (Err(Refusal::TwoDatabases), _) => Verdict::SwapsDatabaseZero,
+            (Err(refusal), _) => Verdict::Refused(refusal),
+            (_, Refusal::CrossSlot) => Verdict::Crossing(Crossing::Slots),
+            (_, Refusal::UndeclaredKey) => Verdict::Crossing(Crossing::UndeclaredKey),
+            (_, Refusal::SortPattern) => Verdict::Crossing(Crossing::SortPattern),
+            (_, Refusal::TwoDatabases) => Verdict::Crossing(Crossing::TwoDatabases),
+            (_, Refusal::WholeKeyspace | Refusal::Following) => Verdict::Refused(refusal),
+        }
+    }
+}
+
+fn keep_worse(worst: &mut Option<Case>, case: Case) {
+    if worst.as_ref().is_none_or(|it| case.verdict < it.verdict) {
+        *worst = Some(case);
     }
 }
 
@@ -251,13 +386,19 @@ pub(super) fn take_replicas(info: &[u8], report: &mut Report) {
     // The lines of the cluster's own members lack this field.
     let replicas = info.lines().filter(|line| line.contains(",pending="));
     for (host, _) in replicas.filter_map(|line| line.split_once(":ip=")?.1.split_once(',')) {
-        let finding = Finding {
-            verdict: Verdict::Replica,
+        let sender = Sender {
             client: host.to_owned(),
+            library: None,
+            user: None,
+        };
+        let case = Case {
+            verdict: Verdict::Replica,
             database: 0,
             subject: "PSYNC".to_owned(),
+            example: "PSYNC".to_owned(),
+            prefixes: Vec::new(),
         };
-        report.add(finding, || "PSYNC".to_owned());
+        report.add(sender, case, 0);
     }
 }
 

@@ -1,45 +1,73 @@
 //! Counts the findings of a check, and prints them with advice.
 
-use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
+use std::collections::{BTreeMap, BTreeSet};
+use std::{cmp::Reverse, fmt, time::Duration};
 
-use kv::routing::Refusal;
 use serde_json::{Value, json};
 
+use super::example::Excerpt;
+use super::verdict::Verdict;
 use crate::progress::grouped;
 
 /// The most findings that are listed. Further ones are only counted.
 const FINDINGS_MAX: usize = 1_000;
 
-/// The fate of a command in a sharded cluster, worst first.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Verdict {
-    Refused(Refusal),
-    /// A transaction has a command that [needs all shards](kv::ShardRule::needs_all_shards).
-    AllShards,
-    /// A Redis replica is attached.
-    Replica,
-    /// The relay runs it once for each slot, so it is not atomic.
-    Split,
+/// The most prefixes of one finding.
+const PREFIXES_MAX: usize = 6;
+
+/// The most senders in the text. The JSON has all.
+const SENDERS_SHOWN: usize = 10;
+
+/// The connections of one host that have the same names.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Sender {
+    /// The host, with the connection's name or else that of its library.
+    pub(super) client: String,
+    pub(super) library: Option<String>,
+    pub(super) user: Option<String>,
 }
 
-/// A kind of command, transaction or script of one client.
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Finding {
+/// One command, transaction or script with its verdict.
+#[derive(Debug)]
+pub(super) struct Case {
     pub(super) verdict: Verdict,
-    pub(super) client: String,
     pub(super) database: u8,
     pub(super) subject: String,
+    pub(super) example: String,
+    pub(super) prefixes: Vec<String>,
+}
+
+/// A kind of case of one sender.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Finding {
+    verdict: Verdict,
+    sender: Sender,
+    database: u8,
+    subject: String,
+}
+
+/// The cases of one finding.
+#[derive(Debug, Default)]
+struct Tally {
+    count: u64,
+    /// Their commands with keys.
+    command_count: u64,
+    /// The first example, and the first prefixes.
+    example: String,
+    prefixes: BTreeSet<String>,
 }
 
 /// The result of a check.
 #[derive(Debug, Default)]
 pub(super) struct Report {
-    /// The count and the first example of each finding.
-    findings: BTreeMap<Finding, (u64, String)>,
+    feature_level: u64,
+    findings: BTreeMap<Finding, Tally>,
     /// The commands with keys, by database.
     commands: BTreeMap<u8, u64>,
     refused_count: u64,
     split_count: u64,
+    /// The commands with keys that would cross shards, alone or in their transactions.
+    crossing_count: u64,
     unlisted_count: u64,
     /// The nodes that were not watched all the time, each with the reason.
     gaps: BTreeMap<String, String>,
@@ -48,22 +76,40 @@ pub(super) struct Report {
 }
 
 impl Report {
+    pub(super) fn new(feature_level: u64) -> Report {
+        Report {
+            feature_level,
+            ..Report::default()
+        }
+    }
+
     pub(super) fn count_command(&mut self, database: u8) {
         *self.commands.entry(database).or_default() += 1;
     }
 
-    pub(super) fn add(&mut self, finding: Finding, example: impl FnOnce() -> String) {
-        match finding.verdict {
+    /// Adds a case that has `command_count` commands with keys.
+    pub(super) fn add(&mut self, sender: Sender, case: Case, command_count: u64) {
+        match case.verdict {
+            Verdict::Crossing(_) => self.crossing_count += command_count,
             Verdict::Split => self.split_count += 1,
-            _ => self.refused_count += 1,
+            verdict => self.refused_count += u64::from(verdict.is_refused()),
         }
-        if let Some((count, _)) = self.findings.get_mut(&finding) {
-            *count += 1;
-        } else if self.findings.len() < FINDINGS_MAX {
-            self.findings.insert(finding, (1, example()));
-        } else {
-            self.unlisted_count += 1;
+        let finding = Finding {
+            verdict: case.verdict,
+            sender,
+            database: case.database,
+            subject: case.subject,
+        };
+        if self.findings.len() >= FINDINGS_MAX && !self.findings.contains_key(&finding) {
+            return self.unlisted_count += 1;
         }
+        let tally = self.findings.entry(finding).or_insert_with(|| Tally {
+            example: case.example,
+            ..Tally::default()
+        });
+        (tally.count, tally.command_count) = (tally.count + 1, tally.command_count + command_count);
+        let room = PREFIXES_MAX - tally.prefixes.len();
+        tally.prefixes.extend(case.prefixes.into_iter().take(room));
     }
 
     pub(super) fn add_gap(&mut self, node: &str, reason: String) {
@@ -72,6 +118,11 @@ impl Report {
 
     pub(super) fn finish(&mut self, node_count: usize, duration: Duration) {
         (self.node_count, self.duration) = (node_count, duration);
+    }
+
+    /// Returns true if shards of this feature level serve operations over several slots.
+    pub(super) fn has_loans(&self) -> bool {
+        self.feature_level >= shards::loans::LEVEL.into()
     }
 
     /// Returns true if no command would be refused.
@@ -85,30 +136,45 @@ impl Report {
 
     pub(super) fn counts(&self) -> String {
         format!(
-            "{} commands with keys, {} refused, {} split",
-            grouped(self.commands.values().sum()),
+            "{} commands with keys, {} refused, {} crossing, {} split",
+            grouped(self.command_count()),
             grouped(self.refused_count),
+            grouped(self.crossing_count),
             grouped(self.split_count)
         )
     }
 
+    /// Returns a sentence about the crossing commands, if there are any. The keys of some share a shard by chance.
+    pub(super) fn crossing_share(&self) -> Option<String> {
+        (self.crossing_count > 0).then(|| {
+            let share = self.percent(self.crossing_count);
+            format!("{share:.1} % of the commands with keys can cross shards; those work, but do not scale")
+        })
+    }
+
     pub(super) fn to_text(&self) -> String {
         let mut lines = Vec::new();
-        let findings = self.sorted();
-        for group in findings.chunk_by(|a, b| a.0.verdict == b.0.verdict) {
+        for group in self.sorted().chunk_by(|a, b| a.0.verdict == b.0.verdict) {
             let (_, heading, advice) = group[0].0.verdict.words();
             lines.push(format!("{heading}:"));
-            for (finding, count, example) in group {
-                let (count, subject, client) = (grouped(*count), &finding.subject, &finding.client);
-                let database = finding.database;
-                lines.push(format!(
-                    "{count:>9}  {subject}, from {client}, database {database}"
-                ));
-                if subject != *example {
-                    lines.push(format!("{:9}  for example: {example}", ""));
-                }
-            }
+            lines.extend(
+                group
+                    .iter()
+                    .flat_map(|(finding, tally)| finding.lines(tally)),
+            );
             lines.push(format!("  What to do: {advice}\n"));
+        }
+        let senders = self.senders();
+        if !senders.is_empty() {
+            lines.push(
+                "Senders of crossing commands, with their share of all commands with keys:"
+                    .to_owned(),
+            );
+            let shown = senders.iter().take(SENDERS_SHOWN);
+            lines.extend(
+                shown.map(|(sender, count)| format!("{:>7.1} %  {sender}", self.percent(*count))),
+            );
+            lines.push(String::new());
         }
         if self.unlisted_count > 0 {
             let count = grouped(self.unlisted_count);
@@ -127,51 +193,97 @@ impl Report {
             "Watched {nodes} {noun} for {seconds} s: {}.",
             self.counts()
         ));
+        lines.extend(self.crossing_share().map(|it| it + "."));
+        if !self.has_loans() && !self.findings.is_empty() {
+            lines.push(format!(
+                "The cluster runs at feature level {}. From level {} on, shards serve operations over several slots.",
+                self.feature_level,
+                shards::loans::LEVEL
+            ));
+        }
         lines.push(self.conclusion().to_owned());
         lines.join("\n")
     }
 
     pub(super) fn to_json(&self) -> Value {
-        let findings = self.sorted().into_iter().map(|(finding, count, example)| {
+        let findings = self.sorted().into_iter().map(|(finding, tally)| {
             let (reason, _, advice) = finding.verdict.words();
             json!({
-                "refused": finding.verdict != Verdict::Split,
+                "refused": finding.verdict.is_refused(),
+                "crossing": matches!(finding.verdict, Verdict::Crossing(_)),
                 "reason": reason,
-                "client": finding.client,
+                "client": finding.sender.client,
+                "library": finding.sender.library,
+                "user": finding.sender.user,
                 "database": finding.database,
                 "subject": finding.subject,
-                "count": count,
-                "example": example,
+                "count": tally.count,
+                "example": tally.example,
+                "prefixes": tally.prefixes,
                 "advice": advice,
+            })
+        });
+        let senders = self.senders().into_iter().map(|(sender, count)| {
+            json!({
+                "client": sender.client,
+                "library": sender.library,
+                "user": sender.user,
+                "crossing": count,
+                "crossing_percent": self.percent(count),
             })
         });
         json!({
             "fit": self.is_fit(),
             "complete": self.is_complete(),
+            "feature_level": self.feature_level,
             "nodes": self.node_count,
             "seconds": self.duration.as_secs(),
-            "commands": self.commands.values().sum::<u64>(),
+            "commands": self.command_count(),
             "commands_by_database": self.commands,
             "refused": self.refused_count,
             "split": self.split_count,
+            "crossing": self.crossing_count,
+            "crossing_percent": self.percent(self.crossing_count),
             "unlisted": self.unlisted_count,
             "findings": findings.collect::<Value>(),
+            "senders": senders.collect::<Value>(),
             "gaps": self.gaps,
         })
     }
 
+    fn command_count(&self) -> u64 {
+        self.commands.values().sum()
+    }
+
+    /// Returns the share of some commands. It is rounded up to a tenth, so that a few do not look like none.
+    fn percent(&self, count: u64) -> f64 {
+        (count * 1_000).div_ceil(self.command_count().max(1)) as f64 / 10.0
+    }
+
     /// Returns the findings by verdict, and the most frequent first.
-    fn sorted(&self) -> Vec<(&Finding, u64, &String)> {
-        let findings = self.findings.iter();
-        let mut findings = Vec::from_iter(findings.map(|(it, (count, text))| (it, *count, text)));
-        findings.sort_by_key(|(finding, count, _)| (finding.verdict, Reverse(*count)));
+    fn sorted(&self) -> Vec<(&Finding, &Tally)> {
+        let mut findings = Vec::from_iter(&self.findings);
+        findings.sort_by_key(|(finding, tally)| (finding.verdict, Reverse(tally.count)));
         findings
+    }
+
+    /// Returns the senders of crossing commands with their number, the busiest first.
+    fn senders(&self) -> Vec<(&Sender, u64)> {
+        let mut counts = BTreeMap::new();
+        for (finding, tally) in &self.findings {
+            if matches!(finding.verdict, Verdict::Crossing(_)) {
+                *counts.entry(&finding.sender).or_default() += tally.command_count;
+            }
+        }
+        let mut counts = Vec::from_iter(counts);
+        counts.sort_by_key(|(_, count)| Reverse(*count));
+        counts
     }
 
     fn conclusion(&self) -> &'static str {
         match (self.is_fit(), self.commands.is_empty()) {
             (false, _) => {
-                "Shards would break these clients. Change them before the first add-shard."
+                "Shards would break the clients whose commands are refused. Change them before the first add-shard."
             }
             (true, true) => "The check saw nothing to judge. Run it while your applications work.",
             (true, false) => "A sharded cluster would serve all these commands.",
@@ -179,58 +291,47 @@ impl Report {
     }
 }
 
-impl Verdict {
-    /// Returns the name for programs, the heading and the advice.
-    fn words(self) -> (&'static str, &'static str, &'static str) {
-        match self {
-            Verdict::Refused(Refusal::CrossSlot) => (
-                "cross-slot",
-                "Refused, because the keys are in several slots",
-                "Give these keys one hash tag, as in {jobs}:wait and {jobs}:active. If the commands need \
-                 not be atomic, send them without MULTI. Or move the application to one of the \
-                 databases 1 to 15, which stay whole on the first shard.",
-            ),
-            Verdict::Refused(Refusal::UndeclaredKey) => (
-                "undeclared-key",
-                "Refused, because a script uses a key outside the slot of its declared keys",
-                "Declare at least one key, and give all keys of the script its hash tag. Or move the \
-                 application to one of the databases 1 to 15.",
-            ),
-            Verdict::Refused(Refusal::TwoDatabases) => (
-                "two-databases",
-                "Refused, because one operation uses database 0 and another",
-                "Keep these keys in one database, or copy them with DUMP and RESTORE.",
-            ),
-            Verdict::Refused(Refusal::WholeKeyspace) => (
-                "whole-keyspace",
-                "Refused, because a script or transaction covers all keys of database 0",
-                "Send that command by itself to every shard, or use one of the databases 1 to 15.",
-            ),
-            Verdict::Refused(Refusal::SortPattern) => (
-                "sort-pattern",
-                "Refused, because a pattern of SORT can name keys in other slots",
-                "Put the hash tag of the sorted key before the * of each BY and GET pattern.",
-            ),
-            Verdict::Refused(Refusal::Following) => (
-                "following",
-                "Refused, because a sharded cluster cannot follow a Redis",
-                "Finish the switch from Redis first.",
-            ),
-            Verdict::AllShards => (
-                "all-shards",
-                "Refused, because a transaction runs in one shard, and this command concerns all",
-                "Send that command outside of MULTI.",
-            ),
-            Verdict::Replica => (
-                "replica",
-                "Refused, because a Redis replica would get only one shard",
-                "Stop the replica, or plan one for the direct port of each shard.",
-            ),
-            Verdict::Split => (
-                "split",
-                "Served, but not atomically, because the keys are in several slots",
-                "Nothing, unless these commands must be atomic. Then give their keys one hash tag.",
-            ),
+impl Case {
+    /// Describes a case by the commands that cause it.
+    pub(super) fn of(verdict: Verdict, database: u8, steps: &[&Excerpt]) -> Case {
+        Case {
+            verdict,
+            database,
+            subject: Vec::from_iter(steps.iter().map(|it| it.name())).join(" and "),
+            example: Vec::from_iter(steps.iter().map(ToString::to_string)).join("; "),
+            prefixes: steps.iter().flat_map(|it| it.prefixes.clone()).collect(),
+        }
+    }
+}
+
+impl Finding {
+    fn lines(&self, tally: &Tally) -> Vec<String> {
+        let (count, subject, sender) = (grouped(tally.count), &self.subject, &self.sender);
+        let mut lines = vec![format!(
+            "{count:>9}  {subject}, from {sender}, database {}",
+            self.database
+        )];
+        if *subject != tally.example {
+            lines.push(format!("{:9}  for example: {}", "", tally.example));
+        }
+        if !tally.prefixes.is_empty() {
+            let prefixes = Vec::from_iter(tally.prefixes.iter().map(String::as_str));
+            lines.push(format!("{:9}  keys: {}", "", prefixes.join(" ")));
+        }
+        lines
+    }
+}
+
+impl fmt::Display for Sender {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(&self.client)?;
+        let is_new = |name: &&String| !self.client.ends_with(&format!("({name})"));
+        if let Some(library) = self.library.as_ref().filter(is_new) {
+            write!(formatter, ", library {library}")?;
+        }
+        match self.user.as_ref().filter(|name| *name != "default") {
+            Some(user) => write!(formatter, ", user {user}"),
+            None => Ok(()),
         }
     }
 }

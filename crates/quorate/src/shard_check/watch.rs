@@ -34,6 +34,7 @@ pub(super) struct Nodes<'a> {
     /// The name of each for people, and its address if that is known.
     members: Vec<(String, Option<Address>)>,
     login: &'a Login,
+    feature_level: u64,
 }
 
 /// A connection that streams a node's commands.
@@ -52,9 +53,10 @@ impl<'a> Nodes<'a> {
         if nodes.peek().is_none() {
             return Err(Failure::running(Status::new(rows.clone()).sentence()));
         }
-        if nodes.any(|node| node.is_sharded()) {
+        if nodes.clone().any(|node| node.is_sharded()) {
             return Ok(None);
         }
+        let feature_level = nodes.map(|node| node.feature_level()).fold(0, u64::max);
         let members = rows.iter().filter_map(|row| {
             // A seed may be a load balancer, which leads to another node the next time.
             let node = row.node.as_ref().ok().filter(|it| it.members.len() > 1);
@@ -62,7 +64,11 @@ impl<'a> Nodes<'a> {
             Some((format!("node {}", row.id?), own.or(row.address.clone())))
         });
         let members = members.collect();
-        Ok(Some(Nodes { members, login }))
+        Ok(Some(Nodes {
+            members,
+            login,
+            feature_level,
+        }))
     }
 
     /// Watches until the time is over or `stop` is set. Fails if no node can be watched.
@@ -71,7 +77,7 @@ impl<'a> Nodes<'a> {
         let count = monitors.iter().flatten().count();
         let (all, seconds) = (monitors.len(), duration.as_secs());
         eprintln!("quorate: watching the commands of {count} of {all} nodes for {duration:?}");
-        let (report, started) = (Mutex::new(Report::default()), Instant::now());
+        let (report, started) = (Mutex::new(Report::new(self.feature_level)), Instant::now());
         thread::scope(|scope| {
             for ((name, address), monitor) in self.members.iter().zip(monitors) {
                 let report = &report;
@@ -144,7 +150,13 @@ impl Monitor {
         let mut connection = Connection::open(address, login, NODE_TIMEOUT)?;
         // Without the right to this command, older connections merely lack their names.
         let clients = connection.call(&["CLIENT", "LIST"], NODE_TIMEOUT)?;
-        let judge = Judge::new(clients.as_bytes().unwrap_or_default());
+        // Without the right to CONFIG GET, the setting counts as off.
+        let setting = connection.call(&["CONFIG", "GET", "split-commands"], NODE_TIMEOUT)?;
+        let value = setting.as_slice().and_then(|it| it.last()?.as_bytes());
+        let judge = Judge::new(
+            clients.as_bytes().unwrap_or_default(),
+            value == Some(b"yes"),
+        );
         let replication = connection.call(&["INFO", "replication"], NODE_TIMEOUT)?;
         connection.set_line_bytes_max(LINE_BYTES_MAX);
         match connection.call(&["MONITOR"], NODE_TIMEOUT)?.as_error() {
@@ -165,6 +177,12 @@ impl Monitor {
     fn read(mut self, report: &Mutex<Report>, stop: &AtomicBool) -> Option<String> {
         let replication = self.replication.as_bytes().unwrap_or_default();
         take_replicas(replication, &mut lock(report));
+        let gap = self.read_lines(report, stop);
+        self.judge.finish(&mut lock(report));
+        gap
+    }
+
+    fn read_lines(&mut self, report: &Mutex<Report>, stop: &AtomicBool) -> Option<String> {
         let mut take = |line: &resp::Value| {
             let line = line.as_bytes().unwrap_or_default();
             self.judge.take(line, &mut lock(report));
