@@ -408,6 +408,8 @@ impl Node<'_> {
             return Some(limits::BEHIND_ON_FULL_DISK.to_owned());
         }
         if self.gateway.busy_script().is_some() && !commands::allowed_while_busy(spec, args)
+            // The script may have ended in this turn.
+            && self.group.store().paused_command().is_some()
             // The request's own shard decides.
             && !(self.relays_for(client) && self.session(client).db() == 0 && !spec.key_specs.is_empty())
         {

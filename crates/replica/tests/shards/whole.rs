@@ -206,6 +206,18 @@ fn a_function_is_shown_and_killed_from_another_shard() {
 }
 
 #[test]
+fn a_request_behind_a_killed_script_gets_no_busy() {
+    let mut shards = Shards::resting(2, 1);
+    let caller = shards.group(2).client(1);
+    ask(&mut shards, 2, "CONFIG SET busy-reply-threshold 10");
+    send(&mut shards, 2, caller, "EVAL repeat\tuntil(false) 0;PING");
+    shards.run_until("BUSY", |it| ask(it, 2, "PING").starts_with("-BUSY"));
+    assert_eq!(ask(&mut shards, 2, "SCRIPT KILL"), "OK");
+    assert_has(&show(&shards.reply(2, caller)), "killed by user");
+    assert_eq!(show(&shards.reply(2, caller)), "PONG");
+}
+
+#[test]
 fn the_last_shard_answers_for_the_cluster() {
     let mut shards = Shards::resting(2, 1);
     fill(&mut shards, 10, "v");
