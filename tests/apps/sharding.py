@@ -35,5 +35,5 @@ def check_for_shards(application: Application, folder: pathlib.Path) -> str:
         kind = (finding["reason"], finding["subject"])
         counts[kind] = counts.get(kind, 0) + finding["count"]
         examples.setdefault(kind, finding["example"])
-    summary = f"{report['commands']} commands with keys, {report['refused']} refused"
+    summary = f"{report['commands']} commands with keys, {report['refused']} refused, {report['crossing_percent']} % crossing"
     return "\n".join([summary, *(f"{count:12}  {kind[0]}: {examples[kind]}" for kind, count in counts.items())])

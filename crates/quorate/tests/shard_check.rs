@@ -185,6 +185,29 @@ fn the_check_tells_who_would_cross_shards_and_still_succeeds() {
 }
 
 #[test]
+fn the_check_follows_split_commands() {
+    let cluster = Cluster::start(&Plan::of(1));
+    let mut client = cluster.node(1).connect();
+    for (setting, expected) in [
+        ("no", ["cross-slot", "splittable", "splittable", "gathered"]),
+        ("yes", ["cross-slot", "split", "split", "split"]),
+    ] {
+        send(&mut client, &format!("CONFIG SET split-commands {setting}"));
+        let mut check = start(&cluster, &["--json"]);
+        send(
+            &mut client,
+            "DEL a b; MULTI; INCR a; INCR b; EXEC; MULTI; GET a; GET b; EXEC",
+        );
+        send(&mut client, "MULTI; DECR a; DECR b; PUBLISH news 1; EXEC");
+        assert_eq!(interrupt(&mut check), 0);
+        let report: Value = serde_json::from_str(&check.wait_for("\"findings\"")).expect("JSON");
+        let findings = findings(&report);
+        let reasons = Vec::from_iter(findings.iter().filter_map(|it| it.split(' ').nth(1)));
+        assert_eq!(reasons, expected, "{findings:?}");
+    }
+}
+
+#[test]
 fn the_check_finds_a_refusal_behind_a_crossing() {
     let cluster = Cluster::start(&Plan::of(1));
     let (mut client, mut check) = (cluster.node(1).connect(), start(&cluster, &["--json"]));

@@ -77,7 +77,7 @@ fn take_misses<K>(
     if has_missed {
         follow_owners(shared, shard, &all);
         read.learn(&all, &mut shared.lent);
-        shared.redirect_count += 1;
+        shared.miss_count += 1;
     }
     has_missed
 }

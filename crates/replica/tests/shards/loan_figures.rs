@@ -109,6 +109,20 @@ fn misses_are_no_errors_and_no_monitor_or_slow_log_shows_them() {
         assert_eq!(plain.ask(&mut shards, &format!("GETRANGE {b} 9 9")), "");
         assert!(counts(&mut shards, 3)[1] > before, "{name}");
     }
+    // A read of several shards misses in one of its parts. A waiting read misses when its key leaves.
+    let before = counts(&mut shards, 3)[1];
+    lender.ask(&mut shards, &format!("COPY {a} {b}"));
+    assert_eq!(plain.ask(&mut shards, &format!("EXISTS {a} {b}")), "1");
+    assert_eq!(counts(&mut shards, 3)[1], before + 1);
+    await_returns(&mut shards);
+    plain.send(&mut shards, &format!("XREAD BLOCK 0 STREAMS {{{b}}}s $"));
+    shards.run_ms(200);
+    lender.ask(
+        &mut shards,
+        &format!("COPY {a} {{{b}}}s;XADD {{{b}}}s 1-1 f v"),
+    );
+    assert!(plain.reply(&mut shards).contains("1-1"));
+    assert!(matches!(counts(&mut shards, 3), [_, misses, 0, 0] if misses > before + 1));
     shards.run_ms(100);
     let lines = monitors.map(|it| shards.group(it.0).replies(it.1)).concat();
     let [stats, slow] = ["INFO commandstats errorstats", "SLOWLOG GET -1"].map(|line| {
@@ -193,4 +207,24 @@ fn the_count_of_loans_outlasts_the_installation_of_a_snapshot() {
         it.group(2).node(follower).snapshots_installed > 0
     });
     assert_eq!(shards.group(2).replica(follower).metrics().loans_begun, 1);
+}
+
+#[test]
+fn only_the_first_shard_is_crowded_and_only_until_its_loans_end() {
+    let mut shards = Shards::new(1, |config| config.shard_limits.piece_bytes = 32 << 10);
+    shards.add();
+    shards.rest();
+    let [a, b] = [1, 2].map(|group| key_of(&mut shards, group));
+    let crowded = |shards: &mut Shards| [1, 2].map(|group| metrics(shards, group).loans_crowded);
+    // A wait keeps its keys.
+    for round in 1..=5 {
+        assert_eq!(crowded(&mut shards), [false, false]);
+        let keys = String::from_iter((0..3_300).map(|number| format!(" {{{b}}}{round}:{number}")));
+        Plain::new(&mut shards, 1).send(&mut shards, &format!("BLPOP {a}{keys} 0"));
+        shards.run_until("it borrows", |it| metrics(it, 1).loan_keys == round * 3_300);
+    }
+    assert_eq!(crowded(&mut shards), [true, false]);
+    Plain::new(&mut shards, 1).ask(&mut shards, &format!("RPUSH {a} 1 2 3 4 5"));
+    await_returns(&mut shards);
+    assert_eq!(crowded(&mut shards), [false, false]);
 }
