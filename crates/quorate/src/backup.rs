@@ -213,7 +213,14 @@ fn take_to_folder(arguments: &BackupArguments, folder: &Address) -> Result<ExitC
     };
     let connection = cluster.into_connection().expect("the node of the offer");
     let name_of = |meta: &snapshot::Meta| Name::of(meta, Timestamp::now());
-    let (name, report) = upload::upload(connection, offer, &bucket, name_of, &mut watcher())?;
+    let (name, report) = upload::upload(
+        connection,
+        offer,
+        &bucket,
+        name_of,
+        &mut |_| {},
+        &mut watcher(),
+    )?;
     let deleted = delete(name, report.bytes)?;
     let file = path_of(&address_of(name));
     describe(&file, &report, deleted.as_deref(), arguments.format)

@@ -20,7 +20,8 @@ use crate::{
 /// The name of the manifest.
 pub(super) const MANIFEST: &str = "shards.json";
 const MANIFEST_BYTES_MAX: u64 = 16 << 20;
-const VERSION: u64 = 1;
+/// The newest version. Only a backup with keys in flight has it, because older releases would export none of them.
+const VERSION: u64 = 2;
 
 /// A complete backup of all shards.
 pub(crate) struct Set {
@@ -29,6 +30,8 @@ pub(crate) struct Set {
     cluster: String,
     /// Invariant: ascending, and the first shard is among them.
     parts: Vec<Part>,
+    /// The keys that no part counts, because they were [in flight](kv::export::InFlight).
+    keys_in_flight: u64,
 }
 
 /// The snapshot of one shard.
@@ -45,14 +48,24 @@ pub(crate) struct Part {
 
 impl Set {
     /// Writes the manifest of snapshots that are stored.
-    pub(super) fn create(bucket: &Bucket, cluster: u64, parts: Vec<Part>) -> Result<Set, Failure> {
+    pub(super) fn create(
+        bucket: &Bucket,
+        cluster: u64,
+        parts: Vec<Part>,
+        keys_in_flight: u64,
+    ) -> Result<Set, Failure> {
         let set = Set {
             folder: bucket.address().clone(),
             cluster: cluster_id(cluster),
             parts,
+            keys_in_flight,
         };
-        let manifest =
-            json!({"version": VERSION, "cluster": set.cluster, "shards": set.parts_json()});
+        let manifest = json!({
+            "version": if keys_in_flight > 0 { VERSION } else { 1 },
+            "cluster": set.cluster,
+            "shards": set.parts_json(),
+            "keys_in_flight": keys_in_flight,
+        });
         let stored = bucket.put(MANIFEST, format!("{manifest:#}\n"));
         stored.map(|()| set).map_err(upload::not_stored)
     }
@@ -67,7 +80,7 @@ impl Set {
         let text = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes);
         let manifest: Value = serde_json::from_slice(text).unwrap_or_default();
         let problem = match (manifest["version"].as_u64(), Set::parse(folder, &manifest)) {
-            (Some(VERSION), Some(set)) => return Ok(Some(set)),
+            (Some(1..=VERSION), Some(set)) => return Ok(Some(set)),
             (Some(version), _) if version > VERSION => "needs a newer quorate",
             _ => "is damaged; `quorate restore` also takes each shard's file by its name",
         };
@@ -136,7 +149,10 @@ impl Set {
         format: Format,
     ) -> Result<ExitCode, Failure> {
         let counts = self.parts.iter().map(|it| it.keys);
-        let (keys, bytes) = (counts.fold(0, u64::saturating_add), self.bytes());
+        let (keys, bytes) = (
+            counts.fold(self.keys_in_flight, u64::saturating_add),
+            self.bytes(),
+        );
         let first = &self.parts[0];
         let text = format!(
             "{}: good: {} keys in {} shards of cluster {}, as of {} s ago, {}",
@@ -151,6 +167,7 @@ impl Set {
             "file": self.folder.to_string(),
             "cluster": self.cluster,
             "keys": keys,
+            "keys_in_flight": self.keys_in_flight,
             "index": first.offer.index,
             "term": first.offer.term,
             "time_ms": first.time_ms,
@@ -172,6 +189,7 @@ impl Set {
             folder: folder.clone(),
             cluster: manifest["cluster"].as_str()?.to_owned(),
             parts,
+            keys_in_flight: manifest["keys_in_flight"].as_u64().unwrap_or(0),
         })
     }
 }
@@ -180,16 +198,15 @@ impl Part {
     /// The problem of a snapshot that the manifest does not describe.
     pub(crate) const FOREIGN: &str = "belongs to another backup than the manifest beside it";
 
-    pub(super) fn new(share: &Share, report: &Report) -> Result<Part, Failure> {
-        let summary = replica::summary(&report.meta.head).map_err(upload::not_stored)?;
-        Ok(Part {
+    pub(super) fn new(share: &Share, report: &Report, keys: u64) -> Part {
+        Part {
             number: share.number,
             slots: share.slots.to_string(),
             has_departed_keys: share.has_departed_keys,
-            keys: summary.keys,
+            keys,
             time_ms: report.meta.time_ms,
             offer: Offer::of(report),
-        })
+        }
     }
 
     pub(super) fn file_name(number: ShardId) -> String {

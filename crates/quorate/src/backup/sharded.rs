@@ -8,6 +8,7 @@ use std::{
 
 use bucket::{Address, Bucket};
 use jiff::Timestamp;
+use kv::export::{InFlight, KeyReader, LoanRecords};
 use shards::State;
 
 use super::{
@@ -38,6 +39,16 @@ const ATTEMPTS_PATIENCE: Duration = Duration::from_secs(60);
 struct Shared {
     bytes: AtomicU64,
     has_failed: AtomicBool,
+}
+
+/// The facts that the blocks of a snapshot give while it is stored.
+#[derive(Default)]
+struct Tally {
+    /// The keys of this shard's clients. The count in the head includes the records of loans.
+    key_count: u64,
+    reader: KeyReader,
+    loans: LoanRecords,
+    error: Option<kv::LoadError>,
 }
 
 /// Stores a backup of all shards in the folder that `folder_of` chooses for its name. `known` is the state
@@ -84,7 +95,14 @@ fn store(marked: Vec<Marked>, folder_of: impl Fn(Name) -> Address) -> Result<(Na
     let bucket = stored::open_bucket(&folder_of(name))?;
     let files = Vec::from_iter(marked.iter().map(|it| Part::file_name(it.share.number)));
     let stored = store_all(marked, &bucket).and_then(|parts| {
-        let set = Set::create(&bucket, name.owner.0, parts);
+        let (parts, loans): (Vec<_>, Vec<_>) = parts.into_iter().unzip();
+        let in_flight = InFlight::among(&loans).map_err(upload::not_stored)?;
+        let set = Set::create(
+            &bucket,
+            name.owner.0,
+            parts,
+            in_flight.keys().count() as u64,
+        );
         Ok((name, set?))
     });
     if stored.is_err() {
@@ -96,9 +114,9 @@ fn store(marked: Vec<Marked>, folder_of: impl Fn(Name) -> Address) -> Result<(Na
 }
 
 /// Fetches the snapshots side by side, because a node keeps an unread one open only for a minute.
-fn store_all(marked: Vec<Marked>, bucket: &Bucket) -> Result<Vec<Part>, Setback> {
+fn store_all(marked: Vec<Marked>, bucket: &Bucket) -> Result<Vec<(Part, LoanRecords)>, Setback> {
     let shared = &Shared::default();
-    let outcomes: Vec<Option<Result<Part, Setback>>> = thread::scope(|scope| {
+    let outcomes: Vec<Option<Result<_, Setback>>> = thread::scope(|scope| {
         let spawn = |leader| {
             scope.spawn(move || {
                 let outcome = store_one(leader, bucket, shared);
@@ -124,7 +142,11 @@ fn store_all(marked: Vec<Marked>, bucket: &Bucket) -> Result<Vec<Part>, Setback>
     outcomes.into_iter().flatten().collect()
 }
 
-fn store_one(leader: Marked, bucket: &Bucket, shared: &Shared) -> Result<Part, Setback> {
+fn store_one(
+    leader: Marked,
+    bucket: &Bucket,
+    shared: &Shared,
+) -> Result<(Part, LoanRecords), Setback> {
     let Marked {
         mut connection,
         mark,
@@ -158,6 +180,28 @@ fn store_one(leader: Marked, bucket: &Bucket, shared: &Shared) -> Result<Part, S
         !shared.has_failed.load(Relaxed)
     };
     let name_of = |_: &snapshot::Meta| Some(Part::file_name(share.number));
-    let (_, report) = upload::upload(connection, offer, bucket, name_of, watch)?;
-    Ok(Part::new(&share, &report)?)
+    let mut tally = Tally::default();
+    let look = &mut |block: &[u8]| tally.add(block, share.has_departed_keys);
+    let (_, report) = upload::upload(connection, offer, bucket, name_of, look, watch)?;
+    let part = Part::new(&share, &report, tally.key_count);
+    match tally.error {
+        None => Ok((part, tally.loans)),
+        Some(error) => Err(upload::not_stored(format!("shard {}: {error}", share.number)).into()),
+    }
+}
+
+impl Tally {
+    fn add(&mut self, block: &[u8], has_departed_keys: bool) {
+        // The system database follows those of the clients, and the transit database follows that.
+        match KeyReader::peek(block) {
+            Some((kv::DATABASE_COUNT, _)) => match self.reader.block(block) {
+                Ok(keys) => self.loans.add_block(&keys),
+                Err(error) => self.error = Some(error),
+            },
+            Some((database, count)) if database < kv::DATABASE_COUNT || has_departed_keys => {
+                self.key_count += u64::from(count);
+            }
+            _ => {}
+        }
+    }
 }

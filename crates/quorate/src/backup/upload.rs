@@ -24,12 +24,13 @@ use crate::{client::Connection, failure::Failure};
 const ABANDONED: SignedDuration = SignedDuration::from_hours(24);
 
 /// Stores the offered snapshot directly below the bucket's address, under the name that `name_of` gives
-/// it. `watch` gets the progress, and ends the upload by returning false.
+/// it. `look` gets each block. `watch` gets the progress, and ends the upload by returning false.
 pub(super) fn upload<N: std::fmt::Display>(
     connection: Connection,
     offer: Offer,
     bucket: &Bucket,
     name_of: impl FnOnce(&Meta) -> Option<N>,
+    look: &mut dyn FnMut(&[u8]),
     watch: &mut impl FnMut(u64, u64) -> bool,
 ) -> Result<(N, Report), Failure> {
     let source = format!("the snapshot of {}", connection.address());
@@ -52,7 +53,8 @@ pub(super) fn upload<N: std::fmt::Display>(
         name_of(&meta).ok_or_else(|| not_stored(format!("{source} needs a newer quorate")))?;
     let writer = bucket.writer(&name.to_string(), offer.bytes);
     let mut writer = writer.map_err(not_stored)?;
-    while reader.next_block().map_err(failed)?.is_some() {
+    while let Some(block) = reader.next_block().map_err(failed)? {
+        look(&block);
         write_copies(&copies, &mut writer)?;
         if !watch(reader.offset(), offer.bytes) {
             return Err(failed(SnapshotError::Stopped));

@@ -291,7 +291,7 @@ impl Load for DecoderLoader {
 
     fn block(&mut self, block: Vec<u8>) -> Result<(), Unloadable> {
         // The system database follows the others.
-        if kv::export::KeyReader::database_of(&block) == Some(kv::DATABASE_COUNT) {
+        if let Some((kv::DATABASE_COUNT, _)) = kv::export::KeyReader::peek(&block) {
             self.0.block(&block).map_err(SnapshotError::from)?;
         }
         Ok(())

@@ -13,7 +13,7 @@ use crate::data::{
 /// one entry.
 pub const BLOCK_BYTES_TARGET: usize = 64 << 10;
 
-const HEADER_BYTES: usize = 8;
+pub(super) const HEADER_BYTES: usize = 8;
 
 /// The offset of the header's compression byte.
 const COMPRESSION_AT: usize = 2;

@@ -1,6 +1,6 @@
 //! Reads the keys of a snapshot without building a store, for tools that have little memory.
 
-use super::block::{DecodedBlock, OpenEntry};
+use super::block::{DecodedBlock, HEADER_BYTES, OpenEntry};
 use super::loader::LoadError;
 use crate::data::{Entry, EntryRef, Pool};
 use crate::system::TRANSIT_DATABASE;
@@ -19,9 +19,11 @@ pub struct BlockKeys {
 }
 
 impl KeyReader {
-    /// Returns the database of a block without decoding it. A reader may skip all blocks of a database.
-    pub fn database_of(block: &[u8]) -> Option<u8> {
-        block.get(1).copied()
+    /// Returns the database of a block and the number of keys that begin in it, without decoding it. A reader may
+    /// skip all blocks of a database.
+    pub fn peek(block: &[u8]) -> Option<(u8, u32)> {
+        let [_, database, _, _, count @ ..] = *block.first_chunk::<HEADER_BYTES>()?;
+        Some((database, u32::from_le_bytes(count)))
     }
 
     /// Decodes the next block.
@@ -51,10 +53,6 @@ impl KeyReader {
 }
 
 impl BlockKeys {
-    pub fn key_count(&self) -> usize {
-        self.entries.len()
-    }
-
     /// Returns the entries, each with its database.
     pub(crate) fn entries(&self) -> impl Iterator<Item = (u8, EntryRef<'_>)> {
         self.entries
