@@ -16,7 +16,8 @@ use kv::{
     export::{Contents, Export, Survey},
 };
 use rdb::reader::{Item, Reader};
-use shards::ShardId;
+use server::inspect::time_text;
+use shards::{ShardId, State};
 
 use super::{
     definitions,
@@ -36,6 +37,8 @@ use crate::{
 enum Keys {
     Unread(Snapshots),
     InMemory(Frozen),
+    /// The second pass replays each shard again, so that it holds only one state at a time.
+    Archived(Archive, Vec<Part>),
 }
 
 /// A shard's state in an archive, as the first pass has found it.
@@ -43,10 +46,8 @@ struct Part {
     number: ShardId,
     timeline: u64,
     position: Position,
-    /// The argument of [`Survey::begin_part`] for the second pass.
-    has_departed_keys: Option<bool>,
-    /// It counts departed keys also if another shard has them.
-    survey: Survey,
+    /// False if the selection matches none of its keys.
+    has_keys: bool,
 }
 
 /// Sends the selected keys to the cluster, and returns the time of the first key.
@@ -58,103 +59,91 @@ pub(super) fn import(
 ) -> Result<Instant, Failure> {
     target.disconnect();
     target.tally.expects_feeds = true;
-    let saved = match saved {
-        Saved::Archive(archive) if archive.has_several_shards() && point.timeline().is_none() => {
-            return import_shards(&archive, point.point(), selection, target);
-        }
-        saved => saved,
-    };
     let (keys, survey) = survey(saved, point, selection).map_err(nothing_imported)?;
     mention_lone_shard(&survey);
     let counts = survey.key_counts();
     target.prepare(&counts.keys().copied().map(u32::from).collect())?;
     let started = Instant::now();
-    send(keys, &survey, (counts.values().sum(), started), target)?;
+    send(keys, &survey, counts.values().sum(), started, target)?;
     send_libraries(&survey, target)?;
     Ok(started)
 }
 
-/// Imports the archives of all shards. It replays each twice, so that it holds only one state at a time.
-fn import_shards(
-    archive: &Archive,
-    point: Point,
-    selection: &Selection,
-    target: &mut Target,
-) -> Result<Instant, Failure> {
-    let parts = survey_shards(archive, point, selection).map_err(nothing_imported)?;
-    let counts = || parts.iter().flat_map(|it| it.survey.key_counts());
-    target.prepare(&counts().map(|(database, _)| database.into()).collect())?;
-    let (key_count, started) = (counts().map(|(_, count)| count).sum(), Instant::now());
-    for part in parts.iter().filter(|it| !it.survey.key_counts().is_empty()) {
-        let point = Point::Before(part.position.index().next());
-        let replayed = (archive.of_shard(part.number)).state_in(Some(part.timeline), point);
-        let (_, replayed) = replayed.map_err(|failure| partly(failure.into_line()))?;
-        let frozen = replayed.state.freeze().frozen;
-        let survey = survey_state(&frozen, part.has_departed_keys, selection);
-        send(
-            Keys::InMemory(frozen),
-            &survey,
-            (key_count, started),
-            target,
-        )?;
-    }
-    send_libraries(&parts[0].survey, target)?;
-    Ok(started)
-}
-
-/// Replays the shards that the first one lists at a point, and checks that they hold each slot once.
+/// Reads the archives of all shards, and checks that they hold each key once.
 fn survey_shards(
-    archive: &Archive,
-    point: Point,
+    archive: Archive,
+    mut point: Point,
     selection: &Selection,
-) -> Result<Vec<Part>, Failure> {
+) -> Result<(Keys, Survey), Failure> {
     if let Point::Before(_) = point {
         return Err(Failure::usage(
             "each shard has its own positions, so add --shard to --before, or use --time",
         ));
     }
-    let read = |number: ShardId| {
+    loop {
+        let (parts, mut survey, states) = replay_shards(&archive, point, selection)?;
+        let reason = match join(&mut survey, &states) {
+            Ok(()) => return Ok((Keys::Archived(archive, parts), survey)),
+            Err(reason) => reason,
+        };
+        let ends = parts.iter().map(|it| it.position.time_ms);
+        let Some(time_ms) = ends.min().filter(|_| point == Point::Latest) else {
+            return Err(Failure::usage(format!(
+                "at that point, {reason}; choose a --time that all shards have reached in `quorate \
+                 archive list {}`, or import one shard with --shard",
+                archive.address()
+            )));
+        };
+        eprintln!(
+            "note: in these states, {reason}; using {}, the latest time that all shards have reached",
+            time_text(time_ms)
+        );
+        point = Point::TimeMs(time_ms);
+    }
+}
+
+/// Replays and surveys the shards that the first one lists at a point.
+fn replay_shards(
+    archive: &Archive,
+    point: Point,
+    selection: &Selection,
+) -> Result<(Vec<Part>, Survey, Vec<State>), Failure> {
+    let (mut parts, mut states, mut joined) = (Vec::new(), Vec::<State>::new(), None);
+    let mut next = Some(ShardId::FIRST);
+    while let Some(number) = next {
         let replayed = archive.of_shard(number).state_in(None, point);
         let (timeline, replayed) = replayed.map_err(|failure| {
             let line = failure.into_line();
             Failure::usage(format!("shard {number}: {line}; --shard imports one shard"))
         })?;
-        let (position, state) = (replayed.position, replayed.state.store().shards().clone());
+        let (position, frozen) = (replayed.position, replayed.state.freeze().frozen);
         eprintln!(
             "note: the state of shard {number} is of {}",
             position_text(position)
         );
-        let part = Part {
+        let survey = joined.get_or_insert_with(|| begin_survey(frozen.time_ms(), selection));
+        let counts = survey.key_counts();
+        survey.begin_part(None);
+        survey.add_frozen(&frozen);
+        parts.push(Part {
             number,
             timeline: timeline.number,
             position,
-            has_departed_keys: None,
-            survey: survey_state(&replayed.state.freeze().frozen, None, selection),
-        };
-        Ok::<_, Failure>((part, state))
-    };
-    let (first, state) = read(ShardId::FIRST)?;
-    if !state.is_sharded() {
-        return Ok(vec![first]);
+            has_keys: survey.key_counts() != counts,
+        });
+        states.push(replayed.state.store().shards().clone());
+        next = states[0].roster().shards().nth(parts.len()).map(|it| it.0);
     }
-    let others = state
-        .roster()
-        .shards()
-        .skip(1)
-        .map(|(number, _)| read(number));
-    let others: Vec<_> = others.collect::<Result<_, _>>()?;
-    let (mut parts, states): (Vec<_>, Vec<_>) = [(first, state)].into_iter().chain(others).unzip();
-    let shares = shards::shares(&states).map_err(|reason| {
-        Failure::usage(format!(
-            "at that point, {reason}; choose a --time that all shards have reached in `quorate \
-             archive list {}`, or import one shard with --shard",
-            archive.address()
-        ))
-    })?;
-    for (part, share) in parts.iter_mut().zip(shares) {
-        part.has_departed_keys = Some(share.has_departed_keys);
+    Ok((parts, joined.expect("the first shard was read"), states))
+}
+
+/// Ends the survey of these shards. The error says why they are not one cluster at one moment.
+fn join(survey: &mut Survey, states: &[State]) -> Result<(), String> {
+    if states[0].is_sharded() {
+        let shares = shards::shares(states)?;
+        survey.set_departed_keys(shares.iter().map(|it| it.has_departed_keys));
     }
-    Ok(parts)
+    survey.end_parts().map_err(|error| error.to_string())
 }
 
 /// Reads the whole source once.
@@ -164,11 +153,17 @@ fn survey(
     selection: &Selection,
 ) -> Result<(Keys, Survey), Failure> {
     let snapshots = match saved {
+        Saved::Archive(archive) if archive.has_several_shards() && point.timeline().is_none() => {
+            return survey_shards(archive, point.point(), selection);
+        }
         Saved::Archive(archive) => {
             let (_, replayed) = archive.state_at(point)?;
             eprintln!("note: the state is of {}", position_text(replayed.position));
             let frozen = replayed.state.freeze().frozen;
-            let survey = survey_state(&frozen, None, selection);
+            let mut survey = begin_survey(frozen.time_ms(), selection);
+            survey.begin_part(None);
+            survey.add_frozen(&frozen);
+            survey.end_parts().map_err(Failure::running)?;
             return Ok((Keys::InMemory(frozen), survey));
         }
         Saved::Backup(backup) => Snapshots::of_backup(backup),
@@ -182,13 +177,6 @@ fn survey(
     Ok((Keys::Unread(snapshots), survey))
 }
 
-fn survey_state(frozen: &Frozen, has_departed_keys: Option<bool>, selection: &Selection) -> Survey {
-    let mut survey = begin_survey(frozen.time_ms(), selection);
-    survey.begin_part(has_departed_keys);
-    survey.add_frozen(frozen);
-    survey
-}
-
 fn begin_survey(time_ms: u64, selection: &Selection) -> Survey {
     let contents = Contents {
         has_libraries: selection.is_everything(),
@@ -197,11 +185,12 @@ fn begin_survey(time_ms: u64, selection: &Selection) -> Survey {
     Survey::new(contents, time_ms).matching(selection.patterns().to_vec())
 }
 
-/// Sends the keys of a survey. `key_count` and `started` are those of the whole import.
+/// Sends the keys of a survey.
 fn send(
     keys: Keys,
     survey: &Survey,
-    (key_count, started): (u64, Instant),
+    key_count: u64,
+    started: Instant,
     target: &mut Target,
 ) -> Result<(), Failure> {
     let pipe = std::io::pipe();
@@ -240,8 +229,31 @@ fn export(keys: Keys, survey: &Survey, mut pipe: PipeWriter) -> Result<(), Failu
             export.begin_part();
             let _ = export.add_frozen(frozen);
         }
+        Keys::Archived(archive, parts) => export_archived(&archive, &parts, &mut export)?,
     }
     let _ = export.finish();
+    Ok(())
+}
+
+/// Replays the shards again, and adds their keys until the export breaks.
+fn export_archived(
+    archive: &Archive,
+    parts: &[Part],
+    export: &mut Export<'_>,
+) -> Result<(), Failure> {
+    for part in parts {
+        export.begin_part();
+        if !part.has_keys {
+            continue;
+        }
+        let point = Point::Before(part.position.index().next());
+        let (_, replayed) = (archive.of_shard(part.number)).state_in(Some(part.timeline), point)?;
+        let frozen = replayed.state.freeze().frozen;
+        drop(replayed);
+        if export.add_frozen(frozen).is_break() {
+            break;
+        }
+    }
     Ok(())
 }
 
