@@ -17,7 +17,7 @@ use crate::{
 pub(crate) use self::{
     arguments::PointArguments,
     fetch::Unreadable,
-    rebuild::{Cause, Stopped},
+    rebuild::{Cause, Replayed, Stopped},
 };
 
 /// The most spans that an error names.

@@ -5,6 +5,7 @@
 //! state. Two such nodes could otherwise form a majority and serve the wrong data.
 
 pub(crate) mod at_start;
+mod lent;
 mod state;
 
 use std::{
@@ -86,7 +87,7 @@ pub(crate) fn run(arguments: &RestoreArguments) -> Result<ExitCode, Failure> {
     describe(
         &config,
         &meta,
-        (state.from_archive, &state.shard),
+        (state.from_archive, &state.shard, state.shard_keys),
         arguments,
     )
 }
@@ -186,14 +187,15 @@ fn write_identity(vfs: Arc<dyn Vfs>, config: &Config, cluster: u64) -> Result<()
 fn describe(
     config: &Config,
     meta: &Meta,
-    (from_archive, shard): (Option<FromArchive>, &shards::State),
+    (from_archive, shard, shard_keys): (Option<FromArchive>, &shards::State, Option<u64>),
     arguments: &RestoreArguments,
 ) -> Result<ExitCode, Failure> {
     let summary = replica::summary(&meta.head).map_err(Failure::running)?;
+    let keys = shard_keys.unwrap_or(summary.keys);
     let mut text = format!(
         "{}: {} keys at entry {}, for node {} of the new cluster {:016x}",
         config.data_dir.display(),
-        grouped(summary.keys),
+        grouped(keys),
         meta.index,
         config.node_id,
         meta.cluster,
@@ -203,7 +205,7 @@ fn describe(
         "data_dir": config.data_dir.to_string_lossy(),
         "cluster": cluster_id(meta.cluster),
         "node": config.node_id,
-        "keys": summary.keys,
+        "keys": keys,
         "index": meta.index,
         "time_ms": meta.time_ms,
         "written": is_written,

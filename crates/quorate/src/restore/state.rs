@@ -10,9 +10,10 @@ use replica::{CheckCounts, LoadedSnapshot, inspect::DecoderLoader};
 use server::ParallelLoader;
 use snapshot::{Meta, Report, Writer};
 
+use super::lent;
 use crate::{
     archived::{Archive, PointArguments},
-    backup::{is_of_redis, verify_named},
+    backup::{is_of_redis, set::Set, verify_named},
     failure::Failure,
     progress::{Progress, bytes_text, reading},
     saved::{Backup, Saved},
@@ -25,6 +26,8 @@ pub(super) struct State {
     pub(super) identity: Vec<u64>,
     pub(super) blocks: Blocks,
     pub(super) shard: shards::State,
+    /// The number of a shard's keys. That of the head would include the records of its loans.
+    pub(super) shard_keys: Option<u64>,
     pub(super) from_archive: Option<FromArchive>,
 }
 
@@ -52,13 +55,23 @@ impl State {
             Some(Saved::Archive(archive)) => {
                 State::of_archive(&archive, point.timeline(), point.point(), without_users)
             }
-            Some(Saved::Backup(backup)) => State::of_backup(backup, without_users),
+            Some(Saved::Backup(backup)) => State::of_backup(backup, None, without_users),
             Some(Saved::Set(set)) => Backup::of_part(&set, set.part(point.shard())?)
-                .and_then(|backup| State::of_backup(backup, without_users)),
-            None if is_of_redis(place) => State::of_backup(Backup::File(place.into()), false),
+                .and_then(|backup| State::of_backup(backup, Some(&set), without_users)),
+            None if is_of_redis(place) => State::of_backup(Backup::File(place.into()), None, false),
             None => Err(Saved::absent(place)),
         }?;
-        point.check_shard(state.shard.number()).map(|()| state)
+        point.check_shard(state.shard.number())?;
+        if state.shard.is_sharded()
+            && state.from_archive.is_some()
+            && point.point() == Point::Latest
+        {
+            eprintln!(
+                "note: this is the shard's latest state. If you restore all shards, give each the same --time \
+                 instead, or keys that were lent between them may be lost"
+            );
+        }
+        Ok(state)
     }
 
     /// The identity depends only on the entry and the state after it. So it is the same from every
@@ -70,10 +83,12 @@ impl State {
         without_users: bool,
     ) -> Result<State, Failure> {
         let (timeline, replayed) = archive.state_in(timeline, point)?;
+        let replayed = lent::add_from_archive(archive, timeline, replayed)?;
         let (origin, last, checks) = (timeline.origin, replayed.position, replayed.checks);
         let (term, index, time_ms) = (last.id.term.0, last.index().0, last.time_ms);
         let hash = replayed.state.rolling_hash();
         let shard = replayed.state.store().shards().clone();
+        let shard_keys = shard_keys(&replayed.state);
         let snapshot = freeze(replayed.state, without_users);
         Ok(State {
             meta: Meta {
@@ -87,20 +102,29 @@ impl State {
             identity: vec![origin.cluster, origin.history, term, index, time_ms, hash],
             blocks: Blocks::InMemory(snapshot.frozen),
             shard,
+            shard_keys,
             from_archive: Some(FromArchive { timeline, checks }),
         })
     }
 
-    fn of_backup(backup: Backup, without_users: bool) -> Result<State, Failure> {
+    /// `set` is the backup of all shards of which this one is a part, if the user has named that.
+    fn of_backup(backup: Backup, set: Option<&Set>, without_users: bool) -> Result<State, Failure> {
         let (shard, report) = verify(&backup)?;
         let (mut meta, checksum) = (report.meta, report.checksum);
-        let identity = vec![meta.cluster, meta.term, meta.index, checksum.into()];
+        let mut identity = vec![meta.cluster, meta.term, meta.index, checksum.into()];
+        let mut keys = None;
         let blocks = match without_users || shard.is_sharded() {
             false => Blocks::Unread(backup),
             true => {
                 let (found, reader) = backup.open()?;
                 let loaded = reader.load::<ParallelLoader>(found, &mut reading("loading"));
-                let snapshot = freeze(loaded.map_err(Failure::running)?.0, without_users);
+                let (mut state, _) = loaded.map_err(Failure::running)?;
+                if lent::add_from_backup(set, &mut state)? {
+                    // A node that is restored from the file alone differs, and must be refused.
+                    identity.push(state.rolling_hash());
+                }
+                keys = shard_keys(&state);
+                let snapshot = freeze(state, without_users);
                 meta.head = snapshot.head;
                 Blocks::InMemory(snapshot.frozen)
             }
@@ -110,9 +134,20 @@ impl State {
             identity,
             blocks,
             shard,
+            shard_keys: keys,
             from_archive: None,
         })
     }
+}
+
+fn shard_keys(state: &LoadedSnapshot) -> Option<u64> {
+    let store = state.store();
+    let has_departed = store
+        .shards()
+        .transfer()
+        .is_some_and(|it| it.departed().is_some());
+    let departed_count = u64::from(has_departed) * store.transit_digest().key_count;
+    (store.shards().is_sharded()).then(|| store.client_data().0 + departed_count)
 }
 
 fn freeze(mut state: LoadedSnapshot, without_users: bool) -> replica::Snapshot {
