@@ -66,6 +66,7 @@ fn clients_of_the_other_nodes_see_only_pauses() {
     let mut results = Results::default();
     for node @ (group, id) in ORDER {
         await_rounds(&clients, ROUNDS_BETWEEN);
+        assert_nothing_is_lent(&shards, &tags);
         let own = clients.remove(&node).expect("each node has clients");
         own.stop(&mut results);
         println!("upgrading node {id} of shard {group}");
@@ -75,6 +76,18 @@ fn clients_of_the_other_nodes_see_only_pauses() {
             await_level(shards.group(group), &[1, 2, 3], &FEATURE_LEVEL.to_string());
             println!("shard {group} is at level {FEATURE_LEVEL}");
         }
+    }
+    for (at, node) in ORDER.into_iter().enumerate() {
+        let [near, far] = [0, 2].map(|shard| format!("{}both{at}", tags[shard]));
+        wait_until("the node borrows keys", || {
+            let reply = shards.node(node).ask(&["MSETNX", &near, "1", &far, "1"]);
+            let is_done = reply == Value::Integer(1);
+            assert!(
+                is_done || text(&reply).starts_with("CROSSSLOT"),
+                "{reply:?}"
+            );
+            is_done
+        });
     }
     await_rounds(&clients, 4 * ROUNDS_BETWEEN);
     for own in clients.into_values() {
@@ -102,6 +115,24 @@ fn tag_of(node: &Node) -> String {
     let mut tags = (0..1_000).map(|number| format!("{{{number}}}"));
     let is_served = |tag: &String| direct.ask(&["GET", tag]).expect("a reply") == Value::Null;
     tags.find(is_served).expect("the shard has slots")
+}
+
+/// Checks that no node lets the first two shards exchange keys. An older node of the third could not follow them.
+fn assert_nothing_is_lent(shards: &Shards, tags: &[String]) {
+    let [near, far] = [0, 1].map(|shard| format!("{}apart", tags[shard]));
+    for node in ORDER {
+        let mut connection = shards.node(node).connect();
+        let reply = connection.ask(&["MSETNX", &near, "1", &far, "1"]);
+        let reply = text(&reply.expect("a reply"));
+        assert!(reply.starts_with("CROSSSLOT"), "node {node:?}: {reply}");
+        connection.call(&["MSET", &near, "1", &far, "1"]);
+    }
+    let mut first = Connection::open(shards.node((1, 1)).direct_port()).expect("a connection");
+    let found = first.call(&["KEYS", "*apart"]);
+    assert_eq!(
+        Vec::from_iter(found.as_slice().into_iter().flatten().map(text)),
+        [near]
+    );
 }
 
 fn await_rounds<Name>(clients: &BTreeMap<Name, Clients>, count: u64) {
