@@ -1,5 +1,6 @@
 //! The data of a sharded cluster on its way out and in: backups, archives, restores, imports and exports.
 
+mod loans;
 mod restores;
 mod transfers;
 mod whole;

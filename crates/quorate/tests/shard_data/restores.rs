@@ -17,7 +17,7 @@ fn all(value: &str, count: usize) -> BTreeMap<String, usize> {
 }
 
 /// Ends a writer, also when the test fails.
-struct Stop<'a>(&'a AtomicBool);
+pub(super) struct Stop<'a>(pub(super) &'a AtomicBool);
 
 impl Drop for Stop<'_> {
     fn drop(&mut self) {
@@ -173,10 +173,14 @@ fn a_lost_shard_returns_from_a_backup_without_the_slots_that_it_gave_away_or_emp
 fn a_recovered_first_shard_is_closed_until_another_shard_enrols_it() {
     let place = tempfile::tempdir().expect("a directory");
     let mut shards = Shards::of(2, &Plan::of(1));
-    fill(&shards, 40, "kept");
     // The first recovery finds the shard in the log, and the second in a snapshot.
     for (round, name) in ["once", "twice"].into_iter().enumerate() {
         let (node, to) = (shards.node_mut((1, 1)), path(place.path(), name));
+        // The shard dies with borrowed keys, unless this machine stalls for a second.
+        let pairs = (0..40).flat_map(|number| [format!("key{number}"), name.to_owned()]);
+        let words = Vec::from_iter(["MSET".to_owned()].into_iter().chain(pairs));
+        node.connect()
+            .call(&Vec::from_iter(words.iter().map(String::as_str)));
         node.kill();
         let from = path(node.data_dir(), "");
         let advice = succeed(&[
@@ -201,7 +205,7 @@ fn a_recovered_first_shard_is_closed_until_another_shard_enrols_it() {
         }
         let result = replace(&shards, 1, 1, 2, &[]);
         assert_eq!(result.code, 0, "{result:?}");
-        assert_eq!(values(&shards, 2, 40), all("kept", 40));
+        assert_eq!(values(&shards, 2, 40), all(name, 40));
     }
 }
 
