@@ -40,3 +40,35 @@ impl Store {
         (shards.standing(), shards.epoch(), shards.slots().count())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::data::{Expiry, key_hash};
+    use crate::runtime::EXPIRE_PER_ENTRY_MAX;
+
+    #[test]
+    fn an_expiry_counts_before_and_after_its_key_is_removed() {
+        let mut store = Store::new();
+        store.begin_entry(1, 1);
+        let early = (0..EXPIRE_PER_ENTRY_MAX).map(|number| (number.to_string(), 10));
+        for (key, at_ms) in early.chain([("late".to_owned(), 11)]) {
+            let (database, value) = (store.state.database_mut(0), b"v".as_slice().into());
+            database.set(key.as_bytes(), value, Expiry::At(at_ms), 1, 1);
+        }
+        let stamp = store.stamp_read();
+        for (index, time_ms, key_count, verdicts) in [
+            (2, 9, EXPIRE_PER_ENTRY_MAX + 1, [true, true]),
+            (3, 11, 1, [false, false]),
+            (4, 11, 0, [false, true]),
+        ] {
+            store.begin_entry(index, time_ms);
+            let is_unchanged =
+                |key: &str| store.is_unchanged(&mut [key_hash(key.as_bytes())], &stamp);
+            assert_eq!(
+                (store.key_count(0), ["late", "other"].map(is_unchanged)),
+                (key_count, verdicts)
+            );
+        }
+    }
+}

@@ -7,7 +7,8 @@ use crate::common::TICK_MS;
 /// The reader's group. The keys of a [`Race`] are in the other two.
 const READER: usize = 3;
 
-/// The last byte of a relay's messages.
+/// The first and the last byte of a message from a relay to an endpoint.
+const FOR_ENDPOINT: u8 = 1;
 const FOR_RELAY: u8 = 1;
 
 /// The time in which an idle key goes home.
@@ -54,7 +55,7 @@ impl Race {
     fn tick(&mut self) {
         let links = &mut self.shards.group(READER).links;
         self.held
-            .extend(links.extract_if(.., |it| it.2.last() == Some(&FOR_RELAY)));
+            .extend(links.extract_if(.., |it| matches!(it.2[..], [FOR_ENDPOINT, .., FOR_RELAY])));
         self.shards.run_ms(TICK_MS);
     }
 
@@ -191,6 +192,26 @@ fn a_read_sees_one_moment_of_writes_that_need_no_loan() {
     race.run_all("MGET # %", steps, &["[1 nil]", "[nil 1]"]);
 }
 
+/// Runs [`Race::run_all`] with steps that borrow. DBSIZE calls the key home after each step, or after every other.
+fn race_with_loans(steps: [&str; 2], allowed: &[&str]) {
+    for ends in [[";DBSIZE", ";DBSIZE"], ["", ";DBSIZE"]] {
+        let mut race = Race::new(1);
+        race.write(&format!("SET % 1;{};DBSIZE", steps[1]));
+        let steps = [0, 1].map(|at| [steps[at], ends[at]].concat());
+        race.run_all("MGET # %", [&steps[0], &steps[1]], allowed);
+    }
+}
+
+#[test]
+fn a_read_never_shows_half_an_mset_between_its_visits() {
+    race_with_loans(["MSET # 1 % 1", "MSET # 2 % 2"], &["[1 1]", "[2 2]"]);
+}
+
+#[test]
+fn a_read_never_shows_half_a_rename_between_its_visits() {
+    race_with_loans(["RENAME # %", "RENAME % #"], &["[1 nil]", "[nil 1]"]);
+}
+
 #[test]
 fn a_key_that_came_and_went_fails_the_confirmation() {
     for read in ["EXISTS # %", "MULTI;EXISTS #;EXISTS %;EXEC"] {
@@ -241,6 +262,12 @@ fn a_slot_that_has_moved_fails_the_confirmation() {
     let mut race = Race::new(1);
     let mut keys = Vec::from_iter((0..60).map(|at| format!("k{at}")));
     keys.retain(|key| race.shards.owner(key) == 2);
+    // The first key must not miss, so it gets the slot that stays.
+    let home = race.shards.state(1).home();
+    let mut names = (0..).map(|at| format!("k{at}"));
+    race.keys[0] = names
+        .find(|key| Some(kv::key_slot(key.as_bytes())) == home)
+        .expect("one");
     let new = race.shards.start_group();
     race.begin(&format!("EXISTS # {}", keys.join(" ")));
     race.pass(2);
@@ -278,18 +305,35 @@ fn only_the_second_change_of_its_keys_makes_a_read_borrow() {
 }
 
 #[test]
-fn another_node_confirms_nothing() {
-    let mut race = Race::new(3);
-    race.write("SET % 1");
-    race.begin("MGET # %");
-    race.pass(2);
-    race.write("INCR %;INCR #");
-    race.pass(1);
-    let host = |address: &str| address.strip_prefix("127.0.0.2:800")?.parse::<u64>().ok();
-    let confirming = race.held.iter().rev().find_map(|it| host(&it.1));
-    race.shards.group(2).crash(confirming.expect("a message"));
-    assert_eq!(race.end(), "[1 2]");
-    assert_eq!(loan_count(&mut race.shards), 0);
+fn neither_another_node_nor_one_that_lags_confirms_a_read() {
+    for dies in [true, false] {
+        let mut race = Race::new(3);
+        race.write("SET % 1");
+        race.begin("MGET # %");
+        race.tick();
+        let node_of = |address: &str| address.strip_prefix("127.0.0.2:800")?.parse().ok();
+        let node = race
+            .held
+            .iter()
+            .find_map(|it| node_of(&it.1))
+            .expect("a request");
+        race.pass(2);
+        match dies {
+            true => race.shards.group(2).crash(node),
+            false => race.shards.group(2).isolate(node),
+        }
+        let leader = race.shards.leader(2);
+        let direct = race.shards.client(2, leader);
+        assert_eq!(
+            race.shards.group(2).show(direct, &["INCR", &race.keys[1]]),
+            "2"
+        );
+        race.write("INCR #");
+        [1, 2, 1].into_iter().for_each(|group| race.pass(group));
+        race.shards.group(2).heal();
+        assert_eq!(race.end(), "[1 2]");
+        assert_eq!(loan_count(&mut race.shards), 0);
+    }
 }
 
 #[test]
