@@ -193,8 +193,9 @@ impl Node<'_> {
             Some(commands) => Operation::Transaction(commands),
             None => Operation::Command(spec, args),
         };
-        let is_watched = queued.is_some() && !session.watches().is_empty();
-        let (form, is_joint_read) = refine(form, (&operation, is_watched), store);
+        // Only database 0 has slots, and watches concern a whole transaction.
+        let stays_whole = session.db() != 0 || (queued.is_some() && !session.watches().is_empty());
+        let (form, is_joint_read) = refine(form, (&operation, stays_whole), store);
         let request = Request {
             operation,
             is_joint_read,
@@ -262,10 +263,10 @@ impl Node<'_> {
 #[inline]
 fn refine(
     form: Form,
-    (operation, is_watched): (&Operation<'_>, bool),
+    (operation, stays_whole): (&Operation<'_>, bool),
     store: &Store,
 ) -> (Form, bool) {
-    if !matches!(form, Form::Crossing) || is_watched || !operation.is_divisible() {
+    if !matches!(form, Form::Crossing) || stays_whole || !operation.is_divisible() {
         return (form, false);
     }
     match store.setting(&SPLIT_COMMANDS) {

@@ -42,7 +42,8 @@ impl Operation<'_> {
         match *self {
             Operation::Command(spec, args) => is_split(spec, args),
             Operation::Transaction(commands) => {
-                (commands.iter()).all(|(spec, args)| only_key(spec, args).is_some())
+                !commands.is_empty()
+                    && (commands.iter()).all(|(spec, args)| only_key(spec, args).is_some())
             }
         }
     }

@@ -146,6 +146,11 @@ fn an_operation_may_use_two_databases() {
             eval(&mut shards, plain, source, &format!("1 {b}")),
             (2 * group).to_string()
         );
+        let text = format!("SELECT 5;SET {b} 7;MULTI;GET {b};SELECT 0;EXEC;MULTI;SELECT 0;EXEC");
+        let replies = plain.ask(&mut shards, &text);
+        assert_eq!(replies, "OK;OK;OK;QUEUED;QUEUED;[7 OK];OK;QUEUED;[OK]");
+        let replies = plain.ask(&mut shards, "MULTI;SELECT 1;SELECT 0;EXEC");
+        assert_eq!(replies, "OK;QUEUED;QUEUED;[OK OK]");
         assert!(plain.ask(&mut shards, "SWAPDB 0 1").starts_with("-ERR"));
     }
 }
