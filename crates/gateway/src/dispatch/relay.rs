@@ -137,11 +137,16 @@ impl Node<'_> {
         let session = || self.gateway.sessions.find(client);
         let is_exec = || matches!(kind(spec.id), Kind::Exec);
         let crosses = match need {
-            // A script without keys may use any.
-            Ok(Need::Nothing) => session().is_some_and(|it| match it.multi() {
-                Some(multi) => is_exec() && multi.has_script && !multi.aborted,
-                None => matches!(spec.bound, Bound::Script),
-            }),
+            // A script without keys may use any. So may one that selects database 0, and only the relay can borrow.
+            Ok(need @ (Need::Nothing | Need::FirstShard)) => {
+                session().is_some_and(|it| match it.multi() {
+                    Some(multi) => is_exec() && multi.has_script && !multi.aborted,
+                    None => {
+                        matches!(spec.bound, Bound::Script)
+                            && (need == Need::Nothing || self.group.store().may_select(spec, args))
+                    }
+                })
+            }
             Ok(_) => false,
             // Each of its commands was checked when it was queued.
             Err(_) if is_exec() => true,

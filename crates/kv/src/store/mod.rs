@@ -75,6 +75,7 @@ pub struct Store {
     transit: Transit,
     /// See [`Store::set_reads_relayed`].
     are_reads_relayed: Cell<bool>,
+    selecting: RefCell<scripts::Selecting>,
 }
 
 impl Store {
@@ -92,6 +93,7 @@ impl Store {
             waits: WaitIndex::default(),
             transit: Transit::default(),
             are_reads_relayed: Cell::new(false),
+            selecting: RefCell::default(),
         };
         store.index_waits();
         store

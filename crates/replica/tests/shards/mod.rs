@@ -25,6 +25,7 @@ mod relay;
 mod removal;
 mod routing;
 mod topology;
+mod unnoticed;
 mod waits;
 mod whole;
 
