@@ -8,11 +8,10 @@ QUORATE and QUORATE_LOAD name programs that are built already.
 
 import argparse
 import shutil
-from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
 from comparison import machine, pages, report, works
-from comparison.ratios import rate, ratio, rotated, with_spread
+from comparison.ratios import paired
 from comparison.sharded import CONNECTIONS, PAGE, PIPELINE, VALUE_BYTES, Cluster, started
 from comparison.systems import Quorate
 from nodes import request
@@ -21,16 +20,6 @@ ROUNDS, TURN_SECONDS, KEYS = 15, 1.5, 100_000
 SCRIPT = "local sum = 0 for i = 1, 100000 do sum = sum + i % 7 end return redis.call('SET', KEYS[1], sum)"
 # Their slots are in different halves.
 SCRIPT_KEYS = ("a", "b")
-
-
-def paired(ours: Callable[[], float], theirs: Callable[[], float], rounds: int) -> list[str]:
-    """Returns the cells for both rates and their ratio."""
-    rates: dict[Callable[[], float], list[float]] = {ours: [], theirs: []}
-    for number in range(rounds):
-        for turn in rotated([ours, theirs], number):
-            rates[turn].append(turn())
-    first, second = (with_spread(own, rate) for own in rates.values())
-    return [first, second, ratio(first, second)]
 
 
 def throughput(cluster: Cluster, port: int, seconds: float, *flags: object) -> float:

@@ -47,3 +47,13 @@ def with_spread(values: list[float], form: Callable[[float], str] = figure) -> s
     """Returns the median, and half the distance between the quartiles as a share of it."""
     low, median, high = quartiles(values)
     return f"{form(median)} ±{(high - low) / 2 / median:.0%}" if len(values) > 1 else form(median)
+
+
+def paired(ours: Callable[[], float], theirs: Callable[[], float], rounds: int) -> list[str]:
+    """Returns the cells for both rates and their ratio."""
+    rates: dict[Callable[[], float], list[float]] = {ours: [], theirs: []}
+    for number in range(rounds):
+        for turn in rotated([ours, theirs], number):
+            rates[turn].append(turn())
+    first, second = (with_spread(own, rate) for own in rates.values())
+    return [first, second, ratio(first, second)]

@@ -46,6 +46,8 @@ pub(crate) struct Command<'a> {
     pub(crate) value: Option<&'a [u8]>,
     /// The number that stands for `{member}`.
     pub(crate) member: u64,
+    /// The seed of the keys that stand for `{other}`, and the number of keys.
+    pub(crate) others: (u64, u64),
 }
 
 /// The commands of one connection. The seed, the plan and the number of the connection decide them,
@@ -57,6 +59,8 @@ pub(crate) struct Commands {
     read_share: f64,
     /// How many members there are; 0 if commands have none.
     members: u64,
+    /// The number of keys for `{other}`; 0 if commands have none.
+    other_count: u64,
 }
 
 #[derive(Debug)]
@@ -89,6 +93,10 @@ impl Commands {
                 Some(command) if command.contains("{member}") => plan.members,
                 _ => 0,
             },
+            other_count: match &plan.command {
+                Some(command) if command.contains("{other}") => plan.keys,
+                _ => 0,
+            },
         }
     }
 
@@ -117,6 +125,10 @@ impl Commands {
             member: match self.members {
                 0 => 0,
                 members => self.random.below(members),
+            },
+            others: match self.other_count {
+                0 => (0, 0),
+                count => (self.random.next_u64(), count),
             },
         })
     }
@@ -173,11 +185,12 @@ enum Place {
     Key,
     Value,
     Member,
+    Other,
 }
 
 impl Template {
-    /// Words separated by spaces. `{key}`, `{value}` and `{member}` are places; a word may have text
-    /// around one.
+    /// Words separated by spaces. `{key}`, `{other}`, `{value}` and `{member}` are places; a word may
+    /// have text around one.
     fn new(words: &str, value_bytes: usize) -> Template {
         let words: Vec<&str> = words.split_ascii_whitespace().collect();
         let mut bytes = format!("*{}\r\n", words.len()).into_bytes();
@@ -185,6 +198,7 @@ impl Template {
         for word in words {
             let known = [
                 ("{key}", Place::Key, KEY_BYTES),
+                ("{other}", Place::Other, KEY_BYTES),
                 ("{value}", Place::Value, value_bytes),
                 ("{member}", Place::Member, MEMBER_BYTES),
             ];
@@ -209,6 +223,7 @@ impl Template {
     fn write(&self, out: &mut Vec<u8>, command: &Command<'_>) {
         let start = out.len();
         out.extend_from_slice(&self.bytes);
+        let ((seed, key_count), mut random) = (command.others, None);
         for (at, place) in &self.places {
             let rest = &mut out[start + at..];
             match place {
@@ -218,6 +233,10 @@ impl Template {
                     rest[..value.len()].copy_from_slice(value);
                 }
                 Place::Member => write_digits(&mut rest[..MEMBER_BYTES], command.member),
+                Place::Other => {
+                    let random = random.get_or_insert_with(|| Random::new(seed, 0));
+                    rest[..KEY_BYTES].copy_from_slice(&key(random.below(key_count)));
+                }
             }
         }
     }
@@ -237,8 +256,16 @@ mod tests {
             let (mut written, mut expected) = (Vec::new(), Vec::new());
             for value in [Some(value), None] {
                 let key = key(123_456_789_012);
-                let member = 0;
-                encoder.write(&mut written, &Command { key, value, member });
+                let (member, others) = (0, (0, 0));
+                encoder.write(
+                    &mut written,
+                    &Command {
+                        key,
+                        value,
+                        member,
+                        others,
+                    },
+                );
                 match value {
                     Some(value) => resp::encode_request(&mut expected, &[b"SET", &key[..], value]),
                     None => resp::encode_request(&mut expected, &[b"GET", &key[..]]),
@@ -256,6 +283,7 @@ mod tests {
             key: key(7),
             value: Some(b"abc"),
             member: 42,
+            others: (0, 0),
         };
         encoder.write(&mut written, &command);
         let mut expected = Vec::new();
@@ -269,6 +297,20 @@ mod tests {
         ];
         resp::encode_request(&mut expected, &words);
         assert_eq!(written, expected);
+    }
+
+    #[test]
+    fn each_other_key_is_drawn_anew() {
+        let (words, pool) = ("MGET {other} {other} {other}", ValuePool::new(5, 8));
+        let mut commands = Commands::new(&plan(&["--keys", "1000000", "--command", words]), 0);
+        let (encoder, mut written) = (RespEncoder::new(8, Some(words)), Vec::new());
+        for _ in 0..10 {
+            encoder.write(&mut written, &commands.next(&pool).unwrap());
+        }
+        let lines = str::from_utf8(&written).unwrap().lines();
+        let keys =
+            std::collections::BTreeSet::from_iter(lines.filter(|it| it.starts_with("key:000000")));
+        assert_eq!(keys.len(), 30);
     }
 
     #[test]

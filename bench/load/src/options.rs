@@ -61,7 +61,7 @@ pub(crate) struct Flags {
     #[arg(long, value_name = "SHARE", default_value_t = 0.0)]
     read_share: f64,
     /// Send this command instead of GET and SET. It may contain {key}, {value} and {member},
-    /// as in "HSET {key} field:{member} {value}".
+    /// as in "HSET {key} field:{member} {value}". Each {other} is a further key, drawn uniformly.
     #[arg(long, value_name = "WORDS", conflicts_with = "read_share")]
     command: Option<String>,
     /// The number of distinct values of {member}.

@@ -4,6 +4,8 @@ const readline = require("node:readline");
 const { setTimeout: sleep } = require("node:timers/promises");
 const Redis = require("ioredis");
 
+const JOB_MILLISECONDS = Number(process.env.JOB_MILLISECONDS ?? 5);
+
 function connect() {
   return new Redis(process.env.REDIS_URL, { maxRetriesPerRequest: null, retryStrategy: () => 100 });
 }
@@ -14,7 +16,7 @@ function record(kind, job) {
 
 async function perform(job) {
   record("begin", job);
-  await sleep(5);
+  if (JOB_MILLISECONDS) await sleep(JOB_MILLISECONDS);
   record("end", job);
 }
 

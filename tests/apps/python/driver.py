@@ -11,6 +11,7 @@ from redis.retry import Retry
 
 URL = os.environ["REDIS_URL"]
 JOBS = int(os.environ["JOBS"])
+JOB_SECONDS = int(os.environ.get("JOB_MILLISECONDS", 5)) / 1000
 
 
 def connect(**options):
@@ -34,7 +35,7 @@ def record(kind, job):
 
 def perform(job):
     record("begin", job)
-    time.sleep(0.005)
+    time.sleep(JOB_SECONDS)
     record("end", job)
     return job
 

@@ -12,7 +12,7 @@ class Task
 
   def perform(job)
     record("begin", job)
-    sleep 0.005
+    sleep Integer(ENV.fetch("JOB_MILLISECONDS", 5)) / 1000.0
     record("end", job)
   end
 end
