@@ -407,6 +407,11 @@ impl Session {
             || !matches!(self.blocked, None | Some(Blocked::Deferred(..)))
     }
 
+    /// Does the same for a count of clients. A relay's inner session stands for a client that its own node counts.
+    pub(crate) fn counts_as_blocked(&self) -> bool {
+        self.is_blocked() && self.info.port != ClientPort::Relayed
+    }
+
     /// Returns true if the client waits for keys or streams. Its run is then in flight.
     #[inline]
     pub(crate) fn waits_for_data(&self) -> bool {

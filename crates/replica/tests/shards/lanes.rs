@@ -308,6 +308,23 @@ fn a_client_counts_as_blocked_only_when_its_shard_has_the_wait() {
 }
 
 #[test]
+fn a_blocked_reader_counts_once_and_at_its_own_node() {
+    let mut shards = Shards::resting(2, 1);
+    for group in [1, 2] {
+        let (reader, key) = (Plain::new(&mut shards, 1), key_of(&mut shards, group));
+        reader.send(&mut shards, &format!("XREAD BLOCK 0 STREAMS {key} $"));
+    }
+    shards.run_ms(200);
+    for (group, count) in [(1, 2), (2, 0)] {
+        let info = Plain::new(&mut shards, group).ask(&mut shards, "INFO clients");
+        assert!(
+            info.contains(&format!("blocked_clients:{count}\r")),
+            "{info}"
+        );
+    }
+}
+
+#[test]
 fn a_revoked_right_ends_a_relayed_wait() {
     let (mut shards, plain, key) = started();
     shards.show(1, "ACL SETUSER app on nopass ~* +@all");

@@ -26,7 +26,7 @@ record! {
     #[derive(Copy, Default)]
     pub struct ClientsReport;
     fn of(gateway: &Gateway);
-    "blocked" pub blocked_count: u64 = gateway.sessions.iter().filter(|(_, it)| it.is_blocked()).count() as u64;
+    "blocked" pub blocked_count: u64 = gateway.sessions.iter().filter(|(_, it)| it.counts_as_blocked()).count() as u64;
     "subscribed" pub subscribed_count: u64 =
         gateway.sessions.iter().filter(|(_, it)| it.is_subscribed()).count() as u64;
     /// Bytes of replies that wait for their clients.

@@ -189,7 +189,7 @@ fn clients(node: &Node, fields: &mut Fields) {
     fields.add("maxclients", gateway.settings.clients_max);
     fields.add("client_recent_max_input_buffer", input_max.unwrap_or(0));
     fields.add("client_recent_max_output_buffer", output_max.unwrap_or(0));
-    let blocked = sessions().filter(|session| session.is_blocked());
+    let blocked = sessions().filter(|session| session.counts_as_blocked());
     fields.add("blocked_clients", blocked.count());
     fields.add("tracking_clients", gateway.watchers.tracking.client_count());
     fields.add("pubsub_clients", subscribers);
