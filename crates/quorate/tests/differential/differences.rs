@@ -1,4 +1,4 @@
-//! Loads the intended differences from `differences.toml`.
+//! Loads the intended differences from `differences.toml` and `sharded.toml`.
 
 use super::compare::{show, show_command};
 use super::generator::Command;
@@ -7,6 +7,8 @@ use super::generator::Command;
 pub struct Difference {
     /// Prefixes of the commands' words. A final `$` requires an exact match.
     commands: Vec<Vec<String>>,
+    /// The same for the commands that a transaction must not have.
+    not_in_transaction: Vec<Vec<String>>,
     /// A prefix of Redis's encoded reply. Empty matches anything.
     redis: String,
     /// A prefix of our reply.
@@ -21,11 +23,15 @@ pub struct Differences(Vec<Difference>);
 
 impl Differences {
     pub fn read() -> Differences {
-        let file: toml::Table = include_str!("differences.toml")
-            .parse()
-            .expect("differences.toml is TOML");
-        let entries = file["difference"].as_array().expect("an array of tables");
+        let entries = entries(include_str!("differences.toml"));
         Differences(entries.iter().map(Difference::read).collect())
+    }
+
+    /// Reads `sharded.toml`. Its entries without an example concern only Redis's own suite, or the course of a test.
+    pub fn of_shards() -> Differences {
+        let entries = entries(include_str!("sharded.toml"));
+        let own = entries.iter().filter(|it| it.get("example").is_some());
+        Differences(own.map(Difference::read).collect())
     }
 
     /// Returns true if the difference is intended.
@@ -33,6 +39,11 @@ impl Differences {
         self.0
             .iter()
             .any(|difference| difference.is_about(command) && difference.fits(redis, quorate))
+    }
+
+    pub fn bar_from_transactions(&self, command: &[Vec<u8>]) -> bool {
+        let mut barred = self.0.iter().flat_map(|it| &it.not_in_transaction);
+        barred.any(|words| begins(command, words))
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &Difference> {
@@ -51,9 +62,11 @@ impl Difference {
         let words = |text: &str| text.split(' ').map(str::to_ascii_lowercase).collect();
         let example = text("example").unwrap_or_default();
         assert!(raw.is_some() || !example.is_empty(), "no example: {entry}");
+        let commands =
+            |key| text(key).map_or_else(Vec::new, |all| all.split(", ").map(words).collect());
         Difference {
-            commands: text("command")
-                .map_or_else(Vec::new, |all| all.split(", ").map(words).collect()),
+            commands: commands("command"),
+            not_in_transaction: commands("not_in_transaction"),
             redis: text("redis").unwrap_or_default().to_owned(),
             quorate: text("quorate").unwrap_or_default().to_owned(),
             example: example
@@ -77,7 +90,7 @@ impl Difference {
         );
         assert!(
             is_different,
-            "no longer different, remove it from differences.toml: {answers}"
+            "no longer different, remove it from its list: {answers}"
         );
         assert!(
             self.fits(redis, quorate),
@@ -92,6 +105,14 @@ impl Difference {
     fn fits(&self, redis: &[u8], quorate: &[u8]) -> bool {
         redis.starts_with(self.redis.as_bytes()) && quorate.starts_with(self.quorate.as_bytes())
     }
+}
+
+fn entries(text: &str) -> Vec<toml::Value> {
+    let file: toml::Table = text.parse().expect("a list of differences is TOML");
+    file["difference"]
+        .as_array()
+        .expect("an array of tables")
+        .clone()
 }
 
 fn begins(command: &[Vec<u8>], words: &[String]) -> bool {

@@ -4,24 +4,27 @@ use super::generator::{Command, Generator, command};
 use super::pair::Servers;
 use super::{PIPELINE_MAX, Report, Tracked, count, seed};
 
-/// Sends generated commands in both protocols, and compares the replies.
 fn compare(start: fn() -> Option<Servers>, generate: fn(&mut Generator) -> Command) {
+    if let Some(servers) = start() {
+        compare_family(&servers, generate, count() / 10);
+    }
+}
+
+/// Sends generated commands in both protocols, and compares the replies.
+pub fn compare_family(servers: &Servers, generate: fn(&mut Generator) -> Command, count: usize) {
     /// The servers start empty this often, so that commands also meet small and absent values.
-    const COMMANDS_PER_ROUND: usize = 1000;
-    let Some(servers) = start() else {
-        return;
-    };
+    const PIPELINES_PER_ROUND: usize = 1000 / PIPELINE_MAX;
     let mut generator = Generator::new(seed());
     let mut report = Report::new();
-    let mut connections = ["RESP2", "RESP3"].map(|name| Tracked::open(&servers, name));
-    for _ in 0..count().div_ceil(10 * COMMANDS_PER_ROUND) {
-        for _ in 0..COMMANDS_PER_ROUND / PIPELINE_MAX {
-            let commands: Vec<Command> = (0..PIPELINE_MAX)
-                .map(|_| generate(&mut generator))
-                .collect();
-            connections[generator.random.below(2)].batch(&commands, &mut report);
+    let mut connections = ["RESP2", "RESP3"].map(|name| Tracked::open(servers, name));
+    for number in 0..count.div_ceil(PIPELINE_MAX) {
+        if number % PIPELINES_PER_ROUND == 0 {
+            connections[0].batch(&[command!["FLUSHALL"]], &mut report);
         }
-        connections[0].batch(&[command!["FLUSHALL"]], &mut report);
+        let commands: Vec<Command> = (0..PIPELINE_MAX)
+            .map(|_| generate(&mut generator))
+            .collect();
+        connections[generator.random.below(2)].batch(&commands, &mut report);
     }
     report.finish();
 }

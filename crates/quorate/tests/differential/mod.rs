@@ -4,7 +4,7 @@
 //! The tests are skipped with a message until `testing/harness/install-references` has run.
 //! Their seed is fixed. `QUORATE_DIFFERENTIAL_SEED` and `QUORATE_DIFFERENTIAL_COMMANDS` search further.
 //! `differences.toml` lists the intended differences with reasons, and an outdated entry fails the
-//! test.
+//! test. `sharded.rs` runs the same tests through three shards.
 
 #![allow(unreachable_pub, reason = "nothing of a test is public")]
 
@@ -17,6 +17,7 @@ mod matrix;
 mod pair;
 mod redis_replicas;
 mod replicas;
+mod sharded;
 mod silence;
 mod users;
 
@@ -129,6 +130,7 @@ struct Tracked {
     name: &'static str,
     /// The commands queued since MULTI, according to Redis's replies.
     queued: Option<Vec<Command>>,
+    is_watching: bool,
 }
 
 impl Tracked {
@@ -141,15 +143,23 @@ impl Tracked {
             pair,
             name,
             queued: None,
+            is_watching: false,
         }
     }
 
     /// Sends commands to both servers and compares the replies.
     fn batch(&mut self, commands: &[Command], report: &mut Report) {
+        match self.pair.is_sharded {
+            true => self.batch_for_shards(commands, report),
+            false => self.pipeline(commands, report),
+        }
+    }
+
+    fn pipeline(&mut self, commands: &[Command], report: &mut Report) {
         self.pair.send(commands);
         report.trace(|| format!("{}: {} commands in one write", self.name, commands.len()));
         for command in commands {
-            let (redis, quorate) = self.pair.receive(command);
+            let (redis, mut quorate) = self.pair.receive(command);
             report.trace(|| {
                 format!(
                     "{}: {} -> {}",
@@ -159,6 +169,9 @@ impl Tracked {
                 )
             });
             let mode = mode(command);
+            if mode == Mode::Transaction && self.pair.is_sharded {
+                quorate = self.repeat_if_aborted(&redis, quorate);
+            }
             let queued = self.queued.as_deref().unwrap_or_default();
             if mode == Mode::Transaction
                 && let (Value::Array(left), Value::Array(right)) = (&redis.0, &quorate.0)
@@ -188,13 +201,15 @@ impl Tracked {
                 .as_mut()
                 .expect("only a transaction queues")
                 .push(command.clone());
+        } else if (is("watch") || is("unwatch")) && redis.is_ok() {
+            self.is_watching = is("watch");
         } else if is("exec") || is("discard") || is("reset") {
             // Wrong arity leaves a transaction open, except for EXEC.
             let is_arity = redis
                 .as_error()
                 .is_some_and(|error| error.starts_with(b"ERR wrong number"));
-            if !is_arity {
-                self.queued = None;
+            if !is_arity && self.queued.take().is_some() {
+                self.is_watching = false;
             }
         }
     }
@@ -202,19 +217,22 @@ impl Tracked {
 
 #[test]
 fn generated_commands_get_equal_replies() {
-    let Some(servers) = Servers::start() else {
-        return;
-    };
+    if let Some(servers) = Servers::start() {
+        compare_generated(&servers, count());
+    }
+}
+
+fn compare_generated(servers: &Servers, count: usize) {
     let mut generator = Generator::new(seed());
     let mut report = Report::new();
     let names = ["RESP2 a", "RESP3 a", "RESP2 b", "RESP3 b", "RESP2 c"];
     let mut connections: Vec<Tracked> = names
         .iter()
-        .map(|name| Tracked::open(&servers, name))
+        .map(|name| Tracked::open(servers, name))
         .collect();
     let mut sent = 0;
     let mut since_scan = 0;
-    while sent < count() {
+    while sent < count {
         let index = generator.random.below(connections.len());
         let connection = &mut connections[index];
         let length = 1 + generator.random.below(PIPELINE_MAX);
@@ -235,7 +253,7 @@ fn generated_commands_get_equal_replies() {
         connection.batch(&commands, &mut report);
         if since_scan > 2000 {
             since_scan = 0;
-            compare_contents(&servers, &mut generator, &mut report);
+            compare_contents(servers, &mut generator, &mut report);
             // Close all transactions before their watched keys are deleted.
             for connection in &mut connections {
                 connection.batch(&[command!["DISCARD"], command!["UNWATCH"]], &mut report);
@@ -251,6 +269,7 @@ fn generated_commands_get_equal_replies() {
             break;
         }
     }
+    compare_contents(servers, &mut generator, &mut report);
     println!("{sent} commands");
     report.finish();
 }
@@ -402,7 +421,7 @@ fn the_table_describes_commands_as_redis_does() {
 #[test]
 fn subscribers_get_equal_messages() {
     const STEPS: usize = 1500;
-    let Some(servers) = Servers::start() else {
+    let Some(servers) = Servers::start().map(Servers::on_one_node) else {
         return;
     };
     let mut random = Random::new(seed());
@@ -416,6 +435,9 @@ fn subscribers_get_equal_messages() {
     for step in 0..STEPS {
         let index = random.below(subscribers.len());
         let command = pubsub_command(&mut random);
+        if servers.is_sharded() && command[0] == b"SPUBLISH" {
+            continue;
+        }
         if command[0].ends_with(b"PUBLISH") || command[0] == b"PUBSUB" {
             publisher.batch(std::slice::from_ref(&command), &mut report);
         } else {
@@ -759,10 +781,12 @@ fn parameters_have_the_second_names_of_redis() {
 
 #[test]
 fn every_listed_difference_is_still_one() {
-    let Some(servers) = Servers::start() else {
-        return;
-    };
-    let differences = Differences::read();
+    if let Some(servers) = Servers::start() {
+        check_differences(&servers, &Differences::read());
+    }
+}
+
+fn check_differences(servers: &Servers, differences: &Differences) {
     let mut random = Random::new(seed());
     for difference in differences.iter() {
         if let Some(raw) = &difference.raw {

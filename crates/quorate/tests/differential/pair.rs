@@ -1,4 +1,4 @@
-//! A Redis and a Quorate node, and connections to both at once.
+//! A Redis and a Quorate cluster, and connections to both at once.
 
 use std::{collections::BTreeSet, io::Write, net::Shutdown};
 
@@ -7,11 +7,17 @@ use resp::Value;
 
 use super::compare::{Reply, show, show_command};
 use super::generator::{Command, Random};
+use super::sharded::{self, Turnover};
 
 /// The two servers, new and empty.
 pub struct Servers {
     redis: Redis,
-    quorate: Cluster,
+    quorate: Quorate,
+}
+
+enum Quorate {
+    Node(Box<Cluster>),
+    Shards(Turnover),
 }
 
 impl Servers {
@@ -25,16 +31,40 @@ impl Servers {
         Redis::valkey(&[]).map(Servers::beside)
     }
 
-    fn beside(redis: Redis) -> Servers {
-        let quorate = Cluster::start(&Plan::of(1));
+    pub fn beside_shards(redis: Redis) -> Servers {
+        let quorate = Quorate::Shards(Turnover::start());
         Servers { redis, quorate }
+    }
+
+    fn beside(redis: Redis) -> Servers {
+        if sharded::is_requested() {
+            return Servers::beside_shards(redis);
+        }
+        let quorate = Quorate::Node(Box::new(Cluster::start(&Plan::of(1))));
+        Servers { redis, quorate }
+    }
+
+    /// Makes all further connections reach the same node.
+    pub fn on_one_node(mut self) -> Servers {
+        if let Quorate::Shards(shards) = &mut self.quorate {
+            shards.use_one_node();
+        }
+        self
+    }
+
+    pub fn is_sharded(&self) -> bool {
+        matches!(self.quorate, Quorate::Shards(_))
     }
 
     /// A connection to each.
     pub fn connect(&self) -> PairConnection {
         let redis = self.redis.connect();
-        let quorate = self.quorate.node(1).connect();
+        let quorate = match &self.quorate {
+            Quorate::Node(cluster) => cluster.node(1).connect(),
+            Quorate::Shards(shards) => shards.connect(),
+        };
         PairConnection {
+            is_sharded: self.is_sharded(),
             redis: Side {
                 name: "redis",
                 connection: redis,
@@ -88,6 +118,7 @@ pub struct Side {
 pub struct PairConnection {
     pub redis: Side,
     pub quorate: Side,
+    pub is_sharded: bool,
 }
 
 impl PairConnection {
@@ -119,6 +150,11 @@ impl PairConnection {
 }
 
 impl Side {
+    pub fn exchange(&mut self, command: &Command) -> Reply {
+        self.send(&encode(command));
+        self.receive(command)
+    }
+
     fn send(&mut self, bytes: &[u8]) {
         let sent = self.connection.send(bytes);
         sent.unwrap_or_else(|error| panic!("{} takes no bytes: {error}", self.name));

@@ -2,7 +2,7 @@
 
 use super::generator::Random;
 use super::pair::Servers;
-use super::{Report, seed, without_version};
+use super::{Report, seed, sharded, without_version};
 
 /// Commands that may follow CLIENT REPLY OFF and SKIP.
 const BEHIND: &[&str] = &[
@@ -60,6 +60,9 @@ fn client_reply_silences_what_it_does_in_redis_and_no_confirmation() {
     });
     let in_transaction = INSIDE.iter().map(|inside| format!("MULTI\n{inside}\nEXEC"));
     for commands in after_mode.chain(in_transaction) {
+        if servers.is_sharded() && sharded::bars_transaction(&commands) {
+            continue;
+        }
         for protocol in ["2", "3"] {
             let input = format!("HELLO {protocol}\n{commands}\nPING\nPING last\n").into_bytes();
             let (redis, quorate) = servers.raw(&input, &mut random);
