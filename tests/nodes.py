@@ -67,9 +67,12 @@ def wait_until(what: str, look: Callable[[], Seen], is_good: Callable[[Seen], ob
     return seen
 
 
-def request(port: int, *words: str, seconds: float = 5, host: str = "127.0.0.1") -> str:
+def request(port: int, *words: str, seconds: float = 5, host: str = "127.0.0.1", database: int = 0) -> str:
     """Returns the content of a bulk reply, or the first line of any other reply. Raises OSError if none comes."""
     with socket.create_connection((host, port), seconds) as connection, connection.makefile("rb") as stream:
+        if database:
+            connection.sendall(f"SELECT {database}\r\n".encode())
+            stream.readline()
         connection.sendall((f"*{len(words)}\r\n" + "".join(f"${len(word.encode())}\r\n{word}\r\n" for word in words)).encode())
         line = stream.readline()
         if not line.endswith(b"\r\n"):
