@@ -29,6 +29,9 @@ const NO_JOB: u64 = u64::MAX;
 /// The size of the names in one request for loans. It is half of the lowest `max-entry-size`.
 const REQUEST_BYTES_MAX: usize = 8 << 10;
 
+/// The most keys of an operation that needs loans. More would not meet within the time of a request.
+const KEYS_MAX: usize = 100_000;
+
 /// A part takes no more guesses once it has this many.
 const SUCCESSORS_MAX: usize = 1_024;
 
@@ -81,6 +84,12 @@ impl<K: Copy + Ord> Client<K> {
         homes: BTreeSet<ShardId>,
     ) -> Option<Vec<u8>> {
         let span = self.jobs[job].parts[part].span.as_mut()?;
+        if span.key_count() > KEYS_MAX {
+            return Some(replies::error(format_args!(
+                "CROSSSLOT an operation may use {KEYS_MAX} keys of several shards, nothing was read or written; \
+                 use fewer at a time, or set split-commands"
+            )));
+        }
         self.failing_since_us.get_or_insert(place.now_us);
         for shard in homes.iter().copied().chain([ShardId::FIRST]) {
             span.shard = shard;

@@ -590,3 +590,15 @@ fn scripts_that_number_their_keys_seldom_miss() {
         "600;601"
     );
 }
+
+#[test]
+fn an_operation_with_too_many_keys_borrows_none() {
+    let mut shards = Shards::resting(2, 1);
+    let keys = lines(100_001, |at| at.to_string()).replace(';', " ");
+    let reply = Plain::new(&mut shards, 1).ask(&mut shards, &format!("DEL {keys}"));
+    assert!(
+        reply.starts_with("-CROSSSLOT an operation may use 100000 keys"),
+        "{reply}"
+    );
+    assert_eq!(store(&mut shards, 2).loan_figures().begun_count, 0);
+}
