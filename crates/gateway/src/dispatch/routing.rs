@@ -10,10 +10,10 @@ use std::ops::ControlFlow::{self, Break, Continue};
 
 use group::entry::command::Reader;
 use kv::routing::{self, Need, Refusal};
-use kv::{CommandSpec, ShardRule};
-use shards::SlotRange;
+use kv::{Bound, CommandSpec, ShardRule};
+use shards::{SlotRange, Standing};
 
-use crate::client::ClientId;
+use crate::client::{ClientId, ClientPort};
 use crate::commands::kinds::{Kind, kind};
 use crate::commands::unsharded_error;
 use crate::node::Node;
@@ -93,14 +93,22 @@ impl Node<'_> {
     ) -> ControlFlow<(), Option<String>> {
         let (is_relayed, store) = (self.session(client).uses_marks, self.group.store());
         let goes_by_keys = is_relayed && store.allows_crossing();
+        let is_closed = store.shards().standing() == Standing::Closed;
+        let may_relay_later = is_closed && self.session(client).info.port == ClientPort::Data;
+        let store = self.group.store();
         let need = match self.need(client, spec, args) {
             Ok(Need::Slot(slot)) if goes_by_keys && store.has_loans_in(slot) => {
                 return self.judge_by_keys(client, run, spec, args);
             }
             Err(_) if goes_by_keys => return self.judge_by_keys(client, run, spec, args),
             Ok(Need::Nothing) if spec.shard_rule() == ShardRule::Broadcast => Need::Keyspace,
+            Ok(Need::Nothing) if may_relay_later && matches!(spec.bound, Bound::Script) => {
+                Need::Keyspace
+            }
             Ok(Need::Nothing) => return Continue(None),
             Ok(need) => need,
+            // A node that lags may find that its shard has opened.
+            Err(_) if may_relay_later => Need::Keyspace,
             Err(refusal) => return Continue(Some(refusal.to_string())),
         };
         let session = self.session(client);
@@ -161,7 +169,9 @@ impl Node<'_> {
         let (rule, is_catching_up) = (spec.shard_rule(), self.is_catching_up());
         let is_in_doubt = error.is_some() || is_catching_up || rule == ShardRule::Feeds;
         let may_span_shards = rule.needs_all_shards() || rule == ShardRule::Clients;
-        match is_in_doubt && self.need(client, spec, args) != Ok(Need::Nothing) {
+        // A script without keys may use any.
+        let is_script = matches!(spec.bound, Bound::Script);
+        match is_in_doubt && (is_script || self.need(client, spec, args) != Ok(Need::Nothing)) {
             true => Continue(self.catch_up(client, run)?.or(error)),
             false if is_catching_up && may_span_shards => self.catch_up(client, run),
             false => Continue(None),

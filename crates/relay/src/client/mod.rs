@@ -113,6 +113,8 @@ pub(crate) struct Client<K> {
     only_way: Option<(ShardId, bool)>,
     /// True if one of those parts has a span.
     has_sent_span: bool,
+    /// True if one of them is [unfenced](Job::is_unfenced).
+    has_sent_unfenced: bool,
     /// The chain of its records in lanes, or 0 before the first.
     chain: u64,
     /// The keys that it watches in shards that have lanes. A version is valid in all shards.
@@ -156,6 +158,7 @@ impl<K: Copy + Ord> Client<K> {
             written: Vec::new(),
             only_way: None,
             has_sent_span: false,
+            has_sent_unfenced: false,
             chain: 0,
             watches: Vec::new(),
             tracking: None,

@@ -115,7 +115,8 @@ impl<K: Copy + Ord> Client<K> {
         Some(error.map_or(Choice::Bounce, Choice::Reply))
     }
 
-    /// Holds a part back if it or one in flight has a span, and they take different ways.
+    /// Holds a part back if it or one in flight has a span, and they take different ways. Also holds a write
+    /// behind an unfenced script.
     #[inline]
     fn keep_order(&mut self, (job, part): (usize, usize), choice: Choice) -> Choice {
         let way = match choice {
@@ -124,8 +125,13 @@ impl<K: Copy + Ord> Client<K> {
             Choice::Bounce | Choice::Reply(_) => return choice,
         };
         if self.sent_count == 0 {
-            (self.only_way, self.has_sent_span) = (way, false);
+            (self.only_way, self.has_sent_span, self.has_sent_unfenced) = (way, false, false);
         }
+        if self.has_sent_unfenced && self.jobs[job].is_write {
+            // No later part may pass it either.
+            (self.only_way, self.has_sent_span) = (None, true);
+        }
+        self.has_sent_unfenced |= self.jobs[job].is_unfenced;
         let has_span = self.has_sent_span || self.jobs[job].parts[part].span.is_some();
         if has_span && self.only_way != way {
             return Choice::Bounce;

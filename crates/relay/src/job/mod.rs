@@ -172,6 +172,8 @@ pub(crate) struct Job {
     pub(crate) is_write: bool,
     /// True if the log can run it. Otherwise it needs a session.
     pub(crate) is_data: bool,
+    /// True for a script that only reads. No log knows its misses, so they fence no chain.
+    pub(crate) is_unfenced: bool,
     /// True for a transaction over several databases. Only the log can run it.
     pub(crate) selects: bool,
     /// True if CLIENT CACHING came before it.
@@ -236,6 +238,7 @@ impl Job {
             kind,
             is_write: spec.is_write() || spec.shard_rule() == Rule::Migrate,
             is_data: is_data(spec),
+            is_unfenced: matches!(spec.bound, kv::Bound::Script) && !spec.is_write(),
             ..Job::of_parts(join, parts)
         }
     }
@@ -263,6 +266,7 @@ impl Job {
             kind: Kind::Plain,
             is_write: false,
             is_data: false,
+            is_unfenced: false,
             selects: false,
             is_reversed: false,
             join,

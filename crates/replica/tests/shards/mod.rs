@@ -15,6 +15,7 @@ mod joint_reads;
 mod lanes;
 mod large;
 mod loan_figures;
+mod loan_races;
 mod loans;
 mod merged_feeds;
 mod moves;

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use shards::{Route, ShardId, Standing};
+use shards::{Route, SLOT_COUNT, ShardId, Standing};
 
 use crate::data::{Value, key_slot};
 use crate::runtime::routing::{Need, Reach, Refusal, sort_options};
@@ -131,7 +131,7 @@ impl State {
         let verdict = need.check_call(spec, database, args);
         match (verdict, need) {
             (Ok(()), Need::Slot(slot)) if self.loans.touches(slot) => {}
-            (Err(_), _) if is_relayed => {}
+            (Err(_), _) if is_relayed || self.is_undivided() => {}
             _ => return verdict,
         }
         self.find_misses_of((spec, database, args), verdict.is_err(), misses)
@@ -153,6 +153,15 @@ impl State {
             }
             None => self.first_shard_error(),
         })
+    }
+
+    /// Returns true from the first `add-shard` until its first slot departs. The log may still get scripts that their
+    /// nodes have sent without a relay, because they knew of no shards.
+    fn is_undivided(&self) -> bool {
+        let shards = &self.shards;
+        self.loans.has_begun
+            && (shards.epoch(), shards.slots().count()) == (1, SLOT_COUNT)
+            && shards.is_first()
     }
 
     fn find_miss(&self, key: &[u8], renews: bool, misses: &mut Misses) {
