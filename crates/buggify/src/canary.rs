@@ -334,12 +334,47 @@ canaries! {
     RelaySkipsMovingRange = 88;
     /// A new leader does not resume a move whose range has departed.
     DepartedMoveNotResumed = 89;
+    /// A home goes on serving a lent key that was absent.
+    HomeServesAbsentLoan = 90;
+    /// A range departs although some of its keys are lent.
+    RangeDepartsWithLoans = 90;
+    /// A shard takes a piece of a loan again if it arrives again.
+    PieceTakenTwice = 90;
+    /// A shard drops a piece of a loan as soon as it has sent it.
+    PieceDroppedUnconfirmed = 90;
+    /// A key loses its expiry when it is lent or returned.
+    LoanLosesExpiry = 90;
+    /// A shard takes a piece of a loan before its log has reached the time of that piece.
+    TakeIgnoresTime = 90;
+    /// A shard drops a piece of a loan before its log has reached the time of the receipt.
+    ConfirmIgnoresTime = 90;
+    /// A script that misses a key keeps its writes.
+    MissKeepsWrite = 90;
+    /// A pipeline goes on in the log after one of its commands has missed a key.
+    CommandPassesMiss = 90;
+    /// A watch survives a change of its key during a loan.
+    WatchSurvivesLoan = 90;
+    /// A loan does not return the elements that were set aside for waiting clients.
+    LendKeepsParcel = 90;
+
+    /// A flush does not wait for lent keys.
+    FlushMissesLoans = 90;
+    /// A relay's count or list of keys omits the lent ones.
+    RelaySkipsLentKeys = 90;
+    /// A feed takes a lent key's new changes before those of its home.
+    LoanOvertakesFeed = 90;
+    /// The first shard keeps idle keys for ever.
+    IdleLoansStay = 90;
+    /// A replaced home serves its slots before the first shard has returned their keys.
+    NewHomeIgnoresLoans = 90;
+    /// A read over several shards confirms keys that have changed.
+    JointReadUnconfirmed = 90;
 }
 
 impl Canary {
     /// Returns true if it shows only in a cluster with several shards.
     pub fn needs_shards(self) -> bool {
-        (83..=89).contains(&self.row())
+        (83..=90).contains(&self.row())
     }
 }
 

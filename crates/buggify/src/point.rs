@@ -107,6 +107,8 @@ points! {
     ReadStarved;
     /// `replica`: clients share the bytes of a small message.
     MessageShared;
+    /// `kv`: the first shard's leader sends a borrowed key home before its lease has ended.
+    LoanEndsEarly;
 }
 
 #[cfg(test)]

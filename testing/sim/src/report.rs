@@ -81,7 +81,7 @@ pub struct RunReport {
     pub feeds: FeedCounts,
     /// The work of the archive.
     pub archive: ArchiveCounts,
-    /// The moves between shards.
+    /// The moves and loans between shards.
     pub shards: ShardCounts,
     /// The failure, if any.
     pub failure: Option<Failure>,
@@ -170,7 +170,7 @@ impl ArchiveCounts {
     }
 }
 
-/// The moves between shards.
+/// The moves and loans between shards.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ShardCounts {
     /// Ranges that a target has opened.
@@ -189,6 +189,12 @@ pub struct ShardCounts {
     pub relayed: u64,
     /// Entries of a feed across the shards.
     pub fed: u64,
+    /// Keys that the first shard has borrowed.
+    pub loans: u64,
+    /// Requests on several slots that have got a result.
+    pub crossings: u64,
+    /// Cuts of all logs at which the bank's total was checked.
+    pub cuts: u64,
 }
 
 impl ShardCounts {
@@ -202,6 +208,9 @@ impl ShardCounts {
         self.redirects += other.redirects;
         self.relayed += other.relayed;
         self.fed += other.fed;
+        self.loans += other.loans;
+        self.crossings += other.crossings;
+        self.cuts += other.cuts;
     }
 }
 
@@ -393,7 +402,7 @@ fault_classes! {
     ShardsCut = "shards cut apart";
     /// All clocks of a shard are ahead.
     ShardSkewed = "shard skewed";
-    /// The leader of a move's source or target fails just after a step.
+    /// The leader of either shard of a move or a loan fails just after a step.
     StruckInMove = "leader fails in a move";
     /// All nodes of a shard are down for a while.
     ShardDown = "shard down";

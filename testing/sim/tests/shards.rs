@@ -1,4 +1,4 @@
-//! Runs with shards: slots move, clients follow them, and nothing breaks.
+//! Runs with shards: slots move, keys are lent, clients follow them, and nothing breaks.
 #![cfg(feature = "world")]
 
 use sim::profile::Profile;
@@ -13,7 +13,7 @@ fn options(seed: u64) -> RunOptions {
 }
 
 #[test]
-fn ranges_move_with_their_keys_while_clients_follow() {
+fn ranges_move_and_keys_are_lent_while_clients_follow() {
     let mut counts = ShardCounts::default();
     for seed in 1..=20 {
         let report = world::run(&options(seed));
@@ -23,7 +23,9 @@ fn ranges_move_with_their_keys_while_clients_follow() {
             "seed {seed}"
         );
         counts.merge(report.shards);
-        if counts.moves >= 20 && counts.items >= 200 && counts.redirects >= 20 && counts.fed >= 20 {
+        let has_moved = counts.moves >= 20 && counts.items >= 200 && counts.redirects >= 20;
+        let has_lent = counts.loans >= 50 && counts.crossings >= 50 && counts.cuts >= 50;
+        if has_moved && has_lent && counts.fed >= 20 {
             return;
         }
     }

@@ -76,6 +76,32 @@ const DOUBLED_NOTICES: &[Condition] = &[
     Without(F::ShardRestored),
 ];
 
+/// Runs with many short loans, in which no node or shard fails.
+const STEADY_LOANS: &[Condition] = &[
+    CalmLoans,
+    RarePath(Point::LoanEndsEarly),
+    Without(F::StruckInMove),
+    Without(F::ShardDown),
+    Without(F::ShardLost),
+    Without(F::ShardRestored),
+];
+
+/// Runs with many loans, in which messages between shards are often lost.
+const LOSSY_LOANS: &[Condition] = &[
+    CalmLoans,
+    With(F::ShardMessageLost),
+    Without(F::ShardLost),
+    Without(F::ShardRestored),
+];
+
+/// Runs with many loans between shards whose clocks differ.
+const SKEWED_LOANS: &[Condition] = &[
+    CalmLoans,
+    With(F::ShardSkewed),
+    Without(F::ShardLost),
+    Without(F::ShardRestored),
+];
+
 /// A selection of runs in which a mistake is likely to show.
 #[derive(Clone, Copy, Debug)]
 pub struct Focus {
@@ -331,6 +357,35 @@ impl Focus {
             Canary::RelayKeepsPop => (WAITING_CLIENTS, Some("queues")),
             Canary::RelaySkipsMovingRange => (STEADY_MOVES, Some("whole keyspace")),
             Canary::DepartedMoveNotResumed => (STRUCK_MOVES, Some("liveness")),
+            Canary::HomeServesAbsentLoan | Canary::RangeDepartsWithLoans => {
+                (STEADY_LOANS, Some("one server"))
+            }
+            Canary::JointReadUnconfirmed => (
+                &[
+                    CalmLoans,
+                    With(F::ShardsCut),
+                    Without(F::ShardLost),
+                    Without(F::ShardRestored),
+                ],
+                None,
+            ),
+            Canary::PieceTakenTwice | Canary::PieceDroppedUnconfirmed => (LOSSY_LOANS, None),
+            Canary::LoanLosesExpiry => (STEADY_LOANS, Some("hand-over")),
+            Canary::TakeIgnoresTime => (SKEWED_LOANS, Some("log time of a loan")),
+            Canary::ConfirmIgnoresTime => (SKEWED_LOANS, Some("bank at a cut")),
+            Canary::MissKeepsWrite | Canary::CommandPassesMiss => (STEADY_LOANS, None),
+            Canary::WatchSurvivesLoan => (STEADY_LOANS, Some("linearizable")),
+            Canary::LendKeepsParcel => (STEADY_LOANS, Some("queues")),
+            Canary::IdleLoansStay => (STEADY_LOANS, Some("liveness")),
+            Canary::FlushMissesLoans => (&[CalmLoans, FinalFlush], Some("whole keyspace")),
+            Canary::RelaySkipsLentKeys => (STEADY_LOANS, Some("whole keyspace")),
+            Canary::LoanOvertakesFeed => {
+                (&[CalmLoans, Feeds, With(F::ShardMessageLost)], Some("feed"))
+            }
+            Canary::NewHomeIgnoresLoans => (
+                &[CalmLoans, With(F::ShardRestored), With(F::StruckInMove)],
+                None,
+            ),
             _ => return Focus::NONE,
         };
         Focus {

@@ -107,7 +107,8 @@ fn restores(counts: &ArchiveCounts) -> String {
 
 fn shards(counts: &ShardCounts) -> String {
     format!(
-        "{} moves, {} aborted, {} resumed; {} items compared, {} notices, {} redirects, {} relayed, {} fed",
+        "{} moves, {} aborted, {} resumed; {} items compared, {} notices, {} redirects, {} relayed, {} fed; \
+         {} loans, {} crossings, {} cuts",
         count(counts.moves),
         count(counts.aborted),
         count(counts.resumed),
@@ -115,7 +116,10 @@ fn shards(counts: &ShardCounts) -> String {
         count(counts.notices),
         count(counts.redirects),
         count(counts.relayed),
-        count(counts.fed)
+        count(counts.fed),
+        count(counts.loans),
+        count(counts.crossings),
+        count(counts.cuts)
     )
 }
 

@@ -57,8 +57,12 @@ pub enum Condition {
     Eviction,
     /// Clients create and follow change feeds.
     Feeds,
-    /// The run has shards, and these have no faults or rare paths of their own.
+    /// The run has shards, and these have no faults or rare paths of their own. They lend no keys.
     CalmShards,
+    /// The same, but they lend many.
+    CalmLoans,
+    /// The run has shards, and ends with a flush.
+    FinalFlush,
 }
 
 /// Returns true if the run of this seed meets all conditions.
@@ -102,6 +106,6 @@ pub fn all_hold(conditions: &[Condition], seed: u64, profile: Profile) -> bool {
         Condition::Maxmemory => workload.limits.memory,
         Condition::Eviction => workload.limits.evicts,
         Condition::Feeds => workload.feeds.followers > 0,
-        Condition::CalmShards => false,
+        Condition::CalmShards | Condition::CalmLoans | Condition::FinalFlush => false,
     })
 }

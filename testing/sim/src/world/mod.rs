@@ -117,7 +117,7 @@ pub fn run(options: &RunOptions) -> RunReport {
     let swarm = Swarm::draw(options.profile, &mut tape);
     let points = swarm.points.clone();
     let mut world = World::new(options.clone(), swarm, tape);
-    let (outcome, decisions) = armed(options, &points, || world.live());
+    let (outcome, decisions) = armed(options, &points, |_| world.live());
     if let Err(violation) = outcome {
         world.fail(violation);
     }
@@ -133,10 +133,11 @@ fn tape_of(options: &RunOptions) -> Tape {
 }
 
 /// Calls `live` with the run's canary and these points switched on. A panic becomes a violation.
+/// `live` gets a function that silences one point.
 fn armed(
     options: &RunOptions,
     points: &[buggify::Point],
-    live: impl FnOnce(),
+    live: impl FnOnce(&dyn Fn(buggify::Point)),
 ) -> (Result<(), Violation>, Decisions) {
     let decisions = Arc::new(Mutex::new(Decisions::new(options)));
     let shared = Arc::clone(&decisions);
@@ -145,7 +146,11 @@ fn armed(
         decisions.fires(point)
     });
     let armed = buggify::arm(options.canary, points, decide);
-    let outcome = catch_unwind(AssertUnwindSafe(live));
+    let silence = |point| {
+        let mut decisions = decisions.lock().unwrap_or_else(PoisonError::into_inner);
+        decisions.silenced = Some(point);
+    };
+    let outcome = catch_unwind(AssertUnwindSafe(|| live(&silence)));
     drop(armed);
     let outcome = outcome.map_err(|panic| Violation {
         property: "panic",
@@ -161,6 +166,8 @@ fn armed(
 struct Decisions {
     tape: Option<Tape>,
     fired: u64,
+    /// A point that fires no more.
+    silenced: Option<buggify::Point>,
 }
 
 impl Decisions {
@@ -168,10 +175,14 @@ impl Decisions {
         Decisions {
             tape: Some(tape_of(options)),
             fired: 0,
+            silenced: None,
         }
     }
 
     fn fires(&mut self, point: buggify::Point) -> bool {
+        if self.silenced == Some(point) {
+            return false;
+        }
         if point == buggify::Point::LeaderKeepsOffice {
             return true;
         }

@@ -1,17 +1,16 @@
 //! Reads the keys of database 0 with the commands that clients have.
 //!
-//! A move encodes keys and compares digests by other means, so a mistake there cannot hide itself.
+//! Moves and loans encode keys by other means, so a mistake there cannot hide itself.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kv::{ReadEnv, ReadOutcome, Store, key_slot};
+use kv::{ReadEnv, ReadOutcome, Store};
 use resp::{Encoder, Protocol, ReplyParser, Value};
-use shards::SlotRange;
 
 use crate::judges::shards::feed;
 use crate::judges::shards::queues::is_queue;
 
-/// The keys of a range. A hash has one item for each field, because fields expire by themselves.
+/// Some keys. A hash has one item for each field, because fields expire by themselves.
 #[derive(Debug, Default)]
 pub(super) struct Contents {
     items: BTreeMap<(Vec<u8>, Vec<u8>), Item>,
@@ -25,12 +24,12 @@ struct Item {
 }
 
 impl Contents {
-    pub(super) fn read(store: &Store, range: SlotRange) -> Contents {
+    pub(super) fn read(store: &Store, selects: impl Fn(&[u8]) -> bool) -> Contents {
         let mut items = BTreeMap::new();
         for key in keys(store) {
             // A departure changes queues: it returns the elements that were set aside for waiting clients.
             // The feed has its own judge.
-            if !range.contains(key_slot(&key)) || is_queue(&key) || key == feed::NAME.as_bytes() {
+            if !selects(&key) || is_queue(&key) || key == feed::NAME.as_bytes() {
                 continue;
             }
             let key_ms = expiry_ms(&ask(store, &[b"PEXPIRETIME", &key]));
@@ -39,6 +38,14 @@ impl Contents {
                 items.insert((key.clone(), field), Item { value, expiries_ms });
             }
         }
+        Contents { items }
+    }
+
+    /// Removes one key, and returns it.
+    pub(super) fn take(&mut self, key: &[u8]) -> Contents {
+        let items = std::mem::take(&mut self.items).into_iter();
+        let (items, others) = items.partition(|(name, _)| name.0 == key);
+        self.items = others;
         Contents { items }
     }
 
@@ -69,6 +76,13 @@ fn text(item: &Item) -> String {
     item.value.encode(&mut bytes, Protocol::Resp2);
     let words = String::from_utf8_lossy(&bytes).replace("\r\n", " ");
     format!("{words}(expiries {:?})", item.expiries_ms)
+}
+
+/// Returns true if a shard would answer a relay's read of a key.
+pub(super) fn serves(store: &Store, key: &[u8]) -> bool {
+    let args = [b"GET", key];
+    let spec = kv::lookup_request(&args).expect("the command exists");
+    store.shards().is_sharded() && store.route_error_for(true, spec, 0, &args).is_none()
 }
 
 pub(super) fn keys(store: &Store) -> Vec<Vec<u8>> {

@@ -10,6 +10,7 @@ use raft::{Entry, EntryId, EntryKind, LogIndex};
 use replica::inspect::Batch;
 use replica::{COMMANDS, LoadedSnapshot, Replay, ReplayStep};
 use shards::Step;
+use shards::loans::Entry as LoanEntry;
 
 use crate::judges::shadow::Ledger;
 
@@ -18,10 +19,14 @@ pub(super) struct Follower {
     replay: Replay,
 }
 
-/// The facts about an entry that matter to a move.
+/// The facts about an entry that matter to a move or a loan.
 #[derive(Debug, Default)]
 pub(super) struct Summary {
     pub(super) has_depart: bool,
+    /// True if it takes pieces of loans.
+    pub(super) has_take: bool,
+    /// The keys that it should lend or return.
+    pub(super) leaving: BTreeSet<Vec<u8>>,
     /// The arguments of the clients' commands. The keys that they change are among them.
     pub(super) arguments: BTreeSet<Vec<u8>>,
 }
@@ -85,6 +90,17 @@ impl Summary {
             if command.id == kv::SHARD_STEP.id {
                 let step = command.args.last().and_then(|bytes| Step::decode(bytes));
                 summary.has_depart |= matches!(step, Some(Step::Depart { .. }));
+            } else if command.id == kv::SHARD_LOAN.id {
+                match command
+                    .args
+                    .last()
+                    .and_then(|bytes| LoanEntry::decode(bytes))
+                {
+                    Some(LoanEntry::Lend { keys, .. } | LoanEntry::Return(keys)) => {
+                        summary.leaving.extend(keys);
+                    }
+                    entry => summary.has_take |= matches!(entry, Some(LoanEntry::Take(_))),
+                }
             } else {
                 let arguments = command.args.into_iter().map(<[u8]>::to_vec);
                 summary.arguments.extend(arguments);

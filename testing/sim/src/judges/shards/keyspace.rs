@@ -3,16 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use kv::key_slot;
+use kv::{Store, key_slot};
 
 use crate::history::{History, Reply};
 use crate::judges::Violation;
-use crate::judges::shards::{Owners, broken, group_of, named, success};
+use crate::judges::shards::{Owners, broken, contents, feed, group_of, named, success};
 
 /// Checks the replies to `KEYS`, `SCAN` and `DBSIZE`, except those on the `plain` connections.
 ///
 /// # Errors
-/// If one shows a key that was arriving or had departed during the whole request.
+/// If one shows a key that was arriving or had departed during the whole request, and was not borrowed.
 pub fn check(
     history: &History,
     owners: &Owners,
@@ -38,7 +38,10 @@ pub fn check(
             keys => keys,
         };
         let served = owners.served_between(group, times_us);
-        let is_foreign = |key: &&[u8]| !served.iter().any(|it| it.contains(key_slot(key)));
+        let is_foreign = |key: &&[u8]| {
+            !served.iter().any(|it| it.contains(key_slot(key)))
+                && !owners.has_loaned_between(group, key, times_us)
+        };
         if let Some(key) = keys.texts().find(is_foreign) {
             let what = format!("the shard did not serve {}", key.escape_ascii());
             return Err(broken("whole keyspace", &what, history, op));
@@ -79,10 +82,26 @@ pub fn check_relayed(
     Ok(())
 }
 
+/// Checks the shards after a flush, when no key is lent.
+///
+/// # Errors
+/// If one has any key but the feed's stream.
+pub fn check_flushed<'a>(stores: impl Iterator<Item = &'a Store>) -> Result<(), Violation> {
+    let left = stores
+        .flat_map(contents::keys)
+        .find(|it| it != feed::NAME.as_bytes());
+    left.map_or(Ok(()), |key| {
+        Err(Violation {
+            property: "whole keyspace",
+            detail: format!("{} has outlasted a flush", key.escape_ascii()),
+        })
+    })
+}
+
 /// Checks the transaction `op`, whose `WATCH` was answered at `watched_us`.
 ///
 /// # Errors
-/// If it was executed, although none of the groups has served its slot all the time in between.
+/// If it was executed, although none of the groups has served its first slot all the time in between.
 pub fn check_watch(
     history: &History,
     op: usize,

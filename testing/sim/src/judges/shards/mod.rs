@@ -6,11 +6,12 @@
 //!
 //! | module | property | when |
 //! |---|---|---|
-//! | `owners` | one owner, hand-over | every committed entry |
+//! | `owners` | one owner of a slot, one server of a key, hand-over | every committed entry |
 //! | `keyspace` | whole keyspace, watch | end of the run |
-//! | `queues`, `deliveries`, `users`, `feed` | the same names | end of the run |
+//! | `queues`, `deliveries`, `users`, `feed`, `bank`, `replacement` | the same names | end of the run |
 //! | `follower`, `contents` | none: they replay a shard's committed log, and read its keys | |
 
+pub mod bank;
 mod contents;
 pub mod deliveries;
 pub mod feed;
@@ -18,6 +19,7 @@ mod follower;
 pub mod keyspace;
 mod owners;
 pub mod queues;
+pub mod replacement;
 pub mod users;
 
 use crate::history::{History, Operation, Outcome, Reply};

@@ -1,12 +1,14 @@
 //! Each slot has one owner, and a move hands its keys over unchanged.
 //!
 //! - **One owner.** No two shards serve a slot. A slot that nobody serves has departed, and its source still
-//!   holds it. Database 0 of a shard has no key of another's slot.
+//!   holds it. Apart from loans, database 0 of a shard has the keys of its own slots.
 //! - **Hand-over.** The target opens a range with the keys that the source had when it departed. Keys that
 //!   clients change in those two entries are left to the history's judges. No copy fails its digest.
 //! - **Log time.** A range opens no earlier than it departed, and its source finishes no earlier than that.
 
-use std::collections::BTreeSet;
+mod loans;
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use kv::key_slot;
 use raft::{Entry, LogIndex};
@@ -18,6 +20,8 @@ use crate::judges::shadow::Ledger;
 use crate::judges::shards::contents::{self, Contents};
 use crate::judges::shards::follower::{Follower, Summary};
 use crate::report::ShardCounts;
+
+use self::loans::{Journey, Keys};
 
 const ONE_OWNER: &str = "one owner";
 const HAND_OVER: &str = "hand-over";
@@ -33,6 +37,14 @@ pub struct Owners {
     orphans: SlotSet,
     /// The slots that a lost shard has held. They may have lost writes.
     ever_lost: SlotSet,
+    /// The keys that were lent when the first shard was lost. They may have lost writes too.
+    lost_loans: Keys,
+    /// The keys that the first shard had when another was lost. They have lost nothing.
+    saved_loans: Keys,
+    /// The keys between their home and the first shard.
+    journeys: BTreeMap<Vec<u8>, Journey>,
+    /// A key that the last entry has sent away or taken.
+    travelled: Option<Vec<u8>>,
     counts: ShardCounts,
 }
 
@@ -44,6 +56,8 @@ struct Group {
     served: Vec<(u64, SlotSet)>,
     /// The same for the number of its keys.
     key_counts: Vec<(u64, usize)>,
+    /// The same for the keys that it has lent or borrowed.
+    loaned: Vec<(u64, Keys)>,
 }
 
 #[derive(Debug)]
@@ -64,6 +78,7 @@ impl Owners {
         let follower = Follower::new(snapshot);
         self.groups.push(Group {
             key_counts: vec![(0, follower.store().key_count(0))],
+            loaned: vec![(0, loans::keys_of(follower.store()))],
             follower,
             is_lost: false,
             served: vec![(0, slots)],
@@ -73,6 +88,7 @@ impl Owners {
     /// Notes that a group has stopped for good, with all its disks.
     pub fn lose(&mut self, group: usize) {
         self.groups[group].is_lost = true;
+        self.lose_loans(group);
         let mut held = self.served(group).clone();
         let own = self.departures.extract_if(.., |it| it.source == group);
         held.extend(own.filter(|it| it.opened_ms.is_none()).map(|it| it.range));
@@ -123,9 +139,10 @@ impl Owners {
         between(&self.groups[group].key_counts, times_us)
     }
 
-    /// Returns the slots that may have lost writes with a shard.
-    pub fn ever_lost(&self) -> &SlotSet {
-        &self.ever_lost
+    /// Returns true if a key may have lost writes with a shard.
+    pub fn may_be_lost(&self, key: &[u8]) -> bool {
+        (self.ever_lost.contains(key_slot(key)) && !self.saved_loans.contains(key))
+            || self.lost_loans.contains(key)
     }
 
     pub fn counts(&self) -> ShardCounts {
@@ -145,15 +162,19 @@ impl Owners {
         let state = self.state(group);
         let (version, before) = (state.version(), state.transfer().copied());
         let notice_count = state.notice_count();
-        let summary = before.map(|_| Summary::of(&entry)).unwrap_or_default();
+        let mut summary = Summary::of(&entry);
         let leaving = state.outgoing().filter(|_| summary.has_depart);
-        let contents = leaving.map(|it| Contents::read(self.store(group), it.range));
+        let contents = leaving.map(|it| self.contents_of(group, it.range));
+        let loans = self.loans_before(group, &summary);
         let of = &mut self.groups[group];
         of.follower.apply(entry);
         let key_count = of.follower.store().key_count(0);
         if of.key_counts.last().is_none_or(|it| it.1 != key_count) {
             of.key_counts.push((now_us, key_count));
         }
+        // A key can return in the entry in which its range departs.
+        let returned = self.check_loans(group, loans, &summary, now_us)?;
+        summary.arguments.extend(returned);
         let state = self.state(group);
         if state.version() == version {
             return Ok(());
@@ -181,6 +202,14 @@ impl Owners {
         }
     }
 
+    /// Reads the keys of a range that a group serves.
+    fn contents_of(&self, group: usize, range: SlotRange) -> Contents {
+        let store = self.store(group);
+        Contents::read(store, |key| {
+            range.contains(key_slot(key)) && contents::serves(store, key)
+        })
+    }
+
     fn count_attempts(&mut self, group: usize, before: Option<Transfer>) {
         match (before, self.state(group).transfer().copied()) {
             (Some(Transfer::Outgoing(it)), None) if it.departed_ms.is_none() => {
@@ -206,12 +235,7 @@ impl Owners {
                 format!("group {other} serves the slots {both} too")
             })?;
         }
-        for key in contents::keys(self.store(group)) {
-            require(slots.contains(key_slot(&key)), ONE_OWNER, || {
-                format!("database 0 has {} of a foreign slot", key.escape_ascii())
-            })?;
-        }
-        Ok(())
+        self.check_one_server(group)
     }
 
     fn check_none_lost(&self) -> Result<(), Violation> {
@@ -259,7 +283,11 @@ impl Owners {
             require(time_ms >= departed_ms, LOG_TIME, || {
                 format!("the slots {range} open at {time_ms}, but departed at {departed_ms}")
             })?;
-            let mut arrived = Contents::read(store, range);
+            if loans::is_in_doubt(store) {
+                // It serves no key yet.
+                continue;
+            }
+            let mut arrived = Contents::read(store, |key| range.contains(key_slot(key)));
             let unsettled = &mut departure.unsettled;
             unsettled.extend(summary.arguments.iter().cloned());
             departure.contents.leave_out(time_ms, unsettled);

@@ -1,4 +1,4 @@
-//! No element of a queue vanishes or doubles, however its slot moves.
+//! No element of a queue vanishes or doubles, however its slot moves or its key is lent.
 //!
 //! Clients push each element once. They take those of the keys `…q` and `…p` with `BLPOP`, and move those of
 //! `…j` to `…k` with `BLMOVE`. At the end they read all these lists. Each element must then be in exactly one
@@ -30,11 +30,12 @@ pub fn check(
     sheltered: &BTreeSet<usize>,
 ) -> Result<(), Violation> {
     let mut found: Vec<&[u8]> = unread.iter().map(Vec::as_slice).collect();
-    let mut excuses: BTreeMap<&[u8], usize> = BTreeMap::new();
+    // The keys of each pop that may have lost an element, and the key of each lost element.
+    let (mut excuses, mut lost) = (Vec::new(), Vec::new());
     for (op, operation) in named(history, "BLPOP") {
         found.extend(success(operation).and_then(|(reply, _)| reply.texts().nth(1)));
         if matches!(operation.outcome, Outcome::Unknown(_)) && !sheltered.contains(&op) {
-            *excuses.entry(&operation.commands[0][1]).or_default() += 1;
+            excuses.push(&operation.commands[0][1..]);
         }
     }
     let reads = named(history, "LRANGE")
@@ -47,14 +48,16 @@ pub fn check(
         let (key, element) = (&operation.commands[0][1][..], &operation.commands[0][2][..]);
         let before = found.len();
         found.retain(|it| *it != element);
-        let excuses = excuses.entry(key).or_default();
+
         let what = match (before - found.len(), &operation.outcome) {
             (2.., _) => "the element has doubled",
             (1, Outcome::Failed(_)) => "a refused push has taken effect",
-            (0, Outcome::Done(_)) if *excuses == 0 => "the element has vanished",
             (0, Outcome::Done(_)) => {
-                *excuses -= 1;
-                continue;
+                lost.push(key);
+                if are_excused(&lost, &excuses) {
+                    continue;
+                }
+                "the element has vanished"
             }
             _ => continue,
         };
@@ -66,6 +69,16 @@ pub fn check(
             detail: format!("nobody has pushed {}", element.escape_ascii()),
         })
     })
+}
+
+/// Returns true if each lost element can have a pop of its own that names its key.
+fn are_excused(lost: &[&[u8]], pops: &[&[Vec<u8>]]) -> bool {
+    let Some((key, rest)) = lost.split_first() else {
+        return true;
+    };
+    let fitting = (0..pops.len()).filter(|at| pops[*at].iter().any(|it| it == key));
+    let mut distinct = fitting.filter(|at| !pops[..*at].contains(&pops[*at]));
+    distinct.any(|at| are_excused(rest, &[&pops[..at], &pops[at + 1..]].concat()))
 }
 
 #[cfg(test)]
@@ -94,5 +107,13 @@ mod tests {
         assert_eq!(verdict("fail", "[]", &[]), vanished);
         let doubled = Err("the element has doubled".to_owned());
         assert_eq!(verdict("[q a]", "[a]", &[]), doubled);
+    }
+
+    #[test]
+    fn a_pop_on_several_keys_excuses_one_element() {
+        let keys = [b"q".to_vec(), b"p".to_vec()];
+        let pops = [&keys[..], &keys[..1]];
+        assert!(are_excused(&[b"q", b"p"], &pops));
+        assert!(!are_excused(&[b"p", b"p"], &pops));
     }
 }

@@ -1,8 +1,9 @@
 //! The clients of shards. Each has one connection at a time. Those with even numbers are cluster clients: they use
 //! the direct port, remember the owners of slots, and follow `MOVED`. The others are *plain*, and use the relay.
 //!
-//! An *errand* is a pipeline for one slot. A redirected request has failed, and is sent again as a new
-//! operation. Clients have no timeouts, so a request that hangs is still open at the end of the run.
+//! An *errand* is a pipeline for one slot, whose requests may use others too if the client is plain.
+//! A redirected request has failed, and is sent again as a new operation.
+//! Clients have no timeouts, so a request that hangs is still open at the end of the run.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -15,7 +16,8 @@ use crate::judges::Violation;
 use crate::report::TraceKind;
 use crate::world::shards::Cluster;
 use crate::world::shards::group::Place;
-use crate::world::shards::requests::{Form, Request};
+use crate::world::shards::pauses::check_crossing;
+use crate::world::shards::requests::{Command, Form, Request};
 use crate::world::watch::operation_text;
 
 /// The redirections after which a client gives an errand up.
@@ -32,6 +34,8 @@ pub(super) enum Role {
     Leaver,
     /// Waits at the slot that moves, for an element that comes at the last moment.
     Catcher,
+    /// Uses several slots in all its requests. It often asks for a key that another client has just used.
+    Borrower,
     Subscriber,
     /// Changes a password, and tries the old one.
     Administrator,
@@ -58,8 +62,8 @@ pub(super) struct Connection {
     pub(super) place: Place,
     /// The number of the connection in the history.
     pub(super) process: u32,
-    /// The value that it read behind its `WATCH`, and the time of that.
-    pub(super) watched: Option<(Reply, u64)>,
+    /// Its watched keys with the values that it has read, as a history shows them, and the time of that.
+    pub(super) watched: Option<(Vec<Command>, u64)>,
     /// The life of the node's process.
     life: u32,
     is_up: bool,
@@ -103,6 +107,13 @@ impl Records {
     }
 }
 
+/// The index of the one [`Role::Borrower`].
+pub(super) const BORROWER: usize = 15;
+
+pub(super) fn is_plain(client: usize) -> bool {
+    !client.is_multiple_of(2)
+}
+
 impl Client {
     pub(super) fn all(tag_count: usize) -> Vec<Client> {
         use Role::*;
@@ -122,6 +133,7 @@ impl Client {
             Administrator,
             Operator,
             Catcher,
+            Borrower,
         ];
         let client = |role| Client {
             role,
@@ -165,6 +177,9 @@ impl Cluster {
         tag: Option<usize>,
         requests: Vec<Request>,
     ) {
+        if let Some(tag) = tag.filter(|_| client != BORROWER) {
+            self.plan_borrower(place.group, tag, &requests);
+        }
         let of = &mut self.clients[client];
         (of.tag, of.has_failed, of.hops, of.unsent) = (tag, false, 0, requests);
         self.go_to(client, place);
@@ -201,7 +216,7 @@ impl Cluster {
         if let Some(connection) = &mut self.clients[client].connection {
             let Place { group, node } = connection.place;
             (connection.is_up, connection.life) = (true, self.groups[group].world.nodes[node].life);
-            if !client.is_multiple_of(2) {
+            if is_plain(client) {
                 let process = self.groups[group].world.nodes[node].process.as_ref();
                 let is_sharded = process.is_some_and(|it| it.replica.shards().is_sharded());
                 self.records
@@ -294,26 +309,33 @@ impl Cluster {
         let (is_last, place) = (connection.open.is_empty(), connection.place);
         let is_relayed = self.records.plain.get(&connection.process) == Some(&true);
         self.report.shards.relayed += u64::from(is_relayed && of.tag.is_some());
-        if is_relayed {
-            let operation = self.records.of(&request).operations[op].clone();
-            if let Err(violation) = self.check_pause(place.group, &operation) {
-                return self.fail(violation);
-            }
+        let is_done = matches!(outcome, Outcome::Done(_));
+        self.report.shards.crossings += u64::from(is_relayed && request.crosses && is_done);
+        let operation = self.records.of(&request).operations[op].clone();
+        let checked = match is_relayed {
+            true => self.check_pause(place.group, &operation),
+            false => Ok(()),
+        };
+        if let Err(violation) = checked.and_then(|()| check_crossing(&operation)) {
+            return self.fail(violation);
         }
         let of = &mut self.clients[client];
         let connection = of.connection.as_mut().expect("it is connected");
-        if of.role == Role::Administrator && matches!(outcome, Outcome::Done(_)) {
+        if of.role == Role::Administrator && is_done {
             return self.administer(client, place, &request.commands[0][0]);
         }
         match (&outcome, of.tag) {
             (Outcome::Done(replies), _) if request.form == Form::Watch => {
-                connection.watched = Some((replies[0].clone(), self.now_us));
+                connection.watched =
+                    Some((watches(&request.commands[0], &replies[0]), self.now_us));
             }
             (Outcome::Done(_), _) => {}
             (Outcome::Failed(text), _) if is_relayed && text.starts_with("MOVED ") => {
                 return self.misanswered(client, text);
             }
-            (Outcome::Failed(text), Some(tag)) if text.starts_with("MOVED ") => {
+            (Outcome::Failed(text), Some(tag))
+                if text.starts_with("MOVED ") && !request.crosses =>
+            {
                 let address = text.strip_prefix(&format!("MOVED {} ", self.plan.tags[tag].1));
                 let Some(owner) = address.and_then(Place::of) else {
                     return self.misanswered(client, text);
@@ -386,4 +408,16 @@ impl Cluster {
             detail: format!("client {client} got {what}"),
         });
     }
+}
+
+/// Returns a `WATCH` with the value of each key of an `MGET`.
+fn watches(read: &Command, reply: &Reply) -> Vec<Command> {
+    let Reply::List(values) = reply else {
+        panic!("MGET got {reply:?}");
+    };
+    let watch = |(key, value): (&Vec<u8>, &Reply)| {
+        let words = [&b"WATCH"[..], key].into_iter().chain(value.text());
+        words.map(Vec::from).collect()
+    };
+    read[1..].iter().zip(values).map(watch).collect()
 }

@@ -240,6 +240,9 @@ impl Cluster {
                 Ok(false) => return,
                 Err(violation) => return self.fail(violation),
             }
+            if let Some(key) = self.owners.take_travelled() {
+                self.follow_loan(group, &key);
+            }
         }
     }
 

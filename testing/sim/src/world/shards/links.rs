@@ -111,6 +111,16 @@ impl Cluster {
         }
     }
 
+    /// Holds the messages from a group to the first shard for some rounds of a log.
+    pub(super) fn clog_briefly(&mut self, from: usize) {
+        let until_us = self.now_us + 30 * self.plan.latency_us;
+        let link = self.links.0.entry((from, self.first)).or_default();
+        link.last_arrival_us = link.last_arrival_us.max(until_us);
+        self.struck(FaultClass::ShardsCut, || {
+            format!("group {from} from the first, briefly")
+        });
+    }
+
     /// Cuts or clogs the links between two groups, one way or both.
     pub(super) fn cut_apart(&mut self, one: usize, other: usize, dice: &mut Dice) {
         let lasts_us = dice.between(100_000, 1_500_000);

@@ -6,9 +6,10 @@
 //! | file | what |
 //! |---|---|
 //! | `phases` | healing, what must follow, and the judges of the history |
-//! | `nemesis`, `operator`, `replacement` | faults of whole shards and of moves; shards that come, go and are lost |
+//! | `nemesis`, `operator`, `replacement` | faults of whole shards, moves and loans; shards that come, go and are lost |
 //! | `faults` | the faults of a single cluster in a shard |
 //! | `workload`, `requests`, `clients` | what clients do, send and hear |
+//! | `loans` | requests on several slots, the acts that follow the steps of loans, and their end |
 //! | `pauses` | the errors that a relayed client must not get |
 //! | `feed` | a change feed across the shards |
 //! | `links` | messages between shards |
@@ -20,6 +21,7 @@ mod faults;
 mod feed;
 mod group;
 mod links;
+mod loans;
 mod nemesis;
 mod operator;
 mod pauses;
@@ -65,6 +67,8 @@ struct Cluster {
     report: RunReport,
     /// The number of shards that the operator works towards, in a run with many.
     wanted_count: Option<usize>,
+    /// The time at which a shard was lost.
+    lost_us: Option<u64>,
     /// Set once faults, the operator and the clients begin nothing new.
     is_healing: bool,
 }
@@ -82,9 +86,14 @@ enum Event {
     Act {
         client: usize,
     },
-    /// An idle client acts on the slot of a move.
+    /// An idle client acts on the slot of a move or a loan.
     Aim {
         tag: usize,
+    },
+    /// The borrower asks for a key that another client has just used, if it is idle.
+    Borrow {
+        tag: usize,
+        letter: u8,
     },
     /// A client closes a connection without waiting for its replies.
     Leave {
@@ -108,7 +117,7 @@ pub(super) fn run(options: &RunOptions) -> RunReport {
     if options.profile == Profile::ManyShards {
         plan.fit_many_shards();
     }
-    let points = plan.points.clone();
+    let points = plan.active_points();
     let mut cluster = Cluster {
         options: options.clone(),
         clients: Client::all(plan.tags.len()),
@@ -124,9 +133,15 @@ pub(super) fn run(options: &RunOptions) -> RunReport {
         owners: Owners::default(),
         report: RunReport::default(),
         wanted_count: None,
+        lost_us: None,
         is_healing: false,
     };
-    let (outcome, decisions) = armed(options, &points, || cluster.live());
+    let (outcome, decisions) = armed(options, &points, |silence| {
+        cluster.live();
+        // Only whole leases let all keys of a large operation meet for certain.
+        silence(buggify::Point::LoanEndsEarly);
+        cluster.end_safely();
+    });
     if let Err(violation) = outcome {
         cluster.fail(violation);
     }
@@ -144,7 +159,6 @@ impl Cluster {
             Profile::ManyShards => self.grow_and_shrink(),
             _ => self.run_until(self.options.duration_us),
         }
-        self.end_safely();
     }
 
     /// Handles the events of all groups and of the cluster, until a time or until a property breaks.
@@ -175,6 +189,7 @@ impl Cluster {
             Event::Message { from, to, bytes } => self.deliver(from, to, bytes),
             Event::Act { client } => self.act(client),
             Event::Aim { tag } => self.aim(tag),
+            Event::Borrow { tag, letter } => self.borrow(tag, letter),
             Event::Leave { client, process } => self.leave(client, process),
             Event::Nemesis => self.strike(),
             Event::Strike { group } => self.strike_leader(group),

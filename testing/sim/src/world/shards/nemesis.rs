@@ -1,4 +1,4 @@
-//! Faults of whole shards, and faults that are aimed at the steps of a move.
+//! Faults of whole shards, and faults that are aimed at the steps of a move or a loan.
 
 use shards::Transfer;
 use vfs::{Crash, Fault, OperationKind};
@@ -13,6 +13,9 @@ use crate::world::shards::{Cluster, Event};
 use crate::world::swarm::NEMESIS_PERIOD_US;
 
 const STRUCK: FaultClass = FaultClass::StruckInMove;
+
+/// The steps of loans that count as an occasion for that fault. They are more frequent than those of moves.
+const LOAN_STEPS_PERCENT: u64 = 25;
 
 impl Cluster {
     /// Looks for something to break.
@@ -77,6 +80,20 @@ impl Cluster {
         let group = dice.pick(&[group, partner]);
         let at_us = self.now_us + dice.below(6 * self.plan.latency_us);
         self.queue.push(at_us, Event::Strike { group });
+    }
+
+    /// Follows a step of a loan from a slot. Perhaps plans a fault for its home or the first shard.
+    pub(super) fn strike_loan(&mut self, slot: u16) {
+        let Some(mut dice) = self.strikes(STRUCK) else {
+            return;
+        };
+        let mut listed = self.listed().into_iter();
+        let home = listed.find(|it| self.owners.served(*it).contains(slot));
+        if dice.percent(LOAN_STEPS_PERCENT) {
+            let group = dice.pick(&[self.first, home.unwrap_or(self.first)]);
+            let at_us = self.now_us + dice.below(6 * self.plan.latency_us);
+            self.queue.push(at_us, Event::Strike { group });
+        }
     }
 
     /// Takes the target's free memory away while the source's disks hang. The source then wants to abort

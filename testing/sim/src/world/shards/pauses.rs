@@ -1,13 +1,24 @@
 //! A relayed client sees pauses only. The death of a far node gives it no error.
 //!
 //! As without shards, an outcome may be unknown after a timeout, or if snapshots have covered its reply.
+//! No client learns that its keys were in several shards.
 
 use crate::history::{Operation, Outcome};
 use crate::judges::Violation;
+use crate::judges::evidence::{asked, told};
+use crate::report::FaultClass;
 use crate::world::shards::Cluster;
 use crate::world::shards::group::{Group, Stage};
 
 const PROPERTY: &str = "pauses";
+
+/// The faults that delay the messages or the entries of loans.
+const DELAYS: [FaultClass; 4] = [
+    FaultClass::ShardMessageLost,
+    FaultClass::ShardMessageLate,
+    FaultClass::ShardSkewed,
+    FaultClass::ShardsCut,
+];
 
 impl Cluster {
     /// Checks an operation that a node of the group `near` has relayed and answered.
@@ -17,12 +28,19 @@ impl Cluster {
         };
         // The search for a reply takes up to half of the timeout.
         let patience_us = self.groups[near].world.swarm.request_timeout_ms * 500;
-        let is_excused = self.now_us >= operation.invoked_us + patience_us
+        let is_calm =
+            self.plan.spares_nodes() && DELAYS.iter().all(|it| self.report.faults.of(*it) == 0);
+        let has_starved = is_calm
+            && !self.plan.has_short_loans
+            && text.starts_with("TRYAGAIN the command's keys did not meet");
+        let is_excused = (self.now_us >= operation.invoked_us + patience_us && !has_starved)
             || self.has_lost_shard()
             || match text.strip_prefix("UNCERTAIN no running node of shard ") {
                 Some(rest) => !self.groups.iter().any(|it| has_all_replies(it, rest)),
                 None => {
-                    !text.starts_with("UNCERTAIN the node") && !text.starts_with("TRYAGAIN the key")
+                    !has_starved
+                        && !text.starts_with("UNCERTAIN the node")
+                        && !text.starts_with("TRYAGAIN the key")
                 }
             };
         match is_excused {
@@ -35,6 +53,24 @@ impl Cluster {
                 ),
             }),
         }
+    }
+}
+
+/// Checks that no reply of an operation refuses it for the places of its keys. Cluster clients use one slot.
+pub(super) fn check_crossing(operation: &Operation) -> Result<(), Violation> {
+    let text = told(&operation.outcome);
+    let signs = [
+        "CROSSSLOT",
+        "ELSEWHERE",
+        "sharded cluster cannot",
+        "runs in parts",
+    ];
+    match signs.iter().any(|it| text.contains(it)) && operation.commands[0][0] != b"FLUSHALL" {
+        false => Ok(()),
+        true => Err(Violation {
+            property: "any keys",
+            detail: format!("{} got {text}", asked(&operation.commands)),
+        }),
     }
 }
 

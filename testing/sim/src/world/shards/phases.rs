@@ -2,12 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use kv::key_slot;
 use replica::Replica;
 use shards::{SLOT_COUNT, Status};
 
 use crate::clients::dice::Dice;
-use crate::history::{History, Outcome};
+
 use crate::judges::linearizable::{self, Limits, Verdict};
 use crate::judges::{Violation, shards as judges};
 use crate::report::TraceKind;
@@ -63,6 +62,7 @@ impl Cluster {
         self.release_consumers();
         self.demand(Cluster::missing_answers);
         self.demand(Cluster::missing_messages);
+        self.demand_loans();
         self.demand(Cluster::missing_quiet);
         self.demand(Cluster::missing_rest);
         self.demand(|it| it.missing_rest().or_else(|| it.missing_entries()));
@@ -71,13 +71,19 @@ impl Cluster {
         self.judge_replicas();
         let sheltered = self.sheltered_pops();
         for tag in 0..self.plan.tags.len() {
-            self.insist(tag, LAST_READS);
+            self.insist(READER, tag, LAST_READS);
         }
-        self.demand_service_without_first();
+        let flushes = self.plan.ends_with_flush && self.plan.crossing_percent > 0;
+        if !flushes {
+            self.demand_service_without_first();
+        }
         if self.report.failure.is_none()
             && let Err(violation) = self.judge_history(&sheltered)
         {
             self.fail(violation);
+        }
+        if flushes && self.report.failure.is_none() {
+            self.demand_flush();
         }
     }
 
@@ -140,7 +146,7 @@ impl Cluster {
             let Some(tag) = consumers.find(|it| !it.is_idle()).and_then(|it| it.tag) else {
                 return;
             };
-            self.insist(tag, &["RPUSH @q e%"]);
+            self.insist(READER, tag, &["RPUSH @q e%"]);
             self.run_until(self.now_us + 100_000);
         }
     }
@@ -158,24 +164,24 @@ impl Cluster {
                 .served(self.first)
                 .contains(self.plan.tags[tag].1)
             {
-                self.insist(tag, &["INCR @n", "GET @r"]);
+                self.insist(READER, tag, &["INCR @n", "GET @r"]);
             }
         }
     }
 
     /// Repeats requests until all of them have a result.
-    fn insist(&mut self, tag: usize, templates: &[&str]) {
+    pub(super) fn insist(&mut self, client: usize, tag: usize, templates: &[&str]) {
         let until_us = self.now_us + PATIENCE_US;
         let mut dice = Dice::new(self.now_us);
-        self.demand(|cluster| cluster.clients[READER].awaited());
+        self.demand(|cluster| cluster.clients[client].awaited());
         while self.report.failure.is_none() {
             let requests = templates
                 .iter()
                 .map(|it| self.request(it, tag, &mut dice))
                 .collect();
-            self.ask_owner(READER, tag, requests, &mut dice);
-            self.demand(|cluster| cluster.clients[READER].awaited());
-            if !self.clients[READER].has_failed {
+            self.ask_owner(client, tag, requests, &mut dice);
+            self.demand(|cluster| cluster.clients[client].awaited());
+            if !self.clients[client].has_failed {
                 return;
             }
             if self.now_us > until_us {
@@ -189,7 +195,7 @@ impl Cluster {
     }
 
     /// Waits until nothing is missing. Fails the run after [`PATIENCE_US`].
-    fn demand(&mut self, missing: impl Fn(&Cluster) -> Option<String>) {
+    pub(super) fn demand(&mut self, missing: impl Fn(&Cluster) -> Option<String>) {
         let until_us = self.now_us + PATIENCE_US;
         while self.report.failure.is_none()
             && let Some(what) = missing(self)
@@ -293,10 +299,13 @@ impl Cluster {
             judges::keyspace::check_watch(&records.modelled, op, watched_us, (owners, groups))?;
         }
         judges::deliveries::check(&records.others)?;
-        // A lost shard takes its notices along, and a restored one repeats old ones.
-        if !self.has_lost_shard() {
+        // A lost shard takes its notices and accounts along, and a restored one repeats old ones.
+        if let Some(lost_us) = self.lost_us {
+            judges::replacement::check(&records.modelled, lost_us)?;
+        } else {
             judges::queues::check(&records.others, &records.unread, sheltered)?;
             judges::users::check(&records.others)?;
+            self.judge_bank()?;
         }
         match linearizable::check(&self.kept_history(), Limits::default()) {
             Verdict::Violation { violation, .. } => return Err(violation),
@@ -306,22 +315,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Returns the history without the slots of a lost shard.
-    fn kept_history(&self) -> History {
-        let mut history = self.records.modelled.clone();
-        for operation in &mut history.operations {
-            if self
-                .owners
-                .ever_lost()
-                .contains(key_slot(&operation.commands[0][1]))
-            {
-                operation.outcome = Outcome::Failed("its shard was lost".to_owned());
-            }
-        }
-        history
-    }
-
-    fn phase(&mut self, text: &str) {
+    pub(super) fn phase(&mut self, text: &str) {
         self.show(|| TraceKind::Phase {
             text: text.to_owned(),
         });

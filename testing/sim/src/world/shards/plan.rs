@@ -15,7 +15,7 @@ const RATES: [(FaultClass, &[u64]); 9] = [
     (FaultClass::ShardMessageLate, &[0, 0, 5_000, 40_000]),
     // A new group.
     (FaultClass::ShardSkewed, &[0, 0, 700_000]),
-    // A step of a move.
+    // A step of a move, or some steps of loans.
     (FaultClass::StruckInMove, &[0, 5_000, 15_000, 50_000]),
     // A round of the nemesis.
     (FaultClass::ShardsCut, &[0, 0, 30_000, 150_000]),
@@ -46,6 +46,12 @@ pub(super) struct Plan {
     pub(super) aim_percent: u64,
     /// True if many of those acts push for a client that waits.
     pub(super) has_catcher: bool,
+    /// The chance that a request of a plain client uses several slots.
+    pub(super) crossing_percent: u64,
+    /// True if most loans end long before their lease.
+    pub(super) has_short_loans: bool,
+    /// True if the run ends with a flush of lent keys, and not with the stop of the first shard.
+    pub(super) ends_with_flush: bool,
     /// The time from which the operator creates a feed. At 0, that comes before the first shard.
     pub(super) feed_us: Option<u64>,
     /// The points of `buggify` that may fire, in all groups.
@@ -89,17 +95,32 @@ impl Plan {
             operator_gap_us: pick(11, &[150_000, 60_000, 400_000]),
             aim_percent: pick(12, &[60, 90]),
             has_catcher: pick(13, &[0, 0, 1]) == 1,
+            crossing_percent: pick(15, &[0, 30, 60, 80]),
+            has_short_loans: pick(16, &[0, 1, 1]) == 1,
+            ends_with_flush: pick(17, &[0, 0, 1]) == 1,
             feed_us: pick(14, &[0, 0, 1, 1_000_001]).checked_sub(1),
             rates_ppm: std::array::from_fn(|index| pick(32 + index, RATES[index].1)),
         }
     }
 
-    /// Ends all faults, gives each group one node, and hurries the operator.
+    /// Ends all faults and loans, gives each group one node, and hurries the operator.
     pub(super) fn fit_many_shards(&mut self) {
         (self.has_group_faults, self.single_percent) = (false, 100);
         (self.operator_gap_us, self.archive) = (20_000, None);
         self.points.clear();
         self.rates_ppm.fill(0);
+        self.crossing_percent = 0;
+    }
+
+    /// Returns the points of `buggify` to switch on. Short loans harm no node, so they are not among `points`.
+    pub(super) fn active_points(&self) -> Vec<Point> {
+        let short_loans = self.has_short_loans.then_some(Point::LoanEndsEarly);
+        self.points.iter().copied().chain(short_loans).collect()
+    }
+
+    /// Returns the keys of the bank's accounts.
+    pub(super) fn accounts(&self) -> Vec<String> {
+        self.tags.iter().map(|(tag, _)| format!("{tag}b")).collect()
     }
 
     /// Returns true if no node fails or falls behind, so that none has an excuse for a lost element.
@@ -123,10 +144,14 @@ impl Plan {
 /// Returns true if the run of this seed meets all conditions. Those on a single cluster never hold.
 pub(in crate::world) fn all_hold(conditions: &[Condition], seed: u64) -> bool {
     let plan = Plan::draw(&mut Tape::new(seed));
+    let is_calm = !plan.has_group_faults && plan.points.is_empty();
     conditions.iter().all(|condition| match *condition {
         Condition::With(class) => plan.is_frequent(class),
         Condition::Without(class) => plan.rate_ppm(class) == 0,
-        Condition::CalmShards => !plan.has_group_faults && plan.points.is_empty(),
+        Condition::CalmShards => is_calm && plan.crossing_percent == 0,
+        Condition::CalmLoans => is_calm && plan.crossing_percent >= 60,
+        Condition::RarePath(point) => plan.active_points().contains(&point),
+        Condition::FinalFlush => plan.ends_with_flush,
         Condition::Consumers => plan.has_catcher,
         Condition::Feeds => plan.feed_us.is_some(),
         _ => false,

@@ -29,6 +29,7 @@ impl Cluster {
         self.struck(class, || format!("shard {number}, group {group}"));
         self.stop_group(group, "its shard is lost");
         self.owners.lose(group);
+        self.lost_us = Some(self.now_us);
         let ledger = self.groups[group].world.shadow.ledger();
         let restored = (class == FaultClass::ShardRestored).then(|| {
             let age_max = dice.pick(&[1, 10, 100, 1_000]).min(ledger.last().0);
@@ -67,8 +68,7 @@ impl Cluster {
     }
 
     pub(super) fn has_lost_shard(&self) -> bool {
-        let faults = &self.report.faults;
-        faults.of(FaultClass::ShardLost) + faults.of(FaultClass::ShardRestored) > 0
+        self.lost_us.is_some()
     }
 }
 

@@ -1,4 +1,4 @@
-//! The requests of cluster clients, and the reading of their replies.
+//! The requests of clients, and the reading of their replies.
 //!
 //! A key is a hash tag and a letter, and the letter says what clients do with it.
 //!
@@ -7,8 +7,11 @@
 //! | `r`, `n` | a register and a counter, also in transactions and scripts | linearizability |
 //! | `w`, `t` | a watched register, and one that expires | the same |
 //! | `L`, `H`, `S`, `Z`, `J` | a list, a hash, a set, a sorted set, a JSON document | the same |
-//! | `F`, `G` | a hash whose fields expire, and a stream with a consumer group | hand-over alone |
+//! | `F`, `G`, `B` | a hash whose fields expire, a stream with a consumer group, a long string | hand-over alone |
+//! | `b`, `z` | an account, and a key that is absent between operations | bank |
 //! | `q`, `p`, `j`, `k` | queues | queues |
+//!
+//! The counter `d` is in database 1.
 
 use resp::Value;
 
@@ -48,10 +51,30 @@ pub(super) const FIRST_WRITES: &[&str] = &[
     "XGROUP CREATE @G g 0 MKSTREAM; XADD @G MAXLEN 6 1-* f %; XADD @G 1-* f %",
 ];
 
-/// The commands that [`SCRIPT`] runs.
+/// Commands on several slots that the model knows. `&` and `^` are two other tags.
+#[rustfmt::skip]
+pub(super) const CROSSING: &[&str] = &[
+    "MGET @r &r ^r", "MGET @n &n", "MGET @w &w", "EXISTS @r &w ^w", "GET @r; GET &r", "GET @n; GET &n; GET ^n",
+    "MSET @r % &r %", "MSET @r % &r % ^r %", "MSET @w % &w %", "MSET @w % &w %", "DEL @r &w",
+    "INCR @n; INCR &n", "INCR @n; INCR &n; INCR ^n", "INCR @n; SET &r % GET", "SET @r % GET; GET &r",
+    "GET @n; SET &w % GET", "INCR @n; SELECT 1; INCR d; SELECT 0", "RPUSH @L % %; LPOP &L",
+];
+
+/// Others. Those on accounts keep the bank's total.
+#[rustfmt::skip]
+pub(super) const CROSSING_UNMODELLED: &[&str] = &[
+    "DECRBY @b 7; INCRBY &b 7", "INCRBY @b 100; DECRBY &b 100", "DECRBY @b 31; INCRBY &b 2; INCRBY ^b 29",
+    "RENAMENX @b &b", "INCRBY @b 0; RENAME @b &z; RENAME &z @b",
+    "EVAL return(redis.call('INCRBY',ARGV[1],redis.call('GETDEL',KEYS[1])or(0))) 1 @b &b",
+    "RPUSH @q e%; COPY &z @z", "LMOVE @j &k LEFT RIGHT", "SETRANGE @B 4#00 %; DEL &B ^B",
+];
+
+/// A script within one slot.
 pub(super) const SCRIPTED: &str = "INCR @n; SET @r % GET";
-const SCRIPT: &str =
-    "return {redis.call('INCR', KEYS[1]), redis.call('SET', KEYS[2], ARGV[1], 'GET')}";
+
+/// Runs the commands in its arguments. Each has its length before it.
+const SCRIPT: &str = "local r, i = {}, 1 while ARGV[i] do local n = i + ARGV[i] \
+    r[#r + 1], i = redis.call(unpack(ARGV, i + 1, n)), n + 1 end return r";
 
 /// One operation of a client.
 #[derive(Clone, Debug)]
@@ -60,28 +83,36 @@ pub(super) struct Request {
     pub(super) commands: Vec<Command>,
     pub(super) form: Form,
     pub(super) is_modelled: bool,
+    /// True if it uses more than its tag.
+    pub(super) crosses: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Form {
     /// One command, or a transaction of several.
     Plain,
-    Script,
-    /// A `GET` behind a `WATCH` of its key.
+    /// A script that runs the commands, and declares the keys of some of the first.
+    Script { declared_count: usize },
+    /// An `MGET` behind a `WATCH` of its keys.
     Watch,
-    /// A transaction whose first command names the value that [`Form::Watch`] has read at this time.
-    Watched {
-        at_us: u64,
-    },
+    /// A transaction whose first commands name the values that [`Form::Watch`] has read at this time.
+    Watched { at_us: u64 },
 }
 
 impl Request {
     /// Fills a template in. `tokens` counts the tokens of the run.
-    pub(super) fn new(template: &str, tag: &str, dice: &mut Dice, tokens: &mut u64) -> Request {
+    pub(super) fn new(
+        template: &str,
+        tags: [&str; 3],
+        dice: &mut Dice,
+        tokens: &mut u64,
+    ) -> Request {
         let mut text = String::new();
         for sign in template.chars() {
             match sign {
-                '@' => text += tag,
+                '@' => text += tags[0],
+                '&' => text += tags[1],
+                '^' => text += tags[2],
                 '#' => text += &dice.below(6).to_string(),
                 '~' => text += &dice.pick(&[5, 20, 100, 2_000]).to_string(),
                 '%' => {
@@ -95,7 +126,8 @@ impl Request {
         Request {
             commands: text.split("; ").map(command).collect(),
             form: Form::Plain,
-            is_modelled: MODELLED.contains(&template),
+            is_modelled: MODELLED.contains(&template) || CROSSING.contains(&template),
+            crosses: template.contains('&') || template.contains("SELECT"),
         }
     }
 
@@ -106,19 +138,9 @@ impl Request {
             [&multi[..], commands, &exec[..]].concat()
         };
         match (self.form, &self.commands[..]) {
-            (Form::Script, [increment, set]) => {
-                let words = [
-                    b"EVAL",
-                    SCRIPT.as_bytes(),
-                    b"2",
-                    &increment[1],
-                    &set[1],
-                    &set[2],
-                ];
-                vec![words.map(Vec::from).to_vec()]
-            }
-            (Form::Watch, [get]) => vec![vec![b"WATCH".to_vec(), get[1].clone()], get.clone()],
-            (Form::Watched { .. }, [_, commands @ ..]) => transaction(commands),
+            (Form::Script { declared_count }, commands) => vec![script(commands, declared_count)],
+            (Form::Watch, [get]) => vec![[&[b"WATCH".to_vec()], &get[1..]].concat(), get.clone()],
+            (Form::Watched { .. }, commands) => transaction(&commands[self.watch_count()..]),
             (_, [command]) => vec![command.clone()],
             (_, commands) => transaction(commands),
         }
@@ -152,7 +174,9 @@ impl Request {
         }
         let last = replies.pop().expect("each command has a reply");
         let outcome = match (self.form, self.commands.len()) {
-            (Form::Watched { .. }, count) => exec_outcome(last, count - 1, 1),
+            (Form::Watched { .. }, count) => {
+                exec_outcome(last, count - self.watch_count(), self.watch_count())
+            }
             (_, 1) => command_outcome(last),
             (_, count) => exec_outcome(last, count, 0),
         };
@@ -164,4 +188,25 @@ impl Request {
             outcome => outcome,
         }
     }
+
+    fn watch_count(&self) -> usize {
+        self.commands.iter().filter(|it| it[0] == b"WATCH").count()
+    }
+}
+
+fn script(commands: &[Command], declared_count: usize) -> Command {
+    let number = |count: usize| count.to_string().into_bytes();
+    let keys = commands.iter().take(declared_count).map(|it| it[1].clone());
+    let keys = Vec::from_iter(keys.filter(|it| it.starts_with(b"{")));
+    let name = match commands.iter().all(|it| it[0] == b"GET") {
+        true => "EVAL_RO",
+        false => "EVAL",
+    };
+    let mut words = vec![name.into(), SCRIPT.into(), number(keys.len())];
+    words.extend(keys);
+    for command in commands {
+        words.push(number(command.len()));
+        words.extend(command.iter().cloned());
+    }
+    words
 }

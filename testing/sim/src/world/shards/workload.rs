@@ -1,17 +1,24 @@
-//! The choices of the clients. Most of their load is aimed at the slots that move just then.
+//! The choices of the clients. Most of their load is aimed at the slots that move, and the keys that travel, just then.
 
 use shards::Transfer;
 
 use crate::clients::dice::Dice;
-use crate::history::Reply;
+
 use crate::tape::{Site, SiteKind};
-use crate::world::shards::clients::Role;
+use crate::world::shards::clients::{Role, is_plain};
 use crate::world::shards::group::Place;
 use crate::world::shards::requests::{FIRST_WRITES, Form, MODELLED, Request, SCRIPTED, UNMODELLED};
 use crate::world::shards::{Cluster, Event};
 
 /// The site of the choices that belong to no client.
-const AIM_SITE: usize = 255;
+pub(super) const AIM_SITE: usize = 255;
+
+/// The blocking commands within one slot, and those on several.
+#[rustfmt::skip]
+const WAITS: [[&str; 4]; 2] = [
+    ["BLPOP @q 0", "BLPOP @q 0", "BLPOP @q 0.3", "BLMOVE @j @k LEFT RIGHT 1"],
+    ["BLPOP @q &q 0", "BLPOP @q &q 0", "BLPOP @q &q ^q 0.3", "BLMOVE @j &k LEFT RIGHT 1"],
+];
 
 impl Cluster {
     /// Lets a client act if it is idle, and plans its next act.
@@ -19,7 +26,7 @@ impl Cluster {
         let role = self.clients[client].role;
         let mean_us = match role {
             Role::Operator => self.plan.operator_gap_us,
-            Role::Worker => self.plan.client_gap_us,
+            Role::Worker | Role::Borrower => self.plan.client_gap_us,
             Role::Administrator => 8 * self.plan.client_gap_us,
             _ => 3 * self.plan.client_gap_us,
         };
@@ -148,20 +155,16 @@ impl Cluster {
                 let group = dice.pick(&self.listed());
                 self.ask_group(client, group, template, dice);
             }
-            Role::Worker => {
+            Role::Borrower if self.plan.crossing_percent == 0 => {}
+            Role::Worker | Role::Borrower => {
                 let count = dice.pick(&[1, 1, 2, 3, 5]);
-                let requests = (0..count).map(|_| self.work(tag, dice)).collect();
+                let requests = (0..count).map(|_| self.work(client, tag, dice)).collect();
                 self.ask_owner(client, tag, requests, dice);
             }
-            Role::Watcher => self.watch(client, tag, dice),
+            Role::Watcher => self.watch(client, tag, dice, false),
             Role::Consumer | Role::Leaver => {
-                let template = dice.pick(&[
-                    "BLPOP @q 0",
-                    "BLPOP @q 0",
-                    "BLPOP @q 0.3",
-                    "BLMOVE @j @k LEFT RIGHT 1",
-                ]);
-                let request = self.request(template, tag, dice);
+                let waits = &WAITS[usize::from(self.crosses(client, dice))];
+                let request = self.request(dice.pick(waits), tag, dice);
                 self.ask_owner(client, tag, vec![request], dice);
             }
             Role::Subscriber if is_connected && dice.percent(90) => {}
@@ -194,9 +197,17 @@ impl Cluster {
         })
     }
 
-    fn work(&mut self, tag: usize, dice: &mut Dice) -> Request {
+    /// Returns true if a client's next request shall use several slots.
+    fn crosses(&self, client: usize, dice: &mut Dice) -> bool {
+        is_plain(client) && dice.percent(self.plan.crossing_percent)
+    }
+
+    fn work(&mut self, client: usize, tag: usize, dice: &mut Dice) -> Request {
+        if self.crosses(client, dice) {
+            return self.crossing_work(tag, dice);
+        }
         let (template, form) = match dice.below(100) {
-            0..3 => (SCRIPTED, Form::Script),
+            0..3 => (SCRIPTED, Form::Script { declared_count: 2 }),
             3..35 => (dice.pick(UNMODELLED), Form::Plain),
             _ => (dice.pick(MODELLED), Form::Plain),
         };
@@ -206,14 +217,39 @@ impl Cluster {
         }
     }
 
-    /// Watches a key, or sends the transaction. That waits for the slot to leave and return, or for chance.
-    fn watch(&mut self, client: usize, tag: usize, dice: &mut Dice) {
+    /// Lets each watcher send its transaction whose key this home has lent and got back.
+    pub(super) fn end_watches(&mut self, home: usize, dice: &mut Dice) {
+        let now_us = self.now_us;
+        for client in 0..self.clients.len() {
+            let connection = self.clients[client].connection.as_ref();
+            let Some((watches, at_us)) = connection.and_then(|it| it.watched.as_ref()) else {
+                continue;
+            };
+            let was_lent = |from_us| {
+                self.owners
+                    .has_loaned_between(home, &watches[0][1], (from_us, now_us + 1))
+            };
+            if was_lent(*at_us) && !was_lent(now_us + 1) && self.clients[client].is_idle() {
+                self.watch(client, 0, dice, true);
+            }
+        }
+    }
+
+    /// Watches keys, or sends the transaction. Unless it `is_due`, that waits for the slot to leave and return,
+    /// or for chance.
+    fn watch(&mut self, client: usize, tag: usize, dice: &mut Dice, is_due: bool) {
+        let (crosses, percent) = match self.crosses(client, dice) {
+            true => (true, 50),
+            false => (false, 15),
+        };
         let of = &mut self.clients[client];
         let connection = of.connection.as_mut().filter(|it| it.watched.is_some());
         let Some((connection, tag)) = connection.zip(of.tag) else {
+            let template = if crosses { "MGET @w &w" } else { "MGET @w" };
             let request = Request {
                 form: Form::Watch,
-                ..self.request("GET @w", tag, dice)
+                is_modelled: true,
+                ..self.request(template, tag, dice)
             };
             return self.ask_owner(client, tag, vec![request], dice);
         };
@@ -224,18 +260,19 @@ impl Cluster {
             .served_between(place.group, (since_us, self.now_us));
         let was_away = served.iter().any(|it| !it.contains(slot));
         let has_returned = was_away && self.owners.served(place.group).contains(slot);
-        let Some((value, at_us)) = connection
+        let Some((watches, at_us)) = connection
             .watched
-            .take_if(|_| has_returned || dice.percent(15))
+            .take_if(|_| is_due || has_returned || dice.percent(percent))
         else {
             return;
         };
-        let mut request = self.request("SET @w %", tag, dice);
-        let mut watch = vec![b"WATCH".to_vec(), request.commands[0][1].clone()];
-        if let Reply::Text(value) = value {
-            watch.push(value);
-        }
-        request.commands.insert(0, watch);
+        let template = match crosses {
+            true => dice.pick(&["MSET @w % &w %", "INCR @n; SET &r % GET"]),
+            false => "SET @w %",
+        };
+        let mut request = self.request(template, tag, dice);
+        request.crosses |= watches.len() > 1;
+        request.commands.splice(..0, watches);
         request.form = Form::Watched { at_us };
         self.begin_errand(client, place, Some(tag), vec![request]);
     }
@@ -270,12 +307,12 @@ impl Cluster {
     }
 
     pub(super) fn request(&mut self, template: &str, tag: usize, dice: &mut Dice) -> Request {
-        Request::new(
-            template,
-            &self.plan.tags[tag].0,
-            dice,
-            &mut self.records.token_count,
-        )
+        // The other two are at a distance that makes all three differ.
+        let count = self.plan.tags.len();
+        let distance = dice.between(1, (count as u64 - 1) / 2) as usize;
+        let distance = dice.pick(&[distance, count - distance]);
+        let tags = [0, 1, 2].map(|it| &self.plan.tags[(tag + it * distance) % count].0[..]);
+        Request::new(template, tags, dice, &mut self.records.token_count)
     }
 
     /// Sends requests to the supposed owner of a tag. After a failure, the client asks any shard.

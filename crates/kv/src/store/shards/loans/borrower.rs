@@ -108,7 +108,10 @@ impl Store {
         let is_crowded = self.is_crowded();
         let (mut keys, mut name_bytes, mut bytes) = (Vec::new(), 0, 0);
         for (key, loan, used_ms) in self.state.loans.all() {
-            let idle_ms = time_ms.saturating_sub(used_ms);
+            let idle_ms = match buggify::point(buggify::Point::LoanEndsEarly) {
+                true => LEASE_MS_MAX,
+                false => time_ms.saturating_sub(used_ms),
+            };
             if idle_ms < lease_ms(0, is_crowded)
                 || !homes.contains(&loan.home)
                 || self.is_awaited(key)

@@ -1,0 +1,196 @@
+//! Each key has one server, and a loan hands it over unchanged.
+//!
+//! - **One server.** No two shards answer for a key, also if it is absent or a shard was lost.
+//! - **Hand-over.** A key reaches the first shard, and its home again, with the value and the expiries with which it
+//!   left. As with a move, keys that clients change in those two entries are left to the history's judges.
+//! - **Log time.** A key arrives no earlier than it left.
+
+use std::collections::BTreeSet;
+
+use kv::{Store, key_slot};
+use shards::loans::Stored as _;
+use shards::{ShardId, Standing};
+
+use crate::judges::Violation;
+use crate::judges::shards::contents::{self, Contents};
+use crate::judges::shards::follower::Summary;
+use crate::judges::shards::owners::{HAND_OVER, ONE_OWNER, Owners, between, require};
+
+const ONE_SERVER: &str = "one server";
+const LOG_TIME: &str = "log time of a loan";
+
+pub(super) type Keys = BTreeSet<Vec<u8>>;
+
+/// A key that has left a shard.
+#[derive(Debug)]
+pub(super) struct Journey {
+    left_ms: u64,
+    /// `None` if a client may have changed it in an entry that has moved it.
+    contents: Option<Contents>,
+}
+
+/// The loans of a group before an entry.
+pub(super) struct Before {
+    stamp: u64,
+    is_in_doubt: bool,
+    /// The keys that the entry may send away, and their contents.
+    leaving: Keys,
+    contents: Contents,
+}
+
+impl Owners {
+    /// Returns a key that the last entry has sent away or taken, once.
+    pub fn take_travelled(&mut self) -> Option<Vec<u8>> {
+        self.travelled.take()
+    }
+
+    /// Returns true if a group has lent or borrowed a key at some moment between two true times.
+    pub fn has_loaned_between(&self, group: usize, key: &[u8], times_us: (u64, u64)) -> bool {
+        let sets = between(&self.groups[group].loaned, times_us);
+        sets.iter().any(|it| it.contains(key))
+    }
+
+    /// Follows the loss of a group. The first shard takes the keys of others with it, or saves those of a home.
+    pub(super) fn lose_loans(&mut self, group: usize) {
+        if self.state(group).is_first() {
+            let lent = self.live_groups().flat_map(|it| self.loaned(it).clone());
+            self.lost_loans = lent.collect();
+            self.journeys.clear();
+        } else {
+            let first = self.live_groups().find(|it| self.state(*it).is_first());
+            self.saved_loans = first.map(|it| self.loaned(it).clone()).unwrap_or_default();
+        }
+    }
+
+    pub(super) fn loans_before(&self, group: usize, summary: &Summary) -> Before {
+        let (store, mut leaving) = (self.store(group), summary.leaving.clone());
+        if summary.has_take && store.shards().is_first() {
+            // The pieces may recall any key.
+            leaving.extend(self.loaned(group).iter().cloned());
+        }
+        leaving.retain(|key| contents::serves(store, key));
+        Before {
+            stamp: store.loan_stamp(),
+            is_in_doubt: is_in_doubt(store),
+            contents: read(store, &leaving),
+            leaving,
+        }
+    }
+
+    /// Judges the loans of a group after an entry. Returns the keys that have arrived.
+    pub(super) fn check_loans(
+        &mut self,
+        group: usize,
+        mut before: Before,
+        summary: &Summary,
+        now_us: u64,
+    ) -> Result<Keys, Violation> {
+        let store = self.store(group);
+        if store.loan_stamp() == before.stamp {
+            return Ok(Keys::new());
+        }
+        let (loaned, time_ms) = (keys_of(store), store.time_ms());
+        let (begun, ended) = (&loaned - self.loaned(group), self.loaned(group) - &loaned);
+        let is_first = store.shards().is_first();
+        let (left, arrived) = if is_first {
+            (ended, begun)
+        } else {
+            (begun, ended)
+        };
+        self.groups[group].loaned.push((now_us, loaned));
+        self.counts.loans += u64::from(is_first) * arrived.len() as u64;
+        self.travelled = left.first().or(arrived.first()).cloned();
+        self.check_one_server(group)?;
+        for key in left.intersection(&before.leaving) {
+            let (left_ms, contents) = (time_ms, Some(before.contents.take(key)));
+            self.journeys
+                .insert(key.clone(), Journey { left_ms, contents });
+        }
+        for key in &summary.arguments {
+            self.journeys
+                .entry(key.clone())
+                .and_modify(|it| it.contents = None);
+        }
+        for key in &arrived {
+            // A restored home has the marks of older loans.
+            if let Some(journey) = self.journeys.remove(key).filter(|_| !before.is_in_doubt) {
+                self.check_arrival(group, key, journey)?;
+            }
+        }
+        Ok(arrived)
+    }
+
+    /// Checks the servers of all lent keys, and the keys in a group's database.
+    pub(super) fn check_one_server(&self, group: usize) -> Result<(), Violation> {
+        let open = |it: &usize| self.state(*it).standing() == Standing::Open;
+        let groups = Vec::from_iter(self.live_groups().filter(open));
+        for key in BTreeSet::from_iter(groups.iter().flat_map(|it| self.loaned(*it))) {
+            let serves = |it: &&usize| contents::serves(self.store(**it), key);
+            let servers = Vec::from_iter(groups.iter().filter(serves));
+            require(servers.len() <= 1, ONE_SERVER, || {
+                format!("the groups {servers:?} serve {}", key.escape_ascii())
+            })?;
+        }
+        let state = self.state(group);
+        if !open(&group) {
+            return Ok(());
+        }
+        for key in contents::keys(self.store(group)) {
+            let (is_due, what) = match self.loaned(group).contains(&key) {
+                true => (state.is_first(), "although it is lent"),
+                false => (state.slots().contains(key_slot(&key)), "of a foreign slot"),
+            };
+            require(is_due, ONE_OWNER, || {
+                format!("database 0 has {} {what}", key.escape_ascii())
+            })?;
+        }
+        Ok(())
+    }
+
+    fn check_arrival(
+        &mut self,
+        group: usize,
+        key: &[u8],
+        journey: Journey,
+    ) -> Result<(), Violation> {
+        let (store, left_ms) = (self.store(group), journey.left_ms);
+        let time_ms = store.time_ms();
+        require(time_ms >= left_ms, LOG_TIME, || {
+            format!(
+                "{} arrives at {time_ms}, but left at {left_ms}",
+                key.escape_ascii()
+            )
+        })?;
+        // The key's range may have departed in the same entry.
+        let has_slot = store.shards().is_first() || store.shards().slots().contains(key_slot(key));
+        let Some(mut left) = journey.contents.filter(|_| has_slot) else {
+            return Ok(());
+        };
+        let mut arrived = Contents::read(store, |it| it == key);
+        left.leave_out(time_ms, &Keys::new());
+        arrived.leave_out(time_ms, &Keys::new());
+        self.counts.items += arrived.len() as u64;
+        left.difference(&arrived)
+            .map_or(Ok(()), |it| require(false, HAND_OVER, || it))
+    }
+
+    fn loaned(&self, group: usize) -> &Keys {
+        &self.groups[group].loaned.last().expect("it has a first").1
+    }
+}
+
+pub(super) fn keys_of(store: &Store) -> Keys {
+    store.loaned_keys().map(Vec::from).collect()
+}
+
+/// Returns true for a restored or replaced home that does not know yet which of its keys are lent.
+pub(super) fn is_in_doubt(store: &Store) -> bool {
+    store.pair(ShardId::FIRST).is_some_and(|it| it.is_in_doubt)
+}
+
+fn read(store: &Store, keys: &Keys) -> Contents {
+    match keys.is_empty() {
+        true => Contents::default(),
+        false => Contents::read(store, |key| keys.contains(key)),
+    }
+}
