@@ -7,6 +7,7 @@
 use kv::export::InFlight;
 use kv::{Store, key_slot};
 use shards::Standing;
+use shards::loans::Lives;
 
 use crate::history::{History, Outcome, Reply};
 use crate::judges::Violation;
@@ -40,6 +41,7 @@ pub fn check_audits(history: &History) -> Result<(), Violation> {
 /// Checks every cut of logs that began empty, and returns their number.
 ///
 /// It skips the cuts at which the slot of an account has departed and not opened. The judges of moves cover those.
+/// It also skips those at which a shard has slots, but the first does not list it. [`shards::shares`] refuses them.
 ///
 /// # Errors
 /// If one has another total.
@@ -69,6 +71,13 @@ pub fn check_cuts(ledgers: &[&Ledger], accounts: &[String]) -> Result<u64, Viola
         let stores = Vec::from_iter(stores.filter(|it| it.shards().standing() == Standing::Open));
         let mut slots = accounts.iter().map(|it| key_slot(it.as_bytes()));
         if !slots.all(|slot| stores.iter().any(|it| it.shards().slots().contains(slot))) {
+            continue;
+        }
+        let first = followers[0].store().shards();
+        let is_unlisted = |it: &shards::State| {
+            !it.slots().is_empty() && it.number().and_then(|it| Lives::of(first, it)).is_none()
+        };
+        if stores.iter().any(|it| is_unlisted(it.shards())) {
             continue;
         }
         let violation = |what: String| Violation {

@@ -137,7 +137,11 @@ impl Owners {
         }
         for key in contents::keys(self.store(group)) {
             let (is_due, what) = match self.loaned(group).contains(&key) {
-                true => (state.is_first(), "although it is lent"),
+                // A restored home keeps its old marks while it serves nothing, also for a slot that has left and returned.
+                true => (
+                    state.is_first() || is_in_doubt(self.store(group)),
+                    "although it is lent",
+                ),
                 false => (state.slots().contains(key_slot(&key)), "of a foreign slot"),
             };
             require(is_due, ONE_OWNER, || {
