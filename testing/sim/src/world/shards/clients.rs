@@ -316,7 +316,18 @@ impl Cluster {
             true => self.check_pause(place.group, &operation),
             false => Ok(()),
         };
-        if let Err(violation) = checked.and_then(|()| check_crossing(&operation)) {
+        // As with MOVED, a node may have sent a script before it knew of shards, and a range has departed since.
+        let first = self.owners.state(self.first);
+        let is_overtaken = is_plain(client)
+            && !is_relayed
+            && request.crosses
+            && (first.epoch(), first.slots().count()) != (1, shards::SLOT_COUNT)
+            && matches!(&outcome, Outcome::Failed(text) if text.starts_with("CROSSSLOT the script "));
+        let checked = checked.and_then(|()| match is_overtaken {
+            true => Ok(()),
+            false => check_crossing(&operation),
+        });
+        if let Err(violation) = checked {
             return self.fail(violation);
         }
         let of = &mut self.clients[client];

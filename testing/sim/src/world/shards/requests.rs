@@ -159,6 +159,7 @@ impl Request {
                 "MOVED ",
                 "CLUSTERDOWN ",
                 "TRYAGAIN ",
+                "CROSSSLOT the script ",
                 "EXECABORT Transaction discarded because of: ",
             ]
             .iter()
