@@ -244,8 +244,14 @@ pub fn has_reopened(before: Standing, state: &State) -> bool {
         && !state.is_first()
 }
 
-/// Returns true if a restored home has got a slot when it opened.
-pub fn was_granted(state: &State, slot: u16) -> bool {
+/// Returns true if a home takes a returned key of a slot. With `is_marked`, it has the mark of that loan.
+///
+/// A home in doubt has the marks of its backup, so they prove nothing. It takes all keys of the slots that it got
+/// when it opened. A slot that has moved here since then has brought newer values.
+pub fn takes_return(state: &State, slot: u16, is_in_doubt: bool, is_marked: bool) -> bool {
+    if !is_in_doubt {
+        return is_marked;
+    }
     let listed = state.number().and_then(|own| state.roster().get(own));
     listed.is_some_and(|shard| shard.grant.slots.contains(slot))
 }

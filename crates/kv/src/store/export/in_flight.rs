@@ -116,10 +116,9 @@ impl InFlight {
         for arrival in lent.into_iter().chain(returned) {
             match arrival {
                 Arrival::Key(head, entry) => {
-                    // The home drops a key whose loan has ended, unless it was restored itself.
                     let slot = crate::key_slot(&head.key);
-                    let is_newer = at_home.is_in_doubt && loans::was_granted(home_state, slot);
-                    if is_newer || home.loans.get(&head.key) == Some(&head.number) {
+                    let is_marked = home.loans.get(&head.key) == Some(&head.number);
+                    if loans::takes_return(home_state, slot, at_home.is_in_doubt, is_marked) {
                         self.keys.insert(head.key, entry);
                     }
                 }

@@ -109,8 +109,9 @@ impl Store {
         let (key, slot, time_ms) = (&head.key[..], key_slot(&head.key), self.time_ms());
         let loan = self.state.loans.get(key).copied();
         let loan = loan.filter(|it| it.number == head.number);
-        let is_newer = self.state.loans.is_in_doubt() && loans::was_granted(self.shards(), slot);
-        if !self.shards().slots().contains(slot) || (loan.is_none() && !is_newer) {
+        let is_in_doubt = self.state.loans.is_in_doubt();
+        let is_due = loans::takes_return(self.shards(), slot, is_in_doubt, loan.is_some());
+        if !is_due || !self.shards().slots().contains(slot) {
             // A restored first shard has returned a key whose loan had ended.
             return;
         }
