@@ -16,8 +16,8 @@ use group::{Config, Group, Now, PeerMessage};
 use raft::LogIndex;
 
 use crate::client::{AFTER_ENTRY, ClientId, ClientPort, NOBODY, Witness};
+use crate::errors::is_elsewhere;
 use crate::outbox::Outbox;
-use crate::reply::is_elsewhere;
 use crate::session::Sessions;
 use crate::session::account::Message;
 use crate::session::blocked::{Awaited, Blocked, Deadline};

@@ -1,6 +1,8 @@
 //! Errors for commands in flight. Each says either that the command had no effect, or that its
 //! effect is unknown.
 
+use kv::routing::Misses;
+
 /// The reason why a command in flight failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Failure {
@@ -121,3 +123,8 @@ pub(crate) fn too_large(bytes: usize, limit: usize) -> String {
 
 /// The reply to a wait that CLIENT UNBLOCK … ERROR has ended.
 pub(crate) const UNBLOCKED: &str = "UNBLOCKED client unblocked via CLIENT UNBLOCK";
+
+/// Returns true if an error, without its `-`, makes a relay send its request to another shard. No client sees it.
+pub(crate) fn is_elsewhere(error: &[u8]) -> bool {
+    Misses::is_miss(error) || error.starts_with(b"MOVED ")
+}

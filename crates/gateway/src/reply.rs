@@ -30,7 +30,6 @@ use self::pause::PartialReply;
 use self::transaction::Transaction;
 
 pub use self::pause::PausedPlan;
-pub(crate) use self::relayed::is_elsewhere;
 pub use self::reporter::Reporter;
 
 impl Node<'_> {

@@ -29,7 +29,7 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `relay` | the clients of this node, and the events that concern them |
+//! | `relay`, `request` | the clients of this node, and the events that concern them; one request with the facts of its session |
 //! | `client/` | one client's requests in flight: their way, redirects, failures, order |
 //! | `job/` | cuts one request into parts for the shards, and joins their replies |
 //! | `lanes`, `lane/` | the batches and waits of each shard, and the node that takes them |
@@ -53,6 +53,7 @@ mod lent;
 mod relay;
 mod replies;
 mod reports;
+mod request;
 mod routes;
 mod scripts;
 mod successors;
@@ -63,7 +64,8 @@ pub use channel::{Context, Packet, Place};
 pub use endpoint::{Activity, Endpoint, Log, Sessions, Verdict, cover_note};
 pub use job::{Operation, is_split, spans_shards};
 pub use lane::PopEvent;
-pub use relay::{Clients, Counts, Relay, Request};
+pub use relay::{Clients, Counts, Relay};
 pub use replies::{SCRIPT_ERROR, split_array};
 pub use reports::{FORGOTTEN_US, KEPT_BYTES_MAX, Reports};
+pub use request::Request;
 pub use tracking::{Changes, TrackedKeys, Tracking};

@@ -2,9 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use group::entry::batch::Watch;
-use kv::routing::Need;
-use kv::{PopId, ScriptDigest, UnblockReply, WaitNote};
+use kv::{PopId, UnblockReply, WaitNote};
 use shards::loans::BEHIND_MS_MAX;
 use shards::{Overview, ShardId, ShardView};
 
@@ -15,6 +13,7 @@ use crate::job::{Job, Operation};
 use crate::lane::PopEvent;
 use crate::lanes::{Lanes, Way};
 use crate::lent::LentKeys;
+use crate::request::Request;
 use crate::routes::Routes;
 use crate::scripts::Scripts;
 use crate::successors::Successors;
@@ -57,32 +56,6 @@ pub trait Clients<K> {
 
     /// Disconnects a client once its output is written.
     fn close(&mut self, client: K);
-}
-
-/// A request with the facts of its session.
-pub struct Request<'a> {
-    pub operation: Operation<'a>,
-    /// `None` for an operation that is split. It must [be divisible](Operation::is_divisible).
-    pub need: Option<Need>,
-    /// True if the operation may use any keys. Its need is then [`Need::FirstShard`].
-    pub crosses: bool,
-    /// True if it crosses, is divisible and only reads. It then borrows only if its keys keep changing.
-    pub is_joint_read: bool,
-    /// True if the relay has watched keys for the session.
-    pub has_watches: bool,
-    /// The keys that the session has watched itself. Only EXEC has them.
-    pub own_watches: &'a [Watch],
-    /// `None` if the client has a request in flight, and so the same context.
-    pub context: Option<Context>,
-    /// Finds a script in this node's own shard.
-    pub source_of: &'a dyn Fn(&ScriptDigest) -> Option<Vec<u8>>,
-}
-
-impl Request<'_> {
-    /// Returns true if no later request of the client may start before this one is answered.
-    pub fn runs_alone(&self) -> bool {
-        self.is_joint_read || Job::runs_alone(&self.operation, self.need)
-    }
 }
 
 /// A relay's figures for monitoring.

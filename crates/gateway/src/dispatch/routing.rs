@@ -16,8 +16,8 @@ use shards::{SlotRange, Standing};
 use crate::client::{ClientId, ClientPort};
 use crate::commands::kinds::{Kind, kind};
 use crate::commands::unsharded_error;
+use crate::errors::is_elsewhere;
 use crate::node::Node;
-use crate::reply::is_elsewhere;
 
 use super::multi::leaves_queue;
 use super::{Run, Taken};

@@ -1,13 +1,13 @@
 //! The replies to relayed requests that need more than the far shard's bytes.
 
 use group::entry::command::{Command, Reader};
-use kv::routing::Misses;
 use kv::users::Context;
 use kv::{Bound, ShardRule, Store};
 
 use crate::client::ClientId;
 use crate::commands::kinds::{Kind, kind};
 use crate::commands::{COMMANDS, run_session_command};
+use crate::errors::is_elsewhere;
 use crate::node::Node;
 use crate::session::Multi;
 
@@ -82,11 +82,6 @@ impl Node<'_> {
         let denial = store.check_user(user, COMMANDS.by_id(command.id)?, &command.args);
         Some(denial.err()?.error(Context::Transaction))
     }
-}
-
-/// Returns true if an error, without its `-`, makes a relay send its request to another shard. No client sees it.
-pub(crate) fn is_elsewhere(error: &[u8]) -> bool {
-    Misses::is_miss(error) || error.starts_with(b"MOVED ")
 }
 
 /// Returns true if a command's error comes from its script, which can return any text, such as that of `MOVED`.

@@ -13,12 +13,12 @@ use shards::{SlotSet, Standing};
 use crate::client::ClientId;
 use crate::commands::transaction::refused_exec;
 use crate::commands::{COMMANDS, log_denial};
-use crate::errors;
+use crate::errors::{self, is_elsewhere};
 use crate::node::Gateway;
 use crate::outbox::plan::Plan;
 use crate::relayed_replies::RelayedReplies;
 
-use super::relayed::{is_elsewhere, is_script_error};
+use super::relayed::is_script_error;
 
 /// The sink of a relayed batch.
 #[derive(Debug)]
