@@ -1,6 +1,6 @@
 //! Completes the state of one home for a restore, with the values of the keys that it had lent.
 //!
-//! Those values are in the first shard's state of the same moment, or in flight. The running first shard may have
+//! The values are in the first shard's state of the same moment, or in flight. The running first shard may have
 //! returned them long ago, so they would be lost with the home. The marks of the loans stay: if the first shard still
 //! has a key, its return replaces the value from here before the home serves anything.
 

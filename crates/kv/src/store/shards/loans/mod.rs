@@ -31,7 +31,7 @@ const BYTES_PER_STEP: u64 = 8;
 /// The bundles of the current entry.
 #[derive(Debug, Default)]
 pub(super) struct Bundles {
-    /// Those that have arrived, each with its sender. They are unpacked before any other is packed.
+    /// The bundles that have arrived, each with its sender. They are unpacked before any other is packed.
     arrived: VecDeque<(ShardId, Unpacker)>,
     leaving: BTreeMap<ShardId, Packer>,
     /// True if keys have arrived, so that the feeds must follow.
