@@ -33,11 +33,9 @@ class Application:
     # Those roles use a cluster client that adds up the answers of all nodes, so no shard may come or go meanwhile.
     asks_all_nodes: bool = False
     judge: Callable | None = None
-    # A script calls KEYS, which shards refuse in database 0. So the application gets database 1 there.
-    lists_keys_in_script: bool = False
 
-    def is_drained(self, node, database=0):
-        return not self.queue_keys or ask(node, f"EXISTS {self.queue_keys}", database).startswith(":0")
+    def is_drained(self, node):
+        return not self.queue_keys or ask(node, f"EXISTS {self.queue_keys}").startswith(":0")
 
 
 def one_holder_at_a_time(events, _job_count):
@@ -106,7 +104,6 @@ APPLICATIONS = {
         is_supervised=True,
         redelivers=True,
         polls=True,
-        lists_keys_in_script=True,
     ),
     "huey": Application(
         python("huey_jobs"),

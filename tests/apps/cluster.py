@@ -12,10 +12,10 @@ NODES = (7001, 7002, 7003)
 PEER_PORTS = (8001, 8002, 8003)
 
 
-def ask(node, command, database=0):
+def ask(node, command):
     """Returns the reply, or an empty text if the node is down."""
     try:
-        return request(node, *command.split(), seconds=PATIENCE_SECONDS, database=database)
+        return request(node, *command.split(), seconds=PATIENCE_SECONDS)
     except ConnectionError:
         return ""
 

@@ -21,17 +21,16 @@ ERROR_LINE = re.compile(r"(?m)^.*(Error|ERROR|Exception|Traceback).*$")
 class Program:
     """A client or worker process that is connected to one node."""
 
-    def __init__(self, command, node, log, database=0):
+    def __init__(self, command, node, log):
         self.command = command
         self.node = node
         self.log = log
-        self.database = database
         # True once its node was killed under it. Connection errors are expected from then on.
         self.was_cut_off = False
         self.start()
 
     def start(self):
-        environment = os.environ | {"PORT": str(self.node), "REDIS_URL": f"redis://127.0.0.1:{self.node}/{self.database}"}
+        environment = os.environ | {"PORT": str(self.node), "REDIS_URL": f"redis://127.0.0.1:{self.node}/0"}
         with open(self.log, "ab") as output:
             self.process = subprocess.Popen(
                 self.command, env=environment, stdin=subprocess.PIPE, stdout=output, stderr=output, start_new_session=True
@@ -70,7 +69,6 @@ class Scenario:
         self.kills_busy_workers = kills_busy_workers
         self.journal = Journal(folder)
         self.cluster = RelayingCluster(folder) if is_relayed else Cluster(folder)
-        self.database = int(is_relayed and application.lists_keys_in_script)
         self.clients = []
         self.workers = {}
         # The node that was killed during each job's round.
@@ -176,7 +174,7 @@ class Scenario:
 
     def start(self, role, node):
         command = self.application.worker if role == "worker" else [*self.application.client, role]
-        return Program(command, node, self.folder / f"{role}-{node}-after-{self.cluster.kills}-kills.log", self.database)
+        return Program(command, node, self.folder / f"{role}-{node}-after-{self.cluster.kills}-kills.log")
 
     def start_workers(self):
         missing = [node for node in NODES if self.application.worker and node not in self.workers]
@@ -205,7 +203,7 @@ class Scenario:
             return self.journal.missing(jobs) - excused
 
         try:
-            self.wait("every job to be done", lambda: self.application.is_drained(self.clients[0].node, self.database) and not owed())
+            self.wait("every job to be done", lambda: self.application.is_drained(self.clients[0].node) and not owed())
         except Failure as failure:
             raise Failure(f"{failure}; {len(owed())} jobs are missing: {sorted(owed())[:10]}") from None
 

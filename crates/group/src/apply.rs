@@ -252,7 +252,8 @@ fn apply_records(
                     let data_bytes = store.data_bytes();
                     sink.observer().report(|| Applied::Record { data_bytes });
                 }
-                let is_fenced = !store.is_paused() && store.begin_chain(batch.chain());
+                let is_fenced =
+                    !store.is_paused() && store.begin_chain(batch.chain(), batch.listed());
                 match record {
                     Record::Command(_) if is_fenced => {
                         sink.begin_transaction(Start::Refused(Misses::default().encode()));

@@ -212,7 +212,7 @@ fn the_check_finds_a_refusal_behind_a_crossing() {
     let cluster = Cluster::start(&Plan::of(1));
     let (mut client, mut check) = (cluster.node(1).connect(), start(&cluster, &["--json"]));
     let scripts = [
-        "return{redis.call('get','c'),redis.call('keys','*')}",
+        "return{redis.call('keys','*'),redis.call('randomkey')}",
         "return{redis.call('select',0),redis.call('get','c')}",
     ];
     send(
@@ -230,7 +230,7 @@ fn the_check_finds_a_refusal_behind_a_crossing() {
     assert_eq!(
         findings(&report),
         [
-            format!("1 whole-keyspace 127.0.0.1 0 script {keys}: EVAL a b, which calls KEYS"),
+            format!("1 whole-keyspace 127.0.0.1 0 script {keys}: EVAL a b, which calls RANDOMKEY"),
             "1 whole-keyspace 127.0.0.1 0 transaction with DBSIZE: DBSIZE".to_owned(),
             "1 two-databases 127.0.0.1 0 SWAPDB: SWAPDB".to_owned(),
             format!("1 two-databases 127.0.0.1 1 script {select}: EVAL, which calls SELECT"),

@@ -61,7 +61,7 @@ mod tracking;
 mod wire;
 
 pub use channel::{Context, Packet, Place};
-pub use endpoint::{Activity, Endpoint, Log, Sessions, Verdict, cover_note};
+pub use endpoint::{Activity, Endpoint, Log, Sessions, Verdict, cover_note, listing_note};
 pub use job::{Operation, is_split, spans_shards};
 pub use lane::PopEvent;
 pub use relay::{Clients, Counts, Relay};

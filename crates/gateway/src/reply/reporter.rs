@@ -6,7 +6,9 @@ use group::entry::command::Command;
 use group::{Group, Sink, Start};
 use kv::routing::{self, Misses, Need};
 use kv::users::{Context, Denial};
-use kv::{CommandSpec, ReadEnv, ReadOutcome, SHARD_LOAN, Store, WAIT_NOTE, WriteOutcome};
+use kv::{
+    CommandSpec, ReadEnv, ReadOutcome, SHARD_LOAN, ShardRule, Store, WAIT_NOTE, WriteOutcome,
+};
 use resp::Encoder;
 use shards::{SlotSet, Standing};
 
@@ -163,6 +165,18 @@ impl<'a> Reporter<'a> {
             self.replies.out.extend(note);
         }
     }
+
+    /// Adds the note that a relay needs behind its KEYS. A client's own KEYS of database 0 never enters the log.
+    fn note_listing(&mut self, store: &Store, spec: &CommandSpec, command: &Command<'_>) {
+        let replies = &mut self.replies;
+        if spec.shard_rule() == ShardRule::KeyList
+            && (command.db, replies.transaction) == (0, None)
+            && replies.out.get(replies.command_start) == Some(&b'*')
+        {
+            let listing = store.listing(command.args[1]);
+            replies.out.extend(relay::listing_note(&listing));
+        }
+    }
 }
 
 impl Sink for Reporter<'_> {
@@ -243,6 +257,7 @@ impl Sink for Reporter<'_> {
         // A read in a transaction never blocks.
         store.take_read_wait();
         self.after_command(store, command);
+        self.note_listing(store, spec, command);
         self.end_command();
         true
     }

@@ -9,6 +9,7 @@
 //! one.
 //!
 //! In a relayed batch, `u16 0xFFFA | u64 chain` may come before that: see [`Store::begin_chain`](kv::Store::begin_chain).
+//! Behind a chain, `u16 0xFFF9 | u32 length | patterns` may name the patterns whose keys the relay has gathered.
 //!
 //! A member's batch contains only writes. The reads between them run only at the gateway (see
 //! the gateway's plans), so they cost the other replicas nothing. A [relayed](super::relayed) batch has both.
@@ -30,6 +31,9 @@ const CALLER: u16 = 0xFFFD;
 
 /// The id that marks the chain of the next record.
 const CHAIN: u16 = 0xFFFA;
+
+/// The id that marks the listed patterns of the next record.
+const LISTED: u16 = 0xFFF9;
 
 pub const HEADER_LENGTH: usize = 25;
 
@@ -76,6 +80,7 @@ pub struct BatchReader<'a> {
     reader: Reader<'a>,
     caller: &'a [u8],
     chain: u64,
+    listed: &'a [u8],
 }
 
 impl<'a> BatchReader<'a> {
@@ -96,6 +101,7 @@ impl<'a> BatchReader<'a> {
                 reader,
                 caller: &[],
                 chain: 0,
+                listed: &[],
             },
         ))
     }
@@ -106,6 +112,7 @@ impl<'a> BatchReader<'a> {
             reader: Reader::new(bytes),
             caller: &[],
             chain: 0,
+            listed: &[],
         }
     }
 
@@ -177,13 +184,24 @@ impl<'a> BatchReader<'a> {
         self.chain
     }
 
+    /// The listed patterns of that record, in Borsh. They are valid only if it has a chain.
+    #[inline]
+    pub fn listed(&self) -> &'a [u8] {
+        self.listed
+    }
+
     fn read_caller(&mut self) -> Result<(), MalformedCommand> {
         let mut id = self.reader.clone().u16()?;
         self.chain = 0;
         if id == CHAIN {
             self.reader.u16()?;
-            self.chain = self.reader.u64()?;
+            (self.chain, self.listed) = (self.reader.u64()?, &[]);
             id = self.reader.clone().u16()?;
+            if id == LISTED {
+                self.reader.u16()?;
+                self.listed = self.reader.prefixed()?;
+                id = self.reader.clone().u16()?;
+            }
         }
         self.caller = match id {
             CALLER => self.reader.command()?.args.pop().unwrap_or_default(),
@@ -198,6 +216,13 @@ impl<'a> BatchReader<'a> {
 pub fn push_chain(out: &mut Vec<u8>, chain: u64) {
     out.extend_from_slice(&CHAIN.to_le_bytes());
     out.extend_from_slice(&chain.to_le_bytes());
+}
+
+/// Appends the listed patterns of the next record, behind its chain.
+pub fn push_listed(out: &mut Vec<u8>, patterns: &[u8]) {
+    out.extend_from_slice(&LISTED.to_le_bytes());
+    out.extend_from_slice(&(patterns.len() as u32).to_le_bytes());
+    out.extend_from_slice(patterns);
 }
 
 /// Appends the caller of the next record, unless it is the default.

@@ -14,7 +14,7 @@ use crate::data::key_slot;
 use crate::syntax::{KeyFlags, StreamRequest, parse_integer};
 use crate::system::DATABASE_COUNT;
 
-pub use super::loans::{Misses, key_prefix};
+pub use super::loans::{Listing, Misses, key_prefix};
 
 /// The data that an operation uses.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -166,6 +166,8 @@ impl Need {
 #[derive(Debug, Default)]
 pub struct Reach<'a> {
     keys: SmallVec<[&'a [u8]; 4]>,
+    /// The patterns of KEYS and SCAN in database 0.
+    patterns: Vec<&'a [u8]>,
     needs_first: bool,
 }
 
@@ -183,6 +185,10 @@ impl<'a> Reach<'a> {
         match (need(spec, database, args), spec.shard_rule()) {
             (Ok(Need::Nothing), _) => {}
             (Ok(Need::FirstShard), _) => self.needs_first = true,
+            (Ok(Need::Keyspace), rule @ (Rule::KeyList | Rule::KeyScan)) => {
+                self.patterns.push(pattern_of(rule, args));
+                self.needs_first = true;
+            }
             (Ok(Need::Keyspace | Need::Flush), _) => return Err(Refusal::WholeKeyspace),
             (Ok(Need::Slot(_)) | Err(Refusal::CrossSlot | Refusal::SortPattern), _)
                 if !names_channels(spec) =>
@@ -214,7 +220,11 @@ impl<'a> Reach<'a> {
         &self.keys
     }
 
-    /// Returns true if the operation uses databases 1 to 15.
+    pub fn patterns(&self) -> &[&'a [u8]] {
+        &self.patterns
+    }
+
+    /// Returns true if the operation uses databases 1 to 15, or a pattern.
     pub fn needs_first(&self) -> bool {
         self.needs_first
     }
@@ -281,6 +291,15 @@ fn specified_keys<'a>(spec: &CommandSpec, args: &[&'a [u8]]) -> impl Iterator<It
     let places = spec.key_specs[skipped..].iter();
     let places = places.filter_map(|it| it.places(args)).flatten();
     places.map(|place| args[place])
+}
+
+/// Returns the pattern of KEYS or SCAN.
+fn pattern_of<'a>(rule: Rule, args: &[&'a [u8]]) -> &'a [u8] {
+    let is_match = |option: &&[&[u8]]| option[0].eq_ignore_ascii_case(b"match");
+    match rule {
+        Rule::KeyList => args[1],
+        _ => (args[2..].chunks_exact(2).rfind(is_match)).map_or(b"*", |option| option[1]),
+    }
 }
 
 /// Returns the patterns and the destinations of SORT, each with true if it is a pattern.

@@ -9,7 +9,7 @@ use shards::{Route, Standing};
 use super::Store;
 use crate::commands::changes_common_state;
 use crate::runtime::CommandSpec;
-use crate::runtime::routing::{Misses, Need, Reach, Refusal, names_channels, need};
+use crate::runtime::routing::{Listing, Misses, Need, Reach, Refusal, names_channels, need};
 
 /// Marks the watched version of an absent key. No log position reaches this bit.
 const ABSENT: u64 = 1 << 62;
@@ -107,11 +107,16 @@ impl Store {
         self.state.loans.has_script_missed.get()
     }
 
-    /// Notes the chain of the next record of a relayed batch, or 0. Returns true if the record must not run,
-    /// because an earlier one of its chain was refused.
+    /// Notes the chain of the next record of a relayed batch, or 0, and the patterns that its relay has listed.
+    /// Returns true if the record must not run, because an earlier one of its chain was refused.
     #[inline]
-    pub fn begin_chain(&mut self, chain: u64) -> bool {
-        self.state.begin_chain(chain)
+    pub fn begin_chain(&mut self, chain: u64, listed: &[u8]) -> bool {
+        self.state.begin_chain(chain, listed)
+    }
+
+    /// Returns the facts that a relay needs beside this shard's reply to KEYS.
+    pub fn listing(&self, pattern: &[u8]) -> Listing {
+        self.state.listing(pattern)
     }
 
     /// Refuses the rest of the chain if this shard does not serve a read of it. A write does that itself.

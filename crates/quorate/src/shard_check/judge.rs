@@ -369,7 +369,8 @@ impl Line<'_> {
             (_, Refusal::UndeclaredKey) => Verdict::Crossing(Crossing::UndeclaredKey),
             (_, Refusal::SortPattern) => Verdict::Crossing(Crossing::SortPattern),
             (_, Refusal::TwoDatabases) => Verdict::Crossing(Crossing::TwoDatabases),
-            (_, Refusal::WholeKeyspace | Refusal::Following) => Verdict::Refused(refusal),
+            (_, Refusal::WholeKeyspace) => Verdict::Crossing(Crossing::KeyPattern),
+            (_, Refusal::Following) => Verdict::Refused(refusal),
         }
     }
 }

@@ -28,6 +28,8 @@ pub(super) enum Crossing {
     UndeclaredKey,
     TwoDatabases,
     SortPattern,
+    /// A script or transaction has KEYS or SCAN.
+    KeyPattern,
     /// It uses several slots, and `split-commands` would split it.
     Divisible,
 }
@@ -135,6 +137,11 @@ impl Crossing {
                 "sort-pattern",
                 "Crossing, because a pattern of SORT can name keys in other slots",
                 "If these are frequent, put the hash tag of the sorted key before the * of each BY and GET pattern.",
+            ),
+            Crossing::KeyPattern => (
+                "whole-keyspace",
+                "Crossing, because a script or transaction lists keys, which borrows all that match",
+                "If these are frequent or match many keys, send KEYS or SCAN by itself.",
             ),
             Crossing::Divisible => (
                 "splittable",

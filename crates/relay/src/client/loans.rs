@@ -30,7 +30,7 @@ const NO_JOB: u64 = u64::MAX;
 const REQUEST_BYTES_MAX: usize = 8 << 10;
 
 /// The most keys of an operation that needs loans. More would not meet within the time of a request.
-const KEYS_MAX: usize = 100_000;
+pub(super) const KEYS_MAX: usize = 100_000;
 
 /// A part takes no more guesses once it has this many.
 const SUCCESSORS_MAX: usize = 1_024;
@@ -85,10 +85,7 @@ impl<K: Copy + Ord> Client<K> {
     ) -> Option<Vec<u8>> {
         let span = self.jobs[job].parts[part].span.as_mut()?;
         if span.key_count() > KEYS_MAX {
-            return Some(replies::error(format_args!(
-                "CROSSSLOT an operation may use {KEYS_MAX} keys of several shards, nothing was read or written; \
-                 use fewer at a time, or set split-commands"
-            )));
+            return Some(too_many_keys_error());
         }
         self.failing_since_us.get_or_insert(place.now_us);
         for shard in homes.iter().copied().chain([ShardId::FIRST]) {
@@ -151,7 +148,7 @@ impl<K: Copy + Ord> Client<K> {
         self.only_way = None;
     }
 
-    /// Takes a home's answer to a request for loans.
+    /// Takes a home's answer to a request for loans, or for a list of keys.
     pub(super) fn take_loan_answer(
         &mut self,
         shared: &mut Shared<K>,
@@ -167,6 +164,10 @@ impl<K: Copy + Ord> Client<K> {
             return self.hurry();
         };
         let misses = match answer {
+            Answer::Reply(reply, _) if reply.starts_with(b"*") => {
+                let job = (ticket.job - self.first_job) as usize;
+                return self.take_listing(home, (job, ticket.part & !LOAN_TICKET), &reply);
+            }
             Answer::Reply(reply, _) if !replies::is_error(&reply) => return self.hurry(),
             Answer::Reply(reply, _) => misses_of(&reply).ok_or_else(|| reply.to_vec()),
             Answer::Bounced | Answer::Failed(Failure::Lost) => Ok(Misses::default()),
@@ -196,7 +197,7 @@ impl<K: Copy + Ord> Client<K> {
         at: (usize, usize),
         misses: Misses,
     ) {
-        if misses.needs_first || !misses.keys.is_empty() {
+        if !misses.is_empty() {
             follow_owners(shared, shard, &misses);
             let span = self.span_of(shard, at);
             span.guess(&shared.lent, place.now_us);
@@ -264,6 +265,13 @@ impl<K: Copy + Ord> Client<K> {
 /// Returns the miss that a reply is, if it is one.
 pub(super) fn misses_of(reply: &[u8]) -> Option<Misses> {
     Misses::decode(reply.strip_prefix(b"-")?)
+}
+
+pub(super) fn too_many_keys_error() -> Vec<u8> {
+    replies::error(format_args!(
+        "CROSSSLOT an operation may use {KEYS_MAX} keys of several shards, nothing was read or written; \
+         use fewer at a time, or set split-commands"
+    ))
 }
 
 pub(super) fn scattered_error(waited_ms: u64) -> Vec<u8> {

@@ -1,7 +1,7 @@
 //! Gives a client's parts to the lanes of their shards, and takes the lanes' answers.
 
 use bytes::{Bytes, BytesMut};
-use group::entry::batch::{Watch, push_chain, push_transaction};
+use group::entry::batch::{Watch, push_chain, push_listed, push_transaction};
 use group::entry::command::push_command;
 use group::entry::relayed::Style;
 use kv::{CommandId, WAIT_NOTE};
@@ -34,8 +34,11 @@ impl<K: Copy + Ord> Client<K> {
             job: self.first_job + job as u64,
             part,
         };
+        let span = self.jobs[job].parts[part].span.as_ref();
+        let listed = span.and_then(|it| it.encoded_patterns());
         // The other kinds run alone.
-        let chain = matches!(kind, Kind::Plain | Kind::Script { .. }).then(|| self.chain(shared));
+        let has_chain = matches!(kind, Kind::Plain | Kind::Script { .. }) || listed.is_some();
+        let chain = has_chain.then(|| self.chain(shared));
         let watches = match kind {
             Kind::Transaction { has_watches: true } => &self.watches[..],
             _ => &[],
@@ -48,10 +51,12 @@ impl<K: Copy + Ord> Client<K> {
         let request = adapted.as_ref().unwrap_or(&sent.request);
         let watch_bytes = watches.iter().map(|it| HEAD_BYTES + it.key.len());
         let bytes = HEAD_BYTES + self.caller.len() + request.len() + watch_bytes.sum::<usize>();
+        let bytes = bytes + listed.as_ref().map_or(0, |it| HEAD_BYTES + it.len());
         let lane = shared.lanes.open.get_mut(&shard).expect("the lane is open");
         let may_pop = matches!(kind, Kind::Blocking(..));
         let records = lane.add(ticket, (style, may_pop), bytes, place.now_us);
         chain.into_iter().for_each(|it| push_chain(records, it));
+        listed.into_iter().for_each(|it| push_listed(records, &it));
         records.extend_from_slice(&self.caller);
         let database = self.context.database;
         match kind {

@@ -13,12 +13,13 @@
 //! only together with parts that take the same way. Otherwise it stays unsent, like a bounced one.
 //!
 //! `route` chooses the way of each part, and `logged` or `connections` sends it. `outcomes` takes the replies and
-//! failures, and `caching` the invalidations. `loans` gathers the keys of a span. `joint` has the rounds of a
-//! joint read.
+//! failures, and `caching` the invalidations. `loans` gathers the keys of a span, and `listing` finds those
+//! that match a pattern. `joint` has the rounds of a joint read.
 
 mod caching;
 mod connections;
 mod joint;
+mod listing;
 mod loans;
 mod logged;
 mod outcomes;

@@ -103,6 +103,10 @@ impl<K: Copy + Ord> Client<K> {
         at: (usize, usize),
     ) -> Option<Choice> {
         let span = self.jobs[at.0].parts[at.1].span.as_mut()?;
+        if let Some(unlisted) = span.unlisted().filter(|_| span.refusal.is_none()) {
+            self.list((shared, place), at, unlisted);
+            return Some(Choice::Bounce);
+        }
         let error = match span.place(&shared.routes) {
             _ if span.refusal.is_some() => span.refusal.take(),
             Ok(shard) => {
@@ -168,8 +172,9 @@ impl<K: Copy + Ord> Client<K> {
         let renews = span.is_some_and(|it| it.crosses && it.has_loans())
             && self.tracking.is_none()
             && !matches!(job.kind, Kind::Blocking(..));
-        let wants_lane = job.is_data
-            && (job.is_write || job.selects || renews || joins_writes || self.logged_count > 0);
+        let needs_log = job.is_write || job.selects || span.is_some_and(|it| it.has_patterns());
+        let wants_lane =
+            job.is_data && (needs_log || renews || joins_writes || self.logged_count > 0);
         let way = match (wants_lane || job.kind == Kind::Watch) && !is_bound {
             true => shared.lanes.way(place, &mut shared.gateways, shard),
             false => Way::Sessions,

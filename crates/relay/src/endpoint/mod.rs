@@ -499,6 +499,11 @@ pub fn cover_note(slots: &SlotSet, key_count: u64) -> Vec<u8> {
     encoded_note(&(slots, key_count))
 }
 
+/// Encodes the note behind the reply to a KEYS in the log.
+pub fn listing_note(listing: &kv::routing::Listing) -> Vec<u8> {
+    encoded_note(listing)
+}
+
 /// Encodes the reply that [`Control::Watches`] asks for.
 fn watched(watches: &[Watch]) -> Vec<u8> {
     let watches = watches.iter().map(|it| (it.db, &it.key[..], it.version));

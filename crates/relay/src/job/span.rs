@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use group::entry::batch::Watch;
 use kv::key_slot;
 use kv::routing::{Misses, Reach};
-use shards::ShardId;
+use shards::{ShardId, SlotRange, SlotSet};
 
 use crate::lent::LentKeys;
 use crate::routes::Routes;
@@ -15,6 +15,8 @@ pub(crate) struct Span {
     /// The known keys in database 0, each with true if the first shard should have it.
     keys: BTreeMap<Vec<u8>, bool>,
     needs_first: bool,
+    /// The patterns of its KEYS and SCAN, each with the slots whose matching keys it does not know yet.
+    patterns: BTreeMap<Vec<u8>, SlotSet>,
     /// True if the part may use more than one slot.
     pub(crate) crosses: bool,
     /// The shard that it has turned to last. A script without keys begins there.
@@ -49,6 +51,9 @@ impl Span {
                 .map(|key| (key.to_vec(), false))
                 .collect(),
             needs_first: reach.needs_first(),
+            patterns: (reach.patterns().iter())
+                .map(|it| (it.to_vec(), SlotRange::ALL.into()))
+                .collect(),
             crosses: reach.crosses(),
             shard,
             is_informed: false,
@@ -75,6 +80,39 @@ impl Span {
 
     pub(crate) fn key_count(&self) -> usize {
         self.keys.len()
+    }
+
+    pub(crate) fn has_patterns(&self) -> bool {
+        !self.patterns.is_empty()
+    }
+
+    /// Returns the patterns for the part's record, if it has any.
+    pub(crate) fn encoded_patterns(&self) -> Option<Vec<u8>> {
+        let encode = || borsh::to_vec(&Vec::from_iter(self.patterns.keys())).ok();
+        self.has_patterns().then(encode)?
+    }
+
+    /// Returns a pattern, and the slots in which its keys must still be listed.
+    pub(crate) fn unlisted(&self) -> Option<(Vec<u8>, SlotSet)> {
+        let (pattern, slots) = self.patterns.iter().find(|it| !it.1.is_empty())?;
+        Some((pattern.clone(), slots.clone()))
+    }
+
+    pub(crate) fn is_listed(&self, pattern: &[u8]) -> bool {
+        self.patterns.get(pattern).is_none_or(SlotSet::is_empty)
+    }
+
+    /// Takes the keys of some slots that match a pattern.
+    pub(crate) fn learn_listing(
+        &mut self,
+        pattern: &[u8],
+        slots: &SlotSet,
+        keys: impl Iterator<Item = Vec<u8>>,
+    ) {
+        if let Some(unlisted) = self.patterns.get_mut(pattern) {
+            *unlisted = unlisted.without(slots);
+            keys.for_each(|key| _ = self.keys.entry(key).or_insert(false));
+        }
     }
 
     /// Returns the shard that should have all the data. Otherwise returns the homes that must lend keys first.
@@ -129,6 +167,10 @@ impl Span {
     ) {
         self.crosses |= misses.needs_first && !self.keys.is_empty();
         (self.is_informed, self.needs_first) = (true, self.needs_first || misses.needs_first);
+        for pattern in misses.patterns {
+            (self.needs_first, self.crosses) = (true, true);
+            (self.patterns.entry(pattern)).or_insert(SlotRange::ALL.into());
+        }
         for (key, owner) in misses.keys {
             let known = self.keys.get(&key).copied();
             // Only its home and the first shard know whether a key is lent.

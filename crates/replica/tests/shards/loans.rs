@@ -9,19 +9,19 @@ use super::plain::{Plain, lines};
 use crate::common::show;
 
 /// Returns a key of each group, in their order. Their names begin with `prefix`.
-fn keys<const N: usize>(shards: &mut Shards, prefix: &str) -> [String; N] {
+pub(super) fn keys<const N: usize>(shards: &mut Shards, prefix: &str) -> [String; N] {
     std::array::from_fn(|at| {
         let mut keys = (0..).map(|number| format!("{prefix}{number}"));
         keys.find(|key| shards.owner(key) == at + 1).expect("one")
     })
 }
 
-fn store(shards: &mut Shards, group: usize) -> &Store {
+pub(super) fn store(shards: &mut Shards, group: usize) -> &Store {
     let leader = shards.leader(group);
     shards.group(group).replica(leader).store()
 }
 
-fn await_returns(shards: &mut Shards, groups: &[usize]) {
+pub(super) fn await_returns(shards: &mut Shards, groups: &[usize]) {
     shards.run_until("all keys are at home", |shards| {
         groups.iter().all(|group| {
             let figures = store(shards, *group).loan_figures();
@@ -30,7 +30,7 @@ fn await_returns(shards: &mut Shards, groups: &[usize]) {
     });
 }
 
-fn eval(shards: &mut Shards, plain: Plain, source: &str, rest: &str) -> String {
+pub(super) fn eval(shards: &mut Shards, plain: Plain, source: &str, rest: &str) -> String {
     let request = Vec::from_iter(["EVAL", source].into_iter().chain(rest.split(' ')));
     show(&shards.call(plain.0, plain.1, &request))
 }
@@ -99,7 +99,7 @@ fn a_script_that_misses_keeps_nothing_and_runs_once() {
         format!("-{forged}")
     );
     assert_eq!(plain.ask(&mut shards, "GET runs"), "3");
-    let whole = eval(&mut shards, plain, "return redis.call('keys', '*')", "0");
+    let whole = eval(&mut shards, plain, "return redis.call('dbsize')", "0");
     assert!(
         whole.starts_with("-ERR a sharded cluster allows no command on all"),
         "{whole}"

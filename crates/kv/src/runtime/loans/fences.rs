@@ -42,10 +42,19 @@ impl Fences {
 impl State {
     /// Notes the chain of the next record. Returns true if it is fenced.
     #[inline]
-    pub(crate) fn begin_chain(&mut self, chain: u64) -> bool {
+    pub(crate) fn begin_chain(&mut self, chain: u64, listed: &[u8]) -> bool {
         self.loans.fences.current = chain;
-        let fenced = || self.loans.fences.chains.get(&self.connection());
-        chain != 0 && fenced().is_some_and(|(it, _)| *it == chain)
+        if chain == 0 {
+            return false;
+        }
+        self.loans.listed.set(listed);
+        let fenced = self.loans.fences.chains.get(&self.connection());
+        fenced.is_some_and(|(it, _)| *it == chain)
+    }
+
+    /// Returns true while a record with a chain is applied.
+    pub(super) fn is_in_chain(&self) -> bool {
+        self.waits.relayed.is_some() && self.loans.fences.current != 0
     }
 
     /// Fences the chain of the current record, if it has one. No journal undoes this.

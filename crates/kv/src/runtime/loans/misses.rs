@@ -1,9 +1,10 @@
 //! Finds the keys of an operation that this shard does not serve, and words the *miss* that tells a relay of them.
 //!
 //! A miss is an error. Behind its text and a `|`, it has one word for each key: the shard to ask, a colon, and the
-//! key in hex. Shard 0 stands for a loan. The word `*` says that the operation needs databases 1 to 15.
+//! key in hex. Shard 0 stands for a loan. The word `*` says that the operation needs databases 1 to 15. A `?` in place of
+//! the shard marks a pattern whose keys must be listed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use shards::{Route, SLOT_COUNT, ShardId, Standing};
@@ -30,6 +31,8 @@ pub struct Misses {
     pub keys: BTreeMap<Vec<u8>, Option<ShardId>>,
     /// True if the operation uses databases 1 to 15.
     pub needs_first: bool,
+    /// The patterns of KEYS and SCAN that the relay has not listed.
+    pub patterns: BTreeSet<Vec<u8>>,
     /// True if this shard is closed, or knows no owner of a slot.
     is_down: bool,
     named_bytes: usize,
@@ -52,6 +55,10 @@ impl Misses {
             };
             let byte = |at| u8::from_str_radix(hex.get(at..at + 2)?, 16).ok();
             let key = (0..hex.len()).step_by(2).map(byte).collect::<Option<_>>()?;
+            if shard == "?" {
+                misses.patterns.insert(key);
+                continue;
+            }
             let shard = ShardId(shard.parse().ok()?);
             misses.keys.insert(key, (shard.0 != 0).then_some(shard));
         }
@@ -68,16 +75,27 @@ impl Misses {
             _ = write!(error, " {}:", shard.map_or(0, |it| it.0));
             key.iter().for_each(|byte| _ = write!(error, "{byte:02x}"));
         }
+        for pattern in &self.patterns {
+            error.push_str(" ?:");
+            (pattern.iter()).for_each(|byte| _ = write!(error, "{byte:02x}"));
+        }
         error
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
-        self.keys.is_empty() && !self.needs_first && !self.is_down
+    /// Returns true if the miss names nothing.
+    pub fn is_empty(&self) -> bool {
+        self.keys.is_empty() && self.patterns.is_empty() && !self.needs_first && !self.is_down
     }
 
     pub(crate) fn add(&mut self, key: &[u8], shard: Option<ShardId>) {
         if self.named_bytes < NAMED_BYTES_MAX && self.keys.insert(key.to_vec(), shard).is_none() {
             self.named_bytes += key.len() + 8;
+        }
+    }
+
+    fn add_pattern(&mut self, pattern: &[u8]) {
+        if self.named_bytes < NAMED_BYTES_MAX && self.patterns.insert(pattern.to_vec()) {
+            self.named_bytes += pattern.len() + 8;
         }
     }
 }
@@ -94,6 +112,8 @@ impl State {
             }
         }
         (reach.keys().iter()).for_each(|key| self.find_miss(key, renews, misses));
+        let unlisted = reach.patterns().iter().filter(|it| !self.has_listed(it));
+        unlisted.for_each(|pattern| misses.add_pattern(pattern));
     }
 
     /// Does the same for one command, with the keys that the patterns of SORT name.
@@ -146,6 +166,7 @@ impl State {
         Some(match misses.keys.first_key_value() {
             _ if misses.is_down => self.down_error(),
             _ if is_relayed => misses.encode(),
+            _ if !misses.patterns.is_empty() => Refusal::WholeKeyspace.to_string(),
             // The home relays the next request for a lent key.
             Some((key, owner)) => {
                 let owner = owner.or(self.shards.number());
@@ -216,10 +237,14 @@ mod tests {
         let mut misses = Misses::default();
         misses.add(b"", None);
         misses.add(b"a \r\n\xff:", Some(ShardId(12)));
+        misses.add_pattern(b"a*");
         misses.needs_first = true;
         let error = misses.encode();
-        assert!(Misses::is_miss(error.as_bytes()) && error.ends_with("| * 0: 12:61200d0aff3a"));
+        assert!(
+            Misses::is_miss(error.as_bytes()) && error.ends_with("| * 0: 12:61200d0aff3a ?:612a")
+        );
         let decoded = Misses::decode(error.as_bytes()).expect("a miss");
+        assert_eq!(decoded.patterns, misses.patterns);
         assert_eq!((decoded.keys, decoded.needs_first), (misses.keys, true));
         for words in [" 1:6", " 1:zz", " x:61", " 1:6é"] {
             assert_eq!(Misses::decode([TEXT, words].concat().as_bytes()), None);

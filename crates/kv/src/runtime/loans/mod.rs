@@ -8,11 +8,13 @@
 //! | `bundle` | the encoding of the things that a pair exchanges |
 //! | `outbox` | the pieces that wait for their confirmation, and recalls |
 //! | `misses` | finds the keys of an operation that are elsewhere |
+//! | `listed` | lets an operation use the keys that match a pattern |
 //! | `fences` | keeps a pipeline in order after a miss |
 //! | `prefixes` | counts the uses of borrowed keys, for monitoring |
 
 mod bundle;
 mod fences;
+mod listed;
 mod misses;
 mod outbox;
 mod prefixes;
@@ -29,10 +31,12 @@ use crate::data::{Entry, EntryRef, Key, key_slot};
 use crate::system::{System, tables};
 
 use self::fences::Fences;
+use self::listed::Listed;
 use self::outbox::Outbox;
 use self::prefixes::Prefixes;
 
 pub(crate) use self::bundle::{Arrival, Head, Item, Packer, Unpacker};
+pub use self::listed::Listing;
 pub use self::misses::Misses;
 pub(crate) use self::outbox::{COUNT_GRACE_MS, LONG_GRACE_MS};
 pub use self::prefixes::key_prefix;
@@ -65,6 +69,7 @@ pub(crate) struct Loans {
     is_in_doubt: bool,
     outboxes: BTreeMap<ShardId, Outbox>,
     fences: Fences,
+    listed: Listed,
     /// Rises with each change, also from one loaded state to a later one.
     stamp: u64,
     /// The stamp at which each slot's loans have changed last. It is empty while there is no pair.

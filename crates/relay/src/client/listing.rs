@@ -1,0 +1,73 @@
+//! Finds the keys that a KEYS or SCAN within a script or transaction may return.
+//!
+//! The relay runs KEYS in all shards, and adds the names to the part's span. The part then borrows them, and its record
+//! tells the first shard that the pattern is *listed*. So it sees every key that has existed since its start.
+
+use group::entry::command::push_command;
+use group::entry::relayed::Style;
+use shards::{ShardId, SlotSet};
+
+use crate::channel::Place;
+use crate::lane::Ticket;
+use crate::lanes::Way;
+use crate::replies::{self, contents};
+
+use super::loans::{KEYS_MAX, LOAN_TICKET, too_many_keys_error};
+use super::{Client, Shared};
+
+impl<K: Copy + Ord> Client<K> {
+    /// Asks the owners of some slots for their keys that match a pattern. The part stays unsent.
+    pub(super) fn list(
+        &mut self,
+        (shared, place): (&mut Shared<K>, &Place<'_>),
+        (job, part): (usize, usize),
+        (pattern, slots): (Vec<u8>, SlotSet),
+    ) {
+        self.failing_since_us.get_or_insert(place.now_us);
+        // The list must have the keys that the client's earlier requests create.
+        if self.jobs.range(..job).any(|it| it.open_count > 0) {
+            return;
+        }
+        let ticket = Ticket {
+            client: self.key,
+            job: self.first_job + job as u64,
+            part: part | LOAN_TICKET,
+        };
+        let (args, spec) = ([&b"KEYS"[..], &pattern], kv::lookup(b"keys"));
+        let id = spec.expect("KEYS has a row").id;
+        for (shard, _) in shared.routes.divide(&slots) {
+            if shared.lanes.way(place, &mut shared.gateways, shard) != Way::Lane {
+                continue;
+            }
+            let lane = shared.lanes.open.get_mut(&shard).expect("the lane is open");
+            let bytes = self.caller.len() + pattern.len() + 64;
+            let records = lane.add(ticket, (Style::default(), false), bytes, place.now_us);
+            records.extend_from_slice(&self.caller);
+            push_command(records, id, 0, args.into_iter());
+            (self.sent_count, self.logged_count) = (self.sent_count + 1, self.logged_count + 1);
+        }
+        self.only_way = None;
+    }
+
+    /// Takes a shard's reply to KEYS, and the [note](kv::routing::Listing) behind it.
+    pub(super) fn take_listing(&mut self, shard: ShardId, at: (usize, usize), reply: &[u8]) {
+        let mut both = replies::split(reply);
+        let (Some(list), Some(note)) = (both.next(), both.next()) else {
+            return;
+        };
+        let Ok(listing) = borsh::from_slice::<kv::routing::Listing>(contents(note)) else {
+            return;
+        };
+        let span = self.span_of(shard, at);
+        let listed = replies::elements(list).map(|it| contents(it).to_vec());
+        let keys = listed.chain(listing.lent).take(KEYS_MAX + 1);
+        span.learn_listing(&listing.pattern, &listing.slots, keys);
+        if span.key_count() > KEYS_MAX {
+            span.refusal = Some(too_many_keys_error());
+        }
+        // After a list with a gap, the part waits for the range that is moving.
+        if span.refusal.is_some() || span.is_listed(&listing.pattern) {
+            self.hurry();
+        }
+    }
+}
