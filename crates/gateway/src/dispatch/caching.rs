@@ -1,5 +1,6 @@
 //! Client-side caching for the clients of the relay. Their far sessions track the keys: see `relay::Tracking`.
 
+use std::collections::BTreeSet;
 use std::ops::ControlFlow::{self, Break, Continue};
 
 use group::entry::command::{Command, Reader};
@@ -17,6 +18,26 @@ use crate::sharding::place;
 use super::{Run, Taken};
 
 impl Node<'_> {
+    /// Tells the relay of a CLIENT TRACKING OFF before the next CLIENT TRACKING runs. Otherwise the relay would take
+    /// the two for a change of options, and empty the client's new cache.
+    pub(super) fn pass_end_of_tracking(
+        &mut self,
+        client: ClientId,
+        run: &Run,
+    ) -> ControlFlow<Taken> {
+        let session = self.session(client);
+        if !session.is_tracked_by_relay || session.multi().is_some() {
+            return Continue(());
+        }
+        if !self.is_alone(client, run) {
+            return Break(Taken::No);
+        }
+        if self.session(client).tracker.is_none() {
+            self.pass_tracking(client);
+        }
+        Continue(())
+    }
+
     /// Takes a CLIENT TRACKING with BCAST. It is answered when all shards report their changes.
     pub(super) fn start_listening(
         &mut self,
@@ -124,7 +145,7 @@ impl Node<'_> {
             .iter_mut()
             .for_each(|it| it.is_reversed = false);
         let gateway = &mut *self.gateway;
-        (gateway.watchers.tracking).queue_changes(client, changes, false);
+        (gateway.watchers.tracking).queue_changes(client, changes, &BTreeSet::new());
     }
 }
 

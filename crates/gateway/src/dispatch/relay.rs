@@ -92,6 +92,7 @@ impl Node<'_> {
         let (in_transaction, is_tracking) = (session.multi().is_some(), session.tracker.is_some());
         let rule = spec.shard_rule();
         if rule == ShardRule::Tracking {
+            self.pass_end_of_tracking(client, run)?;
             self.start_listening(client, run, spec, args)?;
         }
         let form = match self.need(client, spec, args) {

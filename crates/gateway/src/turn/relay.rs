@@ -189,7 +189,7 @@ impl Clients<ClientId> for Gateway {
             .and_then(|it| it.tracker.as_ref())
         {
             let tracking = &mut self.watchers.tracking;
-            tracking.queue_changes(client, changes, tracker.mode == Mode::Broadcast);
+            tracking.queue_changes(client, changes, &tracker.prefixes);
             tracking.limit_queues(self.sessions.account.short_bytes());
         }
     }

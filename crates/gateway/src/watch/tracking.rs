@@ -155,12 +155,12 @@ impl Tracking {
         self.queued.entry(client).or_default().everything = true;
     }
 
-    /// Queues the invalidations that the relay has brought.
+    /// Queues the invalidations that the relay has brought. A client with `prefixes` gets a message for each.
     pub(crate) fn queue_changes(
         &mut self,
         client: ClientId,
         changes: relay::Changes,
-        is_broadcast: bool,
+        prefixes: &BTreeSet<Bytes>,
     ) {
         if changes.is_empty() {
             return;
@@ -169,16 +169,15 @@ impl Tracking {
         queued.everything |= changes.is_everything;
         for key in changes.keys.into_iter().map(Bytes::from) {
             self.queued_bytes += queued.count(&key);
-            match is_broadcast {
-                true => {
-                    _ = queued
-                        .by_prefix
-                        .entry(Bytes::new())
-                        .or_default()
-                        .insert(key)
-                }
-                false => queued.keys.push(key),
+            if prefixes.is_empty() {
+                queued.keys.push(key);
+                continue;
             }
+            // Only the empty prefix overlaps others, so no prefix lies between a key and its own.
+            let before = prefixes.range::<Bytes, _>(..=&key).next_back();
+            let prefix = before.filter(|it| key.starts_with(it)).cloned();
+            let keys = queued.by_prefix.entry(prefix.unwrap_or_default());
+            keys.or_default().insert(key);
         }
     }
 

@@ -136,3 +136,28 @@ fn noloop_silences_only_the_clients_own_writes() {
         assert_eq!(pushes(&mut shards, writer), invalidation);
     }
 }
+
+#[test]
+fn tracking_that_starts_anew_empties_no_cache() {
+    let mut shards = Shards::resting(2, 1);
+    let (plain, key) = (tracking(&mut shards, ""), key_of(&mut shards, 2));
+    plain.ask(&mut shards, &format!("GET {key}"));
+    let again = format!("CLIENT TRACKING off;CLIENT TRACKING on NOLOOP;GET {key}");
+    plain.send(&mut shards, &again);
+    assert_eq!(pushes(&mut shards, plain), "OK;OK;nil");
+    shards.show(2, &format!("INCR {key}"));
+    assert_eq!(pushes(&mut shards, plain), format!("[invalidate [{key}]]"));
+    // New options alone end the tracking of the keys that it has read.
+    plain.send(&mut shards, &format!("CLIENT TRACKING on;GET {key}"));
+    assert!(pushes(&mut shards, plain).contains("[invalidate nil]"));
+}
+
+#[test]
+fn each_prefix_has_its_own_message() {
+    let mut shards = Shards::resting(2, 1);
+    let plain = tracking(&mut shards, " BCAST PREFIX a PREFIX b");
+    let tag = format!("{{{}}}", key_of(&mut shards, 2));
+    shards.show(2, &format!("MSET a1{tag} 1 b{tag} 1 a2{tag} 1 c{tag} 1"));
+    let expected = format!("[invalidate [a1{tag} a2{tag}]];[invalidate [b{tag}]]");
+    assert_eq!(pushes(&mut shards, plain), expected);
+}
