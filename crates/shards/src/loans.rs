@@ -41,6 +41,9 @@ pub const LEVEL: u32 = 6;
 /// The most bytes in a piece. It fits into an entry of the lowest `max-entry-size`.
 pub const PIECE_BYTES_MAX: usize = 4 << 10;
 
+/// An operation with more keys is *large*. Its loans have their own limit, and it pauses between its attempts.
+pub const LARGE_KEY_COUNT: u64 = 4_096;
+
 /// No key is sent to a shard whose log's time is further behind, because it would be down for that long.
 pub const BEHIND_MS_MAX: i64 = 1_000;
 

@@ -178,7 +178,7 @@ impl<K: Copy + Ord> Client<K> {
         };
         match misses {
             Ok(misses) => {
-                span.forget(&mut shared.lent, |slot| shared.routes.owner(slot) == home);
+                span.forget_home(&mut shared.lent, &shared.routes, home);
                 span.miss_count += 1;
                 follow_owners(shared, home, &misses);
             }

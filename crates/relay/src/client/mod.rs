@@ -349,7 +349,7 @@ impl<K: Copy + Ord> Client<K> {
 
     fn give_up(&mut self, shared: &mut Shared<K>, (job, part): (usize, usize), waited_ms: u64) {
         let error = match &self.jobs[job].parts[part].span {
-            Some(span) if span.miss_count > 0 => {
+            Some(span) if span.miss_count > 0 || (span.is_large() && span.has_loans()) => {
                 shared.loan_timeout_count += 1;
                 loans::scattered_error(waited_ms)
             }

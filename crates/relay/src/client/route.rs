@@ -103,6 +103,9 @@ impl<K: Copy + Ord> Client<K> {
         at: (usize, usize),
     ) -> Option<Choice> {
         let span = self.jobs[at.0].parts[at.1].span.as_mut()?;
+        if place.now_us < span.paused_until_us && span.refusal.is_none() {
+            return Some(Choice::Bounce);
+        }
         if let Some(unlisted) = span.unlisted().filter(|_| span.refusal.is_none()) {
             self.list((shared, place), at, unlisted);
             return Some(Choice::Bounce);
@@ -114,7 +117,10 @@ impl<K: Copy + Ord> Client<K> {
                 span.remember(&mut shared.lent, place.now_us);
                 return None;
             }
-            Err(homes) => self.borrow((shared, place), at, homes),
+            Err(homes) => {
+                span.pause_if_large(place.now_us);
+                self.borrow((shared, place), at, homes)
+            }
         };
         Some(error.map_or(Choice::Bounce, Choice::Reply))
     }

@@ -5,10 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use group::entry::batch::Watch;
 use kv::key_slot;
 use kv::routing::{Misses, Reach};
+use shards::loans::LARGE_KEY_COUNT;
 use shards::{ShardId, SlotRange, SlotSet};
 
 use crate::lent::LentKeys;
 use crate::routes::Routes;
+
+/// A large operation pauses this long for each of its keys after it has asked for loans. An attempt costs time for
+/// each key too, so it would otherwise delay the keys that it waits for.
+const PAUSE_US_PER_KEY: u64 = 4;
 
 #[derive(Debug)]
 pub(crate) struct Span {
@@ -23,6 +28,10 @@ pub(crate) struct Span {
     pub(crate) shard: ShardId,
     /// True once shards have told it about its keys. It then trusts them, and not the relay's memory.
     is_informed: bool,
+    /// The homes that were asked, and have refused none of those requests.
+    asked: BTreeSet<ShardId>,
+    /// The end of the pause of a large operation.
+    pub(crate) paused_until_us: u64,
     /// Its misses since the last one that has named a new key.
     pub(crate) miss_count: u32,
     /// The keys that later scripts will probably need. They go with its next request for loans.
@@ -57,6 +66,8 @@ impl Span {
             crosses: reach.crosses(),
             shard,
             is_informed: false,
+            asked: BTreeSet::new(),
+            paused_until_us: 0,
             miss_count: 0,
             successors: Vec::new(),
             refusal: None,
@@ -65,7 +76,7 @@ impl Span {
 
     /// Takes the relay's guesses, unless the span knows better.
     pub(crate) fn guess(&mut self, lent: &LentKeys, now_us: u64) {
-        for (key, is_lent) in self.keys.iter_mut().filter(|_| !self.is_informed) {
+        for (key, is_lent) in self.keys.iter_mut().take_while(|_| !self.is_informed) {
             *is_lent = lent.contains(key, now_us);
         }
     }
@@ -80,6 +91,16 @@ impl Span {
 
     pub(crate) fn key_count(&self) -> usize {
         self.keys.len()
+    }
+
+    pub(crate) fn is_large(&self) -> bool {
+        self.keys.len() as u64 > LARGE_KEY_COUNT
+    }
+
+    pub(crate) fn pause_if_large(&mut self, now_us: u64) {
+        if self.is_large() {
+            self.paused_until_us = now_us + self.keys.len() as u64 * PAUSE_US_PER_KEY;
+        }
     }
 
     pub(crate) fn has_patterns(&self) -> bool {
@@ -133,6 +154,7 @@ impl Span {
     /// Returns the keys for which a home must be asked, and counts them as lent.
     pub(crate) fn ask(&mut self, routes: &Routes, home: ShardId) -> Vec<Vec<u8>> {
         self.is_informed = true;
+        self.asked.insert(home);
         let keys = self.keys.iter_mut();
         let asked = keys.filter(|(key, is_lent)| !**is_lent && routes.owner(key_slot(key)) == home);
         let asked = asked.map(|(key, is_lent)| {
@@ -154,6 +176,13 @@ impl Span {
         for (key, is_lent) in self.keys.iter_mut().filter(|it| selects(key_slot(it.0))) {
             *is_lent = false;
             lent.remove(key);
+        }
+    }
+
+    /// Counts the keys of a home as not lent, because it has refused a request. It may refuse many in a row.
+    pub(crate) fn forget_home(&mut self, lent: &mut LentKeys, routes: &Routes, home: ShardId) {
+        if self.asked.remove(&home) {
+            self.forget(lent, |slot| routes.owner(slot) == home);
         }
     }
 

@@ -14,6 +14,7 @@ mod joining;
 mod joint_reads;
 mod lanes;
 mod large;
+mod large_loans;
 mod listing;
 mod loan_figures;
 mod loan_races;

@@ -40,6 +40,7 @@ pub(crate) struct Head {
     pub(crate) number: u64,
     pub(crate) watched: u64,
     pub(crate) absent: u64,
+    pub(crate) needed_count: u32,
     /// True if the key returns without a change that WATCH must see.
     pub(crate) is_unchanged: bool,
 }

@@ -23,7 +23,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
 use borsh::{BorshDeserialize, BorshSerialize};
-use shards::loans::Pair;
+use shards::loans::{LARGE_KEY_COUNT, Pair};
 use shards::{SLOT_COUNT, ShardId, SlotRange, SlotSet};
 
 use super::state::{State, VERSION_OPERATION_BITS};
@@ -54,6 +54,14 @@ pub(crate) struct Loan {
     pub(crate) absent: u64,
     /// The size with which the key was lent.
     pub(crate) bytes: u64,
+    /// The number of keys of the operation that has asked for it.
+    pub(crate) needed_count: u32,
+}
+
+impl Loan {
+    fn is_of_large(&self) -> bool {
+        u64::from(self.needed_count) > LARGE_KEY_COUNT
+    }
 }
 
 /// A copy of the records of loans in the system database, and this node's knowledge of their use.
@@ -63,6 +71,8 @@ pub(crate) struct Loans {
     slots: BTreeMap<u16, BTreeMap<Key, (Loan, Cell<u64>)>>,
     key_count: u64,
     bytes: u64,
+    /// The loans for large operations.
+    large_count: u64,
     pub(crate) has_begun: bool,
     pairs: BTreeMap<ShardId, Pair>,
     /// A copy of [`Pair::is_in_doubt`].
@@ -164,6 +174,14 @@ impl Loans {
         (self.key_count, self.bytes)
     }
 
+    /// Counts the loans for large operations if this one is large, and otherwise all others.
+    pub(crate) fn count_like(&self, needed_count: u64) -> u64 {
+        match needed_count > LARGE_KEY_COUNT {
+            true => self.large_count,
+            false => self.key_count - self.large_count,
+        }
+    }
+
     pub(crate) fn stamp(&self) -> u64 {
         self.stamp
     }
@@ -183,6 +201,7 @@ impl Loans {
 
     fn insert(&mut self, key: &[u8], loan: Loan, time_ms: u64) {
         (self.key_count, self.bytes) = (self.key_count + 1, self.bytes + loan.bytes);
+        self.large_count += u64::from(loan.is_of_large());
         let loans = self.slots.entry(key_slot(key)).or_default();
         loans.insert(Key::new(key), (loan, Cell::new(time_ms)));
     }
@@ -195,6 +214,7 @@ impl Loans {
             self.slots.remove(&slot);
         }
         (self.key_count, self.bytes) = (self.key_count - 1, self.bytes - loan.bytes);
+        self.large_count -= u64::from(loan.is_of_large());
         Some(loan)
     }
 }

@@ -21,6 +21,10 @@ const CROWDED_BYTES: u64 = 64 << 20;
 const CROWDED_FACTOR: u64 = 16;
 const CROWDED_LEASE_MS_MAX: u64 = 2_000;
 
+/// A lease is a millisecond longer for each so many keys of its operation, also in a crowded shard. Otherwise the
+/// first keys of a large operation would leave before its last ones arrive.
+const KEYS_PER_MS: u64 = 20;
+
 /// The most keys that one entry sends home, and the size after which it takes no more.
 const RETURNED_KEYS_MAX: usize = 4_096;
 const RETURNED_BYTES_MAX: u64 = 4 << 20;
@@ -62,6 +66,7 @@ impl Store {
             watched: head.watched,
             absent: head.absent,
             bytes: (entry.as_ref()).map_or(key.len() as u64, |it| entry_bytes(it.view())),
+            needed_count: head.needed_count,
         };
         let entry = entry.map(|entry| Entry { version, ..entry });
         self.state.database_mut(0).restore(key, entry);
@@ -108,9 +113,10 @@ impl Store {
         let is_crowded = self.is_crowded();
         let (mut keys, mut name_bytes, mut bytes) = (Vec::new(), 0, 0);
         for (key, loan, used_ms) in self.state.loans.all() {
+            let gathering_ms = u64::from(loan.needed_count) / KEYS_PER_MS;
             let idle_ms = match buggify::point(buggify::Point::LoanEndsEarly) {
                 true => LEASE_MS_MAX,
-                false => time_ms.saturating_sub(used_ms),
+                false => time_ms.saturating_sub(used_ms + gathering_ms),
             };
             if idle_ms < lease_ms(0, is_crowded)
                 || !homes.contains(&loan.home)

@@ -8,7 +8,8 @@ use crate::runtime::Effects;
 use crate::runtime::loans::{Arrival, Head, Item, LONG_GRACE_MS, Loan, Misses};
 use crate::store::Store;
 
-/// A home lends no more keys than this, beside those of one operation.
+/// A home lends no more keys than this, beside those of one operation. Large operations have as many again, so that
+/// the others do not wait for them.
 const LENT_KEYS_MAX: u64 = 32_768;
 
 /// A shard adds nothing to an outbox of this size.
@@ -50,7 +51,8 @@ impl Store {
         own.sort_unstable();
         own.dedup();
         self.drop_waits_for(&own, effects);
-        own.iter().for_each(|key| self.lend_key(key, effects));
+        let needed_count = u32::try_from(needed_count).unwrap_or(u32::MAX);
+        (own.iter()).for_each(|key| self.lend_key(key, needed_count, effects));
         (!misses.is_empty()).then(|| misses.encode())
     }
 
@@ -71,11 +73,12 @@ impl Store {
         let is_recalled = |slots: &SlotSet| keys.iter().any(|key| slots.contains(key_slot(key)));
         self.state.seek_agreement()
             && !self.state.recalled_slots().is_some_and(is_recalled)
-            && self.state.loans.size().0 < LENT_KEYS_MAX.saturating_add(needed_count)
+            && self.state.loans.count_like(needed_count)
+                < LENT_KEYS_MAX.saturating_add(needed_count)
             && self.state.loans.unconfirmed_bytes(ShardId::FIRST) < UNCONFIRMED_BYTES_MAX
     }
 
-    fn lend_key(&mut self, key: &[u8], effects: &mut dyn Effects) {
+    fn lend_key(&mut self, key: &[u8], needed_count: u32, effects: &mut dyn Effects) {
         let (shards, entry) = (self.shards(), self.state.database(0).raw(key));
         let pair = self.state.loans.pairs().get(&ShardId::FIRST);
         let loan = Loan {
@@ -85,6 +88,7 @@ impl Store {
             watched: self.watched_version(0, key),
             absent: self.absent_version(),
             bytes: entry.map_or(key.len() as u64, entry_bytes),
+            needed_count,
         };
         self.state.set_loan(key, Some(loan));
         let entry = self.take_away(key, effects);
@@ -178,6 +182,7 @@ impl Head {
             number: loan.number,
             watched: loan.watched,
             absent: loan.absent,
+            needed_count: loan.needed_count,
             is_unchanged,
         }
     }
