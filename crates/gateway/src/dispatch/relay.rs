@@ -190,11 +190,10 @@ impl Node<'_> {
             return Taken::No;
         };
         let queued = session.multi().map(|it| data_commands(it, session.db()));
-        let mut own_watches = Vec::new();
-        if queued.is_some() {
+        let own_watches = queued.is_some().then(|| {
             let watches = session.watches().iter();
-            own_watches.extend(watches.filter(|it| it.version != AT_RELAY).cloned());
-        }
+            Vec::from_iter(watches.filter(|it| it.version != AT_RELAY).cloned())
+        });
         let operation = match &queued {
             Some(commands) => Operation::Transaction(commands),
             None => Operation::Command(spec, args),
@@ -212,7 +211,7 @@ impl Node<'_> {
             },
             crosses: matches!(form, Form::Crossing),
             has_watches: session.watches().iter().any(|it| it.version == AT_RELAY),
-            own_watches: &own_watches,
+            own_watches: own_watches.as_deref().unwrap_or_default(),
             context,
             source_of: &|digest| store.script_source(digest),
         };

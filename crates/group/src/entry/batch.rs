@@ -191,16 +191,17 @@ impl<'a> BatchReader<'a> {
     }
 
     fn read_caller(&mut self) -> Result<(), MalformedCommand> {
-        let mut id = self.reader.clone().u16()?;
+        let mut peek = self.reader.clone();
+        let mut id = peek.u16()?;
         self.chain = 0;
         if id == CHAIN {
-            self.reader.u16()?;
-            (self.chain, self.listed) = (self.reader.u64()?, &[]);
-            id = self.reader.clone().u16()?;
+            (self.chain, self.listed) = (peek.u64()?, &[]);
+            self.reader = peek.clone();
+            id = peek.u16()?;
             if id == LISTED {
-                self.reader.u16()?;
-                self.listed = self.reader.prefixed()?;
-                id = self.reader.clone().u16()?;
+                self.listed = peek.prefixed()?;
+                self.reader = peek.clone();
+                id = peek.u16()?;
             }
         }
         self.caller = match id {

@@ -71,7 +71,19 @@ pub enum Refusal {
 ///
 /// # Errors
 /// Returns the reason if no shard may run it.
+#[inline]
 pub fn need(spec: &CommandSpec, database: u8, args: &[&[u8]]) -> Result<Need, Refusal> {
+    // Most commands have one key, and each is judged several times.
+    if let (Rule::Keys, 0, [only]) = (spec.shard_rule(), database, spec.key_specs)
+        && let Some(key) = only.only_place().and_then(|place| args.get(place))
+    {
+        return Ok(Need::Slot(key_slot(key)));
+    }
+    need_by_rule(spec, database, args)
+}
+
+#[inline(never)]
+fn need_by_rule(spec: &CommandSpec, database: u8, args: &[&[u8]]) -> Result<Need, Refusal> {
     let is = |at: usize, word: &str| args[at].eq_ignore_ascii_case(word.as_bytes());
     let whole = |need| {
         Ok(if database == 0 {

@@ -111,6 +111,17 @@ pub struct KeySpec {
 }
 
 impl KeySpec {
+    /// Returns the index of the key, if there is always one at the same place.
+    #[inline]
+    pub(crate) fn only_place(&self) -> Option<usize> {
+        match (self.begin, self.find) {
+            (BeginSearch::Index(index), FindKeys::Range { last_key: 0, .. }) => {
+                usize::try_from(index).ok()
+            }
+            _ => None,
+        }
+    }
+
     /// The indexes of the keys among `args`; `None` when the arguments end before the keys do.
     #[inline]
     pub(crate) fn places(&self, args: &[&[u8]]) -> Option<StepBy<Range<usize>>> {

@@ -62,11 +62,11 @@ impl Connection {
 }
 
 impl<K: Copy + Ord> Client<K> {
-    /// Sends a part on the connection with this index.
+    /// Sends a part on the connection with this index. With `takes_watches`, the session hands their versions over.
     pub(super) fn transmit(
         &mut self,
         (shared, place): (&mut Shared<K>, &Place<'_>),
-        index: usize,
+        (index, takes_watches): (usize, bool),
         (job, part): (usize, usize),
         adapted: Option<Vec<u8>>,
     ) {
@@ -76,18 +76,20 @@ impl<K: Copy + Ord> Client<K> {
             self.bounced_count += 1;
             return;
         };
-        let (kind, is_reversed) = (self.jobs[job].kind, self.jobs[job].is_reversed);
-        if let Join::Joint(read) = &self.jobs[job].join
-            && let Some(control) = read.control(part, self.jobs[job].parts.len())
+        let (number, job) = (self.first_job + job as u64, &mut self.jobs[job]);
+        let (kind, is_reversed) = (job.kind, job.is_reversed);
+        if let Join::Joint(read) = &job.join
+            && let Some(control) = read.control(part, job.parts.len())
         {
             outbound.channel.push(connection.id, &control);
         }
-        let (channel, sent) = (&mut outbound.channel, &mut self.jobs[job].parts[part]);
+        let (channel, sent) = (&mut outbound.channel, &mut job.parts[part]);
+        sent.has_watches = takes_watches;
         if let Some(wanted) = &sent.wanted {
             channel.push(connection.id, &Control::Cover((**wanted).clone()));
         } else if sent.has_watches {
             channel.push(connection.id, &Control::Watches);
-        } else if kind == Kind::Copies
+        } else if matches!(kind, Kind::Copies)
             && let Some((_, index)) = self.written.iter().find(|it| it.0 == connection.shard)
         {
             channel.push(connection.id, &Control::Written(*index));
@@ -100,12 +102,10 @@ impl<K: Copy + Ord> Client<K> {
         }
         channel.push_data(connection.id, adapted.as_ref().unwrap_or(&sent.request));
         (sent.is_adapted, sent.has_reversal) = (adapted.is_some(), reversed.is_some());
-        connection
-            .sent
-            .push_back((self.first_job + job as u64, part));
+        connection.sent.push_back((number, part));
         (sent.stage, connection.sent_us) = (Stage::Sent, place.now_us);
         self.sent_count += 1;
-        if matches!(kind, Kind::Blocking(..)) && self.jobs[job].is_write {
+        if matches!(kind, Kind::Blocking(..)) && job.is_write {
             // A shard without lanes does not report that a pop waits.
             shared.lanes.out.blocked.push(self.key);
         }

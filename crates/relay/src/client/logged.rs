@@ -43,11 +43,11 @@ impl<K: Copy + Ord> Client<K> {
             Kind::Transaction { has_watches: true } => &self.watches[..],
             _ => &[],
         };
+        let job = &mut self.jobs[job];
         // No session tracks the keys of a read in the log.
-        self.changes.is_everything |= self.tracking.is_some()
-            && !self.jobs[job].is_write
-            && !matches!(kind, Kind::Transaction { .. });
-        let sent = &mut self.jobs[job].parts[part];
+        self.changes.is_everything |=
+            self.tracking.is_some() && !job.is_write && !matches!(kind, Kind::Transaction { .. });
+        let sent = &mut job.parts[part];
         let request = adapted.as_ref().unwrap_or(&sent.request);
         let watch_bytes = watches.iter().map(|it| HEAD_BYTES + it.key.len());
         let bytes = HEAD_BYTES + self.caller.len() + request.len() + watch_bytes.sum::<usize>();

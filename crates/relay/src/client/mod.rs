@@ -414,8 +414,9 @@ impl<K: Copy + Ord> Client<K> {
     fn finish(&mut self, (job, part): (usize, usize), reply: impl Into<Bytes>) {
         let reply = reply.into();
         self.reply_bytes += reply.len();
-        self.jobs[job].open_count -= 1;
-        self.jobs[job].parts[part].stage = Stage::Done(reply);
+        let job = &mut self.jobs[job];
+        job.open_count -= 1;
+        job.parts[part].stage = Stage::Done(reply);
     }
 
     fn protocol(&self) -> Protocol {

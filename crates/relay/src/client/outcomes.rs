@@ -129,8 +129,9 @@ impl<K: Copy + Ord> Client<K> {
         (job, part): (usize, usize),
         (reply, is_of_script): (Bytes, bool),
     ) {
-        let (kind, target) = (self.jobs[job].kind, self.jobs[job].parts[part].target);
-        let is_write = self.jobs[job].is_write;
+        let (whole, sent) = (&self.jobs[job], &self.jobs[job].parts[part]);
+        let (kind, is_write) = (whole.kind, whole.is_write);
+        let (target, has_span) = (sent.target, sent.span.is_some());
         if !is_of_script
             && (matches!(kind, Kind::Transaction { .. }) || replies::is_error(&reply))
             && self.take_refusal(
@@ -169,7 +170,9 @@ impl<K: Copy + Ord> Client<K> {
                 (self.failing_since_us, self.retry_us) = (None, 0);
             }
         }
-        self.count_crossing(shared, (job, part));
+        if has_span {
+            self.count_crossing(shared, (job, part));
+        }
         self.finish((job, part), reply);
     }
 

@@ -25,6 +25,25 @@ enum Choice {
     Reply(Vec<u8>),
 }
 
+/// The shard that a part turns to.
+#[derive(Clone, Copy)]
+struct Aim {
+    shard: ShardId,
+    has_span: bool,
+    /// True if even a read must take the lane.
+    needs_log: bool,
+}
+
+impl Aim {
+    fn at(shard: ShardId) -> Aim {
+        Aim {
+            shard,
+            has_span: false,
+            needs_log: false,
+        }
+    }
+}
+
 impl<K: Copy + Ord> Client<K> {
     pub(super) fn shard_of(&self, routes: &Routes, (job, part): (usize, usize)) -> ShardId {
         let part = &self.jobs[job].parts[part];
@@ -60,25 +79,24 @@ impl<K: Copy + Ord> Client<K> {
         is_repeated: bool,
         joins_writes: bool,
     ) {
-        if !is_repeated {
-            self.guess_loans(shared, place.now_us, at);
-        }
-        let choice = (self.gather((shared, place), at))
-            .unwrap_or_else(|| self.choose(shared, place, at, joins_writes));
-        let choice = self.keep_order(at, choice);
-        let adapt = |client: &Self, shared: &Shared<K>, shard| {
-            let (job, request) = (&client.jobs[at.0], &client.jobs[at.0].parts[at.1].request);
-            match job.kind {
-                Kind::Blocking(since_us, rule) if is_repeated => {
-                    rewrite::with_less_time(request, rule, (place.now_us - since_us) / 1_000)
-                }
-                Kind::Script {
-                    digest,
-                    has_source: false,
-                } => (shared.scripts.source_for(&digest, shard))
-                    .map(|source| rewrite::with_source(request, source, job.is_write)),
-                _ => None,
+        let job = &self.jobs[at.0];
+        let (part, is_plain) = (&job.parts[at.1], matches!(job.kind, Kind::Plain));
+        let aim = match (part.target, &part.span) {
+            (Target::Slot(slot), None) if !shared.lent.may_have_slot(slot, place.now_us) => {
+                Ok(Aim::at(shared.routes.owner(slot)))
             }
+            _ => self.aim((shared, place), at, is_repeated),
+        };
+        let choice = match aim {
+            Ok(aim) => {
+                let choice = self.choose((shared, place), at.0, aim, joins_writes);
+                self.keep_order(at.0, aim.has_span, choice)
+            }
+            Err(choice) => choice,
+        };
+        let adapt = |client: &Self, shared: &Shared<K>, shard| match is_plain {
+            true => None,
+            false => client.adapt((shared, place), at, shard, is_repeated),
         };
         match choice {
             Choice::Lane(shard) => {
@@ -87,48 +105,96 @@ impl<K: Copy + Ord> Client<K> {
             }
             Choice::Connection(index, takes_watches) => {
                 let adapted = adapt(self, shared, self.connections[index].shard);
-                self.jobs[at.0].parts[at.1].has_watches = takes_watches;
-                self.transmit((shared, place), index, at, adapted);
+                self.transmit((shared, place), (index, takes_watches), at, adapted);
             }
             Choice::Bounce => self.bounced_count += 1,
             Choice::Reply(reply) => self.finish(at, reply),
         }
     }
 
-    /// Finds the shard of a part that has a span. Returns the next step if that is not to go there.
-    #[inline]
-    fn gather(
+    /// Returns the request of a part in the form that a shard needs now, if that is another one.
+    #[inline(never)]
+    fn adapt(
+        &self,
+        (shared, place): (&Shared<K>, &Place<'_>),
+        (job, part): (usize, usize),
+        shard: ShardId,
+        is_repeated: bool,
+    ) -> Option<Vec<u8>> {
+        let (job, request) = (&self.jobs[job], &self.jobs[job].parts[part].request);
+        match job.kind {
+            Kind::Blocking(since_us, rule) if is_repeated => {
+                rewrite::with_less_time(request, rule, (place.now_us - since_us) / 1_000)
+            }
+            Kind::Script {
+                digest,
+                has_source: false,
+            } => (shared.scripts.source_for(&digest, shard))
+                .map(|source| rewrite::with_source(request, source, job.is_write)),
+            _ => None,
+        }
+    }
+
+    /// Finds the shard of any part. Returns the next step instead if that is not to go there.
+    #[inline(never)]
+    fn aim(
         &mut self,
         (shared, place): (&mut Shared<K>, &Place<'_>),
         at: (usize, usize),
-    ) -> Option<Choice> {
-        let span = self.jobs[at.0].parts[at.1].span.as_mut()?;
-        if place.now_us < span.paused_until_us && span.refusal.is_none() {
-            return Some(Choice::Bounce);
+        is_repeated: bool,
+    ) -> Result<Aim, Choice> {
+        if !is_repeated {
+            self.guess_loans(shared, place.now_us, at);
         }
-        if let Some(unlisted) = span.unlisted().filter(|_| span.refusal.is_none()) {
+        let (shard, job) = (self.shard_of(&shared.routes, at), &mut self.jobs[at.0]);
+        let (kind, part) = (job.kind, &mut job.parts[at.1]);
+        let Some(span) = &mut part.span else {
+            let has_left = matches!(part.target, Target::Shard(_))
+                && place.state.roster().status(shard) == Some(Status::Removed);
+            // A shard that has left since the job began adds nothing to the reply.
+            return match kind {
+                _ if !has_left => Ok(Aim::at(shard)),
+                Kind::Unblock => Err(Choice::Reply(b":0\r\n".to_vec())),
+                _ => Err(Choice::Reply(Vec::new())),
+            };
+        };
+        if let Some(error) = span.refusal.take() {
+            return Err(Choice::Reply(error));
+        }
+        if place.now_us < span.paused_until_us {
+            return Err(Choice::Bounce);
+        }
+        if let Some(unlisted) = span.unlisted() {
             self.list((shared, place), at, unlisted);
-            return Some(Choice::Bounce);
+            return Err(Choice::Bounce);
         }
-        let error = match span.place(&shared.routes) {
-            _ if span.refusal.is_some() => span.refusal.take(),
+        match span.place(&shared.routes) {
             Ok(shard) => {
                 span.shard = shard;
                 span.remember(&mut shared.lent, place.now_us);
-                return None;
+                // Only the log tells the first shard's leader that its borrowed keys are in use.
+                let renews = span.crosses
+                    && span.has_loans()
+                    && self.tracking.is_none()
+                    && !matches!(kind, Kind::Blocking(..));
+                Ok(Aim {
+                    shard,
+                    has_span: true,
+                    needs_log: renews || span.has_patterns(),
+                })
             }
             Err(homes) => {
                 span.pause_if_large(place.now_us);
-                self.borrow((shared, place), at, homes)
+                let error = self.borrow((shared, place), at, homes);
+                Err(error.map_or(Choice::Bounce, Choice::Reply))
             }
-        };
-        Some(error.map_or(Choice::Bounce, Choice::Reply))
+        }
     }
 
     /// Holds a part back if it or one in flight has a span, and they take different ways. Also holds a write
     /// behind an unfenced script.
     #[inline]
-    fn keep_order(&mut self, (job, part): (usize, usize), choice: Choice) -> Choice {
+    fn keep_order(&mut self, job: usize, has_span: bool, choice: Choice) -> Choice {
         let way = match choice {
             Choice::Lane(shard) => Some((shard, true)),
             Choice::Connection(index, _) => Some((self.connections[index].shard, false)),
@@ -137,12 +203,13 @@ impl<K: Copy + Ord> Client<K> {
         if self.sent_count == 0 {
             (self.only_way, self.has_sent_span, self.has_sent_unfenced) = (way, false, false);
         }
-        if self.has_sent_unfenced && self.jobs[job].is_write {
+        let job = &self.jobs[job];
+        if self.has_sent_unfenced && job.is_write {
             // No later part may pass it either.
             (self.only_way, self.has_sent_span) = (None, true);
         }
-        self.has_sent_unfenced |= self.jobs[job].is_unfenced;
-        let has_span = self.has_sent_span || self.jobs[job].parts[part].span.is_some();
+        self.has_sent_unfenced |= job.is_unfenced;
+        let has_span = self.has_sent_span || has_span;
         if has_span && self.only_way != way {
             return Choice::Bounce;
         }
@@ -153,47 +220,33 @@ impl<K: Copy + Ord> Client<K> {
     #[inline]
     fn choose(
         &mut self,
-        shared: &mut Shared<K>,
-        place: &Place<'_>,
-        at: (usize, usize),
+        (shared, place): (&mut Shared<K>, &Place<'_>),
+        job_at: usize,
+        Aim {
+            shard, needs_log, ..
+        }: Aim,
         joins_writes: bool,
     ) -> Choice {
-        let (job, shard) = (&self.jobs[at.0], self.shard_of(&shared.routes, at));
-        if job.kind == (Kind::Transaction { has_watches: true }) {
+        let job = &self.jobs[job_at];
+        if matches!(job.kind, Kind::Transaction { has_watches: true }) {
             return self.choose_for_watches(shared, place, shard);
         }
-        let span = job.parts[at.1].span.as_ref();
-        let is_for_shard = span.is_none() && matches!(job.parts[at.1].target, Target::Shard(_));
-        if is_for_shard && place.state.roster().status(shard) == Some(Status::Removed) {
-            // The shard has left since the job began, so it adds nothing to the reply.
-            let reply: &[u8] = if job.kind == Kind::Unblock {
-                b":0\r\n"
-            } else {
-                b""
-            };
-            return Choice::Reply(reply.to_vec());
-        }
         let is_bound = (self.connections.iter()).any(|it| it.shard == shard && it.is_bound());
-        // Only the log tells the first shard's leader that its borrowed keys are in use.
-        let renews = span.is_some_and(|it| it.crosses && it.has_loans())
-            && self.tracking.is_none()
-            && !matches!(job.kind, Kind::Blocking(..));
-        let needs_log = job.is_write || job.selects || span.is_some_and(|it| it.has_patterns());
-        let wants_lane =
-            job.is_data && (needs_log || renews || joins_writes || self.logged_count > 0);
-        let way = match (wants_lane || job.kind == Kind::Watch) && !is_bound {
+        let is_watch = matches!(job.kind, Kind::Watch);
+        let wants_lane = job.is_data
+            && (job.is_write || job.selects || needs_log || joins_writes || self.logged_count > 0);
+        let way = match (wants_lane || is_watch) && !is_bound {
             true => shared.lanes.way(place, &mut shared.gateways, shard),
             false => Way::Sessions,
         };
-        let is_watch = job.kind == Kind::Watch;
         match way {
             Way::Lane if !is_watch => Choice::Lane(shard),
-            _ if job.kind == Kind::Unblock => Choice::Reply(b":0\r\n".to_vec()),
+            _ if matches!(job.kind, Kind::Unblock) => Choice::Reply(b":0\r\n".to_vec()),
             Way::Unknown => Choice::Bounce,
             _ if job.selects => Choice::Reply(replies::error(Refusal::TwoDatabases)),
             _ => match self.connect(shared, place, shard) {
                 None => Choice::Bounce,
-                Some(index) => match self.tracking_refusal(shared, index, at.0) {
+                Some(index) => match self.tracking_refusal(shared, index, job_at) {
                     Some(None) => Choice::Connection(index, way == Way::Lane),
                     Some(Some(error)) => Choice::Reply(error),
                     None => Choice::Bounce,

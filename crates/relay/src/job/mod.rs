@@ -210,6 +210,7 @@ impl Job {
     }
 
     /// `need` is `None` for an operation that is split.
+    #[inline]
     pub(crate) fn new(
         operation: &Operation<'_>,
         need: Option<Need>,
@@ -224,16 +225,23 @@ impl Job {
             Operation::Command(spec, args) => (spec, args),
             Operation::Transaction(commands) => return Job::transaction(target, commands, setting),
         };
-        let (kind, (join, parts)) = match need {
-            Some(Need::Slot(_) | Need::FirstShard) => {
-                let part = Part::new(target, args);
-                (kind_of(spec, args, setting), (Join::Only, smallvec![part]))
-            }
-            _ if spec.shard_rule() == Rule::EachWritten => {
-                (Kind::Copies, spread(spec, args, setting))
-            }
-            _ => (Kind::Plain, spread(spec, args, setting)),
+        if matches!(need, Some(Need::Slot(_) | Need::FirstShard)) {
+            let (kind, part) = (kind_of(spec, args, setting), Part::new(target, args));
+            return Job::of_command(spec, kind, (Join::Only, SmallVec::from_buf([part])));
+        }
+        let kind = match spec.shard_rule() {
+            Rule::EachWritten => Kind::Copies,
+            _ => Kind::Plain,
         };
+        Job::of_command(spec, kind, spread(spec, args, setting))
+    }
+
+    #[inline]
+    fn of_command(
+        spec: &CommandSpec,
+        kind: Kind,
+        (join, parts): (Join, SmallVec<[Part; 1]>),
+    ) -> Job {
         Job {
             kind,
             is_write: spec.is_write() || spec.shard_rule() == Rule::Migrate,
@@ -261,6 +269,7 @@ impl Job {
         Job::of_parts(Join::Reached, parts.collect())
     }
 
+    #[inline]
     fn of_parts(join: Join, parts: SmallVec<[Part; 1]>) -> Job {
         Job {
             kind: Kind::Plain,
