@@ -159,3 +159,41 @@ fn a_removal_is_taken_back_at_any_moment_and_can_begin_again() {
     }
     assert!(stay_count >= 12, "{stay_count}");
 }
+
+#[test]
+fn a_shard_is_removed_at_no_log_time_at_which_it_holds_slots() {
+    let mut model = Model::new(1, spread(64, 100_000));
+    model.add();
+    model.rest();
+    let removal = Request::Remove(ShardId(2));
+    assert_eq!(model.request(0, &removal), Ok(ShardId(2)));
+    model.run_until("the last range departs", |it| {
+        it.groups[1].disk.state.slots().is_empty()
+    });
+    model.groups[1].clock_off_ms = 5_000;
+    model.run_until("the move ends", |it| {
+        it.groups[1].disk.state.transfer().is_none()
+    });
+    let empty_ms = model.groups[1].time_ms;
+    assert!(model.groups[0].time_ms < empty_ms);
+    await_removal(&mut model);
+    assert!(model.groups[0].time_ms >= empty_ms);
+}
+
+#[test]
+fn the_removal_of_a_shard_that_never_had_slots_ignores_its_clock() {
+    let mut model = Model::new(1, spread(64, 100_000));
+    model.add();
+    model.groups[1].clock_off_ms = 3_600_000;
+    model.run_ms(3_000);
+    let removal = Request::Remove(ShardId(2));
+    assert_eq!(model.request(0, &removal), Ok(ShardId(2)));
+    await_removal(&mut model);
+    assert!(model.groups[0].time_ms < 3_600_000);
+}
+
+fn await_removal(model: &mut Model) {
+    model.run_until("shard 2 is removed", |it| {
+        it.groups[0].disk.state.roster().status(ShardId(2)) == Some(shards::Status::Removed)
+    });
+}

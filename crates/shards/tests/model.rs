@@ -36,8 +36,8 @@ pub struct Group {
     pub clock_off_ms: u64,
     pub room_bytes: u64,
     pub term: u64,
+    pub time_ms: u64,
     address: String,
-    time_ms: u64,
     /// Steps on their way through the log.
     log: VecDeque<Vec<u8>>,
 }

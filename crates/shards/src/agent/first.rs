@@ -2,6 +2,8 @@
 //!
 //! Every leader can work out the same decisions, and does so for its [`Overview`].
 
+use std::collections::BTreeMap;
+
 use crate::balancer::{self, Load, SLOT_WEIGHT};
 use crate::message::{Order, Report};
 use crate::overview::{Move, Overview, ShardView};
@@ -29,6 +31,8 @@ struct Given {
 #[derive(Debug, Default)]
 pub(super) struct First {
     given: Vec<Given>,
+    /// The log time of each drained shard, in the first report that has shown it so.
+    drained_ms: BTreeMap<ShardId, u64>,
 }
 
 impl First {
@@ -56,7 +60,7 @@ impl First {
         let Some(reports) = agreeing_reports(state, peers, now_us) else {
             return Vec::new();
         };
-        if let Some(step) = next_removal(state, &reports) {
+        if let Some(step) = self.next_removal(state, &reports, turn.local.figures.time_ms) {
             turn.propose(&step);
         }
         let mut loads = loads(state, &reports);
@@ -80,6 +84,38 @@ impl First {
         });
         orders.collect()
     }
+
+    /// Returns the next stage of a leaving shard. It is removed once nothing can be sent to it any more.
+    ///
+    /// The removal also waits until this log's time has reached one at which the shard was empty. Logs that are cut
+    /// at an earlier time still need its slots, and the keys that were returning to it.
+    fn next_removal(
+        &mut self,
+        state: &State,
+        reports: &[(ShardId, &Report)],
+        time_ms: u64,
+    ) -> Option<Step> {
+        let drained_ms = &mut self.drained_ms;
+        drained_ms.retain(|shard, _| state.roster().status(*shard) == Some(Status::Drained));
+        reports.iter().find_map(|(shard, report)| {
+            let listed = state.roster().get(*shard)?;
+            let is_empty =
+                report.slots.is_empty() && report.transfer.is_none() && !report.has_notices;
+            let is_addressed = || reports.iter().any(|(_, it)| it.posted_to == Some(*shard));
+            let status = match listed.status {
+                Status::Leaving if is_empty && state.map().slots_of(*shard).is_empty() => {
+                    Status::Drained
+                }
+                Status::Drained if is_empty && !is_addressed() => {
+                    let empty_ms = *drained_ms.entry(*shard).or_insert(report.figures.time_ms);
+                    // A shard with a wrong clock gets no slots, and may leave at once.
+                    (report.last_move == 0 || time_ms >= empty_ms).then_some(Status::Removed)?
+                }
+                _ => return None,
+            };
+            Some(Step::restage(*shard, listed, status))
+        })
+    }
 }
 
 /// Returns the reports of all shards, if all are recent and show this settled roster.
@@ -96,23 +132,6 @@ fn agreeing_reports<'a>(
         (agrees && shard.status != Status::Pending).then_some((number, &heard.report))
     });
     reports.collect()
-}
-
-/// Returns the next stage of a leaving shard. It is removed once nothing can be sent to it any more.
-fn next_removal(state: &State, reports: &[(ShardId, &Report)]) -> Option<Step> {
-    reports.iter().find_map(|(shard, report)| {
-        let listed = state.roster().get(*shard)?;
-        let is_empty = report.slots.is_empty() && report.transfer.is_none() && !report.has_notices;
-        let is_addressed = || reports.iter().any(|(_, it)| it.posted_to == Some(*shard));
-        let status = match listed.status {
-            Status::Leaving if is_empty && state.map().slots_of(*shard).is_empty() => {
-                Status::Drained
-            }
-            Status::Drained if is_empty && !is_addressed() => Status::Removed,
-            _ => return None,
-        };
-        Some(Step::restage(*shard, listed, status))
-    })
 }
 
 fn loads(state: &State, reports: &[(ShardId, &Report)]) -> Vec<Load> {
