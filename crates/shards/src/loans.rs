@@ -27,7 +27,7 @@
 //! - The first shard returns all keys of that home, and sends back those that still arrive.
 //! - The home lends nothing, and asks for the end of these returns. It then drops its other marks, whose keys are lost.
 //! - A home that was itself restored serves nothing until then, and takes returns without a mark too. They are
-//!   newer than its own copies.
+//!   newer than its own copies. No range moves to it meanwhile, because that would bring still newer ones.
 
 use borsh::{BorshDeserialize, BorshSerialize};
 
@@ -249,14 +249,9 @@ pub fn has_reopened(before: Standing, state: &State) -> bool {
 
 /// Returns true if a home takes a returned key of a slot. With `is_marked`, it has the mark of that loan.
 ///
-/// A home in doubt has the marks of its backup, so they prove nothing. It takes all keys of the slots that it got
-/// when it opened. A slot that has moved here since then has brought newer values.
+/// A home in doubt has the marks of its backup, so they prove nothing. It takes all keys of its slots.
 pub fn takes_return(state: &State, slot: u16, is_in_doubt: bool, is_marked: bool) -> bool {
-    if !is_in_doubt {
-        return is_marked;
-    }
-    let listed = state.number().and_then(|own| state.roster().get(own));
-    listed.is_some_and(|shard| shard.grant.slots.contains(slot))
+    (is_in_doubt || is_marked) && state.slots().contains(slot)
 }
 
 /// A message between the leaders of a pair.

@@ -1,6 +1,5 @@
 //! Shards that are lost, and return from an older state or without data.
 
-use shards::loans::takes_return;
 use shards::{Request, ShardId, Standing};
 
 use crate::faults::work;
@@ -94,31 +93,6 @@ fn a_recovered_shard_with_its_whole_log_loses_nothing() {
             false,
         );
         model.rest();
-    }
-}
-
-#[test]
-fn a_home_in_doubt_takes_no_return_for_a_slot_that_has_moved_to_it() {
-    let mut model = Model::new(1, spread(64, 100_000));
-    model.add();
-    model.add();
-    model.rest();
-    lose(&mut model, 1);
-    let home = model.start(model.groups[1].disk.restored());
-    replace(&mut model, 0, home, 2, false);
-    model.rest();
-    let granted = model.groups[home].disk.state.slots().clone();
-    let removal = Request::Remove(ShardId(3));
-    assert_eq!(model.request(0, &removal), Ok(ShardId(3)));
-    model.rest();
-    let state = &model.groups[home].disk.state;
-    let moved = state.slots().slots().find(|it| !granted.contains(*it));
-    let kept = state.slots().slots().find(|it| granted.contains(*it));
-    let (moved, kept) = (moved.unwrap(), kept.unwrap());
-    for is_marked in [false, true] {
-        assert!(takes_return(state, kept, true, is_marked));
-        assert!(!takes_return(state, moved, true, is_marked));
-        assert_eq!(takes_return(state, moved, false, is_marked), is_marked);
     }
 }
 

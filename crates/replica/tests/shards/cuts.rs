@@ -7,7 +7,7 @@ use kv::export::{Contents, CutError, Export, InFlight, KeyReader, LentValues, Su
 use kv::{Frozen, Store};
 use rdb::Element;
 use rdb::reader::{Item, RdbError, Reader};
-use shards::Standing;
+use shards::{ShardId, Standing};
 
 use super::Shards;
 use super::common::{await_open, back_up, restore};
@@ -117,7 +117,7 @@ fn an_export_has_each_key_once_at_every_step_of_a_loan_and_of_its_return() {
         );
         for key in in_flight.keys() {
             stages.insert((String::from_utf8_lossy(key).into_owned(), file == after));
-            let pair = shards::loans::Stored::pair(store(shards, 1), shards::ShardId(3));
+            let pair = shards::loans::Stored::pair(store(shards, 1), ShardId(3));
             piece_counts.insert(pair.map_or(0, |it| it.taken.number));
         }
         file == after && is_at_rest(shards, &all)
@@ -370,4 +370,35 @@ fn an_export_has_no_old_copy_of_a_key_while_a_restored_shard_settles_its_loans()
         assert!(unsettled_count > 0);
         assert_eq!(show(&admin.value(&mut shards)), lost.to_string());
     }
+}
+
+#[test]
+fn no_range_moves_to_a_restored_home_before_it_has_dropped_its_old_marks() {
+    let mut shards = resting(3);
+    let [a, b, c] = [1, 2, 3].map(|group| key_of(&mut shards, group));
+    let plain = Plain::new(&mut shards, 1);
+    plain.ask(&mut shards, &format!("MSET {a} 1 {b} 2;SET {c} 3"));
+    let backup = back_up(&mut shards, 2);
+    shards.group(2).crash(1);
+    let new = restore(&mut shards, &backup, true);
+    let enrolment = "QUORATE SHARD ADD 127.0.0.4:8001 REPLACE 2";
+    Plain(1, shards.client(1, 1)).send(&mut shards, enrolment);
+    await_open(&mut shards, new);
+    shards.cut.insert((1, new));
+    let granted = shards.state(new).slots().clone();
+
+    assert_eq!(shards.show(1, "QUORATE SHARD REMOVE 3"), "3");
+    shards.run_until("a move to the restored home begins", |it| {
+        it.state(3).outgoing().is_some_and(|it| it.to == ShardId(2))
+    });
+    shards.run_ms(2_000);
+    assert!(store(&shards, new).loaned_keys().eq([b.as_bytes()]));
+    let state = shards.state(new);
+    assert_eq!((state.slots(), state.incoming()), (&granted, None));
+
+    shards.cut.clear();
+    shards.rest();
+    assert!(shards.state(new).slots().count() > granted.count());
+    let values = plain.ask(&mut shards, &format!("MGET {a} {b} {c}"));
+    assert_eq!(values, "[1 2 3]");
 }

@@ -147,7 +147,7 @@ impl Store {
             return WriteOutcome::Done;
         };
         self.state.count_operations(1);
-        if self.holds_departure(&step) {
+        if self.holds_departure(&step) || self.holds_arrival(&step) {
             return WriteOutcome::Done;
         }
         let standing = self.shards().standing();

@@ -114,8 +114,7 @@ impl Store {
         let loan = self.state.loans.get(key).copied();
         let loan = loan.filter(|it| it.number == head.number);
         let is_in_doubt = self.state.loans.is_in_doubt();
-        let is_due = loans::takes_return(self.shards(), slot, is_in_doubt, loan.is_some());
-        if !is_due || !self.shards().slots().contains(slot) {
+        if !loans::takes_return(self.shards(), slot, is_in_doubt, loan.is_some()) {
             // A restored first shard has returned a key whose loan had ended.
             return;
         }
@@ -158,6 +157,11 @@ impl Store {
             self.state.recall(&slots, LONG_GRACE_MS);
             true
         })
+    }
+
+    /// Returns true if a step must wait because it brings a range to a home in doubt. Its source repeats it.
+    pub(in crate::store::shards) fn holds_arrival(&self, step: &Step) -> bool {
+        matches!(step, Step::Piece(_)) && self.state.loans.is_in_doubt()
     }
 
     /// Returns the reply to a flush of database 0 that must wait for lent keys. It recalls them.
