@@ -5,6 +5,7 @@
 //! state. Two such nodes could otherwise form a majority and serve the wrong data.
 
 pub(crate) mod at_start;
+mod latest;
 mod lent;
 mod state;
 

@@ -10,7 +10,7 @@ use replica::{CheckCounts, LoadedSnapshot, inspect::DecoderLoader};
 use server::ParallelLoader;
 use snapshot::{Meta, Report, Writer};
 
-use super::lent;
+use super::{latest, lent};
 use crate::{
     archived::{Archive, PointArguments},
     backup::{is_of_redis, set::Set, verify_named},
@@ -62,15 +62,6 @@ impl State {
             None => Err(Saved::absent(place)),
         }?;
         point.check_shard(state.shard.number())?;
-        if state.shard.is_sharded()
-            && state.from_archive.is_some()
-            && point.point() == Point::Latest
-        {
-            eprintln!(
-                "note: this is the shard's latest state. If you restore all shards, give each the same --time \
-                 instead, or keys that were lent between them may be lost"
-            );
-        }
         Ok(state)
     }
 
@@ -82,7 +73,10 @@ impl State {
         point: Point,
         without_users: bool,
     ) -> Result<State, Failure> {
-        let (timeline, replayed) = archive.state_in(timeline, point)?;
+        let (timeline, mut replayed) = archive.state_in(timeline, point)?;
+        if point == Point::Latest {
+            replayed = latest::check(archive, timeline, replayed)?;
+        }
         let replayed = lent::add_from_archive(archive, timeline, replayed)?;
         let (origin, last, checks) = (timeline.origin, replayed.position, replayed.checks);
         let (term, index, time_ms) = (last.id.term.0, last.index().0, last.time_ms);

@@ -3,6 +3,7 @@
 use std::{
     fs::{self, File},
     io::BufReader,
+    path::{Path, PathBuf},
     sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst},
     thread,
 };
@@ -16,7 +17,7 @@ use rdb::{
 use serde_json::Value;
 
 use super::restores::{Stop, archived_ms};
-use super::{path, replace, restore, run, succeed};
+use super::{fill, path, replace, restore, run, succeed, values};
 
 /// Few of so many accounts are used twice within a loan, so keys travel all the time.
 const ACCOUNT_COUNT: usize = 2_000;
@@ -235,4 +236,81 @@ fn a_lost_shard_returns_with_the_keys_that_it_had_lent_and_an_import_reaches_len
             assert_eq!(client.call(&["XLEN", key]).as_integer(), Some(1), "{key}");
         }
     }
+}
+
+/// Returns the files below a folder.
+fn files_in(folder: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(folder).expect("a folder").flatten();
+    let below = |path: PathBuf| match path.is_dir() {
+        true => files_in(&path),
+        false => vec![path],
+    };
+    entries.flat_map(|it| below(it.path())).collect()
+}
+
+#[test]
+fn a_restore_without_a_time_refuses_only_the_states_that_lose_lent_keys() {
+    let place = tempfile::tempdir().expect("a directory");
+    let [archive, data_dir] = ["archive", "unused"].map(|it| path(place.path(), it));
+    let plan = Plan::of(1).set("archive", &archive);
+    let mut shards = Shards::of(2, &plan.set("archive-lag", "250ms"));
+    let await_archives = |numbers: &[u64]| {
+        let time_ms = now_ms();
+        wait_until("the archives reach the time", || {
+            let ends = archived_ms(&archive);
+            numbers.iter().all(|it| ends.get(it) > Some(&time_ms))
+        });
+    };
+    let check = |flags: &[&str]| {
+        let words = [
+            "restore",
+            "--check",
+            "--from",
+            &archive,
+            "--data-dir",
+            &data_dir,
+        ];
+        run(&[&words, flags].concat())
+    };
+    fill(&shards, 20, "old");
+    await_archives(&[1, 2]);
+    let early_files = files_in(archive.as_ref());
+    let pairs = Vec::from_iter((0..20).map(|number| format!("key{number}")));
+    let words = pairs.iter().flat_map(|key| [key, "new"]);
+    let node = shards.node((1, 1));
+    node.ask(&Vec::from_iter(["MSET"].into_iter().chain(words)));
+    node.ask(&["DBSIZE"]);
+    await_archives(&[1, 2]);
+    shards.node_mut((1, 1)).kill();
+    await_archives(&[2]);
+    shards.node_mut((2, 1)).kill();
+
+    // No key has travelled since the first shard's archive has ended.
+    let ends = archived_ms(&archive);
+    for (shard, is_compared) in [(1, false), (2, true)] {
+        let result = check(&["--json", "--shard", &shard.to_string()]);
+        let json: Value = serde_json::from_str(&result.stdout).expect(&result.stderr);
+        assert_eq!(json["time_ms"], ends[&shard]);
+        assert_eq!(result.stderr.contains("no lent key is lost"), is_compared);
+    }
+
+    for file in files_in(archive.as_ref()) {
+        if file.iter().any(|it| it == "shard-1") && !early_files.contains(&file) {
+            fs::remove_file(file).expect("removed");
+        }
+    }
+    let refusal = check(&["--shard", "2"]);
+    assert_eq!(refusal.code, 2, "{refusal:?}");
+    let [time, before] = ["--time ", "--before "].map(|flag| {
+        let (_, rest) = refusal.stderr.split_once(flag).expect(&refusal.stderr);
+        rest.split([',', '\n']).next().expect("a value")
+    });
+    assert_eq!(check(&["--shard", "2", "--before", before]).code, 0);
+    let [first, second] = ["1", "2"].map(|shard| {
+        let source = ["--from", &archive, "--shard", shard, "--time", time];
+        restore(&mut shards, &source).0
+    });
+    let result = replace(&shards, second, 2, first, &[]);
+    assert_eq!(result.code, 0, "{result:?}");
+    assert_eq!(values(&shards, first, 20), [("old".to_owned(), 20)].into());
 }
