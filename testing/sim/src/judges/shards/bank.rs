@@ -2,12 +2,15 @@
 //!
 //! All accounts begin absent, and clients only transfer amounts between them. So the total is always 0.
 //! A backup and a restore to a time *cut* the logs of all shards at one log time. Each account is then in one
-//! shard, or on its way in the pieces of a loan.
+//! shard, in a range that has departed, or on its way in the pieces of a loan.
 
-use kv::export::InFlight;
+use std::ops::ControlFlow;
+
+use kv::export::{Contents, Export, InFlight, Survey, Target};
 use kv::{Store, key_slot};
-use shards::Standing;
-use shards::loans::Lives;
+use rdb::Element;
+use rdb::reader::{Item, RdbError, Reader};
+use shards::{SlotRange, Standing, State};
 
 use crate::history::{History, Outcome, Reply};
 use crate::judges::Violation;
@@ -40,16 +43,15 @@ pub fn check_audits(history: &History) -> Result<(), Violation> {
 
 /// Checks every cut of logs that began empty, and returns their number.
 ///
-/// It skips the cuts at which the slot of an account has departed and not opened. The judges of moves cover those.
-/// It also skips those at which a shard has slots, but the first does not list it. [`shards::shares`] refuses them.
-///
 /// # Errors
-/// If one has another total.
+/// If one has another total, or lacks a shard that holds slots.
 pub fn check_cuts(ledgers: &[&Ledger], accounts: &[String]) -> Result<u64, Violation> {
     let mut followers = Vec::from_iter(ledgers.iter().map(|_| Follower::new(None)));
     let (mut sums, mut count) = (vec![0; ledgers.len()], 0);
     // The states of the loans at the last cut, and the sum that has travelled then.
     let mut known = (Vec::new(), 0);
+    // The same for the shards' states, and the sum in departed ranges.
+    let mut departed = (Vec::new(), 0);
     loop {
         let next = followers
             .iter()
@@ -64,26 +66,21 @@ pub fn check_cuts(ledgers: &[&Ledger], accounts: &[String]) -> Result<u64, Viola
                 follower.apply(entry);
             }
             if follower.index() != before {
-                *sum = sum_of(follower.store(), accounts, serves);
+                let has = |it: &Store, key: &[u8]| !it.shards().is_sharded() || serves(it, key);
+                *sum = sum_of(follower.store(), accounts, has);
             }
         }
         let stores = followers.iter().map(Follower::store);
         let stores = Vec::from_iter(stores.filter(|it| it.shards().standing() == Standing::Open));
-        let mut slots = accounts.iter().map(|it| key_slot(it.as_bytes()));
-        if !slots.all(|slot| stores.iter().any(|it| it.shards().slots().contains(slot))) {
-            continue;
-        }
-        let first = followers[0].store().shards();
-        let is_unlisted = |it: &shards::State| {
-            !it.slots().is_empty() && it.number().and_then(|it| Lives::of(first, it)).is_none()
-        };
-        if stores.iter().any(|it| is_unlisted(it.shards())) {
-            continue;
-        }
         let violation = |what: String| Violation {
             property: "bank at a cut",
             detail: format!("at the log time {time_ms}, {what}"),
         };
+        let versions = Vec::from_iter(followers.iter().map(|it| it.store().shards().version()));
+        if versions != departed.0 {
+            let sum = departed_sum(followers[0].store().shards(), &stores, accounts);
+            departed = (versions, sum.map_err(violation)?);
+        }
         let loans = stores
             .iter()
             .map(|it| (it.loan_stamp(), it.loan_figures().unconfirmed_bytes));
@@ -92,14 +89,90 @@ pub fn check_cuts(ledgers: &[&Ledger], accounts: &[String]) -> Result<u64, Viola
             let in_flight = InFlight::of(stores).map_err(|it| violation(it.to_string()))?;
             known = (loans, travelling_sum(&in_flight, accounts));
         }
-        if sums.iter().sum::<i64>() + known.1 != 0 {
+        if sums.iter().sum::<i64>() + departed.1 + known.1 != 0 {
             return Err(violation(format!(
-                "the groups have {sums:?}, and {} travel",
-                known.1
+                "the groups have {sums:?}, {} have departed, and {} travel",
+                departed.1, known.1
             )));
         }
         count += 1;
     }
+}
+
+/// Returns the sum in the ranges that have departed from some open shards, and that no other has opened.
+fn departed_sum(first: &State, stores: &[&Store], accounts: &[String]) -> Result<i64, String> {
+    let states = || stores.iter().map(|it| it.shards());
+    for (number, _) in first.roster().removed() {
+        let has_slots = |it: &State| !it.slots().is_empty() || departed_range(it).is_some();
+        if states().any(|it| it.number() == Some(number) && has_slots(it)) {
+            return Err(format!("shard {number} is removed, but holds slots"));
+        }
+    }
+    let listed = first.roster().shards();
+    let listed = listed.filter_map(|(number, _)| states().find(|it| it.number() == Some(number)));
+    let shares = match shards::shares(&Vec::from_iter(listed.cloned())) {
+        // A backup and an import refuse a cut while a change of the roster spreads. A restore takes each shard alone.
+        Err(reason) if !first.is_sharded() || reason.contains("different lists") => Vec::new(),
+        shares => shares?,
+    };
+    let mut sum = 0;
+    for (store, state) in stores.iter().zip(states()) {
+        let Some(range) = departed_range(state) else {
+            continue;
+        };
+        // After a restore, the holder with the highest epoch gets a slot.
+        let is_newest = !states().any(|it| it.epoch() > state.epoch() && holds_part(it, range));
+        let share = shares.iter().find(|it| Some(it.number) == state.number());
+        if share.is_some_and(|it| it.has_departed_keys != is_newest) {
+            return Err(format!(
+                "a backup takes the slots {range} from the wrong shard"
+            ));
+        }
+        let names = accounts.iter().map(|it| it.as_bytes().to_vec());
+        let names = Vec::from_iter(names.filter(|it| range.contains(key_slot(it))));
+        if is_newest && !names.is_empty() {
+            sum += exported_sum(store, names);
+        }
+    }
+    Ok(sum)
+}
+
+fn departed_range(state: &State) -> Option<SlotRange> {
+    state.transfer()?.departed()
+}
+
+fn holds_part(state: &State, range: SlotRange) -> bool {
+    let mut held = state.slots().clone();
+    held.extend(departed_range(state));
+    !held.within(&range.into()).is_empty()
+}
+
+/// Returns the sum of some accounts in an export of a shard with its departed keys. No command reads those.
+fn exported_sum(store: &Store, names: Vec<Vec<u8>>) -> i64 {
+    let (frozen, mut file) = (store.freeze(), Vec::new());
+    let mut survey = Survey::new(Contents::ALL, store.time_ms()).matching(names);
+    survey.begin_part(Some(true));
+    survey.add_frozen(&frozen);
+    let mut sink = |piece: &[u8]| {
+        file.extend_from_slice(piece);
+        ControlFlow::Continue(())
+    };
+    let mut export = Export::new(&survey, Target::Redis74, &mut sink);
+    export.begin_part();
+    assert!(export.add_frozen(frozen).is_continue() && export.finish().is_continue());
+    let (mut reader, mut sum) = (Reader::new(&file[..], None).expect("an RDB file"), 0);
+    let mut add = |element: Element<'_>| {
+        if let Element::String(text) = element {
+            sum += balance(text);
+        }
+        Ok::<_, RdbError>(())
+    };
+    while let Some(item) = reader.next_item().expect("an item") {
+        if let Item::Key(key) = item {
+            let _ = reader.value(&key, &mut add).expect("a value");
+        }
+    }
+    sum
 }
 
 fn travelling_sum(in_flight: &InFlight, accounts: &[String]) -> i64 {

@@ -137,11 +137,7 @@ impl Owners {
         }
         for key in contents::keys(self.store(group)) {
             let (is_due, what) = match self.loaned(group).contains(&key) {
-                // A restored home keeps its old marks while it serves nothing, also for a slot that has left and returned.
-                true => (
-                    state.is_first() || is_in_doubt(self.store(group)),
-                    "although it is lent",
-                ),
+                true => (state.is_first(), "although it is lent"),
                 false => (state.slots().contains(key_slot(&key)), "of a foreign slot"),
             };
             require(is_due, ONE_OWNER, || {
