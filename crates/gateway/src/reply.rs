@@ -5,6 +5,7 @@
 
 mod access;
 mod effects;
+mod overtaken;
 mod pause;
 mod reads;
 mod relayed;
@@ -443,7 +444,12 @@ impl<'a> Runner<'a> {
 
     /// Counts a command in the statistics, if its client is connected here. Returns false if monitors must not see it.
     #[inline(always)]
-    fn count(&mut self, group: &Group, command: &Command<'_>, length: usize) -> bool {
+    fn count(
+        &mut self,
+        group: &Group,
+        command: &Command<'_>,
+        (length, is_stopped): (usize, bool),
+    ) -> bool {
         let Some(client) = self.client else {
             return false;
         };
@@ -452,7 +458,10 @@ impl<'a> Runner<'a> {
         for denial in group.store().take_script_denials() {
             log_denial(self.gateway, client, &denial, Context::Script);
         }
-        if is_error && self.hides_error(group.store(), command, length) {
+        if is_error
+            && (self.hides_error(group.store(), command, length)
+                || self.repeats_overtaken(group.store(), command, (length, is_stopped)))
+        {
             return false;
         }
         let reply = &self.out[length..];

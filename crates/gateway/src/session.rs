@@ -283,6 +283,21 @@ impl Session {
         self.solo &= self.runs_in_flight > 0;
     }
 
+    /// Makes the last request of the only run in flight the next one again. Returns false if that is impossible.
+    pub(crate) fn repeat_last_request(&mut self, args: &[&[u8]]) -> bool {
+        // CLIENT CACHING holds for one request, and the steps of a deferred command are no requests.
+        let may_repeat = self.runs_in_flight == 1
+            && self.tracker.is_none()
+            && self.capture.is_none()
+            && !self.input.is_discarding();
+        if may_repeat {
+            let mut request = Vec::new();
+            resp::encode_request(&mut request, args);
+            self.input.push_front(request);
+        }
+        may_repeat
+    }
+
     /// Returns true if a request may go to the relay. It may follow others there, but no run of this node.
     pub(crate) fn may_relay(&self) -> bool {
         self.runs_in_flight == 0 || self.is_relayed

@@ -145,7 +145,8 @@ impl<'a> Runner<'a> {
         if small_bytes_max.is_some() && (self.partial.is_cut || self.out.len() > bytes_max) {
             outcome = self.give_up_large_read(store, outcome);
         }
-        if outcome == ReadOutcome::Stopped {
+        let is_stopped = outcome == ReadOutcome::Stopped;
+        if is_stopped {
             let error = store.take_stop_error();
             // A reply that was cut before has its own error.
             if !self.partial.is_cut {
@@ -162,7 +163,8 @@ impl<'a> Runner<'a> {
         if outcome == ReadOutcome::Done && self.transaction.is_none() {
             self.note_executed();
         }
-        let is_shown = outcome == ReadOutcome::Done && self.count(group, &command, length);
+        let is_shown =
+            outcome == ReadOutcome::Done && self.count(group, &command, (length, is_stopped));
         let answered = self.client.filter(|_| is_shown);
         self.gateway.watchers.after_command(
             &mut self.gateway.sessions,
@@ -251,7 +253,9 @@ impl<'a> Runner<'a> {
             && !(spec.shard_rule() == kv::ShardRule::ShardChannels
                 && answers_for_cluster(&Node::new(self.gateway, group), client))
         {
+            let start = self.out.len();
             self.encoder().error(error);
+            self.repeats_overtaken(group.store(), &command, (start, false));
             return false;
         }
         let (length, bytes_max) = (self.out.len(), self.out_bytes_max());
@@ -263,7 +267,7 @@ impl<'a> Runner<'a> {
             &mut out,
         );
         self.partial.is_cut |= out.is_cut();
-        self.count(group, &command, length);
+        self.count(group, &command, (length, false));
         if let Some(session) = self.gateway.sessions.find(client) {
             self.protocol = session.protocol;
             self.is_silent = session.reply_mode.is_silent();

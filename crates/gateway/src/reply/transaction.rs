@@ -89,7 +89,10 @@ impl Runner<'_> {
                 let error = refused_exec(reason.as_bytes());
                 self.encoder().error(error);
             }
-            (_, Start::Refused(error)) => self.encoder().error(error),
+            (_, Start::Refused(error)) => {
+                let error = self.exec_refusal(error);
+                self.encoder().error(error);
+            }
             (_, Start::Runs) => self.encoder().array(steps_left as usize),
         }
         self.silence(length);

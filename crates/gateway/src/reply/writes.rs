@@ -99,7 +99,7 @@ impl Sink for Runner<'_> {
                 self.client,
                 self.is_silent,
             );
-            self.count(group, command, start);
+            self.count(group, command, (start, error.is_some()));
         }
         self.gateway.watchers.after_command(
             &mut self.gateway.sessions,
@@ -117,7 +117,10 @@ impl Sink for Runner<'_> {
         self.silence(start);
         match (outcome, error.zip(self.transaction)) {
             (WriteOutcome::Paused, _) => self.partial.command_bytes += self.out.len() - start,
-            (_, Some((error, transaction))) => self.stop_exec(transaction, &error, group),
+            (_, Some((error, transaction))) => {
+                let error = self.exec_error(group.store(), &error, command);
+                self.stop_exec(transaction, error, group);
+            }
             (_, None) => self.end_logged_command(group),
         }
     }

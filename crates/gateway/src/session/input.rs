@@ -109,6 +109,11 @@ impl InputBuffer {
         }
     }
 
+    /// Returns true while the rest of a refused request is skipped.
+    pub(crate) fn is_discarding(&self) -> bool {
+        self.parser.is_discarding()
+    }
+
     pub(crate) fn pending(&self) -> &[u8] {
         &self.buffer[self.start..]
     }

@@ -159,7 +159,6 @@ impl Request {
                 "MOVED ",
                 "CLUSTERDOWN ",
                 "TRYAGAIN ",
-                "CROSSSLOT the script ",
                 "EXECABORT Transaction discarded because of: ",
             ]
             .iter()
