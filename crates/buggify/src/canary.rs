@@ -356,7 +356,10 @@ canaries! {
     WatchSurvivesLoan = 90;
     /// A loan does not return the elements that were set aside for waiting clients.
     LendKeepsParcel = 90;
-
+    /// Clients go on waiting at the home of a lent key.
+    LendKeepsWaits = 90;
+    /// Clients go on waiting at the first shard for a key that has gone home.
+    ReturnKeepsWaits = 90;
     /// A flush does not wait for lent keys.
     FlushMissesLoans = 90;
     /// A relay's count or list of keys omits the lent ones.
@@ -369,6 +372,10 @@ canaries! {
     NewHomeIgnoresLoans = 90;
     /// A read over several shards confirms keys that have changed.
     JointReadUnconfirmed = 90;
+    /// A read over several shards skips its confirmation.
+    ReadNotConfirmed = 90;
+    /// The confirmation of a read overlooks a key that came and went.
+    ConfirmationOverlooksAbsentKey = 90;
 }
 
 impl Canary {

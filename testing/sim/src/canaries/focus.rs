@@ -360,7 +360,9 @@ impl Focus {
             Canary::HomeServesAbsentLoan | Canary::RangeDepartsWithLoans => {
                 (STEADY_LOANS, Some("one server"))
             }
-            Canary::JointReadUnconfirmed => (
+            Canary::JointReadUnconfirmed
+            | Canary::ReadNotConfirmed
+            | Canary::ConfirmationOverlooksAbsentKey => (
                 &[
                     CalmLoans,
                     With(F::ShardsCut),
@@ -376,7 +378,9 @@ impl Focus {
             Canary::MissKeepsWrite | Canary::CommandPassesMiss => (STEADY_LOANS, None),
             Canary::WatchSurvivesLoan => (STEADY_LOANS, Some("linearizable")),
             Canary::LendKeepsParcel => (STEADY_LOANS, Some("queues")),
-            Canary::IdleLoansStay => (STEADY_LOANS, Some("liveness")),
+            Canary::LendKeepsWaits | Canary::ReturnKeepsWaits | Canary::IdleLoansStay => {
+                (STEADY_LOANS, Some("liveness"))
+            }
             Canary::FlushMissesLoans => (&[CalmLoans, FinalFlush], Some("whole keyspace")),
             Canary::RelaySkipsLentKeys => (STEADY_LOANS, Some("whole keyspace")),
             Canary::LoanOvertakesFeed => {

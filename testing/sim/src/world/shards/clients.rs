@@ -151,6 +151,16 @@ impl Client {
         self.unsent.is_empty() && self.connection.as_ref().is_none_or(|it| it.open.is_empty())
     }
 
+    /// Returns the keys for whose elements it waits.
+    pub(super) fn awaited_queues(&self) -> &[Vec<u8>] {
+        let open = self.connection.as_ref().and_then(|it| it.open.front());
+        match open.map(|it| &it.0.commands[0][..]) {
+            Some([name, keys @ .., _]) if name == b"BLPOP" => keys,
+            Some([name, keys @ ..]) if name == b"BLMOVE" => &keys[..1],
+            _ => &[],
+        }
+    }
+
     /// Describes the request that it waits for.
     pub(super) fn awaited(&self) -> Option<String> {
         let connection = self.connection.as_ref()?;
@@ -316,18 +326,7 @@ impl Cluster {
             true => self.check_pause(place.group, &operation),
             false => Ok(()),
         };
-        // As with MOVED, a node may have sent a script before it knew of shards, and a range has departed since.
-        let first = self.owners.state(self.first);
-        let is_overtaken = is_plain(client)
-            && !is_relayed
-            && request.crosses
-            && (first.epoch(), first.slots().count()) != (1, shards::SLOT_COUNT)
-            && matches!(&outcome, Outcome::Failed(text) if text.starts_with("CROSSSLOT the script "));
-        let checked = checked.and_then(|()| match is_overtaken {
-            true => Ok(()),
-            false => check_crossing(&operation),
-        });
-        if let Err(violation) = checked {
+        if let Err(violation) = checked.and_then(|()| check_crossing(&operation)) {
             return self.fail(violation);
         }
         let of = &mut self.clients[client];
@@ -341,7 +340,7 @@ impl Cluster {
                     Some((watches(&request.commands[0], &replies[0]), self.now_us));
             }
             (Outcome::Done(_), _) => {}
-            (Outcome::Failed(text), _) if is_relayed && text.starts_with("MOVED ") => {
+            (Outcome::Failed(text), _) if is_plain(client) && text.starts_with("MOVED ") => {
                 return self.misanswered(client, text);
             }
             (Outcome::Failed(text), Some(tag))

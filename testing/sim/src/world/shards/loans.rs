@@ -8,7 +8,7 @@ use crate::judges::Violation;
 use crate::judges::shards::{bank, keyspace};
 use crate::report::{FaultClass, TraceKind};
 use crate::tape::SiteKind;
-use crate::world::shards::clients::BORROWER;
+use crate::world::shards::clients::{BORROWER, Role, is_plain};
 use crate::world::shards::requests::{CROSSING, CROSSING_UNMODELLED, Form, Request};
 use crate::world::shards::workload::AIM_SITE;
 use crate::world::shards::{Cluster, Event};
@@ -131,6 +131,35 @@ impl Cluster {
             self.borrow_accounts();
         }
         self.demand(Cluster::missing_returns);
+    }
+
+    /// Demands that a wait follows its key to the first shard, and home again.
+    pub(super) fn demand_travelling_waits(&mut self) {
+        let own = self.owners.served(self.first);
+        let tag = self.plan.tags.iter().position(|it| !own.contains(it.1));
+        let Some(tag) = tag.filter(|_| self.plan.crossing_percent > 0) else {
+            return;
+        };
+        self.demand(Cluster::missing_returns);
+        self.begin_wait(tag, "BLPOP @p 0");
+        self.insist(BORROWER, tag, &["RPUSH @p e%; COPY &z @z"]);
+        self.demand(Cluster::missing_answers);
+        self.begin_wait(tag, "BLPOP @p &p 0");
+        // This recalls the keys of the wait.
+        self.insist(BORROWER, tag, &["DBSIZE"]);
+        self.insist(BORROWER, tag, &["RPUSH @p e%"]);
+        self.demand(Cluster::missing_answers);
+    }
+
+    fn begin_wait(&mut self, tag: usize, template: &str) {
+        let is_fit = |it: &usize| self.clients[*it].role == Role::Consumer && is_plain(*it);
+        let consumer = (0..self.clients.len()).find(is_fit).expect("there is one");
+        if self.report.failure.is_none() {
+            let mut dice = Dice::new(self.now_us);
+            let request = self.request(template, tag, &mut dice);
+            self.ask_owner(consumer, tag, vec![request], &mut dice);
+            self.run_until(self.now_us + 100_000);
+        }
     }
 
     /// Flushes the cluster while keys are lent or on their way home. No key may come back.

@@ -12,7 +12,7 @@ use crate::judges::{Violation, shards as judges};
 use crate::report::TraceKind;
 use crate::world::World;
 use crate::world::shards::Cluster;
-use crate::world::shards::clients::Role;
+use crate::world::shards::clients::{BORROWER, Role};
 use crate::world::shards::group::Stage;
 
 /// The time in which an awaited condition must come about. The balancer takes a declined order as given
@@ -62,6 +62,7 @@ impl Cluster {
         self.release_consumers();
         self.demand(Cluster::missing_answers);
         self.demand(Cluster::missing_messages);
+        self.demand_travelling_waits();
         self.demand_loans();
         self.demand(Cluster::missing_quiet);
         self.demand(Cluster::missing_rest);
@@ -139,14 +140,22 @@ impl Cluster {
     }
 
     /// Pushes an element for each client that waits without a timeout. None may go on waiting.
+    ///
+    /// A run with loans pushes while the key is lent, so the wait must follow its key.
     fn release_consumers(&mut self) {
+        let (pusher, push) = match self.plan.crossing_percent {
+            0 => (READER, "RPUSH @q e%"),
+            _ => (BORROWER, "RPUSH @q e%; COPY &z @z"),
+        };
         let until_us = self.now_us + PATIENCE_US;
         while self.report.failure.is_none() && self.now_us < until_us {
+            // Another push could wake a client that has missed an element.
+            self.demand(Cluster::missing_service);
             let mut consumers = self.clients.iter().filter(|it| it.role == Role::Consumer);
             let Some(tag) = consumers.find(|it| !it.is_idle()).and_then(|it| it.tag) else {
                 return;
             };
-            self.insist(READER, tag, &["RPUSH @q e%"]);
+            self.insist(pusher, tag, &[push]);
             self.run_until(self.now_us + 100_000);
         }
     }
@@ -242,7 +251,18 @@ impl Cluster {
             .then(|| "the balancer does not rest".to_owned())
     }
 
-    fn missing_answers(&self) -> Option<String> {
+    /// Describes a client that waits although its key has an element.
+    fn missing_service(&self) -> Option<String> {
+        let has_data = |key: &Vec<u8>| {
+            let mut stores = self.listed().into_iter().map(|it| self.owners.store(it));
+            stores.any(|it| it.version(0, key) != 0)
+        };
+        let mut clients = self.clients.iter();
+        let client = clients.find(|it| it.awaited_queues().iter().any(has_data))?;
+        Some(format!("{}, whose key has data", client.awaited()?))
+    }
+
+    pub(super) fn missing_answers(&self) -> Option<String> {
         self.clients.iter().find_map(|client| client.awaited())
     }
 
