@@ -44,6 +44,8 @@ struct Kept {
     bytes: usize,
     /// The last unconfirmed report that was dropped.
     lost_index: u64,
+    /// The highest [`Head::settled`] of the relay's batches.
+    settled: PopId,
     /// True if the lane reads at this node. Its reports then outlast the limit until they are sent.
     has_intake: bool,
     /// The time of its last sign of life.
@@ -73,6 +75,7 @@ impl Reports {
             incarnation: header.incarnation,
             sequence: header.sequence,
             epoch,
+            settled: kept.settled.0,
         };
         self.push(gateway, batch);
     }
@@ -219,6 +222,7 @@ impl Reports {
 
 impl Kept {
     fn confirm(&mut self, head: &Head) {
+        self.settled = self.settled.max(head.settled);
         while (self.unconfirmed.front()).is_some_and(|it| it.index <= head.received)
             && let Some(mut report) = self.unconfirmed.pop_front()
         {

@@ -66,11 +66,13 @@ pub(crate) struct Report {
 /// `record` counts the records of the entry's batch from 0. `wait` and `pop` are positions of the log.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub(crate) enum Event {
-    /// The entry holds the relay's next batch. The shard has this epoch.
+    /// The entry holds the relay's next batch. The shard has this epoch, and the relay's incarnations have delivered
+    /// or returned all pops before `settled`.
     Batch {
         incarnation: u64,
         sequence: u64,
         epoch: u64,
+        settled: u64,
     },
     /// The record waits until this time of the log, or for ever if it is 0.
     Began {

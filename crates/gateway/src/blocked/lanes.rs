@@ -50,6 +50,7 @@ impl LanePops {
                     }
                 }
                 PopEvent::Returned(pop) => pops.returned(pop),
+                PopEvent::Settled(pop) => pops.settle_before(pop),
                 PopEvent::Skipped { index, returning } => pops.skip_to(index, returning),
             }
         }

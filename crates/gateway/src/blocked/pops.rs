@@ -118,6 +118,11 @@ impl Pops {
         self.inherited.remove(&pop);
     }
 
+    /// Drops the pops of earlier incarnations that come before this one.
+    pub(super) fn settle_before(&mut self, pop: PopId) {
+        self.inherited = self.inherited.split_off(&pop);
+    }
+
     /// Skips the entries up to `index`, as after a snapshot. Unapplied notes of this incarnation return the given pops.
     pub(super) fn skip_to(&mut self, index: u64, returning: impl IntoIterator<Item = PopId>) {
         // The skipped entries may have returned these.

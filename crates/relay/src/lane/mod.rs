@@ -85,6 +85,9 @@ pub enum PopEvent<K> {
     /// The client gets these elements with its next reply. `None` is a client that has left.
     Popped(Option<K>, PopId, Vec<u8>),
     Returned(PopId),
+    /// Earlier incarnations have delivered or returned all pops before this one. The lane may have learned of such a
+    /// pop from a node that lags, while the others have freed the report of its return.
+    Settled(PopId),
     /// Events up to this index are lost. The lane still has the notes that return these pops.
     Skipped {
         index: u64,

@@ -56,7 +56,13 @@ impl<K: Copy + Ord> Lane<K> {
                     incarnation,
                     sequence,
                     epoch,
-                } => tickets = self.take_batch((incarnation, sequence), epoch, out),
+                    settled,
+                } => {
+                    if incarnation != self.incarnation {
+                        self.note_pop(PopEvent::Settled(PopId(settled)), out);
+                    }
+                    tickets = self.take_batch((incarnation, sequence), epoch, out);
+                }
                 Event::Returned { pop } => self.note_pop(PopEvent::Returned(PopId(pop)), out),
                 Event::Popped { pop, elements, .. } if !self.is_current => {
                     self.note_pop(PopEvent::Inherited(PopId(pop), elements), out);

@@ -239,6 +239,37 @@ fn an_element_goes_back_if_its_client_leaves_or_its_node_is_killed() {
 }
 
 #[test]
+fn a_restarted_relay_returns_no_element_again_that_a_lagging_node_reports() {
+    for lagging in 1..=3 {
+        let (mut shards, worker, key) = started();
+        shards.group(1).node(1).full_sockets.insert(worker.1.id);
+        shards.show(2, &format!("RPUSH {key} unsent"));
+        worker.send(&mut shards, &format!("BLPOP {key} 0"));
+        shards.run_until("the reply waits", |it| {
+            !it.group(1).replica(1).client_output(worker.1.id).is_empty()
+        });
+        shards.run_ms(100);
+        shards.group(2).isolate(lagging);
+        shards.leader(2);
+        shards.group(1).replica(1).client_disconnected(worker.1.id);
+        // Later batches free the reports of the pop and of its return.
+        let writer = Plain::new(&mut shards, 1);
+        for _ in 0..3 {
+            assert_eq!(
+                writer.ask(&mut shards, &format!("SET {{{key}}}other 1")),
+                "OK"
+            );
+        }
+        shards.group(1).kill(1);
+        shards.group(1).start(1);
+        shards.run_ms(5_000);
+        shards.group(2).heal();
+        shards.run_ms(2_000);
+        assert_eq!(shards.show(2, &format!("LRANGE {key} 0 -1")), "[unsent]");
+    }
+}
+
+#[test]
 fn an_element_goes_to_the_new_owner_if_its_shard_is_gone() {
     let mut shards = Shards::resting(2, 1);
     let (worker, key) = (Plain::new(&mut shards, 1), key_of(&mut shards, 2));
