@@ -11,7 +11,7 @@ use raft::NodeId;
 use resp::{ReplyBuffer, Value, encode_request};
 
 use crate::clients::{Action, PROPERTY};
-use crate::history::{Delivery, History, Outcome, Reply};
+use crate::history::{Delivery, History, Operation, Outcome, Reply};
 use crate::judges::Violation;
 use crate::report::TraceKind;
 use crate::world::shards::Cluster;
@@ -329,12 +329,15 @@ impl Cluster {
         if let Err(violation) = checked.and_then(|()| check_crossing(&operation)) {
             return self.fail(violation);
         }
+        let is_unguarded =
+            request.form == Form::Watch && has_racing_write(self.records.of(&request), &operation);
         let of = &mut self.clients[client];
         let connection = of.connection.as_mut().expect("it is connected");
         if of.role == Role::Administrator && is_done {
             return self.administer(client, place, &request.commands[0][0]);
         }
         match (&outcome, of.tag) {
+            _ if is_unguarded => of.has_failed = true,
             (Outcome::Done(replies), _) if request.form == Form::Watch => {
                 connection.watched =
                     Some((watches(&request.commands[0], &replies[0]), self.now_us));
@@ -418,6 +421,24 @@ impl Cluster {
             detail: format!("client {client} got {what}"),
         });
     }
+}
+
+/// Returns true if the `MGET` behind a `WATCH` has read a value that may be newer than the watch. The watch may then
+/// have seen an absent key, and a deletion makes that key count as unchanged, with or without shards.
+fn has_racing_write(history: &History, read: &Operation) -> bool {
+    let Outcome::Done(replies) = &read.outcome else {
+        return false;
+    };
+    let values = Vec::from_iter(replies[0].texts());
+    let operations = history.operations.iter();
+    let mut racing = operations.filter(|it| {
+        matches!(it.outcome, Outcome::Unknown(_))
+            || it.completed_us.is_none_or(|at| at >= read.invoked_us)
+    });
+    racing.any(|it| {
+        let writes = it.commands.iter().filter(|command| command[0] != b"WATCH");
+        writes.flatten().any(|word| values.contains(&&word[..]))
+    })
 }
 
 /// Returns a `WATCH` with the value of each key of an `MGET`.
