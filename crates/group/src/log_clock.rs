@@ -40,7 +40,7 @@ const STEERED_PART: i64 = 100;
 /// paused.
 const STEERED_US_MAX: u64 = 100_000;
 
-/// The most by which another shard may push the log's time ahead, and ahead of the wall clock.
+/// The most by which another shard may push the log's time ahead of steering, and ahead of the wall clock.
 const HASTENED_MS_MAX: u64 = 10;
 
 /// Clocks that differ by more than this are logged, and count as disagreeing at startup.
@@ -98,6 +98,8 @@ pub struct LogClock {
     asked_us: VecDeque<u64>,
     /// When the log's time was last steered.
     steered_us: u64,
+    /// The jumps for other shards that steering has not made up for.
+    hastened_us: i64,
     /// When this node first led without knowing the log's time.
     undecided_us: Option<u64>,
     /// Members whose clocks were logged as wrong.
@@ -123,6 +125,7 @@ impl LogClock {
             walls: BTreeMap::new(),
             asked_us: VecDeque::new(),
             steered_us: now.mono_us,
+            hastened_us: 0,
             undecided_us: None,
             named: BTreeSet::new(),
         }
@@ -147,11 +150,15 @@ impl LogClock {
 
     /// Jumps to the log time of another shard if that is only a little ahead. Returns true if it has jumped.
     pub(crate) fn hasten(&mut self, time_ms: u64) -> bool {
-        let is_near = |own_ms: u64| own_ms < time_ms && time_ms <= own_ms + HASTENED_MS_MAX;
-        // Many small jumps could follow a wrong clock for ever.
-        let jumps =
-            self.time_ms().is_some_and(is_near) && time_ms <= self.now.wall_ms + HASTENED_MS_MAX;
+        let Some(ahead_us) = self.ahead_us else {
+            return false;
+        };
+        // Many small jumps could follow a wrong clock for ever, or end times to live early.
+        let jump_us = distance(time_ms, self.now.mono_us).saturating_sub(ahead_us);
+        let jumps = (1..=HASTENED_MS_MAX as i64 * 1_000 - self.hastened_us).contains(&jump_us)
+            && time_ms <= self.now.wall_ms + HASTENED_MS_MAX;
         if jumps {
+            self.hastened_us += jump_us;
             self.at_least(time_ms);
         }
         jumps
@@ -162,6 +169,8 @@ impl LogClock {
         let passed_us = self.now.since_us(self.steered_us);
         self.steered_us = self.now.mono_us;
         let most_us = passed_us.min(STEERED_US_MAX) as i64 / STEERED_PART;
+        let repaid_us = self.hastened_us.min(most_us);
+        self.hastened_us -= repaid_us;
         if let Some((low, high)) = self.majority(voters)
             && let Some(ahead_us) = &mut self.ahead_us
         {
@@ -174,7 +183,7 @@ impl LogClock {
             }
             let aim_us = (*ahead_us).clamp(low, high);
             let slowest_us = ahead_us.saturating_sub(most_us);
-            *ahead_us = aim_us.clamp(slowest_us, ahead_us.saturating_add(most_us));
+            *ahead_us = aim_us.clamp(slowest_us, ahead_us.saturating_add(most_us - repaid_us));
         }
     }
 

@@ -366,3 +366,25 @@ fn answers_that_nobody_asked_for_and_absurd_ones_are_harmless() {
     cluster.run_ms(5_000);
     assert!((cluster.ahead_ms() - before_ms).abs() <= 5);
 }
+
+#[test]
+fn jumps_for_other_shards_gain_at_most_ten_milliseconds_on_steering() {
+    let voters = BTreeSet::from([NodeId(1)]);
+    let now = |real_ms: u64, ahead_ms: u64| Now {
+        wall_ms: START_MS + real_ms + ahead_ms,
+        mono_us: real_ms * 1_000,
+    };
+    let mut clock = LogClock::new(NodeId(1), now(0, 0));
+    clock.decide(&voters, 0, 1);
+    // The wall clock has jumped ahead, so it stops no jump of the log's time.
+    let mut jump_count = 0;
+    for real_ms in (10..=2_000).step_by(10) {
+        clock.set_now(now(real_ms, 1_000));
+        clock.steer(&voters);
+        let time_ms = clock.time_ms().expect("it is decided");
+        jump_count += u64::from(clock.hasten(time_ms + 3));
+        let gained_ms = clock.time_ms().expect("it is decided") - START_MS - real_ms;
+        assert!(gained_ms <= 10 + real_ms / 100, "{gained_ms} at {real_ms}");
+    }
+    assert!(jump_count >= 8, "{jump_count}");
+}
