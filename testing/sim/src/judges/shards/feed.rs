@@ -36,6 +36,8 @@ pub fn check<'a>(
         .and_then(Value::as_slice)
         .unwrap_or_default();
     let (mut mirror, mut last_number) = (BTreeMap::new(), 0);
+    // A lost shard takes its outbox along, and the gap is reported once it is replaced.
+    let mut unreported = Ok(());
     for entry in entries.iter().filter_map(Value::as_slice) {
         let id = String::from_utf8_lossy(entry[0].as_bytes().unwrap_or_default());
         let number = id.split_once('-').and_then(|it| it.1.parse().ok());
@@ -43,6 +45,7 @@ pub fn check<'a>(
         if std::mem::replace(&mut last_number, number) + 1 != number {
             require(has_lost_shard, || format!("the entry {id} follows a gap"))?;
             mirror.clear();
+            unreported = Ok(());
         }
         let fields = texts(&entry[1]);
         let field = |name: &[u8]| {
@@ -55,14 +58,19 @@ pub fn check<'a>(
         let before = mirror.insert(key.clone(), value.clone());
         if let Some(before) = before.filter(|_| key.ends_with(b"n")) {
             let (before, after) = (count_of(before), count_of(value));
-            require(before + 1 == after, || {
+            let verdict = require(before + 1 == after, || {
                 format!(
                     "in the entry {id}, {} goes from {before} to {after}",
                     key.escape_ascii()
                 )
-            })?;
+            });
+            match has_lost_shard && before < after {
+                true => unreported = unreported.and(verdict),
+                false => verdict?,
+            }
         }
     }
+    unreported?;
     for (key, value) in mirror.iter().filter(|(key, _)| !key.is_empty()) {
         let actual = read(&[b"GET", key]);
         require(

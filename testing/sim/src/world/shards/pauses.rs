@@ -30,7 +30,14 @@ impl Cluster {
         let patience_us = self.groups[near].world.swarm.request_timeout_ms * 500;
         let is_calm =
             self.plan.spares_nodes() && DELAYS.iter().all(|it| self.report.faults.of(*it) == 0);
+        // A range on its way delays its keys with or without loans.
+        let times_us = (operation.invoked_us, self.now_us);
+        let served = (0..self.groups.len()).map(|group| {
+            let sets = self.owners.served_between(group, times_us);
+            sets.iter().map(|it| it.count()).min().unwrap_or(0)
+        });
         let has_starved = is_calm
+            && served.sum::<u16>() == kv::SLOT_COUNT
             && !self.plan.has_short_loans
             && text.starts_with("TRYAGAIN the command's keys did not meet");
         let is_excused = (self.now_us >= operation.invoked_us + patience_us && !has_starved)
