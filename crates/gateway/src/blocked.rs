@@ -1,4 +1,4 @@
-//! The clients that wait: for keys, streams, copies of their writes, or the end of a deferred command.
+//! The clients that wait: for keys, streams, searches, copies of their writes, or the end of a deferred command.
 //!
 //! A session holds the reason as a [`Blocked`]. [`BlockedClients`] finds the sessions by their events, and
 //! keeps all deadlines in one queue.
@@ -7,6 +7,7 @@ mod copies;
 mod keys;
 mod lanes;
 mod pops;
+mod queries;
 mod receipt;
 mod streams;
 
@@ -26,6 +27,7 @@ use crate::stats::Stats;
 use self::copies::CopyCounts;
 use self::keys::KeyWaits;
 use self::lanes::LanePops;
+use self::queries::QueryWaits;
 use self::streams::StreamWaits;
 
 pub use self::receipt::RECEIPT_BYTES_MAX;
@@ -39,6 +41,7 @@ pub(crate) struct BlockedClients {
     receipt: Vec<u8>,
     pub(crate) streams: StreamWaits,
     pub(crate) copies: CopyCounts,
+    queries: QueryWaits,
     /// The deferred commands whose event is checked in each turn.
     polled: BTreeSet<ClientId>,
     deadlines: BTreeSet<(Deadline, ClientId)>,
@@ -52,6 +55,7 @@ impl BlockedClients {
             receipt: Vec::new(),
             streams: StreamWaits::default(),
             copies: CopyCounts::default(),
+            queries: QueryWaits::new(),
             polled: BTreeSet::new(),
             deadlines: BTreeSet::new(),
         }
@@ -72,6 +76,9 @@ impl BlockedClients {
         };
         match &blocked {
             Blocked::Streams { wait, .. } => self.streams.insert(client, wait),
+            Blocked::Queries(reply) => {
+                (self.queries).extend(reply.open_tickets().map(|it| (it, client)))
+            }
             Blocked::Keys(_)
             | Blocked::Copies(_)
             | Blocked::Deferred(
@@ -98,6 +105,9 @@ impl BlockedClients {
             Blocked::Keys(_) => {}
             Blocked::Streams { wait, .. } => self.streams.remove(client, wait),
             Blocked::Copies(_) => self.copies.remove(client),
+            Blocked::Queries(reply) => {
+                (reply.open_tickets()).for_each(|it| _ = self.queries.remove(&it))
+            }
             Blocked::Deferred(..) => {
                 self.polled.remove(&client);
             }

@@ -336,9 +336,12 @@ impl Node<'_> {
                     Kind::Write => self.start_write(client, run, spec, args),
                     _ => self.start_read(client, run, spec, args),
                 };
-                // A blocking command also holds back the requests after it.
+                // A blocking command or a search also holds back the requests after it.
                 let may_wait = spec.flags.contains(CommandFlags::BLOCKING);
-                if may_wait && taken == Taken::Yes && run.target != Target::Undecided {
+                if (may_wait || spec.is_query())
+                    && taken == Taken::Yes
+                    && run.target != Target::Undecided
+                {
                     self.session(client).run_alone();
                 }
                 if may_wait && matches!(kind, Kind::Write) {

@@ -7,6 +7,7 @@ mod access;
 mod effects;
 mod overtaken;
 mod pause;
+mod queries;
 mod reads;
 mod relayed;
 mod reporter;
@@ -26,6 +27,7 @@ use crate::errors::Failure;
 use crate::node::{Gateway, Node};
 use crate::outbox::plan::{Plan, Step};
 use crate::session::Session;
+use crate::session::blocked::Blocked;
 
 use self::pause::PartialReply;
 use self::transaction::Transaction;
@@ -323,7 +325,7 @@ impl<'a> Runner<'a> {
         let Some(session) = self.gateway.sessions.find_mut(client) else {
             return;
         };
-        if session.waits_for_data() {
+        if session.waits_for_data() || matches!(session.blocked, Some(Blocked::Queries(_))) {
             // The run ends with its wait.
             return;
         }
@@ -342,8 +344,8 @@ impl<'a> Runner<'a> {
     /// reply, as in Redis.
     fn end_reply(&mut self, group: &Group) {
         self.is_in_reply = false;
-        if !self.partial.bytes.is_empty() || self.partial.is_cut {
-            self.complete_reply();
+        if !self.partial.is_plain() {
+            self.complete_reply(group);
         }
         self.begin_read_wait(group);
         let client = self.client;

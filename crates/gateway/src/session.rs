@@ -419,7 +419,10 @@ impl Session {
     pub(crate) fn is_blocked(&self) -> bool {
         self.is_paused
             || self.is_blocked_in_shard
-            || !matches!(self.blocked, None | Some(Blocked::Deferred(..)))
+            || !matches!(
+                self.blocked,
+                None | Some(Blocked::Deferred(..) | Blocked::Queries(_))
+            )
     }
 
     /// Does the same for a count of clients. A relay's inner session stands for a client that its own node counts.

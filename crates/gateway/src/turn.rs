@@ -338,6 +338,7 @@ impl Node<'_> {
                 Some(Blocked::Copies(_)) => {
                     _ = self.blocking().end_copy_wait(client, WaitEnd::Timeout)
                 }
+                Some(Blocked::Queries(_)) => self.check_query_wait(client),
                 Some(Blocked::Deferred(..)) | None => self.poll(client, true),
             }
         }

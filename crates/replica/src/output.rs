@@ -34,6 +34,8 @@ pub struct Output {
     /// Copies to write in the background. Pass each piece to [`crate::Replica::copy_produced`], and then
     /// call [`crate::Replica::copy_ended`].
     pub copies: Vec<FullCopy>,
+    /// Work on search indexes. Run each job on any thread, and pass it to [`crate::Replica::search_job_done`].
+    pub searches: Vec<kv::SearchJob>,
     /// Clients that have output to be written.
     pub flush: Vec<ClientId>,
     /// Clients to disconnect once their output is written.
@@ -85,6 +87,7 @@ impl Output {
         self.migrations.clear();
         self.backups.clear();
         self.copies.clear();
+        self.searches.clear();
         self.flush.clear();
         self.close.clear();
         self.resumed.clear();

@@ -3,6 +3,8 @@
 use crate::client::ClientId;
 use crate::errors;
 
+use crate::session::blocked::Hole;
+
 use super::transaction::Transaction;
 use super::{Begun, Point, Runner};
 
@@ -29,9 +31,17 @@ pub(super) struct PartialReply {
     pub(super) command_bytes: usize,
     /// True if the reply is too large. An error replaces it when its commands have run.
     pub(super) is_cut: bool,
+    /// The places of the searches in the whole reply.
+    pub(super) holes: Vec<Hole>,
 }
 
 impl PartialReply {
+    /// Returns true if the reply is complete as this turn has written it.
+    #[inline]
+    pub(super) fn is_plain(&self) -> bool {
+        self.bytes.is_empty() && !self.is_cut && self.holes.is_empty()
+    }
+
     /// Takes the bytes of `out` from `start` on. Frees all bytes if the reply is too large.
     fn append(&mut self, out: &mut Vec<u8>, start: usize) {
         self.is_cut = self.is_cut || self.bytes.try_reserve(out.len() - start).is_err();
@@ -103,10 +113,12 @@ impl Runner<'_> {
     }
 
     /// Puts the parts of earlier turns in front of the last part, or replaces a reply that is too large.
-    pub(super) fn complete_reply(&mut self) {
+    pub(super) fn complete_reply(&mut self, group: &group::Group) {
         let mut reply = std::mem::take(&mut self.partial);
         reply.append(&mut self.out, self.begun.length);
-        if !reply.is_cut && self.out.is_empty() {
+        if !reply.is_cut && !reply.holes.is_empty() {
+            self.wait_for_queries(reply, group);
+        } else if !reply.is_cut && self.out.is_empty() {
             self.out = reply.bytes;
         } else if !reply.is_cut && self.out.try_reserve(reply.bytes.len()).is_ok() {
             self.out.append(&mut reply.bytes);

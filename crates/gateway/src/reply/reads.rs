@@ -155,6 +155,9 @@ impl<'a> Runner<'a> {
             }
             outcome = ReadOutcome::Done;
         }
+        if spec.is_query() {
+            self.leave_hole(store, (spec, outcome), length);
+        }
         if outcome == ReadOutcome::Paused && self.is_early() {
             // Only one command can be paused. This one starts again later.
             group.store().give_up_read();

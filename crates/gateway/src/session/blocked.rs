@@ -5,7 +5,7 @@ use std::fmt;
 
 use bytes::Bytes;
 use group::{Answer, Goal};
-use kv::{CommandSpec, PausedCommand, ReadWait, WaitId};
+use kv::{CommandId, CommandSpec, PausedCommand, QueryTicket, ReadWait, WaitId};
 use raft::{LogIndex, NodeId};
 use shards::ShardId;
 
@@ -22,6 +22,38 @@ pub(crate) enum Blocked {
     Copies(CopyWait),
     /// A session command that is answered later.
     Deferred(Box<Deferred>, Awaited),
+    /// A search, or a transaction with searches.
+    Queries(Box<OpenReply>),
+}
+
+/// A reply that lacks the answers of its searches.
+#[derive(Debug)]
+pub(crate) struct OpenReply {
+    pub(crate) bytes: Vec<u8>,
+    /// In the order of their offsets, which is that of their tickets' numbers.
+    pub(crate) holes: Vec<Hole>,
+    pub(crate) filled_count: usize,
+    pub(crate) filled_bytes: usize,
+    /// The entry of its run, if that has gone through the log.
+    pub(crate) logged: Option<LogIndex>,
+    /// The index and the order of its [`Witness`](crate::Witness).
+    pub(crate) witness: Option<(LogIndex, u32)>,
+}
+
+/// The place of a search's answer in a reply.
+#[derive(Debug)]
+pub(crate) struct Hole {
+    pub(crate) offset: usize,
+    pub(crate) command: CommandId,
+    pub(crate) ticket: QueryTicket,
+    pub(crate) answer: Option<Vec<u8>>,
+}
+
+impl OpenReply {
+    pub(crate) fn open_tickets(&self) -> impl Iterator<Item = QueryTicket> {
+        let open = self.holes.iter().filter(|it| it.answer.is_none());
+        open.map(|it| it.ticket)
+    }
 }
 
 /// The event that a deferred command waits for.

@@ -50,7 +50,7 @@ impl Session {
         multi.write_count += u32::from(spec.is_write());
         multi.has_read |= matches!(spec.handler, Handler::Read(_));
         multi.has_session |= is_session;
-        multi.solo |= is_solo;
+        multi.solo |= is_solo || spec.is_query();
         multi.changes_connection |= is_solo && spec.name != "select";
         multi.has_script |= matches!(spec.bound, Bound::Script);
         if spec.name == "select" {

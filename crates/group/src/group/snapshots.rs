@@ -87,6 +87,7 @@ impl Group {
         let mut machine = machine.with_commands(self.machine.store.commands());
         machine.store.continue_stats(self.machine.store.stats());
         machine.store.continue_loan_counts(&self.machine.store);
+        machine.store.continue_searches(&self.machine.store);
         let retired = std::mem::replace(&mut self.machine, machine);
         self.keys = Keys::Present;
         self.consistency.forget(self.config.node);

@@ -36,6 +36,8 @@
 //! | 1800–1849 | JSON |
 //! | 1850–1869 | streams of Redis 8 |
 //! | 1870–1899 | digests of strings, and `COMMANDLOG` |
+//! | 1900–1959 | search |
+//! | 1960–1979 | Bloom filters |
 
 mod common;
 mod dump;
@@ -48,6 +50,7 @@ mod migrate;
 mod rows;
 mod scan;
 mod scripts;
+mod search;
 mod server_data;
 mod settings;
 mod slots;
@@ -88,6 +91,7 @@ static FAMILIES: &[(u16, u16, &[CommandSpec])] = &[
     (1800, 1849, json::ROWS),
     (1850, 1869, stream::REDIS_8_ROWS),
     (1870, 1899, string::DIGEST_ROWS),
+    (1900, 1959, search::ROWS),
 ];
 
 /// The commands that this crate executes.

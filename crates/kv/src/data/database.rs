@@ -8,9 +8,10 @@ use super::events::KeyEvent;
 use super::expiries::{Due, Expiries, Schedule};
 use super::garbage::GarbageQueue;
 use super::keyspace::{Entry, EntryRef, Key, Keyspace, NewEntry, Place, Position};
+use super::noted::NotedKeys;
 use super::recent::RecentKeys;
 use super::tree::Garbage;
-use super::values::{DataType, NewValue, Value};
+use super::values::{DataType, HashValue, JsonValue, NewValue, Value, ValueRef};
 
 /// The effect on a key's expiry when its value is set.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -65,6 +66,8 @@ pub(crate) struct Database {
     garbage: GarbageQueue,
     /// Not replicated.
     recent: RecentKeys,
+    /// Not replicated.
+    noted: NotedKeys,
 }
 
 impl Database {
@@ -77,6 +80,7 @@ impl Database {
             expired: Vec::new(),
             garbage: GarbageQueue::default(),
             recent: RecentKeys::default(),
+            noted: NotedKeys::default(),
         }
     }
 
@@ -116,6 +120,7 @@ impl Database {
         }
         self.expiries.update(key, before, Due::of_new(&entry));
         self.recent.note(key);
+        (self.noted).note(key, || is_document(old.value) || is_new_document(&entry));
         self.keys.replace(place, entry, &mut self.garbage);
         is_expired
     }
@@ -288,6 +293,7 @@ impl Database {
     pub(crate) fn clear(&mut self) {
         if self.keys.key_count() > 0 {
             self.recent.note_all();
+            self.noted.note_all();
             let expiries = std::mem::take(&mut self.expiries);
             self.garbage.add_database(self.keys.take_all(), expiries);
         }
@@ -296,6 +302,7 @@ impl Database {
     /// Moves all keys into a new database.
     pub(crate) fn take_contents(&mut self) -> Database {
         self.recent.note_all();
+        self.noted.note_all();
         Database {
             expiries: std::mem::take(&mut self.expiries),
             ..Database::from_parts(self.keys.take(), Vec::new())
@@ -305,6 +312,7 @@ impl Database {
     /// Undoes [`Database::take_contents`], and drops the keys that were added since.
     pub(crate) fn put_contents(&mut self, contents: Database) {
         self.clear();
+        self.noted.note_all();
         (self.keys, self.expiries) = (contents.keys, contents.expiries);
     }
 
@@ -370,6 +378,10 @@ impl Database {
         &self.recent
     }
 
+    pub(crate) fn noted(&self) -> &NotedKeys {
+        &self.noted
+    }
+
     /// The keys that have a time to live, in the order of expiry.
     pub(crate) fn volatile(&self) -> &Schedule {
         &self.expiries.volatile
@@ -410,6 +422,7 @@ impl Database {
     fn insert(&mut self, place: Place, entry: NewEntry<'_>) {
         self.expiries.update(entry.key, None, Due::of_new(&entry));
         self.recent.note(entry.key);
+        self.noted.note(entry.key, || is_new_document(&entry));
         self.keys.insert(place, entry);
     }
 
@@ -418,6 +431,7 @@ impl Database {
     fn change<R>(&mut self, place: Place, change: impl FnOnce(&mut Entry) -> R) -> R {
         let changed = self.keys.change(place, |entry| {
             self.recent.note(&entry.key);
+            (self.noted).note(&entry.key, || is_document(entry.view().value));
             let before = Due::of(entry.view());
             // The budget may stop the change halfway. The undo must then find the key in order.
             let changed = catch_unwind(AssertUnwindSafe(|| change(entry)));
@@ -435,10 +449,20 @@ impl Database {
     fn take_at(&mut self, place: Place) -> Entry {
         let entry = self.keys.remove(place);
         self.recent.note(&entry.key);
+        (self.noted).note(&entry.key, || is_document(entry.view().value));
         self.expiries
             .update(&entry.key, Due::of(entry.view()), None);
         entry
     }
+}
+
+/// Returns true if a search index can have a value.
+fn is_document(value: ValueRef<'_>) -> bool {
+    value.is::<HashValue>() || value.is::<JsonValue>()
+}
+
+fn is_new_document(entry: &NewEntry<'_>) -> bool {
+    matches!(&entry.value, NewValue::Value(value) if is_document(ValueRef::Whole(value)))
 }
 
 #[cfg(test)]

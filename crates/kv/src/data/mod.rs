@@ -14,6 +14,7 @@ mod events;
 mod expiries;
 mod garbage;
 pub(crate) mod keyspace;
+mod noted;
 mod pool;
 mod random;
 mod recent;

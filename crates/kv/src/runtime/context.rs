@@ -245,6 +245,15 @@ impl<'a> ReadContext<'a> {
         true
     }
 
+    /// Returns true if any key or field of the database may have expired by the node's clock only. The read is
+    /// then [due](ReadContext::is_due).
+    pub(crate) fn meets_any_due_key(&self) -> bool {
+        let (next, wall_ms) = (self.database().next_expiry(), self.env.wall_ms);
+        let is_due = wall_ms > self.state.time_ms() && next.is_some_and(|it| it <= wall_ms);
+        self.due.set(self.due.get() || is_due);
+        is_due
+    }
+
     /// Returns the time from which TTLs are measured: the later of log time and the node's clock.
     pub(crate) fn now_ms(&self) -> u64 {
         self.state.time_ms().max(self.env.wall_ms)

@@ -148,6 +148,8 @@ impl Journal {
             while usize::from(self.origins[number]) != number {
                 let origin = usize::from(self.origins[number]);
                 databases.swap(number, origin);
+                databases[number].noted().note_all();
+                databases[origin].noted().note_all();
                 self.origins.swap(number, origin);
             }
         }

@@ -27,6 +27,7 @@ mod common;
 mod context;
 mod feeds;
 mod following;
+pub(crate) mod indexes;
 mod journal;
 pub(crate) mod loans;
 mod memory;

@@ -11,6 +11,7 @@ use super::changes::Changes;
 use super::command::CommandTable;
 use super::feeds::{Feeds, Listed};
 use super::following::Following;
+use super::indexes::Indexes;
 use super::loans::Loans;
 use super::memory::MemoryLimit;
 use super::scripts::PausedScript;
@@ -97,6 +98,7 @@ pub(crate) struct State {
     pub(super) feeds: Feeds,
     pub(super) shards: shards::State,
     pub(crate) loans: Loans,
+    pub(crate) indexes: Indexes,
     pub(super) users: Users,
     pub(super) acting: Acting,
     /// The time that the last read-only script saw at this node.
@@ -120,7 +122,10 @@ impl State {
         (applied, time_ms): (u64, u64),
     ) -> Self {
         let system = System::of(&databases);
+        let mut indexes = Indexes::default();
+        indexes.catalogue.reload(system);
         let mut state = State {
+            indexes,
             subscribers: Subscribers::of(system),
             users: Users::of(commands, system),
             settings: SettingValues::of(system),
@@ -308,6 +313,8 @@ impl State {
             journal.swapped(first, second);
         }
         self.databases.swap(usize::from(first), usize::from(second));
+        self.database(first).noted().note_all();
+        self.database(second).noted().note_all();
         self.waits.note_changes(first);
         self.waits.note_changes(second);
         self.record_result(first, |changes| {
@@ -329,6 +336,7 @@ impl State {
         self.users = Users::of(self.commands, self.system());
         self.reload_settings();
         self.reload_sources();
+        self.indexes.catalogue.reload(System::of(&self.databases));
         *self.functions.get_mut() = Catalogue::default();
     }
 

@@ -16,6 +16,7 @@ mod parts;
 mod prefetch;
 mod routing;
 mod scripts;
+mod search;
 mod shards;
 mod snapshot;
 mod stamps;

@@ -64,6 +64,10 @@ pub(crate) const SOURCES: Table<Cluster, u64, Source> = Table::new("source:");
 /// The settings with which links connect to them, by name.
 pub(crate) const SOURCE_LOGIN: Table<Cluster, [u8], [u8]> = Table::new("source-login:");
 
+/// The definition of each search index, and the index of each alias.
+pub(crate) const INDEXES: Table<Cluster, [u8], [u8]> = Table::new("index:");
+pub(crate) const INDEX_ALIASES: Table<Cluster, [u8], [u8]> = Table::new("index-alias:");
+
 /// The options of each change feed, by the key of its stream.
 pub(crate) const FEEDS: Table<Cluster, [u8], FeedDefinition> = Table::new("feed:");
 /// The definitions of all [merged feeds](shards::feeds).

@@ -61,7 +61,17 @@ impl Replica {
         }
         output.membership = self.group.refresh_membership();
         self.node().poll_deferred();
+        // The reply of a paused transaction has holes that no client waits for yet.
+        if !self.is_busy() {
+            self.node().take_search_jobs(&mut output.searches);
+        }
         output.collect(&mut self.gateway, &mut self.group);
+    }
+
+    /// Takes a job of [`Output::searches`] that has run.
+    pub fn search_job_done(&mut self, now: Now, job: kv::SearchJob) {
+        self.set_now(now);
+        self.node().end_search_job(job);
     }
 
     /// Returns a client's unwritten output. Bytes that it shares with other clients come as a piece of
@@ -90,7 +100,9 @@ impl Replica {
         }
         self.gateway.has_work()
             || match self.stage {
-                Stage::Ready => self.gateway.has_shard_work(),
+                Stage::Ready => {
+                    self.gateway.has_shard_work() || self.group.store().has_search_work()
+                }
                 Stage::Entry { .. } | Stage::Reads(..) => !self.group.awaits_verdict(),
                 Stage::Resting => true,
             }

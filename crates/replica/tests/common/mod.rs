@@ -520,6 +520,10 @@ impl World {
         };
         let mut output = std::mem::take(&mut node.output);
         replica.drain(now, &mut output);
+        for mut job in output.searches.drain(..) {
+            job.run();
+            replica.search_job_done(now, job);
+        }
         if node.may_fail && output.fatal.is_some() {
             node.fatal = output.fatal.take();
             self.crash(id);

@@ -17,6 +17,7 @@
 
 mod clients;
 mod copies;
+mod searches;
 mod snapshots;
 
 use std::io;
@@ -32,6 +33,7 @@ use tracing::{error, info, warn};
 
 pub(crate) use self::clients::{Clients, IoThreads};
 pub(crate) use self::copies::Copies;
+pub(crate) use self::searches::Searches;
 use self::snapshots::SnapshotState;
 use crate::archive::{Archive, warn_of_tail};
 use crate::config::reload::Reload;
@@ -115,6 +117,7 @@ pub(crate) struct Parts {
     pub(crate) snapshots: Snapshots,
     pub(crate) archive: Option<Archive>,
     pub(crate) copies: Copies,
+    pub(crate) searches: Searches,
     pub(crate) renewal: Renewal,
     pub(crate) reload: Option<Reload>,
     pub(crate) migrations: Migrations,
@@ -373,6 +376,7 @@ impl Reactor {
             archive.complete(&mut self.parts.replica, now);
         }
         self.parts.copies.receive(&mut self.parts.replica, now);
+        self.parts.searches.receive(&mut self.parts.replica, now);
         Ok(())
     }
 
@@ -474,6 +478,9 @@ impl Reactor {
         let shutdown = output.shutdown.take();
         self.carry_out_snapshots(now);
         self.carry_out_archive();
+        for job in self.output.searches.drain(..) {
+            self.parts.searches.start(job);
+        }
         for copy in self.output.copies.drain(..) {
             self.parts.copies.start(copy);
         }

@@ -53,7 +53,7 @@ use crate::peer::handshake::{
 use crate::peer::{PeerSettings, Peers};
 use crate::ports::listener::{self, Listener, LocalListener};
 use crate::ports::tls::{CertificateMetrics, NodeTls, Renewal};
-use crate::reactor::{Clients, Copies, IoThreads, Parts, Reactor, Stopper};
+use crate::reactor::{Clients, Copies, IoThreads, Parts, Reactor, Searches, Stopper};
 use crate::snapshots::{SnapshotSettings, Snapshots};
 use crate::status::progress;
 use crate::status::{Observer, Published};
@@ -419,6 +419,7 @@ impl Restored {
             links: Links::new(config, waker.clone(), self.peers.hello.process),
             archive: bucket.map(|bucket| Archive::new(bucket, self.former_cluster, waker.clone())),
             copies: Copies::new(waker.clone()),
+            searches: Searches::new(waker.clone()),
             migrations: Migrations::new(waker.clone()),
             stopper: Stopper::new(waker.clone()),
             peers: Peers::new(self.peers, registry, waker),

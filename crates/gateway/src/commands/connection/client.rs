@@ -294,6 +294,7 @@ fn unblock(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder
         Some((client, None | Some(Blocked::Copies(_) | Blocked::Deferred(..)))) => {
             node.blocking().end_copy_wait(client, end)
         }
+        Some((_, Some(Blocked::Queries(_)))) => false,
         Some((_, Some(&Blocked::Keys(wait)))) => {
             node.gateway.blocked.keys.unblock(wait, unblock_reply(end));
             true

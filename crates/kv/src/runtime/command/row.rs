@@ -173,6 +173,8 @@ pub mod category {
     pub const LIST: AclCategories = AclCategories::LIST;
     pub const STREAM: AclCategories = AclCategories::STREAM;
     pub const JSON: AclCategories = AclCategories::JSON;
+    pub const SEARCH: AclCategories = AclCategories::SEARCH;
+    pub const BLOOM: AclCategories = AclCategories::BLOOM;
     pub const CONNECTION: AclCategories = AclCategories::CONNECTION;
     pub const TRANSACTION: AclCategories = AclCategories::TRANSACTION;
     pub const SCRIPTING: AclCategories = AclCategories::SCRIPTING;

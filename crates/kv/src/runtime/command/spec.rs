@@ -24,7 +24,7 @@ pub struct CommandId(pub u16);
 
 impl CommandId {
     /// All numbers in a command table are below this limit.
-    pub const LIMIT: u16 = 1_900;
+    pub const LIMIT: u16 = 2_000;
 }
 
 impl fmt::Display for CommandId {
@@ -116,12 +116,14 @@ bitflags! {
         const TRANSACTION = 1 << 19;
         const SCRIPTING = 1 << 20;
         const JSON = 1 << 21;
+        const SEARCH = 1 << 22;
+        const BLOOM = 1 << 23;
     }
 }
 
 impl AclCategories {
     /// The names of `ACL CAT`, without the `@`, by bit.
-    pub const NAMES: [&'static str; 22] = [
+    pub const NAMES: [&'static str; 24] = [
         "keyspace",
         "read",
         "write",
@@ -144,6 +146,8 @@ impl AclCategories {
         "transaction",
         "scripting",
         "json",
+        "search",
+        "bloom",
     ];
 
     /// The names of the categories in this set, without the `@`.
@@ -185,6 +189,8 @@ pub enum Group {
     Stream,
     Bitmap,
     Json,
+    Search,
+    Bloom,
 }
 
 impl Group {
@@ -208,6 +214,8 @@ impl Group {
             Group::Stream => "stream",
             Group::Bitmap => "bitmap",
             Group::Json => "json",
+            Group::Search => "search",
+            Group::Bloom => "bf",
         }
     }
 }
@@ -342,6 +350,12 @@ pub struct Deprecation {
 }
 
 impl CommandSpec {
+    /// Returns true if a search thread may answer the command, after its read.
+    #[inline]
+    pub fn is_query(&self) -> bool {
+        self.group == Group::Search && matches!(self.handler, Handler::Read(_))
+    }
+
     /// Finds a subcommand by name, ignoring case.
     pub const fn subcommand(&self, name: &[u8]) -> Option<&'static CommandSpec> {
         let mut rest = self.subcommands;

@@ -193,6 +193,12 @@ impl State {
         }
     }
 
+    /// Checks the right of the user that was authorized last to all keys with these prefixes.
+    pub(crate) fn check_prefixes(&self, prefixes: &[Vec<u8>], writes: bool) -> Result<(), Denial> {
+        let user = self.users.by_id(self.acting.user.get());
+        user.map_or(Ok(()), |it| it.check_prefixes(prefixes, writes))
+    }
+
     pub(crate) fn check_user(
         &self,
         user: &User,

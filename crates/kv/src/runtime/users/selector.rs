@@ -150,10 +150,15 @@ impl Selector {
 
     /// Returns true if every key that a pattern can match may be read.
     pub(super) fn reads_pattern(&self, pattern: &[u8]) -> bool {
+        self.covers_pattern(pattern, false)
+    }
+
+    /// Returns true if every such key may be read, and with `writes` also changed.
+    pub(super) fn covers_pattern(&self, pattern: &[u8], writes: bool) -> bool {
+        let needed = if writes { Access::all() } else { Access::READ };
         let mut patterns = self.keys.iter();
         self.has_all_keys
-            || patterns
-                .any(|(access, own)| access.contains(Access::READ) && glob::covers(own, pattern))
+            || patterns.any(|(access, own)| access.contains(needed) && glob::covers(own, pattern))
     }
 
     pub(super) fn allows_command(&self, spec: &CommandSpec) -> bool {

@@ -293,6 +293,25 @@ impl User {
         Ok(())
     }
 
+    /// Checks that the user may read all keys with these prefixes, and with `writes` also change them.
+    pub(super) fn check_prefixes(&self, prefixes: &[Vec<u8>], writes: bool) -> Result<(), Denial> {
+        for prefix in prefixes {
+            let mut pattern = Vec::new();
+            for byte in prefix {
+                pattern.extend(b"*?[\\".contains(byte).then_some(b'\\'));
+                pattern.push(*byte);
+            }
+            pattern.push(b'*');
+            if !self
+                .selectors()
+                .any(|it| it.covers_pattern(&pattern, writes))
+            {
+                return Err(self.denial(Reason::Key, &pattern));
+            }
+        }
+        Ok(())
+    }
+
     /// Returns true if the user may stay subscribed to a channel or pattern.
     pub fn allows_channel(&self, channel: &[u8], is_pattern: bool) -> bool {
         self.selectors()

@@ -17,7 +17,9 @@ mod reply;
 mod rows;
 mod rules;
 mod scalars;
+mod selector;
 mod set;
 
 pub(crate) use self::rows::ROWS;
 pub(crate) use self::rules::RULES_LEVEL;
+pub(crate) use self::selector::Selector;

@@ -29,6 +29,10 @@ const OPERATORS: [(&str, Operator); 6] = [
 
 impl Path {
     pub(in crate::types::json) fn parse(state: &State, text: &[u8]) -> Result<Path, Stop> {
+        Path::parse_by(Rules::of(state), text)
+    }
+
+    pub(in crate::types::json) fn parse_by(rules: Rules, text: &[u8]) -> Result<Path, Stop> {
         if text.len() > PATH_BYTES_MAX {
             return Err("ERR a path may have at most 65536 bytes".into());
         }
@@ -38,7 +42,7 @@ impl Path {
         let mut input = Input {
             text,
             rest: if is_legacy { text } else { &text[1..] },
-            rules: Rules::of(state),
+            rules,
             nesting: 0,
             pattern_count: 0,
         };

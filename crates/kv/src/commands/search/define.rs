@@ -1,0 +1,174 @@
+//! The commands that change definitions and aliases.
+
+use resp::Encoder;
+use search::Definition;
+
+use super::{check_rights, find};
+use crate::data::{KeyEvent, Position};
+use crate::runtime::WriteContext;
+use crate::runtime::indexes::{IndexName, covers, encode_definition, is_path};
+use crate::syntax::or_reply;
+use crate::work::{Rows, meter, steps};
+
+/// The most indexes, and the most aliases, in all databases.
+const NAMES_MAX: usize = 4_096;
+
+/// The largest stored definition, and the longest alias.
+const DEFINITION_BYTES_MAX: usize = 256 << 10;
+const ALIAS_BYTES_MAX: usize = 1 << 10;
+
+/// Clients compare this text.
+const UNKNOWN: &str = "Unknown index name";
+
+/// `FT.CREATE index [options] SCHEMA field type [options] ...`
+pub(super) fn create(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
+    let (name, state) = (
+        IndexName::new(context.database_number(), args[1]),
+        context.state(),
+    );
+    let catalogue = &state.indexes.catalogue;
+    if catalogue.find(&name).is_some() {
+        return out.error("Index already exists");
+    } else if catalogue.definitions().len() >= NAMES_MAX {
+        return out.error(too_many("indexes"));
+    }
+    or_reply!(out, check_size(args));
+    let parsed = Definition::parse(&args[1..], is_path);
+    store(context, name, parsed, out);
+}
+
+/// `FT.ALTER index SCHEMA ADD field type [options] ...`
+pub(super) fn alter(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
+    let found = find(context.state(), context.database_number(), args[1]);
+    let (name, definition) = or_reply!(out, found.ok_or(UNKNOWN));
+    or_reply!(out, check_size(args));
+    store(context, name, definition.alter(&args[2..], is_path), out);
+}
+
+fn store(
+    context: &mut WriteContext<'_>,
+    name: IndexName,
+    parsed: Result<Definition, search::Error>,
+    out: &mut Encoder<'_>,
+) {
+    let definition = or_reply!(out, parsed.map_err(|error| error.to_string()));
+    or_reply!(out, check_rights(context.state(), &definition, false));
+    let record = encode_definition(&definition);
+    meter::charge(record.len());
+    or_reply!(out, check_size(&[&record]));
+    context.put_index(name, definition, record);
+    out.ok();
+}
+
+fn check_size(parts: &[&[u8]]) -> Result<(), &'static str> {
+    match parts.iter().map(|it| it.len() + 4).sum::<usize>() <= DEFINITION_BYTES_MAX {
+        true => Ok(()),
+        false => Err(
+            "ERR the definition of an index may have 256 KiB, nothing was changed; use fewer fields or prefixes",
+        ),
+    }
+}
+
+fn too_many(things: &str) -> String {
+    format!("ERR a cluster may have {NAMES_MAX} {things}, nothing was changed; drop some first")
+}
+
+/// The progress of `FT.DROPINDEX DD`.
+#[derive(Default)]
+struct Deletion {
+    /// The position of the last key that was examined, and the number of examined keys there.
+    last: Option<(Position, usize)>,
+    keys: Rows,
+}
+
+/// `FT.DROPINDEX index [DD]`
+///
+/// It is a write, so it cannot use the index. It deletes all keys of that type and prefix, also one that is not indexed.
+pub(super) fn drop_index(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
+    let deletes = match args[2..] {
+        [] => false,
+        [option] if option.eq_ignore_ascii_case(b"dd") => true,
+        _ => return out.error("Unknown argument"),
+    };
+    let number = context.database_number();
+    let (name, definition) = or_reply!(out, find(context.state(), number, args[1]).ok_or(UNKNOWN));
+    if !context.work().has_task() {
+        or_reply!(out, check_rights(context.state(), &definition, deletes));
+    }
+    let (mut task, mut deletion) = context.task::<Deletion>();
+    let keys = context.state().database(number).keys();
+    let key_count = if deletes { keys.key_count() } else { 0 };
+    task.repeat(0..key_count, steps::LOOKUP, |part| {
+        let (from, skipped) = deletion.last.unwrap_or((Position::FIRST, 0));
+        // The charge must not depend on the parts.
+        let entries =
+            meter::free(|| Vec::from_iter(keys.entries_from(from).skip(skipped).take(part.len())));
+        for (position, entry) in entries {
+            let earlier = deletion.last.filter(|it| it.0 == position);
+            deletion.last = Some((position, earlier.map_or(0, |it| it.1) + 1));
+            meter::charge_read(entry.key.len() * definition.prefixes.len());
+            if covers(&definition, entry) {
+                deletion.keys.push(&[entry.key], 0.0, 0);
+            }
+        }
+    });
+    task.repeat(0..deletion.keys.len(), steps::CHANGE, |part| {
+        for key in deletion.keys.range(part) {
+            context.remove(KeyEvent::DEL, key.bytes);
+        }
+    });
+    if task.finish(context.work(), deletion).is_some() {
+        context.drop_indexes(|it| *it == name);
+        out.ok();
+    }
+}
+
+/// `FT.ALIASADD alias index`
+pub(super) fn add_alias(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
+    let alias = IndexName::new(context.database_number(), args[1]);
+    match context.state().indexes.catalogue.is_alias(&alias) {
+        true => out.error("Alias already exists"),
+        false => update_alias(context, args, out),
+    }
+}
+
+/// `FT.ALIASUPDATE alias index`
+pub(super) fn update_alias(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
+    let (state, number) = (context.state(), context.database_number());
+    let (alias, catalogue) = (IndexName::new(number, args[1]), &state.indexes.catalogue);
+    let target = find(state, number, args[2]).filter(|(name, _)| name.name() == args[2]);
+    let (name, definition) = or_reply!(
+        out,
+        target.ok_or("Unknown index name (or name is an alias itself)")
+    );
+    or_reply!(out, check_rights(state, &definition, false));
+    match catalogue.find(&alias) {
+        Some((_, old)) if catalogue.is_alias(&alias) => {
+            or_reply!(out, check_rights(state, old, false))
+        }
+        Some(_) => return out.error("Alias conflicts with an existing index name"),
+        None if catalogue.aliases().len() >= NAMES_MAX => return out.error(too_many("aliases")),
+        None if args[1].len() > ALIAS_BYTES_MAX => {
+            return out.error("ERR an alias may have 1024 bytes, nothing was changed; shorten it");
+        }
+        None => {}
+    }
+    context.set_alias(alias, Some(name));
+    out.ok();
+}
+
+/// `FT.ALIASDEL alias`
+pub(super) fn delete_alias(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
+    let (alias, state) = (
+        IndexName::new(context.database_number(), args[1]),
+        context.state(),
+    );
+    let catalogue = &state.indexes.catalogue;
+    let found = catalogue
+        .find(&alias)
+        .filter(|_| catalogue.is_alias(&alias));
+    let (_, definition) = or_reply!(out, found.ok_or("Alias does not exist"));
+    or_reply!(out, check_rights(state, definition, false));
+    context.set_alias(alias, None);
+    out.ok();
+}

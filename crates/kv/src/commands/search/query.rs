@@ -1,0 +1,111 @@
+//! The commands that read an index. A query only joins its index's queue here, and a thread answers it.
+
+use std::sync::Arc;
+
+use resp::Encoder;
+use search::{Budget, Definition};
+
+use super::{check_rights, find};
+use crate::runtime::ReadContext;
+use crate::runtime::indexes::{IndexName, Query};
+use crate::syntax::or_reply;
+use crate::system::{COMMAND_BYTES_MAX, COMMAND_STEPS_MAX};
+use crate::work::{meter, steps};
+
+/// The reply that stays if no gateway takes the query.
+const UNANSWERED: &str = "ERR a search cannot run here, nothing was read; send it by itself";
+
+/// `FT._LIST`
+pub(super) fn list(context: &ReadContext<'_>, _: &[&[u8]], out: &mut Encoder<'_>) {
+    let all = context.state().indexes.catalogue.definitions();
+    let own = all.filter(|(name, _)| name.database() == context.database_number());
+    let names = Vec::from_iter(own.map(|(name, _)| name.name()));
+    out.set(names.len());
+    for name in names {
+        meter::charge_read(name.len());
+        out.bulk(name);
+    }
+}
+
+/// `FT.SEARCH index query [options]` and `FT.AGGREGATE index query [steps]`
+pub(super) fn search(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
+    let unknown = || [args[1], b": no such index"].concat();
+    let (name, _) = or_reply!(out, open(context, args[1], unknown));
+    ask(context, name, args, out);
+}
+
+/// `FT.INFO index`
+pub(super) fn info(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
+    // Clients look for each of these three texts.
+    let unknown = || {
+        [
+            b"Unknown index name: ",
+            args[1],
+            b" not found, no such index",
+        ]
+        .concat()
+    };
+    let (name, definition) = or_reply!(out, open(context, args[1], unknown));
+    let state = context.state();
+    state.indexes.workers.borrow_mut().align(state);
+    let status = state.indexes.workers.borrow().status(&name);
+    // A build that has just begun may end within its first job.
+    match status.filter(|it| it.built > Some(0.0) && !context.work().has_task()) {
+        Some(status) => search::write_info(&definition, &status.figures, status.built, out),
+        None => ask(context, name, &[], out),
+    }
+}
+
+/// `FT.CURSOR READ | DEL index cursor [COUNT count]`
+pub(super) fn cursor(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
+    let unknown = || [args[2], b": no such index"].concat();
+    let (name, _) = or_reply!(out, open(context, args[2], unknown));
+    let cursors = &mut context.state().indexes.workers.borrow_mut().cursors;
+    cursors.answer(args, name.as_bytes(), context.now_ms(), out);
+}
+
+/// Finds an index that the user may read. The error is the reply.
+fn open(
+    context: &ReadContext<'_>,
+    name: &[u8],
+    unknown: impl FnOnce() -> Vec<u8>,
+) -> Result<(IndexName, Arc<Definition>), Vec<u8>> {
+    let found = find(context.state(), context.database_number(), name).ok_or_else(unknown)?;
+    if !context.work().has_task() {
+        check_rights(context.state(), &found.1, false)?;
+    }
+    Ok(found)
+}
+
+/// Moves the changed keys into the queues, and leaves a query for the gateway to add behind them.
+fn ask(context: &ReadContext<'_>, name: IndexName, args: &[&[u8]], out: &mut Encoder<'_>) {
+    let (state, workers) = (context.state(), &context.state().indexes.workers);
+    workers.borrow_mut().asked = None;
+    if context.meets_any_due_key() {
+        return;
+    }
+    workers.borrow_mut().align(state);
+    let (mut task, mut noted_count) = context.task::<usize>();
+    task.once(|| noted_count = context.database().noted().len());
+    task.repeat(0..noted_count, steps::LOOKUP, |part| {
+        meter::free(|| {
+            workers
+                .borrow_mut()
+                .take_noted(state, name.database(), part.len())
+        });
+    });
+    if task.finish(context.work(), noted_count).is_none() {
+        return;
+    }
+    let query = Query {
+        args: args.iter().map(|it| it.to_vec()).collect(),
+        protocol: out.protocol(),
+        budget: Budget::new(
+            state.setting(&COMMAND_STEPS_MAX),
+            state.setting(&COMMAND_BYTES_MAX),
+        ),
+        seed: context.seed(),
+    };
+    workers.borrow_mut().asked = Some((name, query));
+    out.error(UNANSWERED);
+}

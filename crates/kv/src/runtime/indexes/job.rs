@@ -1,0 +1,220 @@
+//! The work on one index that runs on a thread.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use resp::{Encoder, Protocol};
+use search::{Budget, Cursor, Definition, Document, Error, Figures, Index, Request, Scope};
+
+use super::document::covers;
+use crate::data::{Entry, FrozenKeyspace, FrozenSegment, Key};
+use crate::system::scripts::guard;
+
+/// A job begins no further work after this many steps, about 2 ms. So answers and progress do not wait long.
+const JOB_STEPS: u64 = 64_000;
+
+/// The least that one key or one query counts towards that.
+const KEY_STEPS: u64 = 4;
+const QUERY_STEPS: u64 = 1_000;
+
+const BROKEN: &str =
+    "ERR the search engine has failed, nothing was read; see the node's log, and report this";
+
+/// Names a query until it has its answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct QueryTicket {
+    pub(super) worker: u64,
+    pub(super) number: u64,
+}
+
+impl QueryTicket {
+    /// Returns a number that rises with each query.
+    pub fn number(self) -> u64 {
+        self.number
+    }
+}
+
+/// An FT.SEARCH, FT.AGGREGATE or FT.INFO.
+#[derive(Debug)]
+pub(crate) struct Query {
+    /// The whole request, or nothing for FT.INFO.
+    pub(crate) args: Vec<Vec<u8>>,
+    pub(crate) protocol: Protocol,
+    pub(crate) budget: Budget,
+    pub(crate) seed: u64,
+}
+
+/// An element of an index's queue.
+#[derive(Debug)]
+pub(super) enum Task {
+    Build(Build),
+    /// The latest entry of some keys. `None` removes a key.
+    Changes(BTreeMap<Key, Option<Entry>>),
+    Query(QueryTicket, Query),
+}
+
+/// The keys that a new index has not seen yet.
+#[derive(Debug)]
+pub(super) struct Build {
+    keys: FrozenKeyspace,
+    /// The segments of the current shelf, and the rank of the next key in the first.
+    segments: VecDeque<FrozenSegment>,
+    rank: usize,
+    passed_count: usize,
+    _view: Arc<()>,
+}
+
+impl Build {
+    pub(super) fn new(keys: FrozenKeyspace, view: Arc<()>) -> Build {
+        Build {
+            keys,
+            segments: VecDeque::new(),
+            rank: 0,
+            passed_count: 0,
+            _view: view,
+        }
+    }
+
+    /// Returns the share of the keys that are done.
+    pub(super) fn progress(&self) -> f64 {
+        self.passed_count as f64 / self.keys.key_count().max(1) as f64
+    }
+
+    /// Passes one key, and returns its entry if the index covers it. Returns `None` at the end.
+    fn next(&mut self, definition: &Definition) -> Option<Option<Entry>> {
+        loop {
+            match self.segments.front() {
+                None => self.segments = self.keys.take_shelf()?,
+                Some(segment) if self.rank == segment.len() => {
+                    self.segments.pop_front();
+                    self.rank = 0;
+                }
+                Some(segment) => {
+                    let entry = segment.entry(self.rank);
+                    (self.rank, self.passed_count) = (self.rank + 1, self.passed_count + 1);
+                    return Some(covers(definition, entry).then(|| entry.to_entry()));
+                }
+            }
+        }
+    }
+}
+
+/// The result of a query.
+#[derive(Debug)]
+pub(super) enum Answer {
+    Reply(Vec<u8>),
+    Cursor(Cursor, Query),
+}
+
+/// An index with the front of its queue. Call [`SearchJob::run`] on any thread, and give the job back to its node.
+#[derive(Debug)]
+pub struct SearchJob {
+    pub(super) worker: u64,
+    pub(super) definition: Arc<Definition>,
+    /// `None` after a panic in a change, and at the end of the last job.
+    pub(super) index: Option<Box<Index>>,
+    /// Each task with the log's time at its place in the queue. A run leaves the unfinished ones.
+    pub(super) tasks: VecDeque<(u64, Task)>,
+    /// The limits for each document.
+    pub(super) budget: Budget,
+    /// True if the job only frees the index.
+    pub(super) is_last: bool,
+    pub(super) answers: Vec<(QueryTicket, Answer)>,
+    pub(super) figures: Figures,
+    /// True if the index has work that only makes queries faster.
+    pub(super) needs_tending: bool,
+}
+
+impl SearchJob {
+    /// Works for a few milliseconds, or until the end of one long query.
+    pub fn run(&mut self) {
+        let index = self.index.take().filter(|_| !self.is_last);
+        let Some(mut index) = index else {
+            return self.tasks.clear();
+        };
+        let worked = guard::catch(|| {
+            let steps = self.work(&mut index);
+            // A busy index is tended too, but less.
+            let left = JOB_STEPS.saturating_sub(steps).max(steps / 4);
+            let has_answers = !self.answers.is_empty();
+            self.needs_tending = index.tend(if has_answers {
+                left.min(steps / 4)
+            } else {
+                left
+            });
+            self.figures = index.figures();
+        });
+        self.index = worked.is_ok().then_some(index);
+    }
+
+    /// Returns the steps that it has taken.
+    fn work(&mut self, index: &mut Index) -> u64 {
+        let mut steps = 0;
+        while steps < JOB_STEPS
+            && let Some((time_ms, task)) = self.tasks.front_mut()
+        {
+            let change = match task {
+                Task::Build(build) => match build.next(&self.definition) {
+                    Some(None) => {
+                        steps += 1;
+                        continue;
+                    }
+                    next => next.flatten().map(|it| (it.key.clone(), Some(it))),
+                },
+                Task::Changes(changes) => changes.pop_first(),
+                Task::Query(..) => {
+                    index.expire(*time_ms, self.budget);
+                    None
+                }
+            };
+            if let Some((key, entry)) = change {
+                let document = entry.map(|it| Box::new(it) as Box<dyn Document>);
+                let mut budget = self.budget;
+                index.put(&key, document, *time_ms, &mut budget);
+                steps = steps.saturating_add(KEY_STEPS.max(budget.steps_taken()));
+            } else if let Some((time_ms, Task::Query(ticket, mut query))) = self.tasks.pop_front() {
+                let ran = guard::catch(|| run_query(index, &self.definition, time_ms, &mut query));
+                steps = steps.saturating_add(QUERY_STEPS.max(query.budget.steps_taken()));
+                let answer = match ran {
+                    Ok(Ok((_, Some(cursor)))) => Answer::Cursor(cursor, query),
+                    Ok(Ok((reply, None))) => Answer::Reply(reply),
+                    Ok(Err(error)) => Answer::Reply(error_reply(&error.to_string())),
+                    Err(_) => Answer::Reply(error_reply(BROKEN)),
+                };
+                self.answers.push((ticket, answer));
+            }
+        }
+        steps
+    }
+}
+
+fn run_query(
+    index: &mut Index,
+    definition: &Definition,
+    time_ms: u64,
+    query: &mut Query,
+) -> Result<(Vec<u8>, Option<Cursor>), Error> {
+    let (mut reply, budget) = (Vec::new(), &mut query.budget);
+    let out = &mut Encoder::new(&mut reply, query.protocol);
+    if query.args.is_empty() {
+        search::write_info(definition, &index.figures(), None, out);
+        return Ok((reply, None));
+    }
+    let args = Vec::from_iter(query.args.iter().map(Vec::as_slice));
+    let request = Request::parse(definition, &args, budget)?;
+    let keeps = None;
+    let part = index.run(&request, Scope { time_ms, keeps }, budget)?;
+    let cursor = request.finish(vec![part], budget, out)?;
+    Ok((reply, cursor))
+}
+
+pub(super) fn error_reply(text: &str) -> Vec<u8> {
+    let mut reply = Vec::new();
+    Encoder::new(&mut reply, Protocol::Resp2).error(text);
+    reply
+}
+
+/// Returns the reply to the queries of an index that a panic has destroyed.
+pub(super) fn broken_reply() -> Vec<u8> {
+    error_reply(BROKEN)
+}

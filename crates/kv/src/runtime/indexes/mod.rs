@@ -1,0 +1,37 @@
+//! Search indexes: replicated definitions, and contents that each node derives from its keys.
+//!
+//! A write only notes the names of its keys. Their entries then join the index's *queue*, and so does each query. A
+//! [`SearchJob`] takes the index and the front of that queue to a thread. The order of the queue lets a query see exactly
+//! the writes before it, and no lock is needed.
+//!
+//! | module | job |
+//! |---|---|
+//! | `catalogue` | the definitions and aliases |
+//! | `workers` | the queue of each index |
+//! | `job` | the work on a thread |
+//! | `document` | reads an entry for an index |
+
+mod catalogue;
+mod document;
+mod job;
+mod workers;
+
+use std::cell::RefCell;
+
+pub(crate) use self::catalogue::{Catalogue, IndexName, encode_definition};
+pub(crate) use self::document::{covers, is_path};
+pub(crate) use self::job::Query;
+pub use self::job::{QueryTicket, SearchJob};
+pub use self::workers::IndexStatus;
+pub(crate) use self::workers::Workers;
+
+/// The feature level of the `FT.*` commands.
+pub(crate) const LEVEL: u32 = 6;
+
+#[derive(Debug, Default)]
+pub(crate) struct Indexes {
+    /// A cache of the system tables.
+    pub(crate) catalogue: Catalogue,
+    /// Not part of the state. They outlive a store that a snapshot replaces.
+    pub(crate) workers: RefCell<Workers>,
+}

@@ -1,0 +1,334 @@
+//! Keeps one *worker* for each definition: its index, and the queue of its changes and queries.
+//!
+//! A worker never changes its definition, and never starts again. A new one replaces it, and it *retires*: it answers
+//! the queries that it has, and is then freed.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use resp::Encoder;
+use search::{Budget, Cursors, Definition, Figures, Index};
+
+use super::catalogue::IndexName;
+use super::document::covers;
+use super::job::{Answer, Build, Query, QueryTicket, SearchJob, Task, broken_reply};
+use crate::data::Key;
+use crate::runtime::State;
+use crate::system::{COMMAND_BYTES_MAX, COMMAND_STEPS_MAX, DATABASE_COUNT};
+
+/// The noted keys that one turn moves into the queues, unless a query needs them.
+const TURN_KEYS_MAX: usize = 4_096;
+
+/// The most tasks in one job.
+const JOB_TASKS_MAX: usize = 64;
+
+/// The state of one index at this node.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct IndexStatus {
+    pub database: u8,
+    pub name: Vec<u8>,
+    pub figures: Figures,
+    /// The share of the keys that its build has passed, until that ends.
+    pub built: Option<f64>,
+}
+
+/// A query that a handler has accepted, and its index.
+pub(crate) type Asked = (IndexName, Query);
+
+#[derive(Debug, Default)]
+pub(crate) struct Workers {
+    all: BTreeMap<u64, Worker>,
+    /// The workers that have not retired.
+    current: BTreeMap<IndexName, u64>,
+    /// The workers that may need a job.
+    woken: BTreeSet<u64>,
+    /// The last number of a worker or a query.
+    count: u64,
+    /// The query of the last read, until the gateway takes it.
+    pub(crate) asked: Option<Asked>,
+    pub(crate) cursors: Cursors,
+}
+
+#[derive(Debug)]
+struct Worker {
+    name: IndexName,
+    definition: Arc<Definition>,
+    place: Place,
+    /// Each task with the log's time at its place.
+    queue: VecDeque<(u64, Task)>,
+    is_retired: bool,
+    needs_tending: bool,
+    /// The figures and the progress of the build, as of the last job.
+    figures: Figures,
+    built: Option<f64>,
+}
+
+/// The place of a worker's index.
+#[derive(Debug)]
+enum Place {
+    Here(Box<Index>),
+    InJob,
+    /// A panic has destroyed it. It stays so until its worker retires.
+    Lost,
+}
+
+impl Workers {
+    /// Returns false if no call has anything to do.
+    #[inline]
+    pub(crate) fn are_needed(&self, state: &State) -> bool {
+        !self.all.is_empty() || state.indexes.catalogue.is_changed.get() || !self.cursors.is_empty()
+    }
+
+    /// Returns true if [`Workers::take_jobs`] should be called again at once.
+    pub(crate) fn has_work(&self, state: &State) -> bool {
+        let has_noted = |number| state.database(number).noted().len() > 0;
+        !self.woken.is_empty() || (!self.all.is_empty() && (0..DATABASE_COUNT).any(has_noted))
+    }
+
+    /// Starts and retires workers, so that they match the definitions and the databases.
+    pub(crate) fn align(&mut self, state: &State) {
+        let catalogue = &state.indexes.catalogue;
+        let is_lost = |number| !state.database(number).noted().is_watching();
+        let has_lost = |number| is_lost(number) && self.of_database(number).next().is_some();
+        if !catalogue.is_changed.take() && !(0..DATABASE_COUNT).any(has_lost) {
+            return;
+        }
+        for (name, id) in std::mem::take(&mut self.current) {
+            let worker = self.all.get_mut(&id).expect("a current worker exists");
+            let defined = catalogue.find(&name).map(|(_, it)| it);
+            if is_lost(name.database())
+                || !defined.is_some_and(|it| Arc::ptr_eq(it, &worker.definition))
+            {
+                worker.is_retired = true;
+                self.woken.insert(id);
+            } else {
+                self.current.insert(name, id);
+            }
+        }
+        let mut prefixes = vec![Vec::new(); DATABASE_COUNT.into()];
+        for (name, definition) in catalogue.definitions() {
+            prefixes[usize::from(name.database())].extend_from_slice(&definition.prefixes);
+            if !self.current.contains_key(name) {
+                self.start(state, name, definition);
+            }
+        }
+        for (number, prefixes) in (0..).zip(prefixes) {
+            state.database(number).noted().watch(prefixes);
+        }
+    }
+
+    fn start(&mut self, state: &State, name: &IndexName, definition: &Arc<Definition>) {
+        let keys = state.database(name.database()).keys().freeze();
+        let build = Task::Build(Build::new(keys, state.view_token()));
+        let worker = Worker {
+            name: name.clone(),
+            definition: Arc::clone(definition),
+            place: Place::Here(Box::new(Index::new(Arc::clone(definition)))),
+            queue: VecDeque::from([(state.time_ms(), build)]),
+            is_retired: false,
+            needs_tending: false,
+            figures: Figures::default(),
+            built: Some(0.0),
+        };
+        self.count += 1;
+        self.all.insert(self.count, worker);
+        self.current.insert(name.clone(), self.count);
+        self.woken.insert(self.count);
+    }
+
+    /// Moves up to `count_max` noted keys of a database into the queues. Returns their number.
+    pub(crate) fn take_noted(&mut self, state: &State, number: u8, count_max: usize) -> usize {
+        let (database, mut count) = (state.database(number), 0);
+        if database.noted().len() == 0 {
+            return 0;
+        }
+        let ids = Vec::from_iter(self.of_database(number));
+        while count < count_max
+            && let Some(key) = database.noted().pop()
+        {
+            let entry = database.raw(&key);
+            for id in &ids {
+                let worker = self.all.get_mut(id).expect("a current worker exists");
+                if worker.definition.covers(&key) {
+                    let entry = entry.filter(|it| covers(&worker.definition, *it));
+                    worker.change(key.clone(), entry.map(|it| it.to_entry()), state.time_ms());
+                    self.woken.insert(*id);
+                }
+            }
+            count += 1;
+        }
+        count
+    }
+
+    /// Adds the query of the last read to its queue.
+    pub(crate) fn queue_asked(&mut self, time_ms: u64) -> Option<QueryTicket> {
+        let (name, query) = self.asked.take()?;
+        let worker = *self.current.get(&name)?;
+        self.count += 1;
+        let number = self.count;
+        let ticket = QueryTicket { worker, number };
+        let queue = &mut self.all.get_mut(&worker)?.queue;
+        queue.push_back((time_ms, Task::Query(ticket, query)));
+        self.woken.insert(worker);
+        Some(ticket)
+    }
+
+    /// Makes a job of each index that has work. It drops the queries that nobody waits for.
+    pub(crate) fn take_jobs(
+        &mut self,
+        state: &State,
+        is_wanted: &dyn Fn(QueryTicket) -> bool,
+        (jobs, answers): (&mut Vec<SearchJob>, &mut Vec<(QueryTicket, Vec<u8>)>),
+    ) {
+        // A paused write may have changed a key in part.
+        if !state.is_paused() && !state.is_in_transaction() {
+            self.align(state);
+            let mut left = TURN_KEYS_MAX;
+            (0..DATABASE_COUNT).for_each(|number| left -= self.take_noted(state, number, left));
+        }
+        let budget = budget_of(state);
+        for id in std::mem::take(&mut self.woken) {
+            let Some(worker) = self.all.get_mut(&id) else {
+                continue;
+            };
+            if let Place::Lost = worker.place {
+                let tickets = worker.queue.drain(..).filter_map(|it| it.1.ticket());
+                answers.extend(tickets.map(|it| (it, broken_reply())));
+            }
+            jobs.extend(worker.take_job(id, budget, is_wanted));
+            let has_ended = jobs.last().is_some_and(|it| it.worker == id && it.is_last);
+            if has_ended || (worker.is_retired && matches!(worker.place, Place::Lost)) {
+                self.all.remove(&id);
+            }
+        }
+    }
+
+    /// Takes a job back, and adds the replies that it has made.
+    pub(crate) fn end_job(
+        &mut self,
+        mut job: SearchJob,
+        now_ms: u64,
+        answers: &mut Vec<(QueryTicket, Vec<u8>)>,
+    ) {
+        let Some(worker) = self.all.get_mut(&job.worker) else {
+            return;
+        };
+        worker.built = match job.tasks.front() {
+            Some((_, Task::Build(build))) if job.index.is_some() => Some(build.progress()),
+            _ => None,
+        };
+        (job.tasks.into_iter().rev()).for_each(|task| worker.queue.push_front(task));
+        worker.place = job.index.map_or(Place::Lost, Place::Here);
+        (worker.figures, worker.needs_tending) = (job.figures, job.needs_tending);
+        self.woken.insert(job.worker);
+        for (ticket, answer) in job.answers.drain(..) {
+            let reply = match answer {
+                Answer::Reply(reply) => reply,
+                Answer::Cursor(cursor, query) => {
+                    let (mut reply, index) = (Vec::new(), worker.name.as_bytes());
+                    let out = &mut Encoder::new(&mut reply, query.protocol);
+                    self.cursors.open(cursor, index, (now_ms, query.seed), out);
+                    reply
+                }
+            };
+            answers.push((ticket, reply));
+        }
+    }
+
+    /// Returns the state of a current index.
+    pub(crate) fn status(&self, name: &IndexName) -> Option<IndexStatus> {
+        Some(self.all.get(self.current.get(name)?)?.status())
+    }
+
+    pub(crate) fn statuses(&self) -> Vec<IndexStatus> {
+        let names = self.current.keys();
+        names.filter_map(|name| self.status(name)).collect()
+    }
+
+    /// Returns the state of the index that has a query.
+    pub(crate) fn status_of(&self, ticket: QueryTicket) -> Option<IndexStatus> {
+        self.all.get(&ticket.worker).map(Worker::status)
+    }
+
+    fn of_database(&self, number: u8) -> impl Iterator<Item = u64> {
+        let later = self.current.range(IndexName::new(number, b"")..);
+        let own = later.take_while(move |(name, _)| name.database() == number);
+        own.map(|(_, id)| *id)
+    }
+}
+
+impl Worker {
+    /// Queues the latest entry of a key. It replaces an earlier one that no query needs.
+    fn change(&mut self, key: Key, entry: Option<crate::data::Entry>, time_ms: u64) {
+        match self.queue.back_mut() {
+            Some((time, Task::Changes(changes))) => {
+                *time = time_ms;
+                changes.insert(key, entry);
+            }
+            _ => (self.queue).push_back((time_ms, Task::Changes(BTreeMap::from([(key, entry)])))),
+        }
+    }
+
+    fn take_job(
+        &mut self,
+        id: u64,
+        budget: Budget,
+        is_wanted: &dyn Fn(QueryTicket) -> bool,
+    ) -> Option<SearchJob> {
+        let Place::Here(_) = self.place else {
+            return None;
+        };
+        let mut tickets = self.queue.iter().filter_map(|(_, task)| task.ticket());
+        let is_last = self.is_retired && !tickets.any(is_wanted);
+        if self.queue.is_empty() && !self.needs_tending && !is_last {
+            return None;
+        }
+        let count = match is_last {
+            true => self.queue.len(),
+            false => self.queue.len().min(JOB_TASKS_MAX),
+        };
+        let tasks = self.queue.drain(..count);
+        let tasks = tasks.filter(|(_, task)| task.ticket().is_none_or(is_wanted));
+        let Place::Here(index) = std::mem::replace(&mut self.place, Place::InJob) else {
+            unreachable!("the index was here");
+        };
+        Some(SearchJob {
+            worker: id,
+            definition: Arc::clone(&self.definition),
+            index: Some(index),
+            tasks: tasks.collect(),
+            budget,
+            is_last,
+            answers: Vec::new(),
+            figures: Figures::default(),
+            needs_tending: false,
+        })
+    }
+
+    fn status(&self) -> IndexStatus {
+        IndexStatus {
+            database: self.name.database(),
+            name: self.name.name().to_vec(),
+            figures: self.figures.clone(),
+            built: self.built,
+        }
+    }
+}
+
+impl Task {
+    fn ticket(&self) -> Option<QueryTicket> {
+        match self {
+            Task::Query(ticket, _) => Some(*ticket),
+            Task::Build(_) | Task::Changes(_) => None,
+        }
+    }
+}
+
+/// Returns the limits of one document.
+fn budget_of(state: &State) -> Budget {
+    Budget::new(
+        state.setting(&COMMAND_STEPS_MAX),
+        state.setting(&COMMAND_BYTES_MAX),
+    )
+}

@@ -1,0 +1,57 @@
+//! Lets a node drive its search indexes: see [`SearchJob`].
+
+use super::Store;
+use crate::runtime::indexes::{IndexStatus, QueryTicket, SearchJob};
+
+impl Store {
+    /// Queues the query that the last read has accepted. Its answer replaces that read's reply.
+    pub fn take_query(&self) -> Option<QueryTicket> {
+        (self.state.indexes.workers.borrow_mut()).queue_asked(self.time_ms())
+    }
+
+    /// Returns false while this node has no index, so that the other calls have nothing to do.
+    #[inline]
+    pub fn has_indexes(&self) -> bool {
+        self.state.indexes.workers.borrow().are_needed(&self.state)
+    }
+
+    /// Adds the jobs that should run now, and the answers that need none. Call it after each turn.
+    pub fn take_search_jobs(
+        &self,
+        now_ms: u64,
+        is_wanted: &dyn Fn(QueryTicket) -> bool,
+        taken: (&mut Vec<SearchJob>, &mut Vec<(QueryTicket, Vec<u8>)>),
+    ) {
+        let mut workers = self.state.indexes.workers.borrow_mut();
+        workers.cursors.expire(now_ms);
+        workers.take_jobs(&self.state, is_wanted, taken);
+    }
+
+    /// Takes a job that has run. Returns the replies to its queries.
+    pub fn end_search_job(&self, now_ms: u64, job: SearchJob) -> Vec<(QueryTicket, Vec<u8>)> {
+        let mut answers = Vec::new();
+        (self.state.indexes.workers.borrow_mut()).end_job(job, now_ms, &mut answers);
+        answers
+    }
+
+    /// Returns true if [`Store::take_search_jobs`] has more to do.
+    #[inline]
+    pub fn has_search_work(&self) -> bool {
+        self.state.indexes.workers.borrow().has_work(&self.state)
+    }
+
+    /// Returns the state of each index at this node.
+    pub fn index_statuses(&self) -> Vec<IndexStatus> {
+        self.state.indexes.workers.borrow().statuses()
+    }
+
+    /// Returns the state of the index for which a query waits.
+    pub fn index_status_of(&self, ticket: QueryTicket) -> Option<IndexStatus> {
+        self.state.indexes.workers.borrow().status_of(ticket)
+    }
+
+    /// Takes over the queries and cursors of the store that this one replaces. Its indexes are built again.
+    pub fn continue_searches(&mut self, old: &Store) {
+        self.state.indexes.workers.swap(&old.state.indexes.workers);
+    }
+}

@@ -1,0 +1,67 @@
+//! Counts the work and the memory of one query, or of indexing one document.
+
+use crate::Error;
+
+/// The limits of one piece of work. A *step* is about 30 ns, as in the budget of a command.
+#[derive(Clone, Copy, Debug)]
+pub struct Budget {
+    steps: u64,
+    steps_max: u64,
+    bytes: u64,
+    bytes_max: u64,
+}
+
+impl Budget {
+    pub const UNLIMITED: Budget = Budget::new(u64::MAX, u64::MAX);
+
+    pub const fn new(steps_max: u64, bytes_max: u64) -> Budget {
+        Budget {
+            steps: 0,
+            steps_max,
+            bytes: 0,
+            bytes_max,
+        }
+    }
+
+    /// # Errors
+    /// Fails once the steps exceed their limit.
+    #[inline]
+    pub fn charge(&mut self, steps: usize) -> Result<(), Error> {
+        self.steps = self.steps.saturating_add(steps as u64);
+        match self.steps <= self.steps_max {
+            true => Ok(()),
+            false => Err(Error::Steps(self.steps_max)),
+        }
+    }
+
+    /// Charges memory before it is allocated.
+    ///
+    /// # Errors
+    /// Fails once the bytes exceed their limit.
+    #[inline]
+    pub fn charge_bytes(&mut self, bytes: usize) -> Result<(), Error> {
+        self.bytes = self.bytes.saturating_add(bytes as u64);
+        match self.bytes <= self.bytes_max {
+            true => Ok(()),
+            false => Err(Error::Bytes(self.bytes_max)),
+        }
+    }
+
+    /// Takes back the charge for memory that was freed.
+    #[inline]
+    pub fn release_bytes(&mut self, bytes: usize) {
+        self.bytes = self.bytes.saturating_sub(bytes as u64);
+    }
+
+    pub fn steps_taken(&self) -> u64 {
+        self.steps
+    }
+
+    pub fn steps_left(&self) -> u64 {
+        self.steps_max.saturating_sub(self.steps)
+    }
+
+    pub fn bytes_left(&self) -> u64 {
+        self.bytes_max.saturating_sub(self.bytes)
+    }
+}

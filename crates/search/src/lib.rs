@@ -1,0 +1,23 @@
+//! Schemas, indexes and queries of the `FT.*` commands.
+//!
+//! An answer depends only on the documents and the [`Definition`]. An [`Index`] only makes it faster, so every node gives
+//! the same complete answer, or an error. The one exception is the approximate neighbours of a large `HNSW` field.
+//!
+//! A query has three steps. [`Request::parse`] checks it. [`Index::run`] makes a [`Part`] from the documents of one
+//! shard. [`Request::finish`] joins the parts, and writes the reply.
+//!
+//! The crate has no I/O, clock or thread. It reads keys only through [`Document`], and charges all work to a [`Budget`].
+
+#![forbid(unsafe_code)]
+
+mod budget;
+mod document;
+mod error;
+mod outline;
+
+pub use self::budget::Budget;
+pub use self::document::{Document, Item, Path};
+pub use self::error::Error;
+pub use self::outline::{
+    Cursor, Cursors, Definition, Figures, Index, Part, Request, Scope, Source, write_info,
+};

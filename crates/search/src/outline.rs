@@ -1,0 +1,182 @@
+//! The signatures that `kv` calls. Each owner moves its items to a module of their own, and this file goes.
+
+#![allow(unused_variables, clippy::type_complexity, clippy::missing_errors_doc)]
+
+use std::sync::Arc;
+
+use resp::Encoder;
+
+use crate::{Budget, Document, Error};
+
+const UNBUILT: Error = Error::Unsupported(std::borrow::Cow::Borrowed("this yet"));
+
+// Owner: syntax.
+
+/// The type of the keys that an index covers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Source {
+    Hash,
+    Json,
+}
+
+/// The arguments of FT.CREATE. Replicas must agree on which are valid, so that is part of the log's meaning.
+#[derive(Debug)]
+pub struct Definition {
+    pub name: Vec<u8>,
+    pub source: Source,
+    /// At least one. The empty prefix covers all keys.
+    pub prefixes: Vec<Vec<u8>>,
+}
+
+impl Definition {
+    /// Parses the arguments of FT.CREATE, from the index's name on. `is_path` checks a JSON path.
+    pub fn parse(args: &[&[u8]], is_path: fn(&[u8]) -> bool) -> Result<Definition, Error> {
+        Err(UNBUILT)
+    }
+
+    /// Applies the arguments of FT.ALTER behind the index's name.
+    pub fn alter(&self, args: &[&[u8]], is_path: fn(&[u8]) -> bool) -> Result<Definition, Error> {
+        Err(UNBUILT)
+    }
+
+    /// Returns arguments from which [`Definition::parse`], and RediSearch, make the same definition.
+    pub fn to_args(&self) -> Vec<Vec<u8>> {
+        Vec::new()
+    }
+
+    pub fn covers(&self, key: &[u8]) -> bool {
+        self.prefixes.iter().any(|it| key.starts_with(it))
+    }
+}
+
+/// Writes the reply of FT.INFO. `built` is the share of the keys that an unfinished build has passed.
+pub fn write_info(
+    definition: &Definition,
+    figures: &Figures,
+    built: Option<f64>,
+    out: &mut Encoder<'_>,
+) {
+}
+
+/// A checked FT.SEARCH or FT.AGGREGATE.
+#[derive(Debug)]
+pub struct Request;
+
+impl Request {
+    /// Parses a whole request, with its command's name.
+    pub fn parse(
+        definition: &Definition,
+        args: &[&[u8]],
+        budget: &mut Budget,
+    ) -> Result<Request, Error> {
+        Err(UNBUILT)
+    }
+
+    /// Joins the parts of all shards, and writes the reply. With WITHCURSOR, returns the rows instead.
+    pub fn finish(
+        &self,
+        parts: Vec<Part>,
+        budget: &mut Budget,
+        out: &mut Encoder<'_>,
+    ) -> Result<Option<Cursor>, Error> {
+        Err(UNBUILT)
+    }
+}
+
+/// One shard's share of an answer.
+#[derive(Debug, borsh::BorshSerialize, borsh::BorshDeserialize)]
+pub struct Part;
+
+// Owner: index.
+
+/// The size of an index. Those of several shards can be added.
+#[derive(Clone, Debug, Default, borsh::BorshSerialize, borsh::BorshDeserialize)]
+pub struct Figures {
+    pub document_count: u64,
+    /// The documents that are covered but not indexed.
+    pub failure_count: u64,
+    pub bytes: u64,
+}
+
+/// The documents that a query may see.
+#[derive(Clone, Copy)]
+pub struct Scope<'a> {
+    /// The log's time. It never goes back for one index.
+    pub time_ms: u64,
+    /// Selects keys, if the shard answers only for some slots.
+    pub keeps: Option<&'a dyn Fn(&[u8]) -> bool>,
+}
+
+#[derive(Debug)]
+pub struct Index;
+
+impl Index {
+    pub fn new(definition: Arc<Definition>) -> Index {
+        Index
+    }
+
+    /// Replaces or removes the document of a key. One that exceeds the budget counts as failed.
+    pub fn put(
+        &mut self,
+        key: &[u8],
+        document: Option<Box<dyn Document>>,
+        time_ms: u64,
+        budget: &mut Budget,
+    ) {
+    }
+
+    /// Drops the documents and fields that have expired. `budget` is the limit for each document.
+    pub fn expire(&mut self, time_ms: u64, budget: Budget) {}
+
+    /// Does about `steps` of the work that only makes queries faster. Returns true if more remains.
+    pub fn tend(&mut self, steps: u64) -> bool {
+        false
+    }
+
+    /// Runs a query. The caller has called [`Index::expire`] with its time.
+    pub fn run(
+        &mut self,
+        request: &Request,
+        scope: Scope<'_>,
+        budget: &mut Budget,
+    ) -> Result<Part, Error> {
+        Err(UNBUILT)
+    }
+
+    /// Takes time in proportion to the fields, not to the documents.
+    pub fn figures(&self) -> Figures {
+        Figures::default()
+    }
+}
+
+// Owner: aggregate.
+
+/// The finished rows of an FT.AGGREGATE with WITHCURSOR.
+#[derive(Debug)]
+pub struct Cursor;
+
+/// The open cursors of one node, within a limit of bytes and of idle time.
+#[derive(Debug, Default)]
+pub struct Cursors;
+
+impl Cursors {
+    /// Writes the first page, and keeps the others. `index` tells the owners of cursors apart, and `seed` is random.
+    pub fn open(
+        &mut self,
+        cursor: Cursor,
+        index: &[u8],
+        (now_ms, seed): (u64, u64),
+        out: &mut Encoder<'_>,
+    ) {
+    }
+
+    /// Answers `FT.CURSOR READ|DEL index id [COUNT count]`.
+    pub fn answer(&mut self, args: &[&[u8]], index: &[u8], now_ms: u64, out: &mut Encoder<'_>) {}
+
+    /// Drops the cursors that have been idle for too long.
+    pub fn expire(&mut self, now_ms: u64) {}
+
+    pub fn is_empty(&self) -> bool {
+        true
+    }
+}
