@@ -14,6 +14,7 @@ mod budget;
 mod document;
 mod error;
 mod outline;
+pub mod vector;
 
 pub use self::budget::Budget;
 pub use self::document::{Document, Item, Path};
