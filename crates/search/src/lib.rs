@@ -10,15 +10,20 @@
 
 #![forbid(unsafe_code)]
 
+pub mod arguments;
 mod budget;
 mod document;
 mod error;
+pub mod hits;
 mod outline;
+pub mod query;
+mod request;
+pub mod schema;
 pub mod vector;
 
 pub use self::budget::Budget;
 pub use self::document::{Document, Item, Path};
 pub use self::error::Error;
-pub use self::outline::{
-    Cursor, Cursors, Definition, Figures, Index, Part, Request, Scope, Source, write_info,
-};
+pub use self::outline::{Cursor, Cursors, Figures, Index, Scope, write_info};
+pub use self::request::{Part, Request};
+pub use self::schema::{Definition, Source};

@@ -6,48 +6,11 @@ use std::sync::Arc;
 
 use resp::Encoder;
 
-use crate::{Budget, Document, Error};
+use crate::{Budget, Definition, Document, Error, Part, Request};
 
 const UNBUILT: Error = Error::Unsupported(std::borrow::Cow::Borrowed("this yet"));
 
 // Owner: syntax.
-
-/// The type of the keys that an index covers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Source {
-    Hash,
-    Json,
-}
-
-/// The arguments of FT.CREATE. Replicas must agree on which are valid, so that is part of the log's meaning.
-#[derive(Debug)]
-pub struct Definition {
-    pub name: Vec<u8>,
-    pub source: Source,
-    /// At least one. The empty prefix covers all keys.
-    pub prefixes: Vec<Vec<u8>>,
-}
-
-impl Definition {
-    /// Parses the arguments of FT.CREATE, from the index's name on. `is_path` checks a JSON path.
-    pub fn parse(args: &[&[u8]], is_path: fn(&[u8]) -> bool) -> Result<Definition, Error> {
-        Err(UNBUILT)
-    }
-
-    /// Applies the arguments of FT.ALTER behind the index's name.
-    pub fn alter(&self, args: &[&[u8]], is_path: fn(&[u8]) -> bool) -> Result<Definition, Error> {
-        Err(UNBUILT)
-    }
-
-    /// Returns arguments from which [`Definition::parse`], and RediSearch, make the same definition.
-    pub fn to_args(&self) -> Vec<Vec<u8>> {
-        Vec::new()
-    }
-
-    pub fn covers(&self, key: &[u8]) -> bool {
-        self.prefixes.iter().any(|it| key.starts_with(it))
-    }
-}
 
 /// Writes the reply of FT.INFO. `built` is the share of the keys that an unfinished build has passed.
 pub fn write_info(
@@ -57,35 +20,6 @@ pub fn write_info(
     out: &mut Encoder<'_>,
 ) {
 }
-
-/// A checked FT.SEARCH or FT.AGGREGATE.
-#[derive(Debug)]
-pub struct Request;
-
-impl Request {
-    /// Parses a whole request, with its command's name.
-    pub fn parse(
-        definition: &Definition,
-        args: &[&[u8]],
-        budget: &mut Budget,
-    ) -> Result<Request, Error> {
-        Err(UNBUILT)
-    }
-
-    /// Joins the parts of all shards, and writes the reply. With WITHCURSOR, returns the rows instead.
-    pub fn finish(
-        &self,
-        parts: Vec<Part>,
-        budget: &mut Budget,
-        out: &mut Encoder<'_>,
-    ) -> Result<Option<Cursor>, Error> {
-        Err(UNBUILT)
-    }
-}
-
-/// One shard's share of an answer.
-#[derive(Debug, borsh::BorshSerialize, borsh::BorshDeserialize)]
-pub struct Part;
 
 // Owner: index.
 

@@ -1,0 +1,99 @@
+//! The definition of an index: the keys that it covers, and its fields.
+
+mod field;
+mod language;
+
+use crate::{Error, Path};
+
+pub use self::field::{Field, FieldKind, TagOptions, TextOptions, VectorOptions};
+pub use self::language::Language;
+
+/// The words that an index ignores, unless STOPWORDS names others. They are sorted.
+const STOP_WORDS: [&str; 33] = [
+    "a", "an", "and", "are", "as", "at", "be", "but", "by", "for", "if", "in", "into", "is", "it",
+    "no", "not", "of", "on", "or", "such", "that", "the", "their", "then", "there", "these",
+    "they", "this", "to", "was", "will", "with",
+];
+
+/// The arguments of FT.CREATE. Replicas must agree on which are valid, so that is part of the log's meaning.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Definition {
+    pub name: Vec<u8>,
+    pub source: Source,
+    /// At least one. The empty prefix covers all keys.
+    pub prefixes: Vec<Vec<u8>>,
+    /// The language of documents that name none, and of queries.
+    pub language: Language,
+    pub language_field: Option<Path>,
+    /// The factor, from 0 to 1, in the scores of documents that have none of their own.
+    pub score: f64,
+    pub score_field: Option<Path>,
+    /// The words of STOPWORDS, sorted and with ASCII letters in lower case.
+    pub stop_words: Option<Vec<Vec<u8>>>,
+    pub flags: Flags,
+    /// A query names a field by its position here.
+    pub fields: Vec<Field>,
+}
+
+/// The type of the keys that an index covers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Source {
+    Hash,
+    Json,
+}
+
+/// The options with which RediSearch trades features for memory. Only `no_frequencies` concerns an index.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Flags {
+    pub no_offsets: bool,
+    pub no_highlights: bool,
+    pub no_fields: bool,
+    /// Each word of a document counts once in its score.
+    pub no_frequencies: bool,
+    pub max_text_fields: bool,
+}
+
+impl Definition {
+    /// Parses the arguments of FT.CREATE, from the index's name on. `is_path` checks a JSON path.
+    ///
+    /// # Errors
+    /// Fails if an argument is malformed, or names a feature that is left out.
+    pub fn parse(_args: &[&[u8]], _is_path: fn(&[u8]) -> bool) -> Result<Definition, Error> {
+        Err(Error::Unsupported("this yet".into()))
+    }
+
+    /// Applies the arguments of FT.ALTER behind the index's name.
+    ///
+    /// # Errors
+    /// Fails like [`Definition::parse`].
+    pub fn alter(&self, _args: &[&[u8]], _is_path: fn(&[u8]) -> bool) -> Result<Definition, Error> {
+        Err(Error::Unsupported("this yet".into()))
+    }
+
+    /// Returns arguments from which [`Definition::parse`], and RediSearch, make the same definition.
+    pub fn to_args(&self) -> Vec<Vec<u8>> {
+        Vec::new()
+    }
+
+    pub fn covers(&self, key: &[u8]) -> bool {
+        self.prefixes.iter().any(|it| key.starts_with(it))
+    }
+
+    /// Returns the position of the field that queries call `name`.
+    pub fn position(&self, name: &[u8]) -> Option<usize> {
+        self.fields.iter().position(|it| it.name == name)
+    }
+
+    /// Tests a word that is in lower case.
+    pub fn is_stop_word(&self, word: &[u8]) -> bool {
+        match &self.stop_words {
+            Some(words) => words.binary_search_by(|it| it[..].cmp(word)).is_ok(),
+            None => {
+                word.len() <= 5
+                    && STOP_WORDS
+                        .binary_search_by(|it| it.as_bytes().cmp(word))
+                        .is_ok()
+            }
+        }
+    }
+}
