@@ -10,6 +10,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod aggregate;
 pub mod arguments;
 mod budget;
 mod document;
@@ -21,9 +22,10 @@ mod request;
 pub mod schema;
 pub mod vector;
 
+pub use self::aggregate::{Cursor, Cursors};
 pub use self::budget::Budget;
 pub use self::document::{Document, Item, Path};
 pub use self::error::Error;
-pub use self::outline::{Cursor, Cursors, Figures, Index, Scope, write_info};
+pub use self::outline::{Figures, Index, Scope, write_info};
 pub use self::request::{Part, Request};
 pub use self::schema::{Definition, Source};

@@ -82,35 +82,3 @@ impl Index {
         Figures::default()
     }
 }
-
-// Owner: aggregate.
-
-/// The finished rows of an FT.AGGREGATE with WITHCURSOR.
-#[derive(Debug)]
-pub struct Cursor;
-
-/// The open cursors of one node, within a limit of bytes and of idle time.
-#[derive(Debug, Default)]
-pub struct Cursors;
-
-impl Cursors {
-    /// Writes the first page, and keeps the others. `index` tells the owners of cursors apart, and `seed` is random.
-    pub fn open(
-        &mut self,
-        cursor: Cursor,
-        index: &[u8],
-        (now_ms, seed): (u64, u64),
-        out: &mut Encoder<'_>,
-    ) {
-    }
-
-    /// Answers `FT.CURSOR READ|DEL index id [COUNT count]`.
-    pub fn answer(&mut self, args: &[&[u8]], index: &[u8], now_ms: u64, out: &mut Encoder<'_>) {}
-
-    /// Drops the cursors that have been idle for too long.
-    pub fn expire(&mut self, now_ms: u64) {}
-
-    pub fn is_empty(&self) -> bool {
-        true
-    }
-}

@@ -3,6 +3,7 @@
 use borsh::{BorshDeserialize, BorshSerialize};
 use resp::Encoder;
 
+use crate::aggregate::{Aggregation, Rows};
 use crate::hits::{Hits, Search};
 use crate::{Budget, Cursor, Definition, Error};
 
@@ -10,12 +11,14 @@ use crate::{Budget, Cursor, Definition, Error};
 #[derive(Debug)]
 pub enum Request {
     Search(Search),
+    Aggregate(Aggregation),
 }
 
 /// One shard's share of an answer.
 #[derive(Debug, BorshSerialize, BorshDeserialize)]
 pub enum Part {
     Hits(Hits),
+    Rows(Rows),
 }
 
 impl Request {

@@ -1,0 +1,387 @@
+//! Turns the clauses of FT.AGGREGATE into steps, and the names of columns into cells.
+
+use std::collections::BTreeMap;
+
+use super::expression::Expression;
+use super::group::{Grouping, Reducer, Statistic};
+use super::load::{Form, Input};
+use super::reply::Column;
+use super::steps::{Arrangement, Step};
+use super::value::quoted;
+use super::words::{Clause, Reduction, Words};
+use crate::arguments::{Arguments, is};
+use crate::query::Query;
+use crate::schema::{Field, FieldKind};
+use crate::{Budget, Definition, Error, Path, Source};
+
+/// The most GROUPBY steps of a request. It bounds the nesting of lists.
+const GROUPINGS_MAX: usize = 32;
+
+/// The rows that SORTBY keeps without MAX or LIMIT, as in RediSearch.
+const SORTED_COUNT: usize = 10;
+
+const SAMPLE_SIZE_MAX: u64 = 1_000;
+
+#[derive(Debug, Default)]
+pub(super) struct Plan {
+    /// The values that shards load, each with its cell.
+    pub(super) inputs: Vec<(usize, Input)>,
+    /// True if the reply has all other fields of each document.
+    pub(super) loads_all: bool,
+    pub(super) steps: Vec<Step>,
+    /// The cells of each row.
+    pub(super) width: usize,
+    /// The columns of the reply.
+    pub(super) columns: Vec<Column>,
+}
+
+/// A *stage* is the steps between two GROUPBY. Each has its own columns.
+struct Planner<'a> {
+    definition: &'a Definition,
+    /// Dialects above 2 print all matches of a JSON path as an array. Steps still use the first.
+    prints_arrays: bool,
+    plan: Plan,
+    /// The position in `plan.columns` and the cell of each name of this stage.
+    names: BTreeMap<Vec<u8>, (usize, usize)>,
+    cell_count: usize,
+    grouping_count: usize,
+    /// The position of this stage's last SORTBY or LIMIT.
+    arranged_at: Option<usize>,
+}
+
+impl Plan {
+    pub(super) fn new(
+        definition: &Definition,
+        query: &Query,
+        words: &Words<'_>,
+        budget: &mut Budget,
+    ) -> Result<Plan, Error> {
+        let mut planner = Planner {
+            definition,
+            prints_arrays: definition.source == Source::Json && query.dialect > 2,
+            plan: Plan {
+                loads_all: words.loads_all,
+                ..Plan::default()
+            },
+            names: BTreeMap::new(),
+            cell_count: 0,
+            grouping_count: 0,
+            arranged_at: None,
+        };
+        for (position, name) in query.distance_names.iter().enumerate() {
+            planner.add_input(name, Input::Distance(position));
+        }
+        if words.adds_scores {
+            planner.add_input(b"__score", Input::Score);
+        }
+        for clause in &words.clauses {
+            planner.add_clause(clause, budget)?;
+        }
+        Ok(planner.plan)
+    }
+}
+
+impl<'a> Planner<'a> {
+    fn add_clause(&mut self, clause: &Clause<'_>, budget: &mut Budget) -> Result<(), Error> {
+        match *clause {
+            Clause::Load(names) => self.load(names, budget)?,
+            Clause::Apply { expression, name } => {
+                let expression = self.expression(expression, budget)?;
+                let cell = self.add_column(name);
+                self.plan.steps.push(Step::Apply(expression, cell));
+            }
+            Clause::Filter(expression) => {
+                let expression = self.expression(expression, budget)?;
+                self.plan.steps.push(Step::Filter(expression));
+            }
+            Clause::Group {
+                keys,
+                ref reductions,
+            } => self.group(keys, reductions, budget)?,
+            Clause::Sort { keys, max } => self.sort(keys, max, budget)?,
+            Clause::Limit { offset, count } => {
+                // As in RediSearch, LIMIT belongs to an earlier SORTBY, and replaces its MAX.
+                let arrangement = self.arrangement();
+                (arrangement.offset, arrangement.count) = (offset, count);
+            }
+        }
+        Ok(())
+    }
+
+    fn load(&mut self, names: &[&[u8]], budget: &mut Budget) -> Result<(), Error> {
+        if self.grouping_count > 0 {
+            return Err(Error::invalid(
+                "LOAD cannot be applied after projectors or reducers",
+            ));
+        }
+        let args = &mut Arguments::new(names);
+        while let Some(path) = args.take().map(without_at) {
+            let name = match args.accept("AS") {
+                true => args.take().ok_or(Error::invalid(
+                    "LOAD path AS name - must be accompanied with NAME",
+                ))?,
+                false => path,
+            };
+            let input = match self.field(path, budget)? {
+                _ if self.names.contains_key(name) => continue,
+                Some(field) => Input::Field(field.path.clone(), self.form(field, false)),
+                None if path == b"__key" => Input::Key,
+                None if self.definition.source == Source::Hash => {
+                    Input::Field(Path::new(path), Form::Plain)
+                }
+                None if path.starts_with(b"$") => Input::Field(Path::new(path), Form::Plain),
+                None => Input::Nothing,
+            };
+            self.add_input(name, input);
+        }
+        Ok(())
+    }
+
+    fn expression(&mut self, text: &[u8], budget: &mut Budget) -> Result<Expression, Error> {
+        let resolve = &mut |name: &[u8], budget: &mut Budget| {
+            self.cell(name, "not loaded nor in pipeline", budget)
+        };
+        Expression::parse(text, resolve, budget)
+    }
+
+    fn sort(&mut self, words: &[&[u8]], max: usize, budget: &mut Budget) -> Result<(), Error> {
+        let mut keys = Vec::<(usize, bool)>::new();
+        for word in words {
+            match (word.strip_prefix(b"@"), keys.last_mut()) {
+                (Some(name), _) => {
+                    keys.push((self.cell(name, "not loaded nor in schema", budget)?, false))
+                }
+                (_, Some(key)) if is(word, "ASC") || is(word, "DESC") => key.1 = is(word, "DESC"),
+                _ => {
+                    return Err(Error::invalid(format!(
+                        "MISSING ASC or DESC after sort field ({})",
+                        quoted(word)
+                    )));
+                }
+            }
+        }
+        // As in RediSearch, an earlier LIMIT of the stage applies to the sorted rows.
+        let (offset, count) = match self.arranged_at.take().map(|it| &mut self.plan.steps[it]) {
+            Some(Step::Arrange(limit)) if limit.keys.is_empty() => {
+                let limit = std::mem::take(limit);
+                (limit.offset, limit.count)
+            }
+            _ => (0, SORTED_COUNT),
+        };
+        let count = if max > 0 { max } else { count };
+        *self.arrangement() = Arrangement {
+            keys,
+            offset,
+            count,
+        };
+        Ok(())
+    }
+
+    /// Returns the stage's last SORTBY or LIMIT, or adds one that changes nothing.
+    fn arrangement(&mut self) -> &mut Arrangement {
+        let steps = &mut self.plan.steps;
+        let position = *self.arranged_at.get_or_insert_with(|| {
+            steps.push(Step::Arrange(Arrangement::default()));
+            steps.len() - 1
+        });
+        match &mut steps[position] {
+            Step::Arrange(arrangement) => arrangement,
+            other => unreachable!("{other:?} is no arrangement"),
+        }
+    }
+
+    fn group(
+        &mut self,
+        keys: &[&[u8]],
+        reductions: &[Reduction<'_>],
+        budget: &mut Budget,
+    ) -> Result<(), Error> {
+        if self.grouping_count == GROUPINGS_MAX {
+            return Err(Error::Unsupported(
+                format!("more than {GROUPINGS_MAX} GROUPBY steps").into(),
+            ));
+        }
+        let (mut grouping, mut names) = (
+            Grouping {
+                keys: Vec::new(),
+                reducers: Vec::new(),
+            },
+            Vec::new(),
+        );
+        self.plan.loads_all = false;
+        for key in keys {
+            let Some(name) = key.strip_prefix(b"@") else {
+                let key = quoted(key);
+                return Err(Error::invalid(format!(
+                    "Bad arguments for GROUPBY: Unknown property `{key}`. Did you mean `@{key}`?"
+                )));
+            };
+            grouping
+                .keys
+                .push(self.cell(name, "not loaded nor in schema", budget)?);
+            names.push(name.to_vec());
+        }
+        for reduction in reductions {
+            grouping.reducers.push(self.reducer(reduction, budget)?);
+            names.push(
+                reduction
+                    .name
+                    .map_or_else(|| generated_name(reduction), <[u8]>::to_vec),
+            );
+        }
+        self.plan.steps.push(Step::Group(grouping));
+        self.plan.columns.clear();
+        self.names.clear();
+        (self.cell_count, self.arranged_at) = (0, None);
+        self.grouping_count += 1;
+        for name in names {
+            if self.names.contains_key(&name) {
+                return Err(Error::invalid(format!(
+                    "Property `{}` specified more than once",
+                    quoted(&name)
+                )));
+            }
+            self.add_column(&name);
+        }
+        Ok(())
+    }
+
+    fn reducer(
+        &mut self,
+        reduction: &Reduction<'_>,
+        budget: &mut Budget,
+    ) -> Result<Reducer, Error> {
+        let function = quoted(reduction.function).to_ascii_uppercase();
+        let args = &mut Arguments::new(reduction.arguments);
+        let mut cell = |args: &mut Arguments<'_>| {
+            let missing = || Error::invalid(format!("Missing arguments for {function}"));
+            let name = without_at(args.take().ok_or_else(missing)?);
+            self.cell(name, "not present in document or pipeline", budget)
+        };
+        let reducer = match &function[..] {
+            "COUNT" => Reducer::Count,
+            "COUNT_DISTINCT" | "COUNT_DISTINCTISH" => Reducer::CountDistinct(cell(args)?),
+            "SUM" => Reducer::Numeric(cell(args)?, Statistic::Sum),
+            "MIN" => Reducer::Numeric(cell(args)?, Statistic::Min),
+            "MAX" => Reducer::Numeric(cell(args)?, Statistic::Max),
+            "AVG" => Reducer::Numeric(cell(args)?, Statistic::Average),
+            "STDDEV" => Reducer::Numeric(cell(args)?, Statistic::Deviation),
+            "QUANTILE" => match (cell(args)?, args.number("QUANTILE")?) {
+                (cell, share @ 0.0..=1.0) => {
+                    // A resolution may follow, but the result is exact.
+                    args.take();
+                    Reducer::Numeric(cell, Statistic::Quantile(share))
+                }
+                _ => return Err(Error::invalid("Percentage must be between 0.0 and 1.0")),
+            },
+            "TOLIST" => Reducer::ToList(cell(args)?),
+            "FIRST_VALUE" => {
+                let (value, by) = (
+                    cell(args)?,
+                    args.accept("BY").then(|| cell(args)).transpose()?,
+                );
+                Reducer::FirstValue(
+                    value,
+                    by.map(|it| (it, !args.accept("ASC") && args.accept("DESC"))),
+                )
+            }
+            "RANDOM_SAMPLE" => match (cell(args)?, args.unsigned("RANDOM_SAMPLE")?) {
+                (cell, size @ ..=SAMPLE_SIZE_MAX) => Reducer::Sample(cell, size as usize),
+                _ => return Err(Error::invalid("Sample size too large")),
+            },
+            "COLLECT" | "HLL" | "HLL_SUM" => {
+                return Err(Error::Unsupported(format!("the reducer {function}").into()));
+            }
+            _ => return Err(Error::invalid(format!("No such reducer: {function}"))),
+        };
+        match args.peek() {
+            None => Ok(reducer),
+            Some(_) => Err(Error::invalid(format!("Too many arguments for {function}"))),
+        }
+    }
+
+    /// Returns the cell of a column. Before the first GROUPBY, a field of the schema is loaded when it is first named.
+    fn cell(&mut self, name: &[u8], complaint: &str, budget: &mut Budget) -> Result<usize, Error> {
+        if let Some(&(_, cell)) = self.names.get(name) {
+            return Ok(cell);
+        }
+        let field = self
+            .field(name, budget)?
+            .filter(|_| self.grouping_count == 0);
+        let field = field
+            .ok_or_else(|| Error::invalid(format!("Property `{}` {complaint}", quoted(name))))?;
+        let form = self.form(field, !self.plan.loads_all);
+        Ok(self.add_input(name, Input::Field(field.path.clone(), form)))
+    }
+
+    /// Finds a field of the schema, and charges the search and a column for it.
+    fn field(&self, name: &[u8], budget: &mut Budget) -> Result<Option<&'a Field>, Error> {
+        let fields = &self.definition.fields;
+        budget.charge(fields.len() * (1 + name.len() / 32))?;
+        let field = self.definition.position(name).map(|it| &fields[it]);
+        budget.charge_bytes(field.map_or(0, |it| 256 + 2 * it.path.text().len()))?;
+        Ok(field)
+    }
+
+    /// Without LOAD, RediSearch takes a SORTABLE text from its table for sorting, which is in lower case.
+    fn form(&self, field: &Field, is_implicit: bool) -> Form {
+        let is_folded = is_implicit
+            && field.is_sortable
+            && !field.is_unnormalized
+            && self.definition.source == Source::Hash;
+        match field.kind {
+            FieldKind::Numeric => Form::Number,
+            FieldKind::Text(_) if is_folded => Form::LowerCase,
+            FieldKind::Tag(tag) if is_folded && !tag.is_case_sensitive => Form::LowerCase,
+            _ => Form::Plain,
+        }
+    }
+
+    fn add_input(&mut self, name: &[u8], input: Input) -> usize {
+        let cell = self.add_column(name);
+        if let (Input::Field(path, _), true) = (&input, self.prints_arrays) {
+            let (printed, position) = (self.add_cell(), self.names[name].0);
+            self.plan.inputs.push((printed, Input::Array(path.clone())));
+            self.plan.columns[position].cell = printed;
+        }
+        self.plan.inputs.push((cell, input));
+        cell
+    }
+
+    /// Returns a new cell. A column of the same name keeps its place in the reply, and shows this cell.
+    fn add_column(&mut self, name: &[u8]) -> usize {
+        let (cell, columns) = (self.add_cell(), &mut self.plan.columns);
+        let position = self.names.get(name).map_or(columns.len(), |it| it.0);
+        match columns.get_mut(position) {
+            Some(column) => column.cell = cell,
+            None => columns.push(Column {
+                name: name.to_vec(),
+                cell,
+            }),
+        }
+        self.names.insert(name.to_vec(), (position, cell));
+        cell
+    }
+
+    fn add_cell(&mut self) -> usize {
+        self.cell_count += 1;
+        self.plan.width = self.plan.width.max(self.cell_count);
+        self.cell_count - 1
+    }
+}
+
+fn without_at(name: &[u8]) -> &[u8] {
+    name.strip_prefix(b"@").unwrap_or(name)
+}
+
+/// Returns RediSearch's name for the result of a reducer without AS.
+fn generated_name(reduction: &Reduction<'_>) -> Vec<u8> {
+    let arguments = Vec::from_iter(reduction.arguments.iter().map(|it| without_at(it)));
+    [
+        b"__generated_alias",
+        reduction.function,
+        &arguments.join(&b','),
+    ]
+    .concat()
+    .to_ascii_lowercase()
+}

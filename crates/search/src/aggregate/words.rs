@@ -1,0 +1,140 @@
+//! Splits the arguments of FT.AGGREGATE into options and steps. No name is looked up yet.
+
+use super::cursor::Paging;
+use super::value::{charge_copy, quoted};
+use crate::arguments::{Arguments, OUT_OF_BOUNDS, bad, is};
+use crate::query::QueryOptions;
+use crate::{Budget, Error};
+
+#[derive(Default)]
+pub(super) struct Words<'a> {
+    pub(super) options: QueryOptions<'a>,
+    pub(super) clauses: Vec<Clause<'a>>,
+    pub(super) adds_scores: bool,
+    /// `LOAD *`
+    pub(super) loads_all: bool,
+    pub(super) paging: Option<Paging>,
+}
+
+pub(super) enum Clause<'a> {
+    Load(&'a [&'a [u8]]),
+    Apply {
+        expression: &'a [u8],
+        name: &'a [u8],
+    },
+    Filter(&'a [u8]),
+    Group {
+        keys: &'a [&'a [u8]],
+        reductions: Vec<Reduction<'a>>,
+    },
+    /// A `max` of 0 is none.
+    Sort {
+        keys: &'a [&'a [u8]],
+        max: usize,
+    },
+    Limit {
+        offset: usize,
+        count: usize,
+    },
+}
+
+/// `REDUCE function count argument… [AS name]`
+pub(super) struct Reduction<'a> {
+    pub(super) function: &'a [u8],
+    pub(super) arguments: &'a [&'a [u8]],
+    pub(super) name: Option<&'a [u8]>,
+}
+
+impl<'a> Words<'a> {
+    pub(super) fn read(all: &'a [&'a [u8]], budget: &mut Budget) -> Result<Words<'a>, Error> {
+        // This covers the copies of names, and the steps that are made from them.
+        charge_copy(all.iter().map(|it| 256 + 4 * it.len()).sum(), budget)?;
+        let (mut words, args) = (Words::default(), &mut Arguments::new(all));
+        while let Some(word) = args.peek() {
+            if args.accept("ADDSCORES") {
+                words.adds_scores = true;
+            } else if args.accept("WITHCURSOR") {
+                words.paging = Some(read_paging(args)?);
+            } else if matches!(args.rest(), [word, b"*", ..] if is(word, "LOAD")) {
+                words.loads_all = true;
+                *args = Arguments::new(&args.rest()[2..]);
+            } else if let Some(clause) = read_clause(args)? {
+                words.clauses.push(clause);
+            } else if args.accept("WITHCOUNT") || args.accept("WITHOUTCOUNT") {
+                // The count is always exact.
+            } else if !words.options.accept(args)? {
+                let (word, position) = (quoted(word), all.len() - args.rest().len() + 1);
+                return Err(Error::invalid(format!(
+                    "Unknown argument `{word}` at position {position} for <main>"
+                )));
+            }
+        }
+        Ok(words)
+    }
+}
+
+fn read_clause<'a>(args: &mut Arguments<'a>) -> Result<Option<Clause<'a>>, Error> {
+    Ok(Some(if args.accept("LOAD") {
+        Clause::Load(args.list("LOAD")?)
+    } else if args.accept("APPLY") {
+        let expression = args.value("APPLY")?;
+        let name = read_name(args)?.unwrap_or(expression);
+        Clause::Apply { expression, name }
+    } else if args.accept("FILTER") {
+        Clause::Filter(args.value("FILTER")?)
+    } else if args.accept("GROUPBY") {
+        let (keys, mut reductions) = (args.list("GROUPBY")?, Vec::new());
+        while args.accept("REDUCE") {
+            reductions.push(Reduction {
+                function: args.value("REDUCE")?,
+                arguments: args.list("REDUCE")?,
+                name: read_name(args)?,
+            });
+        }
+        Clause::Group { keys, reductions }
+    } else if args.accept("SORTBY") {
+        let keys = args.list("SORTBY")?;
+        let max = if args.accept("MAX") {
+            read_size(args, "MAX")?
+        } else {
+            0
+        };
+        Clause::Sort { keys, max }
+    } else if args.accept("LIMIT") {
+        let (offset, count) = (read_size(args, "LIMIT")?, read_size(args, "LIMIT")?);
+        if count == 0 && offset > 0 {
+            return Err(Error::invalid(
+                "The `offset` of the LIMIT must be 0 when `num` is 0",
+            ));
+        }
+        Clause::Limit { offset, count }
+    } else {
+        return Ok(None);
+    }))
+}
+
+fn read_name<'a>(args: &mut Arguments<'a>) -> Result<Option<&'a [u8]>, Error> {
+    args.accept("AS").then(|| args.value("AS")).transpose()
+}
+
+fn read_size(args: &mut Arguments<'_>, option: &str) -> Result<usize, Error> {
+    Ok(usize::try_from(args.unsigned(option)?).unwrap_or(usize::MAX))
+}
+
+/// redis-py sends the idle time as a fraction.
+fn read_paging(args: &mut Arguments<'_>) -> Result<Paging, Error> {
+    let positive = |args: &mut Arguments<'_>, option| match args.number(option)? {
+        number if number >= 1.0 => Ok(number),
+        _ => Err(bad(option, OUT_OF_BOUNDS)),
+    };
+    let mut paging = Paging::default();
+    loop {
+        if args.accept("COUNT") {
+            paging.count = positive(args, "COUNT")? as usize;
+        } else if args.accept("MAXIDLE") {
+            paging.idle_ms = positive(args, "MAXIDLE")? as u64;
+        } else {
+            return Ok(paging);
+        }
+    }
+}
