@@ -82,7 +82,7 @@ pub(crate) use connection::admission::{
     subscriber_mode_error,
 };
 pub(crate) use connection::client::{close_idle, unblocked_client};
-pub(crate) use connection::password::{is_wrong_login, log_denial};
+pub(crate) use connection::password::{is_wrong_login, log_denial, log_late_denials};
 pub(crate) use connection::transaction;
 pub(crate) use connection::wait::waits_for_copies;
 pub(crate) use facts::{answers_for_cluster, is_only_shard};

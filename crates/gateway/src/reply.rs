@@ -16,13 +16,12 @@ mod writes;
 
 use group::Group;
 use group::entry::command::Command;
-use kv::users::Context;
 use kv::{ReadOutcome, WAIT_NOTE};
 use raft::LogIndex;
 use resp::{Encoder, Protocol};
 
 use crate::client::{AFTER_ENTRY, ClientId, Witness};
-use crate::commands::{COMMANDS, log_denial};
+use crate::commands::{COMMANDS, log_late_denials};
 use crate::errors::Failure;
 use crate::node::{Gateway, Node};
 use crate::outbox::plan::{Plan, Step};
@@ -457,8 +456,14 @@ impl<'a> Runner<'a> {
         };
         let is_error = self.out.get(length) == Some(&b'-');
         let duration_us = self.gateway.now.since_us(self.arrived_us);
-        for denial in group.store().take_script_denials() {
-            log_denial(self.gateway, client, &denial, Context::Script);
+        let is_in_transaction = self.transaction.is_some();
+        if log_late_denials(
+            self.gateway,
+            client,
+            (group.store(), command.id),
+            is_in_transaction,
+        ) {
+            return false;
         }
         if is_error
             && (self.hides_error(group.store(), command, length)

@@ -14,7 +14,7 @@ use shards::{SlotSet, Standing};
 
 use crate::client::ClientId;
 use crate::commands::transaction::refused_exec;
-use crate::commands::{COMMANDS, log_denial};
+use crate::commands::{COMMANDS, log_denial, log_late_denials};
 use crate::errors::{self, is_elsewhere};
 use crate::node::Gateway;
 use crate::outbox::plan::Plan;
@@ -110,11 +110,11 @@ impl<'a> Reporter<'a> {
                 && let Some(session) = gateway.sessions.find_mut(client)
             {
                 session.select(command.db.into());
-                for denial in store.take_script_denials() {
-                    log_denial(gateway, client, &denial, Context::Script);
+                let is_in_transaction = replies.transaction.is_some();
+                if !log_late_denials(gateway, client, (store, command.id), is_in_transaction) {
+                    let duration_us = gateway.now.since_us(arrived_us);
+                    gateway.note_call(client, command.id, &command.args, reply, duration_us);
                 }
-                let duration_us = gateway.now.since_us(arrived_us);
-                gateway.note_call(client, command.id, &command.args, reply, duration_us);
             }
             let (sessions, now) = (&mut gateway.sessions, gateway.now);
             let shown = Some(client).filter(|_| !has_missed && command.id != SHARD_LOAN.id);

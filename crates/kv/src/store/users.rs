@@ -60,7 +60,7 @@ impl Store {
         crate::commands::early_refusal(self.feature_level(), spec, args)
     }
 
-    /// Takes the refusals that the script of the last command has met.
+    /// Takes the refusals that the last command has met while it ran: those of its script, or of its search index.
     #[inline]
     pub fn take_script_denials(&self) -> Vec<Denial> {
         self.state.take_script_denials()

@@ -21,6 +21,8 @@ pub(crate) fn commands() -> impl Iterator<Item = &'static CommandSpec> {
         .filter(|spec| !matches!(spec.name, "replicaof" | "slaveof" | "follow" | "sources"))
         // This one has no budget. The tests of feeds pin what a feed adds to other commands.
         .filter(|spec| spec.name != "feed")
+        // A thread answers a query, with a budget that the tests of crate `search` check.
+        .filter(|spec| !spec.is_query() || spec.name == "ft._list")
 }
 
 /// Returns `count` requests that the command accepts, and one that it refuses if there was one.
@@ -180,7 +182,7 @@ impl Generator<'_> {
     fn word(&mut self, name: &str) -> Vec<u8> {
         match name {
             _ if !name.contains(char::is_lowercase) => name.into(),
-            "numkeys" | "numfields" | "numids" | "num-vertices" => {
+            "numkeys" | "numfields" | "numids" | "num-vertices" | "numprefixes" | "numwords" => {
                 self.counted = Some(self.words.len());
                 b"0".into()
             }
@@ -268,6 +270,13 @@ fn argument(spec: &CommandSpec, name: &str) -> &'static str {
         (Group::Json, _, "json-string") => "\"#\" QUOTED",
         (Group::Json, _, "number") => "1 2 0.5",
         (Group::Json, _, "indent" | "newline" | "space") => "_ LARGE",
+        (Group::Search, "ft.create", "index") => "new LARGE",
+        (Group::Search, _, "index") => "narrow narrow wide documents alias",
+        (Group::Search, _, "alias") => "alias new LARGE",
+        (Group::Search, _, "prefix" | "word") => "hash m# LARGE",
+        (Group::Search, _, "field" | "attribute") => "$.a# $.b# $.c# LARGE",
+        (Group::Search, _, "field-type") => "TAG TEXT NUMERIC GEO",
+        (Group::Search, _, "language") => "german",
         (Group::Stream, _, "start") => "- - #",
         (Group::Stream, _, "end") => "+ + #",
         (Group::Stream, _, "milliseconds") => "0 100",

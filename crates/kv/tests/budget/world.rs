@@ -38,6 +38,7 @@ pub(crate) fn keys_of(group: Group) -> &'static [&'static str] {
         Group::Geo => &["geo", "zset-large"],
         Group::Stream => &["stream", "stream-large", "stream-crowded"],
         Group::Json => &["json", "json-array", "json-large"],
+        Group::Search => &["hash", "hash-expiring", "hash-large", "json", "list-one"],
         _ => &[
             "text",
             "text-sparse",
@@ -144,6 +145,9 @@ impl World {
             self.run_each("MSET", self.size, |n| format!("k{n} {}", n % 11));
             self.run_words(vec!["SET".into(), "k0".into(), large(self.size, 0)]);
         }
+        if self.group == Group::Search {
+            self.create_indexes();
+        }
         if self.group == Group::Scripting {
             self.run_words(
                 ["FUNCTION", "LOAD", "REPLACE", LIBRARY]
@@ -156,6 +160,20 @@ impl World {
         self.run(&format!("QUORATE SET command-steps-max {steps}"));
         self.replica.effects = Default::default();
         while self.replica.store.tidy() {}
+    }
+
+    /// Creates small and large definitions, and many keys for them.
+    fn create_indexes(&mut self) {
+        let size = self.size;
+        for number in 0..size / 2 {
+            self.run(&format!("HSET doc{number} m1 {number}"));
+        }
+        self.run("FT.CREATE narrow PREFIX 2 doc hash SCHEMA m1 TAG");
+        self.run("FT.CREATE documents ON JSON SCHEMA $.m1 AS m1 TAG");
+        let prefixes = String::from_iter((0..size).map(|n| format!(" doc{n}")));
+        let head = format!("FT.CREATE wide PREFIX {size}{prefixes} SCHEMA");
+        self.run_each(&head, size, |n| format!("m{n} NUMERIC"));
+        self.run("FT.ALIASADD alias narrow");
     }
 
     fn create_templates(&mut self) {

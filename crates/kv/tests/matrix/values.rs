@@ -70,7 +70,7 @@ pub(crate) fn values_of(group: Group, size: usize) -> Vec<Value> {
         Group::HyperLogLog => vec![Value::odd("log").with_each("PFADD @", texts(&[]))],
         Group::List => collections("list", "RPUSH @", &[], size),
         Group::Set => collections("set", "SADD @", &[], size),
-        Group::Hash => hashes(size),
+        Group::Hash | Group::Search => hashes(size),
         Group::SortedSet => sorted_sets(size),
         Group::Geo => {
             vec![Value::odd("geo").with("GEOADD @ 180 85.05 m0 -180 -85.05 m1 0 0 m2 0 0 m3")]

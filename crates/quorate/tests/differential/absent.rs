@@ -43,6 +43,8 @@ const ADDED: &[&str] = &[
     "quorate",
     // Redis lists these only when it runs as a Sentinel, or with its module for JSON.
     "sentinel json.",
+    // Redis lists these only with its module for search.
+    "ft.",
     // Redis has no table of DEBUG's subcommands.
     "debug|",
 ];

@@ -7,7 +7,7 @@ use super::rows_of;
 use super::subjects::{Node, Subject, Who};
 use crate::shards::Shards;
 
-/// The rows that Redis lacks, and that need no equivalent. JSON and most of SENTINEL are Redis's too.
+/// The rows that Redis lacks, and that need no equivalent. The commands of modules and most of SENTINEL are Redis's too.
 const WITHOUT_EQUIVALENT: &[&str] = &[
     // It concerns its own connection.
     "client|capa",
@@ -68,6 +68,7 @@ fn every_row_that_redis_lacks_names_its_equivalents() {
         let is_known = (is_of_redis(&name) && name != "restore-asking")
             || spec.group == Group::Json
             || spec.container == "debug"
+            || spec.group == Group::Search
             || (spec.container == "sentinel" && !spec.flags.contains(CommandFlags::ADMIN));
         let needs_none = is_known || spec.name == "help" || WITHOUT_EQUIVALENT.contains(&&*name);
         assert_eq!(spec.equivalents().is_empty(), needs_none, "{name}");

@@ -2,6 +2,7 @@
 
 mod commands;
 mod data;
+mod indexes;
 mod requests;
 mod secrets;
 mod subjects;

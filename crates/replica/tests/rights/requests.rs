@@ -18,6 +18,11 @@ const SCRIPT: &str = "return(redis.call('DUMP',ARGV[1]or(KEYS[1])or'{t}own'))";
 const LIBRARY: &str = "#!lua name=lib\nredis.register_function{function_name='f',flags={'no-writes'},\
     callback=function(keys,args)return(redis.call('DUMP',args[1]or(keys[1])or'{t}own'))end}";
 
+/// The second index has the name of the refused key, and covers it.
+const INDEXES: &str = "FT.DROPINDEX 1;FT.DROPINDEX 2;FT.DROPINDEX {t}secret*;\
+    FT.CREATE 1 PREFIX 1 {t}own SCHEMA 2 TEXT;FT.ALIASADD 0 1;\
+    FT.CREATE {t}secret* PREFIX 1 {t}secret SCHEMA 2 TEXT";
+
 /// The attempts for a row, and those for a row that has accepted nothing yet.
 const ATTEMPTS: u64 = 24;
 const ATTEMPTS_MAX: u64 = 1_000;
@@ -35,7 +40,7 @@ pub(super) fn create(group: Group, key: &str, last: &str) -> Vec<Words> {
         Group::String | Group::Bitmap => format!("SET {key} {last}"),
         Group::HyperLogLog => format!("PFADD {key} 1 {last}"),
         Group::Set => format!("SADD {key} 1 2 {last}"),
-        Group::Hash => format!("HSET {key} 1 1 2 {last}"),
+        Group::Hash | Group::Search => format!("HSET {key} 1 1 2 {last}"),
         Group::SortedSet | Group::Geo => format!("GEOADD {key} 1 1 1 1 1 2 1 1 {last}"),
         Group::Json => format!("JSON.SET {key} $ [1,true,[1],{{}},\"{last}\"]"),
         Group::Stream => format!(
@@ -54,6 +59,9 @@ pub(super) fn reset(spec: &CommandSpec) -> Vec<Words> {
     }
     requests.extend(parse(&format!("DEL {OWN} {NEW}")));
     requests.extend(create(spec.group, OWN, "3"));
+    if spec.group == Group::Search {
+        requests.extend(parse(INDEXES));
+    }
     if spec.group == Group::Scripting {
         requests.extend(parse(&format!("SCRIPT LOAD {SCRIPT}")));
         requests.push(
@@ -87,7 +95,8 @@ pub(super) fn generate(table: &'static CommandTable, spec: &CommandSpec) -> Vec<
         if !generator.used.is_subset(&used) {
             let words = std::slice::from_ref(&generator.request.words);
             let reply = store.run(Who::Admin, words).remove(0);
-            match reply.as_error() {
+            // A bare store answers no query, so it has no cursor.
+            match reply.as_error().filter(|it| !it.starts_with(b"Cursor ")) {
                 Some(_) => error = show(&reply),
                 None => {
                     used.append(&mut generator.used);
@@ -165,6 +174,13 @@ fn candidates(name: &str) -> &'static [&'static str] {
         "max" => &["+", "9"],
         "last-id" | "entries-added" => &["9"],
         "pattern" => &["{t}own*"],
+        "prefix" => &[OWN],
+        "query" => &["*"],
+        "field-type" => &["TAG"],
+        "language" => &["german"],
+        "property" | "expression" => &["@2"],
+        "numprefixes" | "numwords" => &["1"],
+        "dialect" | "numargs" => &["2"],
         "letters" => &["A"],
         "path" => &["$", "$..*"],
         "json-string" => &["\"a\""],

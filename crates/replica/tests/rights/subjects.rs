@@ -128,6 +128,9 @@ impl Subject for Bare {
                 Vec::new(),
             );
             self.execute(who, &args, &mut Encoder::new(&mut reply, Protocol::Resp2));
+            if self.store.take_query().is_some() {
+                return Value::Integer(0);
+            }
             let parsed = ReplyParser::new().parse(&reply).expect("a reply");
             // A command that waits has no reply yet.
             parsed.map_or(Value::Integer(0), |(value, _)| value)

@@ -66,6 +66,32 @@ pub(crate) fn log_denial(
     log_entry(gateway, client, denial, context, denial.user());
 }
 
+/// Logs the refusals that a command has met while it ran. Returns true if the command itself was refused, which is
+/// then counted. Only the handler of a search knows the keys of its index.
+#[inline]
+pub(crate) fn log_late_denials(
+    gateway: &mut Gateway,
+    client: ClientId,
+    (store, command): (&kv::Store, kv::CommandId),
+    is_in_transaction: bool,
+) -> bool {
+    for denial in store.take_script_denials() {
+        let spec = store.commands().by_id(command);
+        if spec.is_some_and(|it| it.group == kv::Group::Search) {
+            let context = match is_in_transaction {
+                true => Context::Transaction,
+                false => Context::Request,
+            };
+            log_denial(gateway, client, &denial, context);
+            let error = denial.error(context);
+            gateway.stats.count_rejection(command, error.as_bytes());
+            return true;
+        }
+        log_denial(gateway, client, &denial, Context::Script);
+    }
+    false
+}
+
 fn log_entry(
     gateway: &mut Gateway,
     client: ClientId,

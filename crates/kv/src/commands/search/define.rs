@@ -34,7 +34,7 @@ pub(super) fn create(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
     }
     or_reply!(out, check_size(args));
     let parsed = Definition::parse(&args[1..], is_path);
-    store(context, name, parsed, out);
+    store(context, name, args, parsed, out);
 }
 
 /// `FT.ALTER index SCHEMA ADD field type [options] ...`
@@ -42,17 +42,24 @@ pub(super) fn alter(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut En
     let found = find(context.state(), context.database_number(), args[1]);
     let (name, definition) = or_reply!(out, found.ok_or(UNKNOWN));
     or_reply!(out, check_size(args));
-    store(context, name, definition.alter(&args[2..], is_path), out);
+    store(
+        context,
+        name,
+        args,
+        definition.alter(&args[2..], is_path),
+        out,
+    );
 }
 
 fn store(
     context: &mut WriteContext<'_>,
     name: IndexName,
+    args: &[&[u8]],
     parsed: Result<Definition, search::Error>,
     out: &mut Encoder<'_>,
 ) {
     let definition = or_reply!(out, parsed.map_err(|error| error.to_string()));
-    or_reply!(out, check_rights(context.state(), &definition, false));
+    or_reply!(out, check_rights(context.state(), args, &definition, false));
     let record = encode_definition(&definition);
     meter::charge(record.len());
     or_reply!(out, check_size(&[&record]));
@@ -81,19 +88,25 @@ struct Deletion {
     keys: Rows,
 }
 
-/// `FT.DROPINDEX index [DD]`
+/// `FT.DROPINDEX index [DD]` and `FT.DROP index [KEEPDOCS]`
 ///
 /// It is a write, so it cannot use the index. It deletes all keys of that type and prefix, also one that is not indexed.
 pub(super) fn drop_index(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
+    let is_old_name = args[0].eq_ignore_ascii_case(b"ft.drop");
     let deletes = match args[2..] {
-        [] => false,
-        [option] if option.eq_ignore_ascii_case(b"dd") => true,
+        // Older releases of redis-py send an empty option.
+        [] | [b""] => is_old_name,
+        [option] if !is_old_name && option.eq_ignore_ascii_case(b"dd") => true,
+        [option] if is_old_name && option.eq_ignore_ascii_case(b"keepdocs") => false,
         _ => return out.error("Unknown argument"),
     };
     let number = context.database_number();
     let (name, definition) = or_reply!(out, find(context.state(), number, args[1]).ok_or(UNKNOWN));
     if !context.work().has_task() {
-        or_reply!(out, check_rights(context.state(), &definition, deletes));
+        or_reply!(
+            out,
+            check_rights(context.state(), args, &definition, deletes)
+        );
     }
     let (mut task, mut deletion) = context.task::<Deletion>();
     let keys = context.state().database(number).keys();
@@ -141,10 +154,10 @@ pub(super) fn update_alias(context: &mut WriteContext<'_>, args: &[&[u8]], out: 
         out,
         target.ok_or("Unknown index name (or name is an alias itself)")
     );
-    or_reply!(out, check_rights(state, &definition, false));
+    or_reply!(out, check_rights(state, args, &definition, false));
     match catalogue.find(&alias) {
         Some((_, old)) if catalogue.is_alias(&alias) => {
-            or_reply!(out, check_rights(state, old, false))
+            or_reply!(out, check_rights(state, args, old, false))
         }
         Some(_) => return out.error("Alias conflicts with an existing index name"),
         None if catalogue.aliases().len() >= NAMES_MAX => return out.error(too_many("aliases")),
@@ -168,7 +181,7 @@ pub(super) fn delete_alias(context: &mut WriteContext<'_>, args: &[&[u8]], out: 
         .find(&alias)
         .filter(|_| catalogue.is_alias(&alias));
     let (_, definition) = or_reply!(out, found.ok_or("Alias does not exist"));
-    or_reply!(out, check_rights(state, definition, false));
+    or_reply!(out, check_rights(state, args, definition, false));
     context.set_alias(alias, None);
     out.ok();
 }

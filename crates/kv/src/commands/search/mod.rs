@@ -20,8 +20,14 @@ fn find(state: &State, database: u8, name: &[u8]) -> Option<(IndexName, Arc<Defi
     found.map(|(name, definition)| (name.clone(), Arc::clone(definition)))
 }
 
-/// Checks that the user may read all keys of an index, and with `writes` also change them. The error is the reply.
-fn check_rights(state: &State, definition: &Definition, writes: bool) -> Result<(), String> {
-    let checked = state.check_prefixes(&definition.prefixes, writes);
+/// Checks that the user's request may read all keys of an index, and with `writes` also change them.
+/// The error is the reply.
+fn check_rights(
+    state: &State,
+    args: &[&[u8]],
+    definition: &Definition,
+    writes: bool,
+) -> Result<(), String> {
+    let checked = state.check_prefixes(args, &definition.prefixes, writes);
     checked.map_err(|denial| denial.error(Context::Request))
 }

@@ -30,7 +30,7 @@ pub(super) fn list(context: &ReadContext<'_>, _: &[&[u8]], out: &mut Encoder<'_>
 /// `FT.SEARCH index query [options]` and `FT.AGGREGATE index query [steps]`
 pub(super) fn search(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let unknown = || [args[1], b": no such index"].concat();
-    let (name, _) = or_reply!(out, open(context, args[1], unknown));
+    let (name, _) = or_reply!(out, open(context, args, 1, unknown));
     ask(context, name, args, out);
 }
 
@@ -45,7 +45,7 @@ pub(super) fn info(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<
         ]
         .concat()
     };
-    let (name, definition) = or_reply!(out, open(context, args[1], unknown));
+    let (name, definition) = or_reply!(out, open(context, args, 1, unknown));
     let state = context.state();
     state.indexes.workers.borrow_mut().align(state);
     let status = state.indexes.workers.borrow().status(&name);
@@ -59,20 +59,22 @@ pub(super) fn info(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<
 /// `FT.CURSOR READ | DEL index cursor [COUNT count]`
 pub(super) fn cursor(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let unknown = || [args[2], b": no such index"].concat();
-    let (name, _) = or_reply!(out, open(context, args[2], unknown));
+    let (name, _) = or_reply!(out, open(context, args, 2, unknown));
     let cursors = &mut context.state().indexes.workers.borrow_mut().cursors;
     cursors.answer(args, name.as_bytes(), context.now_ms(), out);
 }
 
-/// Finds an index that the user may read. The error is the reply.
+/// Finds the index that the argument at `place` names, if the user may read it. The error is the reply.
 fn open(
     context: &ReadContext<'_>,
-    name: &[u8],
+    args: &[&[u8]],
+    place: usize,
     unknown: impl FnOnce() -> Vec<u8>,
 ) -> Result<(IndexName, Arc<Definition>), Vec<u8>> {
-    let found = find(context.state(), context.database_number(), name).ok_or_else(unknown)?;
+    let found =
+        find(context.state(), context.database_number(), args[place]).ok_or_else(unknown)?;
     if !context.work().has_task() {
-        check_rights(context.state(), &found.1, false)?;
+        check_rights(context.state(), args, &found.1, false)?;
     }
     Ok(found)
 }

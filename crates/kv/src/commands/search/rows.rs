@@ -16,6 +16,23 @@ const fn row(id: u16, name: &'static str, arity: i32) -> CommandSpec {
         .level(LEVEL)
 }
 
+/// Returns the row of a command that is left out.
+const fn refused(id: u16, name: &'static str, reason: &'static str) -> CommandSpec {
+    let row = row(id, name, -1).refused(reason);
+    row.docs(
+        "Is a command of RediSearch that Quorate refuses.",
+        "O(1)",
+        "",
+    )
+}
+
+const SUGGESTIONS: &str =
+    "there are no suggestions; search a TEXT field for a prefix, such as `hel*`";
+const SPELLING: &str = "there is no spelling correction; search for a fuzzy word, such as `%helo%`";
+const SYNONYMS: &str = "there are no synonyms; put the alternatives into the query";
+const PLANS: &str = "a query has no plan to show; use FT.SEARCH or FT.AGGREGATE";
+const DOCUMENTS: &str = "documents are ordinary keys; use the commands of hashes or JSON";
+
 const QUERY: &str = "O(N), N being the number of documents that match a part of the query";
 
 pub(crate) static ROWS: &[CommandSpec] = &[
@@ -24,7 +41,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .docs(
             "Creates a search index over hashes or JSON documents.",
             "O(F), F being the number of fields; each node then builds the index",
-            "index [ON <HASH | JSON>] [PREFIX count prefix [prefix ...]] SCHEMA field [field ...]",
+            "index [ON <HASH | JSON>] [PREFIX numprefixes prefix [prefix ...]] [LANGUAGE language] \
+             [STOPWORDS numwords word [word ...]] SCHEMA field [AS attribute] field-type [field field-type ...]",
         )
         .writes(define::create),
     row(1901, "ft.alter", -5)
@@ -32,7 +50,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .docs(
             "Adds fields to a search index.",
             "O(F), F being the number of fields; each node then builds the index",
-            "index SCHEMA ADD field [field ...]",
+            "index SCHEMA ADD field [AS attribute] field-type [field field-type ...]",
         )
         .writes(define::alter),
     row(1902, "ft.dropindex", -2)
@@ -64,7 +82,9 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .docs(
             "Returns the documents that match a query.",
             QUERY,
-            "index query [option [option ...]]",
+            "index query [NOCONTENT] [VERBATIM] [WITHSCORES] [RETURN numfields field [field ...]] \
+             [SORTBY attribute [ASC | DESC]] [LIMIT offset count] [PARAMS numargs name value [name value ...]] \
+             [DIALECT dialect]",
         )
         .reads(query::search),
     row(1906, "ft.aggregate", -3)
@@ -72,7 +92,9 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .docs(
             "Groups, sorts and transforms the documents that match a query.",
             QUERY,
-            "index query [step [step ...]]",
+            "index query [LOAD numfields field [field ...]] [GROUPBY numfields property [property ...]] \
+             [APPLY expression AS name] [FILTER expression] [SORTBY numargs property [property ...]] \
+             [LIMIT offset count] [WITHCURSOR [COUNT count]] [DIALECT dialect]",
         )
         .reads(query::search),
     row(1907, "ft.cursor", -4)
@@ -95,4 +117,34 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .flags(&[WRITE])
         .docs("Deletes an alias of a search index.", "O(1)", "alias")
         .writes(define::delete_alias),
+    row(1911, "ft.drop", -2)
+        .flags(&[WRITE])
+        .deprecated("8.0.0", "FT.DROPINDEX")
+        .docs(
+            "Deletes a search index, and without KEEPDOCS its documents.",
+            "O(N), N being the number of keys in the database, or with KEEPDOCS O(1)",
+            "index [KEEPDOCS]",
+        )
+        .writes(define::drop_index),
+    refused(1930, "ft.add", DOCUMENTS),
+    refused(1931, "ft.del", DOCUMENTS),
+    refused(1932, "ft.get", DOCUMENTS),
+    refused(1933, "ft.mget", DOCUMENTS),
+    refused(1934, "ft.config", "search has no settings of its own; give options such as DIALECT with each query"),
+    refused(1935, "ft.dictadd", SPELLING),
+    refused(1936, "ft.dictdel", SPELLING),
+    refused(1937, "ft.dictdump", SPELLING),
+    refused(1938, "ft.spellcheck", SPELLING),
+    refused(1939, "ft.explain", PLANS),
+    refused(1940, "ft.explaincli", PLANS),
+    refused(1941, "ft.profile", PLANS),
+    refused(1942, "ft.hybrid", "rankings are not fused; filter a KNN query of FT.SEARCH, or use FT.AGGREGATE with ADDSCORES"),
+    refused(1943, "ft.sugadd", SUGGESTIONS),
+    refused(1944, "ft.sugdel", SUGGESTIONS),
+    refused(1945, "ft.sugget", SUGGESTIONS),
+    refused(1946, "ft.suglen", SUGGESTIONS),
+    refused(1947, "ft.synadd", SYNONYMS),
+    refused(1948, "ft.syndump", SYNONYMS),
+    refused(1949, "ft.synupdate", SYNONYMS),
+    refused(1950, "ft.tagvals", "it is deprecated; use FT.AGGREGATE with GROUPBY"),
 ];

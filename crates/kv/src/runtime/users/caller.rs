@@ -193,10 +193,22 @@ impl State {
         }
     }
 
-    /// Checks the right of the user that was authorized last to all keys with these prefixes.
-    pub(crate) fn check_prefixes(&self, prefixes: &[Vec<u8>], writes: bool) -> Result<(), Denial> {
+    /// Checks the right of the request that was authorized last to all keys with these prefixes. A refusal is kept
+    /// for ACL LOG, like those of a script.
+    pub(crate) fn check_prefixes(
+        &self,
+        args: &[&[u8]],
+        prefixes: &[Vec<u8>],
+        writes: bool,
+    ) -> Result<(), Denial> {
+        // The link to a source acts for no user.
         let user = self.users.by_id(self.acting.user.get());
-        user.map_or(Ok(()), |it| it.check_prefixes(prefixes, writes))
+        let user = user.filter(|it| !it.is_unrestricted() && self.open_step().is_none());
+        let (Some(user), Some(spec)) = (user, self.commands().lookup_request(args)) else {
+            return Ok(());
+        };
+        let checked = user.check_prefixes((spec, args), prefixes, writes);
+        checked.inspect_err(|denial| _ = self.acting.script_denials.replace(vec![denial.clone()]))
     }
 
     pub(crate) fn check_user(

@@ -162,7 +162,9 @@ impl Target {
             return Ok(Target::Command(spec));
         }
         let bar = name.iter().rposition(|&byte| byte == b'|');
-        let bar = bar.filter(|_| allows).ok_or(RuleError::UnknownName)?;
+        // `ft.cursor|del` is a subcommand in Redis, so a rule may forbid it.
+        let bar = bar.filter(|_| allows || later_names::is_listed(name));
+        let bar = bar.ok_or(RuleError::UnknownName)?;
         let spec = table
             .lookup_full_name(&name[..bar])
             .ok_or(RuleError::UnknownName)?;

@@ -293,8 +293,18 @@ impl User {
         Ok(())
     }
 
-    /// Checks that the user may read all keys with these prefixes, and with `writes` also change them.
-    pub(super) fn check_prefixes(&self, prefixes: &[Vec<u8>], writes: bool) -> Result<(), Denial> {
+    /// Checks that a selector allows a request, and may read all keys with these prefixes. With `writes`, it must
+    /// also change them.
+    pub(super) fn check_prefixes(
+        &self,
+        (spec, args): (&CommandSpec, &[&[u8]]),
+        prefixes: &[Vec<u8>],
+        writes: bool,
+    ) -> Result<(), Denial> {
+        let allowing = self
+            .selectors()
+            .filter(|it| it.lack(None, spec, args).is_none());
+        let mut allowing = Vec::from_iter(allowing);
         for prefix in prefixes {
             let mut pattern = Vec::new();
             for byte in prefix {
@@ -302,10 +312,8 @@ impl User {
                 pattern.push(*byte);
             }
             pattern.push(b'*');
-            if !self
-                .selectors()
-                .any(|it| it.covers_pattern(&pattern, writes))
-            {
+            allowing.retain(|it| it.covers_pattern(&pattern, writes));
+            if allowing.is_empty() {
                 return Err(self.denial(Reason::Key, &pattern));
             }
         }
