@@ -93,7 +93,7 @@ pub use node::config::NodeParameter;
 pub(crate) use node::config::{apply_local_config, check_config};
 pub(crate) use node::info::{begin_counts, needs_counts};
 pub use node::status::{
-    MemberReport, PrefixReport, RaftReport, ScriptReport, ServerReport, StatusReport,
+    IndexesReport, MemberReport, PrefixReport, RaftReport, ScriptReport, ServerReport, StatusReport,
 };
 pub(crate) use replication::sentinel::access::{excludes_users, refusal as sentinel_refusal};
 pub(crate) use replication::sentinel::events::{announce_switch, note_master};

@@ -77,7 +77,7 @@ pub use commands::{
 };
 pub use commands::{COMMANDS, NodeParameter};
 pub use commands::{
-    MemberReport, PrefixReport, RaftReport, ScriptReport, ServerReport, StatusReport,
+    IndexesReport, MemberReport, PrefixReport, RaftReport, ScriptReport, ServerReport, StatusReport,
 };
 pub use errors::Failure;
 pub use metrics::{Figure, Metrics};

@@ -42,7 +42,7 @@ metrics! {
     fn of(gateway, group) {
         let (consensus, store, stats) = (group.consensus(), group.store(), &gateway.stats);
         let (keyspace, last) = (store.stats(), group.compaction().last());
-        let loans = store.loan_figures();
+        let (loans, indexes) = (store.loan_figures(), store.index_totals());
         let relay = gateway.relaying.as_ref().map(|it| it.relay.counts()).unwrap_or_default();
     }
     gauges {
@@ -98,6 +98,14 @@ metrics! {
         "loan_unconfirmed_bytes" loan_unconfirmed_bytes: u64 = loans.unconfirmed_bytes;
         /// 1 while the first shard has so many loans that it shortens them
         "loans_crowded" loans_crowded: bool = loans.is_crowded;
+        /// Search indexes that are defined
+        "search_indexes" search_indexes: u64 = indexes.count;
+        /// Search indexes that this node is building
+        "search_indexes_building" search_indexes_building: u64 = indexes.building_count;
+        /// Search indexes for which this node lacks memory
+        "search_indexes_unloaded" search_indexes_unloaded: u64 = indexes.unloaded_count;
+        /// Memory of this node's search indexes, which maxmemory does not count
+        "search_index_bytes" search_index_bytes: u64 = indexes.bytes;
         /// 1 while writes are refused for lack of space
         "disk_full" disk_full: bool = consensus.disk_full;
         /// 1 while the cluster refuses new data because this node's memory is nearly full

@@ -65,8 +65,8 @@ pub use group::{CheckCounts, Replay, ReplayError, ReplayStep};
 pub use kv::export::Payload;
 pub use kv::users::UsersFile;
 pub use kv::{
-    DATABASE_COUNT, DecodedBlock, IndexStatus, OldKeys, SHARD_STEP, SearchJob, compression,
-    following, is_panic_caught,
+    DATABASE_COUNT, DecodedBlock, OldKeys, SHARD_STEP, SearchJob, compression, following,
+    is_panic_caught,
 };
 
 pub use apply_position::ApplyPosition;

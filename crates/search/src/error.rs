@@ -17,7 +17,7 @@ pub enum Error {
     )]
     Steps(u64),
     #[error(
-        "ERR the search needed more than {0} bytes (command-bytes-max) and was stopped; ask for less, or raise that setting"
+        "ERR the search needed more than {0} bytes (command-bytes-max, or the free memory) and was stopped; ask for less, or raise that setting"
     )]
     Bytes(u64),
 }

@@ -85,15 +85,18 @@ impl Group {
             let left = last.room.left(self.machine.store.data_bytes());
             elapsed_us.saturating_mul(FILL_RATE_MAX) >= left || left < last.room.bytes / 8 * 7
         };
+        let has_worked =
+            || last.applied != self.consensus.applied || self.machine.store.have_indexes_worked();
         elapsed_us >= SAMPLE_INTERVAL_US
             || last.leader != (self.consensus.term, self.consensus.leader)
-            || (last.applied != self.consensus.applied && may_have_filled())
+            || (has_worked() && may_have_filled())
     }
 
     pub fn on_memory_sample(&mut self, sample: MemorySample) {
         let (store, consensus) = (&self.machine.store, &self.consensus);
         let data_bytes = store.data_bytes();
         let bytes = self.memories.gauge.room(sample, data_bytes);
+        store.fit_indexes(bytes);
         self.memories.last = Some(LastSample {
             at_us: self.now.mono_us,
             applied: consensus.applied,

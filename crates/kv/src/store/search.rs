@@ -1,7 +1,7 @@
 //! Lets a node drive its search indexes: see [`SearchJob`].
 
 use super::Store;
-use crate::runtime::indexes::{IndexStatus, QueryTicket, SearchJob};
+use crate::runtime::indexes::{IndexStatus, IndexTotals, QueryTicket, SearchJob};
 
 impl Store {
     /// Queues the query that the last read has accepted. Its answer replaces that read's reply.
@@ -30,7 +30,7 @@ impl Store {
     /// Takes a job that has run. Returns the replies to its queries.
     pub fn end_search_job(&self, now_ms: u64, job: SearchJob) -> Vec<(QueryTicket, Vec<u8>)> {
         let mut answers = Vec::new();
-        (self.state.indexes.workers.borrow_mut()).end_job(job, now_ms, &mut answers);
+        (self.state.indexes.workers.borrow_mut()).end_job(&self.state, (job, now_ms), &mut answers);
         answers
     }
 
@@ -40,9 +40,18 @@ impl Store {
         self.state.indexes.workers.borrow().has_work(&self.state)
     }
 
-    /// Returns the state of each index at this node.
-    pub fn index_statuses(&self) -> Vec<IndexStatus> {
-        self.state.indexes.workers.borrow().statuses()
+    pub fn index_totals(&self) -> IndexTotals {
+        self.state.indexes.workers.borrow().totals(&self.state)
+    }
+
+    /// Takes the bytes by which this node's memory may grow. A full node unloads the indexes that go on growing.
+    pub fn fit_indexes(&self, room_bytes: u64) {
+        (self.state.indexes.workers.borrow_mut()).fit(&self.state, room_bytes);
+    }
+
+    /// Returns true if an index may have grown since [`Store::fit_indexes`].
+    pub fn have_indexes_worked(&self) -> bool {
+        self.state.indexes.workers.borrow().has_worked()
     }
 
     /// Returns the state of the index for which a query waits.

@@ -125,6 +125,9 @@ pub struct Node {
     pub writing: Option<Snapshot>,
     /// The copies for Redis replicas that no test has written yet.
     pub copies: Vec<replica::FullCopy>,
+    /// The jobs of search indexes that have not run, and the number that may still run.
+    searches: Vec<replica::SearchJob>,
+    pub search_jobs_left: usize,
     /// No snapshot becomes durable while set.
     pub snapshots_stalled: bool,
     /// How many snapshots became durable, and how many of others were installed.
@@ -357,6 +360,7 @@ impl World {
         node.receipt = None;
         node.pending.clear();
         node.writing = None;
+        node.searches.clear();
         node.archive.clear();
         node.vfs.crash(Crash::LoseUnsynced);
         node.replies.clear();
@@ -520,7 +524,10 @@ impl World {
         };
         let mut output = std::mem::take(&mut node.output);
         replica.drain(now, &mut output);
-        for mut job in output.searches.drain(..) {
+        node.searches.append(&mut output.searches);
+        let count = node.searches.len().min(node.search_jobs_left);
+        node.search_jobs_left -= count;
+        for mut job in node.searches.drain(..count) {
             job.run();
             replica.search_job_done(now, job);
         }
@@ -533,7 +540,7 @@ impl World {
         if let Some(receipt) = replica.receipt_for_turn() {
             node.receipt = Some(receipt.to_vec());
         }
-        let mut busy = !output.messages.is_empty() || !output.writes.is_empty();
+        let mut busy = count > 0 || !output.messages.is_empty() || !output.writes.is_empty();
         let messages = std::mem::take(&mut output.messages);
         busy |= output.snapshot.is_some() || !output.send_snapshots.is_empty();
         if let Some(snapshot) = output.snapshot.take() {
@@ -792,6 +799,8 @@ impl Node {
             receipt: None,
             writing: None,
             copies: Vec::new(),
+            searches: Vec::new(),
+            search_jobs_left: usize::MAX,
             snapshots_stalled: false,
             snapshots_taken: 0,
             snapshots_installed: 0,

@@ -150,6 +150,8 @@ pub(crate) struct Reactor {
     stop_by_us: Option<u64>,
     /// The last published readiness.
     is_ready: bool,
+    /// False until the node is ready for the first time. Only then does it wait for its search indexes.
+    was_ready: bool,
     unready_since_us: Option<u64>,
 }
 
@@ -188,6 +190,7 @@ impl Reactor {
             turns: 0,
             stop_by_us: None,
             is_ready: false,
+            was_ready: false,
             unready_since_us: None,
         }
     }
@@ -570,6 +573,8 @@ impl Reactor {
         }
         metrics.ready &= now.mono_us >= self.parts.serves_clients_from_us;
         self.replay.note(metrics);
+        metrics.ready &= self.was_ready || metrics.search_indexes_building == 0;
+        self.was_ready |= metrics.ready;
         if metrics.ready && !self.is_ready {
             info!(
                 applied = metrics.applied_index,

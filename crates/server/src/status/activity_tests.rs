@@ -16,6 +16,18 @@ fn faces(status: &Status) -> [String; 3] {
 }
 
 #[test]
+fn every_face_shows_a_building_and_an_unloaded_index() {
+    let status = three(
+        "",
+        "search_indexes:count=3,building=1,built_percent=40,unloaded=2",
+    );
+    for face in faces(&status) {
+        assert!(face.contains("node 2 is building 1 of its 3 search indexes, and has done 40 %"));
+        assert!(face.contains("node 2 lacks the memory for 2 of its 3 search indexes"));
+    }
+}
+
+#[test]
 fn no_face_says_serving_while_writes_wait_or_fail() {
     let silent_in_pause = Status::new(vec![node(1, "peers_paused:2"), down(2), node(3, "")]);
     for (status, sentence) in [

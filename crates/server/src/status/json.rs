@@ -158,6 +158,10 @@ impl Status {
                 "clients_rejected": node.shell.clients.map(|it| it.rejected_count),
                 "clients_unread_bytes": node.shell.clients.map(|it| it.unread_bytes),
                 "pause": node.status.pause.map(|it| json!({"writes_only": it.writes_only, "left_ms": it.left_ms})),
+                "search_indexes": node.status.indexes.map(|it| json!({
+                    "count": it.count, "bytes": it.bytes, "building": it.building_count,
+                    "built_percent": it.built_percent, "unloaded": it.unloaded_count,
+                })),
                 "data_bytes": node.shell.data_bytes,
                 "max_memory_bytes": node.shell.memory_limit(),
                 "certificate_expiry_timestamp_seconds": node.shell.certificate_expiry_seconds,

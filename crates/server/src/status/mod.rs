@@ -21,6 +21,7 @@ mod archive_report;
 mod events;
 mod fit;
 mod history;
+mod indexes;
 mod journal;
 mod json;
 mod lists;

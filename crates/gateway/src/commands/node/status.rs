@@ -119,11 +119,25 @@ record! {
     "refuses_data" pub refuses_data: bool = node.group.store().stays_full() && !node.group.store().needs_eviction();
     "feed_" pub feeds: BTreeMap<u64, FeedReport> =
         numbered(node.group.store().feed_figures().iter().map(|it| FeedReport::of(node.group, it)));
+    "search_indexes" pub indexes: Option<IndexesReport> =
+        Some(node.group.store().index_totals()).filter(|it| it.count > 0).map(IndexesReport::of);
     /// The latest flushes, oldest first.
     "flush_" pub flushes: BTreeMap<u64, FlushReport> = numbered(node.group.store().flushes().map(FlushReport::of));
     /// The busiest prefixes of borrowed keys. Only a client that may list all keys gets them.
     "loan_prefix_" pub loan_prefixes: BTreeMap<u64, PrefixReport> =
         if shows_keys { busiest_prefixes(node) } else { BTreeMap::new() };
+}
+
+record! {
+    /// A node's search indexes: see [`kv::IndexTotals`].
+    #[derive(Copy, Default)]
+    pub struct IndexesReport;
+    fn of(totals: kv::IndexTotals);
+    "count" pub count: u64 = totals.count;
+    "bytes" pub bytes: u64 = totals.bytes;
+    "building" pub building_count: u64 = totals.building_count;
+    "built_percent" pub built_percent: u64 = totals.built_percent;
+    "unloaded" pub unloaded_count: u64 = totals.unloaded_count;
 }
 
 record! {

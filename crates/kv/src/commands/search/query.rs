@@ -3,17 +3,16 @@
 use std::sync::Arc;
 
 use resp::Encoder;
-use search::{Budget, Definition};
+use search::{Definition, Figures};
 
 use super::{check_rights, find};
 use crate::runtime::ReadContext;
-use crate::runtime::indexes::{IndexName, Query};
+use crate::runtime::indexes::{IndexName, Query, UNLOADED};
 use crate::syntax::or_reply;
-use crate::system::{COMMAND_BYTES_MAX, COMMAND_STEPS_MAX};
 use crate::work::{meter, steps};
 
 /// The reply that stays if no gateway takes the query.
-const UNANSWERED: &str = "ERR a search cannot run here, nothing was read; send it by itself";
+const UNANSWERED: &str = "ERR this node could not begin the search, nothing was read; try again";
 
 /// `FT._LIST`
 pub(super) fn list(context: &ReadContext<'_>, _: &[&[u8]], out: &mut Encoder<'_>) {
@@ -50,9 +49,12 @@ pub(super) fn info(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<
     state.indexes.workers.borrow_mut().align(state);
     let status = state.indexes.workers.borrow().status(&name);
     // A build that has just begun may end within its first job.
-    match status.filter(|it| it.built > Some(0.0) && !context.work().has_task()) {
-        Some(status) => search::write_info(&definition, &status.figures, status.built, out),
-        None => ask(context, name, &[], out),
+    match status {
+        None => search::write_info(&definition, &Figures::default(), Some(0.0), out),
+        Some(it) if it.built > Some(0.0) && !context.work().has_task() => {
+            search::write_info(&definition, &it.figures, it.built, out);
+        }
+        Some(_) => ask(context, name, &[], out),
     }
 }
 
@@ -87,6 +89,9 @@ fn ask(context: &ReadContext<'_>, name: IndexName, args: &[&[u8]], out: &mut Enc
         return;
     }
     workers.borrow_mut().align(state);
+    if workers.borrow().status(&name).is_none() && !context.work().has_task() {
+        return out.error(UNLOADED);
+    }
     let (mut task, mut noted_count) = context.task::<usize>();
     task.once(|| noted_count = context.database().noted().len());
     task.repeat(0..noted_count, steps::LOOKUP, |part| {
@@ -102,10 +107,7 @@ fn ask(context: &ReadContext<'_>, name: IndexName, args: &[&[u8]], out: &mut Enc
     let query = Query {
         args: args.iter().map(|it| it.to_vec()).collect(),
         protocol: out.protocol(),
-        budget: Budget::new(
-            state.setting(&COMMAND_STEPS_MAX),
-            state.setting(&COMMAND_BYTES_MAX),
-        ),
+        budget: workers.borrow().budget(state),
         seed: context.seed(),
     };
     workers.borrow_mut().asked = Some((name, query));

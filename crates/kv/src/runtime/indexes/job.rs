@@ -17,7 +17,7 @@ const JOB_STEPS: u64 = 64_000;
 const KEY_STEPS: u64 = 4;
 const QUERY_STEPS: u64 = 1_000;
 
-const BROKEN: &str =
+pub(super) const BROKEN: &str =
     "ERR the search engine has failed, nothing was read; see the node's log, and report this";
 
 /// Names a query until it has its answer.
@@ -117,6 +117,10 @@ pub struct SearchJob {
     pub(super) tasks: VecDeque<(u64, Task)>,
     /// The limits for each document.
     pub(super) budget: Budget,
+    /// True if the free memory has lowered them. A document that exceeds them then ends the job.
+    pub(super) is_short_of_memory: bool,
+    /// The bytes that such a document was allowed.
+    pub(super) exceeded_bytes: Option<u64>,
     /// True if the job only frees the index.
     pub(super) is_last: bool,
     pub(super) answers: Vec<(QueryTicket, Answer)>,
@@ -172,6 +176,11 @@ impl SearchJob {
                 let mut budget = self.budget;
                 index.put(&key, document, *time_ms, &mut budget);
                 steps = steps.saturating_add(KEY_STEPS.max(budget.steps_taken()));
+                if self.is_short_of_memory && budget.bytes_left() == 0 {
+                    // Other nodes may have this document, so no query may run without it.
+                    self.exceeded_bytes = Some(self.budget.bytes_left());
+                    break;
+                }
             } else if let Some((time_ms, Task::Query(ticket, mut query))) = self.tasks.pop_front() {
                 let ran = guard::catch(|| run_query(index, &self.definition, time_ms, &mut query));
                 steps = steps.saturating_add(QUERY_STEPS.max(query.budget.steps_taken()));
@@ -212,9 +221,4 @@ pub(super) fn error_reply(text: &str) -> Vec<u8> {
     let mut reply = Vec::new();
     Encoder::new(&mut reply, Protocol::Resp2).error(text);
     reply
-}
-
-/// Returns the reply to the queries of an index that a panic has destroyed.
-pub(super) fn broken_reply() -> Vec<u8> {
-    error_reply(BROKEN)
 }

@@ -9,11 +9,13 @@
 //! | `catalogue` | the definitions and aliases |
 //! | `workers` | the queue of each index |
 //! | `job` | the work on a thread |
+//! | `room` | unloads an index that the node's memory cannot hold |
 //! | `document` | reads an entry for an index |
 
 mod catalogue;
 mod document;
 mod job;
+mod room;
 mod workers;
 
 use std::cell::RefCell;
@@ -22,8 +24,9 @@ pub(crate) use self::catalogue::{Catalogue, IndexName, encode_definition};
 pub(crate) use self::document::{covers, is_path};
 pub(crate) use self::job::Query;
 pub use self::job::{QueryTicket, SearchJob};
-pub use self::workers::IndexStatus;
+pub(crate) use self::room::UNLOADED;
 pub(crate) use self::workers::Workers;
+pub use self::workers::{IndexStatus, IndexTotals};
 
 /// The feature level of the `FT.*` commands.
 pub(crate) const LEVEL: u32 = 6;

@@ -11,10 +11,11 @@ use search::{Budget, Cursors, Definition, Figures, Index};
 
 use super::catalogue::IndexName;
 use super::document::covers;
-use super::job::{Answer, Build, Query, QueryTicket, SearchJob, Task, broken_reply};
+use super::job::{Answer, BROKEN, Build, Query, QueryTicket, SearchJob, Task, error_reply};
+use super::room::{Room, UNLOADED};
 use crate::data::Key;
 use crate::runtime::State;
-use crate::system::{COMMAND_BYTES_MAX, COMMAND_STEPS_MAX, DATABASE_COUNT};
+use crate::system::DATABASE_COUNT;
 
 /// The noted keys that one turn moves into the queues, unless a query needs them.
 const TURN_KEYS_MAX: usize = 4_096;
@@ -26,11 +27,22 @@ const JOB_TASKS_MAX: usize = 64;
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct IndexStatus {
-    pub database: u8,
-    pub name: Vec<u8>,
     pub figures: Figures,
     /// The share of the keys that its build has passed, until that ends.
     pub built: Option<f64>,
+}
+
+/// The sums over this node's indexes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct IndexTotals {
+    pub count: u64,
+    pub bytes: u64,
+    pub building_count: u64,
+    /// The mean progress of those builds.
+    pub built_percent: u64,
+    /// The indexes for which the node lacks memory.
+    pub unloaded_count: u64,
 }
 
 /// A query that a handler has accepted, and its index.
@@ -48,6 +60,9 @@ pub(crate) struct Workers {
     /// The query of the last read, until the gateway takes it.
     pub(crate) asked: Option<Asked>,
     pub(crate) cursors: Cursors,
+    room: Room,
+    /// True if a job has ended since the last sample of the memory.
+    has_worked: bool,
 }
 
 #[derive(Debug)]
@@ -58,6 +73,8 @@ struct Worker {
     /// Each task with the log's time at its place.
     queue: VecDeque<(u64, Task)>,
     is_retired: bool,
+    /// The error that all its queries get.
+    refusal: Option<&'static str>,
     needs_tending: bool,
     /// The figures and the progress of the build, as of the last job.
     figures: Figures,
@@ -109,7 +126,7 @@ impl Workers {
         let mut prefixes = vec![Vec::new(); DATABASE_COUNT.into()];
         for (name, definition) in catalogue.definitions() {
             prefixes[usize::from(name.database())].extend_from_slice(&definition.prefixes);
-            if !self.current.contains_key(name) {
+            if !self.current.contains_key(name) && !self.room.is_unloaded(name, definition) {
                 self.start(state, name, definition);
             }
         }
@@ -127,6 +144,7 @@ impl Workers {
             place: Place::Here(Box::new(Index::new(Arc::clone(definition)))),
             queue: VecDeque::from([(state.time_ms(), build)]),
             is_retired: false,
+            refusal: None,
             needs_tending: false,
             figures: Figures::default(),
             built: Some(0.0),
@@ -187,14 +205,14 @@ impl Workers {
             let mut left = TURN_KEYS_MAX;
             (0..DATABASE_COUNT).for_each(|number| left -= self.take_noted(state, number, left));
         }
-        let budget = budget_of(state);
+        let budget = self.room.budget(state);
         for id in std::mem::take(&mut self.woken) {
             let Some(worker) = self.all.get_mut(&id) else {
                 continue;
             };
-            if let Place::Lost = worker.place {
+            if let Some(refusal) = worker.refusal {
                 let tickets = worker.queue.drain(..).filter_map(|it| it.1.ticket());
-                answers.extend(tickets.map(|it| (it, broken_reply())));
+                answers.extend(tickets.map(|it| (it, error_reply(refusal))));
             }
             jobs.extend(worker.take_job(id, budget, is_wanted));
             let has_ended = jobs.last().is_some_and(|it| it.worker == id && it.is_last);
@@ -207,8 +225,8 @@ impl Workers {
     /// Takes a job back, and adds the replies that it has made.
     pub(crate) fn end_job(
         &mut self,
-        mut job: SearchJob,
-        now_ms: u64,
+        state: &State,
+        (mut job, now_ms): (SearchJob, u64),
         answers: &mut Vec<(QueryTicket, Vec<u8>)>,
     ) {
         let Some(worker) = self.all.get_mut(&job.worker) else {
@@ -219,6 +237,8 @@ impl Workers {
             _ => None,
         };
         (job.tasks.into_iter().rev()).for_each(|task| worker.queue.push_front(task));
+        self.has_worked = true;
+        worker.refusal = worker.refusal.or(job.index.is_none().then_some(BROKEN));
         worker.place = job.index.map_or(Place::Lost, Place::Here);
         (worker.figures, worker.needs_tending) = (job.figures, job.needs_tending);
         self.woken.insert(job.worker);
@@ -234,6 +254,55 @@ impl Workers {
             };
             answers.push((ticket, reply));
         }
+        if let Some(bytes) = job.exceeded_bytes {
+            self.unload(state, job.worker, bytes.saturating_mul(2));
+        }
+    }
+
+    /// Takes the bytes by which this node's memory may grow, and unloads or reloads indexes.
+    pub(crate) fn fit(&mut self, state: &State, room_bytes: u64) {
+        self.has_worked = false;
+        if self.room.measure(state, room_bytes) {
+            state.indexes.catalogue.is_changed.set(true);
+        }
+        let exceeding = self.all.iter().filter(|(id, it)| {
+            it.refusal.is_none()
+                && self
+                    .room
+                    .is_exceeded(**id, it.figures.bytes, it.built.is_some())
+        });
+        for id in Vec::from_iter(exceeding.map(|(id, _)| *id)) {
+            self.unload(state, id, 0);
+        }
+    }
+
+    /// Retires a worker at once. Its index needs `extra_bytes` beyond its own size.
+    fn unload(&mut self, state: &State, id: u64, extra_bytes: u64) {
+        let Some(worker) = self.all.get_mut(&id) else {
+            return;
+        };
+        worker.refusal = Some(UNLOADED);
+        self.woken.insert(id);
+        if !std::mem::replace(&mut worker.is_retired, true) {
+            let bytes = worker.figures.bytes as f64 / worker.built.unwrap_or(1.0).max(0.001);
+            let (name, definition) = (worker.name.clone(), Arc::clone(&worker.definition));
+            self.current.remove(&name);
+            (self.room).unload(
+                state,
+                name,
+                definition,
+                extra_bytes.saturating_add(bytes as u64),
+            );
+        }
+    }
+
+    pub(crate) fn has_worked(&self) -> bool {
+        self.has_worked
+    }
+
+    /// Returns the limits of a query.
+    pub(crate) fn budget(&self, state: &State) -> Budget {
+        self.room.budget(state).0
     }
 
     /// Returns the state of a current index.
@@ -241,9 +310,20 @@ impl Workers {
         Some(self.all.get(self.current.get(name)?)?.status())
     }
 
-    pub(crate) fn statuses(&self) -> Vec<IndexStatus> {
-        let names = self.current.keys();
-        names.filter_map(|name| self.status(name)).collect()
+    pub(crate) fn totals(&self, state: &State) -> IndexTotals {
+        let builds = || {
+            self.current
+                .values()
+                .filter_map(|id| self.all.get(id)?.built)
+        };
+        let building_count = builds().count() as u64;
+        IndexTotals {
+            count: state.indexes.catalogue.definitions().len() as u64,
+            bytes: self.all.values().map(|it| it.figures.bytes).sum(),
+            building_count,
+            built_percent: (100.0 * builds().sum::<f64>()) as u64 / building_count.max(1),
+            unloaded_count: self.room.unloaded_count() as u64,
+        }
     }
 
     /// Returns the state of the index that has a query.
@@ -273,7 +353,7 @@ impl Worker {
     fn take_job(
         &mut self,
         id: u64,
-        budget: Budget,
+        (budget, is_short_of_memory): (Budget, bool),
         is_wanted: &dyn Fn(QueryTicket) -> bool,
     ) -> Option<SearchJob> {
         let Place::Here(_) = self.place else {
@@ -299,6 +379,8 @@ impl Worker {
             index: Some(index),
             tasks: tasks.collect(),
             budget,
+            is_short_of_memory,
+            exceeded_bytes: None,
             is_last,
             answers: Vec::new(),
             figures: Figures::default(),
@@ -308,8 +390,6 @@ impl Worker {
 
     fn status(&self) -> IndexStatus {
         IndexStatus {
-            database: self.name.database(),
-            name: self.name.name().to_vec(),
             figures: self.figures.clone(),
             built: self.built,
         }
@@ -323,12 +403,4 @@ impl Task {
             Task::Build(_) | Task::Changes(_) => None,
         }
     }
-}
-
-/// Returns the limits of one document.
-fn budget_of(state: &State) -> Budget {
-    Budget::new(
-        state.setting(&COMMAND_STEPS_MAX),
-        state.setting(&COMMAND_BYTES_MAX),
-    )
 }

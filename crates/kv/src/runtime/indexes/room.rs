@@ -1,0 +1,106 @@
+//! Keeps the indexes within this node's free memory.
+//!
+//! A full node makes the cluster refuse new data, so an index that only follows the writes stops growing by itself.
+//! Any other is *unloaded*: its worker retires, and its queries get `OOM` until it should fit.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use search::{Budget, Definition};
+
+use super::catalogue::IndexName;
+use crate::runtime::State;
+use crate::system::{COMMAND_BYTES_MAX, COMMAND_STEPS_MAX};
+
+pub(crate) const UNLOADED: &str = "OOM this node lacks the memory for the index, nothing was read; ask another \
+    node, or add memory, delete keys or drop an index";
+
+/// One query or document may always use this much.
+const WORK_BYTES_MIN: u64 = 16 << 20;
+
+/// An index may grow by this much while the node stays full.
+const GROWTH_BYTES_MAX: u64 = 1 << 20;
+
+#[derive(Debug, Default)]
+pub(super) struct Room {
+    /// The bytes by which this node's memory may grow, as of its last sample.
+    bytes: Option<u64>,
+    /// The size of each worker's index when the node became full.
+    full_sizes: BTreeMap<u64, u64>,
+    unloaded: BTreeMap<IndexName, Unloaded>,
+}
+
+#[derive(Debug)]
+struct Unloaded {
+    definition: Arc<Definition>,
+    /// The estimated size of the whole index, and the size of the data at that time.
+    bytes: u64,
+    data_bytes: u64,
+}
+
+impl Room {
+    /// Takes a sample. Returns true if an unloaded index should be built again.
+    pub(super) fn measure(&mut self, state: &State, room_bytes: u64) -> bool {
+        self.bytes = Some(room_bytes);
+        if room_bytes > 0 {
+            self.full_sizes.clear();
+        }
+        let (count, mut left) = (self.unloaded.len(), room_bytes);
+        self.unloaded.retain(|name, it| {
+            let defined = state.indexes.catalogue.find(name);
+            if defined.is_none_or(|(_, definition)| !Arc::ptr_eq(definition, &it.definition)) {
+                return false;
+            }
+            let share = state.data_bytes() as f64 / it.data_bytes.max(1) as f64;
+            let rest = left.checked_sub(1 + (it.bytes as f64 * share) as u64);
+            left = rest.unwrap_or(left);
+            rest.is_none()
+        });
+        self.unloaded.len() < count
+    }
+
+    /// Returns true if a worker's index of this size must be unloaded.
+    pub(super) fn is_exceeded(&mut self, worker: u64, bytes: u64, is_building: bool) -> bool {
+        self.bytes == Some(0) && {
+            let before = *self.full_sizes.entry(worker).or_insert(bytes);
+            bytes > if is_building { 0 } else { before } + GROWTH_BYTES_MAX
+        }
+    }
+
+    pub(super) fn unload(
+        &mut self,
+        state: &State,
+        name: IndexName,
+        definition: Arc<Definition>,
+        bytes: u64,
+    ) {
+        tracing::warn!(
+            index = %name.name().escape_ascii(),
+            needed_mib = bytes >> 20,
+            "this node's memory is nearly full, so it unloads a search index: add memory, delete keys or drop an index"
+        );
+        let data_bytes = state.data_bytes();
+        let unloaded = Unloaded {
+            definition,
+            bytes,
+            data_bytes,
+        };
+        self.unloaded.insert(name, unloaded);
+    }
+
+    pub(super) fn is_unloaded(&self, name: &IndexName, definition: &Arc<Definition>) -> bool {
+        (self.unloaded.get(name)).is_some_and(|it| Arc::ptr_eq(&it.definition, definition))
+    }
+
+    pub(super) fn unloaded_count(&self) -> usize {
+        self.unloaded.len()
+    }
+
+    /// Returns the limits of one query or document, and true if the free memory has lowered them.
+    pub(super) fn budget(&self, state: &State) -> (Budget, bool) {
+        let bytes_max = state.setting(&COMMAND_BYTES_MAX);
+        let room = self.bytes.map_or(u64::MAX, |it| it.max(WORK_BYTES_MIN));
+        let budget = Budget::new(state.setting(&COMMAND_STEPS_MAX), bytes_max.min(room));
+        (budget, room < bytes_max)
+    }
+}
