@@ -1,0 +1,5 @@
+//! The integration tests of this crate. They form one program, because each program must be compiled and linked.
+
+#![allow(dead_code)]
+
+mod common;
