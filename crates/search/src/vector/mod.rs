@@ -1,65 +1,45 @@
 //! A field of vectors, with queries for the nearest documents and for those within a radius.
+//!
+//! The field keeps a *code* for each vector: one byte a dimension, and a bound on the rounding
+//! error. A query compares the codes that pass its filter, and rereads only the originals that the
+//! bounds cannot rule out. So its answer is exact.
+//!
+//! A large `HNSW` field also has *partitions*, which choose the codes that a query compares. They
+//! can miss a neighbour, but every reported distance is exact. [`VectorField::tend`] builds them,
+//! and builds them anew once the field has changed much. Meanwhile the old ones answer.
 
 mod element;
+mod shape;
 
-use std::collections::BTreeMap;
+mod code;
+mod distance;
+mod kernels;
+mod shortlist;
+mod store;
+
+mod centroids;
+mod partitions;
+mod space;
 
 use roaring::RoaringBitmap;
 
+use self::centroids::Training;
 pub use self::element::ElementType;
+use self::partitions::{Effort, Partitions};
+pub use self::shape::{DIMENSION_MAX, Metric, Shape};
+use self::shortlist::Shortlist;
+pub use self::shortlist::{Neighbour, Originals};
+use self::store::{Row, Store};
 use crate::{Budget, Error};
 
-/// The largest `DIM` of a field.
-pub const DIMENSION_MAX: usize = 32_768;
-
-/// The definition of a distance, as in RediSearch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Metric {
-    /// The square of the Euclidean distance.
-    L2,
-    /// One minus the inner product.
-    Ip,
-    /// One minus the cosine. The zero vector has the distance 1 from every vector.
-    Cosine,
-}
-
-impl Metric {
-    pub const ALL: [Metric; 3] = [Metric::L2, Metric::Ip, Metric::Cosine];
-
-    pub fn parse(name: &[u8]) -> Option<Metric> {
-        (Self::ALL.into_iter()).find(|it| name.eq_ignore_ascii_case(it.name().as_bytes()))
-    }
-
-    pub fn name(self) -> &'static str {
-        match self {
-            Metric::L2 => "L2",
-            Metric::Ip => "IP",
-            Metric::Cosine => "COSINE",
-        }
-    }
-}
-
-/// The part of a field's definition that decides its answers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Shape {
-    pub element_type: ElementType,
-    /// From 1 to [`DIMENSION_MAX`].
-    pub dimension: usize,
-    pub metric: Metric,
-    /// True for `HNSW`, which allows approximate neighbours once the field is large.
-    pub is_approximate: bool,
-}
-
-impl Shape {
-    /// Returns the bytes of one vector.
-    pub fn blob_size(&self) -> usize {
-        self.dimension * self.element_type.size()
-    }
-}
-
-/// Rereads a document: visits blobs that together hold the vectors that were inserted for it.
-pub type Originals<'a> =
-    dyn FnMut(u32, &mut Budget, &mut dyn FnMut(&[u8])) -> Result<(), Error> + 'a;
+/// An `HNSW` field gets partitions at this many vectors, and loses them below half as many.
+const LARGE_COUNT: usize = 10_000;
+/// The passes over a vector that put it into a partition, apart from finding the centroid.
+const PLACING_PASSES: usize = 12;
+/// An insert is charged for this many centroids, so its charge does not depend on the node.
+const CHARGED_CENTROID_COUNT: usize = 1024;
+/// The most bytes that a query needs for each dimension.
+const QUERY_BYTES: usize = 64;
 
 /// The part of a query that both kinds share.
 #[derive(Clone, Copy, Debug)]
@@ -72,28 +52,41 @@ pub struct Probe<'a> {
     pub effort: usize,
 }
 
-/// A document with the distance of its nearest vector.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Neighbour {
-    pub document: u32,
-    /// Never NaN, and the same on every processor.
-    pub distance: f64,
-}
-
 /// The vectors of one field. Its memory grows with the highest document number.
 #[derive(Debug)]
 pub struct VectorField {
     shape: Shape,
-    counts: BTreeMap<u32, usize>,
-    vector_count: usize,
+    store: Store,
+    /// Finished partitions, which have every vector.
+    partitions: Option<Box<Partitions>>,
+    build: Option<Build>,
+    /// The vectors at the start of the last build, and the inserts since then.
+    built_count: usize,
+    insert_count: usize,
+    /// [`LARGE_COUNT`], except in tests.
+    large_count: usize,
+}
+
+/// The next partitions.
+#[derive(Debug)]
+enum Build {
+    Training(Box<Training>),
+    Filling(Box<Partitions>),
 }
 
 impl VectorField {
+    /// # Panics
+    /// If the dimension is out of range.
     pub fn new(shape: Shape) -> VectorField {
+        assert!((1..=DIMENSION_MAX).contains(&shape.dimension), "{shape:?}");
         VectorField {
             shape,
-            counts: BTreeMap::new(),
-            vector_count: 0,
+            store: Store::new(shape.width()),
+            partitions: None,
+            build: None,
+            built_count: 0,
+            insert_count: 0,
+            large_count: LARGE_COUNT,
         }
     }
 
@@ -107,23 +100,58 @@ impl VectorField {
         blobs: &[u8],
         budget: &mut Budget,
     ) -> Result<(), Error> {
-        budget.charge(blobs.len() / 16)?;
-        for blob in blobs.chunks(self.shape.blob_size()) {
-            self.shape.element_type.check(blob, self.shape.dimension)?;
+        let (shape, width) = (self.shape, self.shape.width());
+        let count = blobs.len().div_ceil(shape.blob_size());
+        let (mut steps, mut bytes) = (4 * shape.pass_steps(), width + size_of::<Row>());
+        if shape.is_approximate {
+            steps += self.placing_steps(CHARGED_CENTROID_COUNT);
+            bytes += width / 8 + partitions::ROW_BYTES;
         }
-        let count = blobs.len() / self.shape.blob_size();
-        *self.counts.entry(document).or_default() += count;
-        self.vector_count += count;
+        budget.charge(count.saturating_mul(steps))?;
+        budget.charge_bytes(count.saturating_mul(bytes))?;
+        for blob in blobs.chunks(shape.blob_size()) {
+            shape.element_type.check(blob, shape.dimension)?;
+        }
+        if count > Store::COUNT_MAX - self.store.count() {
+            return Err(Error::invalid("Could not add vector: the field is full"));
+        }
+        let mut numbers = vec![0.0; width];
+        for blob in blobs.chunks(shape.blob_size()) {
+            distance::decode(shape, blob, &mut numbers);
+            self.store
+                .push(document, &numbers, shape.metric == Metric::Cosine);
+            if let Some(partitions) = &mut self.partitions {
+                partitions.push(&self.store);
+            }
+        }
+        self.insert_count = self.insert_count.saturating_add(count);
         Ok(())
     }
 
     /// Removes all vectors of the document, if it has any.
     pub fn remove(&mut self, document: u32) {
-        self.vector_count -= self.counts.remove(&document).unwrap_or(0);
+        while let Some(slot) = self.store.pop(document) {
+            if let Some(partitions) = &mut self.partitions {
+                partitions.pop(&self.store, slot);
+            }
+            if let Some(Build::Filling(partitions)) = &mut self.build {
+                partitions.pop(&self.store, slot);
+            }
+        }
+        if self.store.count() < self.large_count / 2 {
+            (self.partitions, self.build) = (None, None);
+        }
     }
 
     /// Does about `steps` of the work that only makes queries faster. Returns true if more remains.
-    pub fn tend(&mut self, _steps: u64) -> bool {
+    pub fn tend(&mut self, steps: u64) -> bool {
+        let mut taken = 0;
+        while self.build.is_some() || self.needs_build() {
+            if taken >= steps {
+                return true;
+            }
+            taken += self.build_step() as u64;
+        }
         false
     }
 
@@ -139,10 +167,12 @@ impl VectorField {
         originals: &mut Originals<'_>,
         budget: &mut Budget,
     ) -> Result<Vec<Neighbour>, Error> {
-        let mut all = self.within(probe, f64::INFINITY, originals, budget)?;
-        let last = all[..count.min(all.len())].last().map(|it| it.distance);
-        all.retain(|it| Some(it.distance) <= last);
-        Ok(all)
+        let radius = if count == 0 {
+            f64::NEG_INFINITY
+        } else {
+            f64::INFINITY
+        };
+        self.search(probe, Some(count), radius, originals, budget)
     }
 
     /// Returns the documents at a distance of at most `radius`, ordered by distance and number.
@@ -156,61 +186,117 @@ impl VectorField {
         originals: &mut Originals<'_>,
         budget: &mut Budget,
     ) -> Result<Vec<Neighbour>, Error> {
-        let Shape {
-            element_type,
-            dimension,
-            metric,
-            ..
-        } = self.shape;
-        element_type.check(probe.blob, dimension)?;
-        let (mut query, mut other) = (vec![0.0; dimension], vec![0.0; dimension]);
-        element_type.decode(probe.blob, &mut query);
-        let dot = |a: &[f64], b: &[f64]| a.iter().zip(b).map(|(a, b)| a * b).sum::<f64>();
-        let mut found = Vec::new();
-        for (&document, count) in &self.counts {
-            if probe.filter.is_some_and(|it| !it.contains(document)) {
-                continue;
-            }
-            budget.charge(count * (1 + dimension / 32))?;
-            let mut least = f64::NAN;
-            originals(document, budget, &mut |blobs| {
-                for blob in blobs.chunks_exact(self.shape.blob_size()) {
-                    element_type.decode(blob, &mut other);
-                    let norms = dot(&query, &query).sqrt() * dot(&other, &other).sqrt();
-                    least = least.min(match metric {
-                        Metric::L2 => query
-                            .iter()
-                            .zip(&other)
-                            .map(|(a, b)| (a - b) * (a - b))
-                            .sum(),
-                        Metric::Ip => 1.0 - dot(&query, &other),
-                        Metric::Cosine if norms == 0.0 => 1.0,
-                        Metric::Cosine => 1.0 - dot(&query, &other) / norms,
-                    });
-                }
-            })?;
-            if least <= radius {
-                found.push(Neighbour {
-                    document,
-                    distance: least,
-                });
-            }
-        }
-        found.sort_by(|a, b| a.distance.total_cmp(&b.distance));
-        Ok(found)
+        self.search(probe, None, radius, originals, budget)
     }
 
     pub fn vector_count(&self) -> usize {
-        self.vector_count
+        self.store.count()
     }
 
     /// Returns the field's memory, in constant time.
     pub fn bytes(&self) -> usize {
-        self.counts.len() * 24
+        let build = match &self.build {
+            Some(Build::Training(training)) => training.bytes(),
+            Some(Build::Filling(partitions)) => partitions.bytes(),
+            None => 0,
+        };
+        self.store.bytes() + self.partitions.as_ref().map_or(0, |it| it.bytes()) + build
     }
 
     /// Returns a word for FT.INFO: `exact`, or `partitions`.
     pub fn method(&self) -> &'static str {
-        "exact"
+        match self.partitions {
+            Some(_) => "partitions",
+            None => "exact",
+        }
+    }
+
+    fn needs_build(&self) -> bool {
+        let count = self.store.count();
+        // Each insert thus pays for a constant share of a build, and so does each removal.
+        let is_stale = self.insert_count > self.built_count || count < self.built_count / 2;
+        self.shape.is_approximate
+            && count >= self.large_count
+            && (self.partitions.is_none() || is_stale)
+    }
+
+    /// Returns the steps that it took.
+    fn build_step(&mut self) -> usize {
+        let (build, centroid_count) = match self.build.take() {
+            None => {
+                (self.built_count, self.insert_count) = (self.store.count(), 0);
+                self.build = Some(Build::Training(Box::new(Training::new(
+                    &self.store,
+                    self.shape.width(),
+                ))));
+                return space::SAMPLE_COUNT * self.placing_steps(0);
+            }
+            Some(Build::Training(mut training)) => {
+                let count = training.centroids.count();
+                match training.step(&self.store) {
+                    true => (Build::Training(training), count),
+                    false => (
+                        Build::Filling(Box::new(Partitions::new(self.shape, training.centroids))),
+                        count,
+                    ),
+                }
+            }
+            Some(Build::Filling(partitions)) if partitions.count() == self.store.count() => {
+                self.partitions = Some(partitions);
+                return 1;
+            }
+            Some(Build::Filling(mut partitions)) => {
+                partitions.push(&self.store);
+                let count = partitions.centroid_count();
+                (Build::Filling(partitions), count)
+            }
+        };
+        self.build = Some(build);
+        self.placing_steps(centroid_count)
+    }
+
+    fn placing_steps(&self, centroid_count: usize) -> usize {
+        self.shape.code_steps(centroid_count) + PLACING_PASSES * self.shape.pass_steps()
+    }
+
+    fn search(
+        &self,
+        probe: Probe<'_>,
+        count: Option<usize>,
+        radius: f64,
+        originals: &mut Originals<'_>,
+        budget: &mut Budget,
+    ) -> Result<Vec<Neighbour>, Error> {
+        let shape = self.shape;
+        let centroid_count = self.partitions.as_ref().map_or(0, |it| it.centroid_count());
+        let bytes = shape.width() * QUERY_BYTES + centroid_count * 2 * size_of::<Neighbour>();
+        budget.charge(4 * shape.pass_steps())?;
+        budget.charge_bytes(bytes)?;
+        shape.element_type.check(probe.blob, shape.dimension)?;
+        let mut shortlist = Shortlist::new(shape, &self.store, probe.blob, count, radius);
+        let effort = Effort::new(probe.effort, self.store.count());
+        match (&self.partitions, probe.filter) {
+            (Some(partitions), filter) if !self.has_few_candidates(filter, effort) => {
+                partitions.search(&mut shortlist, filter, effort, budget)?;
+            }
+            (_, Some(filter)) => shortlist.offer_documents(filter, budget)?,
+            (_, None) => shortlist.offer_all(budget)?,
+        }
+        let found = shortlist.finish(originals, budget)?;
+        budget.release_bytes(bytes);
+        Ok(found)
+    }
+
+    /// Returns true if comparing all candidates costs little more than the partitions would.
+    fn has_few_candidates(&self, filter: Option<&RoaringBitmap>, effort: Effort) -> bool {
+        let (count, patience) = (self.store.count() as u64, effort.patience as u64);
+        // The partitions would pass `patience * count / passing` vectors, each for a quarter of a code.
+        count <= patience
+            || filter.map(RoaringBitmap::len).is_some_and(|passing| {
+                passing <= patience || passing.saturating_mul(passing) <= patience * count / 4
+            })
     }
 }
+
+#[cfg(test)]
+mod tests;
