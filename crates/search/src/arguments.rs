@@ -1,5 +1,7 @@
 //! Reads the arguments of a command from left to right.
 
+use std::borrow::Cow;
+
 use crate::Error;
 
 /// The arguments that are not yet read. Each `option` below is the name that an error mentions.
@@ -52,6 +54,16 @@ impl<'a> Arguments<'a> {
             .ok_or_else(|| bad(option, MISSING))
     }
 
+    /// # Errors
+    /// Fails if the next argument is one of these options, which are left out.
+    pub fn refuse(&self, options: &[&'static str]) -> Result<(), Error> {
+        let next = self.peek().unwrap_or_default();
+        match options.iter().find(|it| is(next, it)) {
+            Some(option) => Err(Error::Unsupported((*option).into())),
+            None => Ok(()),
+        }
+    }
+
     pub fn peek(&self) -> Option<&'a [u8]> {
         self.rest.first().copied()
     }
@@ -82,4 +94,9 @@ pub(crate) fn integer(text: &[u8]) -> Option<i64> {
 pub(crate) fn number(text: &[u8]) -> Option<f64> {
     let number: f64 = str::from_utf8(text).ok()?.parse().ok()?;
     (!number.is_nan()).then_some(number)
+}
+
+/// Returns the start of a client's text, for an error.
+pub(crate) fn shown(text: &[u8]) -> Cow<'_, str> {
+    String::from_utf8_lossy(&text[..text.len().min(128)])
 }

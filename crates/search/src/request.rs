@@ -4,6 +4,7 @@ use borsh::{BorshDeserialize, BorshSerialize};
 use resp::Encoder;
 
 use crate::aggregate::{Aggregation, Rows};
+use crate::arguments::is;
 use crate::hits::{Hits, Search};
 use crate::{Budget, Cursor, Definition, Error};
 
@@ -27,11 +28,21 @@ impl Request {
     /// # Errors
     /// Fails if the request is malformed or does not fit the schema, or the budget is used up.
     pub fn parse(
-        _definition: &Definition,
-        _args: &[&[u8]],
-        _budget: &mut Budget,
+        definition: &Definition,
+        args: &[&[u8]],
+        budget: &mut Budget,
     ) -> Result<Request, Error> {
-        Err(Error::Unsupported("this yet".into()))
+        match args {
+            [command, _, rest @ ..] if is(command, "FT.SEARCH") => {
+                Search::parse(definition, rest, budget).map(Request::Search)
+            }
+            [command, _, text, rest @ ..] if is(command, "FT.AGGREGATE") => {
+                Aggregation::parse(definition, text, rest, budget).map(Request::Aggregate)
+            }
+            _ => Err(Error::invalid(
+                "ERR the request is no FT.SEARCH or FT.AGGREGATE, nothing was read",
+            )),
+        }
     }
 
     /// Joins the parts of all shards, and writes the reply. With WITHCURSOR, returns the rows instead.
@@ -40,10 +51,27 @@ impl Request {
     /// Fails, and writes nothing, if the budget is used up.
     pub fn finish(
         &self,
-        _parts: Vec<Part>,
-        _budget: &mut Budget,
-        _out: &mut Encoder<'_>,
+        parts: Vec<Part>,
+        budget: &mut Budget,
+        out: &mut Encoder<'_>,
     ) -> Result<Option<Cursor>, Error> {
-        Err(Error::Unsupported("this yet".into()))
+        let (mut hits, mut rows) = (Vec::new(), Vec::new());
+        for part in parts {
+            match part {
+                Part::Hits(part) => hits.push(part),
+                Part::Rows(part) => rows.push(part),
+            }
+        }
+        match self {
+            Request::Search(search) if rows.is_empty() => {
+                search.finish(hits, budget, out).map(|()| None)
+            }
+            Request::Aggregate(aggregation) if hits.is_empty() => {
+                aggregation.finish(rows, budget, out)
+            }
+            _ => Err(Error::invalid(
+                "ERR a shard has answered another kind of query, nothing was read; try again",
+            )),
+        }
     }
 }

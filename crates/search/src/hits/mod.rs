@@ -1,6 +1,10 @@
 //! FT.SEARCH: its options, the rows that a shard finds, and the reply.
 
+mod options;
+mod reply;
 mod row;
+#[cfg(test)]
+mod tests;
 
 use std::cmp::Ordering;
 

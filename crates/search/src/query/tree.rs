@@ -170,6 +170,12 @@ impl TextFields {
 }
 
 impl Proximity {
+    /// No condition. A finished tree has `None` in its place.
+    pub(super) const ANY: Proximity = Proximity {
+        slop: u32::MAX,
+        is_ordered: false,
+    };
+
     pub const PHRASE: Proximity = Proximity {
         slop: 0,
         is_ordered: true,

@@ -1,5 +1,8 @@
 //! The languages whose words can be stemmed.
 
+use crate::Error;
+use crate::arguments::is;
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Language {
     Arabic,
@@ -44,6 +47,21 @@ const NAMES: [(&str, Language); 18] = [
     ("turkish", Language::Turkish),
 ];
 
+/// RediSearch also knows these.
+const LEFT_OUT: [&str; 11] = [
+    "armenian",
+    "basque",
+    "catalan",
+    "chinese",
+    "hindi",
+    "indonesian",
+    "irish",
+    "lithuanian",
+    "nepali",
+    "serbian",
+    "yiddish",
+];
+
 impl Language {
     /// Finds a language by its English name, in any case.
     pub fn named(name: &[u8]) -> Option<Language> {
@@ -51,6 +69,14 @@ impl Language {
             .iter()
             .find(|it| name.eq_ignore_ascii_case(it.0.as_bytes()));
         found.map(|it| it.1)
+    }
+
+    /// Reads the argument of LANGUAGE. `unknown` is the error for a word that names no language.
+    pub(crate) fn parse(name: &[u8], unknown: &'static str) -> Result<Language, Error> {
+        Language::named(name).ok_or_else(|| match LEFT_OUT.iter().find(|it| is(name, it)) {
+            Some(name) => Error::Unsupported(format!("the language {name}").into()),
+            None => Error::invalid(unknown),
+        })
     }
 
     pub fn name(self) -> &'static str {

@@ -1,9 +1,13 @@
 //! The definition of an index: the keys that it covers, and its fields.
 
+mod create;
 mod field;
+mod field_options;
 mod language;
+#[cfg(test)]
+pub(crate) mod tests;
 
-use crate::{Error, Path};
+use crate::Path;
 
 pub use self::field::{Field, FieldKind, TagOptions, TextOptions, VectorOptions};
 pub use self::language::Language;
@@ -54,27 +58,6 @@ pub struct Flags {
 }
 
 impl Definition {
-    /// Parses the arguments of FT.CREATE, from the index's name on. `is_path` checks a JSON path.
-    ///
-    /// # Errors
-    /// Fails if an argument is malformed, or names a feature that is left out.
-    pub fn parse(_args: &[&[u8]], _is_path: fn(&[u8]) -> bool) -> Result<Definition, Error> {
-        Err(Error::Unsupported("this yet".into()))
-    }
-
-    /// Applies the arguments of FT.ALTER behind the index's name.
-    ///
-    /// # Errors
-    /// Fails like [`Definition::parse`].
-    pub fn alter(&self, _args: &[&[u8]], _is_path: fn(&[u8]) -> bool) -> Result<Definition, Error> {
-        Err(Error::Unsupported("this yet".into()))
-    }
-
-    /// Returns arguments from which [`Definition::parse`], and RediSearch, make the same definition.
-    pub fn to_args(&self) -> Vec<Vec<u8>> {
-        Vec::new()
-    }
-
     pub fn covers(&self, key: &[u8]) -> bool {
         self.prefixes.iter().any(|it| key.starts_with(it))
     }
