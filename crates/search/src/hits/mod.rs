@@ -60,6 +60,8 @@ pub struct Returned {
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Origin {
+    /// `__key`
+    Key,
     /// A position in the schema.
     Field(usize),
     /// A position in [`Query::distance_names`].

@@ -126,6 +126,7 @@ fn chosen(
             let origin = match sort_key(definition, query, source) {
                 Some(SortKey::Field(position)) => Origin::Field(position),
                 Some(SortKey::Distance(position)) => Origin::Distance(position),
+                None if source == b"__key" => Origin::Key,
                 None => Origin::Path(Path::new(source)),
             };
             chosen.push(Returned {

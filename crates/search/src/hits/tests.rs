@@ -68,7 +68,7 @@ fn options_are_read() {
         assert_eq!(parse(line).unwrap().content, Content::Nothing);
     }
     let search = parse(&format!(
-        "*=>[KNN_3_@v_$v_AS_d] {VECTOR} SORTBY d RETURN 8 n d m $.x AS t t n"
+        "*=>[KNN_3_@v_$v_AS_d] {VECTOR} SORTBY d RETURN 9 __key n d m $.x AS t t n"
     ))
     .unwrap();
     assert_eq!(
@@ -76,6 +76,7 @@ fn options_are_read() {
         (3, SortKey::Distance(0))
     );
     let expected = [
+        ("__key", Origin::Key),
         ("n", Origin::Field(1)),
         ("d", Origin::Distance(0)),
         ("m", Origin::Path(Path::new(b"m"))),

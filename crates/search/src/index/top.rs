@@ -93,6 +93,7 @@ impl<'a> Matches<'a> {
                         Origin::Distance(position) => {
                             self.distance(of, *position).map(distance_text)
                         }
+                        Origin::Key => Some(key.to_vec()),
                         Origin::Path(path) => self.load_text(of, path, budget)?,
                         Origin::Field(position) => self.load_text(
                             of,

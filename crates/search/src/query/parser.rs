@@ -200,7 +200,7 @@ impl<'a> Parser<'a> {
 
 /// Returns true if the operand of `operator` goes on with the token `next`.
 ///
-/// This table follows RediSearch, also where that surprises, because the same text must find the same documents.
+/// This table follows RediSearch 2.10, also where that surprises, because the same text must find the same documents.
 fn reaches(operator: Operator, next: Token<'_>, dialect: u8) -> bool {
     let is_sign = |signs: &[u8]| matches!(next, Token::Sign(sign) if signs.contains(&sign));
     let (is_attributes, is_or) = (next == Token::Attributes, is_sign(b"|"));

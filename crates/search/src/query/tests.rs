@@ -1,4 +1,4 @@
-//! A table has a query and its tree on each line. Trees were compared with those of RediSearch 2.10.
+//! A table has a query and its tree on each line.
 
 use proptest::prelude::*;
 use proptest::sample::select;
