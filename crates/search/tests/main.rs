@@ -2,5 +2,6 @@
 
 #![allow(dead_code)]
 
+mod aggregate;
 mod common;
 mod fuzz;

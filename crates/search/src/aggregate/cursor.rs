@@ -114,7 +114,8 @@ pub struct Cursors {
     open: BTreeMap<u64, Open>,
     /// The time at which each cursor expires, with its id.
     deadlines: BTreeSet<(u64, u64)>,
-    bytes_left: usize,
+    bytes: usize,
+    bytes_max: usize,
 }
 
 #[derive(Debug)]
@@ -132,11 +133,12 @@ impl Default for Cursors {
 }
 
 impl Cursors {
-    pub(super) fn with_room(bytes_left: usize) -> Cursors {
+    pub fn with_room(bytes_max: usize) -> Cursors {
         Cursors {
             open: BTreeMap::new(),
             deadlines: BTreeSet::new(),
-            bytes_left,
+            bytes: 0,
+            bytes_max,
         }
     }
 
@@ -149,10 +151,11 @@ impl Cursors {
         out: &mut Encoder<'_>,
     ) {
         self.expire(now_ms);
-        if cursor.left_count() > cursor.paging.count && cursor.bytes() > self.bytes_left {
+        if cursor.left_count() > cursor.paging.count && self.bytes + cursor.bytes() > self.bytes_max
+        {
             return out.error(format!(
                 "ERR the cursors of this node would exceed {} MiB, so none was opened; load fewer rows or fields, or delete other cursors",
-                BYTES_MAX >> 20
+                self.bytes_max >> 20
             ));
         }
         // Ids are random, so that another node's is not mistaken for one of these. They fit a double.
@@ -240,7 +243,7 @@ impl Cursors {
         cursor.write_page(id, out);
         if cursor.left_count() > 0 {
             let deadline_ms = now_ms.saturating_add(cursor.paging.idle_ms.min(IDLE_MS_MAX));
-            self.bytes_left -= cursor.bytes();
+            self.bytes += cursor.bytes();
             self.deadlines.insert((deadline_ms, id));
             self.open.insert(
                 id,
@@ -256,7 +259,7 @@ impl Cursors {
     fn remove(&mut self, id: u64) -> Option<Cursor> {
         let open = self.open.remove(&id)?;
         self.deadlines.remove(&(open.deadline_ms, id));
-        self.bytes_left += open.cursor.bytes();
+        self.bytes -= open.cursor.bytes();
         Some(open.cursor)
     }
 }

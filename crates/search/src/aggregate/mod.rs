@@ -11,8 +11,6 @@ mod load;
 mod plan;
 mod reply;
 mod steps;
-#[cfg(test)]
-mod tests;
 mod time;
 mod value;
 mod words;

@@ -1,0 +1,141 @@
+//! FT.AGGREGATE, over documents that all match. The tests of the index cover its queries.
+
+mod cursors;
+mod expressions;
+mod random;
+mod steps;
+
+use resp::{Encoder, Protocol, ReplyParser};
+use search::aggregate::{Aggregation, Match, Rows};
+use search::{Budget, Cursor, Definition, Error};
+
+use crate::common::Plain;
+
+struct Table {
+    definition: Definition,
+    documents: Vec<Plain>,
+    shard_count: usize,
+    budget: Budget,
+}
+
+impl Table {
+    fn new(schema: &str, documents: Vec<Plain>) -> Table {
+        let args = Vec::from_iter(schema.split(' ').map(str::as_bytes));
+        let documents = (1..)
+            .zip(documents)
+            .map(|(version, it)| it.at_version(version));
+        Table {
+            definition: Definition::parse(&args, |_| true).unwrap(),
+            documents: documents.collect(),
+            shard_count: 1,
+            budget: Budget::UNLIMITED,
+        }
+    }
+
+    /// Returns four hashes. The field `x` is not in the schema.
+    fn of_hashes() -> Table {
+        let first = [
+            ("t", "Hello World"),
+            ("n", "1"),
+            ("g", "a,b"),
+            ("s", "Foo"),
+            ("x", "5"),
+        ];
+        let second = [
+            ("t", "hello"),
+            ("n", "2.50"),
+            ("g", "a"),
+            ("s", "bar"),
+            ("x", "abc"),
+        ];
+        let third = [
+            ("t", "other"),
+            ("n", "10"),
+            ("g", "B"),
+            ("s", "Bar"),
+            ("x", "10"),
+        ];
+        let documents = vec![
+            Plain::hash("k1", &first),
+            Plain::hash("k2", &second),
+            Plain::hash("k3", &third),
+            Plain::hash("k0", &[("t", "other"), ("g", "a")]),
+        ];
+        Table::new(
+            "i SCHEMA t TEXT n NUMERIC g TAG s TEXT SORTABLE v VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2",
+            documents,
+        )
+    }
+
+    /// Takes the query and its arguments. A document's score is half its version, and its distance is 9 less its version.
+    fn run(&self, args: &[Vec<u8>], out: &mut Encoder<'_>) -> Result<Option<Cursor>, Error> {
+        let (args, budget) = (Vec::from_iter(args.iter().map(Vec::as_slice)), &mut {
+            self.budget
+        });
+        let request = Aggregation::parse(&self.definition, args[0], &args[1..], budget)?;
+        let mut parts = Vec::from_iter((0..self.shard_count).map(|_| Rows::default()));
+        for (position, document) in self.documents.iter().enumerate().rev() {
+            let version = document.version as f64;
+            let found = Match {
+                document,
+                time_ms: 0,
+                score: version / 2.0,
+                distances: &[Some(9.0 - version)],
+            };
+            request.load(&found, &mut parts[position % self.shard_count], budget)?;
+        }
+        let sent = borsh::to_vec(&parts).unwrap();
+        request.finish(borsh::from_slice(&sent).unwrap(), budget, out)
+    }
+
+    /// Returns the reply in one line, or the error.
+    fn reply(&self, args: &[Vec<u8>], protocol: Protocol) -> String {
+        printed(protocol, |out| {
+            if let Err(error) = self.run(args, out) {
+                out.error(error.to_string());
+            }
+        })
+    }
+
+    /// Checks lines of the form `arguments -> reply`.
+    fn check(&self, cases: &str) {
+        for line in cases.trim().lines() {
+            let (request, expected) = line.trim().split_once(" -> ").unwrap();
+            assert_eq!(
+                self.reply(&words(request), Protocol::Resp2),
+                expected,
+                "{request}"
+            );
+        }
+    }
+}
+
+fn words(line: &str) -> Vec<Vec<u8>> {
+    resp::split_args(line.as_bytes()).unwrap()
+}
+
+/// Returns the one complete reply that `write` makes.
+fn printed(protocol: Protocol, write: impl FnOnce(&mut Encoder<'_>)) -> String {
+    let mut reply = Vec::new();
+    write(&mut Encoder::new(&mut reply, protocol));
+    let (value, length) = ReplyParser::new().parse(&reply).unwrap().unwrap();
+    assert_eq!(length, reply.len());
+    print(&value)
+}
+
+fn print(value: &resp::Value) -> String {
+    use resp::Value::{Array, Error, Integer, Map, Null};
+    match value {
+        Array(items) => format!("[{}]", Vec::from_iter(items.iter().map(print)).join(" ")),
+        Map(pairs) => {
+            let pairs = pairs
+                .iter()
+                .map(|it| format!("{}={}", print(&it.0), print(&it.1)));
+            format!("{{{}}}", Vec::from_iter(pairs).join(" "))
+        }
+        Integer(number) => format!(":{number}"),
+        Null => "nil".into(),
+        Error(text) => format!("-{}", String::from_utf8_lossy(text)),
+        text => String::from_utf8_lossy(text.as_bytes().unwrap()).into(),
+    }
+}

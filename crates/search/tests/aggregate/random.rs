@@ -1,0 +1,100 @@
+//! Random requests: none panics, and no reply depends on the sharding.
+
+use proptest::prelude::*;
+use proptest::test_runner::{RngAlgorithm, TestRng};
+use resp::Protocol;
+use search::Budget;
+
+use super::Table;
+
+const STEPS: &str = "LOAD *|LOAD 2 x __key|LOAD 3 @ AS k|ADDSCORES|APPLY ? AS k|APPLY ? AS t|APPLY ? AS k|FILTER ?|LIMIT # #|SORTBY 1 @\
+    |SORTBY 3 @ DESC @ MAX #|GROUPBY 1 @|GROUPBY 2 @ @ REDUCE COUNT 0 AS n|GROUPBY 1 @ REDUCE TOLIST 1 @ AS k REDUCE STDDEV 1 @ AS n\
+    |GROUPBY 0 REDUCE QUANTILE 2 @ # AS n REDUCE RANDOM_SAMPLE 2 @ # AS t REDUCE FIRST_VALUE 3 @ BY @ AS g";
+const NAMES: &str = "@t|@g|@t|@g|@n|@s|@k";
+const SIZES: &str = "0|1|1|2|3|0.5|-1|9223372036854775807";
+const OPERANDS: &str = "@t|@g|0|-1|2.5|1e14|-1e14|1e300|(0/0)|-inf|NULL|''|'1,2'|'%'|'%s%s'|'%c%G%V%z'|'%j%s%y'|'99999999999999'|split(@g)";
+const FORMS: &str = "?+?|?%?|?^?|?<?|?==?|?&&?|!?|(?)|exists(?)|case(?,?,?)|sqrt(?)|month(?)|dayofyear(?)|timefmt(?,?)|parsetime(?,?)\
+    |upper(?)|substr(?,?,?)|format(?,?,?)|split(?,?)|contains(?,?)|to_str(?)|geodistance(?,?)";
+
+struct Maker(TestRng);
+
+impl Maker {
+    fn below(&mut self, count: usize) -> usize {
+        self.0.next_u32() as usize % count
+    }
+
+    fn pick(&mut self, choices: &'static str) -> &'static str {
+        let position = self.below(choices.split('|').count());
+        choices.split('|').nth(position).unwrap()
+    }
+
+    fn expression(&mut self, depth: usize) -> String {
+        if self.below(3) >= depth {
+            return self.pick(OPERANDS).into();
+        }
+        let fill = self.pick(FORMS).chars().map(|it| match it {
+            '?' => self.expression(depth - 1),
+            other => other.into(),
+        });
+        fill.collect()
+    }
+
+    fn request(&mut self) -> Vec<Vec<u8>> {
+        let mut args = vec![b"*".to_vec()];
+        for _ in 0..=self.below(4) {
+            for word in self.pick(STEPS).split(' ') {
+                args.push(match word {
+                    "?" => self.expression(3).into(),
+                    "@" => self.pick(NAMES).into(),
+                    "#" => self.pick(SIZES).into(),
+                    word => word.into(),
+                });
+            }
+        }
+        let (position, byte) = (1 + self.below(args.len() - 1), self.below(256) as u8);
+        let offset = self.below(args[position].len());
+        match self.below(12) {
+            0 => args.truncate(position),
+            1 => args[position].truncate(offset),
+            2 => args[position][offset] = byte,
+            _ => {}
+        }
+        args
+    }
+}
+
+#[test]
+fn any_request_gets_one_reply_whatever_the_shards() {
+    let mut maker = Maker(TestRng::from_seed(RngAlgorithm::ChaCha, &[43; 32]));
+    let (whole, sharded) = (
+        Table::of_hashes(),
+        Table {
+            shard_count: 3,
+            ..Table::of_hashes()
+        },
+    );
+    let (mut poor, mut answered_count, mut stopped_count) = (Table::of_hashes(), 0, 0);
+    for round in 0..2_000 {
+        let (request, protocol) = (
+            maker.request(),
+            [Protocol::Resp2, Protocol::Resp3][round % 2],
+        );
+        let (reply, shown) = (
+            whole.reply(&request, protocol),
+            request.join(&b' ').escape_ascii().to_string(),
+        );
+        assert_eq!(sharded.reply(&request, protocol), reply, "{shown}");
+        poor.budget = Budget::new(maker.below(2_000) as u64, maker.below(30_000) as u64);
+        let limited = poor.reply(&request, protocol);
+        assert!(
+            limited == reply || limited.contains("the search needed more"),
+            "{shown}: {limited}"
+        );
+        answered_count += usize::from(!reply.starts_with('-'));
+        stopped_count += usize::from(limited != reply);
+    }
+    assert!(
+        answered_count > 400 && stopped_count > 200,
+        "{answered_count} {stopped_count}"
+    );
+}
