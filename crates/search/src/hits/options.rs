@@ -63,15 +63,7 @@ impl Search {
             }
         }
         let query = options.parse(definition, text, budget)?;
-        let sort = sort.map(
-            |(name, is_descending)| match sort_key(definition, &query, name) {
-                Some(key) => Ok(Sort { key, is_descending }),
-                None => Err(Error::invalid(format!(
-                    "Property `{}` not loaded nor in schema",
-                    shown(name)
-                ))),
-            },
-        );
+        let sort = sort.map(|it| resolve_sort(definition, &query, it));
         let content = match returned {
             None if has_content => Content::Everything,
             Some(names @ [_, ..]) if has_content => {
@@ -97,6 +89,21 @@ fn limit(args: &mut Arguments<'_>) -> Result<(usize, usize), Error> {
     };
     let size = |text| usize::try_from(integer(text)?).ok();
     (size(offset).zip(size(count))).ok_or(Error::invalid("LIMIT needs two numeric arguments"))
+}
+
+fn resolve_sort(
+    definition: &Definition,
+    query: &Query,
+    (name, is_descending): (&[u8], bool),
+) -> Result<Sort, Error> {
+    let unknown = || {
+        Error::invalid(format!(
+            "Property `{}` not loaded nor in schema",
+            shown(name)
+        ))
+    };
+    let key = sort_key(definition, query, name).ok_or_else(unknown)?;
+    Ok(Sort { key, is_descending })
 }
 
 /// Finds a field of the schema, or a distance.

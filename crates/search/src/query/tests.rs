@@ -61,25 +61,7 @@ fn print(node: &Node, query: &Query) -> String {
             pattern,
             fields,
             is_stemmed,
-        } => {
-            let names = String::from_iter(
-                (0..)
-                    .zip("tuex".chars())
-                    .filter(|it| fields.contains(it.0))
-                    .map(|it| it.1),
-            );
-            let names = if *fields == TextFields::ALL {
-                String::new()
-            } else {
-                names + ":"
-            };
-            let is_verbatim = !is_stemmed && matches!(pattern, Pattern::Exact(_));
-            format!(
-                "{names}{}{}",
-                if is_verbatim { "=" } else { "" },
-                print_pattern(pattern)
-            )
-        }
+        } => print_text(pattern, *fields, *is_stemmed),
         Clause::Tag { field, patterns } => format!(
             "{}{{{}}}",
             name(field),
@@ -130,6 +112,26 @@ fn print(node: &Node, query: &Query) -> String {
     } else {
         format!("{clause}^{}", node.weight)
     }
+}
+
+fn print_text(pattern: &Pattern, fields: TextFields, is_stemmed: bool) -> String {
+    let names = String::from_iter(
+        (0..)
+            .zip("tuex".chars())
+            .filter(|it| fields.contains(it.0))
+            .map(|it| it.1),
+    );
+    let names = if fields == TextFields::ALL {
+        String::new()
+    } else {
+        names + ":"
+    };
+    let is_verbatim = !is_stemmed && matches!(pattern, Pattern::Exact(_));
+    format!(
+        "{names}{}{}",
+        if is_verbatim { "=" } else { "" },
+        print_pattern(pattern)
+    )
 }
 
 fn print_pattern(pattern: &Pattern) -> String {
