@@ -47,7 +47,7 @@ impl Contents {
         budget.charge(definition.fields.len())?;
         let mut contents = Contents {
             values: Vec::with_capacity(definition.fields.len()),
-            language: definition.language,
+            language: language(definition, document, time_ms, budget)?,
             score: definition.score as f32,
         };
         for field in &definition.fields {
@@ -55,14 +55,6 @@ impl Contents {
                 true => Values::read(definition.source, field, document, time_ms, budget)?,
                 false => None,
             });
-        }
-        if let Some(path) = &definition.language_field {
-            let read = |it: Item<'_>| match it {
-                Item::Text(name) => Language::named(name),
-                _ => None,
-            };
-            let language = first(document, path, time_ms, budget, read)?;
-            contents.language = language.unwrap_or(contents.language);
         }
         if let Some(path) = &definition.score_field {
             let score = first(document, path, time_ms, budget, item_number)?.map(|it| it as f32);
@@ -79,6 +71,23 @@ impl Contents {
         }
         Ok(())
     }
+}
+
+/// Returns the language that a document names, or else that of its index.
+pub(super) fn language(
+    definition: &Definition,
+    document: &dyn Document,
+    time_ms: u64,
+    budget: &mut Budget,
+) -> Result<Language, Error> {
+    let Some(path) = &definition.language_field else {
+        return Ok(definition.language);
+    };
+    let named = first(document, path, time_ms, budget, |it| match it {
+        Item::Text(name) => Language::named(name),
+        _ => None,
+    })?;
+    Ok(named.unwrap_or(definition.language))
 }
 
 /// Converts the first item at a path.

@@ -10,69 +10,45 @@ use crate::{Budget, Error, Item, Path, Source};
 /// From this dialect on, a JSON path gives an array of all its values.
 const ARRAYS_DIALECT: u8 = 3;
 
-/// A value of a document. Arrays and objects are JSON text.
-#[derive(Clone, Debug, PartialEq)]
-pub enum Loaded {
-    Null,
-    Boolean(bool),
-    Number(f64),
-    Text(Vec<u8>),
-}
-
 /// Names and values.
 pub(super) type Pairs = Vec<(Vec<u8>, Vec<u8>)>;
 
 /// Each method charges the memory of its result, and fails if the budget is used up.
-#[expect(clippy::missing_errors_doc)]
 impl Matches<'_> {
-    /// Returns the value of a field of the schema. That of a NUMERIC field is a number, also in a hash.
-    pub fn load_field(
-        &self,
-        of: Match,
-        position: usize,
-        budget: &mut Budget,
-    ) -> Result<Option<Loaded>, Error> {
-        let field = &self.index.definition.fields[position];
-        let loaded = self.load(of, &field.path, budget)?;
-        if let (Some(Loaded::Text(text)), FieldKind::Numeric) = (&loaded, &field.kind)
-            && let Some(number) = item_number(Item::Text(text))
-        {
-            return Ok(Some(Loaded::Number(number)));
-        }
-        Ok(loaded)
-    }
-
-    /// Returns a field of a hash, or the first value at a JSON path. A malformed path has none.
-    pub fn load(
+    /// Returns a field of a hash, or the first value at a JSON path. A null or a malformed path gives none.
+    ///
+    /// A string has no quotes, a boolean is 0 or 1, and a number keeps all its digits.
+    pub(super) fn load_text(
         &self,
         of: Match,
         path: &Path,
         budget: &mut Budget,
-    ) -> Result<Option<Loaded>, Error> {
+    ) -> Result<Option<Vec<u8>>, Error> {
         if self.gives_arrays() {
-            return Ok(self.print(of, path, budget)?.map(Loaded::Text));
+            return self.print(of, path, budget);
         }
-        let mut room = Room::new(budget);
+        let (mut room, mut is_printed) = (Room::new(budget), false);
         let found = first(self.document(of), path, self.time_ms, budget, |item| {
-            Some(match item {
-                Item::Text(text) => Some(Loaded::Text(room.copy(text))),
-                Item::Number(number) => Some(Loaded::Number(number)),
-                Item::Boolean(truth) => Some(Loaded::Boolean(truth)),
-                Item::Null => Some(Loaded::Null),
-                Item::ArrayStart | Item::ArrayEnd | Item::Object => None,
-            })
+            match item {
+                Item::Text(text) => return Some(room.copy(text)),
+                Item::Boolean(truth) => return Some(room.copy(&[b'0' + u8::from(truth)])),
+                _ => is_printed = item != Item::Null,
+            }
+            None
         });
         room.settle(budget)?;
         match found {
-            Ok(Some(None)) => Ok(self.print(of, path, budget)?.map(Loaded::Text)),
-            Ok(found) => Ok(found.flatten()),
+            Ok(_) if is_printed => Ok(self.print(of, path, budget)?.map(|mut text| {
+                text.truncate(text.strip_suffix(b".0").unwrap_or(&text).len());
+                text
+            })),
             Err(Error::Invalid(_)) => Ok(None),
-            Err(error) => Err(error),
+            found => found,
         }
     }
 
     /// Returns all fields of a hash. A JSON document has one, `$`.
-    pub fn load_all(&self, of: Match, budget: &mut Budget) -> Result<Pairs, Error> {
+    pub(super) fn load_all(&self, of: Match, budget: &mut Budget) -> Result<Pairs, Error> {
         let (mut room, mut pairs) = (Room::new(budget), Pairs::new());
         (self.document(of)).fields(self.time_ms, budget, &mut |name, value| {
             let pair = match self.gives_arrays() {
@@ -84,26 +60,8 @@ impl Matches<'_> {
         room.settle(budget).map(|()| pairs)
     }
 
-    /// Returns the value at a path as RETURN shows it. A number keeps all its digits.
-    pub fn load_text(
-        &self,
-        of: Match,
-        path: &Path,
-        budget: &mut Budget,
-    ) -> Result<Option<Vec<u8>>, Error> {
-        Ok(match self.load(of, path, budget)? {
-            None | Some(Loaded::Null) => None,
-            Some(Loaded::Text(text)) => Some(text),
-            Some(Loaded::Boolean(truth)) => Some(vec![b'0' + u8::from(truth)]),
-            Some(Loaded::Number(_)) => self.print(of, path, budget)?.map(|mut text| {
-                text.truncate(text.strip_suffix(b".0").unwrap_or(&text).len());
-                text
-            }),
-        })
-    }
-
     /// Returns the value by which a field sorts: its first one. A SORTABLE text is in lower case, unless it has UNF.
-    pub fn sort_value(
+    pub(super) fn sort_value(
         &self,
         of: Match,
         position: usize,

@@ -23,7 +23,7 @@ type KeyFilter<'a> = dyn Fn(&[u8]) -> bool + 'a;
 
 /// The result of [`Index::matches`]. Its methods read the documents.
 #[derive(Debug)]
-pub struct Matches<'a> {
+pub(crate) struct Matches<'a> {
     pub(super) index: &'a Index,
     pub(super) query: &'a Query,
     pub(super) time_ms: u64,
@@ -34,20 +34,17 @@ pub struct Matches<'a> {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub struct Match {
+pub(crate) struct Match {
     pub(super) number: u32,
     /// It is 0 unless scores were asked for, and never NaN.
-    pub score: f64,
+    pub(crate) score: f64,
 }
 
 impl Index {
     /// Finds the documents of a query. With KNN, they are this index's nearest.
     ///
     /// The caller has called [`Index::expire`] with the scope's time.
-    ///
-    /// # Errors
-    /// Fails if the budget is used up, or a vector of the query has no distances.
-    pub fn matches<'a>(
+    pub(crate) fn matches<'a>(
         &'a self,
         query: &'a Query,
         scope: Scope<'_>,
@@ -121,7 +118,7 @@ impl Selection<'_> {
         };
         let mut found = (index.vectors(field)).nearest(probe, nearest.count, originals, budget)?;
         if found.len() > nearest.count {
-            budget.charge(sort_steps(found.len()))?;
+            budget.charge(found.len() * (1 + found.len().ilog2() as usize / 2))?;
             found.sort_by(|left, right| {
                 let by_age = || {
                     index
@@ -138,42 +135,23 @@ impl Selection<'_> {
 }
 
 impl<'a> Matches<'a> {
-    pub fn count(&self) -> u64 {
+    pub(crate) fn count(&self) -> u64 {
         self.found.len()
     }
 
     /// Returns the matches in an order that differs from node to node. No answer may depend on it.
-    pub fn unordered(&self) -> impl Iterator<Item = Match> {
+    pub(crate) fn unordered(&self) -> impl Iterator<Item = Match> {
         let unscored = self.scored.is_none().then_some(&self.found);
         let unscored = (unscored.into_iter().flatten()).map(|number| Match { number, score: 0.0 });
         self.scored.iter().flatten().copied().chain(unscored)
     }
 
-    /// Returns the matches by version, and then by key.
-    ///
-    /// # Errors
-    /// Fails if the budget is used up.
-    pub fn oldest_first(&self, budget: &mut Budget) -> Result<Vec<Match>, Error> {
-        let count = self.count() as usize;
-        budget.charge(sort_steps(count))?;
-        budget.charge_bytes(count * size_of::<Match>())?;
-        let mut list = Vec::with_capacity(count);
-        list.extend(self.unordered());
-        let slot = |it: &Match| self.index.slot(it.number);
-        list.sort_unstable_by(|left, right| slot(left).cmp_age(slot(right)));
-        Ok(list)
-    }
-
-    pub fn document(&self, of: Match) -> &'a dyn Document {
+    pub(crate) fn document(&self, of: Match) -> &'a dyn Document {
         &*self.index.slot(of.number).document
     }
 
     /// Returns the distance at a position of [`Query::distance_names`], if its clause has matched the document.
-    pub fn distance(&self, of: Match, position: usize) -> Option<f64> {
+    pub(crate) fn distance(&self, of: Match, position: usize) -> Option<f64> {
         self.distances[position].get(&of.number).copied()
     }
-}
-
-fn sort_steps(count: usize) -> usize {
-    count * (1 + count.max(1).ilog2() as usize / 2)
 }

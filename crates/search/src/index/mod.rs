@@ -46,12 +46,12 @@ use roaring::RoaringBitmap;
 use self::contents::Contents;
 use self::fields::{Fields, Lengths};
 use self::figures::{bitmap_bytes, grow, heap_bytes, shrink, tree_bytes};
+use self::matches::{Match, Matches};
 use self::terms::{Name, name_bytes};
 use crate::{Budget, Definition, Document, Error};
 
 pub use self::figures::{Failure, FieldFigures, Figures};
-pub use self::load::Loaded;
-pub use self::matches::{Match, Matches, Scope};
+pub use self::matches::Scope;
 
 /// [`Index::tend`] renumbers documents while more than one in so many numbers is free.
 const FREE_SHARE: u64 = 16;

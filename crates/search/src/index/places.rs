@@ -21,6 +21,9 @@ const CELL_MAX: u64 = (1 << CELL_BITS) - 1;
 const LOW_BITS: u32 = 14;
 const LOW_MAX: u64 = (1 << LOW_BITS) - 1;
 
+/// A circle that crosses more bands is one range, so that it is cheap to plan.
+const BANDS_MAX: u64 = 512;
+
 /// Widens a circle's box beyond any error of rounding.
 const MARGIN_DEGREES: f64 = 1e-4;
 
@@ -53,7 +56,8 @@ pub(super) fn ranges(circle: Circle) -> Vec<RangeInclusive<u64>> {
     let latitude = circle.latitude.to_radians();
     let sine = libm::sin(angle) / libm::cos(latitude);
     // Near a pole, the circle reaches every longitude.
-    if latitude.abs() + angle >= FRAC_PI_2 || sine > 0.99 {
+    if latitude.abs() + angle >= FRAC_PI_2 || sine > 0.99 || last.saturating_sub(first) > BANDS_MAX
+    {
         return vec![key(first, 0, 0)..=key(last, CELL_MAX, LOW_MAX)];
     }
     let width = libm::asin(sine).to_degrees() + MARGIN_DEGREES;

@@ -4,14 +4,14 @@
 
 use std::cell::OnceCell;
 
-use super::contents::{Values, first};
+use super::contents::{Values, language};
 use super::fields::text_options;
 use super::plan::{Kind, Plan, Term};
 use super::terms::Name;
 use super::{Index, words};
 use crate::query::Proximity;
 use crate::schema::Language;
-use crate::{Budget, Error, Item};
+use crate::{Budget, Error};
 
 /// The distance between the last word of one text in a JSON array and the first of the next.
 const TEXT_GAP: u64 = 100;
@@ -62,15 +62,8 @@ impl Tokens {
                 });
             }
         }
-        let mut language = None;
-        if let Some(path) = &definition.language_field {
-            language = first(document, path, time_ms, &mut room, |it| match it {
-                Item::Text(name) => Language::named(name),
-                _ => None,
-            })?;
-        }
+        let language = language(definition, document, time_ms, &mut room)?;
         budget.charge((room.steps_taken() - budget.steps_taken()) as usize)?;
-        let language = language.unwrap_or(definition.language);
         Ok(Tokens {
             tokens,
             language,

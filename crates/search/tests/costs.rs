@@ -1,0 +1,141 @@
+//! The steps and bytes of queries and changes. Cheap ones stay cheap in a large index, and costly ones end with an error.
+
+use search::{Budget, Error};
+
+use crate::common::{Fixture, Plain, Value};
+
+const COUNT: u64 = 5000;
+
+fn large() -> Fixture {
+    let mut fixture = Fixture::new("SCHEMA t TEXT NOSTEM g TAG n NUMERIC m NUMERIC p GEO");
+    for number in 0..COUNT {
+        let (text, tags) = (
+            format!("common w{number} filler"),
+            format!("all,id{number}"),
+        );
+        let (n, place) = (
+            number.to_string(),
+            format!("{},{}", number % 100, number / 100),
+        );
+        let fields = [
+            ("t", &text),
+            ("g", &tags),
+            ("n", &n),
+            ("m", &n),
+            ("p", &place),
+        ];
+        fixture.put(Plain::hash(&n, &fields.map(|it| (it.0, &it.1[..]))));
+    }
+    fixture
+}
+
+#[test]
+fn the_budget_lets_narrow_queries_pass_and_stops_wide_ones() {
+    let mut fixture = large();
+    fixture.budget = Budget::new(COUNT / 2, u64::MAX);
+    for query in [
+        "@g:{id7}",
+        "@n:[7 7]",
+        "@g:{all} @n:[7 7]",
+        "@n:[-inf inf] @g:{id7}",
+        "@n:[-inf inf] @m:[7 7]",
+        "(@n:[0 3000] | @m:[2000 inf]) -@g:{id8} @m:[7 8]",
+        "@p:[7 0 50 km]",
+        "@p:[7 0 9000 km] @g:{id7}",
+        "\"w7 filler\" common",
+    ] {
+        let hits = fixture.hits(query, "DIALECT 2");
+        assert_eq!(hits.map(|it| it.total), Ok(1), "{query}");
+    }
+    for (query, options) in [
+        ("*", ""),
+        ("*", "SORTBY g"),
+        ("w*", "LIMIT 0 0"),
+        ("*nothing*", ""),
+        ("%nothing%", ""),
+        ("@g:{w'*x'}", ""),
+        ("@n:[0 inf]", "LIMIT 0 0"),
+        ("@p:[7 0 9000 km]", "LIMIT 0 0"),
+        ("\"common filler\"", ""),
+    ] {
+        let hits = fixture.hits(query, &format!("{options} DIALECT 2"));
+        assert_eq!(hits, Err(Error::Steps(COUNT / 2)), "{query}");
+    }
+
+    fixture.budget = Budget::new(u64::MAX, 300_000);
+    assert_eq!(fixture.hits("*", "SORTBY g").map(|it| it.total), Ok(COUNT));
+    for (query, options) in [("*", "LIMIT 0 1000"), ("w*", "LIMIT 0 0")] {
+        assert_eq!(
+            fixture.hits(query, options),
+            Err(Error::Bytes(300_000)),
+            "{query}"
+        );
+    }
+}
+
+#[test]
+fn one_huge_value_ends_a_query_with_the_budgets_error() {
+    let mut fixture = Fixture::new("SCHEMA t TEXT g TAG");
+    let huge = "a".repeat(100_000);
+    fixture.put(Plain::hash("k", &[("t", &huge), ("g", &huge)]));
+    fixture.budget = Budget::new(100_000, u64::MAX);
+    let backtracking = format!("w'*{}b'", "a".repeat(1000));
+    assert_eq!(
+        fixture.hits(&backtracking, "DIALECT 2"),
+        Err(Error::Steps(100_000))
+    );
+    fixture.budget = Budget::new(u64::MAX, 50_000);
+    assert!(fixture.hits("*", "NOCONTENT").is_ok());
+    for options in ["", "RETURN 1 t", "NOCONTENT SORTBY g"] {
+        assert_eq!(
+            fixture.hits("*", options),
+            Err(Error::Bytes(50_000)),
+            "{options}"
+        );
+    }
+}
+
+#[test]
+fn a_costly_document_fails_and_leaves_nothing() {
+    let many = Vec::from_iter((0..5000).map(|it| format!("w{it}"))).join(",");
+    let limits = [
+        (Budget::new(100_000, u64::MAX), Error::Steps(100_000)),
+        (Budget::new(u64::MAX, 200_000), Error::Bytes(200_000)),
+    ];
+    for (budget, error) in limits {
+        for field in ["t", "g"] {
+            let mut fixture = Fixture::new("SCHEMA t TEXT g TAG");
+            fixture.put(Plain::hash("k", &[(field, &many)]));
+            fixture.budget = budget;
+            // The removal of a costly document does not fail its successor.
+            fixture.put(Plain::hash("k", &[(field, "cheap")]));
+            assert_eq!(fixture.index.figures().document_count, 1);
+            fixture.put(Plain::hash("k", &[(field, &many)]));
+            let figures = fixture.index.figures();
+            assert_eq!(figures.last_failure.unwrap().error, error.to_string());
+            assert!(figures.fields.iter().all(|it| it.term_count == 0));
+        }
+    }
+}
+
+#[test]
+fn a_change_indexes_only_the_fields_that_differ() {
+    let vector = "VECTOR FLAT 6 TYPE FLOAT32 DIM 768 DISTANCE_METRIC L2";
+    for (name, value) in [
+        ("t", Value::text(&"some words ".repeat(100))),
+        ("v", Value::blob(&[1.0; 768])),
+    ] {
+        let mut fixture = Fixture::new(&format!("SCHEMA n NUMERIC t TEXT v {vector}"));
+        let with = |number| Plain::hash("k", &[("n", number)]).with(name, value.clone());
+        let first = fixture.put(with("1"));
+        let expiring = fixture.put(Plain {
+            expiry_ms: Some(5),
+            ..with("1")
+        });
+        let counted = fixture.put(with("2"));
+        assert!(
+            expiring < counted && counted < first / 2,
+            "{name}: {first} {expiring} {counted}"
+        );
+    }
+}
