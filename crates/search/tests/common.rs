@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use resp::{Encoder, Protocol};
 use search::hits::Hits;
 use search::{Budget, Definition, Document, Error, Index, Item, Part, Path, Request, Scope};
 
@@ -240,15 +239,6 @@ impl Fixture {
     pub(crate) fn advance_to(&mut self, time_ms: u64) {
         self.time_ms = time_ms;
         self.index.expire(time_ms, self.budget);
-    }
-
-    /// Runs a whole request, with its command's name, and returns the reply.
-    pub(crate) fn reply(&self, args: &[&[u8]], protocol: Protocol) -> Result<Vec<u8>, Error> {
-        let (budget, mut reply) = (&mut { self.budget }, Vec::new());
-        let request = Request::parse(&self.definition, args, budget)?;
-        let part = self.index.run(&request, self.scope(), budget)?;
-        request.finish(vec![part], budget, &mut Encoder::new(&mut reply, protocol))?;
-        Ok(reply)
     }
 
     /// Runs FT.SEARCH with options that are divided by spaces. The rows are in their order, but not paged.

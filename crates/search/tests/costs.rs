@@ -1,5 +1,6 @@
 //! The steps and bytes of queries and changes. Cheap ones stay cheap in a large index, and costly ones end with an error.
 
+use search::query::DEPTH_MAX;
 use search::{Budget, Error};
 
 use crate::common::{Fixture, Plain, Value};
@@ -138,4 +139,20 @@ fn a_change_indexes_only_the_fields_that_differ() {
             "{name}: {first} {expiring} {counted}"
         );
     }
+}
+
+#[test]
+fn the_deepest_query_fits_a_threads_stack() {
+    let mut fixture = Fixture::new("SCHEMA t TEXT");
+    fixture.put(Plain::hash("k", &[("t", "one two")]));
+    let (mut query, options) = (String::from("one"), "DIALECT 2 SCORER DISMAX SLOP 5");
+    let mut depth = 0;
+    while let Ok(hits) = fixture.hits(&query, options) {
+        assert_eq!(hits.total, 1);
+        for _ in 0..5 {
+            query = format!("two (none | {query})");
+        }
+        depth += 10;
+    }
+    assert!(depth >= DEPTH_MAX / 2, "{depth}");
 }

@@ -111,6 +111,9 @@ impl Index {
     /// Replaces or removes the document of a key. One that exceeds the budget counts as failed.
     ///
     /// Only the fields whose values differ are indexed again. The budget then shows the work that was done.
+    ///
+    /// # Panics
+    /// If the document has another key.
     pub fn put(
         &mut self,
         key: &[u8],
@@ -118,6 +121,7 @@ impl Index {
         time_ms: u64,
         budget: &mut Budget,
     ) {
+        assert!(document.as_ref().is_none_or(|it| it.key() == key));
         let known = self.numbers.get(key).copied();
         let mut work = 0;
         match (known, document.filter(|it| !it.is_expired(time_ms))) {

@@ -194,7 +194,7 @@ fn smallest_first<'a, 'b>(
         if sized.iter().any(|it| it.0 < limit) || limit > possible / 16 {
             sized.sort_by_key(|it| it.0);
             // A range that has reached the limit may be huge. Terms are cheap at any size, and reading documents is not.
-            sized.sort_by_key(|it| (is_costly(it.1), it.0 >= limit && is_counted(it.1)));
+            sized.sort_by_cached_key(|it| (is_costly(it.1), it.0 >= limit && is_counted(it.1)));
             return Ok(sized.into_iter().map(|it| it.1).collect());
         }
         limit *= 4;

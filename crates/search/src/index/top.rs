@@ -48,7 +48,7 @@ impl<'a> Matches<'a> {
         }
         budget.charge_bytes(count * size_of::<Ranked<'_>>())?;
         let (mut heap, heap_steps) = (BinaryHeap::with_capacity(count), 1 + count.ilog2() as usize);
-        // The charge is that of the worst order, so that the numbers of the documents cannot decide whether a query fails.
+        // In the worst order, each match passes through the heap.
         budget.charge(self.count() as usize * heap_steps.div_ceil(2) + count * heap_steps)?;
         for of in self.unordered() {
             let left = budget.bytes_left();
