@@ -81,6 +81,20 @@ fn a_stopped_transaction_has_no_effect_on_any_node_or_client() {
 }
 
 #[test]
+fn a_stopped_transaction_leaves_the_settings_and_users_as_they_were() {
+    let (mut world, client) = world();
+    let changes = [
+        "MULTI",
+        "CONFIG SET maxmemory 1gb",
+        "ACL SETUSER eve on nopass",
+    ];
+    let lines = [&changes[..], &["SORT long STORE sorted", "EXEC"]].concat();
+    assert_stopped(&replies(&mut world, client, &lines)[4], "-EXECABORT");
+    let state = replies(&mut world, client, &["CONFIG GET maxmemory", "ACL USERS"]);
+    assert_eq!(state, ["[maxmemory 0]", "[default]"]);
+}
+
+#[test]
 fn a_wait_that_exceeds_its_budget_fails_and_the_next_one_is_served() {
     let (mut world, client) = world();
     let (greedy, modest) = (world.client(1), world.client(2));

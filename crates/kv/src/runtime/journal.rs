@@ -28,6 +28,8 @@ pub(crate) struct Journal {
     /// The old contents, by that first number.
     old: Vec<OldDatabase>,
     held: VecDeque<Held>,
+    /// It stays true while an undo empties `old`.
+    has_system_changes: bool,
     /// The number of changes so far, including repeated changes of a key.
     change_count: u64,
     /// The memory that the journal holds, apart from the old values of single keys.
@@ -58,6 +60,7 @@ impl Journal {
             origins: std::array::from_fn(|number| number as u8),
             old: Vec::new(),
             held: VecDeque::new(),
+            has_system_changes: false,
             change_count: 0,
             bytes: 0,
             old_value_bytes: 0,
@@ -184,15 +187,16 @@ impl Journal {
         self.old_value_bytes
     }
 
-    /// Returns true if users, settings, scripts or functions may have changed.
+    /// Returns true if users, settings, scripts, functions or indexes may have changed.
     pub(crate) fn has_system_changes(&self) -> bool {
-        self.old.len() == DATABASES
+        self.has_system_changes
     }
 
     /// Counts a change of a database, and returns its old contents.
     fn change(&mut self, number: u8) -> &mut OldDatabase {
         self.change_count += 1;
         let origin = usize::from(self.origins[usize::from(number)]);
+        self.has_system_changes |= number == SYSTEM_DATABASE;
         if self.old.len() <= origin {
             self.old.resize_with(origin + 1, OldDatabase::default);
         }
