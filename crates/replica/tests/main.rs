@@ -28,6 +28,7 @@ mod purity;
 mod random;
 mod replay;
 mod rights;
+mod search;
 mod sentinel;
 mod sessions;
 mod shards;

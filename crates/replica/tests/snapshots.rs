@@ -14,7 +14,7 @@ fn often(config: &mut Config) {
 }
 
 /// Snapshots only when they are asked for, and no log kept behind them.
-fn when_asked(config: &mut Config) {
+pub(crate) fn when_asked(config: &mut Config) {
     config.log_tail_bytes = 0;
 }
 
@@ -64,7 +64,7 @@ fn snapshot(world: &mut World, id: u64) {
 }
 
 /// A follower that is cut off while the others cut their logs. Returns it and its client.
-fn left_behind(world: &mut World) -> (u64, Client) {
+pub(crate) fn left_behind(world: &mut World) -> (u64, Client) {
     let follower = world.follower();
     let client = world.client(follower);
     world.isolate(follower);
@@ -77,7 +77,7 @@ fn others(world: &World, id: u64) -> Vec<u64> {
 }
 
 /// Writes and compacts the other nodes' logs, so that `id` needs a snapshot.
-fn go_on_without(world: &mut World, id: u64, requests: &[&[&str]]) {
+pub(crate) fn go_on_without(world: &mut World, id: u64, requests: &[&[&str]]) {
     let leader = world.leader();
     let client = world.client(leader);
     world.pipeline(client, requests);
@@ -89,7 +89,7 @@ fn go_on_without(world: &mut World, id: u64, requests: &[&[&str]]) {
     }
 }
 
-fn rejoin(world: &mut World, id: u64) {
+pub(crate) fn rejoin(world: &mut World, id: u64) {
     world.heal();
     let before = world.node(id).snapshots_installed;
     world.run_until("a snapshot is installed", |world| {
