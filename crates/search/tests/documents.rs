@@ -60,12 +60,11 @@ fn a_prefix_finds_all_of_its_many_terms() {
 fn no_stemmer_panics_on_odd_words() {
     let alphabets = [
         "aeiouysngltd'äßéñõőøıâ",
-        "αεηιουωάέήίόύώσςτκμνζλρθ",
         "аеиоуыяюйьнстлвшё",
         "الويةهمنتكبفـًأ",
         "அஇஉகஙசடணதநபமயரலவளறனாிுேை்",
     ];
-    let names = "arabic danish dutch english finnish french german greek hungarian italian norwegian \
+    let names = "arabic danish dutch english finnish french german hungarian italian norwegian \
         portuguese romanian russian spanish swedish tamil turkish";
     let count = std::env::var("QUORATE_TEST_SEEDS").map_or(10, |it| it.parse().unwrap()) * 30;
     let mut state = 1_usize;
@@ -81,7 +80,7 @@ fn no_stemmer_panics_on_odd_words() {
     {
         let mut text = String::new();
         for _ in 0..count {
-            let mut letters = Vec::from_iter(alphabets[below(5)].chars());
+            let mut letters = Vec::from_iter(alphabets[below(alphabets.len())].chars());
             letters.extend(['x', 'é', '€', '😀']);
             text.extend(
                 (0..2 + below(8))
@@ -257,4 +256,16 @@ fn filter_and_geofilter_narrow_a_query() {
             "{options}"
         );
     }
+}
+
+#[test]
+fn a_greek_document_never_reaches_the_stemmer_that_panics() {
+    let mut fixture = Fixture::new("LANGUAGE_FIELD language SCHEMA t TEXT");
+    fixture.put(Plain::hash(
+        "k",
+        &[("language", "greek"), ("t", "αντίθετε")],
+    ));
+    assert_eq!(keys(&fixture, "αντίθετε"), "k");
+    let refused = fixture.hits("αντίθετε", "LANGUAGE greek").unwrap_err();
+    assert!(refused.to_string().contains("the language greek"));
 }

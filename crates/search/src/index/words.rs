@@ -93,7 +93,6 @@ fn algorithm(language: Language) -> Algorithm {
         Language::Finnish => Algorithm::Finnish,
         Language::French => Algorithm::French,
         Language::German => Algorithm::German,
-        Language::Greek => Algorithm::Greek,
         Language::Hungarian => Algorithm::Hungarian,
         Language::Italian => Algorithm::Italian,
         Language::Norwegian => Algorithm::Norwegian,

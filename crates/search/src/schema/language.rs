@@ -13,7 +13,6 @@ pub enum Language {
     Finnish,
     French,
     German,
-    Greek,
     Hungarian,
     Italian,
     Norwegian,
@@ -26,7 +25,7 @@ pub enum Language {
     Turkish,
 }
 
-const NAMES: [(&str, Language); 18] = [
+const NAMES: [(&str, Language); 17] = [
     ("arabic", Language::Arabic),
     ("danish", Language::Danish),
     ("dutch", Language::Dutch),
@@ -34,7 +33,6 @@ const NAMES: [(&str, Language); 18] = [
     ("finnish", Language::Finnish),
     ("french", Language::French),
     ("german", Language::German),
-    ("greek", Language::Greek),
     ("hungarian", Language::Hungarian),
     ("italian", Language::Italian),
     ("norwegian", Language::Norwegian),
@@ -47,12 +45,13 @@ const NAMES: [(&str, Language); 18] = [
     ("turkish", Language::Turkish),
 ];
 
-/// RediSearch also knows these.
-const LEFT_OUT: [&str; 11] = [
+/// RediSearch also knows these. `rust-stemmers` has Greek, but that stemmer panics on ordinary words.
+const LEFT_OUT: [&str; 12] = [
     "armenian",
     "basque",
     "catalan",
     "chinese",
+    "greek",
     "hindi",
     "indonesian",
     "irish",
