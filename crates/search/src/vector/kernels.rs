@@ -3,6 +3,7 @@
 //! Both give the same bits. Sums of floats have a fixed order, and Rust never fuses a
 //! multiplication with an addition.
 
+use branches::prefetch_read_data;
 use multiversion::multiversion;
 use multiversion::target::match_target;
 
@@ -13,6 +14,8 @@ pub(super) const BLOCK_ROWS: usize = 32;
 /// The largest entry of a [`Table`]. The sum of eight fits a byte.
 pub(super) const TABLE_ENTRY_MAX: usize = 31;
 const LANES: usize = 16;
+/// A scan loads codes this far ahead. The processor's own prefetching stops at each page.
+const PREFETCH_BYTES: usize = 4096;
 
 /// Eight signs of each vector of a block.
 pub(super) type Signs = [u8; BLOCK_ROWS];
@@ -22,7 +25,13 @@ pub(super) type Table = [u8; 32];
 /// Writes the inner product of the query and each code. The caller rules out an overflow.
 #[multiversion(targets("x86_64+avx2"))]
 pub(super) fn code_products(query: &[i16], codes: &[i8], products: &mut [i32]) {
+    let is_run = codes.len() > query.len();
     for (code, product) in codes.chunks_exact(query.len()).zip(products) {
+        if is_run {
+            for line in code.chunks(64) {
+                prefetch_read_data::<_, 0>(line.as_ptr().wrapping_add(PREFETCH_BYTES));
+            }
+        }
         *product = match_target! {
             "x86_64+avx2" => avx2::code_product(query, code),
             _ => plain::code_product(query, code),

@@ -12,7 +12,7 @@ use super::store::Store;
 use crate::{Budget, Error};
 
 /// The codes that are compared in one go.
-const RUN_COUNT: usize = 32;
+const RUN_COUNT: usize = 8;
 /// The codes that are loaded ahead of the one that is compared.
 pub(super) const PREFETCH_COUNT: usize = 4;
 /// A candidate's entries in the lists, heaps and sets of a query, with their spare room.

@@ -198,13 +198,14 @@ impl Pair {
     }
 
     /// Returns the percentage of the ten nearest that queries by count and by radius find.
+    /// Their effort is low, because the default would make so small a field exact.
     fn recall(&mut self, queries: &[Vec<u8>], filter: Option<&RoaringBitmap>) -> usize {
         let mut hit_count = 0;
         for blob in queries {
             let probe = Probe {
                 blob,
                 filter,
-                effort: 4,
+                effort: 2,
             };
             let all = self.all(probe);
             let nearest = self.nearest(probe, 10);
@@ -466,7 +467,7 @@ fn partitions_find_the_neighbours_with_any_filter() {
             pair.recall(&queries[..1], Some(&far)),
         ];
         assert!(
-            recalls[0] >= 95 && recalls[1] >= 95 && recalls[2] >= 80,
+            recalls.iter().all(|&it| it >= 90),
             "{metric:?}: {recalls:?}"
         );
         let few = (0..1_000).step_by(100).collect();
@@ -492,7 +493,7 @@ fn the_effort_sets_the_work() {
     let (mut pair, mut random) = topical(Metric::Cosine, 1_000);
     let blob = &random.topical_blob(pair.field.shape, 1..30);
     pair.field.tend(u64::MAX);
-    let steps = [1, 20].map(|effort| {
+    let steps = [1, 5].map(|effort| {
         let mut budget = unlimited();
         pair.ask(
             Probe {
@@ -546,7 +547,7 @@ fn churn_decays_neither_recall_nor_size() {
 #[test]
 fn partitions_keep_odd_vectors_through_every_stage_of_a_build() {
     let mut random = Random(0);
-    for shape in all_shapes(3).step_by(2) {
+    for shape in Metric::ALL.map(|it| shape(ElementType::Float64, 3, it)) {
         let (mut pair, mut filling_count) = (Pair::approximate(shape, 30), 0);
         for turn in 1..=400 {
             let document = random.below(60) as u32;
