@@ -1,0 +1,202 @@
+"""Queries for the nearest vectors, beside hnswlib, faiss and Redis's vector sets.
+
+  bench/run vectors                   200,000 and 1,000,000 vectors; expect hours, and 16 GiB of memory
+  bench/run vectors --counts 50000    other sizes
+  bench/run vectors --smoke           a minute, once the tools are installed; prints, and changes no page
+  bench/run vectors --render          only writes the page and its plot from the stored results
+
+It installs the peers from PyPI, and downloads a model from Hugging Face and Debian's wordnet-base. These and the embeddings stay in
+target/vectors. QUORATE_VECTORS names the example `vectors` of the crate `search`, if it is built already.
+"""
+
+import argparse
+import contextlib
+import json
+import os
+import statistics
+import subprocess
+import sys
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from pathlib import Path
+
+from comparison import machine, neighbours, pages
+from comparison.machine import ROOT, TARGET, say
+from comparison.neighbours import Figures, Point, Results
+from comparison.ratios import rotated
+from nodes import Failure, Process, request, wait_until
+
+FOLDER, SCRIPTS = TARGET / "vectors", ROOT / "bench/vectors"
+PYTHON = FOLDER / "venv/bin/python"
+DIMENSION, QUERY_COUNT = 384, 500
+# The efforts of each system's queries, without and with the filter.
+EFFORTS = {
+    "flat": {"all": [0]},
+    "faiss": {"all": [0]},
+    "hnsw": {"all": [1, 2, 4, 6, 10, 20], "few": [10]},
+    "hnswlib": {"all": [10, 20, 40, 80, 160], "few": [10]},
+    "redis": {"all": [10, 20, 40, 80, 160], "few": [10]},
+}
+# Exact and filtered queries are slow, so fewer are asked.
+SLOW_QUERY_COUNT = 100
+
+
+@dataclass
+class Worker:
+    """A program that answers the lines of bench/vectors/peer.py."""
+
+    name: str
+    process: subprocess.Popen[str]
+    # The process that holds the index.
+    pid: int
+
+    def read(self) -> str:
+        assert self.process.stdout
+        if not (line := self.process.stdout.readline()):
+            raise Failure(f"the program for {self.name} has ended, see above")
+        return line
+
+    def ask(self, line: str) -> str:
+        print(line, file=self.process.stdin, flush=True)
+        return self.read()
+
+    def timed(self, line: str) -> float:
+        """Returns the processor seconds."""
+        before = machine.cpu_seconds(self.pid)
+        self.ask(line)
+        return float(machine.cpu_seconds(self.pid) - before)
+
+    def found(self) -> list[set[int]]:
+        return [set(row) for row in json.loads(self.ask("found"))]
+
+
+@contextlib.contextmanager
+def started(name: str, count: int, program: Path) -> Iterator[Worker]:
+    command = [*([program] if name in ("flat", "hnsw") else [PYTHON, SCRIPTS / "peer.py"]), name]
+    command += [FOLDER / "embeddings.f32", DIMENSION, QUERY_COUNT, count]
+    with contextlib.ExitStack() as stack:
+        server = None
+        if name == "redis":
+            (port,) = machine.free_ports(1)
+            server = Process([machine.reference("redis"), "--bind", "127.0.0.1", "--port", port, "--save", ""], FOLDER / "redis.log")
+            stack.callback(server.end)
+            wait_until("Redis to listen", lambda: answers(port))
+            command.append(port)
+        process = subprocess.Popen([str(word) for word in command], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        stack.enter_context(process)
+        stack.callback(process.kill)
+        worker = Worker(name, process, (server or process).pid)
+        worker.read()
+        yield worker
+
+
+def answers(port: int) -> bool:
+    try:
+        return bool(request(port, "PING") == "+PONG")
+    except OSError:
+        return False
+
+
+def true_neighbours(count: int, program: Path) -> dict[str, list[set[int]]]:
+    truth = {}
+    with started("truth", count, program) as worker:
+        worker.ask("insert")
+        for among in ("all", "few"):
+            worker.ask(f"search {among} 0 {QUERY_COUNT}")
+            truth[among] = worker.found()
+    return truth
+
+
+def build(worker: Worker) -> Figures:
+    say(f"building the index of {worker.name}")
+    before = machine.resident_bytes(worker.pid)
+    insert_seconds, finish_seconds = worker.timed("insert"), worker.timed("finish")
+    grown = machine.resident_bytes(worker.pid) - before
+    return {"insert_seconds": insert_seconds, "finish_seconds": finish_seconds, "bytes": grown, "all": [], "few": []}
+
+
+def measure(count: int, program: Path, options: argparse.Namespace) -> dict[str, Figures]:
+    truth = true_neighbours(count, program)
+    with contextlib.ExitStack() as stack:
+        workers = {name: stack.enter_context(started(name, count, program)) for name in options.systems}
+        pool = ThreadPoolExecutor(options.builds)
+        stack.callback(pool.shutdown, wait=False, cancel_futures=True)
+        figures = dict(zip(workers, pool.map(build, workers.values()), strict=True))
+        turns = [(name, among, effort) for name in workers for among, efforts in EFFORTS[name].items() for effort in efforts]
+        rates: dict[tuple[str, str, int], list[float]] = {turn: [] for turn in turns}
+        recalls = {}
+        for number in range(options.rounds):
+            say(f"{count:,} vectors, round {number + 1} of {options.rounds}")
+            for turn in rotated(turns, number):
+                name, among, effort = turn
+                asked = QUERY_COUNT if among == "all" and effort else SLOW_QUERY_COUNT
+                rates[turn].append(asked / workers[name].timed(f"search {among} {effort} {asked}"))
+                pairs = zip(workers[name].found(), truth[among][:asked], strict=True)
+                recalls[turn] = statistics.mean(len(found & true) / len(true) for found, true in pairs)
+    for turn in turns:
+        name, among, effort = turn
+        point: Point = {"effort": effort, "recall": round(recalls[turn], 4), "rates": [round(it, 1) for it in rates[turn]]}
+        (figures[name]["all"] if among == "all" else figures[name]["few"]).append(point)
+    return figures
+
+
+def run(what: str, *command: object) -> None:
+    if subprocess.run([str(word) for word in command], cwd=ROOT).returncode != 0:
+        raise Failure(f"could not {what}, see above")
+
+
+def prepare(count: int) -> Path:
+    """Installs the peers, embeds the texts, and returns Quorate's program."""
+    FOLDER.mkdir(parents=True, exist_ok=True)
+    if not PYTHON.exists():
+        run("make a virtual environment", sys.executable, "-m", "venv", FOLDER / "venv")
+    run("install the peers", PYTHON, "-m", "pip", "install", "-q", "--disable-pip-version-check", "-r", SCRIPTS / "requirements.txt")
+    run("embed the texts", PYTHON, SCRIPTS / "embed.py", FOLDER, QUERY_COUNT + count)
+    if "QUORATE_VECTORS" in os.environ:
+        return Path(os.environ["QUORATE_VECTORS"]).resolve()
+    run("build the example", "cargo", "build", "--release", "--locked", "--quiet", "-p", "quorate-search", "--example", "vectors")
+    return Path(TARGET / "release/examples/vectors")
+
+
+def describe(systems: list[str]) -> dict[str, object]:
+    described = machine.describe(FOLDER, systems, "true")
+    pins = dict(line.split("==") for line in (SCRIPTS / "requirements.txt").read_text().split())
+    described["versions"] |= {"Quorate": f"at commit {machine.output('git', 'rev-parse', '--short', 'HEAD')}"}
+    described["versions"] |= {name: pins[pin] for name, pin in [("hnswlib", "hnswlib"), ("faiss", "faiss-cpu")] if name in systems}
+    return dict(described)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--counts", type=int, nargs="+", default=[200_000, 1_000_000], metavar="N", help="the numbers of vectors")
+    parser.add_argument("--systems", nargs="+", choices=EFFORTS, default=list(EFFORTS), help="flat and hnsw are Quorate's fields")
+    parser.add_argument("--rounds", type=int, default=5, help="the turns of each system at each effort (default: 5)")
+    parser.add_argument("--builds", type=int, default=1, help="the indexes that are built at the same time (default: 1)")
+    parser.add_argument("--smoke", action="store_true")
+    parser.add_argument("--render", action="store_true")
+    if parser.parse_args().smoke:
+        parser.set_defaults(counts=[10_000], rounds=1)
+    options = parser.parse_args()
+    if min(options.rounds, options.builds) < 1 or min(options.counts) < 1_000:
+        parser.error("--rounds and --builds must be at least 1, and each of --counts at least 1000")
+    stored = ROOT / neighbours.RESULTS
+    if not options.render:
+        os.environ |= {"OMP_NUM_THREADS": "1", "OPENBLAS_NUM_THREADS": "1"}
+        program = prepare(max(options.counts))
+        results: Results = {
+            "machine": describe(options.systems),
+            "command": " ".join(["bench/run vectors", *sys.argv[1:]]),
+            "sizes": {},
+        }
+        for count in options.counts:
+            results["sizes"][str(count)] = measure(count, program, options)
+            # An interrupted run keeps its finished sizes for --render.
+            if not options.smoke:
+                stored.write_text(json.dumps(results, separators=(",", ":")) + "\n")
+        if options.smoke:
+            print(*(line for part in neighbours.parts(results).values() for line in [*part, ""]), sep="\n")
+            return
+    results = json.loads(stored.read_text())
+    pages.replace_parts(ROOT / neighbours.PAGE, neighbours.parts(results))
+    (ROOT / neighbours.PLOT).write_text(neighbours.plot(results))

@@ -1,0 +1,89 @@
+"""Embeds short English texts: `embed.py FOLDER COUNT`.
+
+FOLDER/embeddings.f32 then has at least COUNT rows of 384 floats. A later call continues that file.
+The texts are the words of Princeton University's WordNet 3.0, and all runs of three words in its definitions and examples.
+"""
+
+import random
+import re
+import subprocess
+import sys
+import time
+from pathlib import Path
+from typing import Any
+
+import numpy
+import onnxruntime
+from huggingface_hub import hf_hub_download
+from tokenizers import Tokenizer
+
+MODEL, WEIGHTS, DIMENSION = "Xenova/all-MiniLM-L6-v2", "onnx/model_quantized.onnx", 384
+PIECE_ROWS, BATCH_ROWS = 5_000, 64
+
+
+def wordnet(folder: Path) -> Path:
+    """Returns the folder of WordNet's files. Unpacks Debian's package, unless it is installed."""
+    installed, unpacked = Path("/usr/share/wordnet"), folder / "wordnet/usr/share/wordnet"
+    if installed.exists():
+        return installed
+    if not unpacked.exists():
+        subprocess.run(["apt-get", "download", "-qq", "wordnet-base"], cwd=folder, check=True)
+        subprocess.run(["dpkg-deb", "--extract", max(folder.glob("wordnet-base_*.deb")), folder / "wordnet"], check=True)
+    return unpacked
+
+
+def texts(folder: Path) -> list[str]:
+    """Returns distinct texts, in an order that is random but always the same."""
+    found = set()
+    for part in ("noun", "verb", "adj", "adv"):
+        for line in (folder / f"index.{part}").read_text().splitlines():
+            if not line.startswith(" "):
+                found.add(line.partition(" ")[0].replace("_", " "))
+        for line in (folder / f"data.{part}").read_text().splitlines():
+            for sentence in line.partition(" | ")[2].lower().split(";"):
+                words = re.findall(r"[a-z0-9'-]+", sentence)
+                found.update(" ".join(words[start : start + 3]) for start in range(len(words) - 2))
+    ordered = sorted(found)
+    random.Random(0).shuffle(ordered)
+    return ordered
+
+
+def embed(session: Any, tokenizer: Any, piece: list[str]) -> bytes:
+    """Returns the mean of each text's tokens, with length 1. Texts of one length share a batch, so none is padded."""
+    tokens = [tokenizer.encode(text).ids for text in piece]
+    rows = numpy.zeros((len(piece), DIMENSION), "<f4")
+    for length in set(map(len, tokens)):
+        places = [place for place, own in enumerate(tokens) if len(own) == length]
+        for start in range(0, len(places), BATCH_ROWS):
+            batch = places[start : start + BATCH_ROWS]
+            ids = numpy.array([tokens[place] for place in batch], numpy.int64)
+            inputs = {"input_ids": ids, "attention_mask": numpy.ones_like(ids), "token_type_ids": numpy.zeros_like(ids)}
+            rows[batch] = session.run(None, inputs)[0].mean(axis=1)
+    return bytes((rows / numpy.linalg.norm(rows, axis=1, keepdims=True)).tobytes())
+
+
+def main() -> None:
+    folder, count = Path(sys.argv[1]), int(sys.argv[2])
+    with open(folder / "embeddings.f32", "ab") as file:
+        done = file.tell() // (4 * DIMENSION)
+        if done >= count:
+            return
+        file.truncate(done * 4 * DIMENSION)
+        every = texts(wordnet(folder))
+        if count > len(every):
+            sys.exit(f"WordNet has only {len(every):,} texts, not {count:,}")
+        tokenizer = Tokenizer.from_file(hf_hub_download(MODEL, "tokenizer.json"))
+        tokenizer.padding = None
+        compiled = tokenizer.compile()
+        options = onnxruntime.SessionOptions()
+        options.intra_op_num_threads = 1
+        session = onnxruntime.InferenceSession(hf_hub_download(MODEL, WEIGHTS), options, providers=["CPUExecutionProvider"])
+        for start in range(done, count, PIECE_ROWS):
+            end = min(start + PIECE_ROWS, count)
+            file.write(embed(session, compiled, every[start:end]))
+            file.flush()
+            print(f"embedded {end:,} of {count:,} texts in {time.process_time():.0f} processor seconds", file=sys.stderr)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,102 @@
+"""One other system in `bench/run vectors`: `peer.py truth|faiss|hnswlib|redis FILE DIMENSION QUERIES COUNT [PORT]`.
+
+The file has QUERIES vectors of length 1, and then COUNT documents. The program prints a line when it is ready, and answers these lines:
+
+  insert                           adds all documents
+  finish                           does the remaining work of the build
+  search all|few EFFORT QUERIES    finds ten neighbours for each query; `few` passes every hundredth document
+  found                            prints the last search's documents as JSON
+"""
+
+import json
+import sys
+from typing import Any
+
+import faiss
+import hnswlib
+import numpy
+import redis
+
+NEIGHBOURS, FILTER_STRIDE = 10, 100
+# The defaults of hnswlib, RediSearch and vector sets.
+LINKS, BUILD_EFFORT = 16, 200
+
+
+class Truth:
+    """Measures every distance."""
+
+    def __init__(self, documents: Any) -> None:
+        self.documents = documents
+
+    def search(self, queries: Any, is_filtered: bool, effort: int) -> Any:
+        stride = FILTER_STRIDE if is_filtered else 1
+        documents = self.documents[::stride]
+        batches = (queries[start : start + 100] @ documents.T for start in range(0, len(queries), 100))
+        return [numpy.argpartition(row, -NEIGHBOURS)[-NEIGHBOURS:] * stride for batch in batches for row in batch]
+
+
+class Faiss:
+    def __init__(self, documents: Any) -> None:
+        self.index = faiss.IndexFlatIP(documents.shape[1])
+        self.index.add(documents)
+
+    def search(self, queries: Any, is_filtered: bool, effort: int) -> Any:
+        return [self.index.search(query[None], NEIGHBOURS)[1][0] for query in queries]
+
+
+class Hnswlib:
+    def __init__(self, documents: Any) -> None:
+        self.index = hnswlib.Index("ip", documents.shape[1])
+        self.index.init_index(len(documents), M=LINKS, ef_construction=BUILD_EFFORT)
+        self.index.add_items(documents, num_threads=1)
+        self.few = frozenset(range(0, len(documents), FILTER_STRIDE))
+
+    def search(self, queries: Any, is_filtered: bool, effort: int) -> Any:
+        # The library answers these one after the other, without Python in between.
+        self.index.set_ef(effort)
+        return self.index.knn_query(queries, NEIGHBOURS, num_threads=1, filter=self.few.__contains__ if is_filtered else None)[0]
+
+
+class Redis:
+    def __init__(self, documents: Any) -> None:
+        client = redis.Redis("127.0.0.1", int(sys.argv[6]), protocol=2, socket_timeout=None)
+        self.pipeline: Any = client.pipeline(transaction=False)
+        for number, vector in enumerate(documents):
+            attributes = [] if number % FILTER_STRIDE else ["SETATTR", '{"few":1}']
+            self.pipeline.execute_command("VADD", "set", "FP32", vector.tobytes(), number, "EF", BUILD_EFFORT, "M", LINKS, *attributes)
+            if number % 500 == 0:
+                self.pipeline.execute()
+        self.pipeline.execute()
+
+    def search(self, queries: Any, is_filtered: bool, effort: int) -> Any:
+        flags = ["FILTER", ".few == 1", "FILTER-EF", effort * FILTER_STRIDE] if is_filtered else []
+        for query in queries:
+            self.pipeline.execute_command("VSIM", "set", "FP32", query.tobytes(), "COUNT", NEIGHBOURS, "EF", effort, "NOTHREAD", *flags)
+        return self.pipeline.execute()
+
+
+def main() -> None:
+    name, path = sys.argv[1:3]
+    dimension, query_count, count = map(int, sys.argv[3:6])
+    rows = numpy.fromfile(path, "<f4", (query_count + count) * dimension).reshape(-1, dimension)
+    index: Any = None
+    found = []
+    print("ready", flush=True)
+    for line in sys.stdin:
+        reply = "done"
+        match line.split():
+            case ["insert"]:
+                index = {"truth": Truth, "faiss": Faiss, "hnswlib": Hnswlib, "redis": Redis}[name](rows[query_count:])
+            case ["finish"]:
+                pass
+            case ["search", among, effort, asked]:
+                found = index.search(rows[: int(asked)], among == "few", int(effort))
+            case ["found"]:
+                reply = json.dumps([[int(document) for document in row] for row in found])
+            case words:
+                sys.exit(f"unknown request {words}")
+        print(reply, flush=True)
+
+
+if __name__ == "__main__":
+    main()
