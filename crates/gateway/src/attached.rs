@@ -75,6 +75,8 @@ pub(crate) struct AttachedReplicas {
     paused_until_us: u64,
     /// The shard's epoch and its number of slots, at the end of the stream.
     slots: (u64, u16),
+    /// The number of search indexes there.
+    index_count: usize,
 }
 
 #[derive(Debug)]
@@ -189,6 +191,9 @@ impl AttachedReplicas {
             self.drop_where(sessions, |_, replica| {
                 (replica.next_offset.is_some() && !replica.takes_json).then_some(JSON_WRITTEN)
             });
+        }
+        if std::mem::replace(&mut self.index_count, store.index_count()) < store.index_count() {
+            warn!("Redis replicas get the keys of search indexes, but not their definitions");
         }
         // A move records no changes. An arrival raises the epoch, and a departure lowers the count.
         let slots = (store.shards().epoch(), store.shards().slots().count());

@@ -121,10 +121,11 @@ pub mod export {
 ///
 /// - A command that fails undoes its step, with the position.
 /// - The source decides expiry and eviction. An expired key stays, and only readers miss it.
-/// - Clients cannot change keys or functions. During a full copy they cannot read either.
+/// - Clients cannot change keys, functions or search indexes. During a full copy they cannot read either.
 pub mod following {
     pub use crate::commands::{
-        LOGIN_SETTINGS, REPORT, STEP, advance_args, is_login, json_version_args,
+        LOGIN_SETTINGS, REPORT, STEP, advance_args, check_definition, index_request, is_login,
+        json_version_args,
     };
     pub use crate::runtime::READ_ONLY;
     pub use crate::system::FOLLOW_ALLOW_SKIPPED;

@@ -31,7 +31,7 @@ use crate::{
 #[derive(Debug, Args)]
 #[command(
     after_help = "The file holds the keys and function libraries at one moment, including every \
-    write acknowledged before the export began. It holds no users, settings or cached scripts.\n\n\
+    write acknowledged before the export began. It holds no users, settings, search indexes or cached scripts.\n\n\
     An export from a cluster needs room for a backup beside FILE while it runs."
 )]
 pub(crate) struct ExportArguments {
@@ -175,6 +175,11 @@ fn choose_target(
         losses.push(format!(
             "the ids and limits of XADD IDMP are left out of {streams}, because {name} cannot \
              hold them"
+        ));
+    }
+    if let Some(indexes) = survey.lost_search_indexes() {
+        losses.push(format!(
+            "the file lacks {indexes}; repeat FT.CREATE at the server that loads it"
         ));
     }
     Ok((target, losses))

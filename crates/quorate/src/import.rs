@@ -7,6 +7,7 @@
 mod definitions;
 mod files;
 mod follow;
+mod indexes;
 mod live;
 mod origin;
 mod record;
@@ -97,7 +98,7 @@ pub(crate) struct ImportArguments {
     /// Copy the users of --from too, except the default user.
     #[arg(long, conflicts_with = "file")]
     users: bool,
-    /// Exit with 0 even if data is skipped, such as values of modules or search indexes.
+    /// Exit with 0 even if data is skipped, such as values of modules or an unsupported search index.
     #[arg(long)]
     allow_skipped: bool,
     /// Exit with 0 even if the source is written to meanwhile, so that the copy is not exact.
@@ -273,12 +274,10 @@ fn from_redis(
         source.report_writes(before, &mut target.tally)?;
         // A command of a module would count as a write, so this one comes last.
         if selection.is_everything() {
-            indexes.extend(source.search_indexes()?);
+            indexes.extend(source.search_indexes(&mut target.tally)?);
         }
     }
-    for what in indexes {
-        target.tally.omit_module_data(&what);
-    }
+    indexes::send(target, &Vec::from_iter(indexes))?;
     definitions::send_libraries(target, &Vec::from_iter(libraries))?;
     definitions::send_users(target, &users)?;
     masters.check()?;

@@ -28,6 +28,7 @@ mod one_history;
 mod power;
 mod pressure;
 mod restore_point;
+mod search_transfer;
 mod sentinel;
 mod serve;
 mod shard_check;

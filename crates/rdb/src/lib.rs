@@ -34,6 +34,7 @@ mod packed;
 pub mod payload;
 mod pieces;
 pub mod reader;
+mod search;
 mod stream;
 mod stream_writer;
 mod target;
@@ -48,6 +49,7 @@ pub use file_writer::{ConsumerHead, FileWriter, GroupHead, KeyHead, PendingEntry
 pub use input::Input;
 pub use malformed::Malformed;
 pub use pieces::Pieces;
+pub use search::SearchIndex;
 pub use target::Target;
 pub use text::{STRING_BYTES_MAX, Text};
 pub use writer::Writer;

@@ -2,6 +2,7 @@
 
 use crate::input::Input;
 use crate::malformed::Malformed;
+use crate::search::{self, SearchIndex};
 use crate::text::Text;
 
 /// The letters of the names of modules' types, six bits each.
@@ -17,6 +18,12 @@ pub(crate) mod part {
     pub(crate) const STRING: u8 = 5;
 }
 
+/// The type under which RediSearch keeps its definitions.
+const INDEXES: &str = "ft_index0";
+
+/// The most memory for the parts of one record.
+const KEPT_BYTES_MAX: usize = 64 << 20;
+
 /// The longest name that a description shows.
 const NAME_BYTES_SHOWN: usize = 64;
 
@@ -26,42 +33,66 @@ pub(crate) fn type_name(id: u64) -> String {
     letters.map(char::from).collect()
 }
 
-/// Skips the record in which a module keeps data outside of keys. Returns a description, or `None`
-/// if it holds nothing: modules write a count of 0 if they have nothing to save.
+/// A part of a module's record.
+#[derive(Debug, PartialEq)]
+pub(crate) enum Part {
+    Number(u64),
+    Double(f64),
+    Text(Vec<u8>),
+    /// A part that nothing reads.
+    Other,
+}
+
+/// The data that a module keeps outside of keys.
+#[derive(Debug, Default)]
+pub(crate) struct OwnData {
+    pub(crate) description: String,
+    /// The indexes, if it is a record of RediSearch that can be read.
+    pub(crate) indexes: Option<Vec<SearchIndex>>,
+}
+
+/// Reads the record in which a module keeps data outside of keys. Returns `None` if it holds
+/// nothing: modules write a count of 0 if they have nothing to save.
 ///
 /// The records of RediSearch begin with the number of their items and the name of the first.
-pub(crate) fn skip_own_data<I: Input>(id: u64, input: &mut I) -> Result<Option<String>, I::Error> {
+pub(crate) fn read_own_data<I: Input>(id: u64, input: &mut I) -> Result<Option<OwnData>, I::Error> {
     let module = type_name(id);
     let nouns = match module.as_str() {
-        "ft_index0" => Some(("search index", "search indexes")),
+        INDEXES => Some(("search index", "search indexes")),
         "scdtype00" => Some(("search dictionary", "search dictionaries")),
         _ => None,
     };
-    let (mut count, mut name, mut is_empty) = (0, Text::default(), true);
-    for place in 0_u64.. {
-        match input.number()? {
-            tag if tag == u64::from(part::END) => break,
-            tag if tag == u64::from(part::UNSIGNED) && is_empty => {
-                count = input.number()?;
-                is_empty = count == 0;
-            }
-            tag if tag == u64::from(part::STRING) && place == 1 && nouns.is_some() => {
-                name.read(input)?;
-                is_empty = false;
-            }
-            tag => {
-                skip_part(tag, input)?;
-                is_empty = false;
+    let mut room = if nouns.is_some() { KEPT_BYTES_MAX } else { 0 };
+    let (mut parts, mut text, mut is_empty) = (Vec::new(), Text::default(), true);
+    loop {
+        let tag = input.number()?;
+        let part = match u8::try_from(tag) {
+            Ok(part::END) => break,
+            Ok(part::SIGNED | part::UNSIGNED) => Part::Number(input.number()?),
+            Ok(part::DOUBLE) => Part::Double(f64::from_le_bytes(input.array()?)),
+            Ok(part::STRING) if room > 0 => Part::Text(text.read(input)?.to_vec()),
+            _ => skip_part(tag, input).map(|()| Part::Other)?,
+        };
+        is_empty &= part == Part::Number(0);
+        let text_bytes = usize::from(matches!(part, Part::Text(_))) * text.bytes().len();
+        room = room.saturating_sub(size_of::<Part>() + text_bytes);
+        parts.extend((room > 0).then_some(part));
+    }
+    let description = match (nouns, &parts[..]) {
+        (Some((one, many)), [Part::Number(count @ 1..), Part::Text(name), ..]) => {
+            let name = name.iter().take_while(|byte| **byte != 0);
+            let name = Vec::from_iter(name.take(NAME_BYTES_SHOWN).copied());
+            match count {
+                1 => format!("the {one} \"{}\"", name.escape_ascii()),
+                _ => format!("{count} {many}, such as \"{}\"", name.escape_ascii()),
             }
         }
-    }
-    let name = name.bytes().iter().take_while(|byte| **byte != 0);
-    let name = Vec::from_iter(name.take(NAME_BYTES_SHOWN).copied());
-    let name = name.escape_ascii();
-    Ok((!is_empty).then(|| match (nouns, count) {
-        (Some((one, _)), 1) => format!("the {one} \"{name}\""),
-        (Some((_, many)), 2..) => format!("{count} {many}, such as \"{name}\""),
         _ => format!("data of the module type {module}"),
+    };
+    let is_whole_index = module == INDEXES && room > 0;
+    Ok((!is_empty).then(|| OwnData {
+        description,
+        indexes: search::read(id & 0x3ff, &parts).filter(|_| is_whole_index),
     }))
 }
 

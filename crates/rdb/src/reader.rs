@@ -18,7 +18,9 @@ use std::{collections::BTreeMap, io::BufRead};
 
 pub use self::error::{Damage, RdbError};
 use self::input::Input;
-use crate::{Completeness, Decoder, Dialect, Element, Input as _, Kind, Text, json, module};
+use crate::{
+    Completeness, Decoder, Dialect, Element, Input as _, Kind, SearchIndex, Text, json, module,
+};
 
 /// The first version that has a checksum.
 const VERSION_WITH_CHECKSUM: u32 = 5;
@@ -74,7 +76,7 @@ pub struct Reader<R> {
     decoder: Decoder,
     properties: BTreeMap<Vec<u8>, Vec<u8>>,
     has_checksum: bool,
-    module_data: String,
+    module_data: module::OwnData,
 }
 
 impl<R: BufRead> Reader<R> {
@@ -115,7 +117,7 @@ impl<R: BufRead> Reader<R> {
             decoder: Decoder::new(dialect),
             properties: BTreeMap::new(),
             has_checksum: false,
-            module_data: String::new(),
+            module_data: module::OwnData::default(),
         })
     }
 
@@ -143,7 +145,13 @@ impl<R: BufRead> Reader<R> {
 
     /// Describes the last [`MODULE_DATA`], for example as `the search index "products"`.
     pub fn module_data(&self) -> &str {
-        &self.module_data
+        &self.module_data.description
+    }
+
+    /// Returns the search indexes of the last [`MODULE_DATA`]. Returns `None` if it holds something else, or
+    /// comes from an unknown release of RediSearch.
+    pub fn search_indexes(&self) -> Option<&[SearchIndex]> {
+        self.module_data.indexes.as_deref()
     }
 
     /// Returns the next item, or `None` after a correct checksum. Then the source stands at the
@@ -170,8 +178,8 @@ impl<R: BufRead> Reader<R> {
                     // The module, the word "when" and its value, and the parts.
                     let id = self.input.number()?;
                     self.input.skip_numbers(2)?;
-                    if let Some(description) = module::skip_own_data(id, &mut self.input)? {
-                        self.module_data = description;
+                    if let Some(data) = module::read_own_data(id, &mut self.input)? {
+                        self.module_data = data;
                         return Ok(Some(Item::Skipped(MODULE_DATA)));
                     }
                 }

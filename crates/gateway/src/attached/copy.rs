@@ -141,6 +141,9 @@ impl FullCopy {
                 ));
             }
         }
+        if let Some(indexes) = survey.lost_search_indexes() {
+            warn!(client, "the copy lacks {indexes}; it has only the keys");
+        }
         if let Some(streams) = survey.lost_producers() {
             warn!(
                 client,

@@ -68,6 +68,7 @@ pub use self::migrate::{MIGRATE_DELETE, MIGRATE_READ};
 pub use self::rows::quorate::{SHARD_LOAN, SHARD_STEP};
 pub use self::rows::sources::{REPORT, STEP};
 pub use self::scan::cursor;
+pub use self::search::{check_definition, index_request};
 pub use self::sources::{LOGIN_SETTINGS, advance_args, is_login, json_version_args};
 
 /// Each family's first number, last number and rows, in ascending order.

@@ -291,6 +291,7 @@ fn clear(context: &mut WriteContext<'_>, index: usize) {
         context.state_mut().flush(0..DATABASE_COUNT);
         context.notify_databases(DatabaseChange::FlushedAll);
         functions::forget_all(context);
+        context.drop_indexes(|_| true);
     } else {
         // The layout of the keyspace differs between replicas, so the search is not charged.
         let keys = meter::free(|| first_keys(context.state(), &source.slots));

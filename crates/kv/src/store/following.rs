@@ -4,7 +4,9 @@ use resp::{Encoder, Protocol};
 
 use super::Store;
 use crate::data::key_slot;
-use crate::runtime::{Bound, CommandSpec, Effects, LOADING, READ_ONLY, WriteOutcome, command_keys};
+use crate::runtime::{
+    Bound, CommandSpec, Effects, Group, LOADING, READ_ONLY, WriteOutcome, command_keys,
+};
 use crate::system::{Source, tables};
 
 /// The bytes of a reply that are enough to tell an error.
@@ -117,11 +119,12 @@ impl Store {
     }
 }
 
-/// Names a command and its first key.
+/// Names a command and its first key, or its search index.
 fn describe(spec: &CommandSpec, args: &[&[u8]]) -> String {
     let name = spec.full_name().replace('|', " ").to_ascii_uppercase();
     let places = command_keys(spec, args).unwrap_or_default();
-    match places.first().map(|place| args[*place]) {
+    let index = args.get(1).filter(|_| spec.group == Group::Search);
+    match places.first().map(|place| &args[*place]).or(index) {
         Some(key) => format!(
             "{name} {}",
             key[..key.len().min(KEY_BYTES_SHOWN)].escape_ascii()

@@ -15,6 +15,12 @@ impl Store {
         self.state.indexes.workers.borrow().are_needed(&self.state)
     }
 
+    /// Returns the number of indexes in all databases.
+    #[inline]
+    pub fn index_count(&self) -> usize {
+        self.state.indexes.catalogue.definitions().len()
+    }
+
     /// Adds the jobs that should run now, and the answers that need none. Call it after each turn.
     pub fn take_search_jobs(
         &self,

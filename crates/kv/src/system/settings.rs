@@ -179,7 +179,7 @@ pub const STREAM_IDMP_MAXSIZE: Setting = Setting {
     },
 };
 
-/// Lets a full copy of a followed server go on without the data of its modules, such as search indexes.
+/// Lets a full copy of a followed server go on without the data of its modules, such as an unsupported search index.
 pub const FOLLOW_ALLOW_SKIPPED: Setting = Setting {
     name: "follow-allow-skipped",
     default: 0,

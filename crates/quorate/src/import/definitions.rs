@@ -7,7 +7,7 @@ use crate::failure::Failure;
 
 /// The longest first line of a library that a message shows.
 const TITLE_BYTES_MAX: usize = 64;
-const TAKEN: &str = "add --replace or --keep";
+pub(super) const TAKEN: &str = "add --replace or --keep";
 
 /// Loads function libraries from their sources.
 pub(super) fn send_libraries(target: &mut Target, sources: &[Vec<u8>]) -> Result<(), Failure> {

@@ -11,7 +11,7 @@ mod replay;
 use std::{collections::BTreeSet, io::BufRead, path::Path, time::Instant};
 
 use rdb::{
-    Completeness, Element,
+    Completeness, Element, SearchIndex,
     reader::{Item, Key, MODULE_DATA, RdbError, Reader},
 };
 
@@ -22,7 +22,8 @@ use self::{
     replay::{Replay, Touched},
 };
 use super::{
-    definitions, progress_line, selection::Selection, tally::Tally, target::Target, upload::Upload,
+    definitions, indexes, progress_line, selection::Selection, tally::Tally, target::Target,
+    upload::Upload,
 };
 use crate::{
     failure::Failure,
@@ -43,6 +44,7 @@ pub(super) struct Files {
     /// The selected keys of the base, and their databases.
     base_key_count: u64,
     base_databases: BTreeSet<u32>,
+    base_indexes: Vec<SearchIndex>,
     /// A description of the incomplete end of the last part.
     cut_tail: Option<String>,
     /// True if the file belongs to an append-only directory that is not there.
@@ -81,6 +83,7 @@ impl Files {
             selection,
             base_key_count: 0,
             base_databases: BTreeSet::new(),
+            base_indexes: Vec::new(),
             cut_tail: None,
         };
         let mut start = match files.has_base {
@@ -138,6 +141,7 @@ impl Files {
                 Item::Library(_) if self.touched.includes_libraries() => {}
                 Item::Library(source) => libraries.push(source),
                 Item::Skipped(_) if !self.selection.is_everything() => {}
+                Item::Skipped(MODULE_DATA) if reader.search_indexes().is_some() => {}
                 Item::Skipped(MODULE_DATA) => target.tally.omit_module_data(reader.module_data()),
                 Item::Skipped(kind) => target.tally.skip_type(kind),
             }
@@ -148,6 +152,7 @@ impl Files {
         target.flush()?;
         if self.selection.is_everything() {
             definitions::send_libraries(target, &libraries)?;
+            indexes::send(target, &replay.search_indexes())?;
         }
         if let Some(part) = self.layout.parts().iter().find(|part| part.has_grown()) {
             let what = format!("{} grew during the import", part.shown());
@@ -169,6 +174,9 @@ impl Files {
                     self.base_databases.insert(key.database);
                 }
                 skip_value(&mut reader, &key).map_err(damaged)?;
+            } else if item == Item::Skipped(MODULE_DATA) {
+                self.base_indexes
+                    .extend_from_slice(reader.search_indexes().unwrap_or_default());
             }
             progress.show(|| part.progress("checking", reader.position()));
         }
@@ -216,6 +224,9 @@ impl Files {
     fn replay(&self, tally: &mut Tally, allows_skipped: bool) -> Result<Replay, Failure> {
         let mut replay = Replay::new(self.selection.clone());
         replay.set_release(&self.release);
+        for index in &self.base_indexes {
+            replay.load_index(index, tally);
+        }
         let mut progress = Progress::new();
         if !self.touched.is_empty() {
             self.read_base("nothing was imported", |reader, item| {

@@ -17,10 +17,10 @@ use self::{
     sides::{Master, Quorate, Sides},
 };
 use super::{
-    ImportArguments, definitions,
+    ImportArguments, definitions, indexes,
     live::Masters,
     origin::Origin,
-    target::{Existing, Target},
+    target::{Answer, Existing, Target},
     users_to_copy,
 };
 use crate::{
@@ -66,17 +66,9 @@ pub(super) fn run(arguments: &ImportArguments, origin: &Origin) -> Result<ExitCo
     if arguments.cutover {
         cutover::check(&mut sides)?;
     }
-    if let Some(indexes) = masters.sources[0].search_indexes()? {
-        if !arguments.allow_skipped {
-            return Err(Failure::usage(format!(
-                "the source has {indexes}, which the cluster cannot hold; nothing was changed; add \
-                 --allow-skipped to follow without that"
-            )));
-        }
-        eprintln!("quorate: warning: the copy leaves behind {indexes}");
-    }
     start(&mut sides, &origin.login, arguments)?;
     links::catch_up(&mut sides)?;
+    check_indexes(&mut masters, &mut target, arguments.allow_skipped)?;
     definitions::send_users(&mut target, &users)?;
     if target.tally.has_skipped() && !arguments.allow_skipped {
         let skipped = &target.tally.to_json()["skipped_other"];
@@ -93,6 +85,33 @@ pub(super) fn run(arguments: &ImportArguments, origin: &Origin) -> Result<ExitCo
         masters.check_followed()?;
     }
     report(arguments, &sides, &comparison, (target.tally.users, pause))
+}
+
+/// Names the source's search indexes that the link has skipped.
+fn check_indexes(
+    masters: &mut Masters,
+    target: &mut Target,
+    allows_skipped: bool,
+) -> Result<(), Failure> {
+    let mut names = masters.sources[0].index_names(0)?;
+    if !names.is_empty()
+        && let Answer::Reply(list) = target.insist(&[b"FT._LIST"])?
+    {
+        let own = indexes::names_in(&list).unwrap_or_default();
+        names.retain(|name| !own.contains(name));
+    }
+    for what in names.iter().map(|name| rdb::SearchIndex::title(name)) {
+        if !allows_skipped {
+            return Err(Failure::running(format!(
+                "the cluster does not list {what}, and still follows; see the leader's log \
+                 (--allow-skipped goes on without it)"
+            )));
+        }
+        eprintln!(
+            "quorate: warning: the copy leaves behind {what}; the leader's log has the reason"
+        );
+    }
+    Ok(())
 }
 
 /// Makes the cluster follow the masters, unless that would erase data that the user has not given up.

@@ -22,7 +22,7 @@ use shards::{ShardId, State};
 use super::{
     definitions,
     files::{Stopped, import_key},
-    progress_line,
+    indexes, progress_line,
     selection::Selection,
     target::Target,
 };
@@ -66,6 +66,7 @@ pub(super) fn import(
     let started = Instant::now();
     send(keys, &survey, counts.values().sum(), started, target)?;
     send_libraries(&survey, target)?;
+    indexes::send(target, &survey.search_indexes())?;
     Ok(started)
 }
 

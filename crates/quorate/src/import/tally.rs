@@ -27,6 +27,7 @@ pub(crate) struct Tally {
     /// Keys that had expired before they could be imported.
     pub(crate) expired: u64,
     pub(crate) libraries: u64,
+    pub(crate) indexes: u64,
     pub(crate) users: u64,
     /// True if the source is Quorate's own, so that a key with a feed's name is that feed's past.
     pub(crate) expects_feeds: bool,
@@ -36,7 +37,7 @@ pub(crate) struct Tally {
     by_reason: BTreeMap<String, u64>,
     /// Skipped data other than whole keys, by description.
     omissions: BTreeMap<String, u64>,
-    /// Libraries and users of the cluster that stay as they are.
+    /// Libraries, indexes and users of the cluster that stay as they are.
     kept: Vec<String>,
     /// Signs that the source changed during the import.
     writes: Vec<String>,
@@ -67,10 +68,12 @@ impl Tally {
 
     /// Counts data that a module keeps outside of keys.
     pub(crate) fn omit_module_data(&mut self, what: &str) {
-        self.omit(format!("{what}: the cluster has no such module"));
+        self.omit(format!(
+            "{what}: the import cannot read this data of a module"
+        ));
     }
 
-    /// Names a library or user of the cluster that stays as it is.
+    /// Names a library, index or user of the cluster that stays as it is.
     pub(crate) fn keep(&mut self, what: String) {
         self.kept.push(what);
     }
@@ -136,6 +139,7 @@ impl Tally {
             "skipped": self.all() - self.imported - self.expired - self.failed,
             "failed": self.failed,
             "libraries": self.libraries,
+            "search_indexes": self.indexes,
             "users": self.users,
             "skipped_other": self.omissions,
             "source_changed": self.has_missed_writes(),
@@ -167,6 +171,7 @@ impl fmt::Display for Summary<'_> {
         )?;
         for (count, one, many) in [
             (tally.libraries, "function library", "function libraries"),
+            (tally.indexes, "search index", "search indexes"),
             (tally.users, "user", "users"),
         ] {
             match count {

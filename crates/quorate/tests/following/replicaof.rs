@@ -170,7 +170,7 @@ fn an_interrupted_copy_starts_again_and_no_client_sees_a_part() {
 }
 
 #[test]
-fn a_search_index_stops_the_copy_before_it_erases_anything_unless_that_loss_is_allowed() {
+fn an_unreadable_index_stops_the_copy_before_it_erases_anything_unless_that_loss_is_allowed() {
     let source = FakeServer::start(|words| match words[0].as_str() {
         "PSYNC" => {
             let file = crate::import::complete::file_with_indexes(&["products"]);

@@ -293,7 +293,7 @@ fn the_target_must_be_quorate_and_may_come_from_its_settings() {
     assert_imported(&output, &["imported  1 key"]);
 }
 
-/// Returns a file with one key, and RediSearch's record of these indexes.
+/// Returns a file with one key, and a record of these indexes in an unknown layout.
 pub(crate) fn file_with_indexes(names: &[&str]) -> Vec<u8> {
     let mut file = b"REDIS0011\xf7\x81\x7e\xdf\xe2\x9d\xd7\xb1\xd0\x17\x02\x01\x02".to_vec();
     file.push(names.len() as u8);
@@ -304,7 +304,7 @@ pub(crate) fn file_with_indexes(names: &[&str]) -> Vec<u8> {
 }
 
 #[test]
-fn a_search_index_is_named_and_a_file_without_one_loses_nothing() {
+fn an_unreadable_search_index_is_named_and_a_file_without_one_loses_nothing() {
     let cluster = Cluster::start(&Plan::of(1));
     let directory = tempfile::tempdir().expect("a temporary directory");
     let path = directory.path().join("dump.rdb");

@@ -4,13 +4,13 @@
 //! interrupted copy has no position, and the next link starts it again.
 
 use rdb::reader::{Item, Key, MODULE_DATA, RdbError, Reader};
-use rdb::{Completeness, Element, Kind, Pieces};
+use rdb::{Completeness, Element, Kind, Pieces, SearchIndex};
 use replica::SourceWrites;
 use replica::following::{Link, Phase, STEP, StreamPosition};
-use tracing::warn;
 
 use super::commands::{self, shown};
 use super::connection::{Connection, not_redis};
+use super::indexes::ModuleRules;
 use super::steps::{Chunk, End, Steps};
 
 /// The length of the random mark that ends a file of unknown length.
@@ -36,7 +36,7 @@ pub(super) fn load(
     connection: &mut Connection<'_>,
     steps: &Steps,
     position: StreamPosition,
-    allows_skipped: bool,
+    modules: ModuleRules,
 ) -> Result<StreamPosition, End> {
     // A file from the source's disk has a length. A diskless one ends with the announced mark.
     let head = connection.line()?;
@@ -45,7 +45,7 @@ pub(super) fn load(
         (None, Some(length)) => (None, Some(length.parse().map_err(|_| not_redis())?)),
         (None, None) => return Err(End::Down(format!("the source sent no copy: {head}"))),
     };
-    let loaded = load_file(connection, steps, length, allows_skipped);
+    let loaded = load_file(connection, steps, length, modules);
     let (database, bytes) = loaded.map_err(|end| connection.take_failure().unwrap_or(end))?;
     let is_whole = match mark {
         Some(mark) => connection.take(MARK_BYTES)? == mark.as_bytes(),
@@ -67,11 +67,12 @@ fn load_file(
     connection: &mut Connection<'_>,
     steps: &Steps,
     length: Option<u64>,
-    allows_skipped: bool,
+    modules: ModuleRules,
 ) -> Result<(u32, u64), End> {
     // The old keys stay until the first item shows a file that this release can read.
     let mut reader = Reader::new(connection, length)?;
-    let mut next = next_item(&mut reader, allows_skipped)?;
+    let mut indexes = Vec::new();
+    let mut next = next_item(&mut reader, modules, &mut indexes)?;
     let mut clear = SourceWrites::default();
     clear.push(&STEP, 0, &[b"", b"CLEAR", b""]);
     steps.report(Phase::Clearing, Link::Up)?;
@@ -91,7 +92,14 @@ fn load_file(
             Item::Library(code) => loader.write(0, &[b"FUNCTION", b"LOAD", b"REPLACE", &code])?,
             Item::Skipped(what) => return Err(End::Stopped(format!("the source holds a {what}"))),
         }
-        next = next_item(&mut reader, allows_skipped)?;
+        next = next_item(&mut reader, modules, &mut indexes)?;
+    }
+    // Each node then builds an index once, from all keys.
+    for index in &indexes {
+        loader.write(0, &index.request())?;
+        for alias in &index.aliases {
+            loader.write(0, &[b"FT.ALIASUPDATE", alias, &index.name])?;
+        }
     }
     steps.commit(&mut loader.chunk)?;
     let database = reader.property("repl-stream-db");
@@ -99,24 +107,25 @@ fn load_file(
     Ok((database.unwrap_or(0), reader.position()))
 }
 
-/// Returns the next item. The data of a module stops the link, unless it may be skipped.
+/// Returns the next item, and adds the search indexes before it to `indexes`. Other data of a module stops the
+/// link, unless it may be skipped.
 fn next_item(
     reader: &mut Reader<&mut Connection<'_>>,
-    allows_skipped: bool,
+    modules: ModuleRules,
+    indexes: &mut Vec<SearchIndex>,
 ) -> Result<Option<Item>, End> {
     loop {
         let item = reader.next_item()?;
         if item != Some(Item::Skipped(MODULE_DATA)) {
             return Ok(item);
         }
-        let data = reader.module_data();
-        if !allows_skipped {
-            return Err(End::Stopped(format!(
-                "the source has {data}, which Quorate cannot hold (import --allow-skipped, or CONFIG SET \
-                 follow-allow-skipped yes, accepts that loss)"
-            )));
+        let Some(found) = reader.search_indexes() else {
+            modules.skip(reader.module_data(), "Quorate cannot read")?;
+            continue;
+        };
+        for index in found {
+            indexes.extend(modules.takes_index(index)?.then(|| index.clone()));
         }
-        warn!("the full copy leaves behind {data}, which Quorate cannot hold");
     }
 }
 

@@ -10,6 +10,7 @@ use replica::following::{Link, Phase, Source, StreamPosition};
 use tracing::{error, info, warn};
 
 use super::connection::{Connection, TLS_SETTINGS, not_redis};
+use super::indexes::ModuleRules;
 use super::steps::{End, Steps};
 use super::{copy, stream};
 use crate::config::Address;
@@ -29,8 +30,7 @@ pub(super) struct Login {
     pub(super) password: Option<Vec<u8>>,
     /// `None` without `tls-replication`.
     pub(super) tls: Option<TlsFiles>,
-    /// The setting `follow-allow-skipped`.
-    pub(super) allows_skipped: bool,
+    pub(super) modules: ModuleRules,
 }
 
 /// This node's `tls-ca`, and its `tls-cert` with its `tls-key`. Without `tls-ca`, the link trusts the
@@ -97,7 +97,7 @@ fn follow(source: &Source, login: &Login, steps: &Steps) -> Result<Infallible, E
             };
             info!(source = source.address(), "the source sends a full copy");
             steps.report(steps.phase(), Link::Connecting)?;
-            copy::load(&mut connection, steps, position, login.allows_skipped)?
+            copy::load(&mut connection, steps, position, login.modules)?
         }
         _ => return Err(refusal("PSYNC", &reply)),
     };
@@ -107,7 +107,13 @@ fn follow(source: &Source, login: &Login, steps: &Steps) -> Result<Infallible, E
         offset = position.offset,
         "following the source"
     );
-    stream::follow(&mut connection, steps, position, !source.slots.is_all())
+    stream::follow(
+        &mut connection,
+        steps,
+        position,
+        !source.slots.is_all(),
+        login.modules,
+    )
 }
 
 /// Connects and logs in.

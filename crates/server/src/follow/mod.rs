@@ -10,12 +10,14 @@
 //! | `link` | the handshake, and the life of one thread |
 //! | `copy` | turns an RDB file into steps |
 //! | `stream`, `commands` | turn the stream of commands into steps |
+//! | `indexes` | decides which search indexes come along |
 //! | `steps` | sends steps, and waits until they are committed |
 //! | `connection` | the socket |
 
 mod commands;
 mod connection;
 mod copy;
+mod indexes;
 mod link;
 mod steps;
 mod stream;
@@ -28,6 +30,7 @@ use mio::Waker;
 use replica::following::{Link, Source};
 use replica::{Now, Replica, SentStep, Step, StepOutcome};
 
+use self::indexes::ModuleRules;
 use self::link::{Login, TlsFiles};
 use self::steps::{Channel, Steps};
 use crate::config::Config;
@@ -127,7 +130,7 @@ impl Links {
             tls: replica
                 .source_login("tls-replication")
                 .map(|_| self.tls.clone()),
-            allows_skipped: replica.source_allows_skipped(),
+            modules: ModuleRules::of(replica),
         };
         let (token, source) = (source.progress.token, source.clone());
         let thread = std::thread::Builder::new().name("link".to_owned());

@@ -8,11 +8,12 @@ use std::io::BufRead as _;
 use std::time::{Duration, Instant};
 
 use replica::SourceWrites;
-use replica::following::{Link, Phase, StreamPosition};
+use replica::following::{Link, Phase, StreamPosition, index_request};
 use resp::{Limits, RequestParser};
 
 use super::commands::{self, is};
 use super::connection::Connection;
+use super::indexes::ModuleRules;
 use super::steps::{Chunk, End, Steps};
 
 /// The interval of acknowledgements while nothing arrives, as in Redis.
@@ -29,6 +30,7 @@ struct Stream<'a> {
     steps: &'a Steps,
     /// True if the source holds only some slots.
     is_master_of_cluster: bool,
+    modules: ModuleRules,
     /// The position after the last parsed command.
     position: StreamPosition,
     chunk: Chunk,
@@ -43,10 +45,12 @@ pub(super) fn follow(
     steps: &Steps,
     position: StreamPosition,
     is_master_of_cluster: bool,
+    modules: ModuleRules,
 ) -> Result<Infallible, End> {
     let mut stream = Stream {
         steps,
         is_master_of_cluster,
+        modules,
         position,
         chunk: Chunk::default(),
         unit: SourceWrites::default(),
@@ -145,7 +149,13 @@ impl Stream<'_> {
             [name, ..] if is_partial && is(name, "function") => {
                 commands::push(&mut self.unit, database, &commands::replacing(args))?;
             }
-            _ => commands::push(&mut self.unit, database, args)?,
+            _ => {
+                let request = index_request(args);
+                let args = request.as_deref().unwrap_or(args);
+                if self.modules.takes_command(args)? {
+                    commands::push(&mut self.unit, database, args)?;
+                }
+            }
         }
         Ok(())
     }

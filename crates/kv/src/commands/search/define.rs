@@ -27,9 +27,11 @@ pub(super) fn create(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
         context.state(),
     );
     let catalogue = &state.indexes.catalogue;
-    if catalogue.find(&name).is_some() {
+    let exists = catalogue.find(&name).is_some();
+    // Each master of a followed cluster sends the definition, and the latest one counts.
+    if exists && (catalogue.is_alias(&name) || !state.repeats_redis()) {
         return out.error("Index already exists");
-    } else if catalogue.definitions().len() >= NAMES_MAX {
+    } else if !exists && catalogue.definitions().len() >= NAMES_MAX {
         return out.error(too_many("indexes"));
     }
     or_reply!(out, check_size(args));
@@ -40,8 +42,17 @@ pub(super) fn create(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
 /// `FT.ALTER index SCHEMA ADD field type [options] ...`
 pub(super) fn alter(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let found = find(context.state(), context.database_number(), args[1]);
-    let (name, definition) = or_reply!(out, found.ok_or(UNKNOWN));
+    let Some((name, definition)) = found else {
+        return lack(context, UNKNOWN, out);
+    };
     or_reply!(out, check_size(args));
+    let first_name = match args[4..] {
+        [_, word, name, ..] if word.eq_ignore_ascii_case(b"as") => name,
+        _ => args[4],
+    };
+    if context.state().repeats_redis() && definition.position(first_name).is_some() {
+        return out.ok();
+    }
     store(
         context,
         name,
@@ -49,6 +60,15 @@ pub(super) fn alter(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut En
         definition.alter(&args[2..], is_path),
         out,
     );
+}
+
+/// Refuses a command whose index or alias does not exist. One that repeats a Redis succeeds: another master has
+/// removed the name, or the index was skipped.
+fn lack(context: &WriteContext<'_>, error: &str, out: &mut Encoder<'_>) {
+    match context.state().repeats_redis() {
+        true => out.ok(),
+        false => out.error(error),
+    }
 }
 
 fn store(
@@ -101,7 +121,9 @@ pub(super) fn drop_index(context: &mut WriteContext<'_>, args: &[&[u8]], out: &m
         _ => return out.error("Unknown argument"),
     };
     let number = context.database_number();
-    let (name, definition) = or_reply!(out, find(context.state(), number, args[1]).ok_or(UNKNOWN));
+    let Some((name, definition)) = find(context.state(), number, args[1]) else {
+        return lack(context, UNKNOWN, out);
+    };
     if !context.work().has_task() {
         or_reply!(
             out,
@@ -139,7 +161,8 @@ pub(super) fn drop_index(context: &mut WriteContext<'_>, args: &[&[u8]], out: &m
 /// `FT.ALIASADD alias index`
 pub(super) fn add_alias(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let alias = IndexName::new(context.database_number(), args[1]);
-    match context.state().indexes.catalogue.is_alias(&alias) {
+    let state = context.state();
+    match state.indexes.catalogue.is_alias(&alias) && !state.repeats_redis() {
         true => out.error("Alias already exists"),
         false => update_alias(context, args, out),
     }
@@ -150,10 +173,17 @@ pub(super) fn update_alias(context: &mut WriteContext<'_>, args: &[&[u8]], out: 
     let (state, number) = (context.state(), context.database_number());
     let (alias, catalogue) = (IndexName::new(number, args[1]), &state.indexes.catalogue);
     let target = find(state, number, args[2]).filter(|(name, _)| name.name() == args[2]);
-    let (name, definition) = or_reply!(
-        out,
-        target.ok_or("Unknown index name (or name is an alias itself)")
-    );
+    let Some((name, definition)) = target else {
+        if state.repeats_redis() {
+            // The alias now names a skipped index, so it must not keep its old one.
+            context.set_alias(alias, None);
+        }
+        return lack(
+            context,
+            "Unknown index name (or name is an alias itself)",
+            out,
+        );
+    };
     or_reply!(out, check_rights(state, args, &definition, false));
     match catalogue.find(&alias) {
         Some((_, old)) if catalogue.is_alias(&alias) => {
@@ -180,7 +210,9 @@ pub(super) fn delete_alias(context: &mut WriteContext<'_>, args: &[&[u8]], out: 
     let found = catalogue
         .find(&alias)
         .filter(|_| catalogue.is_alias(&alias));
-    let (_, definition) = or_reply!(out, found.ok_or("Alias does not exist"));
+    let Some((_, definition)) = found else {
+        return lack(context, "Alias does not exist", out);
+    };
     or_reply!(out, check_rights(state, args, definition, false));
     context.set_alias(alias, None);
     out.ok();

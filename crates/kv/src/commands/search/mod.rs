@@ -1,6 +1,7 @@
 //! The `FT.*` commands. [`crate::runtime::indexes`] explains how they are answered.
 
 mod define;
+mod foreign;
 mod query;
 mod rows;
 
@@ -12,6 +13,7 @@ use crate::runtime::State;
 use crate::runtime::indexes::IndexName;
 use crate::runtime::users::Context;
 
+pub use self::foreign::{check_definition, index_request};
 pub(super) use self::rows::ROWS;
 
 /// Finds an index by its name or an alias.

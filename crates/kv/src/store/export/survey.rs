@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use rdb::Target;
+use rdb::{SearchIndex, Target};
 
 use super::{Contents, CutError, InFlight, LoanRecords};
 use crate::data::{EntryRef, Stream, Value, ValueRef};
@@ -21,6 +21,9 @@ pub struct Survey {
     counts: [Counts; DATABASE_COUNT as usize],
     /// The source of each library, by name.
     libraries: BTreeMap<Vec<u8>, Vec<u8>>,
+    /// The arguments of each search index from its name on, and the index of each alias, by the record's name.
+    indexes: BTreeMap<Vec<u8>, Vec<Vec<u8>>>,
+    aliases: BTreeMap<Vec<u8>, Vec<u8>>,
     /// Each parcel and its database, by its part and the encoded id of its wait, or its number among the notices.
     parcels: BTreeMap<(usize, Vec<u8>), (u8, Parcel)>,
     /// The argument of each [`Survey::begin_part`], until the part's own state replaces a `None`.
@@ -61,6 +64,8 @@ impl Survey {
             patterns: Vec::new(),
             counts: Default::default(),
             libraries: BTreeMap::new(),
+            indexes: BTreeMap::new(),
+            aliases: BTreeMap::new(),
             parcels: BTreeMap::new(),
             parts: Vec::new(),
             lone_shard: None,
@@ -190,6 +195,37 @@ impl Survey {
         self.libraries.values().map(Vec::as_slice)
     }
 
+    /// Returns the search indexes. No file holds them.
+    pub fn search_indexes(&self) -> Vec<SearchIndex> {
+        let mut indexes = BTreeMap::new();
+        for (record, args) in &self.indexes {
+            if let (Some((&database, name)), Some(args)) = (record.split_first(), args.get(1..)) {
+                let index = SearchIndex {
+                    database,
+                    name: name.to_vec(),
+                    args: args.to_vec(),
+                    ..SearchIndex::default()
+                };
+                indexes.insert(record, index);
+            }
+        }
+        for (alias, index) in &self.aliases {
+            if let Some(index) = indexes.get_mut(index) {
+                index.aliases.extend(alias.get(1..).map(Vec::from));
+            }
+        }
+        indexes.into_values().collect()
+    }
+
+    /// Names the search indexes in a message, if there are any.
+    pub fn lost_search_indexes(&self) -> Option<String> {
+        let first = SearchIndex::title(self.indexes.keys().next()?.get(1..)?);
+        Some(match self.indexes.len() - 1 {
+            0 => first,
+            count => format!("{first} and {count} more"),
+        })
+    }
+
     /// Returns the parcels that must go back, each with its database and key. The newest comes first,
     /// which restores the order of the elements. A moved element is in its destination already.
     pub(super) fn parcels(&self) -> impl Iterator<Item = (u8, &[u8], &Parcel)> {
@@ -247,6 +283,7 @@ impl Survey {
     fn add(&mut self, database: u8, entry: EntryRef<'_>) {
         if database == SYSTEM_DATABASE {
             self.add_library(entry);
+            self.add_index(entry);
             if let Some((wait, record)) = tables::WAITS.record(entry) {
                 self.add_parcel(wait, &record);
             }
@@ -291,6 +328,20 @@ impl Survey {
             && let Some(source) = source_in(&record)
         {
             self.libraries.insert(name.to_vec(), source.to_vec());
+        }
+    }
+
+    /// All shards have the same indexes. They come along with the libraries.
+    fn add_index(&mut self, entry: EntryRef<'_>) {
+        if !(self.contents.has_keys && self.contents.has_libraries) || self.parts.len() > 1 {
+            return;
+        }
+        if let Some((name, record)) = tables::INDEXES.record(entry)
+            && let Ok(args) = borsh::from_slice(&record)
+        {
+            self.indexes.insert(name.to_vec(), args);
+        } else if let Some((alias, index)) = tables::INDEX_ALIASES.record(entry) {
+            self.aliases.insert(alias.to_vec(), index);
         }
     }
 

@@ -17,10 +17,13 @@ use std::{
 };
 
 use kv::{
-    CommandSpec, DATABASE_COUNT, Effects, Handler, ReadEnv, ReadOutcome, Store, WriteOutcome,
+    CommandSpec, DATABASE_COUNT, Effects, Group, Handler, ReadEnv, ReadOutcome, Store,
+    WriteOutcome,
+    export::{Contents, Survey},
+    following::{check_definition, index_request},
 };
 use rdb::{
-    Completeness, Decoder, Element, Kind, Malformed, payload,
+    Completeness, Decoder, Element, Kind, Malformed, SearchIndex, payload,
     reader::{Key, RdbError, Reader},
 };
 use resp::{Encoder, Protocol, ReplyLimits, ReplyParser, Value};
@@ -28,6 +31,7 @@ use resp::{Encoder, Protocol, ReplyLimits, ReplyParser, Value};
 use crate::{
     failure::Failure,
     import::{
+        indexes,
         record::{self, Gathered},
         selection::Selection,
         tally::Tally,
@@ -61,12 +65,18 @@ pub(super) struct Touched {
 
 impl Touched {
     pub(super) fn note(&mut self, args: &[&[u8]]) {
+        let request = index_request(args);
+        let args = request.as_deref().unwrap_or(args);
         let Some(spec) = replica::COMMANDS.lookup_request(args) else {
             return;
         };
         match (spec.container, spec.name) {
             ("function", _) => self.has_libraries = true,
             ("script", _) | ("", "select") => {}
+            ("", "ft.drop") => self.has_all_keys = true,
+            // Only DD deletes keys.
+            ("", "ft.dropindex") => self.has_all_keys |= args.len() > 2,
+            _ if spec.group == Group::Search => {}
             ("", "fcall") => (self.has_all_keys, self.has_libraries) = (true, true),
             ("", "eval" | "evalsha" | "sort") => self.has_all_keys = true,
             _ if self.has_all_keys || !matches!(spec.handler, Handler::Write(_)) => {}
@@ -197,6 +207,26 @@ impl Replay {
         }
     }
 
+    /// Defines an index of the base, so that the commands can change it.
+    pub(super) fn load_index(&mut self, index: &SearchIndex, tally: &mut Tally) {
+        let request = index.request();
+        let loaded = check_definition(&request).and_then(|_| {
+            self.call(0, &request)?;
+            let add = |alias: &Vec<u8>| {
+                self.call(0, &[b"FT.ALIASADD", alias, &index.name])
+                    .map(drop)
+            };
+            index.aliases.iter().try_for_each(add)
+        });
+        let what = SearchIndex::title(&index.name);
+        match loaded {
+            _ if !self.selection.is_everything() => {}
+            Err(reason) => tally.omit(format!("{what}: {reason}")),
+            Ok(()) if index.has_synonyms => tally.omit(indexes::lost_synonyms(&what)),
+            Ok(()) => {}
+        }
+    }
+
     /// Each file begins in database 0.
     pub(super) fn begin_file(&mut self) {
         self.database = 0;
@@ -205,6 +235,12 @@ impl Replay {
     /// Runs a command of a file. Redis logs only commands that succeeded, so any error means that
     /// the result differs from Redis's. The error names the command and the reason.
     pub(super) fn apply(&mut self, args: &[&[u8]]) -> Result<(), String> {
+        let request = index_request(args);
+        let args = request.as_deref().unwrap_or(args);
+        if let (Err(reason), [command, name, ..]) = (check_definition(args), args) {
+            let (command, what) = (command.escape_ascii(), SearchIndex::title(name));
+            return Err(format!("{command} of {what}: {reason}"));
+        }
         let is_named = |name: &str| args[0].eq_ignore_ascii_case(name.as_bytes());
         let applied = match args {
             [_, number] if is_named("select") => parse(number)
@@ -238,6 +274,13 @@ impl Replay {
         let payload = dump.as_bytes().and_then(payload::open);
         let payload = payload.ok_or_else(|| unreadable("FUNCTION DUMP has no payload"))?;
         rdb::functions::read(&payload).map_err(unreadable)
+    }
+
+    pub(super) fn search_indexes(&self) -> Vec<SearchIndex> {
+        match self.store.index_count() {
+            0 => Vec::new(),
+            _ => Survey::of(Contents::ALL, &self.store.freeze()).search_indexes(),
+        }
     }
 
     /// Returns the databases that hold selected keys, each with their number.
@@ -373,7 +416,9 @@ impl Replay {
     fn call(&mut self, database: u32, args: &[&[u8]]) -> Result<Value, String> {
         let spec = replica::COMMANDS.lookup_request(args);
         let spec = spec.ok_or("Quorate does not have this command")?;
-        if !spec.accepts_argument_count(args.len()) {
+        if let Some(reason) = spec.refusal {
+            return Err(reason.to_owned());
+        } else if !spec.accepts_argument_count(args.len()) {
             return Err("it has a wrong number of arguments".to_owned());
         }
         let database = match u8::try_from(database) {

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use kv::CommandFlags;
+use kv::{CommandFlags, DATABASE_COUNT};
+use rdb::SearchIndex;
 use resp::Value;
 
 use super::Source;
 use crate::{
     failure::Failure,
-    import::{definitions::libraries_in, tally::Tally, target::error_text},
+    import::{definitions::libraries_in, indexes, tally::Tally, target::error_text},
     progress::grouped,
 };
 
@@ -36,22 +37,71 @@ impl Source {
         Ok(Vec::new())
     }
 
-    /// Describes the search indexes, if the source has any.
-    pub(crate) fn search_indexes(&mut self) -> Result<Option<String>, Failure> {
-        let list = self.ask_server(&["FT._LIST"])?;
-        let Some(names) = list.as_slice() else {
-            // The source has no search module, or it refuses the command.
-            let count = self.info(&["modules"])?.number("search_number_of_indexes");
-            return Ok(count
-                .filter(|it| *it > 0)
-                .map(|it| format!("search indexes ({it})")));
-        };
-        Ok(names.first().map(|first| {
-            let first = first.as_bytes().unwrap_or_default().escape_ascii();
-            match names.len() {
-                1 => format!("the search index \"{first}\""),
-                count => format!("{count} search indexes, such as \"{first}\""),
+    /// Returns the search indexes. Those that cannot be read are counted.
+    pub(crate) fn search_indexes(
+        &mut self,
+        tally: &mut Tally,
+    ) -> Result<Vec<SearchIndex>, Failure> {
+        // RediSearch lists the indexes of database 0 in every database.
+        let is_quorate = self.info(&["server"])?.0.contains_key("quorate_version");
+        let (mut indexes, mut listed_count) = (Vec::new(), 0);
+        for database in 0..if is_quorate { DATABASE_COUNT } else { 1 } {
+            // The user or the shard may lack a database, and a master of a cluster refuses SELECT.
+            let selected = self.ask_in(database, &[b"SELECT", database.to_string().as_bytes()])?;
+            if database > 0 && !selected.is_ok() {
+                continue;
             }
+            for name in self.index_names(database)? {
+                listed_count += 1;
+                match self.search_index(database, &name)? {
+                    Ok(index) => indexes.push(index),
+                    Err(reason) => tally.omit(format!("{}: {reason}", SearchIndex::title(&name))),
+                }
+            }
+        }
+        self.ask_server(&["SELECT", "0"])?;
+        // The source may refuse FT._LIST.
+        let count = self.info(&["modules"])?.number("search_number_of_indexes");
+        if let Some(count @ 1..) = count.map(|it| it.saturating_sub(listed_count)) {
+            tally.omit(format!(
+                "search indexes ({count}): FT._LIST does not show them"
+            ));
+        }
+        Ok(indexes)
+    }
+
+    /// Returns the names of the indexes in a database, which must be the selected one.
+    pub(crate) fn index_names(&mut self, database: u8) -> Result<Vec<Vec<u8>>, Failure> {
+        let list = self.ask_in(database, &[b"FT._LIST"])?;
+        Ok(indexes::names_in(&list).unwrap_or_default())
+    }
+
+    fn search_index(
+        &mut self,
+        database: u8,
+        name: &[u8],
+    ) -> Result<Result<SearchIndex, String>, Failure> {
+        let info = self.ask_in(database, &[b"FT.INFO", name])?;
+        let Some(index) = indexes::described_by(&info) else {
+            return Ok(Err(match info.as_error() {
+                Some(_) => error_text(&info),
+                None => "FT.INFO does not show its whole definition".to_owned(),
+            }));
+        };
+        let synonyms = self.ask_in(database, &[b"FT.SYNDUMP", name])?;
+        let aliases = indexes::names_in(&self.ask_in(database, &[b"FT.ALIASLIST", name])?);
+        if aliases.is_none() {
+            eprintln!(
+                "note: {} does not list aliases; if {} has any, repeat their FT.ALIASADD",
+                self.origin.address,
+                SearchIndex::title(name)
+            );
+        }
+        Ok(Ok(SearchIndex {
+            database,
+            aliases: aliases.unwrap_or_default(),
+            has_synonyms: synonyms.as_slice().is_some_and(|it| !it.is_empty()),
+            ..index
         }))
     }
 
@@ -112,6 +162,12 @@ impl Source {
             ));
         }
         Ok(activity)
+    }
+
+    fn ask_in(&mut self, database: u8, words: &[&[u8]]) -> Result<Value, Failure> {
+        self.insist(database.into(), |source| {
+            Ok(source.connection.call(words, super::REPLY_TIMEOUT)?)
+        })
     }
 
     fn ask_server(&mut self, words: &[&str]) -> Result<Value, Failure> {
