@@ -34,7 +34,7 @@ pub(super) fn create(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
     } else if !exists && catalogue.definitions().len() >= NAMES_MAX {
         return out.error(too_many("indexes"));
     }
-    or_reply!(out, check_size(args));
+    charge_parsing(or_reply!(out, check_size(args)));
     let parsed = Definition::parse(&args[1..], is_path);
     store(context, name, args, parsed, out);
 }
@@ -45,7 +45,8 @@ pub(super) fn alter(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut En
     let Some((name, definition)) = found else {
         return lack(context, UNKNOWN, out);
     };
-    or_reply!(out, check_size(args));
+    let old_bytes = context.state().indexes.catalogue.record_bytes(&name);
+    charge_parsing(old_bytes + or_reply!(out, check_size(args)));
     let first_name = match args[4..] {
         [_, word, name, ..] if word.eq_ignore_ascii_case(b"as") => name,
         _ => args[4],
@@ -81,15 +82,22 @@ fn store(
     let definition = or_reply!(out, parsed.map_err(|error| error.to_string()));
     or_reply!(out, check_rights(context.state(), args, &definition, false));
     let record = encode_definition(&definition);
-    meter::charge(record.len());
     or_reply!(out, check_size(&[&record]));
     context.put_index(name, definition, record);
     out.ok();
 }
 
-fn check_size(parts: &[&[u8]]) -> Result<(), &'static str> {
-    match parts.iter().map(|it| it.len() + 4).sum::<usize>() <= DEFINITION_BYTES_MAX {
-        true => Ok(()),
+/// Charges for a definition of this size. A short word becomes a whole field, which is copied for a check.
+fn charge_parsing(bytes: usize) {
+    meter::charge(bytes);
+    meter::charge_bytes(32 * bytes);
+}
+
+/// Returns the size of these words in a record.
+fn check_size(parts: &[&[u8]]) -> Result<usize, &'static str> {
+    let bytes = parts.iter().map(|it| it.len() + 4).sum();
+    match bytes <= DEFINITION_BYTES_MAX {
+        true => Ok(bytes),
         false => Err(
             "ERR the definition of an index may have 256 KiB, nothing was changed; use fewer fields or prefixes",
         ),

@@ -9,6 +9,7 @@ use search::Definition;
 use super::document::is_path;
 use crate::runtime::WriteContext;
 use crate::system::{System, tables};
+use crate::work::meter;
 
 /// The name of an index or an alias, with its database.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -49,7 +50,7 @@ impl Catalogue {
         for (name, record) in records.filter_map(|(_, it)| tables::INDEXES.record(it)) {
             let name = IndexName(name.to_vec());
             let kept = old.definitions.remove(&name).filter(|it| it.1 == record);
-            let decode = || decode_definition(&record).map(Arc::new);
+            let decode = || meter::free(|| decode_definition(&record)).map(Arc::new);
             if let Some(definition) = kept.map(|it| it.0).or_else(decode) {
                 self.definitions.insert(name, (definition, record));
             }
@@ -67,6 +68,10 @@ impl Catalogue {
         let name = self.aliases.get(name).unwrap_or(name);
         let (name, (definition, _)) = self.definitions.get_key_value(name)?;
         Some((name, definition))
+    }
+
+    pub(crate) fn record_bytes(&self, name: &IndexName) -> usize {
+        self.definitions.get(name).map_or(0, |it| it.1.len())
     }
 
     pub(crate) fn is_alias(&self, name: &IndexName) -> bool {
