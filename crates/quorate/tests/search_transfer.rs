@@ -7,7 +7,7 @@ use std::{fs, path::Path};
 
 use harness::{
     Cluster, FakeServer, Node, Output, Plan, Redis, Reply, encode, free_ports, output, quorate,
-    text, wait_until,
+    wait_until,
 };
 use resp::Value;
 
@@ -29,6 +29,14 @@ const CHANGES: &str = "SELECT 0,HSET old:1 t x,HSET kept:1 t x,\
 fn ask(node: &Node, line: &str) -> Value {
     let reply = node.connect().ask(&Vec::from_iter(line.split(' ')));
     reply.expect("a reply")
+}
+
+/// Returns the words of a reply, also those of its arrays.
+fn text(reply: &Value) -> String {
+    match reply.as_slice() {
+        Some(items) => Vec::from_iter(items.iter().map(text)).join(" "),
+        None => harness::text(reply),
+    }
 }
 
 fn commands(lines: &str) -> Vec<u8> {

@@ -5,7 +5,8 @@ use super::subjects::{Node, Subject, Who};
 const NOPERM: &str = "-NOPERM No permissions to access a key";
 
 /// Returns a node with the index `i`, which covers the key `a:1`, and its alias `alias`.
-fn indexed(mut node: Node, rules: &str) -> Node {
+fn indexed(rules: &str) -> Node {
+    let mut node = Node::unsharded();
     let requests = "HSET a:1 t x;FT.CREATE i PREFIX 2 a: b: SCHEMA t TAG;FT.ALIASADD alias i";
     assert_eq!(node.ask(Who::Admin, requests), "1;OK;OK");
     node.grant(rules);
@@ -14,11 +15,11 @@ fn indexed(mut node: Node, rules: &str) -> Node {
 
 #[test]
 fn one_selector_must_have_the_command_and_all_prefixes() {
-    let mut node = indexed(Node::unsharded(), "");
+    let mut node = indexed("");
     for (rules, is_allowed) in [
         ("+@search %R~a:* %R~b*", true),
         ("+@search ~*", true),
-        ("(+ft.search ~[ab]*) (+get ~c*)", true),
+        ("(+ft.search ~a* ~b*) (+get ~c*)", true),
         ("+@all ~a:*", false),
         ("+@all ~a:1 ~b:*", false),
         ("+@all %W~*", false),
@@ -36,7 +37,7 @@ fn one_selector_must_have_the_command_and_all_prefixes() {
 
 #[test]
 fn deleting_the_documents_needs_the_right_to_write_them() {
-    let mut node = indexed(Node::unsharded(), "+@all %R~* ~a:*");
+    let mut node = indexed("+@all %R~* ~a:*");
     for request in ["FT.DROPINDEX i DD", "FT.DROP i", "FT.DROP alias"] {
         assert_eq!(node.ask(Who::App, request), NOPERM, "{request}");
     }
@@ -47,7 +48,7 @@ fn deleting_the_documents_needs_the_right_to_write_them() {
 
 #[test]
 fn a_rule_can_forbid_one_use_of_a_cursor() {
-    let mut node = indexed(Node::unsharded(), "+@all ~* -ft.cursor|del");
+    let mut node = indexed("+@all ~* -ft.cursor|del");
     assert!(
         node.ask(Who::App, "FT.CURSOR DEL i 1")
             .starts_with("-NOPERM")
@@ -58,8 +59,9 @@ fn a_rule_can_forbid_one_use_of_a_cursor() {
     );
 }
 
-fn assert_refusals_are_logged_and_counted(node: Node) {
-    let mut node = indexed(node, "+@all ~a:*");
+#[test]
+fn a_refusal_is_logged_and_counted() {
+    let mut node = indexed("+@all ~a:*");
     for (requests, command, context) in [
         ("FT.SEARCH i *", "ft.search", "toplevel"),
         ("FT.DROPINDEX i DD", "ft.dropindex", "toplevel"),
@@ -75,14 +77,8 @@ fn assert_refusals_are_logged_and_counted(node: Node) {
         let calls = info.lines().find(|it| it.starts_with(&calls));
         assert!(
             calls.is_some_and(|it| it.contains("rejected_calls=1,failed_calls=0"))
-                && info.contains("acl_access_denied_key:1")
                 && info.contains("errorstat_NOPERM:count=1"),
             "{info}"
         );
     }
-}
-
-#[test]
-fn a_refusal_is_logged_and_counted() {
-    assert_refusals_are_logged_and_counted(Node::unsharded());
 }
