@@ -61,8 +61,8 @@ const MIXED_RELEASES: &str = "ERR the other replicas of this node get the expiri
 const ONE_SHARD: &str = "ERR a replica of this node would get only one shard, no copy was sent; use \
     \"quorate export\", or attach one replica to the direct port of each shard";
 
-const JSON_WRITTEN: &str = "a JSON document was written, and the replica may lack a JSON module; \
-    CONFIG SET rdb-target if all replicas of this node have one";
+const MODULE_WRITTEN: &str = "a JSON document or a Bloom filter was written, and the replica may lack \
+    that module; CONFIG SET rdb-target if all replicas of this node have it";
 
 /// The attached replicas, and the stream that they share.
 #[derive(Debug, Default)]
@@ -86,8 +86,8 @@ struct Attached {
     address: String,
     /// True after PSYNC. A replica that has sent SYNC knows no offsets.
     reports_offset: bool,
-    /// It is taken to have a JSON module.
-    takes_json: bool,
+    /// It is taken to have the modules for JSON and Bloom filters.
+    has_modules: bool,
     phase: Phase,
     /// The time of the last step of its copy.
     progress_us: u64,
@@ -157,7 +157,7 @@ impl AttachedReplicas {
             handshake,
             address: address.to_owned(),
             reports_offset: is_psync,
-            takes_json: false,
+            has_modules: false,
             phase: Phase::Waiting,
             progress_us: now.mono_us,
             next_offset: None,
@@ -186,10 +186,10 @@ impl AttachedReplicas {
         if let Some(key) = store.omitted_field_times() {
             self.stream.report_omitted_times(key);
         }
-        if store.has_taken_json_changes() {
+        if store.has_taken_module_changes() {
             // A replica without the module would skip the write, and differ from then on.
             self.drop_where(sessions, |_, replica| {
-                (replica.next_offset.is_some() && !replica.takes_json).then_some(JSON_WRITTEN)
+                (replica.next_offset.is_some() && !replica.has_modules).then_some(MODULE_WRITTEN)
             });
         }
         if std::mem::replace(&mut self.index_count, store.index_count()) < store.index_count() {
@@ -273,7 +273,7 @@ impl AttachedReplicas {
                 let reply = format!("+FULLRESYNC {} {}\r\n", self.stream.id(), self.stream.end());
                 send(sessions, client, |out| out.raw(reply.as_bytes()));
             }
-            (replica.phase, replica.takes_json) = (Phase::Preparing, format.takes_json());
+            (replica.phase, replica.has_modules) = (Phase::Preparing, format.has_modules());
             copies.push(FullCopy {
                 client,
                 address: replica.address.clone(),

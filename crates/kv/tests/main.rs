@@ -2,6 +2,7 @@
 
 mod allocations;
 mod bitmaps;
+mod bloom;
 mod budget;
 mod bulk;
 mod changes;

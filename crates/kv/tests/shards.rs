@@ -66,6 +66,16 @@ const STRING: Workload = Workload {
     upheavals: &["SETBIT k #000 0", "BITOP NOT k k"],
 };
 
+const BLOOM: Workload = Workload {
+    fill: "BF.INSERT k CAPACITY 60000 ERROR 0.01 ITEMS item-#",
+    changes: &["BF.ADD k new-#", "BF.LOADCHUNK k #9 #"],
+    upheavals: &[
+        "DEL k;BF.RESERVE k 0.01 1@0000;BF.ADD k a",
+        "DEL k;BF.RESERVE k 0.01 5@000;BF.ADD k a",
+        "DEL k;BF.INSERT k CAPACITY 5 EXPANSION 20000 ITEMS a b c d e",
+    ],
+};
+
 const STREAM: Workload = Workload {
     fill: "XADD k #-1 field value-of-a-stream-#",
     changes: &[
@@ -277,6 +287,12 @@ fn a_round_sends_the_changes_of_a_hash() {
 #[test]
 fn a_round_sends_the_changes_of_a_string() {
     check_moves(&STRING, 500);
+}
+
+#[test]
+fn a_round_sends_the_changes_of_a_bloom_filter() {
+    // An item changes a block for each of its eight bits.
+    check_moves(&BLOOM, 1_500);
 }
 
 #[test]

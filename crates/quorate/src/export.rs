@@ -81,7 +81,19 @@ pub(crate) fn run(arguments: &ExportArguments) -> Result<ExitCode, Failure> {
              module, such as RedisJSON 2 or later, can load it"
         );
     }
-    let module = documents.map_or("", |_| ", with a JSON module");
+    let filters = survey.bloom_filters();
+    if let Some(filters) = filters {
+        eprintln!(
+            "quorate: warning: the file has a Bloom filter in {filters}, so only a server with \
+             RedisBloom 2.2 or later can load it"
+        );
+    }
+    let module = match (documents, filters) {
+        (None, None) => "",
+        (Some(_), None) => ", with a JSON module",
+        (None, Some(_)) => ", with RedisBloom",
+        (Some(_), Some(_)) => ", with a JSON module and RedisBloom",
+    };
     let libraries = survey.libraries().len();
     let text = format!(
         "{}: {} keys and {libraries} function libraries at entry {}, {}, for {}{module}",
@@ -96,6 +108,7 @@ pub(crate) fn run(arguments: &ExportArguments) -> Result<ExitCode, Failure> {
         "target": target.name(),
         "keys": keys,
         "json_keys": documents.map_or(0, |documents| documents.key_count),
+        "bloom_keys": filters.map_or(0, |filters| filters.key_count),
         "libraries": libraries,
         "index": meta.index,
         "time_ms": meta.time_ms,

@@ -56,7 +56,7 @@ const NO_PAST: &str =
 #[command(
     mut_arg("cluster", |cluster| cluster.visible_alias("to")),
     after_help = "Keys keep their expiry and their database. Function libraries are copied too. Values of \
-    modules other than JSON are counted and skipped. A database that holds keys needs --replace or --keep.\n\n\
+    modules other than JSON and Bloom filters are counted and skipped. A database that holds keys needs --replace or --keep.\n\n\
     To bring deleted keys back from an archive: quorate import s3://BUCKET/PREFIX --time 11:59 --match 'user:*' --keep\n\n\
     Files are checked to their end before the first key is sent. For a Redis Cluster, --from reads all masters. \
     Stop the writers first, or use --follow.\n\n\

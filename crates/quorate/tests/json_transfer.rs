@@ -219,7 +219,7 @@ fn a_replica_that_may_lack_the_module_is_told_so_and_keeps_its_data() {
     node.ask(&["JSON.SET", "small", "$", SMALL]);
     wait_until("the node ends the link, and refuses a copy", || {
         let log = node.log();
-        log.contains("a JSON document was written")
+        log.contains("a JSON document or a Bloom filter was written")
             && log.contains("no copy was sent: there is JSON")
     });
     assert_eq!(text(&replica.call(&["GET", "plain"])), "1");

@@ -3,6 +3,7 @@
 mod archive;
 mod backup;
 mod backup_addresses;
+mod bloom_transfer;
 mod cli;
 mod clients_fred;
 mod clients_redis;

@@ -9,7 +9,7 @@ use crate::input::Input;
 use crate::malformed::Malformed;
 use crate::packed::{self, Packed};
 use crate::text::Text;
-use crate::{json, module, stream};
+use crate::{bloom, json, module, stream};
 
 /// Reads the values of one file, or of one DUMP payload.
 #[derive(Debug)]
@@ -77,8 +77,8 @@ impl Decoder {
         self.has_old_streams = has_old_streams;
     }
 
-    /// The type of values with this number; `None` if it is unknown. The number does not tell JSON
-    /// from other modules: see [`Payload::kind`](crate::payload::Payload::kind).
+    /// The type of values with this number; `None` if it is unknown. The number does not tell modules
+    /// apart: see [`Payload::kind`](crate::payload::Payload::kind).
     #[must_use]
     pub fn kind(&self, number: u8) -> Option<Kind> {
         Encoding::new(number, self.dialect).map(Encoding::kind)
@@ -204,6 +204,9 @@ impl Decoder {
         if json::is_known(id) {
             self.completeness = Completeness::Whole;
             json::read(self, id, input, each)?;
+        } else if bloom::is_known(id) {
+            self.completeness = Completeness::Whole;
+            bloom::read(self, id, input, each)?;
         } else {
             each(Element::Module(&module::type_name(id)))?;
             module::skip_parts(input)?;

@@ -49,6 +49,10 @@ pub enum Element<'a> {
     },
     /// The next part of a JSON document's text. It may end within a character.
     Json { text: &'a [u8], is_last: bool },
+    /// The next bits of a Bloom filter.
+    BloomBits(&'a [u8]),
+    /// The encoded [header](crate::bloom::Header) of a Bloom filter, which follows all its bits.
+    BloomHeader(&'a [u8]),
     /// A value that only a module can read. It has no other elements.
     Module(&'a str),
     /// An unacknowledged entry of an earlier consumer.

@@ -37,6 +37,8 @@ pub enum Kind {
     Stream,
     /// A document of the module RedisJSON.
     Json,
+    /// A Bloom filter of the module RedisBloom.
+    Bloom,
     /// A value of another module, which only the module can read.
     Module,
     /// A sparse array, of Redis 8.8.
@@ -57,6 +59,7 @@ impl Kind {
             Kind::Hash => "hash",
             Kind::Stream => "stream",
             Kind::Json => "ReJSON-RL",
+            Kind::Bloom => "MBbloom--",
             Kind::Module => "module",
             Kind::Array => "array",
             Kind::PathHash => "pathhash",

@@ -9,7 +9,7 @@ use std::ops::ControlFlow;
 
 use crate::crc64::crc64;
 use crate::json;
-use crate::module::part;
+use crate::module::{self, part};
 use crate::target::Target;
 use crate::writer::{self, push_length, push_text};
 
@@ -216,11 +216,16 @@ impl<'a> FileWriter<'a> {
         length: usize,
         supply: impl FnOnce(&mut Self),
     ) {
-        self.name(key, json::ENCODING);
+        self.name(key, module::ENCODING);
         self.extend(&json::head(true)[1..]);
         self.number(length as u64);
         supply(self);
         self.out.push(part::END);
+    }
+
+    /// Begins a module's value, whose id and parts [`FileWriter::extend`] must supply.
+    pub fn module(&mut self, key: KeyHead<'_>) {
+        self.name(key, module::ENCODING);
     }
 
     /// Ends the file with its checksum. Breaks if the sink has refused any piece.

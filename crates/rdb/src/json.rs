@@ -21,13 +21,10 @@ use crate::decoder::{Completeness, Decoder, Each};
 use crate::element::Element;
 use crate::input::Input;
 use crate::malformed::Malformed;
-use crate::module::part;
+use crate::module::{ENCODING, part};
 use crate::writer::push_length;
 
 use self::output::Output;
-
-/// The byte that names the encoding of a module's value.
-pub(crate) const ENCODING: u8 = 7;
 
 /// The name `ReJSON-RL`, with version 0.
 const ID: u64 = 0x45e2_5238_df91_2c00;

@@ -15,9 +15,10 @@
 //! decompressed, never with an announced length.
 //!
 //! # What is left out
-//! Apart from [JSON documents](json), modules' values cannot be read without the module. They are
-//! skipped, or refused with the module's name.
+//! Apart from [JSON documents](json) and [Bloom filters](bloom), modules' values cannot be read
+//! without the module. They are skipped, or refused with the module's name.
 
+pub mod bloom;
 mod crc64;
 mod decoder;
 mod element;

@@ -5,6 +5,9 @@ use crate::malformed::Malformed;
 use crate::search::{self, SearchIndex};
 use crate::text::Text;
 
+/// The byte that names the encoding of a module's value.
+pub(crate) const ENCODING: u8 = 7;
+
 /// The letters of the names of modules' types, six bits each.
 const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 

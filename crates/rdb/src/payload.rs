@@ -3,7 +3,7 @@
 
 use crate::crc64::crc64;
 use crate::encoding::{Dialect, Encoding, Kind};
-use crate::json;
+use crate::{bloom, json};
 
 /// The length of the version and the checksum.
 const FOOTER_BYTES: usize = 10;
@@ -22,6 +22,7 @@ impl Payload<'_> {
     pub fn kind(&self) -> Option<Kind> {
         match json::is_document(self.contents) {
             true => Some(Kind::Json),
+            false if bloom::is_filter(self.contents) => Some(Kind::Bloom),
             false => Encoding::new(*self.contents.first()?, self.dialect).map(Encoding::kind),
         }
     }

@@ -1,7 +1,8 @@
 //! Cuts a collection into DUMP payloads, whose elements together make the value.
 //!
 //! The elements of a JSON document are parts of its text. Only its last piece has RedisJSON's format:
-//! see [`unfinished_text`](crate::json::unfinished_text).
+//! see [`unfinished_text`](crate::json::unfinished_text). No piece of a [Bloom filter](crate::bloom)
+//! has the format of RedisBloom.
 
 use crate::{Element, Kind, StreamId, StreamState, Writer};
 

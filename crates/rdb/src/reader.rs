@@ -19,7 +19,8 @@ use std::{collections::BTreeMap, io::BufRead};
 pub use self::error::{Damage, RdbError};
 use self::input::Input;
 use crate::{
-    Completeness, Decoder, Dialect, Element, Input as _, Kind, SearchIndex, Text, json, module,
+    Completeness, Decoder, Dialect, Element, Input as _, Kind, SearchIndex, Text, bloom, json,
+    module,
 };
 
 /// The first version that has a checksum.
@@ -283,12 +284,16 @@ impl<R: BufRead> Reader<R> {
         name.read(&mut self.input)?;
         let module_id = (kind == Kind::Module).then(|| self.input.number());
         let module_id = module_id.transpose()?;
-        let is_json = module_id.is_some_and(json::is_known);
+        let kind = match module_id {
+            Some(id) if json::is_known(id) => Kind::Json,
+            Some(id) if bloom::is_known(id) => Kind::Bloom,
+            _ => kind,
+        };
         let key = Key {
             database: self.database,
             name: name.bytes().to_vec(),
             expires_at_ms: self.expires_at_ms.take(),
-            kind: if is_json { Kind::Json } else { kind },
+            kind,
             encoding,
             module_id,
         };

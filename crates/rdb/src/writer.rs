@@ -3,9 +3,9 @@
 use crate::crc64::crc64;
 use crate::element::Element;
 use crate::encoding::Kind;
-use crate::json;
-use crate::module::part;
+use crate::module::{self, part};
 use crate::stream_writer::StreamWriter;
+use crate::{bloom, json};
 
 /// The version of the format that Redis 7.0 writes.
 pub(crate) const VERSION: u16 = 10;
@@ -23,15 +23,17 @@ pub struct Writer {
     kind: Kind,
     /// The number of the type, the number of elements, and the elements.
     out: Vec<u8>,
-    /// The number of elements, or the bytes of a JSON text.
+    /// The number of elements, or the bytes of a JSON text or of a filter's bits.
     count: u32,
     /// The earliest time of a field, if fields may have times.
     first_time_ms: Option<u64>,
     stream: Option<StreamWriter>,
+    bloom_header: Vec<u8>,
 }
 
 impl Writer {
     /// Begins a value of a type. Other modules' values, arrays and hashes by path cannot be written.
+    /// A Bloom filter becomes a [piece](crate::Pieces), which only Quorate reads.
     #[must_use]
     pub fn new(kind: Kind) -> Writer {
         let number = match kind {
@@ -44,6 +46,7 @@ impl Writer {
         };
         let mut out = match kind {
             Kind::Json => json::head(false),
+            Kind::Bloom => bloom::piece_head(),
             _ => vec![number],
         };
         if kind != Kind::String {
@@ -55,6 +58,7 @@ impl Writer {
             count: 0,
             first_time_ms: None,
             stream: (kind == Kind::Stream).then(StreamWriter::default),
+            bloom_header: Vec::new(),
         }
     }
 
@@ -93,7 +97,17 @@ impl Writer {
         writer
     }
 
-    /// Appends bytes to a [`Writer::long_string`].
+    /// Begins a module's value of about `length` bytes. [`Writer::extend_string`] must supply its id
+    /// and its parts.
+    #[must_use]
+    pub fn module(length: usize) -> Writer {
+        let mut writer = Writer::new(Kind::String);
+        writer.out[0] = module::ENCODING;
+        writer.out.reserve(length);
+        writer
+    }
+
+    /// Appends bytes to a [`Writer::long_string`] or a [`Writer::module`].
     pub fn extend_string(&mut self, bytes: &[u8]) {
         self.out.extend_from_slice(bytes);
     }
@@ -101,7 +115,8 @@ impl Writer {
     /// Adds an element, in the order in which [`Decoder::value`](crate::Decoder::value) yields them.
     pub fn push(&mut self, element: Element<'_>) {
         self.count += match element {
-            Element::Json { text, .. } => text.len() as u32,
+            Element::Json { text, .. } | Element::BloomBits(text) => text.len() as u32,
+            Element::BloomHeader(_) => 0,
             _ => 1,
         };
         match element {
@@ -112,6 +127,8 @@ impl Writer {
                     self.out[..head.len()].copy_from_slice(&head);
                 }
             }
+            Element::BloomBits(bits) => self.out.extend_from_slice(bits),
+            Element::BloomHeader(header) => self.bloom_header = header.to_vec(),
             Element::String(text) | Element::Item(text) | Element::Member(text) => {
                 push_text(text, &mut self.out);
             }
@@ -159,6 +176,7 @@ impl Writer {
         let count_at = match self.first_time_ms {
             Some(_) => 9,
             None if self.kind == Kind::Json => json::head(true).len(),
+            None if self.kind == Kind::Bloom => bloom::piece_head().len(),
             None => 1,
         };
         let version = match (self.first_time_ms, &self.stream) {
@@ -176,8 +194,10 @@ impl Writer {
         if self.kind != Kind::String {
             set_count(count_at, self.count, &mut self.out);
         }
-        if self.kind == Kind::Json {
-            self.out.push(part::END);
+        match self.kind {
+            Kind::Json => self.out.push(part::END),
+            Kind::Bloom => bloom::push_piece_tail(&self.bloom_header, &mut self.out),
+            _ => {}
         }
         self.out.extend(version.to_le_bytes());
         self.out

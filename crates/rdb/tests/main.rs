@@ -248,6 +248,7 @@ fn shown(element: Element<'_>) -> String {
             format!("{owner} {id} {delivered_ms} {deliveries}")
         }
         Element::Json { text: part, .. } => format!("json {}", text(part)),
+        Element::BloomBits(part) | Element::BloomHeader(part) => format!("bloom {}", text(part)),
         Element::Released {
             group,
             id,

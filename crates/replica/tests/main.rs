@@ -3,6 +3,7 @@
 mod account;
 mod archiving;
 mod attached;
+mod bloom;
 mod budget;
 mod bulk;
 mod clocks;

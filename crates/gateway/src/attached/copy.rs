@@ -127,18 +127,23 @@ impl FullCopy {
                 ));
             }
         }
-        match (survey.json_documents(), self.format.takes_json()) {
-            (None, _) => {}
-            (Some(documents), true) => warn!(
-                client,
-                "the copy has JSON in {documents}, so only a server with a JSON module can load it"
-            ),
-            (Some(documents), false) => {
-                return Err(format!(
-                    "no copy was sent: there is JSON in {documents}, which only a server with a \
-                     JSON module can load; CONFIG SET rdb-target to {name} if all replicas of this \
-                     node have one"
-                ));
+        for (keys, value, module) in [
+            (survey.json_documents(), "JSON", "a JSON module"),
+            (survey.bloom_filters(), "a Bloom filter", "RedisBloom"),
+        ] {
+            match (keys, self.format.has_modules()) {
+                (None, _) => {}
+                (Some(keys), true) => warn!(
+                    client,
+                    "the copy has {value} in {keys}, so only a server with {module} can load it"
+                ),
+                (Some(keys), false) => {
+                    return Err(format!(
+                        "no copy was sent: there is {value} in {keys}, which only a server with \
+                         {module} can load; CONFIG SET rdb-target to {name} if all replicas of \
+                         this node have the module"
+                    ));
+                }
             }
         }
         if let Some(indexes) = survey.lost_search_indexes() {
@@ -194,9 +199,9 @@ impl Format {
         }
     }
 
-    /// Returns true if the client gets JSON documents. No replica names its modules, and one that
-    /// lacks the module drops its data and then fails to load the copy. Redis 8 comes with it.
-    pub(super) fn takes_json(self) -> bool {
+    /// Returns true if the client gets JSON documents and Bloom filters. No replica names its modules,
+    /// and one that lacks one drops its data and then fails to load the copy. Redis 8 comes with both.
+    pub(super) fn has_modules(self) -> bool {
         !matches!(self, Format::Required(target) if target != Target::Redis74)
     }
 

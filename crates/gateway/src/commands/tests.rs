@@ -87,14 +87,18 @@ fn hello_greets_in_the_protocol_it_switches_to() {
     let client = node.connect();
     let fields = |proto| {
         let head = if proto == 2 { "*8" } else { "%4" };
-        let module = format!(
-            "{head}\\r\\n$4\\r\\nname\\r\\n$6\\r\\nReJSON\\r\\n$3\\r\\nver\\r\\n:80800\\r\\n\
-             $4\\r\\npath\\r\\n$0\\r\\n\\r\\n$4\\r\\nargs\\r\\n*0\\r\\n"
-        );
+        let modules = [("ReJSON", 80_800), ("bf", 80_800), ("search", 21_005)];
+        let modules = String::from_iter(modules.map(|(name, version)| {
+            format!(
+                "{head}\\r\\n$4\\r\\nname\\r\\n${}\\r\\n{name}\\r\\n$3\\r\\nver\\r\\n:{version}\\r\\n\
+                 $4\\r\\npath\\r\\n$0\\r\\n\\r\\n$4\\r\\nargs\\r\\n*0\\r\\n",
+                name.len()
+            )
+        }));
         format!(
             "$6\\r\\nserver\\r\\n$5\\r\\nredis\\r\\n$7\\r\\nversion\\r\\n$5\\r\\n7.2.4\\r\\n\
              $5\\r\\nproto\\r\\n:{proto}\\r\\n$2\\r\\nid\\r\\n:1\\r\\n$4\\r\\nmode\\r\\n\
-             $7\\r\\ncluster\\r\\n$4\\r\\nrole\\r\\n$6\\r\\nmaster\\r\\n$7\\r\\nmodules\\r\\n*1\\r\\n{module}"
+             $7\\r\\ncluster\\r\\n$4\\r\\nrole\\r\\n$6\\r\\nmaster\\r\\n$7\\r\\nmodules\\r\\n*3\\r\\n{modules}"
         )
     };
     assert_eq!(

@@ -1,5 +1,6 @@
 //! DUMP and RESTORE.
 
+mod bloom;
 mod json;
 
 use rdb::payload::{self, Payload};
@@ -103,6 +104,8 @@ pub(crate) fn upload(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
     let expiry = Expiry::At(context.now_ms().saturating_add(KEPT_MS));
     if json::is_piece(context, payload) {
         return json::upload(context, (key, count, payload), expiry, out);
+    } else if bloom::is_filter(context, payload) {
+        return bloom::upload(context, (key, count, payload), expiry, out);
     }
     meter::charge(payload.len() / 16);
     let payload = or_reply!(out, payload::open(payload).ok_or(WRONG_FOOTER));
@@ -148,9 +151,15 @@ pub(super) fn extend(
     payload: &[u8],
     out: &mut Encoder<'_>,
 ) {
-    if json::is_piece(context, payload) {
+    let is_json = json::is_piece(context, payload);
+    if is_json || bloom::is_filter(context, payload) {
+        let add_piece = if is_json {
+            json::add_piece
+        } else {
+            bloom::add_piece
+        };
         context.state_mut().begin_changes(Propagation::Stated);
-        if or_reply!(out, json::add_piece(context, key, payload, Expiry::Clear)).is_some() {
+        if or_reply!(out, add_piece(context, key, payload, Expiry::Clear)).is_some() {
             out.ok();
         }
         return;
@@ -192,7 +201,9 @@ fn propagate_piece(changes: &mut ChangeWriter<'_>, key: &[u8], payload: Payload<
         }
         // No command can make a deleted entry pending, so a piece with groups sends the whole value.
         Value::Stream(stream) if stream.groups().len() == 0 => entries_from(changes, key, count),
-        Value::Stream(_) | Value::String(_) | Value::Json(_) => return changes.value(key),
+        Value::Stream(_) | Value::String(_) | Value::Json(_) | Value::Bloom(_) => {
+            return changes.value(key);
+        }
     }
     changes.expiry(key);
 }
@@ -204,6 +215,8 @@ fn restore_value(
 ) -> Result<Option<Value>, &'static str> {
     if json::is_document(context, bytes) {
         return json::build(context, None, bytes);
+    } else if bloom::is_filter(context, bytes) {
+        return bloom::build(context, bytes);
     }
     let (mut task, (mut sum, mut reader, mut value)) =
         context.task::<(u64, Reader, Option<Value>)>();

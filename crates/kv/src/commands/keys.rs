@@ -2,8 +2,8 @@
 
 use resp::Encoder;
 
-use crate::data::{EntryRef, Expiry, KeyEvent, Random};
-use crate::runtime::{ReadContext, WriteContext};
+use crate::data::{EntryRef, Expiry, KeyEvent, Random, Value};
+use crate::runtime::{Propagation, ReadContext, WriteContext};
 use crate::syntax::{errors, or_reply, parse_integer};
 use crate::system::DATABASE_COUNT;
 use crate::work::steps;
@@ -111,6 +111,10 @@ pub(crate) fn copy(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enc
         return out.integer(0);
     };
     let (value, expiry) = (entry.value.unpack().copy(), expiry_of(entry));
+    if matches!(value, Value::Bloom(_)) {
+        // RedisBloom refuses COPY, so a replica gets the value.
+        context.state_mut().begin_changes(Propagation::Results);
+    }
     let mut target = context.in_database(database);
     if !replace && target.exists(destination) {
         return out.integer(0);

@@ -58,7 +58,7 @@ mod sort;
 mod sources;
 
 use crate::runtime::{CommandId, CommandSpec, CommandTable};
-use crate::types::{bitmap, geo, hash, hyperloglog, json, list, set, stream, string, zset};
+use crate::types::{bitmap, bloom, geo, hash, hyperloglog, json, list, set, stream, string, zset};
 
 pub use self::common::{SHARD_COMMON, changes_common_state};
 pub(crate) use self::early_refusal::early_refusal;
@@ -93,6 +93,7 @@ static FAMILIES: &[(u16, u16, &[CommandSpec])] = &[
     (1850, 1869, stream::REDIS_8_ROWS),
     (1870, 1899, string::DIGEST_ROWS),
     (1900, 1959, search::ROWS),
+    (1960, 1979, bloom::ROWS),
 ];
 
 /// The commands that this crate executes.

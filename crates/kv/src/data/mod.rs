@@ -40,6 +40,6 @@ pub(crate) use self::recent::Bookmark;
 pub use self::recent::key_hash;
 pub(crate) use self::tree::Garbage;
 pub(crate) use self::values::{
-    DataType, HashValue, JsonValue, List, MalformedPiece, NewValue, SetValue, Stream, StringValue,
-    Value, ValueDecoder, ValueRef, Variant, ZSetValue,
+    BloomValue, DataType, HashValue, JsonValue, List, MalformedPiece, NewValue, SetValue, Stream,
+    StringValue, Value, ValueDecoder, ValueRef, Variant, ZSetValue,
 };

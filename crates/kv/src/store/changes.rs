@@ -30,9 +30,9 @@ impl Store {
         self.state.changes.omitted_times()
     }
 
-    /// Returns true if only a replica with a JSON module can apply the changes that were taken last.
-    pub fn has_taken_json_changes(&self) -> bool {
-        self.state.changes.has_taken_json()
+    /// Returns true if only a replica with modules can apply the changes that were taken last.
+    pub fn has_taken_module_changes(&self) -> bool {
+        self.state.changes.has_taken_module()
     }
 
     /// Limits the changes that are not taken yet. The default is

@@ -39,6 +39,7 @@
 //! file in `tests`.
 
 pub(crate) mod bitmap;
+pub(crate) mod bloom;
 mod collection;
 pub(crate) mod geo;
 pub(crate) mod hash;

@@ -37,6 +37,7 @@ pub(crate) fn keys_of(group: Group) -> &'static [&'static str] {
         Group::SortedSet => &["zset", "zset-equal", "zset-large", "zset-one", "set"],
         Group::Geo => &["geo", "zset-large"],
         Group::Stream => &["stream", "stream-large", "stream-crowded"],
+        Group::Bloom => &["bloom", "bloom-layers", "bloom-sparse"],
         Group::Json => &["json", "json-array", "json-large"],
         Group::Search => &["hash", "hash-expiring", "hash-large", "json", "list-one"],
         _ => &[
@@ -247,6 +248,15 @@ impl World {
                 format!("1.{n} 1.{} m{n}", n * 7)
             }),
             ("stream", _) => self.create_stream(key, shape),
+            ("bloom", _) => {
+                let capacity = match shape {
+                    "layers" => size / 16,
+                    "sparse" => size * 400,
+                    _ => size * 2,
+                };
+                self.run(&format!("BF.RESERVE {key} 0.01 {capacity} EXPANSION 1"));
+                self.run_each(&format!("BF.MADD {key}"), size, name);
+            }
             ("json", _) => self.create_json(key, shape),
             _ => panic!("no template for {key}"),
         }

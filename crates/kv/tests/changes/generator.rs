@@ -30,8 +30,8 @@ pub(crate) fn writes() -> impl Iterator<Item = &'static CommandSpec> {
     let all = all.flat_map(|spec| spec.subcommands.iter().chain([spec]));
     // A feed makes other writes fail, and has tests of its own.
     all.filter(|spec| spec.is_write() && spec.name != "feed")
-        // Redis has JSON only with a module.
-        .filter(|spec| spec.group != Group::Json)
+        // Redis has JSON and Bloom filters only with modules.
+        .filter(|spec| !matches!(spec.group, Group::Json | Group::Bloom))
         .filter(|spec| {
             let has_keys = !spec.key_specs.is_empty() && spec.group != Group::Scripting;
             has_keys || WITHOUT_KEYS.contains(&spec.name) || WITHOUT_KEYS.contains(&spec.container)

@@ -138,7 +138,7 @@ impl Mirror {
         }
     }
 
-    /// Executes recorded commands. Redis 7.0 or its JSON module must know each, and none may fail.
+    /// Executes recorded commands. Redis 7.0 or its modules must know each, and none may fail.
     pub(crate) fn replay(&mut self, commands: &[Command]) {
         let mut is_in_transaction = false;
         for args in commands.iter().map(args_of) {
@@ -155,7 +155,7 @@ impl Mirror {
     fn execute(&mut self, args: &[&[u8]]) {
         let spec = spec_of(args);
         let is_known = spec.since <= "7.0.0"
-            || spec.group == kv::Group::Json
+            || matches!(spec.group, kv::Group::Json | kv::Group::Bloom)
             || (self.has_field_times && spec.since == "7.4.0");
         let is_plain = !spec.flags.contains(CommandFlags::BLOCKING)
             && !matches!(spec.bound, kv::Bound::Script)

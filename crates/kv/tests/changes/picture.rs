@@ -108,6 +108,7 @@ fn value(key: &[u8], details: Details, ask: &mut impl FnMut(&[&[u8]]) -> Value) 
             &ask(&[b"XINFO", b"STREAM", key, b"FULL", b"COUNT", b"0"]),
             details,
         ),
+        "MBbloom--" => text(&ask(&[b"DUMP", key])),
         "ReJSON-RL" => text(&ask(&[b"JSON.GET", key])),
         // A key may expire while the picture is taken.
         "none" => String::new(),

@@ -42,7 +42,8 @@ impl Fixture {
             replica.store = replica.store.with_commands(table);
         }
         let mut values = values_of(group, plan.size);
-        values.retain(|value| plan.has_json || !value.key.starts_with(b"json"));
+        let needs_module = |key: &[u8]| key.starts_with(b"json") || key.starts_with(b"bloom");
+        values.retain(|value| plan.has_modules || !needs_module(&value.key));
         Fixture {
             world: World::in_replica(replica, group, plan.size),
             values,

@@ -66,7 +66,9 @@ fn work_without_steps_is_found() {
 
 #[test]
 fn a_redis_that_gets_the_changes_ends_equal() {
-    let plan = Plan::new(80, 2).without_json().only(|spec| spec.is_write());
+    let plan = Plan::new(80, 2)
+        .without_modules()
+        .only(|spec| spec.is_write());
     if let Some(redis) = harness::Redis::start(&[]) {
         assert_none(&copies::check(&plan, Target::of_redis(&redis)));
     }
@@ -75,18 +77,18 @@ fn a_redis_that_gets_the_changes_ends_equal() {
 #[test]
 fn a_redis_with_the_times_of_fields_ends_equal() {
     let has_hashes = |group| matches!(group, Group::Hash | Group::Generic);
-    let plan = Plan::new(80, 1).without_json();
+    let plan = Plan::new(80, 1).without_modules();
     let plan = plan.only(|spec| spec.is_write() && has_hashes(spec.group));
     if let Some(redis) = harness::Redis::reference(&[]) {
         assert_none(&copies::check(&plan, Target::of_redis(&redis)));
     }
 }
 
-/// No test has a Redis with a JSON module.
+/// No test has a Redis with modules.
 #[test]
-fn a_store_that_gets_the_changes_of_json_ends_equal() {
-    let has_json = |group| matches!(group, Group::Json | Group::Generic);
-    let plan = Plan::new(80, 2).only(|spec| spec.is_write() && has_json(spec.group));
+fn a_store_that_gets_the_changes_of_modules_ends_equal() {
+    let has_modules = |group| matches!(group, Group::Json | Group::Bloom | Group::Generic);
+    let plan = Plan::new(80, 2).only(|spec| spec.is_write() && has_modules(spec.group));
     assert_none(&copies::check(&plan, Target::of_store()));
 }
 

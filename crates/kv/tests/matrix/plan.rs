@@ -20,8 +20,8 @@ pub(crate) struct Plan {
     pub(crate) rounds: usize,
     pub(crate) first_seed: u64,
     pub(crate) seed_count: u64,
-    /// Commands on keys of any type get JSON documents too.
-    pub(crate) has_json: bool,
+    /// Commands on keys of any type get JSON documents and Bloom filters too.
+    pub(crate) has_modules: bool,
     /// Replaces the table that executes the requests.
     pub(crate) table: Option<&'static CommandTable>,
 }
@@ -43,7 +43,7 @@ impl Plan {
             rounds,
             first_seed: 0,
             seed_count: seeds.map_or(1, |it| it.parse().expect("a number")),
-            has_json: true,
+            has_modules: true,
             table: None,
         }
     }
@@ -53,9 +53,9 @@ impl Plan {
         self
     }
 
-    pub(crate) fn without_json(mut self) -> Plan {
-        self.has_json = false;
-        self.only(|spec| spec.group != Group::Json)
+    pub(crate) fn without_modules(mut self) -> Plan {
+        self.has_modules = false;
+        self.only(|spec| !matches!(spec.group, Group::Json | Group::Bloom))
     }
 
     /// Returns the requests of each group, in the order of the commands. Some of them are refused.

@@ -21,7 +21,7 @@ pub(super) fn plan(name: &str) -> Plan {
         commands: vec![real(name.as_bytes())],
         table: Some(&TABLE),
         seed_count: 1,
-        has_json: false,
+        has_modules: false,
         ..Plan::new(80, 1)
     }
 }

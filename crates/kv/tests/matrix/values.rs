@@ -77,9 +77,12 @@ pub(crate) fn values_of(group: Group, size: usize) -> Vec<Value> {
         }
         Group::Stream => streams(size),
         Group::Json => json(size),
+        Group::Bloom => bloom_filters(size),
         _ => {
             let types = [Group::String, Group::Hash, Group::SortedSet, Group::Stream];
-            let values = types.into_iter().chain([Group::List, Group::Json]);
+            let values = types
+                .into_iter()
+                .chain([Group::List, Group::Json, Group::Bloom]);
             let values = values.flat_map(|group| values_of(group, size).into_iter().take(2));
             // The first two of each type are an odd one and a large one.
             values.collect()
@@ -173,6 +176,20 @@ fn json(size: usize) -> Vec<Value> {
             &format!("[{}true]", "1,".repeat(60)),
         ),
         Value::new("json-deep").with(&format!("JSON.SET @ $ {deep}")),
+    ]
+}
+
+fn bloom_filters(size: usize) -> Vec<Value> {
+    let items = || (0..size / 4).map(|n| format!("m{n}").into_bytes());
+    vec![
+        Value::odd("bloom").with_each("BF.INSERT @ CAPACITY 1 EXPANSION 1 ITEMS", texts(&[])),
+        Value::new("bloom-wide")
+            .with(&format!("BF.RESERVE @ 0.01 {}", size * 1_000))
+            .with_each("BF.MADD @", items()),
+        Value::new("bloom-full").with("BF.INSERT @ CAPACITY 1 NONSCALING ITEMS m0"),
+        // Its next item adds a large layer.
+        Value::new("bloom-brim")
+            .with("BF.INSERT @ CAPACITY 1 ERROR 1e-30 EXPANSION 30000 ITEMS m0"),
     ]
 }
 

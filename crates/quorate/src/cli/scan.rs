@@ -15,18 +15,19 @@ use crate::failure::Failure;
 const PAGES_PER_PAUSE: u64 = 100;
 
 /// Each type with the command that measures it and the unit, in the order of the summary.
-const TYPES: [(&str, &str, &str); 7] = [
+const TYPES: [(&str, &str, &str); 8] = [
     ("list", "LLEN", "items"),
     ("hash", "HLEN", "fields"),
     ("string", "STRLEN", "bytes"),
     ("stream", "XLEN", "entries"),
     ("set", "SCARD", "members"),
     ("zset", "ZCARD", "members"),
-    (JSON_TYPE, "MEMORY USAGE", "bytes"),
+    (MODULE_TYPES[0], "MEMORY USAGE", "bytes"),
+    (MODULE_TYPES[1], "MEMORY USAGE", "bytes"),
 ];
 
-/// As in redis-cli, the summary has a line for this type only if a key has it.
-const JSON_TYPE: &str = "ReJSON-RL";
+/// As in redis-cli, the summary has a line for such a type only if a key has it.
+const MODULE_TYPES: [&str; 2] = ["ReJSON-RL", "MBbloom--"];
 
 /// A walk over the keys that match a pattern. A cursor is valid at every node, so the walk survives a failover.
 pub(super) struct Scan {
@@ -224,7 +225,7 @@ fn write_summary(tallies: &[Tally], key_count: i64, measure: Measure) -> std::io
     writeln!(out)?;
     for (kind, tally) in tallies.iter().enumerate() {
         let ((name, unit), count, size) = (measure.words(kind), tally.key_count, tally.total_size);
-        if name == JSON_TYPE && count == 0 {
+        if MODULE_TYPES.contains(&name) && count == 0 {
             continue;
         }
         let (percent, average) = (100.0 * ratio(count, key_count), ratio(size, count));

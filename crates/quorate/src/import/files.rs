@@ -327,6 +327,7 @@ pub(super) fn import_key(
         Completeness::TooLong => upload.give_up(replay::TOO_LONG)?,
         Completeness::Nothing => {
             let kind = module.as_deref().unwrap_or(key.kind.name());
+            upload.drop_temporary()?;
             target.tally.skip_type(kind);
         }
     }

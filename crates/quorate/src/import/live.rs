@@ -435,6 +435,7 @@ fn kind_of(name: &[u8]) -> Option<Kind> {
         Kind::Hash,
         Kind::Stream,
         Kind::Json,
+        Kind::Bloom,
     ];
     kinds
         .into_iter()

@@ -102,7 +102,8 @@ impl<'t> Upload<'t> {
         self.drop_temporary()
     }
 
-    fn drop_temporary(self) -> Result<(), Failure> {
+    /// Removes the pieces that were sent, and counts nothing.
+    pub(crate) fn drop_temporary(self) -> Result<(), Failure> {
         if let State::InPieces { temporary, .. } = self.state {
             self.target
                 .insist_for(&self.key, &[b"UNLINK", &temporary])?;

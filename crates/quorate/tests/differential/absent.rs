@@ -41,10 +41,8 @@ const ABSENT_OPTIONS: &[&str] = &[
 /// Commands in our table that neither reference lists.
 const ADDED: &[&str] = &[
     "quorate",
-    // Redis lists these only when it runs as a Sentinel, or with its module for JSON.
-    "sentinel json.",
-    // Redis lists these only with its module for search.
-    "ft.",
+    // Redis lists these only when it runs as a Sentinel, or with its modules.
+    "sentinel json. bf. ft.",
     // Redis has no table of DEBUG's subcommands.
     "debug|",
 ];

@@ -172,14 +172,14 @@ fn commands_that_cannot_be_replayed_and_damaged_directories_change_nothing() {
     write("a.manifest", b"file 1 seq 1 type i\nfile 2 seq 2 type i\n");
     write("1", &commands("SELECT 1; SET a 1; MULTI"));
     assert_exit(&run(&[]), 2, &["cannot read", "/2: "]);
-    write("2", &commands("SET b 1; BF.ADD j 1; BF.ADD j 2"));
+    write("2", &commands("SET b 1; CF.ADD j 1; CF.ADD j 2"));
     assert_exit(&run(&[]), 2, &["/1, at byte 50: damaged"]);
     write("1", &commands("SELECT 1; SET a 1"));
-    assert_exit(&run(&[]), 2, &["/2, at byte 27: cannot replay BF.ADD"]);
+    assert_exit(&run(&[]), 2, &["/2, at byte 27: cannot replay CF.ADD"]);
     assert_eq!(cluster.node(1).ask(&["DBSIZE"]), Value::Integer(0));
 
     let output = run(&["--allow-skipped"]);
-    assert_imported(&output, &["imported  2 keys", "2 times BF.ADD: Quorate"]);
+    assert_imported(&output, &["imported  2 keys", "2 times CF.ADD: Quorate"]);
     assert_eq!(text(&cluster.node(1).ask(&["GET", "b"])), "1");
 }
 

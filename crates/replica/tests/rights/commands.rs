@@ -66,7 +66,7 @@ fn every_row_that_redis_lacks_names_its_equivalents() {
         let name = spec.full_name();
         // Redis has this second name of RESTORE, but lets it pass a rule against the first.
         let is_known = (is_of_redis(&name) && name != "restore-asking")
-            || spec.group == Group::Json
+            || matches!(spec.group, Group::Json | Group::Bloom)
             || spec.container == "debug"
             || spec.group == Group::Search
             || (spec.container == "sentinel" && !spec.flags.contains(CommandFlags::ADMIN));

@@ -42,6 +42,7 @@ pub(super) fn create(group: Group, key: &str, last: &str) -> Vec<Words> {
         Group::Set => format!("SADD {key} 1 2 {last}"),
         Group::Hash | Group::Search => format!("HSET {key} 1 1 2 {last}"),
         Group::SortedSet | Group::Geo => format!("GEOADD {key} 1 1 1 1 1 2 1 1 {last}"),
+        Group::Bloom => format!("BF.MADD {key} 1 2 {last}"),
         Group::Json => format!("JSON.SET {key} $ [1,true,[1],{{}},\"{last}\"]"),
         Group::Stream => format!(
             "XADD {key} 1 f {last};XADD {key} 2 f {last};XGROUP CREATE {key} 1 0;\
@@ -181,6 +182,7 @@ fn candidates(name: &str) -> &'static [&'static str] {
         "property" | "expression" => &["@2"],
         "numprefixes" | "numwords" => &["1"],
         "dialect" | "numargs" => &["2"],
+        "error_rate" => &["0.01"],
         "letters" => &["A"],
         "path" => &["$", "$..*"],
         "json-string" => &["\"a\""],

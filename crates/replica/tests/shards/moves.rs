@@ -26,6 +26,7 @@ fn fill(shards: &mut Shards) -> BTreeMap<String, String> {
         "ZADD # 1 a 2.5 b".to_owned(),
         "XADD # 1-1 a b;XGROUP CREATE # g 0;XREADGROUP GROUP g c STREAMS # >".to_owned(),
         "JSON.SET # $ {\"a\":[1,2]}".to_owned(),
+        "BF.INSERT # CAPACITY 2 ITEMS a b c".to_owned(),
     ];
     let mut digests = BTreeMap::new();
     for (number, lines) in lines.iter().cycle().take(48).enumerate() {

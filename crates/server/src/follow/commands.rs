@@ -74,7 +74,7 @@ mod tests {
             "QUORATE SET maxmemory 1",
             "ACL SETUSER a",
             "GET",
-            "BF.ADD k v",
+            "CF.ADD k v",
         ] {
             let pushed = push(&mut SourceWrites::default(), 0, &words(line));
             assert!(matches!(pushed, Err(End::Stopped(_))), "{line}");

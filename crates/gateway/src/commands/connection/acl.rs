@@ -168,17 +168,7 @@ fn cat(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>
         return wrong_arguments(out, args);
     }
     let Some(name) = args.get(2) else {
-        let mut categories = AclCategories::all();
-        categories.set(AclCategories::JSON, modules::has_json(node));
-        let level = node.group.store().feature_level();
-        for (category, name) in [
-            (AclCategories::SEARCH, "ft.create"),
-            (AclCategories::BLOOM, "bf.add"),
-        ] {
-            let spec = kv::lookup(name.as_bytes());
-            categories.set(category, spec.is_some_and(|it| it.feature_level <= level));
-        }
-        return bulks(out, categories.redis_names());
+        return bulks(out, modules::categories(node).redis_names());
     };
     let Some(category) = AclCategories::by_redis_name(name) else {
         return error_about(out, "ERR Unknown category '", name, "'");

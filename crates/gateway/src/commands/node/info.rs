@@ -43,7 +43,7 @@ static SECTIONS: &[Section] = &[
     ("Replication", true, role::info),
     ("CPU", true, cpu),
     ("Modules", true, |node, fields| {
-        if let Some(module) = modules::info(node) {
+        for module in modules::info(node) {
             fields.add("module", module);
         }
     }),

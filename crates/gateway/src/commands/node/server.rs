@@ -56,7 +56,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                 .in_group(Group::Server, "4.0.0")
                 .flags(&[ADMIN, NOSCRIPT, NO_ASYNC_LOADING])
                 .docs("Unloads a module.", "O(1)", "name")
-                .refused("modules are not supported; JSON is built in"),
+                .refused("modules are not supported; JSON, search and Bloom filters are built in"),
         ]),
     row(462, "shutdown", -1, "1.0.0")
         .flags(&[ADMIN, NOSCRIPT, LOADING, STALE, NO_MULTI, ALLOW_BUSY])

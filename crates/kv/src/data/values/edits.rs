@@ -8,8 +8,8 @@
 
 use super::data_type::FORM_BITS;
 use super::{
-    DataType, HashValue, List, MalformedPiece, SetValue, Stream, StringValue, Value, Variant,
-    ZSetValue, piece,
+    BloomValue, DataType, HashValue, List, MalformedPiece, SetValue, Stream, StringValue, Value,
+    Variant, ZSetValue, piece,
 };
 use crate::data::Garbage;
 use crate::data::tree::{KeyDiff, PlaceDiff};
@@ -110,6 +110,7 @@ macro_rules! if_editable {
             Value::List($it) => $call,
             Value::SortedSet($it) => $call,
             Value::Stream($it) => $call,
+            Value::Bloom($it) => $call,
             Value::Json(_) => $other,
         }
     };
@@ -126,6 +127,7 @@ impl Value {
             List::NUMBER => List::blank().into(),
             ZSetValue::NUMBER => ZSetValue::blank().into(),
             Stream::NUMBER => Stream::blank().into(),
+            BloomValue::NUMBER => BloomValue::blank().into(),
             _ => return None,
         })
     }

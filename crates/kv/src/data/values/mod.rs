@@ -7,6 +7,7 @@
 //! 4. Name it in `edits.rs`. Without edits of its own, a move of slots sends its values whole.
 //! 5. Name it in `packed.rs`. Without a packing, each of its keys takes a whole entry.
 
+pub(crate) mod bloom;
 pub(crate) mod capacity;
 mod data_type;
 mod edits;
@@ -27,6 +28,7 @@ use super::pool::Pool;
 use super::tree::Garbage;
 use crate::work::{Task, Work};
 
+pub(crate) use self::bloom::BloomValue;
 pub(crate) use self::data_type::{DataType, MalformedPiece, Variant};
 pub(crate) use self::edits::{Compared, Cursor, Edits};
 pub(crate) use self::hash::HashValue;
@@ -55,6 +57,8 @@ data_types! {
     Stream(Stream),
     /// A JSON document.
     Json(JsonValue),
+    /// A Bloom filter.
+    Bloom(BloomValue),
 }
 
 /// Most methods forward to the [`DataType`] method of the same name.

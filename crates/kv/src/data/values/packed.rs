@@ -104,7 +104,7 @@ impl<'a> Packed<'a> {
             },
             Value::List(list) => pack_strip(Packing::List, &list.to_strip(), buffer),
             Value::SortedSet(zset) => pack_strip(Packing::SortedSet, zset.strip()?, buffer),
-            Value::Stream(_) | Value::Json(_) => return None,
+            Value::Stream(_) | Value::Json(_) | Value::Bloom(_) => return None,
         };
         let bytes = buffer;
         Some(Packed { packing, bytes })
@@ -179,7 +179,7 @@ impl Value {
             Value::Set(set) => set.tree().is_none(),
             Value::List(_) => true,
             Value::SortedSet(zset) => !zset.is_large(),
-            Value::Stream(_) | Value::Json(_) => false,
+            Value::Stream(_) | Value::Json(_) | Value::Bloom(_) => false,
         };
         has_packing && self.data_bytes() <= SMALL_BYTES_MAX
     }
@@ -212,7 +212,8 @@ impl<'a> ValueRef<'a> {
         }
     }
 
-    /// Returns a value that is not packed. Streams, JSON and the system database's records never are.
+    /// Returns a value that is not packed. Streams, JSON, Bloom filters and the system database's
+    /// records never are.
     #[inline]
     pub(crate) fn whole<T: DataType>(self) -> Option<&'a T> {
         match self {

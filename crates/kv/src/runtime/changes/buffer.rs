@@ -40,10 +40,10 @@ pub(super) struct Buffer {
     selected: Option<u8>,
     /// A finished unit did not fit. Later units are dropped too, until the caller learns of it.
     is_lost: bool,
-    /// `released` has JSON.
-    has_json: bool,
-    /// The commands that were taken last had JSON.
-    has_taken_json: bool,
+    /// A command of `released` needs a module.
+    has_module: bool,
+    /// The commands that were taken last need a module.
+    has_taken_module: bool,
     /// The commands of the running unit, without its first SELECT.
     pending: Vec<u8>,
     /// The large values of the running unit, each with its offset in `pending`.
@@ -67,8 +67,8 @@ struct Progress {
     last_database: u8,
     /// A command did not fit. That does no harm if the unit is undone.
     is_lost: bool,
-    /// A command needs a JSON module.
-    has_json: bool,
+    /// A command needs the module for JSON or for Bloom filters.
+    has_module: bool,
 }
 
 impl Buffer {
@@ -85,8 +85,8 @@ impl Buffer {
         self.omitted_times.as_deref()
     }
 
-    pub(super) fn has_taken_json(&self) -> bool {
-        self.has_taken_json
+    pub(super) fn has_taken_module(&self) -> bool {
+        self.has_taken_module
     }
 
     /// Adds a command to the running unit.
@@ -128,6 +128,7 @@ impl Buffer {
         let bytes = large.byte_count() + size_of::<LargeChange>();
         if self.admit(bytes) {
             self.unit.large_count += 1;
+            self.unit.has_module |= large.needs_module();
             self.unit.large_bytes += bytes;
             self.large.push((self.pending.len(), large));
         }
@@ -159,7 +160,7 @@ impl Buffer {
                 select(unit.first_database, &mut self.released);
             }
             self.selected = Some(unit.last_database);
-            self.has_json |= unit.has_json;
+            self.has_module |= unit.has_module;
             if unit.command_count + unit.large_count > 1 {
                 encode_request(&mut self.released, &["MULTI"]);
                 encode_request(&mut self.pending, &["EXEC"]);
@@ -182,7 +183,7 @@ impl Buffer {
 
     /// Returns the commands of all finished units.
     pub(super) fn take(&mut self) -> Result<Vec<ChangePart>, ChangesLost> {
-        self.has_taken_json = std::mem::take(&mut self.has_json);
+        self.has_taken_module = std::mem::take(&mut self.has_module);
         if !self.released.is_empty() {
             let last = std::mem::take(&mut self.released);
             self.parts.push(ChangePart::Commands(last));
@@ -219,7 +220,7 @@ impl Buffer {
         }
         self.unit.last_database = database;
         self.unit.command_count += 1;
-        self.unit.has_json |= needs_json_module(words);
+        self.unit.has_module |= needs_module(words);
         true
     }
 }
@@ -232,8 +233,8 @@ impl Default for Buffer {
             released: Vec::new(),
             selected: None,
             is_lost: false,
-            has_json: false,
-            has_taken_json: false,
+            has_module: false,
+            has_taken_module: false,
             pending: Vec::new(),
             large: Vec::new(),
             unit: Progress::default(),
@@ -244,14 +245,15 @@ impl Default for Buffer {
     }
 }
 
-fn needs_json_module(words: &[&[u8]]) -> bool {
+fn needs_module(words: &[&[u8]]) -> bool {
     match words {
         [name, _, _, payload, ..] if name.eq_ignore_ascii_case(b"restore") => {
-            rdb::json::is_document(payload)
+            rdb::json::is_document(payload) || rdb::bloom::is_filter(payload)
         }
-        [name, ..] => name
-            .get(..5)
-            .is_some_and(|it| it.eq_ignore_ascii_case(b"json.")),
+        [name, ..] => [&b"json."[..], b"bf."].iter().any(|prefix| {
+            let start = name.get(..prefix.len());
+            start.is_some_and(|it| it.eq_ignore_ascii_case(prefix))
+        }),
         [] => false,
     }
 }

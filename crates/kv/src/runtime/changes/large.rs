@@ -6,7 +6,7 @@
 use resp::{encode_request, format_double};
 
 use crate::data::values::stream::Counters;
-use crate::data::{HashValue, Stream, StringValue, Value};
+use crate::data::{BloomValue, HashValue, Stream, StringValue, Value};
 use crate::work::meter;
 
 /// The size above which a value is sent in pieces.
@@ -44,6 +44,7 @@ impl LargeChange {
             Value::Json(_) => return None,
             Value::Stream(stream) if !has_settable_counters(stream) => return None,
             Value::String(string) => string.stored_bytes(),
+            Value::Bloom(filter) => filter.bits().stored_bytes(),
             _ => value.data_bytes(),
         };
         Some(LargeChange {
@@ -74,13 +75,21 @@ impl LargeChange {
         self.bytes
     }
 
-    /// Creates the key of a string or a stream.
+    pub(super) fn needs_module(&self) -> bool {
+        matches!(self.value, Value::Bloom(_))
+    }
+
+    /// Creates the key of a string, a filter or a stream.
     fn begin(&self, out: &mut Vec<u8>) {
         let key = &self.key[..];
         match &self.value {
             Value::String(string) => {
                 let last = (string.length() - 1).to_string();
                 encode_request(out, &[b"SETRANGE", key, last.as_bytes(), b"\0"]);
+            }
+            Value::Bloom(filter) => {
+                let header = filter.header().encode();
+                encode_request(out, &[b"BF.LOADCHUNK", key, b"1", &header]);
             }
             // No command makes a deleted entry pending, so RESTORE brings the groups first.
             Value::Stream(stream) => {
@@ -104,6 +113,7 @@ impl LargeChange {
         let key = &self.key[..];
         let count = match &self.value {
             Value::String(string) => return string_piece(key, string, first, out),
+            Value::Bloom(filter) => return bloom_piece(key, filter, first, out),
             Value::Stream(stream) => return stream_piece(key, stream, first, out),
             Value::Hash(hash) => self.hash_piece(hash, first, out),
             Value::List(list) => {
@@ -178,6 +188,14 @@ fn string_piece(
     let (offset, bytes) = (start.to_string(), string.copy(start..end));
     encode_request(out, &[b"SETRANGE", key, offset.as_bytes(), &bytes]);
     Some(end).filter(|end| *end < string.length())
+}
+
+fn bloom_piece(key: &[u8], filter: &BloomValue, first: usize, out: &mut Vec<u8>) -> Option<usize> {
+    let rest = filter.rest_of_layer(filter.bits().skip_zeros(first))?;
+    let end = rest.end.min(rest.start + PIECE_BYTES);
+    let (iterator, bytes) = ((end + 1).to_string(), filter.bits().copy(rest.start..end));
+    encode_request(out, &[b"BF.LOADCHUNK", key, iterator.as_bytes(), &bytes]);
+    Some(end).filter(|end| *end < filter.bits().length())
 }
 
 fn stream_piece(key: &[u8], stream: &Stream, first: usize, out: &mut Vec<u8>) -> Option<usize> {

@@ -64,8 +64,8 @@ impl Changes {
         self.buffer.omitted_times()
     }
 
-    pub(crate) fn has_taken_json(&self) -> bool {
-        self.buffer.has_taken_json()
+    pub(crate) fn has_taken_module(&self) -> bool {
+        self.buffer.has_taken_module()
     }
 
     pub(crate) fn set_bytes_max(&mut self, bytes_max: usize) {

@@ -37,6 +37,7 @@ pub struct Survey {
     field_expiries: Option<Affected>,
     active_times: Option<Affected>,
     json_documents: Option<Affected>,
+    bloom_filters: Option<Affected>,
     producers: Option<Affected>,
 }
 
@@ -75,6 +76,7 @@ impl Survey {
             field_expiries: None,
             active_times: None,
             json_documents: None,
+            bloom_filters: None,
             producers: None,
         }
     }
@@ -164,6 +166,11 @@ impl Survey {
     /// Returns the JSON documents, which a server without a JSON module cannot load.
     pub fn json_documents(&self) -> Option<&Affected> {
         self.json_documents.as_ref()
+    }
+
+    /// Returns the Bloom filters, which a server without RedisBloom cannot load.
+    pub fn bloom_filters(&self) -> Option<&Affected> {
+        self.bloom_filters.as_ref()
     }
 
     /// Returns the streams that have state of `XADD IDMP`. No target holds it.
@@ -316,6 +323,7 @@ impl Survey {
             }
             Value::Stream(stream) if has_active_times(stream) => &mut self.active_times,
             Value::Json(_) => &mut self.json_documents,
+            Value::Bloom(_) => &mut self.bloom_filters,
             _ => return,
         };
         affected.get_or_insert_with(first).key_count += 1;

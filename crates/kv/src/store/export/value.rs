@@ -25,6 +25,10 @@ pub(super) fn write(file: &mut FileWriter<'_>, key: KeyHead<'_>, value: &Value, 
         Value::Json(json) => file.json_in_parts(key, json.root().text_length(), |file| {
             json.root().write_text(&mut |part| file.extend(part));
         }),
+        Value::Bloom(filter) => {
+            file.module(key);
+            filter.write_rdb(|part| file.extend(part));
+        }
     }
 }
 

@@ -15,7 +15,7 @@ pub(super) fn register_of(element: &[u8]) -> (usize, u8) {
 }
 
 /// MurmurHash2 for 64 bits (`MurmurHash64A`, by Austin Appleby), which reads numbers as little-endian.
-fn murmur(bytes: &[u8], seed: u64) -> u64 {
+pub(crate) fn murmur(bytes: &[u8], seed: u64) -> u64 {
     const MULTIPLIER: u64 = 0xc6a4_a793_5bd1_e995;
     const SHIFT: u32 = 47;
     let mut hash = seed ^ (bytes.len() as u64).wrapping_mul(MULTIPLIER);

@@ -19,4 +19,5 @@ mod rows;
 mod sketch;
 mod sparse;
 
+pub(crate) use self::element::murmur;
 pub(crate) use self::rows::ROWS;

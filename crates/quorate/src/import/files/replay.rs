@@ -189,6 +189,7 @@ impl Replay {
         })?;
         let loaded = match completeness {
             Completeness::TooLong => Err(TOO_LONG.to_owned()),
+            Completeness::Nothing => Err("its layout is damaged or too old".to_owned()),
             _ => count.and_then(|count| self.finish_key(key, count, value.finish())),
         };
         if completeness == Completeness::WithoutTimes {

@@ -193,6 +193,7 @@ impl Comparison {
                 "stream" => "XLEN",
                 // A document has no length on which two servers agree.
                 "ReJSON-RL" => "EXISTS",
+                "MBbloom--" => "BF.CARD",
                 _ => "STRLEN",
             };
             self.by_length_count += u64::from(command != "DUMP");

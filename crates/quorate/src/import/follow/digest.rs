@@ -53,6 +53,8 @@ pub(super) fn digest(payload: &[u8], horizon_ms: u64) -> Option<u64> {
                 document.extend_from_slice(text);
                 if is_last { json_digest(&document) } else { 0 }
             }
+            Element::BloomBits(bits) => hash((place, bits)),
+            Element::BloomHeader(header) => bloom_digest(header),
             Element::Released { id, .. } if entries.binary_search(&id).is_err() => 0,
             Element::Released { group, id, .. } => hash((group, &b""[..], id)),
             // Each server expires the ids of XADD IDMP by its own clock.
@@ -73,6 +75,15 @@ pub(super) fn hash(value: impl Hash) -> u64 {
 /// Ignores the order of members, and the spelling of numbers and strings, in which servers differ.
 fn json_digest(text: &[u8]) -> u64 {
     serde_json::from_slice::<serde_json::Value>(text).map_or_else(|_| hash(text), hash)
+}
+
+/// Ignores the bits per item. They are a logarithm, whose last digit depends on the platform.
+fn bloom_digest(header: &[u8]) -> u64 {
+    let mut header = rdb::bloom::Header::decode(header).unwrap_or_default();
+    for layer in &mut header.layers {
+        layer.bits_per_item = 0.0;
+    }
+    hash(header.encode())
 }
 
 /// Returns the registers of a HyperLogLog. Servers differ in their cached estimate, and in the size

@@ -45,7 +45,7 @@ impl Source {
         let expires_at_ms = self.expires_at_ms(&expiry, now_ms);
         let mut upload = Upload::new(target, kind, database, key.clone(), expires_at_ms);
         let read = match kind {
-            Kind::Stream => self.read_stream(database, &key, &mut upload),
+            Kind::Stream | Kind::Bloom => self.read_dump(database, &key, kind, &mut upload),
             Kind::Json => self.read_document(database, &key, &mut upload),
             _ => self.read_pages(database, &key, kind, bytes, &mut upload),
         };
@@ -191,27 +191,32 @@ impl Source {
         }
     }
 
-    /// Reads a stream with DUMP: no other command tells all that belongs to its groups.
-    fn read_stream(
+    /// Reads a value with DUMP. No other command tells all that belongs to the groups of a stream, or
+    /// reads a Bloom filter at one moment.
+    fn read_dump(
         &mut self,
         database: u32,
         key: &[u8],
+        kind: Kind,
         upload: &mut Upload<'_>,
     ) -> Result<(), Stopped> {
-        const UNREADABLE: &str = "it is a stream, and the source refuses DUMP";
+        let unreadable = match kind {
+            Kind::Stream => "it is a stream, and the source refuses DUMP",
+            _ => "it is a Bloom filter, and the source gives no DUMP that Quorate can read",
+        };
         let dumped = match self.ask(database, &[b"DUMP", key])? {
             Value::Bulk(dumped) => dumped,
             Value::Null => return Err(Stopped::Changed(GONE)),
-            _ => return Err(Stopped::Changed(UNREADABLE)),
+            _ => return Err(Stopped::Changed(unreadable)),
         };
         let opened = payload::open(&dumped);
         let Some((payload, (number, mut contents))) =
             opened.and_then(|payload| Some((payload, payload.contents.split_first()?)))
         else {
-            return Err(Stopped::Changed(UNREADABLE));
+            return Err(Stopped::Changed(unreadable));
         };
         let mut decoder = Decoder::new(payload.dialect);
-        if decoder.kind(*number) != Some(Kind::Stream) {
+        if payload.kind() != Some(kind) {
             return Err(Stopped::Changed(CHANGED_TYPE));
         }
         let read = decoder.value::<_, Broken>(*number, &mut contents, &mut |element| {
@@ -219,7 +224,7 @@ impl Source {
         });
         match read {
             Ok(Completeness::Whole) => Ok(()),
-            Ok(_) | Err(Broken::Malformed) => Err(Stopped::Changed(UNREADABLE)),
+            Ok(_) | Err(Broken::Malformed) => Err(Stopped::Changed(unreadable)),
             Err(Broken::Failed(failure)) => Err(Stopped::Failed(failure)),
         }
     }

@@ -66,6 +66,12 @@ impl StringValue {
     /// The string `0`.
     pub(crate) const ZERO: StringValue = StringValue(Repr::Integer(0));
 
+    /// The string without bytes.
+    pub(crate) const EMPTY: StringValue = StringValue(Repr::Inline {
+        length: 0,
+        bytes: [0; INLINE_BYTES_MAX],
+    });
+
     /// Stores `bytes` in the smallest representation.
     pub(crate) fn from_bytes(bytes: &[u8]) -> Self {
         match parse_integer(bytes) {
