@@ -376,6 +376,8 @@ canaries! {
     ReadNotConfirmed = 90;
     /// The confirmation of a read overlooks a key that came and went.
     ConfirmationOverlooksAbsentKey = 90;
+    /// An undo does not note its keys for the search indexes.
+    UndoNotIndexed = 92;
 }
 
 impl Canary {

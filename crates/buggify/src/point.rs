@@ -109,6 +109,10 @@ points! {
     MessageShared;
     /// `kv`: the first shard's leader sends a borrowed key home before its lease has ended.
     LoanEndsEarly;
+    /// `kv`: a job on a search index ends after any key or query.
+    SearchJobEndsEarly;
+    /// `kv`: a turn moves one noted key into the queues of the search indexes.
+    OneNotedKeyPerTurn;
 }
 
 #[cfg(test)]

@@ -25,6 +25,8 @@ pub enum Profile {
     Client,
     /// The faults of [`Profile::Default`], and change feeds in every run.
     Feeds,
+    /// The faults of [`Profile::Default`], and search indexes in every run.
+    Search,
     /// An archive in every run, with the faults of its store, the network, processes and members.
     Archive,
     /// Several shards that come and go, with faults of their links and most faults of a single cluster.
@@ -45,6 +47,7 @@ impl Profile {
         Profile::Clock,
         Profile::Client,
         Profile::Feeds,
+        Profile::Search,
         Profile::Archive,
         Profile::Shards,
         Profile::ManyShards,
@@ -62,6 +65,7 @@ impl Profile {
             Profile::Clock => "clock",
             Profile::Client => "client",
             Profile::Feeds => "feeds",
+            Profile::Search => "search",
             Profile::Archive => "archive",
             Profile::Shards => "shards",
             Profile::ManyShards => "many-shards",
@@ -94,7 +98,7 @@ impl Profile {
         let is_client = (F::ClientDisconnect..=F::Burst).contains(&class);
         let is_members = class.is_of_members();
         match self {
-            Profile::Default | Profile::Feeds => !class.is_of_shards(),
+            Profile::Default | Profile::Feeds | Profile::Search => !class.is_of_shards(),
             // No removal of members is known to be safe if any number of disks may be lost.
             Profile::Ruin => (!is_members && class <= F::DeadPromoted) || class.is_of_store(),
             Profile::Calm | Profile::ManyShards => false,

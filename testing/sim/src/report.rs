@@ -79,6 +79,8 @@ pub struct RunReport {
     pub limits: LimitCounts,
     /// The reads of change feeds.
     pub feeds: FeedCounts,
+    /// The queries of search indexes.
+    pub searches: SearchCounts,
     /// The work of the archive.
     pub archive: ArchiveCounts,
     /// The moves and loans between shards.
@@ -129,6 +131,23 @@ impl FeedCounts {
     pub fn merge(&mut self, other: FeedCounts) {
         self.entries += other.entries;
         self.gaps += other.gaps;
+    }
+}
+
+/// The queries of search indexes that were checked.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SearchCounts {
+    /// Queries that got a result.
+    pub queries: u64,
+    /// The documents and groups in those results.
+    pub rows: u64,
+}
+
+impl SearchCounts {
+    /// Adds those of another run.
+    pub fn merge(&mut self, other: SearchCounts) {
+        self.queries += other.queries;
+        self.rows += other.rows;
     }
 }
 

@@ -12,7 +12,7 @@ use siphasher::sip::SipHasher13;
 use crate::judges::Violation;
 use crate::report::{
     ArchiveCounts, Failure, FaultClass, FaultCounts, FeedCounts, LimitCounts, RunOptions,
-    RunReport, ShardCounts,
+    RunReport, SearchCounts, ShardCounts,
 };
 
 /// The property that two runs of a seed agree.
@@ -62,6 +62,8 @@ pub struct Totals {
     pub limits: LimitCounts,
     /// The reads of change feeds.
     pub feeds: FeedCounts,
+    /// The queries of search indexes.
+    pub searches: SearchCounts,
     /// The work of the archive.
     pub archive: ArchiveCounts,
     /// The moves between shards.
@@ -299,6 +301,7 @@ impl Summary {
         totals.elections += report.elections;
         totals.limits.merge(report.limits);
         totals.feeds.merge(report.feeds);
+        totals.searches.merge(report.searches);
         totals.archive.merge(report.archive);
         totals.shards.merge(report.shards);
         totals.inconclusive += report.inconclusive;

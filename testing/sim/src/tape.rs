@@ -53,11 +53,13 @@ pub enum SiteKind {
     Archive = 16,
     /// The options of a run with shards. Of: option.
     Shards = 17,
+    /// The delay of a job on a search index. Of: node.
+    Search = 18,
 }
 
 impl SiteKind {
     /// The number of kinds.
-    pub const COUNT: usize = 18;
+    pub const COUNT: usize = 19;
 }
 
 /// A site: a kind of decision, and the node, link, client or fault class it is about.

@@ -53,6 +53,7 @@ const KINDS: &[(SiteKind, &str); SiteKind::COUNT] = &[
     (SiteKind::Snapshot, "snapshot"),
     (SiteKind::Archive, "archive"),
     (SiteKind::Shards, "shards"),
+    (SiteKind::Search, "search"),
 ];
 
 /// A tape file's content.

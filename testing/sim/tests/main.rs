@@ -7,4 +7,5 @@ mod feeds;
 mod healing;
 mod limits;
 mod members;
+mod searches;
 mod shards;

@@ -317,6 +317,7 @@ impl Focus {
             Canary::RestoreCutsLate => {
                 Focus::new(20, &[Archive, Nodes(3), ShortLogs]).caught_by("archive_restore")
             }
+            Canary::UndoNotIndexed => Focus::new(20, &[Searches, BusyClients]).caught_by("search"),
             _ => Focus::among_shards(canary),
         }
     }

@@ -27,11 +27,18 @@ pub(crate) fn run(arguments: &ProfilesArguments) -> Exit {
     for profile in Profile::ALL {
         say!("  {:<13}{}", profile.name(), summary(*profile));
     }
-    say!("\nclasses of faults, and the profiles besides default, feeds and ruin that have them");
+    say!(
+        "\nclasses of faults, and the profiles besides default, feeds, search and ruin that have them"
+    );
     for class in FaultClass::ALL {
         let profiles: Vec<&str> = Profile::ALL
             .iter()
-            .filter(|profile| !matches!(profile, Profile::Default | Profile::Feeds | Profile::Ruin))
+            .filter(|profile| {
+                !matches!(
+                    profile,
+                    Profile::Default | Profile::Feeds | Profile::Search | Profile::Ruin
+                )
+            })
             .filter(|profile| profile.allows(*class))
             .map(|profile| profile.name())
             .collect();
@@ -53,6 +60,7 @@ fn summary(profile: Profile) -> &'static str {
         Profile::Clock => "clocks that drift, jump and stand still, and crashes",
         Profile::Client => "clients that leave, give up, burst; and crashes",
         Profile::Feeds => "the faults of default, and change feeds in every run",
+        Profile::Search => "the faults of default, and search indexes in every run",
         Profile::Archive => "an archive whose store fails; crashes, partitions and full disks",
         Profile::Shards => "shards that come and go, while links, nodes and whole shards fail",
         Profile::ManyShards => {

@@ -59,6 +59,11 @@ pub(crate) fn table(totals: &Totals) -> String {
         count(totals.feeds.entries),
         count(totals.feeds.gaps)
     );
+    let searches = format!(
+        "{} queries checked, with {} rows",
+        count(totals.searches.queries),
+        count(totals.searches.rows)
+    );
     let faults = format!(
         "{}, of {} classes of {}",
         count(totals.faults.total()),
@@ -72,6 +77,7 @@ pub(crate) fn table(totals: &Totals) -> String {
         ("operations", operations),
         ("limits", limits),
         ("feeds", feeds),
+        ("searches", searches),
         ("archive", archive(&totals.archive)),
         ("restores", restores(&totals.archive)),
         ("shards", shards(&totals.shards)),

@@ -6,10 +6,11 @@ mod answer;
 use raft::NodeId;
 
 use crate::clients::connection::{Connection, Expect, Pending, Requests};
+use crate::clients::dice::Dice;
 use crate::clients::feeds::{DATABASES, Follower};
 use crate::clients::optimistic::Optimistic;
 use crate::clients::workload::{DatabaseKey, Workload};
-use crate::clients::{Action, PROPERTY, Scene, Shared};
+use crate::clients::{Action, PROPERTY, Scene, Shared, searches};
 use crate::history::{Outcome, Position};
 use crate::judges::Violation;
 use crate::report::FaultClass;
@@ -54,6 +55,8 @@ pub(crate) enum Role {
     Consumer,
     /// It creates a change feed and follows it.
     Follower(Follower),
+    /// It defines search indexes, changes their documents and queries them.
+    Searcher,
     /// It only listens to channels, in RESP2, where a listener can do nothing else.
     Listener,
     /// It reads these keys once, through this node.
@@ -123,7 +126,8 @@ impl Client {
         let is_reader = matches!(role, Role::Reader { .. });
         let character = draw(site::CHARACTER, 1 << 16);
         let is_follower = matches!(role, Role::Follower(_));
-        let listens = !is_reader && !is_follower && character % 256 < workload.listener_share;
+        let may_listen = matches!(role, Role::Worker | Role::Consumer);
+        let listens = may_listen && character % 256 < workload.listener_share;
         let resp3 = character >> 8 & 1 == 1;
         let closed_loop = character >> 9 & 3 != 3 || matches!(role, Role::Consumer) || is_follower;
         let node = match role {
@@ -210,7 +214,15 @@ impl Client {
         {
             self.requests(shared, scene).script(&command);
         }
+        let searchers = shared.workload.searchers;
+        if matches!(self.role, Role::Searcher) {
+            let mut dice = Dice::new(scene.now_us);
+            searchers.greet(&mut dice, &mut self.search_requests(shared, scene));
+        }
         self.requests(shared, scene).read_all(keys);
+        if self.is_reader() && searchers.count > 0 {
+            searches::read_all(&mut self.search_requests(shared, scene));
+        }
         self.send(scene);
         if !shared.settled && !matches!(self.role, Role::Reader { .. }) {
             self.plan_act(shared, scene);
@@ -384,6 +396,19 @@ impl Client {
         }
     }
 
+    /// Returns a writer whose operations go into the history of the searchers.
+    fn search_requests<'a>(&'a mut self, shared: &'a mut Shared, scene: &Scene) -> Requests<'a> {
+        Requests {
+            history: &mut shared.searches,
+            open: &mut shared.open,
+            now_us: scene.now_us,
+            deadline_us: scene.now_us + self.timeout_us,
+            process: self.process(),
+            node: self.node.0,
+            connection: &mut self.connection,
+        }
+    }
+
     /// Sends the buffered requests.
     fn send(&mut self, scene: &mut Scene<'_>) {
         let bytes = self.connection.take_out();
@@ -413,9 +438,8 @@ impl Client {
         self.act_at_us = NEVER;
         self.connect_deadline_us = NEVER;
         self.cut_at_us = NEVER;
-        let pending = std::mem::take(&mut self.connection.pending);
-        for op in pending.iter().filter_map(|pending| pending.op) {
-            shared.complete(scene, op, Outcome::Unknown(why.to_owned()), None);
+        for pending in std::mem::take(&mut self.connection.pending) {
+            shared.complete(scene, pending, Outcome::Unknown(why.to_owned()), None);
         }
     }
 

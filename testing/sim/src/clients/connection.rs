@@ -58,6 +58,8 @@ pub(crate) enum Expect {
     Script,
     /// A reply that the client's follower of a feed checks.
     Follower,
+    /// Any reply. It ends an operation in the history of the searchers.
+    Search,
 }
 
 /// One connection, from its client's side.

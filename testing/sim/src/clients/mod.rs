@@ -23,6 +23,7 @@
 //! | `k`, `b` | strings and bitmaps for writes that come near a budget: `MSET`, `SETBIT`, `DEL` |
 //! | `q`, `y`, `g` | queues for blocking commands: lists, sorted sets, streams with a group |
 //! | `feed`, `m` | change feeds, and the keys that their followers write and flush; not in the history |
+//! | `d:`, `e:` | the documents of searchers, who have a history of their own |
 //!
 //! The same key in another database is another key: in the history, `r1` of database 9 is `r1@9`.
 //! Every value written is a *token* that no other write carries (some have a tail of `x` behind
@@ -40,6 +41,7 @@ pub(crate) mod dice;
 pub(crate) mod feeds;
 mod optimistic;
 pub(crate) mod script;
+pub(crate) mod searches;
 pub(crate) mod workload;
 
 #[cfg(test)]
@@ -49,6 +51,7 @@ use raft::NodeId;
 use replica::Witness;
 
 use crate::clients::client::{Client, Role};
+use crate::clients::connection::{Expect, Pending};
 use crate::clients::workload::Workload;
 use crate::history::{History, Operation, Outcome, Position};
 use crate::judges::Violation;
@@ -132,21 +135,27 @@ pub(crate) struct Shared {
     violation: Option<Violation>,
     /// The answered reads of change feeds.
     readings: Vec<Reading>,
+    /// The operations of the searchers.
+    searches: History,
 }
 
 impl Shared {
-    /// Records the end of an operation.
+    /// Records the end of a request, if it is an operation.
     fn complete(
         &mut self,
         scene: &mut Scene<'_>,
-        op: usize,
+        pending: Pending,
         outcome: Outcome,
         position: Option<Position>,
     ) {
+        let Some(op) = pending.op else { return };
+        self.open -= 1;
+        if pending.expect == Expect::Search {
+            return self.searches.complete(scene.now_us, op, outcome, position);
+        }
         scene.history.complete(scene.now_us, op, outcome, position);
         self.workload.learn(&scene.history.operations[op]);
         scene.answered.push(op);
-        self.open -= 1;
     }
 }
 
@@ -158,12 +167,14 @@ impl Clients {
 
     fn with_workload(workload: Workload, nodes: usize, tape: &mut Tape) -> Clients {
         let first_follower = workload.clients + workload.consumers;
+        let first_searcher = first_follower + workload.feeds.followers;
         let role = |client: usize| match client.checked_sub(first_follower) {
+            Some(_) if client >= first_searcher => Role::Searcher,
             Some(number) => Role::Follower(workload.feeds.follower(number)),
             None if client < workload.clients => Role::Worker,
             None => Role::Consumer,
         };
-        let clients = (0..first_follower + workload.feeds.followers)
+        let clients = (0..first_searcher + workload.searchers.count)
             .map(|client| Client::new(client, role(client), nodes, tape, &workload))
             .collect();
         Clients {
@@ -176,6 +187,7 @@ impl Clients {
                 burst_until_us: 0,
                 violation: None,
                 readings: Vec::new(),
+                searches: History::default(),
             },
         }
     }
@@ -283,11 +295,16 @@ impl Clients {
     }
 
     /// The first of the operations of [`Clients::final_reads`] that was not served.
-    pub fn final_failure<'h>(&self, history: &'h History) -> Option<&'h Operation> {
+    pub fn final_failure<'h>(&'h self, history: &'h History) -> Option<&'h Operation> {
         let is_final = |process: u32| self.clients[process as usize].is_reader();
-        history.operations.iter().rev().find(|operation| {
-            is_final(operation.process) && !matches!(operation.outcome, Outcome::Done(_))
-        })
+        let searches = &self.shared.searches.operations;
+        searches
+            .iter()
+            .chain(&history.operations)
+            .rev()
+            .find(|operation| {
+                is_final(operation.process) && !matches!(operation.outcome, Outcome::Done(_))
+            })
     }
 
     /// Returns the first protocol violation: invalid RESP, an unrequested reply, or a reply that
@@ -299,6 +316,11 @@ impl Clients {
     /// Returns the answered reads of change feeds.
     pub fn readings(&self) -> &[Reading] {
         &self.shared.readings
+    }
+
+    /// Returns the operations of the searchers.
+    pub fn searches(&self) -> &History {
+        &self.shared.searches
     }
 
     /// Load is multiplied for a while: all clients act sooner.

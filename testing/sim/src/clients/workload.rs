@@ -7,6 +7,7 @@ use std::io::Write as _;
 use crate::clients::commands::{Command, Limits, channel, words};
 use crate::clients::dice::Dice;
 use crate::clients::feeds::Feeds;
+use crate::clients::searches::Searchers;
 use crate::history::{Operation, Outcome};
 use crate::judges::model::typed::flatten;
 use crate::profile::Profile;
@@ -21,6 +22,8 @@ const SWARM_TYPES: usize = 192;
 const SWARM_LIMITS: usize = 193;
 /// The site of `Swarm` for the choice of change feeds.
 const SWARM_FEEDS: usize = 223;
+/// The site of `Swarm` for the choice of searchers.
+const SWARM_SEARCHERS: usize = 224;
 /// Tokens that a key of the kind `a` or `l` gets before another takes its place.
 const APPENDS_MAX: u16 = 48;
 
@@ -188,6 +191,8 @@ pub(crate) struct Workload {
     pub(crate) limits: Limits,
     /// The change feeds that further clients create and follow.
     pub(crate) feeds: Feeds,
+    /// The further clients that use search indexes.
+    pub(crate) searchers: Searchers,
     /// The cursor that the last scan of each key returned.
     pub(super) cursors: BTreeMap<String, String>,
     /// The ids that consumers got from each stream and nobody has acknowledged.
@@ -201,8 +206,11 @@ impl Workload {
     pub(crate) fn draw(profile: Profile, tape: &mut Tape) -> Workload {
         let mut workload = Workload::draw_strings(profile, tape);
         workload.draw_types(tape);
-        workload.draw_limits(tape);
-        workload.draw_feeds(profile, tape);
+        if profile != Profile::Search {
+            workload.draw_limits(tape);
+            workload.draw_feeds(profile, tape);
+        }
+        workload.draw_searchers(profile, tape);
         workload
     }
 
@@ -256,6 +264,16 @@ impl Workload {
         let mut dice = Dice::new(choice);
         if (choice != 0 && dice.percent(25)) || profile == Profile::Feeds {
             self.feeds = Feeds::draw(&mut dice, self.limits);
+        }
+    }
+
+    /// The judges of limits and feeds do not know the searchers' documents, so no run has both.
+    fn draw_searchers(&mut self, profile: Profile, tape: &mut Tape) {
+        let choice = tape.below(Site::new(SiteKind::Swarm, SWARM_SEARCHERS), 1 << 48);
+        let mut dice = Dice::new(choice);
+        let is_free = self.limits.lifted().is_none() && self.feeds.followers == 0;
+        if (choice != 0 && is_free && dice.percent(30)) || profile == Profile::Search {
+            self.searchers = Searchers::draw(&mut dice);
         }
     }
 
@@ -328,6 +346,7 @@ impl Workload {
             types: Vec::new(),
             limits: Limits::default(),
             feeds: Feeds::default(),
+            searchers: Searchers::default(),
             cursors: BTreeMap::new(),
             unacknowledged: BTreeMap::new(),
             append_keys: BTreeMap::new(),

@@ -57,6 +57,8 @@ pub enum Condition {
     Eviction,
     /// Clients create and follow change feeds.
     Feeds,
+    /// Clients define and query search indexes.
+    Searches,
     /// The run has shards, and these have no faults or rare paths of their own. They lend no keys.
     CalmShards,
     /// The same, but they lend many.
@@ -106,6 +108,7 @@ pub fn all_hold(conditions: &[Condition], seed: u64, profile: Profile) -> bool {
         Condition::Maxmemory => workload.limits.memory,
         Condition::Eviction => workload.limits.evicts,
         Condition::Feeds => workload.feeds.followers > 0,
+        Condition::Searches => workload.searchers.count > 0,
         Condition::CalmShards | Condition::CalmLoans | Condition::FinalFlush => false,
     })
 }

@@ -15,6 +15,7 @@
 //! | `node`, `process` | disks, clocks, processes, and the disk thread |
 //! | `memory` | the free memory that nodes report |
 //! | `snapshots`, `transfers` | snapshots of nodes, written, sent and installed |
+//! | `searches` | the threads that work on search indexes |
 //! | `archive` | the archive's store, and restores from it |
 //! | `network`, `peers`, `handshake` | packets, connections, and what nodes say when they meet |
 //! | `members` | dialling during membership changes, and stopping removed nodes |
@@ -43,6 +44,7 @@ mod peers;
 mod phases;
 mod process;
 mod queue;
+mod searches;
 mod shards;
 mod snapshots;
 mod stable_leader;
@@ -291,6 +293,7 @@ impl World {
             Event::DiskStart { node, life } => self.disk_starts(node, life),
             Event::DiskEnd { node, life } => self.disk_ends(node, life),
             Event::Snapshot { node, life } => self.snapshot_step(node, life),
+            Event::Search { node, life, job } => self.run_search_job(node, life, job),
             Event::SendSnapshot {
                 node,
                 life,

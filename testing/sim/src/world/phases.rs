@@ -381,11 +381,12 @@ impl World {
     fn history_verdict(&mut self) -> Result<(), Violation> {
         let applied = self.outcomes.agreed()?;
         judges::queues::check(&self.history)?;
-        let (history, readings) = (&mut self.history, self.clients.readings());
-        let stats =
-            judges::witness::check(history, readings, &self.shadow, applied, &self.excuses)?;
+        let history = &mut self.history;
+        let others = (self.clients.readings(), self.clients.searches());
+        let stats = judges::witness::check(history, others, &self.shadow, applied, &self.excuses)?;
         self.report.limits = stats.limits;
         self.report.feeds = stats.feeds;
+        self.report.searches = stats.searches;
         judges::deliveries::check(&self.history)?;
         judges::list_append::check(&self.history)?;
         let limits = Limits {

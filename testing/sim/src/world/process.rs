@@ -385,6 +385,10 @@ impl World {
         if let Some(snapshot) = output.snapshot.take() {
             self.begin_snapshot(node, snapshot);
         }
+        let life = self.nodes[node].life;
+        for job in output.searches.drain(..) {
+            self.begin_search_job(node, life, job);
+        }
         self.carry_out_for_clients(node, output);
         let life = self.nodes[node].life;
         for request in output.send_snapshots.drain(..) {

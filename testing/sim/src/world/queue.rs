@@ -4,7 +4,7 @@ use std::cmp::{Ordering, Reverse};
 use std::collections::BinaryHeap;
 
 use raft::SendSnapshot;
-use replica::{Disconnect, Witness};
+use replica::{Disconnect, SearchJob, Witness};
 
 /// A scheduled event. Nodes and clients are indices from 0.
 ///
@@ -26,6 +26,12 @@ pub(super) enum Event {
     DiskEnd { node: usize, life: u32 },
     /// A node's snapshot thread does the next step.
     Snapshot { node: usize, life: u32 },
+    /// A thread of a node runs a job on a search index.
+    Search {
+        node: usize,
+        life: u32,
+        job: Box<SearchJob>,
+    },
     /// A leader wants a follower to have a snapshot.
     SendSnapshot {
         node: usize,

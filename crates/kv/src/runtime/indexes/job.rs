@@ -155,6 +155,7 @@ impl SearchJob {
     fn work(&mut self, index: &mut Index) -> u64 {
         let mut steps = 0;
         while steps < JOB_STEPS
+            && (steps == 0 || !buggify::point(buggify::Point::SearchJobEndsEarly))
             && let Some((time_ms, task)) = self.tasks.front_mut()
         {
             let change = match task {

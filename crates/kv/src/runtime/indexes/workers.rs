@@ -202,7 +202,8 @@ impl Workers {
         // A paused write may have changed a key in part.
         if !state.is_paused() && !state.is_in_transaction() {
             self.align(state);
-            let mut left = TURN_KEYS_MAX;
+            let is_slow = buggify::point(buggify::Point::OneNotedKeyPerTurn);
+            let mut left = if is_slow { 1 } else { TURN_KEYS_MAX };
             (0..DATABASE_COUNT).for_each(|number| left -= self.take_noted(state, number, left));
         }
         let budget = self.room.budget(state);

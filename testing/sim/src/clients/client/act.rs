@@ -38,6 +38,10 @@ impl Client {
         if matches!(self.role, Role::Listener) {
             self.requests(shared, scene)
                 .session(&[b"PING"], Expect::Pong);
+        } else if matches!(self.role, Role::Searcher) {
+            let searchers = shared.workload.searchers;
+            let mut requests = self.search_requests(shared, scene);
+            (0..depth).for_each(|_| searchers.act(&mut dice, &mut requests));
         } else {
             self.operate(depth, &mut dice, shared, scene);
         }
@@ -86,9 +90,7 @@ impl Client {
                 break;
             }
             self.connection.pending.pop_back();
-            if let Some(op) = pending.op {
-                shared.complete(scene, op, Outcome::Failed("not sent".to_owned()), None);
-            }
+            shared.complete(scene, pending, Outcome::Failed("not sent".to_owned()), None);
         }
     }
 

@@ -4,7 +4,7 @@ use resp::Value;
 
 use crate::clients::client::{Client, Role};
 use crate::clients::connection::{Expect, Pending};
-use crate::clients::{Scene, Shared};
+use crate::clients::{Scene, Shared, searches};
 use crate::history::replies::{
     ErrorKind, command_outcome, error_kind, exec_outcome, is_out_of_memory, is_stopped,
 };
@@ -47,14 +47,12 @@ impl Client {
         }
         let outcome = self.outcome(pending, value)?;
         self.connection.pending.pop_front();
-        if let Some(op) = pending.op {
-            let position = position.filter(|_| match &outcome {
-                Outcome::Done(_) => true,
-                Outcome::Failed(error) => is_stopped(error) || is_out_of_memory(error),
-                Outcome::Open | Outcome::Unknown(_) => false,
-            });
-            shared.complete(scene, op, outcome, position);
-        }
+        let position = position.filter(|_| match &outcome {
+            Outcome::Done(_) => true,
+            Outcome::Failed(error) => is_stopped(error) || is_out_of_memory(error),
+            Outcome::Open | Outcome::Unknown(_) => false,
+        });
+        shared.complete(scene, pending, outcome, position);
         Ok(())
     }
 
@@ -91,6 +89,7 @@ impl Client {
         };
         let fits = match (pending.expect, &value) {
             (Expect::Command, _) => return command_outcome(value).map_err(misfit),
+            (Expect::Search, _) => return Ok(searches::outcome(value)),
             (Expect::WatchedGet, _) => {
                 let outcome = command_outcome(value).map_err(misfit)?;
                 self.note_watched(&outcome);

@@ -8,6 +8,7 @@ mod collections;
 mod encoded;
 mod json;
 pub(crate) mod parse;
+pub(crate) mod search;
 pub(crate) mod size;
 mod stream;
 pub(crate) mod typed;

@@ -19,10 +19,10 @@ pub(super) const PROPERTY: &str = "maxmemory";
 
 /// The writes that can add data. Redis has the flag `denyoom` for the same ones.
 #[rustfmt::skip]
-const GROWING: [&str; 28] = [
+const GROWING: [&str; 30] = [
     "SET", "SETNX", "SETEX", "PSETEX", "GETSET", "MSET", "MSETNX", "APPEND", "INCR", "INCRBY", "DECR", "DECRBY",
     "SETBIT", "PFADD", "LPUSH", "RPUSH", "LINSERT", "BLMOVE", "BRPOPLPUSH", "HSET", "HSETNX", "SADD", "ZADD",
-    "ZINCRBY", "GEOADD", "XADD", "JSON.SET", "JSON.ARRAPPEND",
+    "ZINCRBY", "GEOADD", "XADD", "JSON.SET", "JSON.ARRAPPEND", "FT.CREATE", "FT.ALTER",
 ];
 
 /// More than the settings, the clients' scripts and the keys that only those scripts write.

@@ -19,6 +19,7 @@
 //! | a full store refuses growth and nothing else; the count and the evictions fit the model | `memory`, `replay` |
 //! | a scan misses no member that stays | `scans` |
 //! | a follower of a feed gets each change once and in order, with the model's value; it misses only what the bound has removed | `feeds` |
+//! | a query of a search index gets the answer of a model without an index | `searches` |
 //! | listeners hear every message of the log, in its order | `deliveries` |
 //! | acknowledged: in the log, at its place; failed: not in it; unknown: at most once; no increment lost or doubled | `presence`, `replay` |
 
@@ -34,6 +35,7 @@ mod order;
 mod presence;
 mod replay;
 mod scans;
+mod searches;
 mod waits;
 
 #[cfg(test)]
@@ -49,7 +51,7 @@ use crate::history::{History, Position};
 use crate::judges::witness::feeds::Feeds;
 use crate::judges::witness::ledger::Raw;
 use crate::judges::{Shadow, Violation};
-use crate::report::{FeedCounts, LimitCounts};
+use crate::report::{FeedCounts, LimitCounts, SearchCounts};
 
 pub use self::excuses::Excuses;
 
@@ -70,6 +72,8 @@ pub struct WitnessStats {
     pub limits: LimitCounts,
     /// The reads of change feeds.
     pub feeds: FeedCounts,
+    /// The queries of search indexes.
+    pub searches: SearchCounts,
 }
 
 /// Checks a history against the log that was committed. Notes in it where operations of unknown outcome took effect.
@@ -78,7 +82,7 @@ pub struct WitnessStats {
 /// If a property is broken.
 pub fn check(
     history: &mut History,
-    readings: &[Reading],
+    (readings, searches): (&[Reading], &History),
     shadow: &Shadow,
     applied: &BTreeMap<LogIndex, Vec<Applied>>,
     excuses: &Excuses,
@@ -91,7 +95,7 @@ pub fn check(
         applied: applied.get(&LogIndex(index)).map_or(&[], Vec::as_slice),
     });
     let skipped = |node, index| shadow.has_skipped(node, LogIndex(index));
-    let checked = check_log(history, log, &skipped, excuses)?;
+    let checked = check_log(history, searches, log, &skipped, excuses)?;
     let feeds = checked.feeds.check(readings)?;
     for (op, position) in checked.found {
         history.operations[op].position = Some(position);
@@ -113,6 +117,7 @@ struct Checked {
 
 fn check_log<'a>(
     history: &History,
+    searches: &History,
     log: impl IntoIterator<Item = Raw<'a>>,
     skipped: &dyn Fn(NodeId, u64) -> bool,
     excuses: &Excuses,
@@ -131,6 +136,9 @@ fn check_log<'a>(
     replayed.waits.nothing_lost(&asked, &entries, skipped)?;
     replayed.waits.unsent_pops_returned(excuses)?;
     stats.deliveries = deliveries::check(history, &replayed.published)?;
+    if !searches.operations.is_empty() {
+        stats.searches = searches::check(searches, &entries, &replayed.unwitnessed)?;
+    }
     Ok(Checked {
         stats,
         found,

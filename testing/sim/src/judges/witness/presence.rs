@@ -35,7 +35,9 @@ pub(super) fn unwitnessed(
     for (moment, takes_effect) in unwitnessed {
         let entry = &entries[moment.index as usize - 1];
         let record = &entry.records[moment.order as usize];
-        let is_no_operation = |call: &Call<'_>| call.is_of_scripts() || call.is_of_followers();
+        let is_no_operation = |call: &Call<'_>| {
+            call.is_of_scripts() || call.is_of_followers() || call.is_of_searchers()
+        };
         if record.calls.iter().all(is_no_operation) {
             continue;
         }

@@ -71,7 +71,8 @@ impl ArchiveOptions {
         };
         match profile {
             Profile::Archive | Profile::Shards => {}
-            Profile::Default | Profile::Feeds | Profile::Ruin if pick(0, &[0, 0, 0, 1]) == 1 => {}
+            Profile::Default | Profile::Feeds | Profile::Search | Profile::Ruin
+                if pick(0, &[0, 0, 0, 1]) == 1 => {}
             _ => return None,
         }
         let classes = FaultClass::ALL.iter().filter(|class| class.is_of_store());

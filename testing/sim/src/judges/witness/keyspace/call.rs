@@ -3,6 +3,7 @@
 use replica::inspect::LoggedCommand;
 
 use crate::clients::feeds::{DATABASES, PREFIX};
+use crate::clients::searches;
 use crate::judges::model::typed::Typed;
 use crate::judges::model::{blocking, integer};
 use crate::judges::witness::keyspace::Flush;
@@ -30,7 +31,7 @@ enum Keys {
     Pairs,
 }
 
-const COMMANDS: [(&str, Kind, Keys); 31] = [
+const COMMANDS: [(&str, Kind, Keys); 39] = [
     ("GET", Kind::Read, Keys::First),
     ("SET", Kind::Write, Keys::First),
     ("INCR", Kind::Write, Keys::First),
@@ -62,6 +63,15 @@ const COMMANDS: [(&str, Kind, Keys); 31] = [
     ("EVAL", Kind::Write, Keys::None),
     ("QUORATE", Kind::Write, Keys::None),
     ("WATCH", Kind::Watch, Keys::First),
+    // Only searchers send these.
+    ("RENAME", Kind::Write, Keys::First),
+    ("HPEXPIRE", Kind::Write, Keys::First),
+    ("FT.CREATE", Kind::Write, Keys::First),
+    ("FT.ALTER", Kind::Write, Keys::First),
+    ("FT.DROPINDEX", Kind::Write, Keys::First),
+    ("FT.SEARCH", Kind::Read, Keys::First),
+    ("FT.AGGREGATE", Kind::Read, Keys::First),
+    ("FT.INFO", Kind::Read, Keys::First),
 ];
 
 /// A command with its database, its name in upper case.
@@ -87,6 +97,11 @@ impl<'a> Call<'a> {
     /// Returns true for a command of a feed's follower. It is no operation.
     pub(in crate::judges::witness) fn is_of_followers(&self) -> bool {
         DATABASES.contains(&self.db)
+    }
+
+    /// Returns true for a logged command of a searcher. It has a judge and a model of its own.
+    pub(in crate::judges::witness) fn is_of_searchers(&self) -> bool {
+        searches::DATABASES.contains(&self.db)
     }
 
     /// Returns true if it names a feed.

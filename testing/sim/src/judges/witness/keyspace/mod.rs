@@ -164,6 +164,9 @@ impl Keyspace {
         if matches!(call.name, "PUBLISH" | "SPUBLISH") || call.is_of_scripts() {
             return Some(Expected::Between(0, i64::MAX));
         }
+        if call.is_of_searchers() {
+            return Some(Expected::Between(0, i64::MAX));
+        }
         if let Some(blocking) = Blocking::new(call.name, args) {
             let reply = self.take(db, &blocking);
             let fitting = told.filter(|told| flatten(told) == reply);

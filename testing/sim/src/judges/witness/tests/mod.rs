@@ -130,7 +130,13 @@ impl Story {
             payload,
             applied: self.applied.get(&index).map_or(&[], Vec::as_slice),
         });
-        check_log(&self.history, log, &|_, _| self.by_snapshot, &self.excuses)
+        check_log(
+            &self.history,
+            &History::default(),
+            log,
+            &|_, _| self.by_snapshot,
+            &self.excuses,
+        )
     }
 
     fn passes(&self) {
