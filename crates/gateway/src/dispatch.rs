@@ -23,6 +23,7 @@ mod local;
 mod multi;
 mod relay;
 mod routing;
+mod search;
 mod settings;
 mod unblock;
 mod whole;

@@ -22,7 +22,7 @@ use crate::outbox::Outbox;
 use crate::outbox::reads::Reads;
 use crate::relayed_replies::RelayedReplies;
 use crate::relaying::{FOR_AGENT, Relaying};
-use crate::session::blocked::Deferred;
+use crate::session::blocked::{Deferred, Sequel};
 use crate::session::ids::UNNUMBERED;
 use crate::session::output_limits::{OutputLimits, OutputRoom};
 use crate::session::{Multi, Orders, Session, Sessions};
@@ -87,6 +87,8 @@ pub struct Gateway {
     pub(crate) relayed_replies: RelayedReplies,
     /// The relayed transactions whose session commands have yet to run, each with the reply of its shard.
     pub(crate) relayed_execs: Vec<(ClientId, Box<Multi>, Vec<u8>)>,
+    /// The sequels that have yet to begin, each with the reply of the relay.
+    pub(crate) sequels: Vec<(ClientId, Sequel, Vec<u8>)>,
     /// The number of the last batch that carries the members' free memory.
     room_sequence: u64,
     victim_writer: VictimWriter,
@@ -188,6 +190,7 @@ impl Gateway {
             reports: relay::Reports::new(group.consensus().applied.0),
             relayed_replies: RelayedReplies::default(),
             relayed_execs: Vec::new(),
+            sequels: Vec::new(),
             room_sequence: 0,
             victim_writer: VictimWriter::default(),
             is_stopping: false,

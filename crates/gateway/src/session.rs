@@ -134,6 +134,10 @@ pub(crate) struct Session {
     is_blocked_in_shard: bool,
     /// The transaction at the relay, if it has session commands.
     pub(crate) relayed_exec: Option<Box<Multi>>,
+    /// The sequel of the request at the relay, which runs alone.
+    pub(crate) sequel: Option<Box<blocked::Sequel>>,
+    /// The slots for which a relay wants this inner session's share of a query.
+    pub(crate) wanted_slots: Option<Box<shards::SlotSet>>,
     /// True if the relay has options of this client's CLIENT TRACKING.
     pub(crate) is_tracked_by_relay: bool,
     /// The id of the client whose relayed writes cause no invalidation in this session.

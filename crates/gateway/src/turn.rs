@@ -4,6 +4,7 @@ mod attached;
 mod broadcast;
 mod common;
 mod relay;
+mod sequels;
 mod settings;
 mod shards;
 mod shell;

@@ -250,12 +250,16 @@ fn the_check_lists_what_would_get_only_one_shard() {
     let mut check = start(&cluster, &["--json"]);
     send(&mut client, "MULTI; SET a 1; PUBSUB NUMPAT; EXEC");
     send(&mut client, "MULTI; SCRIPT LOAD return; EXEC; SCRIPT FLUSH");
+    send(&mut client, "MULTI; FT.CREATE idx SCHEMA n TAG; EXEC");
+    send(&mut client, "MULTI; FT.SEARCH idx *; EXEC; FT.SEARCH idx *");
 
     assert_eq!(interrupt(&mut check), 1);
     let report: Value = serde_json::from_str(&check.wait_for("\"findings\"")).expect("JSON");
     assert_eq!(
         findings(&report),
         [
+            "1 whole-keyspace 127.0.0.1 0 transaction with FT.SEARCH: FT.SEARCH",
+            "1 all-shards 127.0.0.1 0 transaction with FT.CREATE: FT.CREATE",
             "1 all-shards 127.0.0.1 0 transaction with PUBSUB NUMPAT: PUBSUB NUMPAT",
             "1 replica 127.0.0.1 0 PSYNC: PSYNC",
         ]

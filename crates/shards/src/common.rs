@@ -1,4 +1,4 @@
-//! The *common state*: the users, function libraries and settings, which are equal on all shards.
+//! The *common state*: the users, function libraries, settings and definitions of indexes, which are equal on all shards.
 //!
 //! The first shard orders all changes, and each change raises the state's *version*. The other shards copy the
 //! whole state into their own logs, so they serve and restart without the first. A shard's version never

@@ -83,11 +83,18 @@ impl Node<'_> {
                 Taken::No
             }
             None => {
-                let change = Change {
+                let mut change = Change {
                     command: spec.id.0,
                     args: args.iter().map(|arg| arg.to_vec()).collect(),
                     caller: self.gateway.caller(client),
                 };
+                if matches!(
+                    spec.shard_rule(),
+                    ShardRule::IndexChange | ShardRule::IndexRemoval
+                ) {
+                    let database = self.session(client).db();
+                    change.args.push(database.to_string().into_bytes());
+                }
                 let times_us = (self.gateway.now.mono_us, self.gateway.timeout_us());
                 match is_feed {
                     true => self.start_feed_change(client, change),

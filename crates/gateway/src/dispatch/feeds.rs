@@ -79,8 +79,8 @@ impl Node<'_> {
         }
     }
 
-    /// Returns a shard that is known to lack the level of merged feeds.
-    fn lagging_shard(&self) -> Option<shards::ShardId> {
+    /// Returns a shard that is known to lack the level of merged feeds and search indexes.
+    pub(super) fn lagging_shard(&self) -> Option<shards::ShardId> {
         let own = self.group.store().shards().number();
         let views = self.gateway.shards_overview().into_iter();
         let others = views

@@ -8,7 +8,7 @@ use std::ops::ControlFlow::{self, Break, Continue};
 use bytes::Bytes;
 use group::entry::batch::Watch;
 use group::entry::command::Reader;
-use kv::routing::{Need, Reach, Refusal, names_channels};
+use kv::routing::{Need, Reach, Refusal, deletes_documents, names_channels};
 use kv::{Bound, CommandFlags, CommandSpec, SPLIT_COMMANDS, ShardRule, Store};
 use relay::{Context, Operation, Request};
 use resp::Protocol;
@@ -24,6 +24,7 @@ use crate::sharding::place;
 
 use super::feeds::lists_feeds;
 use super::multi::leaves_queue;
+use super::search::{UNRELAYABLE, is_unrelayable};
 use super::{Run, Taken, Target};
 
 const CHANGES_SESSION: &str = "ERR a relayed transaction cannot change the connection, nothing was written; send \
@@ -122,9 +123,36 @@ impl Node<'_> {
                 Break(self.queue(client, run, spec, kind, args))
             }
             Some(multi) if multi.changes_connection => Continue(Some(CHANGES_SESSION.to_owned())),
+            Some(_) if is_unrelayable(session, matches!(form, Form::Crossing)) => {
+                Continue(Some(UNRELAYABLE.to_owned()))
+            }
             _ if run.target != Target::Undecided || !session.may_relay() => Break(Taken::No),
+            _ if matches!(form, Form::Whole(Need::Flush)) => {
+                self.start_deletion(client, run, spec, args)
+            }
             _ => Break(self.start_relayed(client, spec, args, form)),
         }
+    }
+
+    /// Starts a flush, or an FT.DROPINDEX with DD. Returns its refusal, if it has one.
+    #[cold]
+    fn start_deletion(
+        &mut self,
+        client: ClientId,
+        run: &mut Run,
+        spec: &CommandSpec,
+        args: &[&[u8]],
+    ) -> ControlFlow<Taken, Option<String>> {
+        if let Some(error) = self.await_definitions(client, run)? {
+            return Continue(Some(error));
+        }
+        // An alias may change between two shards.
+        let name = deletes_documents(spec, args).then(|| self.group.store().index_name(0, args[1]));
+        let (name, mut args) = (name.flatten(), args.to_vec());
+        if let Some(name) = &name {
+            args[1] = name;
+        }
+        Break(self.start_relayed(client, spec, &args, Form::Whole(Need::Flush)))
     }
 
     /// Returns true if a request may need keys of several shards, and all shards can lend them.
@@ -215,7 +243,7 @@ impl Node<'_> {
             context,
             source_of: &|digest| store.script_source(digest),
         };
-        let runs_alone = request.runs_alone();
+        let (runs_alone, need) = (request.runs_alone(), request.need);
         let relaying = gateway
             .relaying
             .get_or_insert_with(|| Relaying::new(&gateway.config));
@@ -228,7 +256,9 @@ impl Node<'_> {
         if is_tracking {
             self.note_tracked_request(client, spec, args);
         }
+        let sequel = self.sequel_of((spec, need), args);
         let session = self.session(client);
+        session.sequel = sequel;
         match kind(spec.id) {
             Kind::Exec => {
                 let (multi, _) = session.end_transaction();

@@ -50,6 +50,9 @@ impl Node<'_> {
             true if self.changes_merged_feed(client, spec, args) => {
                 self.judge_merged_feed(client, run)
             }
+            true if self.is_search_of_shards(client, spec, args) => {
+                Continue(self.judge_search(client, run, spec, args)?)
+            }
             true if self.relays_for(client) => match self.judge_for_cluster(client, spec) {
                 Break(refusal) => Continue(refusal),
                 Continue(()) => match self.offer_to_relay(client, run, spec, args)? {
@@ -84,7 +87,7 @@ impl Node<'_> {
     }
 
     /// Returns the error for a request, if any. Breaks if the request must wait.
-    fn judge_on_shard(
+    pub(super) fn judge_on_shard(
         &mut self,
         client: ClientId,
         run: &mut Run,

@@ -34,6 +34,10 @@ impl Runner<'_> {
         let error = self.out[start + 1..].trim_ascii_end();
         // A script can return any text, but only the store stops it.
         let is_overtaken = match is_stopped {
+            // The other errors of a query may begin with the name of its index.
+            _ if COMMANDS.by_id(command.id).is_some_and(|it| it.is_query()) => {
+                error == kv::ONE_SHARD_ONLY.as_bytes() && self.is_plain_client()
+            }
             true => self.is_overtaken(store, error, Some(command)),
             false => self.is_overtaken(store, error, None) && !is_script_error(store, command),
         };

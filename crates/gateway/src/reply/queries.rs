@@ -9,6 +9,13 @@ use crate::session::blocked::{Hole, OpenReply};
 use super::{PartialReply, Point, Runner};
 
 impl Runner<'_> {
+    /// Tells the store whether a relay wants a share of the next query. A transaction gets whole replies.
+    #[cold]
+    pub(super) fn pass_wanted_slots(&self, store: &Store) {
+        let session = self.session().filter(|_| self.transaction.is_none());
+        store.want_share(session.and_then(|it| it.wanted_slots.as_deref()));
+    }
+
     /// Replaces the reply at `start` with a hole, if its read has left a query.
     #[cold]
     pub(super) fn leave_hole(

@@ -129,6 +129,9 @@ impl<'a> Runner<'a> {
             wall_ms,
             seed: self.gateway.random.next_u64(),
         };
+        if spec.is_query() {
+            self.pass_wanted_slots(group.store());
+        }
         let small_bytes_max = self.small_bytes_max();
         let bytes_max = small_bytes_max.unwrap_or_else(|| self.out_bytes_max());
         let mut out = Encoder::limited(&mut self.out, self.protocol, bytes_max);

@@ -56,6 +56,16 @@ impl OpenReply {
     }
 }
 
+/// A relayed request that goes on at the client's node, unless the relay has an error for it.
+///
+/// A search thread joins the shards' shares of a query. After a flush, or FT.DROPINDEX with DD, the first shard drops
+/// the indexes. Their keys go first, so that the client can repeat a request that fails halfway.
+#[derive(Debug)]
+pub(crate) struct Sequel {
+    pub(crate) spec: &'static CommandSpec,
+    pub(crate) args: Vec<Vec<u8>>,
+}
+
 /// The event that a deferred command waits for.
 #[derive(Debug)]
 pub(crate) enum Awaited {
@@ -65,7 +75,7 @@ pub(crate) enum Awaited {
     Backup,
     /// QUORATE SHARD waits for the agent.
     Agent,
-    /// A change of users, functions or settings waits for all shards.
+    /// A change of users, functions, settings or indexes waits for all shards.
     Shards,
     /// QUORATE BACKUP waits for the last step of the mark with this name.
     Mark(LogIndex),

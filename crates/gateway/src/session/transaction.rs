@@ -25,6 +25,8 @@ pub(crate) struct Multi {
     pub(crate) changes_connection: bool,
     /// A queued command runs a script.
     pub(crate) has_script: bool,
+    /// A queued command reads a search index or a cursor.
+    pub(crate) has_search: bool,
     /// The database of the last queued SELECT, if any.
     db: Option<u8>,
 }
@@ -52,6 +54,7 @@ impl Session {
         multi.has_session |= is_session;
         multi.solo |= is_solo || spec.is_query();
         multi.changes_connection |= is_solo && spec.name != "select";
+        multi.has_search |= spec.is_query();
         multi.has_script |= matches!(spec.bound, Bound::Script);
         if spec.name == "select" {
             let index = args.get(1).and_then(|arg| kv::number::parse_integer(arg));

@@ -106,6 +106,10 @@ impl Node<'_> {
         }
         let touched = self.gateway.sessions.take_inner_orders();
         touched.into_iter().for_each(|it| endpoint.touch(it));
+        if let Some(slots) = self.group.store().take_missed_slots() {
+            self.recall(slots);
+            has_requests = true;
+        }
         let mut reports = std::mem::take(&mut self.gateway.reports);
         has_requests |= endpoint.serve_lanes(place, (self.group, &mut reports), self);
         self.gateway.sessions.account.report_bytes = reports.counted_bytes();
@@ -125,10 +129,14 @@ impl Node<'_> {
             }
         }
         self.gateway.sessions.account.channel_bytes = relay.held_bytes() + endpoint.held_bytes();
-        let has_more = has_requests || !relaying.inbox.is_empty();
+        let has_more =
+            has_requests || !relaying.inbox.is_empty() || !self.gateway.sequels.is_empty();
         self.gateway.relaying = Some(relaying);
         for (client, multi, reply) in std::mem::take(&mut self.gateway.relayed_execs) {
             self.complete_exec(client, &multi, &reply);
+        }
+        for (client, sequel, reply) in std::mem::take(&mut self.gateway.sequels) {
+            self.begin_sequel(client, sequel, reply);
         }
         has_more
     }
@@ -140,6 +148,10 @@ impl Clients<ClientId> for Gateway {
         if let Some(session) = self.sessions.find_mut(client) {
             if let Some(multi) = session.relayed_exec.take() {
                 return self.relayed_execs.push((client, multi, reply.to_vec()));
+            }
+            if let Some(sequel) = session.sequel.take().filter(|_| !reply.starts_with(b"-")) {
+                session.begin_run(false);
+                return self.sequels.push((client, *sequel, reply.to_vec()));
             }
             session.reply_mode.begin();
             if !session.reply_mode.is_silent() {
@@ -279,6 +291,12 @@ impl Sessions for Node<'_> {
     fn stamp_read(&mut self, client: ClientId) {
         if let Some(session) = self.gateway.sessions.find_mut(client) {
             (session.stamps_read, session.read_stamp) = (true, None);
+        }
+    }
+
+    fn want_share(&mut self, client: ClientId, slots: SlotSet) {
+        if let Some(session) = self.gateway.sessions.find_mut(client) {
+            session.wanted_slots = Some(Box::new(slots));
         }
     }
 

@@ -5,15 +5,16 @@ use shards::common::{Change, Entry, Outcome, Ticket};
 
 use super::feeds::change_merged;
 use super::sources::is_login;
+use crate::runtime::routing::deletes_documents;
 use crate::runtime::row::flag::{ADMIN, NOSCRIPT, SKIP_MONITOR, WRITE};
 use crate::runtime::row::subcommand;
 use crate::runtime::users::Context;
 use crate::runtime::{
     Bound, CommandId, CommandSpec, FEED_COMMAND, Handler, ShardRule, State, WriteContext,
-    error_text,
+    error_text, indexes,
 };
-use crate::syntax::errors;
-use crate::system::tables;
+use crate::syntax::{errors, parse_integer};
+use crate::system::{DATABASE_COUNT, tables};
 
 /// Applies the encoded [`Entry`] in its last argument. No client can send it, because it has only a number.
 pub static SHARD_COMMON: CommandSpec = subcommand(794, "shard", "common", 2)
@@ -25,11 +26,13 @@ pub static SHARD_COMMON: CommandSpec = subcommand(794, "shard", "common", 2)
 /// The longest error that the ledger keeps.
 const ERROR_BYTES_MAX: usize = 1 << 10;
 
-/// Returns true if a write changes users, function libraries or settings of the whole cluster.
+/// Returns true if a write changes users, function libraries, settings or indexes of the whole cluster.
 pub fn changes_common_state(spec: &CommandSpec, args: &[&[u8]]) -> bool {
     match spec.shard_rule() {
         ShardRule::CommonSettings => args.get(2..).is_some_and(|pairs| !is_login(pairs)),
-        rule => matches!(rule, ShardRule::Common | ShardRule::CommonRemoval),
+        ShardRule::IndexRemoval => !deletes_documents(spec, args),
+        ShardRule::Common | ShardRule::CommonRemoval | ShardRule::IndexChange => true,
+        _ => false,
     }
 }
 
@@ -58,12 +61,15 @@ fn apply_change(context: &mut WriteContext<'_>, ticket: Ticket, change: &Change)
     let mut reply = Vec::new();
     let out = &mut Encoder::new(&mut reply, Protocol::Resp2);
     context.state_mut().begin_record(&change.caller);
-    // The change of a merged feed ends with the client's database, which is no argument of its command.
+    // The change of a merged feed or an index ends with the client's database, which is no argument of its command.
     let is_feed = change.command == FEED_COMMAND.0;
-    let sent = &args[..args.len().saturating_sub(is_feed.into())];
+    let spec = context.state().commands().by_id(CommandId(change.command));
+    let is_of_index = spec.is_some_and(concerns_indexes);
+    let sent = &args[..args.len().saturating_sub((is_feed || is_of_index).into())];
     let admitted = admit(context.state(), change.command, sent);
     match admitted.as_ref().map(|spec| (*spec, spec.handler)) {
         Ok((spec, _)) if is_feed => context.call((spec, change_merged), &args, out),
+        Ok((spec, _)) if is_of_index => change_indexes(context, spec, &args, out),
         Ok((spec, Handler::Write(handler))) => context.call((spec, handler), &args, out),
         Ok(_) => out.error(errors::SYNTAX),
         Err(error) => out.error(error),
@@ -71,8 +77,9 @@ fn apply_change(context: &mut WriteContext<'_>, ticket: Ticket, change: &Change)
     let (version, time_ms) = (context.state().common_version(), context.now_ms());
     let mut outcome = Outcome { version, reply };
     // The repetition of a change may fail only because the change is there. That is certain if nothing has
-    // changed since, or if a library to delete is absent.
+    // changed since, or if a library to delete is absent. Clients send the change of an index only once.
     if let Ok(spec) = admitted
+        && !is_of_index
         && outcome.is_error()
         && let Some(earlier) = ledger.repeated(change, time_ms)
         && (earlier.version == version || spec.shard_rule() == ShardRule::CommonRemoval)
@@ -87,13 +94,46 @@ fn apply_change(context: &mut WriteContext<'_>, ticket: Ticket, change: &Change)
     context.put(&tables::LEDGER, &(), &ledger.encode());
 }
 
+/// Returns true for the commands that change indexes. A flush does so after all shards have deleted their keys.
+fn concerns_indexes(spec: &CommandSpec) -> bool {
+    let rule = spec.shard_rule();
+    matches!(rule, ShardRule::IndexChange | ShardRule::IndexRemoval)
+        || matches!(rule, ShardRule::FlushDatabase | ShardRule::FlushAll)
+}
+
+/// Runs such a command in the database that the last argument names.
+fn change_indexes(
+    context: &mut WriteContext<'_>,
+    spec: &CommandSpec,
+    args: &[&[u8]],
+    out: &mut Encoder<'_>,
+) {
+    let (database, args) = args.split_last().expect("the arity was checked");
+    let database = parse_integer(database).and_then(|it| u8::try_from(it).ok());
+    let Some(database) = database.filter(|it| *it < DATABASE_COUNT) else {
+        return out.error(errors::DATABASE_OUT_OF_RANGE);
+    };
+    match (spec.shard_rule(), spec.handler) {
+        (rule @ (ShardRule::FlushDatabase | ShardRule::FlushAll), _) => {
+            context.drop_flushed_indexes((rule == ShardRule::FlushDatabase).then_some(database));
+            out.ok();
+        }
+        (_, Handler::Write(handler)) if changes_common_state(spec, args) => {
+            (context.in_database(database)).call((spec, handler), args, out);
+        }
+        _ => out.error(errors::SYNTAX),
+    }
+}
+
 /// Checks a change as the store checks a write of its own clients. The error is the reply.
 fn admit(state: &State, command: u16, args: &[&[u8]]) -> Result<&'static CommandSpec, String> {
     let spec = state.commands().by_id(CommandId(command));
     let spec = spec.filter(|it| it.accepts_argument_count(args.len()));
     let merges_feeds = state.feature_level() >= shards::feeds::LEVEL;
-    let spec =
-        spec.filter(|it| changes_common_state(it, args) || (it.id == FEED_COMMAND && merges_feeds));
+    let spec = spec.filter(|it| match concerns_indexes(it) {
+        true => state.feature_level() >= indexes::LEVEL,
+        false => changes_common_state(it, args) || (it.id == FEED_COMMAND && merges_feeds),
+    });
     let spec = spec.ok_or("ERR the first shard does not know this command; upgrade its nodes")?;
     let (level, denied) = (state.feature_level(), state.authorize_write(spec, args));
     denied.map_err(|denial| denial.error(Context::Request))?;

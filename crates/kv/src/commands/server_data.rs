@@ -25,7 +25,7 @@ pub(crate) fn flushdb(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut 
     }
     let database = context.database_number();
     context.state_mut().flush([database]);
-    context.drop_indexes(|it| it.database() == database);
+    context.drop_flushed_indexes(Some(database));
     context.notify_databases(DatabaseChange::Flushed(database));
     out.ok();
 }
@@ -36,7 +36,7 @@ pub(crate) fn flushall(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut
         return out.error(errors::SYNTAX);
     }
     context.state_mut().flush(0..DATABASE_COUNT);
-    context.drop_indexes(|_| true);
+    context.drop_flushed_indexes(None);
     context.notify_databases(DatabaseChange::FlushedAll);
     out.ok();
 }

@@ -1,4 +1,4 @@
-//! The records of the [common state](shards::common): users, function libraries, settings and merged feeds.
+//! The records of the [common state](shards::common): users, function libraries, settings, merged feeds and indexes.
 
 use std::collections::BTreeMap;
 
@@ -79,9 +79,11 @@ impl WriteContext<'_> {
         // A node that lacks the level of merged feeds skips their record.
         let skipped = (self.state().feature_level() < shards::feeds::LEVEL)
             .then(|| tables::MERGED_FEEDS.name(&()).to_vec());
+        let has_indexes = self.state().feature_level() >= super::indexes::LEVEL;
         let changed = records.into_iter().filter(|(name, value)| {
             tables::is_common(name)
                 && skipped.as_ref() != Some(name)
+                && (has_indexes || !tables::is_of_index(name))
                 && old.remove(name).as_ref() != Some(value)
         });
         let changed: Vec<_> = changed.collect();

@@ -28,7 +28,7 @@ pub enum Need {
     FirstShard,
     /// It concerns all of database 0. Each shard answers for its own slots.
     Keyspace,
-    /// It empties database 0. Each shard empties its own slots.
+    /// It empties database 0, or deletes the documents of an index there. Each shard does so in its own slots.
     Flush,
 }
 
@@ -98,6 +98,9 @@ fn need_by_rule(spec: &CommandSpec, database: u8, args: &[&[u8]]) -> Result<Need
         }
         Rule::OwnSlots => Ok(Need::Keyspace),
         Rule::FlushDatabase => whole(Need::Flush),
+        Rule::Query => whole(Need::Keyspace),
+        Rule::IndexList => whole(Need::Nothing),
+        Rule::IndexRemoval if deletes_documents(spec, args) => whole(Need::Flush),
         Rule::FlushAll => Ok(Need::Flush),
         Rule::SwapDatabases => match database_of(args[1]).zip(database_of(args[2])) {
             None | Some((0, 0)) => Ok(Need::Nothing),
@@ -245,6 +248,23 @@ impl<'a> Reach<'a> {
     pub fn crosses(&self) -> bool {
         let mut slots = self.keys.iter().map(|key| key_slot(key));
         (slots.next()).is_some_and(|first| self.needs_first || slots.any(|slot| slot != first))
+    }
+}
+
+/// Returns true for FT.DROPINDEX with DD, and for FT.DROP without KEEPDOCS.
+pub fn deletes_documents(spec: &CommandSpec, args: &[&[u8]]) -> bool {
+    spec.shard_rule() == Rule::IndexRemoval && parse_index_removal(args) == Some(true)
+}
+
+/// Returns true if FT.DROPINDEX or FT.DROP deletes documents, or `None` if its option is unknown.
+pub(crate) fn parse_index_removal(args: &[&[u8]]) -> Option<bool> {
+    let is_old_name = args.first()?.eq_ignore_ascii_case(b"ft.drop");
+    match args.get(2..)? {
+        // Older releases of redis-py send an empty option.
+        [] | [b""] => Some(is_old_name),
+        [option] if !is_old_name && option.eq_ignore_ascii_case(b"dd") => Some(true),
+        [option] if is_old_name && option.eq_ignore_ascii_case(b"keepdocs") => Some(false),
+        _ => None,
     }
 }
 

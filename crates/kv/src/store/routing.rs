@@ -9,7 +9,9 @@ use shards::{Route, Standing};
 use super::Store;
 use crate::commands::changes_common_state;
 use crate::runtime::CommandSpec;
-use crate::runtime::routing::{Listing, Misses, Need, Reach, Refusal, names_channels, need};
+use crate::runtime::routing::{
+    Listing, Misses, Need, Reach, Refusal, deletes_documents, names_channels, need,
+};
 
 /// Marks the watched version of an absent key. No log position reaches this bit.
 const ABSENT: u64 = 1 << 62;
@@ -180,6 +182,9 @@ impl Store {
                 // A node's own change names no command, and nobody waits for it.
                 let sent = self.commands().lookup_request(args);
                 return sent.map(|_| SHARDED_MEANWHILE.to_owned());
+            }
+            Ok(Need::Flush) if !is_relayed && deletes_documents(spec, args) => {
+                return Some(SHARDED_MEANWHILE.to_owned());
             }
             Ok(Need::Slot(slot)) if loans.touches(slot) && !names_channels(spec) => false,
             Ok(need) => return self.need_error(need),

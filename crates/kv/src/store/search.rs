@@ -1,12 +1,58 @@
 //! Lets a node drive its search indexes: see [`SearchJob`].
 
+use resp::Protocol;
+use shards::SlotSet;
+
 use super::Store;
-use crate::runtime::indexes::{IndexStatus, IndexTotals, QueryTicket, SearchJob};
+use crate::runtime::indexes::{IndexName, IndexStatus, IndexTotals, Query, QueryTicket, SearchJob};
 
 impl Store {
     /// Queues the query that the last read has accepted. Its answer replaces that read's reply.
     pub fn take_query(&self) -> Option<QueryTicket> {
         (self.state.indexes.workers.borrow_mut()).queue_asked(self.time_ms())
+    }
+
+    /// Makes the next query answer with a [`Share`](crate::Share) of these slots, or with its whole reply.
+    pub fn want_share(&self, slots: Option<&SlotSet>) {
+        self.state.indexes.workers.borrow_mut().wanted = slots.cloned();
+    }
+
+    /// Takes the slots that shares have lacked because their documents are lent. The node must recall them.
+    #[inline]
+    pub fn take_missed_slots(&self) -> Option<SlotSet> {
+        let missed = &mut self.state.indexes.workers.borrow_mut().missed;
+        (!missed.is_empty()).then(|| std::mem::take(missed))
+    }
+
+    /// Queues a query with the shares of all shards, one after the other. `seed` is random.
+    pub fn join_shares(
+        &self,
+        args: Vec<Vec<u8>>,
+        (database, protocol, seed): (u8, Protocol, u64),
+        shares: Vec<u8>,
+    ) -> QueryTicket {
+        let mut workers = self.state.indexes.workers.borrow_mut();
+        let query = Query {
+            args,
+            database,
+            protocol,
+            budget: workers.budget(&self.state),
+            seed,
+            portion: None,
+        };
+        workers.queue_join(query, shares)
+    }
+
+    /// Returns the name of the index that a name or an alias stands for.
+    pub fn index_name(&self, database: u8, name: &[u8]) -> Option<Vec<u8>> {
+        let found = (self.state.indexes.catalogue).find(&IndexName::new(database, name));
+        found.map(|(name, _)| name.name().to_vec())
+    }
+
+    /// Returns true if a database that `selects` accepts has an index.
+    pub fn has_index_in(&self, selects: impl Fn(u8) -> bool) -> bool {
+        let mut all = self.state.indexes.catalogue.definitions();
+        all.any(|(name, _)| selects(name.database()))
     }
 
     /// Returns false while this node has no index, so that the other calls have nothing to do.

@@ -112,7 +112,7 @@ pub(crate) const PARTS: Table<Gateway, u64, [u8]> = Table::new("parts:");
 /// The bytes of any record, by its whole name.
 pub(crate) const ANY: Table<Cluster, [u8], [u8]> = Table::new("");
 
-/// Returns true if all shards have this record: it belongs to the users, libraries, settings or merged feeds.
+/// Returns true if all shards have this record: it belongs to the users, libraries, settings, merged feeds or indexes.
 pub(crate) fn is_common(name: &[u8]) -> bool {
     let lists = [REQUIREPASS, USER_FILES, USER_FILE_NAMES, USER_RESETS];
     [USERS, LIBRARIES].iter().any(|table| table.owns(name))
@@ -120,6 +120,12 @@ pub(crate) fn is_common(name: &[u8]) -> bool {
         || lists.iter().any(|table| table.owns(name))
         || LAST_USER_ID.owns(name)
         || MERGED_FEEDS.owns(name)
+        || is_of_index(name)
+}
+
+/// Returns true for the record of a search index or of an alias.
+pub(crate) fn is_of_index(name: &[u8]) -> bool {
+    INDEXES.owns(name) || INDEX_ALIASES.owns(name)
 }
 
 #[cfg(test)]

@@ -83,10 +83,15 @@ impl<K: Copy + Ord> Client<K> {
         {
             outbound.channel.push(connection.id, &control);
         }
+        let gathers = matches!(job.join, Join::Gather(_));
         let (channel, sent) = (&mut outbound.channel, &mut job.parts[part]);
         sent.has_watches = takes_watches;
         if let Some(wanted) = &sent.wanted {
-            channel.push(connection.id, &Control::Cover((**wanted).clone()));
+            let control = match gathers {
+                true => Control::Share((**wanted).clone()),
+                false => Control::Cover((**wanted).clone()),
+            };
+            channel.push(connection.id, &control);
         } else if sent.has_watches {
             channel.push(connection.id, &Control::Watches);
         } else if matches!(kind, Kind::Copies)

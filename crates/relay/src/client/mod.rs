@@ -182,6 +182,7 @@ impl<K: Copy + Ord> Client<K> {
         let partial = self.connections.iter().map(Connection::partial_bytes);
         let listed = match self.jobs.front().map(|job| &job.join) {
             Some(Join::Cover(cover)) => cover.held_bytes(),
+            Some(Join::Gather(gather)) => gather.held_bytes(),
             Some(Join::Joint(read)) => read.held_bytes(),
             _ => 0,
         };
@@ -384,6 +385,13 @@ impl<K: Copy + Ord> Client<K> {
                     Some(reply) => deliver(&reply),
                     None => {
                         job.parts = cover.next_round(&shared.routes);
+                        return self.begin_round(job);
+                    }
+                },
+                (Join::Gather(gather), _) => match gather.end_round(&job.parts) {
+                    Some(reply) => deliver(&reply),
+                    None => {
+                        job.parts = gather.next_round(&shared.routes);
                         return self.begin_round(job);
                     }
                 },

@@ -184,7 +184,7 @@ impl<K: Copy + Ord> Client<K> {
         (job, part): (usize, usize),
         reply: &[u8],
     ) -> bool {
-        if let Join::Joint(_) = self.jobs[job].join {
+        if let Join::Joint(_) | Join::Gather(_) = self.jobs[job].join {
             return false;
         }
         let (sent, is_write) = (&self.jobs[job].parts[part], self.jobs[job].is_write);

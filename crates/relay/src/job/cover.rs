@@ -1,4 +1,5 @@
 //! DBSIZE, KEYS, SCAN, RANDOMKEY and the flushes, which concern all slots, and the commands on the keys of one slot.
+//! FT.DROPINDEX with DD counts as a flush.
 //!
 //! Each shard adds the slots that its answer has covered. The relay asks again until every slot is covered, and
 //! counts none twice. These commands are not atomic across shards.
@@ -56,7 +57,7 @@ impl Cover {
         let rule = spec.shard_rule();
         matches!(
             rule,
-            Rule::KeyCount | Rule::KeyList | Rule::KeyScan | Rule::OwnSlots
+            Rule::KeyCount | Rule::KeyList | Rule::KeyScan | Rule::OwnSlots | Rule::IndexRemoval
         ) || matches!(rule, Rule::RandomKey | Rule::FlushDatabase | Rule::FlushAll)
     }
 

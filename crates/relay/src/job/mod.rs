@@ -2,9 +2,10 @@
 //!
 //! `join` makes one reply of the parts' replies, `cover` runs the commands on all of database 0, and `rewrite`
 //! adapts a request before it is sent. `span` has the keys of a part that needs loans. `items` divides an operation by
-//! its keys, and `joint` reads those of several shards at one moment.
+//! its keys, and `joint` reads those of several shards at one moment. `gather` collects the shards' shares of a search.
 
 mod cover;
+mod gather;
 mod items;
 mod join;
 mod joint;
@@ -25,6 +26,7 @@ use crate::scripts::Scripts;
 use self::items::Items;
 
 pub(crate) use self::cover::Cover;
+pub(crate) use self::gather::Gather;
 pub(crate) use self::join::Join;
 pub(crate) use self::joint::{JointRead, Next};
 pub(crate) use self::span::Span;
@@ -49,7 +51,7 @@ pub fn is_split(spec: &CommandSpec, args: &[&[u8]]) -> bool {
 
 /// Returns true if a command without keys needs more than the node's own shard.
 pub fn spans_shards(spec: &CommandSpec) -> bool {
-    Cover::takes(spec) || Join::of_shards(spec).is_some()
+    Cover::takes(spec) || Join::of_shards(spec).is_some() || spec.shard_rule() == Rule::Query
 }
 
 /// The receiver of a part.
@@ -225,6 +227,11 @@ impl Job {
             Operation::Command(spec, args) => (spec, args),
             Operation::Transaction(commands) => return Job::transaction(target, commands, setting),
         };
+        if spec.shard_rule() == Rule::Query {
+            let gather = Box::new(Gather::new(args, need == Some(Need::FirstShard)));
+            let parts = gather.next_round(setting.routes);
+            return Job::of_command(spec, Kind::Plain, (Join::Gather(gather), parts));
+        }
         if matches!(need, Some(Need::Slot(_) | Need::FirstShard)) {
             let (kind, part) = (kind_of(spec, args, setting), Part::new(target, args));
             return Job::of_command(spec, kind, (Join::Only, SmallVec::from_buf([part])));
@@ -327,8 +334,9 @@ impl Job {
     }
 }
 
+/// A query needs a session, because a thread of one node answers it.
 fn is_data(spec: &CommandSpec) -> bool {
-    !matches!(spec.handler, Handler::Session)
+    !matches!(spec.handler, Handler::Session) && spec.shard_rule() != Rule::Query
 }
 
 fn kind_of(spec: &CommandSpec, args: &[&[u8]], setting: &mut Setting<'_>) -> Kind {

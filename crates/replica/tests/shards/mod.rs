@@ -27,6 +27,7 @@ mod receivers;
 mod relay;
 mod removal;
 mod routing;
+mod search;
 mod topology;
 mod unnoticed;
 mod waits;

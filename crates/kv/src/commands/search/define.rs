@@ -7,6 +7,7 @@ use super::{check_rights, find};
 use crate::data::{KeyEvent, Position};
 use crate::runtime::WriteContext;
 use crate::runtime::indexes::{IndexName, covers, encode_definition, is_path};
+use crate::runtime::routing::parse_index_removal;
 use crate::syntax::or_reply;
 use crate::work::{Rows, meter, steps};
 
@@ -120,14 +121,7 @@ struct Deletion {
 ///
 /// It is a write, so it cannot use the index. It deletes all keys of that type and prefix, also one that is not indexed.
 pub(super) fn drop_index(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let is_old_name = args[0].eq_ignore_ascii_case(b"ft.drop");
-    let deletes = match args[2..] {
-        // Older releases of redis-py send an empty option.
-        [] | [b""] => is_old_name,
-        [option] if !is_old_name && option.eq_ignore_ascii_case(b"dd") => true,
-        [option] if is_old_name && option.eq_ignore_ascii_case(b"keepdocs") => false,
-        _ => return out.error("Unknown argument"),
-    };
+    let deletes = or_reply!(out, parse_index_removal(args).ok_or("Unknown argument"));
     let number = context.database_number();
     let Some((name, definition)) = find(context.state(), number, args[1]) else {
         return lack(context, UNKNOWN, out);
@@ -161,7 +155,10 @@ pub(super) fn drop_index(context: &mut WriteContext<'_>, args: &[&[u8]], out: &m
         }
     });
     if task.finish(context.work(), deletion).is_some() {
-        context.drop_indexes(|it| *it == name);
+        // Among shards, a change of the common state drops the index once all have deleted their documents.
+        if !(deletes && number == 0 && context.state().shards().is_sharded()) {
+            context.drop_indexes(|it| *it == name);
+        }
         out.ok();
     }
 }

@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use resp::Encoder;
 use search::{Definition, Figures};
+use shards::SlotSet;
 
 use super::{check_rights, find};
 use crate::runtime::ReadContext;
-use crate::runtime::indexes::{IndexName, Query, UNLOADED};
+use crate::runtime::indexes::{IndexName, ONE_SHARD_ONLY, Portion, Query, UNLOADED, write_figures};
 use crate::syntax::or_reply;
 use crate::work::{meter, steps};
 
@@ -29,8 +30,19 @@ pub(super) fn list(context: &ReadContext<'_>, _: &[&[u8]], out: &mut Encoder<'_>
 /// `FT.SEARCH index query [options]` and `FT.AGGREGATE index query [steps]`
 pub(super) fn search(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let unknown = || [args[1], b": no such index"].concat();
-    let (name, _) = or_reply!(out, open(context, args, 1, unknown));
-    ask(context, name, args, out);
+    let (name, definition) = or_reply!(out, open(context, args, 1, unknown));
+    let portion = or_reply!(out, wanted_slots(context)).map(|wanted| {
+        let (state, number) = (context.state(), name.database());
+        let index = (&*definition, state.indexes.catalogue.record(&name));
+        let (portion, lent) = Portion::of_query(state, number, &wanted, index);
+        let missed = &mut state.indexes.workers.borrow_mut().missed;
+        missed.extend(lent.ranges().iter().copied());
+        portion
+    });
+    match portion {
+        Some(portion) if portion.is_empty() => out.raw(&portion.reply(&())),
+        portion => ask(context, (name, portion), args, out),
+    }
 }
 
 /// `FT.INFO index`
@@ -46,15 +58,23 @@ pub(super) fn info(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<
     };
     let (name, definition) = or_reply!(out, open(context, args, 1, unknown));
     let state = context.state();
+    let record = state.indexes.catalogue.record(&name);
+    let portion = or_reply!(out, wanted_slots(context))
+        .map(|wanted| Portion::of_figures(state, name.database(), &wanted, record));
     state.indexes.workers.borrow_mut().align(state);
     let status = state.indexes.workers.borrow().status(&name);
     // A build that has just begun may end within its first job.
     match status {
-        None => search::write_info(&definition, &Figures::default(), Some(0.0), out),
+        None => write_figures(
+            &definition,
+            portion.as_ref(),
+            (&Figures::default(), Some(0.0)),
+            out,
+        ),
         Some(it) if it.built > Some(0.0) && !context.work().has_task() => {
-            search::write_info(&definition, &it.figures, it.built, out);
+            write_figures(&definition, portion.as_ref(), (&it.figures, it.built), out);
         }
-        Some(_) => ask(context, name, &[], out),
+        Some(_) => ask(context, (name, portion), &[], out),
     }
 }
 
@@ -81,8 +101,24 @@ fn open(
     Ok(found)
 }
 
+/// Returns the slots of which a relay wants a share. Without a relay, no shard may answer for database 0.
+fn wanted_slots(context: &ReadContext<'_>) -> Result<Option<SlotSet>, &'static str> {
+    let state = context.state();
+    match state.indexes.workers.borrow().wanted.clone() {
+        None if state.shards().is_sharded() && context.database_number() == 0 => {
+            Err(ONE_SHARD_ONLY)
+        }
+        wanted => Ok(wanted),
+    }
+}
+
 /// Moves the changed keys into the queues, and leaves a query for the gateway to add behind them.
-fn ask(context: &ReadContext<'_>, name: IndexName, args: &[&[u8]], out: &mut Encoder<'_>) {
+fn ask(
+    context: &ReadContext<'_>,
+    (name, portion): (IndexName, Option<Portion>),
+    args: &[&[u8]],
+    out: &mut Encoder<'_>,
+) {
     let (state, workers) = (context.state(), &context.state().indexes.workers);
     workers.borrow_mut().asked = None;
     if context.meets_any_due_key() {
@@ -106,9 +142,11 @@ fn ask(context: &ReadContext<'_>, name: IndexName, args: &[&[u8]], out: &mut Enc
     }
     let query = Query {
         args: args.iter().map(|it| it.to_vec()).collect(),
+        database: name.database(),
         protocol: out.protocol(),
         budget: workers.borrow().budget(state),
         seed: context.seed(),
+        portion: portion.map(Box::new),
     };
     workers.borrow_mut().asked = Some((name, query));
     out.error(UNANSWERED);

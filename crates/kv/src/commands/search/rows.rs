@@ -12,13 +12,13 @@ const fn row(id: u16, name: &'static str, arity: i32) -> CommandSpec {
         .in_group(Group::Search, "8.0.0")
         .categories(&[category::SEARCH])
         .flags(&[NOSCRIPT])
-        .shards(ShardRule::Local)
+        .shards(ShardRule::IndexChange)
         .level(LEVEL)
 }
 
 /// Returns the row of a command that is left out.
 const fn refused(id: u16, name: &'static str, reason: &'static str) -> CommandSpec {
-    let row = row(id, name, -1).refused(reason);
+    let row = row(id, name, -1).shards(ShardRule::Local).refused(reason);
     row.docs(
         "Is a command of RediSearch that Quorate refuses.",
         "O(1)",
@@ -55,6 +55,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .writes(define::alter),
     row(1902, "ft.dropindex", -2)
         .flags(&[WRITE])
+        .shards(ShardRule::IndexRemoval)
         .docs(
             "Deletes a search index, and with DD its documents.",
             "O(1), or with DD O(N), N being the number of keys in the database",
@@ -63,6 +64,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .writes(define::drop_index),
     row(1903, "ft._list", 1)
         .flags(&[READONLY])
+        .shards(ShardRule::IndexList)
         .docs(
             "Lists the search indexes.",
             "O(N), N being their number",
@@ -71,6 +73,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .reads(query::list),
     row(1904, "ft.info", 2)
         .flags(&[READONLY])
+        .shards(ShardRule::Query)
         .docs(
             "Returns the definition and the size of a search index.",
             "O(F), F being the number of fields",
@@ -79,6 +82,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .reads(query::info),
     row(1905, "ft.search", -3)
         .flags(&[READONLY])
+        .shards(ShardRule::Query)
         .docs(
             "Returns the documents that match a query.",
             QUERY,
@@ -89,6 +93,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .reads(query::search),
     row(1906, "ft.aggregate", -3)
         .flags(&[READONLY])
+        .shards(ShardRule::Query)
         .docs(
             "Groups, sorts and transforms the documents that match a query.",
             QUERY,
@@ -99,6 +104,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .reads(query::search),
     row(1907, "ft.cursor", -4)
         .flags(&[READONLY])
+        .shards(ShardRule::Cursor)
         .docs(
             "Reads or deletes a cursor of FT.AGGREGATE.",
             "O(N), N being the number of rows",
@@ -119,6 +125,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .writes(define::delete_alias),
     row(1911, "ft.drop", -2)
         .flags(&[WRITE])
+        .shards(ShardRule::IndexRemoval)
         .deprecated("8.0.0", "FT.DROPINDEX")
         .docs(
             "Deletes a search index, and without KEEPDOCS its documents.",

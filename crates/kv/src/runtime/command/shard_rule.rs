@@ -85,6 +85,18 @@ shard_rules! {
     /// Manages feeds. Its verb decides: LIST runs in each shard, and a merged feed is common state.
     Feeds,
 
+    // The definitions of search indexes are common state, and each shard indexes its own keys.
+    /// Changes a definition in the client's database.
+    IndexChange,
+    /// As [`ShardRule::IndexChange`]. With DD, each shard first deletes its documents, as in a flush.
+    IndexRemoval,
+    /// Lists the definitions of the client's database.
+    IndexList,
+    /// Each shard answers with a [`Share`](crate::Share), and the client's node joins them.
+    Query,
+    /// Reads the rows that the client's node has kept from a query.
+    Cursor,
+
     // The relay runs these once in each shard.
     /// Its reply has the sums of the shards' numbers, or their common answer.
     EachSum,
@@ -143,7 +155,7 @@ impl ShardRule {
         matches!(
             self,
             Self::EachSum | Self::EachUnion | Self::FlushScripts | Self::ShardChannels
-        )
+        ) || matches!(self, Self::IndexChange | Self::IndexRemoval)
     }
 }
 

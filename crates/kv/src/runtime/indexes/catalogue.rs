@@ -74,6 +74,11 @@ impl Catalogue {
         self.definitions.get(name).map_or(0, |it| it.1.len())
     }
 
+    /// Returns the stored form of a definition that [`Catalogue::find`] has found.
+    pub(crate) fn record(&self, name: &IndexName) -> &[u8] {
+        &self.definitions[name].1
+    }
+
     pub(crate) fn is_alias(&self, name: &IndexName) -> bool {
         self.aliases.contains_key(name)
     }
@@ -123,6 +128,14 @@ impl WriteContext<'_> {
         }
     }
 
+    /// Removes the indexes of one database, or of all, after a flush. Among shards only the first may change them.
+    pub(crate) fn drop_flushed_indexes(&mut self, database: Option<u8>) {
+        let shards = self.state().shards();
+        if !shards.is_sharded() || shards.orders_changes() {
+            self.drop_indexes(|it| database.is_none_or(|number| it.database() == number));
+        }
+    }
+
     pub(crate) fn set_alias(&mut self, alias: IndexName, index: Option<IndexName>) {
         match index {
             Some(index) => {
@@ -142,7 +155,7 @@ pub(crate) fn encode_definition(definition: &Definition) -> Vec<u8> {
     borsh::to_vec(&definition.to_args()).expect("a vector takes all bytes")
 }
 
-fn decode_definition(record: &[u8]) -> Option<Definition> {
+pub(super) fn decode_definition(record: &[u8]) -> Option<Definition> {
     let args: Vec<Vec<u8>> = borsh::from_slice(record).ok()?;
     Definition::parse(&Vec::from_iter(args.iter().map(Vec::as_slice)), is_path).ok()
 }

@@ -7,6 +7,8 @@ use resp::{Encoder, Protocol};
 use search::{Budget, Cursor, Definition, Document, Error, Figures, Index, Request, Scope};
 
 use super::document::covers;
+use super::join::Join;
+use super::share::Portion;
 use crate::data::{Entry, FrozenKeyspace, FrozenSegment, Key};
 use crate::system::scripts::guard;
 
@@ -39,9 +41,12 @@ impl QueryTicket {
 pub(crate) struct Query {
     /// The whole request, or nothing for FT.INFO.
     pub(crate) args: Vec<Vec<u8>>,
+    pub(crate) database: u8,
     pub(crate) protocol: Protocol,
     pub(crate) budget: Budget,
     pub(crate) seed: u64,
+    /// Set if a relay wants this shard's share, and not the whole reply.
+    pub(crate) portion: Option<Box<Portion>>,
 }
 
 /// An element of an index's queue.
@@ -106,6 +111,21 @@ pub(super) enum Answer {
     Cursor(Cursor, Query),
 }
 
+/// A reply, or the rows of a cursor.
+pub(super) type Outcome = Result<(Vec<u8>, Option<Cursor>), Error>;
+
+impl Answer {
+    /// `outcome` is `None` after a panic.
+    fn of(outcome: Option<Outcome>, query: Query) -> Answer {
+        match outcome {
+            Some(Ok((_, Some(cursor)))) => Answer::Cursor(cursor, query),
+            Some(Ok((reply, None))) => Answer::Reply(reply),
+            Some(Err(error)) => Answer::Reply(error_reply(&error.to_string())),
+            None => Answer::Reply(error_reply(BROKEN)),
+        }
+    }
+}
+
 /// An index with the front of its queue. Call [`SearchJob::run`] on any thread, and give the job back to its node.
 #[derive(Debug)]
 pub struct SearchJob {
@@ -127,11 +147,17 @@ pub struct SearchJob {
     pub(super) figures: Figures,
     /// True if the index has work that only makes queries faster.
     pub(super) needs_tending: bool,
+    /// The only work of a job that belongs to no worker.
+    pub(super) join: Option<Box<Join>>,
 }
 
 impl SearchJob {
     /// Works for a few milliseconds, or until the end of one long query.
     pub fn run(&mut self) {
+        if let Some(mut join) = self.join.take() {
+            let ran = guard::catch(|| join.run(&self.definition)).ok();
+            return (self.answers).push((join.ticket, Answer::of(ran, join.query)));
+        }
         let index = self.index.take().filter(|_| !self.is_last);
         let Some(mut index) = index else {
             return self.tasks.clear();
@@ -185,13 +211,7 @@ impl SearchJob {
             } else if let Some((time_ms, Task::Query(ticket, mut query))) = self.tasks.pop_front() {
                 let ran = guard::catch(|| run_query(index, &self.definition, time_ms, &mut query));
                 steps = steps.saturating_add(QUERY_STEPS.max(query.budget.steps_taken()));
-                let answer = match ran {
-                    Ok(Ok((_, Some(cursor)))) => Answer::Cursor(cursor, query),
-                    Ok(Ok((reply, None))) => Answer::Reply(reply),
-                    Ok(Err(error)) => Answer::Reply(error_reply(&error.to_string())),
-                    Err(_) => Answer::Reply(error_reply(BROKEN)),
-                };
-                self.answers.push((ticket, answer));
+                self.answers.push((ticket, Answer::of(ran.ok(), query)));
             }
         }
         steps
@@ -203,19 +223,41 @@ fn run_query(
     definition: &Definition,
     time_ms: u64,
     query: &mut Query,
-) -> Result<(Vec<u8>, Option<Cursor>), Error> {
+) -> Outcome {
     let (mut reply, budget) = (Vec::new(), &mut query.budget);
     let out = &mut Encoder::new(&mut reply, query.protocol);
     if query.args.is_empty() {
-        search::write_info(definition, &index.figures(), None, out);
+        write_figures(
+            definition,
+            query.portion.as_deref(),
+            (&index.figures(), None),
+            out,
+        );
         return Ok((reply, None));
     }
     let args = Vec::from_iter(query.args.iter().map(Vec::as_slice));
     let request = Request::parse(definition, &args, budget)?;
-    let keeps = None;
+    let filter = query.portion.as_deref().and_then(Portion::filter);
+    let keeps = filter.as_ref().map(|it| it as &dyn Fn(&[u8]) -> bool);
     let part = index.run(&request, Scope { time_ms, keeps }, budget)?;
+    if let Some(portion) = &query.portion {
+        return Ok((portion.reply(&part), None));
+    }
     let cursor = request.finish(vec![part], budget, out)?;
     Ok((reply, cursor))
+}
+
+/// Writes the reply to FT.INFO, or this shard's share of it.
+pub(crate) fn write_figures(
+    definition: &Definition,
+    portion: Option<&Portion>,
+    (figures, built): (&Figures, Option<f64>),
+    out: &mut Encoder<'_>,
+) {
+    match portion {
+        Some(portion) => out.raw(&portion.reply(&(figures, built))),
+        None => search::write_info(definition, figures, built, out),
+    }
 }
 
 pub(super) fn error_reply(text: &str) -> Vec<u8> {

@@ -10,21 +10,26 @@
 //! | `workers` | the queue of each index |
 //! | `job` | the work on a thread |
 //! | `room` | unloads an index that the node's memory cannot hold |
+//! | `share`, `join` | the part of one shard in an answer; the reply that the client's node makes of all |
 //! | `document` | reads an entry for an index |
 
 mod catalogue;
 mod document;
 mod job;
+mod join;
 mod room;
+mod share;
 mod workers;
 
 use std::cell::RefCell;
 
 pub(crate) use self::catalogue::{Catalogue, IndexName, encode_definition};
 pub(crate) use self::document::{covers, is_path};
-pub(crate) use self::job::Query;
+pub(crate) use self::job::{Query, write_figures};
 pub use self::job::{QueryTicket, SearchJob};
 pub(crate) use self::room::UNLOADED;
+pub(crate) use self::share::Portion;
+pub use self::share::{ONE_SHARD_ONLY, Share};
 pub(crate) use self::workers::Workers;
 pub use self::workers::{IndexStatus, IndexTotals};
 

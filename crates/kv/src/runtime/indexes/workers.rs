@@ -8,10 +8,12 @@ use std::sync::Arc;
 
 use resp::Encoder;
 use search::{Budget, Cursors, Definition, Figures, Index};
+use shards::SlotSet;
 
 use super::catalogue::IndexName;
 use super::document::covers;
 use super::job::{Answer, BROKEN, Build, Query, QueryTicket, SearchJob, Task, error_reply};
+use super::join::Join;
 use super::room::{Room, UNLOADED};
 use crate::data::Key;
 use crate::runtime::State;
@@ -22,6 +24,9 @@ const TURN_KEYS_MAX: usize = 4_096;
 
 /// The most tasks in one job.
 const JOB_TASKS_MAX: usize = 64;
+
+/// The worker of a [`Join`]. The real ones count from 1.
+const NO_WORKER: u64 = 0;
 
 /// The state of one index at this node.
 #[derive(Clone, Debug)]
@@ -59,6 +64,12 @@ pub(crate) struct Workers {
     count: u64,
     /// The query of the last read, until the gateway takes it.
     pub(crate) asked: Option<Asked>,
+    /// The slots that a relay wants of the next read.
+    pub(crate) wanted: Option<SlotSet>,
+    /// The slots that queries have missed because of loans, until the gateway recalls them.
+    pub(crate) missed: SlotSet,
+    /// The queries of this node's clients for which all shards have answered.
+    joins: Vec<Join>,
     pub(crate) cursors: Cursors,
     room: Room,
     /// True if a job has ended since the last sample of the memory.
@@ -94,13 +105,18 @@ impl Workers {
     /// Returns false if no call has anything to do.
     #[inline]
     pub(crate) fn are_needed(&self, state: &State) -> bool {
-        !self.all.is_empty() || state.indexes.catalogue.is_changed.get() || !self.cursors.is_empty()
+        !self.all.is_empty()
+            || state.indexes.catalogue.is_changed.get()
+            || !self.cursors.is_empty()
+            || !self.joins.is_empty()
     }
 
     /// Returns true if [`Workers::take_jobs`] should be called again at once.
     pub(crate) fn has_work(&self, state: &State) -> bool {
         let has_noted = |number| state.database(number).noted().len() > 0;
-        !self.woken.is_empty() || (!self.all.is_empty() && (0..DATABASE_COUNT).any(has_noted))
+        !self.woken.is_empty()
+            || !self.joins.is_empty()
+            || (!self.all.is_empty() && (0..DATABASE_COUNT).any(has_noted))
     }
 
     /// Starts and retires workers, so that they match the definitions and the databases.
@@ -192,6 +208,19 @@ impl Workers {
         Some(ticket)
     }
 
+    /// Adds a query whose shares a relay has collected.
+    pub(crate) fn queue_join(&mut self, query: Query, shares: Vec<u8>) -> QueryTicket {
+        self.count += 1;
+        let (worker, number) = (NO_WORKER, self.count);
+        let ticket = QueryTicket { worker, number };
+        self.joins.push(Join {
+            ticket,
+            query,
+            shares,
+        });
+        ticket
+    }
+
     /// Makes a job of each index that has work. It drops the queries that nobody waits for.
     pub(crate) fn take_jobs(
         &mut self,
@@ -199,6 +228,12 @@ impl Workers {
         is_wanted: &dyn Fn(QueryTicket) -> bool,
         (jobs, answers): (&mut Vec<SearchJob>, &mut Vec<(QueryTicket, Vec<u8>)>),
     ) {
+        for join in self.joins.drain(..).filter(|it| is_wanted(it.ticket)) {
+            match join.definition(state) {
+                Ok(definition) => jobs.push(join.into_job(definition)),
+                Err(error) => answers.push((join.ticket, error_reply(error))),
+            }
+        }
         // A paused write may have changed a key in part.
         if !state.is_paused() && !state.is_in_transaction() {
             self.align(state);
@@ -230,6 +265,19 @@ impl Workers {
         (mut job, now_ms): (SearchJob, u64),
         answers: &mut Vec<(QueryTicket, Vec<u8>)>,
     ) {
+        for (ticket, answer) in job.answers.drain(..) {
+            let reply = match answer {
+                Answer::Reply(reply) => reply,
+                Answer::Cursor(cursor, query) => {
+                    let index = IndexName::new(query.database, &job.definition.name);
+                    let mut reply = Vec::new();
+                    let out = &mut Encoder::new(&mut reply, query.protocol);
+                    (self.cursors).open(cursor, index.as_bytes(), (now_ms, query.seed), out);
+                    reply
+                }
+            };
+            answers.push((ticket, reply));
+        }
         let Some(worker) = self.all.get_mut(&job.worker) else {
             return;
         };
@@ -243,18 +291,6 @@ impl Workers {
         worker.place = job.index.map_or(Place::Lost, Place::Here);
         (worker.figures, worker.needs_tending) = (job.figures, job.needs_tending);
         self.woken.insert(job.worker);
-        for (ticket, answer) in job.answers.drain(..) {
-            let reply = match answer {
-                Answer::Reply(reply) => reply,
-                Answer::Cursor(cursor, query) => {
-                    let (mut reply, index) = (Vec::new(), worker.name.as_bytes());
-                    let out = &mut Encoder::new(&mut reply, query.protocol);
-                    self.cursors.open(cursor, index, (now_ms, query.seed), out);
-                    reply
-                }
-            };
-            answers.push((ticket, reply));
-        }
         if let Some(bytes) = job.exceeded_bytes {
             self.unload(state, job.worker, bytes.saturating_mul(2));
         }
@@ -386,6 +422,7 @@ impl Worker {
             answers: Vec::new(),
             figures: Figures::default(),
             needs_tending: false,
+            join: None,
         })
     }
 

@@ -18,8 +18,8 @@ const SEND_US: u64 = 500_000;
 /// The wait for a first shard that is known to be silent.
 const SILENT_US: u64 = 500_000;
 
-const UNREACHED: &str = "CLUSTERDOWN the first shard does not answer, and only it changes users, functions and \
-    settings; nothing was changed";
+const UNREACHED: &str = "CLUSTERDOWN the first shard does not answer, and only it changes users, functions, \
+    settings and indexes; nothing was changed";
 
 const UNCONFIRMED: &str = "UNCERTAIN the first shard did not confirm the change in time, and it may or may not \
     take effect; repeat the command";
