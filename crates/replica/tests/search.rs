@@ -227,6 +227,27 @@ fn a_full_node_unloads_a_growing_index_until_it_fits() {
 }
 
 #[test]
+fn a_node_without_the_memory_for_one_document_answers_no_query_without_it() {
+    let (mut world, client) = indexed();
+    let now = world.local_now(client.node);
+    world
+        .replica(client.node)
+        .sample_memory(now, || MemorySample {
+            total_bytes: 1 << 30,
+            free_bytes: 20 << 20,
+            resident_bytes: 0,
+            reserve_bytes: Some(1 << 20),
+        });
+    let tags = Vec::from_iter((0..100_000).map(|it| format!("{it:x}"))).join(",");
+    let reply = ask(
+        &mut world,
+        client,
+        &format!("HSET doc:2 kind {tags};{FIND}"),
+    );
+    assert!(reply.starts_with("1;-OOM this node lacks"), "{reply}");
+}
+
+#[test]
 fn a_script_cannot_search_and_a_silent_client_gets_no_answer() {
     let (mut world, client) = indexed();
     let reply = world.show(

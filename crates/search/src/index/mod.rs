@@ -76,6 +76,8 @@ pub struct Index {
     length_total: u64,
     /// The memory of documents, keys and errors.
     held_bytes: usize,
+    /// The limit of bytes that a document has exceeded since [`Index::take_exceeded_bytes`].
+    exceeded_bytes: Option<u64>,
 }
 
 #[derive(Debug)]
@@ -105,6 +107,7 @@ impl Index {
             failures: BTreeMap::new(),
             length_total: 0,
             held_bytes: 0,
+            exceeded_bytes: None,
         }
     }
 
@@ -164,6 +167,11 @@ impl Index {
         }
         shrink(&mut self.slots);
         self.fields.tend(self.slots.len(), left) || is_sparse(self)
+    }
+
+    /// Returns the limit of bytes for which a document has failed since the last call.
+    pub fn take_exceeded_bytes(&mut self) -> Option<u64> {
+        self.exceeded_bytes.take()
     }
 
     /// Takes time in proportion to the fields, not to the documents.
@@ -261,6 +269,9 @@ impl Index {
     }
 
     fn note_failure(&mut self, version: u64, key: &[u8], error: &Error) {
+        if let Error::Bytes(limit) = error {
+            self.exceeded_bytes = Some(*limit);
+        }
         let error = error.to_string();
         self.held_bytes += name_bytes(key) + heap_bytes(error.len());
         let name = (version, Name::from_slice(key));

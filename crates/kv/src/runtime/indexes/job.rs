@@ -198,17 +198,23 @@ impl SearchJob {
                     None
                 }
             };
+            let has_changed = change.is_some();
             if let Some((key, entry)) = change {
                 let document = entry.map(|it| Box::new(it) as Box<dyn Document>);
                 let mut budget = self.budget;
                 index.put(&key, document, *time_ms, &mut budget);
                 steps = steps.saturating_add(KEY_STEPS.max(budget.steps_taken()));
-                if self.is_short_of_memory && budget.bytes_left() == 0 {
-                    // Other nodes may have this document, so no query may run without it.
-                    self.exceeded_bytes = Some(self.budget.bytes_left());
-                    break;
-                }
-            } else if let Some((time_ms, Task::Query(ticket, mut query))) = self.tasks.pop_front() {
+            }
+            // Other nodes may have such a document, so no query may run without it.
+            self.exceeded_bytes = index
+                .take_exceeded_bytes()
+                .filter(|_| self.is_short_of_memory);
+            if self.exceeded_bytes.is_some() {
+                break;
+            }
+            if !has_changed
+                && let Some((time_ms, Task::Query(ticket, mut query))) = self.tasks.pop_front()
+            {
                 let ran = guard::catch(|| run_query(index, &self.definition, time_ms, &mut query));
                 steps = steps.saturating_add(QUERY_STEPS.max(query.budget.steps_taken()));
                 self.answers.push((ticket, Answer::of(ran.ok(), query)));
