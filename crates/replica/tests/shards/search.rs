@@ -437,6 +437,24 @@ fn the_shards_check_the_rights_of_the_user() {
 }
 
 #[test]
+fn info_shows_a_build_while_one_shard_builds() {
+    let mut shards = Shards::resting(2, 1);
+    let ([_, tag], plain) = (keys(&mut shards, "tag"), Plain::new(&mut shards, 1));
+    let words = Vec::from_iter((0..2_000).map(|it| format!("w{it}"))).join(",");
+    for n in 0..40 {
+        plain.ask(&mut shards, &format!("HSET doc:{{{tag}}}{n} body {words}"));
+    }
+    shards.group(2).node(1).search_jobs_left = 1;
+    assert_eq!(plain.ask(&mut shards, CREATE), "OK");
+    assert_eq!(info(&mut shards, plain, "indexing"), "1");
+    plain.send(&mut shards, "FT.SEARCH idx * LIMIT 0 0");
+    shards.run_ms(100);
+    shards.group(2).node(1).search_jobs_left = usize::MAX;
+    assert_eq!(plain.reply(&mut shards), "[40]");
+    assert_eq!(info(&mut shards, plain, "indexing"), "0");
+}
+
+#[test]
 fn writes_go_on_while_a_thread_has_the_shares() {
     let (mut shards, expected) = sharded(2, 1);
     let [plain, writer] = [(); 2].map(|()| Plain::new(&mut shards, 2));
