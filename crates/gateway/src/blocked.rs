@@ -41,7 +41,7 @@ pub(crate) struct BlockedClients {
     receipt: Vec<u8>,
     pub(crate) streams: StreamWaits,
     pub(crate) copies: CopyCounts,
-    queries: QueryWaits,
+    pub(crate) queries: QueryWaits,
     /// The deferred commands whose event is checked in each turn.
     polled: BTreeSet<ClientId>,
     deadlines: BTreeSet<(Deadline, ClientId)>,

@@ -3,6 +3,7 @@
 mod attached;
 mod broadcast;
 mod common;
+mod queries;
 mod relay;
 mod sequels;
 mod settings;

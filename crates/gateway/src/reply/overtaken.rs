@@ -4,7 +4,7 @@
 //! may have left when they run, and the store refuses them as it does on the direct port. Such a request has had no
 //! effect, so it goes back into the input, and the relay takes it.
 //!
-//! That is impossible for a transaction, whose queue is gone, and for a request with later ones in flight, which
+//! This is impossible for a transaction, whose queue is gone, and for a request with later ones in flight, which
 //! have run before it. These get `TRYAGAIN`.
 
 use group::entry::command::Command;
