@@ -282,7 +282,7 @@ fn argument(spec: &CommandSpec, name: &str) -> &'static str {
         (Group::Search, _, "alias") => "alias new LARGE",
         (Group::Search, _, "prefix" | "word") => "hash m# LARGE",
         (Group::Search, _, "field" | "attribute") => "$.a# $.b# $.c# LARGE",
-        (Group::Search, _, "field-type") => "TAG TEXT NUMERIC GEO",
+        (Group::Search, _, "field-type") => "TAG TEXT numeric GEO",
         (Group::Search, _, "language") => "german",
         (Group::Stream, _, "start") => "- - #",
         (Group::Stream, _, "end") => "+ + #",

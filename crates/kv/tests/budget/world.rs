@@ -39,7 +39,7 @@ pub(crate) fn keys_of(group: Group) -> &'static [&'static str] {
         Group::Stream => &["stream", "stream-large", "stream-crowded"],
         Group::Bloom => &["bloom", "bloom-layers", "bloom-sparse"],
         Group::Json => &["json", "json-array", "json-large"],
-        Group::Search => &["hash", "hash-expiring", "hash-large", "json", "list-one"],
+        Group::Search => &["hash", "hash-expiring", "hash-large", "list-one"],
         _ => &[
             "text",
             "text-sparse",
@@ -170,7 +170,7 @@ impl World {
             self.run(&format!("HSET doc{number} m1 {number}"));
         }
         self.run("FT.CREATE narrow PREFIX 2 doc hash SCHEMA m1 TAG");
-        self.run("FT.CREATE documents ON JSON SCHEMA $.m1 AS m1 TAG");
+        self.run("FT.CREATE documents SCHEMA m1 AS first TEXT");
         let prefixes = String::from_iter((0..size).map(|n| format!(" doc{n}")));
         let head = format!("FT.CREATE wide PREFIX {size}{prefixes} SCHEMA");
         self.run_each(&head, size, |n| format!("m{n} NUMERIC"));

@@ -40,11 +40,14 @@ impl LargeChange {
         has_field_times: bool,
     ) -> Option<Self> {
         let bytes = match value {
+            // COPY sends a filter's value too, and is not charged for a payload.
+            Value::Bloom(filter) if value.data_bytes() > PIECE_BYTES => {
+                filter.bits().stored_bytes()
+            }
             _ if value.data_bytes() <= WHOLE_BYTES_MAX => return None,
             Value::Json(_) => return None,
             Value::Stream(stream) if !has_settable_counters(stream) => return None,
             Value::String(string) => string.stored_bytes(),
-            Value::Bloom(filter) => filter.bits().stored_bytes(),
             _ => value.data_bytes(),
         };
         Some(LargeChange {
