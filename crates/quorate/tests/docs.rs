@@ -324,9 +324,14 @@ impl Terminal<'_> {
             }
             self.await_servers();
         } else if language == "python" {
-            // The manual has one such block, and `tests/apps/run --mirror` runs it.
-            assert!(lines.contains(&"import sqlite3"), "no test runs {lines:?}");
+            // `tests/apps/run --mirror` runs one such block, and `tests/search-clients/run` the other.
+            let is_agent = lines.contains(&"saver.setup()");
+            assert!(
+                is_agent || lines.contains(&"import sqlite3"),
+                "no test runs {lines:?}"
+            );
             assert!(read(LONG).contains("tests/apps/run --mirror"));
+            assert!(read(CI).contains("tests/search-clients/run --quick"));
         } else if lines.first().is_some_and(|line| line.starts_with("> ")) {
             self.replay(lines);
         } else {
