@@ -1,7 +1,7 @@
 """Embeds short English texts: `embed.py FOLDER COUNT`.
 
 FOLDER/embeddings.f32 then has at least COUNT rows of 384 floats. A later call continues that file.
-The texts are the words of Princeton University's WordNet 3.0, and all runs of three words in its definitions and examples.
+The texts are the words of Princeton University's WordNet 3.0, and all runs of two or three words in its definitions and examples.
 """
 
 import random
@@ -42,7 +42,8 @@ def texts(folder: Path) -> list[str]:
         for line in (folder / f"data.{part}").read_text().splitlines():
             for sentence in line.partition(" | ")[2].lower().split(";"):
                 words = re.findall(r"[a-z0-9'-]+", sentence)
-                found.update(" ".join(words[start : start + 3]) for start in range(len(words) - 2))
+                for length in (2, 3):
+                    found.update(" ".join(words[start : start + length]) for start in range(len(words) - length + 1))
     ordered = sorted(found)
     random.Random(0).shuffle(ordered)
     return ordered
