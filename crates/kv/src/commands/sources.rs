@@ -5,10 +5,10 @@ use shards::{SlotRange, SlotSet};
 
 use super::{dump, functions};
 use crate::data::{Key, KeyEvent, Position};
+use crate::runtime::json_path::RULES_LEVEL;
 use crate::runtime::{DatabaseChange, ReadContext, State, WriteContext};
 use crate::syntax::{errors, or_reply, parse_integer};
 use crate::system::{DATABASE_COUNT, Link, Phase, Progress, Slots, Source, tables};
-use crate::types::json::RULES_LEVEL;
 use crate::work::meter;
 
 /// The lowest feature level at which a cluster can follow.

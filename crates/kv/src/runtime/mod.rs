@@ -15,6 +15,8 @@
 //! | `scripts`, `users` | running scripts and access rules, which can name any row |
 //! | `changes` | each write as commands for replicas that run Redis |
 //! | `feeds` | each change as an entry of the streams that are change feeds |
+//! | `indexes` | the search indexes |
+//! | `json_path` | paths into JSON documents, for commands and indexes |
 //! | `waits`, `trace` | the queues of waiting clients; the inner steps of a command |
 //!
 //! These parts form one layer because they name each other. A row holds a handler, a handler gets
@@ -29,6 +31,7 @@ mod feeds;
 mod following;
 pub(crate) mod indexes;
 mod journal;
+pub(crate) mod json_path;
 pub(crate) mod loans;
 mod memory;
 pub mod routing;

@@ -4,7 +4,7 @@ use search::{Budget, Definition, Document, Error, Item, Path, Source};
 
 use crate::data::values::json::{Children, Json, Stop};
 use crate::data::{Entry, EntryRef, HashValue, JsonValue, Value, entry_bytes};
-use crate::types::json::Selector;
+use crate::runtime::json_path::Selector;
 use crate::work::{Meter, Resource, meter};
 
 /// Returns true if an index has the type and the prefix of an entry.

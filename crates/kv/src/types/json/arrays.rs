@@ -5,10 +5,10 @@ use resp::Encoder;
 use super::draft::Action;
 use super::edit::{Change, Order, Progress, Round};
 use super::job::{self, NOT_AN_ARRAY, or_stop};
-use super::path::{Path, clamp_index};
 use super::reply::{Part, Style};
 use crate::data::values::json::{Array, ChildKey, Json, Stop};
 use crate::runtime::WriteContext;
+use crate::runtime::json_path::{Path, clamp_index};
 use crate::syntax::{errors, parse_integer};
 
 /// Describes a command on the arrays at a path.

@@ -7,10 +7,10 @@ use std::ops::Range;
 
 use super::effects::Effects;
 use super::job;
-use super::rules::Rules;
 use crate::data::values::json::{ChildKey, Json, Stop, Text};
 use crate::data::{DataType, JsonValue, KeyEvent};
 use crate::runtime::WriteContext;
+use crate::runtime::json_path::Rules;
 use crate::work::meter;
 
 /// A change of one value.

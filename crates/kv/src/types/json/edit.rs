@@ -7,13 +7,12 @@ use resp::Encoder;
 
 use super::draft::{Action, Draft};
 use super::job::{self, NO_KEY, Values};
-use super::path::{Path, Search, Segment};
 use super::reply::{Part, Reply};
-use super::rules::Rules;
 use crate::data::values::json::{
     ChildKey, DEPTH_MAX, DOCUMENT_BYTES_MAX, Format, Json, Place, Stop, TOO_LARGE,
 };
 use crate::runtime::WriteContext;
+use crate::runtime::json_path::{Path, Rules, Search, Segment};
 use crate::work::{Quantum, meter};
 
 /// The order in which matches are changed.

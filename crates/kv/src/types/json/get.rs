@@ -3,11 +3,10 @@
 use resp::{Encoder, Protocol};
 
 use super::job::{self, Document, NO_PATH, or_stop};
-use super::path::{Path, Search};
 use super::reply::{Part, Reply, Style};
-use super::rules::Rules;
 use crate::data::values::json::{Array, Format, Json, ObjectBuilder, Stop, Text};
 use crate::runtime::ReadContext;
+use crate::runtime::json_path::{Path, Rules, Search};
 use crate::syntax::errors;
 use crate::work::meter;
 

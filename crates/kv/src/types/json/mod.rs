@@ -1,6 +1,6 @@
 //! The `JSON.*` commands, with the replies of RedisJSON 8.8.
 //!
-//! A command is a series of jobs: parse the values, search the [`path`], [`edit`] the matches, and
+//! A command is a series of jobs: parse the values, search the [path](crate::runtime::json_path), [`edit`] the matches, and
 //! [`reply`]. Each job keeps its position, so the command can pause anywhere: see [`job`].
 //!
 //! A write changes a [`draft`] of the document, and stores it at the end. So an error has no effect.
@@ -11,15 +11,10 @@ mod edit;
 mod effects;
 mod get;
 mod job;
-mod path;
 mod read;
 mod reply;
 mod rows;
-mod rules;
 mod scalars;
-mod selector;
 mod set;
 
 pub(crate) use self::rows::ROWS;
-pub(crate) use self::rules::RULES_LEVEL;
-pub(crate) use self::selector::Selector;

@@ -3,10 +3,10 @@
 use resp::{Encoder, Protocol};
 
 use super::job::{self, Document, EXPECTED_STRING, NO_KEY, NO_PATH, NOT_AN_ARRAY, Values, or_stop};
-use super::path::{Path, Search, clamp_index};
 use super::reply::{Part, Reply};
 use crate::data::values::json::{Format, Json, Stop};
 use crate::runtime::ReadContext;
+use crate::runtime::json_path::{Path, Search, clamp_index};
 use crate::syntax::errors;
 use crate::work::{Quantum, meter};
 

@@ -5,13 +5,12 @@ use resp::{Encoder, Protocol};
 use super::draft::Action;
 use super::edit::{Change, Order, Progress, Round, Update};
 use super::job::{self, EXPECTED_STRING, or_stop};
-use super::path::Path;
 use super::reply::{self, Part};
-use super::rules::{Rules, VERSION_8_8};
 use crate::data::values::json::{
     Array, ChildKey, DOCUMENT_BYTES_MAX, Format, Json, Printer, Stop, TOO_LARGE,
 };
 use crate::runtime::WriteContext;
+use crate::runtime::json_path::{Path, Rules, VERSION_8_8};
 use crate::work::meter;
 
 /// `JSON.TOGGLE key path`

@@ -7,10 +7,10 @@ use resp::Encoder;
 use super::draft::{Action, Draft};
 use super::edit::{Edit, Order, Progress, Targets, Update};
 use super::job::{self, NO_KEY, Values, or_stop};
-use super::path::{Path, Segment};
 use super::reply::Part;
 use crate::data::values::json::{Array, ChildKey, Children, Json, Object, Place, Stop};
 use crate::runtime::WriteContext;
+use crate::runtime::json_path::{Path, Segment};
 use crate::syntax::errors;
 use crate::work::{Quantum, meter};
 

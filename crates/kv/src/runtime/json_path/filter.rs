@@ -6,9 +6,9 @@ use smallvec::smallvec;
 
 use super::Segment;
 use super::pattern::Pattern;
+use super::rules::{Rules, VERSION_8_8};
 use super::search::{Found, Search};
 use crate::data::values::json::{Json, Stop};
-use crate::types::json::rules::{Rules, VERSION_8_8};
 use crate::work::{Quantum, meter};
 
 /// The most steps of testing one value, about a third of a second. A test cannot pause.
@@ -18,7 +18,7 @@ const TOO_LONG: &str = "ERR a filter in the path took more than 10000000 steps f
     and nothing was changed; use a simpler filter";
 
 #[derive(Debug)]
-pub(in crate::types::json) enum Filter {
+pub(crate) enum Filter {
     /// `a && b || c`
     AnyOfAll(Vec<Vec<Filter>>),
     Exists(Term),
@@ -29,7 +29,7 @@ pub(in crate::types::json) enum Filter {
 }
 
 #[derive(Debug)]
-pub(in crate::types::json) enum Term {
+pub(crate) enum Term {
     Literal(Json),
     /// A path from `@`.
     Current(Vec<Segment>),
@@ -38,7 +38,7 @@ pub(in crate::types::json) enum Term {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::types::json) enum Operator {
+pub(crate) enum Operator {
     Equal,
     NotEqual,
     Less,

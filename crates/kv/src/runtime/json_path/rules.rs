@@ -10,10 +10,10 @@ use crate::runtime::State;
 pub(crate) const RULES_LEVEL: u32 = 6;
 
 /// The version of RedisJSON 8.8, whose replies Quorate gives.
-pub(super) const VERSION_8_8: u32 = 80_800;
+pub(crate) const VERSION_8_8: u32 = 80_800;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Rules {
+pub(crate) enum Rules {
     /// The rules with which logs of feature level 5 replay.
     Level5,
     #[default]
@@ -23,7 +23,7 @@ pub(super) enum Rules {
 }
 
 impl Rules {
-    pub(super) fn of(state: &State) -> Rules {
+    pub(crate) fn of(state: &State) -> Rules {
         match state.feature_level() {
             ..RULES_LEVEL => Rules::Level5,
             _ if state.repeats_redis() => Rules::Source(state.source_json_version()),
@@ -31,18 +31,18 @@ impl Rules {
         }
     }
 
-    pub(super) fn is_source(self) -> bool {
+    pub(crate) fn is_source(self) -> bool {
         matches!(self, Rules::Source(_))
     }
 
     /// Returns true if JSON.DEL deletes a document that has lost its last child.
-    pub(super) fn deletes_emptied(self) -> Result<bool, Stop> {
+    pub(crate) fn deletes_emptied(self) -> Result<bool, Stop> {
         self.require(|_| true, "deleting the last child of a document")?;
         Ok(!matches!(self, Rules::Source(Some(..80_000))))
     }
 
     /// Fails for a source, unless `agrees` accepts its version. `subject` names the difference.
-    pub(super) fn require(self, agrees: fn(u32) -> bool, subject: &str) -> Result<(), Stop> {
+    pub(crate) fn require(self, agrees: fn(u32) -> bool, subject: &str) -> Result<(), Stop> {
         let version = match self {
             Rules::Source(Some(version)) if !agrees(version) => version.to_string(),
             Rules::Source(None) => "unknown, since neither INFO nor a file has named it".to_owned(),

@@ -2,9 +2,9 @@
 
 use smallvec::SmallVec;
 
+use super::rules::Rules;
 use super::{Segment, clamp_index};
 use crate::data::values::json::{ChildKey, Children, Json, Place, Stop};
-use crate::types::json::rules::Rules;
 use crate::work::{Quantum, meter};
 
 /// The bytes counted for a match, and for the command's notes about it.
@@ -16,15 +16,15 @@ const STEP_BYTES: usize = 16;
 /// The matches of a filter's operand that cost no bytes. They are dropped after each test.
 const FREE_OPERAND_COUNT: usize = 4_096;
 
-pub(in crate::types::json) type Found = SmallVec<[Json; 1]>;
+pub(crate) type Found = SmallVec<[Json; 1]>;
 
 /// One search. Each call must get the same document and path.
 #[derive(Debug, Default)]
-pub(in crate::types::json) struct Search {
+pub(crate) struct Search {
     /// The matches. A value that the path selects twice is there twice.
-    pub(in crate::types::json) found: Found,
+    pub(crate) found: Found,
     /// The place of each match, after [`Search::run_with_places`].
-    pub(in crate::types::json) places: SmallVec<[Place; 1]>,
+    pub(crate) places: SmallVec<[Place; 1]>,
     has_begun: bool,
     keeps_places: bool,
     is_in_filter: bool,
@@ -47,7 +47,7 @@ struct Frame {
 }
 
 impl Search {
-    pub(in crate::types::json) fn run(
+    pub(crate) fn run(
         &mut self,
         root: &Json,
         path: &[Segment],
@@ -56,7 +56,7 @@ impl Search {
         self.run_from(root, path, root, quantum)
     }
 
-    pub(in crate::types::json) fn run_with_places(
+    pub(crate) fn run_with_places(
         &mut self,
         root: &Json,
         path: &[Segment],

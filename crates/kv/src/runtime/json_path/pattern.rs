@@ -5,8 +5,8 @@
 
 use regex_lite::Regex;
 
+use super::rules::Rules;
 use crate::data::values::json::{Stop, Text};
-use crate::types::json::rules::Rules;
 use crate::work::meter;
 
 /// The largest [`size_of_expanded`].
@@ -22,7 +22,7 @@ const TOO_LARGE: &str = "ERR a regular expression in the path is too large; \
     use a shorter one, or smaller counts in braces";
 
 #[derive(Debug)]
-pub(in crate::types::json) struct Pattern {
+pub(crate) struct Pattern {
     /// An invalid expression matches nothing, as in RedisJSON.
     regex: Option<Regex>,
     size: usize,

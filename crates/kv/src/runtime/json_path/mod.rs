@@ -8,25 +8,28 @@
 mod filter;
 mod parse;
 mod pattern;
+mod rules;
 mod search;
+mod selector;
 
 use smallvec::SmallVec;
 
 use self::filter::Filter;
-use super::rules::Rules;
 use crate::data::values::json::Text;
 
-pub(super) use self::search::Search;
+pub(crate) use self::rules::{RULES_LEVEL, Rules, VERSION_8_8};
+pub(crate) use self::search::Search;
+pub(crate) use self::selector::Selector;
 
 #[derive(Debug)]
-pub(super) struct Path {
-    pub(super) is_legacy: bool,
-    pub(super) segments: Vec<Segment>,
+pub(crate) struct Path {
+    pub(crate) is_legacy: bool,
+    pub(crate) segments: Vec<Segment>,
 }
 
 /// A part of a path. It selects values below each value that the earlier parts have selected.
 #[derive(Debug)]
-pub(super) enum Segment {
+pub(crate) enum Segment {
     /// `.a` or `['a','b']`
     Names(SmallVec<[Text; 1]>),
     /// `[0,-1]`
@@ -42,16 +45,16 @@ pub(super) enum Segment {
 }
 
 impl Path {
-    pub(super) fn is_legacy(text: &[u8]) -> bool {
+    pub(crate) fn is_legacy(text: &[u8]) -> bool {
         !matches!(text, [b'$'] | [b'$', b'.' | b'[', ..])
     }
 
-    pub(super) fn is_root(&self) -> bool {
+    pub(crate) fn is_root(&self) -> bool {
         self.segments.is_empty()
     }
 
     /// Returns true if the path names one place, whatever the document.
-    pub(super) fn is_static(&self) -> bool {
+    pub(crate) fn is_static(&self) -> bool {
         self.segments.iter().all(|segment| match segment {
             Segment::Names(names) => names.len() == 1,
             Segment::Indexes(indexes) => indexes.len() == 1,
@@ -61,7 +64,7 @@ impl Path {
 }
 
 /// Resolves an index that counts from the end if it is negative. The result is in `0..=length`.
-pub(super) fn clamp_index(index: i64, length: usize) -> usize {
+pub(crate) fn clamp_index(index: i64, length: usize) -> usize {
     let distance = usize::try_from(index.unsigned_abs()).unwrap_or(usize::MAX);
     match index {
         0.. => distance.min(length),

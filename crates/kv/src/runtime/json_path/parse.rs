@@ -4,10 +4,10 @@ use smallvec::smallvec;
 
 use super::filter::{Filter, Operator, Term};
 use super::pattern::Pattern;
+use super::rules::Rules;
 use super::{Path, Segment};
 use crate::data::values::json::{Json, NOT_UTF8, Stop, Text, unescape};
 use crate::runtime::State;
-use crate::types::json::rules::Rules;
 use crate::work::meter;
 
 const PATH_BYTES_MAX: usize = 64 << 10;
@@ -28,11 +28,11 @@ const OPERATORS: [(&str, Operator); 6] = [
 ];
 
 impl Path {
-    pub(in crate::types::json) fn parse(state: &State, text: &[u8]) -> Result<Path, Stop> {
+    pub(crate) fn parse(state: &State, text: &[u8]) -> Result<Path, Stop> {
         Path::parse_by(Rules::of(state), text)
     }
 
-    pub(in crate::types::json) fn parse_by(rules: Rules, text: &[u8]) -> Result<Path, Stop> {
+    pub(crate) fn parse_by(rules: Rules, text: &[u8]) -> Result<Path, Stop> {
         if text.len() > PATH_BYTES_MAX {
             return Err("ERR a path may have at most 65536 bytes".into());
         }
@@ -61,10 +61,7 @@ impl Path {
     }
 
     /// Parses an optional argument. The default is the root, as a legacy path.
-    pub(in crate::types::json) fn parse_or_root(
-        state: &State,
-        text: Option<&&[u8]>,
-    ) -> Result<Path, Stop> {
+    pub(crate) fn parse_or_root(state: &State, text: Option<&&[u8]>) -> Result<Path, Stop> {
         Path::parse(state, text.copied().unwrap_or(b"."))
     }
 }

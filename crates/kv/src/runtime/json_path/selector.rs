@@ -1,7 +1,7 @@
 //! A JSON path for the search indexes, which use it outside of any command.
 
-use super::path::{Path, Search};
 use super::rules::Rules;
+use super::{Path, Search};
 use crate::data::values::json::{Json, Stop};
 use crate::work::Quantum;
 
