@@ -376,14 +376,24 @@ canaries! {
     ReadNotConfirmed = 90;
     /// The confirmation of a read overlooks a key that came and went.
     ConfirmationOverlooksAbsentKey = 90;
+    /// A key that arrives with its slot is not noted for the search indexes.
+    ArrivalNotIndexed = 91;
+    /// The first shard shows a borrowed key in its part of a query.
+    BorrowedKeySearched = 91;
     /// An undo does not note its keys for the search indexes.
     UndoNotIndexed = 92;
+    /// A search index drops the changes that arrive during its build.
+    BuildLosesWrite = 92;
+    /// A query overtakes the changes before it in the queue of its index.
+    QueryOvertakesChanges = 92;
+    /// A search index keeps a key that has expired.
+    ExpiredDocumentFound = 92;
 }
 
 impl Canary {
     /// Returns true if it shows only in a cluster with several shards.
     pub fn needs_shards(self) -> bool {
-        (83..=90).contains(&self.row())
+        (83..=91).contains(&self.row())
     }
 }
 

@@ -317,7 +317,12 @@ impl Focus {
             Canary::RestoreCutsLate => {
                 Focus::new(20, &[Archive, Nodes(3), ShortLogs]).caught_by("archive_restore")
             }
-            Canary::UndoNotIndexed => Focus::new(20, &[Searches, BusyClients]).caught_by("search"),
+            Canary::UndoNotIndexed
+            | Canary::BuildLosesWrite
+            | Canary::QueryOvertakesChanges
+            | Canary::ExpiredDocumentFound => {
+                Focus::new(20, &[Searches, BusyClients]).caught_by("search")
+            }
             _ => Focus::among_shards(canary),
         }
     }
@@ -390,6 +395,15 @@ impl Focus {
             Canary::NewHomeIgnoresLoans => (
                 &[CalmLoans, With(F::ShardRestored), With(F::StruckInMove)],
                 None,
+            ),
+            Canary::ArrivalNotIndexed | Canary::BorrowedKeySearched => (
+                &[
+                    CalmLoans,
+                    Searches,
+                    Without(F::ShardLost),
+                    Without(F::ShardRestored),
+                ],
+                Some("search"),
             ),
             _ => return Focus::NONE,
         };

@@ -8,7 +8,7 @@
 //! |---|---|---|
 //! | `owners` | one owner of a slot, one server of a key, hand-over | every committed entry |
 //! | `keyspace` | whole keyspace, watch | end of the run |
-//! | `queues`, `deliveries`, `users`, `feed`, `bank`, `replacement` | the same names | end of the run |
+//! | `queues`, `deliveries`, `users`, `feed`, `bank`, `replacement`, `searches` | the same names | end of the run |
 //! | `follower`, `contents` | none: they replay a shard's committed log, and read its keys | |
 
 pub mod bank;
@@ -20,6 +20,7 @@ pub mod keyspace;
 mod owners;
 pub mod queues;
 pub mod replacement;
+pub mod searches;
 pub mod users;
 
 use crate::history::{History, Operation, Outcome, Reply};

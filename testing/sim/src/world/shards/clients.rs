@@ -40,6 +40,8 @@ pub(super) enum Role {
     /// Changes a password, and tries the old one.
     Administrator,
     Operator,
+    /// Writes documents, and queries a search index.
+    Searcher,
 }
 
 #[derive(Debug)]
@@ -115,7 +117,7 @@ pub(super) fn is_plain(client: usize) -> bool {
 }
 
 impl Client {
-    pub(super) fn all(tag_count: usize) -> Vec<Client> {
+    pub(super) fn all(tag_count: usize, has_searchers: bool) -> Vec<Client> {
         use Role::*;
         let roles = [
             Worker,
@@ -144,7 +146,8 @@ impl Client {
             hops: 0,
             unsent: Vec::new(),
         };
-        roles.map(client).into()
+        let searchers = std::iter::repeat_n(Searcher, if has_searchers { 2 } else { 0 });
+        roles.into_iter().chain(searchers).map(client).collect()
     }
 
     pub(super) fn is_idle(&self) -> bool {

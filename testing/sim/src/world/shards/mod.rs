@@ -12,6 +12,7 @@
 //! | `loans` | requests on several slots, the acts that follow the steps of loans, and their end |
 //! | `pauses` | the errors that a relayed client must not get |
 //! | `feed` | a change feed across the shards |
+//! | `searches` | documents, and queries over all shards |
 //! | `links` | messages between shards |
 //! | `group` | one world as a shard |
 //! | `plan` | the options of a run |
@@ -29,6 +30,7 @@ mod phases;
 mod plan;
 mod replacement;
 mod requests;
+mod searches;
 mod workload;
 
 use crate::clients::dice::Dice;
@@ -120,7 +122,7 @@ pub(super) fn run(options: &RunOptions) -> RunReport {
     let points = plan.active_points();
     let mut cluster = Cluster {
         options: options.clone(),
-        clients: Client::all(plan.tags.len()),
+        clients: Client::all(plan.tags.len(), plan.has_searchers),
         plan,
         tape,
         queue: Queue::new(),

@@ -74,6 +74,9 @@ impl Cluster {
         for tag in 0..self.plan.tags.len() {
             self.insist(READER, tag, LAST_READS);
         }
+        if self.plan.has_searchers {
+            self.insist(READER, 0, &[judges::searches::QUERY]);
+        }
         let flushes = self.plan.ends_with_flush && self.plan.crossing_percent > 0;
         if !flushes {
             self.demand_service_without_first();
@@ -319,6 +322,7 @@ impl Cluster {
             judges::keyspace::check_watch(&records.modelled, op, watched_us, (owners, groups))?;
         }
         judges::deliveries::check(&records.others)?;
+        self.report.searches = judges::searches::check(&records.others, self.has_lost_shard())?;
         // A lost shard takes its notices and accounts along, and a restored one repeats old ones.
         if let Some(lost_us) = self.lost_us {
             judges::replacement::check(&records.modelled, lost_us)?;

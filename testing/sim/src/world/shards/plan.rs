@@ -54,6 +54,8 @@ pub(super) struct Plan {
     pub(super) ends_with_flush: bool,
     /// The time from which the operator creates a feed. At 0, that comes before the first shard.
     pub(super) feed_us: Option<u64>,
+    /// True if two more clients use a search index.
+    pub(super) has_searchers: bool,
     /// The points of `buggify` that may fire, in all groups.
     pub(super) points: Vec<Point>,
     rates_ppm: [u64; RATES.len()],
@@ -99,6 +101,7 @@ impl Plan {
             has_short_loans: pick(16, &[0, 1, 1]) == 1,
             ends_with_flush: pick(17, &[0, 0, 1]) == 1,
             feed_us: pick(14, &[0, 0, 1, 1_000_001]).checked_sub(1),
+            has_searchers: pick(18, &[0, 0, 1]) == 1,
             rates_ppm: std::array::from_fn(|index| pick(32 + index, RATES[index].1)),
         }
     }
@@ -154,6 +157,7 @@ pub(in crate::world) fn all_hold(conditions: &[Condition], seed: u64) -> bool {
         Condition::FinalFlush => plan.ends_with_flush,
         Condition::Consumers => plan.has_catcher,
         Condition::Feeds => plan.feed_us.is_some(),
+        Condition::Searches => plan.has_searchers,
         _ => false,
     })
 }

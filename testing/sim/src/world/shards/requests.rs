@@ -10,6 +10,7 @@
 //! | `F`, `G`, `B` | a hash whose fields expire, a stream with a consumer group, a long string | hand-over alone |
 //! | `b`, `z` | an account, and a key that is absent between operations | bank |
 //! | `q`, `p`, `j`, `k` | queues | queues |
+//! | `D`, `E` | hashes in a search index | searches |
 //!
 //! The counter `d` is in database 1.
 

@@ -26,7 +26,7 @@ impl Cluster {
         let role = self.clients[client].role;
         let mean_us = match role {
             Role::Operator => self.plan.operator_gap_us,
-            Role::Worker | Role::Borrower => self.plan.client_gap_us,
+            Role::Worker | Role::Borrower | Role::Searcher => self.plan.client_gap_us,
             Role::Administrator => 8 * self.plan.client_gap_us,
             _ => 3 * self.plan.client_gap_us,
         };
@@ -83,6 +83,7 @@ impl Cluster {
         let Some(mut dice) = dice.filter(|_| !clients.is_empty() && !self.is_healing) else {
             return;
         };
+        self.aim_query(&mut dice);
         // A client that first had to follow MOVED would miss the moment.
         let slot = self.plan.tags[tag].1;
         let is_involved = |group: &usize| {
@@ -177,6 +178,7 @@ impl Cluster {
                 let group = dice.pick(&self.listed());
                 self.ask_group(client, group, "ACL SETUSER u on resetpass >%", dice);
             }
+            Role::Searcher => self.search(client, tag, dice),
             Role::Catcher => {}
             Role::Operator => {
                 if let Some(next) = self.operate(dice) {
@@ -333,7 +335,13 @@ impl Cluster {
         self.begin_errand(client, owner, Some(tag), requests);
     }
 
-    fn ask_group(&mut self, client: usize, group: usize, template: &str, dice: &mut Dice) {
+    pub(super) fn ask_group(
+        &mut self,
+        client: usize,
+        group: usize,
+        template: &str,
+        dice: &mut Dice,
+    ) {
         let (place, request) = (self.node_of(group, dice), self.request(template, 0, dice));
         self.begin_errand(client, place, None, vec![request]);
     }
