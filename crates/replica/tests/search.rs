@@ -203,10 +203,16 @@ fn a_full_node_unloads_a_growing_index_until_it_fits() {
     // A finished index stays.
     (0..2).for_each(|_| sample(&mut world, 0));
     assert_eq!(ask(&mut world, client, FIND), "[1 doc:1]");
-    sample(&mut world, 1 << 29);
+    // The cluster takes new data again once its log has the node's room.
+    (0..2).for_each(|_| sample(&mut world, 1 << 29));
     // One job frees the old index, and one begins the new.
     world.node(client.node).search_jobs_left = 2;
-    ask(&mut world, client, "FT.ALTER i SCHEMA ADD more TAG");
+    let altered = ask(&mut world, client, "FT.ALTER i SCHEMA ADD more TAG");
+    assert_eq!(altered, "OK");
+    while world.replica(client.node).metrics().search_index_bytes < 2 << 20 {
+        world.node(client.node).search_jobs_left = 1;
+        world.settle();
+    }
     assert_eq!(
         world.replica(client.node).metrics().search_indexes_building,
         1
@@ -214,7 +220,8 @@ fn a_full_node_unloads_a_growing_index_until_it_fits() {
     send(&mut world, client, FIND);
     sample(&mut world, 0);
     world.node(client.node).search_jobs_left = usize::MAX;
-    assert!(replies(&mut world, client, 1).starts_with("-OOM this node lacks"));
+    let reply = replies(&mut world, client, 1);
+    assert!(reply.starts_with("-OOM this node lacks"), "{reply}");
     sample(&mut world, 4 << 20);
     let metrics = world.replica(client.node).metrics();
     assert_eq!(
@@ -238,13 +245,11 @@ fn a_node_without_the_memory_for_one_document_answers_no_query_without_it() {
             resident_bytes: 0,
             reserve_bytes: Some(1 << 20),
         });
-    let tags = Vec::from_iter((0..100_000).map(|it| format!("{it:x}"))).join(",");
-    let reply = ask(
-        &mut world,
-        client,
-        &format!("HSET doc:2 kind {tags};{FIND}"),
-    );
-    assert!(reply.starts_with("1;-OOM this node lacks"), "{reply}");
+    let script = "local tags = {} for i = 1, 200000 do tags[i] = i end \
+        return redis.call('hset', 'doc:2', 'kind', table.concat(tags, ','))";
+    assert_eq!(world.show(client, &["EVAL", script, "0"]), "1");
+    let reply = ask(&mut world, client, FIND);
+    assert!(reply.starts_with("-OOM this node lacks"), "{reply}");
 }
 
 #[test]
