@@ -16,7 +16,7 @@ from nodes import Failure, Process, fields, in_namespaces, request, wait_until
 HERE = Path(__file__).resolve().parent
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", HERE.parent / "target")).resolve()
 REDIS_PY = "8.2.1"
-# `quorate dev` serves clients on this port and the next two.
+# `quorate dev` serves clients on this port and the next ones, three for each shard.
 PORT = 7001
 SUITE_SECONDS_MAX = 900
 
@@ -77,24 +77,26 @@ def run_again_inside() -> None:
     shutil.rmtree(folder)
 
 
-def start_nodes(folder: Path) -> int:
-    """Returns the port of a follower. The caller is the first process of its namespaces, so the nodes end with it."""
+def start_nodes(folder: Path, shards: int = 1) -> int:
+    """Returns the port of a follower in the last shard. The caller is the first process of its namespaces, so the nodes end with it."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as any_socket:
         set_flags, up = 0x8914, 1
         fcntl.ioctl(any_socket, set_flags, struct.pack("16sH14x", b"lo", up))
     # redis-py's tests would otherwise take a cluster client, which goes to the leader.
-    flags = ["--port", PORT, "--data-dir", folder / "nodes", "--", "--redis-mode", "standalone"]
+    flags = ["--port", PORT, "--shards", shards, "--data-dir", folder / "nodes", "--", "--redis-mode", "standalone"]
     cluster = Process([find_program(), "dev", *flags], folder / "nodes.log")
-    port = wait_until("a leader", lambda: find_follower(cluster))
+    port = wait_until("a leader", lambda: find_follower(cluster, PORT + 3 * (shards - 1)))
     wait_until("the setting", lambda: fields(request(port, "INFO", "cluster")).get("cluster_enabled") == "0")
+    if shards > 1:
+        wait_until("the shards", lambda: fields(request(port, "CLUSTER", "INFO")).get("cluster_size") == str(shards))
     return port
 
 
-def find_follower(cluster: Process) -> int:
+def find_follower(cluster: Process, first_port: int) -> int:
     """Returns the port of a follower, or 0 while no node leads."""
     cluster.check("the cluster")
     try:
-        roles = {fields(request(port, "INFO", "raft")).get("raft_role"): port for port in range(PORT, PORT + 3)}
+        roles = {fields(request(port, "INFO", "raft")).get("raft_role"): port for port in range(first_port, first_port + 3)}
     except OSError:
         return 0
     return roles["follower"] if roles.keys() == {"leader", "follower"} else 0
