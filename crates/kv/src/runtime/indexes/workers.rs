@@ -58,6 +58,8 @@ pub(crate) struct Workers {
     all: BTreeMap<u64, Worker>,
     /// The workers that have not retired.
     current: BTreeMap<IndexName, u64>,
+    /// The databases that have definitions. Each turn checks these only.
+    databases: Vec<u8>,
     /// The workers that may need a job.
     woken: BTreeSet<u64>,
     /// The last number of a worker or a query.
@@ -106,6 +108,7 @@ impl Workers {
     #[inline]
     pub(crate) fn are_needed(&self, state: &State) -> bool {
         !self.all.is_empty()
+            || !self.databases.is_empty()
             || state.indexes.catalogue.is_changed.get()
             || !self.cursors.is_empty()
             || !self.joins.is_empty()
@@ -113,18 +116,15 @@ impl Workers {
 
     /// Returns true if [`Workers::take_jobs`] should be called again at once.
     pub(crate) fn has_work(&self, state: &State) -> bool {
-        let has_noted = |number| state.database(number).noted().len() > 0;
-        !self.woken.is_empty()
-            || !self.joins.is_empty()
-            || (!self.all.is_empty() && (0..DATABASE_COUNT).any(has_noted))
+        let has_noted = |number: &u8| state.database(*number).noted().len() > 0;
+        !self.woken.is_empty() || !self.joins.is_empty() || self.databases.iter().any(has_noted)
     }
 
     /// Starts and retires workers, so that they match the definitions and the databases.
     pub(crate) fn align(&mut self, state: &State) {
         let catalogue = &state.indexes.catalogue;
         let is_lost = |number| !state.database(number).noted().is_watching();
-        let has_lost = |number| is_lost(number) && self.of_database(number).next().is_some();
-        if !catalogue.is_changed.take() && !(0..DATABASE_COUNT).any(has_lost) {
+        if !catalogue.is_changed.take() && !self.databases.iter().any(|it| is_lost(*it)) {
             return;
         }
         for (name, id) in std::mem::take(&mut self.current) {
@@ -146,7 +146,11 @@ impl Workers {
                 self.start(state, name, definition);
             }
         }
+        self.databases.clear();
         for (number, prefixes) in (0..).zip(prefixes) {
+            if !prefixes.is_empty() {
+                self.databases.push(number);
+            }
             state.database(number).noted().watch(prefixes);
         }
     }
@@ -239,7 +243,12 @@ impl Workers {
             self.align(state);
             let is_slow = buggify::point(buggify::Point::OneNotedKeyPerTurn);
             let mut left = if is_slow { 1 } else { TURN_KEYS_MAX };
-            (0..DATABASE_COUNT).for_each(|number| left -= self.take_noted(state, number, left));
+            for at in 0..self.databases.len() {
+                left -= self.take_noted(state, self.databases[at], left);
+            }
+        }
+        if self.woken.is_empty() {
+            return;
         }
         let budget = self.room.budget(state);
         for id in std::mem::take(&mut self.woken) {
