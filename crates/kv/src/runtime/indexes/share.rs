@@ -99,8 +99,10 @@ impl Portion {
             }
         }
         portion.covered = portion.covered.without(&lent);
+        // Hiding costs a pass over all matches. The loans of a job queue must not slow other queries.
+        let has_borrowed = || loans.all().any(|(key, ..)| definition.covers(key));
         portion.hides_keys =
-            portion.covered != *shards.slots() || (shards.is_first() && loans.is_in_use());
+            portion.covered != *shards.slots() || (shards.is_first() && has_borrowed());
         (portion, lent)
     }
 
