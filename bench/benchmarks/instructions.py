@@ -1,7 +1,8 @@
-"""Counts the instructions of SET, GET and a script, and prints them beside the stored counts.
+"""Counts the instructions of SET, GET, HSET and a script, and prints them beside the stored counts.
 
 Three replicas run in one thread without I/O, under Valgrind, and 50 clients send to the leader. A count covers all three replicas. It
-does not depend on the machine's speed, so it shows a change of a few percent. No count makes this command fail.
+does not depend on the machine's speed, so it shows a change of a few percent. No count makes this command fail. The work of the search
+threads is not counted.
 
 QUORATE_INSTRUCTIONS names a program that is built already.
 """

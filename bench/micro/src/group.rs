@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use raft::{ClusterId, NodeId, Recovered};
 use replica::{
     ClientId, ClientInfo, Config, FeatureLevels, Now, Output, PeerInfo, PeerMessage, Replica,
+    SearchJob,
 };
 
 const NODES: u64 = 3;
@@ -14,6 +15,9 @@ pub(crate) struct Group {
     replicas: Vec<Replica>,
     output: Output,
     mail: VecDeque<(NodeId, NodeId, PeerMessage)>,
+    /// The jobs of search indexes with their replicas: those that wait for [`Group::run_searches`], and those behind it.
+    waiting_jobs: Vec<(usize, SearchJob)>,
+    done_jobs: Vec<(usize, SearchJob)>,
     clients: Vec<ClientId>,
     now: Now,
     reply_bytes: usize,
@@ -33,6 +37,8 @@ impl Group {
             replicas: (1..=NODES).map(start).collect(),
             output: Output::default(),
             mail: VecDeque::new(),
+            waiting_jobs: Vec::new(),
+            done_jobs: Vec::new(),
             clients: Vec::new(),
             now,
             reply_bytes: 0,
@@ -66,11 +72,21 @@ impl Group {
 
     /// Sends one request for each client, and returns the total bytes of the replies.
     pub(crate) fn exchange(&mut self, requests: &[Vec<u8>]) -> usize {
+        for (index, job) in self.done_jobs.drain(..) {
+            self.replicas[index].search_job_done(self.now, job);
+        }
         for (client, request) in self.clients.iter().zip(requests) {
             self.replicas[0].client_received(self.now, *client, request);
         }
         self.settle();
         std::mem::take(&mut self.reply_bytes)
+    }
+
+    /// Does the work of the search threads. Returns false if there was none. The next exchange takes the results.
+    pub(crate) fn run_searches(&mut self) -> bool {
+        self.waiting_jobs.iter_mut().for_each(|(_, job)| job.run());
+        self.done_jobs.append(&mut self.waiting_jobs);
+        !self.done_jobs.is_empty()
     }
 
     /// Runs all replicas until no messages remain.
@@ -96,6 +112,7 @@ impl Group {
         let messages = output.messages.drain(..);
         self.mail
             .extend(messages.map(|(to, message)| (from, to, message)));
+        (self.waiting_jobs).extend(output.searches.drain(..).map(|job| (index, job)));
         for client in output.flush.drain(..) {
             let bytes = replica.client_output(client).len();
             self.reply_bytes += bytes;

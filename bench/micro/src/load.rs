@@ -15,6 +15,8 @@ pub enum Command {
     Get,
     /// EVALSHA of a script that calls GET and SET.
     Script,
+    /// HSET of a hash's only field. The first one creates the key.
+    HashSet,
 }
 
 impl Command {
@@ -22,6 +24,10 @@ impl Command {
         match self {
             Command::Set => resp::encode_request(out, &[b"SET", key, VALUE]),
             Command::Get => resp::encode_request(out, &[b"GET", key]),
+            Command::HashSet => {
+                let key = [b"hash:", key].concat();
+                resp::encode_request(out, &[b"HSET", &key[..], b"f", VALUE]);
+            }
             Command::Script => {
                 resp::encode_request(out, &[b"EVALSHA", SCRIPT_SHA1, b"1", key, VALUE]);
             }
@@ -31,6 +37,7 @@ impl Command {
     fn reply_bytes(self) -> usize {
         match self {
             Command::Set | Command::Script => b"+OK\r\n".len(),
+            Command::HashSet => b":0\r\n".len(),
             Command::Get => b"$128\r\n\r\n".len() + VALUE.len(),
         }
     }
@@ -61,15 +68,32 @@ impl Load {
             requests: vec![Vec::new(); clients],
             expected_bytes: 0,
         };
-        for _ in 0..keys.div_ceil(clients * pipeline) {
-            load.prepare(Command::Set);
-            load.send();
-        }
+        load.fill(Command::Set);
         load
     }
 
-    /// Encodes one pipeline for each client.
+    /// Sends a command for every key.
+    pub fn fill(&mut self, command: Command) {
+        for _ in 0..self.keys.div_ceil(self.requests.len() * self.pipeline) {
+            self.prepare(command);
+            self.send();
+        }
+    }
+
+    /// Builds a search index over all hashes.
+    pub fn index_hashes(&mut self) {
+        let mut request = Vec::new();
+        let words: [&[u8]; 5] = [b"FT.CREATE", b"i", b"SCHEMA", b"f", b"TAG"];
+        resp::encode_request(&mut request, &words);
+        assert_eq!(self.group.exchange(&[request]), b"+OK\r\n".len());
+        while self.group.run_searches() {
+            self.group.exchange(&[]);
+        }
+    }
+
+    /// Encodes one pipeline for each client, and does the work of the search threads.
     pub fn prepare(&mut self, command: Command) {
+        self.group.run_searches();
         for request in &mut self.requests {
             request.clear();
             for _ in 0..self.pipeline {

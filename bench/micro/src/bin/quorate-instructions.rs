@@ -20,20 +20,25 @@ fn counted(load: &mut Load) {
 
 fn main() {
     for (pipeline, suffix) in [(1, ""), (16, ", pipeline 16")] {
-        let mut load = Load::new(KEYS, CLIENTS, pipeline);
-        for (command, name) in [
-            (Command::Set, "SET"),
-            (Command::Get, "GET"),
-            (Command::Script, "a script of GET and SET"),
-        ] {
+        let measure = |load: &mut Load, command, name| {
             // The first turn compiles the script and grows the buffers.
             load.prepare(command);
             load.send();
             for _ in 0..TURNS {
                 load.prepare(command);
-                counted(&mut load);
+                counted(load);
             }
             println!("{TURNS} {} {name}{suffix}", TURNS * CLIENTS * pipeline);
-        }
+        };
+        let load = &mut Load::new(KEYS, CLIENTS, pipeline);
+        measure(load, Command::Set, "SET");
+        measure(load, Command::Get, "GET");
+        measure(load, Command::Script, "a script of GET and SET");
+        load.fill(Command::HashSet);
+        measure(load, Command::Set, "SET beside hashes");
+        measure(load, Command::HashSet, "HSET");
+        load.index_hashes();
+        measure(load, Command::Set, "SET beside indexed hashes");
+        measure(load, Command::HashSet, "indexed HSET");
     }
 }
