@@ -253,6 +253,24 @@ fn a_node_without_the_memory_for_one_document_answers_no_query_without_it() {
 }
 
 #[test]
+fn the_definitions_have_a_limit_together() {
+    let mut world = World::ready_with(1, when_asked);
+    let leader = world.leader();
+    let client = world.client(leader);
+    let prefix = "p".repeat(200 << 10);
+    let mut create = |number: usize| {
+        let text = format!("FT.CREATE i{number} PREFIX 1 {prefix} SCHEMA kind TAG");
+        ask(&mut world, client, &text)
+    };
+    (0..81).for_each(|number| assert_eq!(create(number), "OK"));
+    let reply = create(81);
+    assert!(
+        reply.starts_with("-ERR a cluster may have 16 MiB"),
+        "{reply}"
+    );
+}
+
+#[test]
 fn a_script_cannot_search_and_a_silent_client_gets_no_answer() {
     let (mut world, client) = indexed();
     let reply = world.show(

@@ -18,6 +18,9 @@ const NAMES_MAX: usize = 4_096;
 const DEFINITION_BYTES_MAX: usize = 256 << 10;
 const ALIAS_BYTES_MAX: usize = 1 << 10;
 
+/// The most bytes of all stored definitions. One entry reads them all: an undo, or a shard's copy.
+const TOTAL_BYTES_MAX: usize = 16 << 20;
+
 /// Clients compare this text.
 const UNKNOWN: &str = "Unknown index name";
 
@@ -33,7 +36,7 @@ pub(super) fn create(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
     if exists && (catalogue.is_alias(&name) || !state.repeats_redis()) {
         return out.error("Index already exists");
     } else if !exists && catalogue.definitions().len() >= NAMES_MAX {
-        return out.error(too_many("indexes"));
+        return out.error(too_many(&format!("{NAMES_MAX} indexes")));
     }
     charge_parsing(or_reply!(out, check_size(args)));
     let parsed = Definition::parse(&args[1..], is_path);
@@ -84,6 +87,10 @@ fn store(
     or_reply!(out, check_rights(context.state(), args, &definition, false));
     let record = encode_definition(&definition);
     or_reply!(out, check_size(&[&record]));
+    let catalogue = &context.state().indexes.catalogue;
+    if catalogue.total_bytes() - catalogue.record_bytes(&name) + record.len() > TOTAL_BYTES_MAX {
+        return out.error(too_many("16 MiB of index definitions"));
+    }
     context.put_index(name, definition, record);
     out.ok();
 }
@@ -106,7 +113,7 @@ fn check_size(parts: &[&[u8]]) -> Result<usize, &'static str> {
 }
 
 fn too_many(things: &str) -> String {
-    format!("ERR a cluster may have {NAMES_MAX} {things}, nothing was changed; drop some first")
+    format!("ERR a cluster may have {things}, nothing was changed; drop some first")
 }
 
 /// The progress of `FT.DROPINDEX DD`.
@@ -195,7 +202,9 @@ pub(super) fn update_alias(context: &mut WriteContext<'_>, args: &[&[u8]], out: 
             or_reply!(out, check_rights(state, args, old, false))
         }
         Some(_) => return out.error("Alias conflicts with an existing index name"),
-        None if catalogue.aliases().len() >= NAMES_MAX => return out.error(too_many("aliases")),
+        None if catalogue.aliases().len() >= NAMES_MAX => {
+            return out.error(too_many(&format!("{NAMES_MAX} aliases")));
+        }
         None if args[1].len() > ALIAS_BYTES_MAX => {
             return out.error("ERR an alias may have 1024 bytes, nothing was changed; shorten it");
         }

@@ -74,6 +74,12 @@ impl Catalogue {
         self.definitions.get(name).map_or(0, |it| it.1.len())
     }
 
+    /// Returns the size of all records. It charges for the pass over them.
+    pub(crate) fn total_bytes(&self) -> usize {
+        meter::charge(self.definitions.len() / 4);
+        self.definitions.values().map(|it| it.1.len()).sum()
+    }
+
     /// Returns the stored form of a definition that [`Catalogue::find`] has found.
     pub(crate) fn record(&self, name: &IndexName) -> &[u8] {
         &self.definitions[name].1
