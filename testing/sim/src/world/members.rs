@@ -82,6 +82,12 @@ impl World {
         }
     }
 
+    /// Returns true if a member has no machine yet.
+    pub(super) fn lacks_machine(&self) -> bool {
+        let members = self.shadow.conf_committed().1.members();
+        (self.nodes.iter()).any(|it| it.down == Down::NoMachine && members.contains(&it.id))
+    }
+
     /// Starts machines for members that have none yet, with a certain chance each.
     pub(super) fn start_new_machines(&mut self, mut is_now: impl FnMut(&mut World) -> bool) {
         let members = self.shadow.conf_committed().1.members();

@@ -39,7 +39,7 @@ impl World {
     pub(super) fn end_safely(&mut self) {
         self.phase("healing");
         self.heal();
-        self.demand(SETTLE_US, World::missing_founder);
+        self.demand_founders();
         if self.options.profile == Profile::Ruin {
             self.with_clients(|clients, scene| clients.settle(scene));
             self.wait_for(SETTLE_US, |_| false);
@@ -122,6 +122,19 @@ impl World {
                     .note_settled(node.id, process.run.incarnation, applied.0);
             }
         }
+    }
+
+    /// A founder without data waits for the answers of all members. So the operator must start those that it has added.
+    fn demand_founders(&mut self) {
+        let until_us = self.now_us + SETTLE_US;
+        self.wait_for(SETTLE_US, |it| {
+            it.missing_founder().is_none() || it.lacks_machine()
+        });
+        if self.missing_founder().is_some() && self.lacks_machine() {
+            self.start_new_machines(|_| true);
+            return self.demand(SETTLE_US, World::missing_founder);
+        }
+        self.demand(until_us - self.now_us, World::missing_founder);
     }
 
     /// Chooses a quorum of nodes whose disks are whole, starts those of it that are down, and freezes
