@@ -199,35 +199,47 @@ fn a_full_node_unloads_a_growing_index_until_it_fits() {
             });
         world.settle();
     };
+    let interrupt_build = |world: &mut World| {
+        while world.replica(client.node).metrics().search_index_bytes < 2 << 20 {
+            world.node(client.node).search_jobs_left = 1;
+            world.settle();
+        }
+        let metrics = world.replica(client.node).metrics();
+        assert_eq!(metrics.search_indexes_building, 1);
+        send(world, client, FIND);
+        sample(world, 0);
+        world.node(client.node).search_jobs_left = usize::MAX;
+        let reply = replies(world, client, 1);
+        assert!(reply.starts_with("-OOM this node lacks"), "{reply}");
+    };
     fill(&mut world, client, 8_000);
     // A finished index stays.
     (0..2).for_each(|_| sample(&mut world, 0));
     assert_eq!(ask(&mut world, client, FIND), "[1 doc:1]");
+    let index_bytes = world.replica(client.node).metrics().search_index_bytes;
     // The cluster takes new data again once its log has the node's room.
     (0..2).for_each(|_| sample(&mut world, 1 << 29));
     // One job frees the old index, and one begins the new.
     world.node(client.node).search_jobs_left = 2;
     let altered = ask(&mut world, client, "FT.ALTER i SCHEMA ADD more TAG");
     assert_eq!(altered, "OK");
-    while world.replica(client.node).metrics().search_index_bytes < 2 << 20 {
-        world.node(client.node).search_jobs_left = 1;
-        world.settle();
-    }
-    assert_eq!(
-        world.replica(client.node).metrics().search_indexes_building,
-        1
-    );
-    send(&mut world, client, FIND);
-    sample(&mut world, 0);
-    world.node(client.node).search_jobs_left = usize::MAX;
-    let reply = replies(&mut world, client, 1);
-    assert!(reply.starts_with("-OOM this node lacks"), "{reply}");
-    sample(&mut world, 4 << 20);
+    interrupt_build(&mut world);
+    sample(&mut world, index_bytes);
     let metrics = world.replica(client.node).metrics();
     assert_eq!(
         (metrics.search_indexes_unloaded, metrics.search_index_bytes),
         (1, 0)
     );
+    assert!(ask(&mut world, client, FIND).starts_with("-OOM this node lacks"));
+    // This memory is enough for one more attempt, but not for two.
+    world.node(client.node).search_jobs_left = 0;
+    sample(&mut world, index_bytes / 10 * 18);
+    assert_eq!(
+        world.replica(client.node).metrics().search_indexes_unloaded,
+        0
+    );
+    interrupt_build(&mut world);
+    sample(&mut world, index_bytes / 10 * 18);
     assert!(ask(&mut world, client, FIND).starts_with("-OOM this node lacks"));
     sample(&mut world, 1 << 29);
     assert_eq!(ask(&mut world, client, FIND), "[1 doc:1]");

@@ -28,6 +28,8 @@ pub(super) struct Room {
     /// The size of each worker's index when the node became full.
     full_sizes: BTreeMap<u64, u64>,
     unloaded: BTreeMap<IndexName, Unloaded>,
+    /// The estimate with which each index was last built again.
+    retried: BTreeMap<IndexName, u64>,
 }
 
 #[derive(Debug)]
@@ -45,16 +47,25 @@ impl Room {
         if room_bytes > 0 {
             self.full_sizes.clear();
         }
-        let (count, mut left) = (self.unloaded.len(), room_bytes);
+        (self.retried).retain(|name, _| state.indexes.catalogue.find(name).is_some());
+        // The room is half of the free memory. Indexes may take three quarters of that memory.
+        let (count, mut left) = (
+            self.unloaded.len(),
+            room_bytes.saturating_add(room_bytes / 2),
+        );
         self.unloaded.retain(|name, it| {
             let defined = state.indexes.catalogue.find(name);
             if defined.is_none_or(|(_, definition)| !Arc::ptr_eq(definition, &it.definition)) {
                 return false;
             }
             let share = state.data_bytes() as f64 / it.data_bytes.max(1) as f64;
-            let rest = left.checked_sub(1 + (it.bytes as f64 * share) as u64);
-            left = rest.unwrap_or(left);
-            rest.is_none()
+            let needed = (it.bytes as f64 * share) as u64;
+            if needed >= left {
+                return true;
+            }
+            left -= needed;
+            self.retried.insert(name.clone(), needed);
+            false
         });
         self.unloaded.len() < count
     }
@@ -67,13 +78,17 @@ impl Room {
         }
     }
 
+    /// Notes an index whose whole size is about `bytes`.
     pub(super) fn unload(
         &mut self,
         state: &State,
         name: IndexName,
         definition: Arc<Definition>,
-        bytes: u64,
+        (bytes, is_building): (u64, bool),
     ) {
+        // An estimate that has proved too low doubles, so that the node does not fill up again and again.
+        let failed = self.retried.remove(&name).filter(|_| is_building);
+        let bytes = bytes.max(failed.unwrap_or(0).saturating_mul(2));
         tracing::warn!(
             index = %name.name().escape_ascii(),
             needed_mib = bytes >> 20,

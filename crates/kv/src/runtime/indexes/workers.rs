@@ -333,12 +333,11 @@ impl Workers {
             let bytes = worker.figures.bytes as f64 / worker.built.unwrap_or(1.0).max(0.001);
             let (name, definition) = (worker.name.clone(), Arc::clone(&worker.definition));
             self.current.remove(&name);
-            (self.room).unload(
-                state,
-                name,
-                definition,
+            let size = (
                 extra_bytes.saturating_add(bytes as u64),
+                worker.built.is_some(),
             );
+            self.room.unload(state, name, definition, size);
         }
     }
 
