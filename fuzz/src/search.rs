@@ -64,7 +64,7 @@ fn query(definition: &Definition, index: &Index, args: &[&[u8]]) -> Result<(), E
         &request,
         Scope {
             time_ms: 0,
-            keeps: None,
+            keys: search::Visible::ALL,
         },
         &mut budget,
     )?;

@@ -378,8 +378,10 @@ canaries! {
     ConfirmationOverlooksAbsentKey = 90;
     /// A key that arrives with its slot is not noted for the search indexes.
     ArrivalNotIndexed = 91;
-    /// The first shard shows a borrowed key in its part of a query.
+    /// The first shard shows a borrowed key in the share of its own slots.
     BorrowedKeySearched = 91;
+    /// A home does not name the lent keys that its share of a query lacks.
+    LentKeyNotSearched = 91;
     /// An undo does not note its keys for the search indexes.
     UndoNotIndexed = 92;
     /// A search index drops the changes that arrive during its build.

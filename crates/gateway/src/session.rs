@@ -13,6 +13,7 @@ pub(crate) mod tracker;
 mod transaction;
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use group::entry::batch::Watch;
@@ -136,8 +137,8 @@ pub(crate) struct Session {
     pub(crate) relayed_exec: Option<Box<Multi>>,
     /// The sequel of the request at the relay, which runs alone.
     pub(crate) sequel: Option<Box<blocked::Sequel>>,
-    /// The slots for which a relay wants this inner session's share of a query.
-    pub(crate) wanted_slots: Option<Box<shards::SlotSet>>,
+    /// The keys for which a relay wants this inner session's share of a query.
+    pub(crate) wanted_share: Option<Arc<kv::Extent>>,
     /// True if the relay has options of this client's CLIENT TRACKING.
     pub(crate) is_tracked_by_relay: bool,
     /// The id of the client whose relayed writes cause no invalidation in this session.

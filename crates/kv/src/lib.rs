@@ -75,7 +75,7 @@ pub use commands::{SHARD_COMMON, SHARD_FEED, SHARD_LOAN, changes_common_state};
 pub use data::{Key, KeyEvent, SLOT_COUNT, key_hash, key_slot};
 pub use data::{compression, tree};
 pub use runtime::indexes::{
-    IndexStatus, IndexTotals, ONE_SHARD_ONLY, QueryTicket, SearchJob, Share,
+    Extent, IndexStatus, IndexTotals, ONE_SHARD_ONLY, QueryTicket, SearchJob, Share,
 };
 pub use runtime::{
     AclCategories, ArgumentsLevel, Bound, CHANGES_BYTES_MAX, ChangesLost, CommandFlags, CommandId,

@@ -168,8 +168,8 @@ pub(crate) enum Control {
     /// Stands for a request. After a new read index, its reply says whether the keys with these
     /// [hashes](kv::key_hash) are as they were at the stamp.
     Confirm(Vec<u32>),
-    /// Makes the session answer its next query with a [`kv::Share`] for those of these slots that it serves.
-    Share(SlotSet),
+    /// Makes the session answer its next query with a [`kv::Share`] for those of these keys that it serves.
+    Share(kv::Extent),
 }
 
 #[derive(Debug, PartialEq, Eq)]

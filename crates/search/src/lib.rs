@@ -28,7 +28,7 @@ pub use self::aggregate::{Cursor, Cursors};
 pub use self::budget::Budget;
 pub use self::document::{Document, Item, Path};
 pub use self::error::Error;
-pub use self::index::{Figures, Index, Scope};
+pub use self::index::{Figures, Index, Scope, Visible};
 pub use self::info::write_info;
 pub use self::request::{Part, Request};
 pub use self::schema::{Definition, Source};

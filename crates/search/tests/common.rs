@@ -254,8 +254,8 @@ impl Fixture {
     }
 
     pub(crate) fn scope(&self) -> Scope<'static> {
-        let (time_ms, keeps) = (self.time_ms, None);
-        Scope { time_ms, keeps }
+        let (time_ms, keys) = (self.time_ms, search::Visible::ALL);
+        Scope { time_ms, keys }
     }
 }
 

@@ -11,9 +11,9 @@ use super::{PartialReply, Point, Runner};
 impl Runner<'_> {
     /// Tells the store whether a relay wants a share of the next query. A transaction gets whole replies.
     #[cold]
-    pub(super) fn pass_wanted_slots(&self, store: &Store) {
+    pub(super) fn pass_wanted_share(&self, store: &Store) {
         let session = self.session().filter(|_| self.transaction.is_none());
-        store.want_share(session.and_then(|it| it.wanted_slots.as_deref()));
+        store.want_share(session.and_then(|it| it.wanted_share.clone()));
     }
 
     /// Replaces the reply at `start` with a hole, if its read has left a query.

@@ -130,7 +130,7 @@ impl<'a> Runner<'a> {
             seed: self.gateway.random.next_u64(),
         };
         if spec.is_query() {
-            self.pass_wanted_slots(group.store());
+            self.pass_wanted_share(group.store());
         }
         let small_bytes_max = self.small_bytes_max();
         let bytes_max = small_bytes_max.unwrap_or_else(|| self.out_bytes_max());

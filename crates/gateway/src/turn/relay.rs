@@ -106,10 +106,6 @@ impl Node<'_> {
         }
         let touched = self.gateway.sessions.take_inner_orders();
         touched.into_iter().for_each(|it| endpoint.touch(it));
-        if let Some(slots) = self.group.store().take_missed_slots() {
-            self.recall(slots);
-            has_requests = true;
-        }
         let mut reports = std::mem::take(&mut self.gateway.reports);
         has_requests |= endpoint.serve_lanes(place, (self.group, &mut reports), self);
         self.gateway.sessions.account.report_bytes = reports.counted_bytes();
@@ -294,9 +290,9 @@ impl Sessions for Node<'_> {
         }
     }
 
-    fn want_share(&mut self, client: ClientId, slots: SlotSet) {
+    fn want_share(&mut self, client: ClientId, wanted: kv::Extent) {
         if let Some(session) = self.gateway.sessions.find_mut(client) {
-            session.wanted_slots = Some(Box::new(slots));
+            session.wanted_share = Some(wanted.into());
         }
     }
 

@@ -1,10 +1,13 @@
 //! Lets a node drive its search indexes: see [`SearchJob`].
 
+use std::sync::Arc;
+
 use resp::Protocol;
-use shards::SlotSet;
 
 use super::Store;
-use crate::runtime::indexes::{IndexName, IndexStatus, IndexTotals, Query, QueryTicket, SearchJob};
+use crate::runtime::indexes::{
+    Extent, IndexName, IndexStatus, IndexTotals, Query, QueryTicket, SearchJob,
+};
 
 impl Store {
     /// Queues the query that the last read has accepted. Its answer replaces that read's reply.
@@ -12,16 +15,9 @@ impl Store {
         (self.state.indexes.workers.borrow_mut()).queue_asked(self.time_ms())
     }
 
-    /// Makes the next query answer with a [`Share`](crate::Share) of these slots, or with its whole reply.
-    pub fn want_share(&self, slots: Option<&SlotSet>) {
-        self.state.indexes.workers.borrow_mut().wanted = slots.cloned();
-    }
-
-    /// Takes the slots that shares have lacked because their documents are lent. The node must recall them.
-    #[inline]
-    pub fn take_missed_slots(&self) -> Option<SlotSet> {
-        let missed = &mut self.state.indexes.workers.borrow_mut().missed;
-        (!missed.is_empty()).then(|| std::mem::take(missed))
+    /// Makes the next query answer with a [`Share`](crate::Share) of these keys, or with its whole reply.
+    pub fn want_share(&self, wanted: Option<Arc<Extent>>) {
+        self.state.indexes.workers.borrow_mut().wanted = wanted;
     }
 
     /// Queues a query with the shares of all shards, one after the other. `seed` is random.

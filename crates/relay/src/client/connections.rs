@@ -83,15 +83,15 @@ impl<K: Copy + Ord> Client<K> {
         {
             outbound.channel.push(connection.id, &control);
         }
-        let gathers = matches!(job.join, Join::Gather(_));
+        let mut gathers = false;
+        if let Join::Gather(gather) = &job.join {
+            outbound.channel.push(connection.id, &gather.control(part));
+            gathers = true;
+        }
         let (channel, sent) = (&mut outbound.channel, &mut job.parts[part]);
         sent.has_watches = takes_watches;
         if let Some(wanted) = &sent.wanted {
-            let control = match gathers {
-                true => Control::Share((**wanted).clone()),
-                false => Control::Cover((**wanted).clone()),
-            };
-            channel.push(connection.id, &control);
+            channel.push(connection.id, &Control::Cover((**wanted).clone()));
         } else if sent.has_watches {
             channel.push(connection.id, &Control::Watches);
         } else if matches!(kind, Kind::Copies)
@@ -101,7 +101,10 @@ impl<K: Copy + Ord> Client<K> {
         }
         // A note follows the first reply. A confirmation has no request, and only its note.
         let has_note = sent.wanted.is_some() || sent.has_watches || sent.request.is_empty();
-        let reversed = self.tracking.as_ref().filter(|_| is_reversed && !has_note);
+        let reversed = self
+            .tracking
+            .as_ref()
+            .filter(|_| is_reversed && !has_note && !gathers);
         if let Some(tracking) = reversed {
             channel.push_data(connection.id, tracking.reversal());
         }

@@ -392,6 +392,9 @@ impl<K: Copy + Ord> Client<K> {
                     Some(reply) => deliver(&reply),
                     None => {
                         job.parts = gather.next_round(&shared.routes);
+                        if gather.asks_homes() {
+                            self.hurry();
+                        }
                         return self.begin_round(job);
                     }
                 },

@@ -61,7 +61,7 @@ pub trait Sessions {
     fn stamp_read(&mut self, _session: Self::Id) {}
 
     /// Makes a session answer its next query with a [`kv::Share`].
-    fn want_share(&mut self, _session: Self::Id, _slots: SlotSet) {}
+    fn want_share(&mut self, _session: Self::Id, _wanted: kv::Extent) {}
 
     /// Keeps an idle session running until the node has applied a new read index.
     fn begin_confirmation(&mut self, _session: Self::Id) {}
@@ -306,7 +306,7 @@ impl<S: Copy + Ord> Endpoint<S> {
                 (guest.note, guest.is_answered) = (Some(Note::Confirm(hashes)), true);
                 node.begin_confirmation(session);
             }
-            Frame::Control(Control::Share(slots)) => return node.want_share(session, slots),
+            Frame::Control(Control::Share(wanted)) => return node.want_share(session, wanted),
             Frame::Control(Control::UseMarks) => return node.use_marks(session),
             Frame::Control(Control::Close) => return self.end_session(session, None, node),
             Frame::Control(Control::Cover(wanted)) => {

@@ -228,7 +228,7 @@ impl Job {
             Operation::Transaction(commands) => return Job::transaction(target, commands, setting),
         };
         if spec.shard_rule() == Rule::Query {
-            let gather = Box::new(Gather::new(args, need == Some(Need::FirstShard)));
+            let mut gather = Box::new(Gather::new(args, need == Some(Need::FirstShard)));
             let parts = gather.next_round(setting.routes);
             return Job::of_command(spec, Kind::Plain, (Join::Gather(gather), parts));
         }

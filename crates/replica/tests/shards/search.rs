@@ -150,7 +150,7 @@ fn no_document_is_missed_or_doubled_while_slots_move() {
 }
 
 #[test]
-fn a_lent_document_is_found_once_and_only_its_slot_is_recalled() {
+fn a_lent_document_is_found_once_and_is_not_recalled() {
     let (mut shards, expected) = sharded(3, 1);
     let (plain, other) = (Plain::new(&mut shards, 2), Plain::new(&mut shards, 3));
     let [_, x, y] = keys(&mut shards, "queue");
@@ -166,7 +166,7 @@ fn a_lent_document_is_found_once_and_only_its_slot_is_recalled() {
         assert_eq!(info(&mut shards, plain, "num_docs"), "60");
         assert_eq!(store(&mut shards, 1).loaned_keys().count(), 4);
         assert_eq!(show(&value(&mut shards, plain, query)), *expected);
-        assert_eq!(store(&mut shards, 1).loaned_keys().count(), 2);
+        assert_eq!(store(&mut shards, 1).loaned_keys().count(), 4);
         assert_eq!(begun_count(&mut shards), before);
     }
     // The first shard makes this document, in a key that was absent when it was lent.
@@ -174,6 +174,20 @@ fn a_lent_document_is_found_once_and_only_its_slot_is_recalled() {
     assert_eq!(plain.ask(&mut shards, &format!("RENAME {b} {new}")), "OK");
     let renamed = expected[0].replace(&format!(" {b} "), &format!(" {new} "));
     assert_eq!(plain.ask(&mut shards, ALL), renamed);
+}
+
+#[test]
+fn a_document_is_found_once_at_each_moment_of_its_loan() {
+    let (mut shards, expected) = sharded(3, 1);
+    let (plain, writer) = (Plain::new(&mut shards, 2), Plain::new(&mut shards, 3));
+    let [_, b, c] = keys(&mut shards, "doc:");
+    writer.send(&mut shards, &format!("SMOVE {b} {c} member"));
+    let mut has_begun = false;
+    shards.run_until("the keys have gone and returned", |shards| {
+        has_begun |= store(shards, 3).loaned_keys().count() > 0;
+        assert_eq!(plain.ask(shards, ALL), expected[0]);
+        has_begun && store(shards, 3).loaned_keys().count() == 0
+    });
 }
 
 #[test]

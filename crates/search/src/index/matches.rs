@@ -15,11 +15,21 @@ use crate::{Budget, Document, Error};
 pub struct Scope<'a> {
     /// The log's time. It never goes back for one index.
     pub time_ms: u64,
-    /// Selects keys, if the shard answers only for some slots. The others still count in the scores' statistics.
-    pub keeps: Option<&'a KeyFilter<'a>>,
+    pub keys: Visible<'a>,
 }
 
-type KeyFilter<'a> = dyn Fn(&[u8]) -> bool + 'a;
+/// The keys for which a shard answers. The others still count in the scores' statistics.
+#[derive(Clone, Copy)]
+pub enum Visible<'a> {
+    Except(&'a [Vec<u8>]),
+    Only(&'a [Vec<u8>]),
+    /// This one costs a pass over all matches.
+    Accepted(&'a dyn Fn(&[u8]) -> bool),
+}
+
+impl Visible<'_> {
+    pub const ALL: Visible<'static> = Visible::Except(&[]);
+}
 
 /// The result of [`Index::matches`]. Its methods read the documents.
 #[derive(Debug)]
@@ -58,14 +68,22 @@ impl Index {
             distances,
         };
         let named = query.keys.as_ref().map(|it| self.named(it, budget));
-        let named = named.transpose()?;
+        let mut named = named.transpose()?;
+        if let Visible::Only(keys) = scope.keys {
+            let only = self.named(keys, budget)?;
+            named = Some(named.map(|it| it & &only).unwrap_or(only));
+        }
         let mut found = selection.select(&plan, named.as_ref().unwrap_or(&self.indexed), budget)?;
         budget.charge_bytes(2 * subset_bytes(&found))?;
-        if let Some(keeps) = scope.keeps {
-            found = filter(&found, |number| {
-                let key = self.slot(number).document.key();
-                budget.charge(3 + key.len() / 16).map(|()| keeps(key))
-            })?;
+        match scope.keys {
+            Visible::Only(_) | Visible::Except([]) => {}
+            Visible::Except(keys) => found -= self.named(keys, budget)?,
+            Visible::Accepted(accepts) => {
+                found = filter(&found, |number| {
+                    let key = self.slot(number).document.key();
+                    budget.charge(3 + key.len() / 16).map(|()| accepts(key))
+                })?;
+            }
         }
         if let Some(nearest) = &query.nearest {
             found = selection.keep_nearest(nearest, &found, budget)?;

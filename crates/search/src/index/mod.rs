@@ -51,7 +51,7 @@ use self::terms::{Name, name_bytes};
 use crate::{Budget, Definition, Document, Error};
 
 pub use self::figures::{Failure, FieldFigures, Figures};
-pub use self::matches::Scope;
+pub use self::matches::{Scope, Visible};
 
 /// [`Index::tend`] renumbers documents while more than one in so many numbers is free.
 const FREE_SHARE: u64 = 16;

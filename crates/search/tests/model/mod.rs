@@ -8,7 +8,7 @@ mod random;
 use std::collections::BTreeMap;
 
 use search::hits::{Hits, Search};
-use search::{Budget, Figures, Request, Scope};
+use search::{Budget, Figures, Request, Scope, Visible};
 
 use self::judge::Model;
 use self::random::Random;
@@ -149,9 +149,16 @@ impl World {
         };
         let hides = self.random.one_in(5);
         let keeps = move |key: &[u8]| !hides || !key[key.len() - 1].is_multiple_of(3);
+        let all_keys = model.documents.iter().map(|it| it.key.clone());
+        let (shown, hidden): (Vec<_>, Vec<_>) = all_keys.partition(|key| keeps(key));
+        let keys = match self.random.below(3) {
+            0 if hides => Visible::Accepted(&keeps),
+            1 if hides => Visible::Only(&shown),
+            _ => Visible::Except(&hidden),
+        };
         let run = |fixture: &Fixture, search: &Search| -> Hits {
             let scope = Scope {
-                keeps: if hides { Some(&keeps) } else { None },
+                keys,
                 ..fixture.scope()
             };
             let request = Request::Search(search.clone());

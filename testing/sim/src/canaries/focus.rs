@@ -396,7 +396,9 @@ impl Focus {
                 &[CalmLoans, With(F::ShardRestored), With(F::StruckInMove)],
                 None,
             ),
-            Canary::ArrivalNotIndexed | Canary::BorrowedKeySearched => (
+            Canary::ArrivalNotIndexed
+            | Canary::BorrowedKeySearched
+            | Canary::LentKeyNotSearched => (
                 &[
                     CalmLoans,
                     Searches,

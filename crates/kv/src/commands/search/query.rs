@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use resp::Encoder;
 use search::{Definition, Figures};
-use shards::SlotSet;
 
 use super::{check_rights, find};
 use crate::runtime::ReadContext;
-use crate::runtime::indexes::{IndexName, ONE_SHARD_ONLY, Portion, Query, UNLOADED, write_figures};
+use crate::runtime::indexes::{
+    Extent, IndexName, ONE_SHARD_ONLY, Portion, Query, UNLOADED, write_figures,
+};
 use crate::syntax::or_reply;
 use crate::work::{meter, steps};
 
@@ -31,13 +32,10 @@ pub(super) fn list(context: &ReadContext<'_>, _: &[&[u8]], out: &mut Encoder<'_>
 pub(super) fn search(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let unknown = || [args[1], b": no such index"].concat();
     let (name, definition) = or_reply!(out, open(context, args, 1, unknown));
-    let portion = or_reply!(out, wanted_slots(context)).map(|wanted| {
+    let portion = or_reply!(out, wanted_extent(context)).map(|wanted| {
         let (state, number) = (context.state(), name.database());
         let index = (&*definition, state.indexes.catalogue.record(&name));
-        let (portion, lent) = Portion::of_query(state, number, &wanted, index);
-        let missed = &mut state.indexes.workers.borrow_mut().missed;
-        missed.extend(lent.ranges().iter().copied());
-        portion
+        Portion::of_query(state, number, &wanted, index)
     });
     match portion {
         Some(portion) if portion.is_empty() => out.raw(&portion.reply(&())),
@@ -59,7 +57,7 @@ pub(super) fn info(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<
     let (name, definition) = or_reply!(out, open(context, args, 1, unknown));
     let state = context.state();
     let record = state.indexes.catalogue.record(&name);
-    let portion = or_reply!(out, wanted_slots(context))
+    let portion = or_reply!(out, wanted_extent(context))
         .map(|wanted| Portion::of_figures(state, name.database(), &wanted, record));
     state.indexes.workers.borrow_mut().align(state);
     let status = state.indexes.workers.borrow().status(&name);
@@ -101,8 +99,8 @@ fn open(
     Ok(found)
 }
 
-/// Returns the slots of which a relay wants a share. Without a relay, no shard may answer for database 0.
-fn wanted_slots(context: &ReadContext<'_>) -> Result<Option<SlotSet>, &'static str> {
+/// Returns the keys of which a relay wants a share. Without a relay, no shard may answer for database 0.
+fn wanted_extent(context: &ReadContext<'_>) -> Result<Option<Arc<Extent>>, &'static str> {
     let state = context.state();
     match state.indexes.workers.borrow().wanted.clone() {
         None if state.shards().is_sharded() && context.database_number() == 0 => {

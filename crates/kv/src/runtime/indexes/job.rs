@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use resp::{Encoder, Protocol};
-use search::{Budget, Cursor, Definition, Document, Error, Figures, Index, Request, Scope};
+use search::{
+    Budget, Cursor, Definition, Document, Error, Figures, Index, Request, Scope, Visible,
+};
 
 use super::document::covers;
 use super::join::Join;
@@ -243,12 +245,11 @@ fn run_query(
     }
     let args = Vec::from_iter(query.args.iter().map(Vec::as_slice));
     let request = Request::parse(definition, &args, budget)?;
-    let filter = query.portion.as_deref().and_then(Portion::filter);
-    let keeps = filter.as_ref().map(|it| it as &dyn Fn(&[u8]) -> bool);
-    let part = index.run(&request, Scope { time_ms, keeps }, budget)?;
+    let mut run = |keys: Visible<'_>| index.run(&request, Scope { time_ms, keys }, budget);
     if let Some(portion) = &query.portion {
-        return Ok((portion.reply(&part), None));
+        return Ok((portion.reply(&portion.with_keys(run)?), None));
     }
+    let part = run(Visible::ALL)?;
     let cursor = request.finish(vec![part], budget, out)?;
     Ok((reply, cursor))
 }

@@ -29,7 +29,7 @@ pub(crate) use self::job::{Query, write_figures};
 pub use self::job::{QueryTicket, SearchJob};
 pub(crate) use self::room::UNLOADED;
 pub(crate) use self::share::Portion;
-pub use self::share::{ONE_SHARD_ONLY, Share};
+pub use self::share::{Extent, ONE_SHARD_ONLY, Share};
 pub(crate) use self::workers::Workers;
 pub use self::workers::{IndexStatus, IndexTotals};
 

@@ -1,11 +1,11 @@
 //! The *share* of one shard in the answer to a query. A relay collects the shares, and the client's node joins them.
 //!
-//! A share covers the wanted slots that the shard serves at the query's place in its log. A slot in which a document is
-//! lent is not covered: the home recalls it, and the relay asks again. So the first shard hides its borrowed keys.
+//! A share covers the wanted slots that the shard serves at the query's place in its log, and names their lent keys. The
+//! relay then wants those keys of the shard that holds them. So a query recalls no loan, and delays no write.
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use resp::{Encoder, Protocol};
-use search::Definition;
+use search::{Definition, Visible};
 use shards::{SlotRange, SlotSet};
 
 use crate::data::key_slot;
@@ -18,10 +18,28 @@ const FORMAT: u8 = 1;
 pub const ONE_SHARD_ONLY: &str = "TRYAGAIN the cluster has just got its second shard, nothing was read; repeat \
     the command";
 
+/// The keys that a relay wants of a shard, or that a share covers.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub enum Extent {
+    Slots(SlotSet),
+    Keys(Vec<Vec<u8>>),
+}
+
+impl Extent {
+    pub fn is_empty(&self) -> bool {
+        match self {
+            Extent::Slots(slots) => slots.is_empty(),
+            Extent::Keys(keys) => keys.is_empty(),
+        }
+    }
+}
+
 /// A share, as a relay reads it.
 #[derive(Debug)]
 pub struct Share<'a> {
-    pub covered: SlotSet,
+    pub covered: Extent,
+    /// The keys of the covered slots that the share lacks, because they are lent.
+    pub lent: Vec<Vec<u8>>,
     /// True for FT.INFO. Its figures include all slots of the shard, so a later share replaces an earlier one.
     pub describes_shard: bool,
     /// The record of the index's definition. Only shares with equal records can be joined.
@@ -34,13 +52,14 @@ impl<'a> Share<'a> {
     /// Takes a share from the front of some bytes. Returns `None` if they are malformed.
     pub fn read(bytes: &mut &'a [u8]) -> Option<Share<'a>> {
         *bytes = bytes.strip_prefix(&[FORMAT])?;
-        let (covered, describes_shard) = BorshDeserialize::deserialize(bytes).ok()?;
+        let (covered, lent, describes_shard) = BorshDeserialize::deserialize(bytes).ok()?;
         let mut take = || {
             let length = u64::deserialize(bytes).ok()?;
             bytes.split_off(..usize::try_from(length).ok()?)
         };
         Some(Share {
             covered,
+            lent,
             describes_shard,
             definition: take()?,
             body: take()?,
@@ -51,73 +70,88 @@ impl<'a> Share<'a> {
 /// A share without its body.
 #[derive(Debug)]
 pub(crate) struct Portion {
-    covered: SlotSet,
+    covered: Extent,
+    lent: Vec<Vec<u8>>,
     describes_shard: bool,
     definition: Vec<u8>,
-    /// True if the database may have documents in other slots.
-    hides_keys: bool,
+    /// The keys that the first shard has borrowed. They are no part of its slots.
+    borrowed: Vec<Vec<u8>>,
+    /// True if the shard has more slots than the share covers.
+    has_other_slots: bool,
 }
 
 impl Portion {
-    /// Plans the share of FT.INFO. It counts borrowed keys where they are, so that monitoring recalls none.
+    /// Plans the share of FT.INFO. It counts borrowed keys where they are.
     pub(crate) fn of_figures(
         state: &State,
         database: u8,
-        wanted: &SlotSet,
+        wanted: &Extent,
         record: &[u8],
     ) -> Portion {
-        let covered = match database {
-            0 => wanted.within(state.shards().slots()),
-            _ => wanted.clone(),
+        let covered = match wanted {
+            _ if database != 0 => wanted.clone(),
+            Extent::Slots(slots) => Extent::Slots(slots.within(state.shards().slots())),
+            Extent::Keys(keys) => {
+                Extent::Keys(keys.iter().filter(|it| state.holds(it)).cloned().collect())
+            }
         };
         Portion {
             covered,
+            lent: Vec::new(),
             describes_shard: true,
             definition: record.to_vec(),
-            hides_keys: false,
+            borrowed: Vec::new(),
+            has_other_slots: false,
         }
     }
 
-    /// Plans the share of a query. Also returns the slots that it lacks because of loans.
+    /// Plans the share of a query.
     pub(crate) fn of_query(
         state: &State,
         database: u8,
-        wanted: &SlotSet,
+        wanted: &Extent,
         (definition, record): (&Definition, &[u8]),
-    ) -> (Portion, SlotSet) {
+    ) -> Portion {
         let mut portion = Portion::of_figures(state, database, wanted, record);
         portion.describes_shard = false;
-        let (shards, loans, mut lent) = (state.shards(), &state.loans, SlotSet::default());
-        if database != 0 {
-            return (portion, lent);
-        } else if loans.is_in_doubt() {
-            portion.covered = SlotSet::default();
-        }
-        for (key, ..) in loans.within(portion.covered.ranges()) {
-            if definition.covers(key) {
-                lent.insert(SlotRange::new(key_slot(key), key_slot(key)));
+        let (shards, loans) = (state.shards(), &state.loans);
+        match &portion.covered {
+            _ if database != 0 => {}
+            _ if loans.is_in_doubt() => portion.covered = Extent::Slots(SlotSet::default()),
+            Extent::Keys(_) => {}
+            Extent::Slots(slots) => {
+                let names = |ranges| {
+                    let keys = loans.within(ranges).map(|(key, ..)| &key[..]);
+                    Vec::from_iter(keys.filter(|it| definition.covers(it)).map(<[u8]>::to_vec))
+                };
+                match shards.is_first() {
+                    true => portion.borrowed = names(&[SlotRange::ALL]),
+                    false => portion.lent = names(slots.ranges()),
+                }
+                portion.has_other_slots = slots != shards.slots();
             }
         }
-        portion.covered = portion.covered.without(&lent);
-        // Hiding costs a pass over all matches. The loans of a job queue must not slow other queries.
-        let has_borrowed = || loans.all().any(|(key, ..)| definition.covers(key));
-        portion.hides_keys =
-            portion.covered != *shards.slots() || (shards.is_first() && has_borrowed());
-        (portion, lent)
+        portion
     }
 
     pub(crate) fn is_empty(&self) -> bool {
         self.covered.is_empty()
     }
 
-    /// Returns the filter of [`search::Scope`], if the query needs one.
-    pub(super) fn filter(&self) -> Option<impl Fn(&[u8]) -> bool> {
-        (self.hides_keys).then_some(|key: &[u8]| self.covered.contains(key_slot(key)))
+    /// Runs a query on the keys of the share.
+    pub(super) fn with_keys<R>(&self, query: impl FnOnce(Visible<'_>) -> R) -> R {
+        match &self.covered {
+            Extent::Keys(keys) => query(Visible::Only(keys)),
+            Extent::Slots(slots) if self.has_other_slots => {
+                query(Visible::Accepted(&|key| slots.contains(key_slot(key))))
+            }
+            Extent::Slots(_) => query(Visible::Except(&self.borrowed)),
+        }
     }
 
     /// Returns the reply to the relay.
     pub(crate) fn reply(&self, body: &impl BorshSerialize) -> Vec<u8> {
-        let head = (FORMAT, &self.covered, self.describes_shard);
+        let head = (FORMAT, &self.covered, &self.lent, self.describes_shard);
         let mut share = borsh::to_vec(&head).expect("a vector takes all bytes");
         share.extend((self.definition.len() as u64).to_le_bytes());
         share.extend_from_slice(&self.definition);

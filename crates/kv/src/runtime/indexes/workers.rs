@@ -8,13 +8,13 @@ use std::sync::Arc;
 
 use resp::Encoder;
 use search::{Budget, Cursors, Definition, Figures, Index};
-use shards::SlotSet;
 
 use super::catalogue::IndexName;
 use super::document::covers;
 use super::job::{Answer, BROKEN, Build, Query, QueryTicket, SearchJob, Task, error_reply};
 use super::join::Join;
 use super::room::{Room, UNLOADED};
+use super::share::Extent;
 use crate::data::Key;
 use crate::runtime::State;
 use crate::system::DATABASE_COUNT;
@@ -66,10 +66,8 @@ pub(crate) struct Workers {
     count: u64,
     /// The query of the last read, until the gateway takes it.
     pub(crate) asked: Option<Asked>,
-    /// The slots that a relay wants of the next read.
-    pub(crate) wanted: Option<SlotSet>,
-    /// The slots that queries have missed because of loans, until the gateway recalls them.
-    pub(crate) missed: SlotSet,
+    /// The keys that a relay wants of the next read.
+    pub(crate) wanted: Option<Arc<Extent>>,
     /// The queries of this node's clients for which all shards have answered.
     joins: Vec<Join>,
     pub(crate) cursors: Cursors,
