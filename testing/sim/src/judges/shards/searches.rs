@@ -14,7 +14,7 @@ use crate::report::SearchCounts;
 /// The index covers all hashes, but only documents have the field `c`.
 pub const CREATE: &str = "FT.CREATE docs ON HASH SCHEMA c TEXT";
 
-/// The only query. It finds the documents whose `c` is among [`MATCHING`].
+/// The only query. It finds the documents whose `c` is among `MATCHING`.
 pub const QUERY: &str = "FT.SEARCH docs k0|k1|k2|k3 RETURN 1 v LIMIT 0 1000";
 
 const MATCHING: [&[u8]; 4] = [b"k0", b"k1", b"k2", b"k3"];
