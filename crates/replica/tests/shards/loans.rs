@@ -6,7 +6,7 @@ use resp::Value;
 use super::Shards;
 use super::common::{await_open, back_up, restore};
 use super::plain::{Plain, lines};
-use crate::common::show;
+use crate::common::{TICK_MS, show};
 
 /// Returns a key of each group, in their order. Their names begin with `prefix`.
 pub(super) fn keys<const N: usize>(shards: &mut Shards, prefix: &str) -> [String; N] {
@@ -55,6 +55,35 @@ fn a_command_borrows_its_keys_and_they_return_whole() {
     assert_eq!(shards.show(3, &format!("SCARD {c}")), "3");
     let left: u64 = shards.show(3, &format!("TTL {c}")).parse().expect("a time");
     assert!((90..100).contains(&left), "{left}");
+}
+
+#[test]
+fn counts_without_a_pause_take_turns_with_the_loans_of_all_homes() {
+    let mut shards = Shards::resting(3, 1);
+    let [_, b, c] = keys(&mut shards, "k");
+    let write = format!("MSET {b} 1 {c} 1");
+    let requests = [(&write[..], "OK"), ("DBSIZE", "2"), ("DBSIZE", "2")];
+    let clients = requests.map(|_| Plain::new(&mut shards, 1));
+    assert_eq!(clients[0].ask(&mut shards, &write), "OK");
+    for (client, (request, _)) in clients.iter().zip(requests) {
+        client.send(&mut shards, request);
+    }
+    let (mut lent_ms, mut turn_count, mut reply_counts) = (0, 0, [0; 3]);
+    shards.run_until("the loans and the counts have had turns", |shards| {
+        for (at, (request, expected)) in requests.into_iter().enumerate() {
+            if let Some(reply) = shards.group(1).reply(clients[at].1) {
+                assert_eq!(show(&reply), expected);
+                reply_counts[at] += 1;
+                clients[at].send(shards, request);
+            }
+        }
+        lent_ms = match store(shards, 1).loaned_keys().count() {
+            2 => lent_ms + TICK_MS,
+            _ => 0,
+        };
+        turn_count += usize::from(lent_ms == 150);
+        turn_count >= 5 && reply_counts.iter().all(|it| *it >= 10)
+    });
 }
 
 #[test]

@@ -14,6 +14,9 @@ use crate::system::{System, tables};
 pub(crate) const COUNT_GRACE_MS: u64 = 50;
 pub(crate) const LONG_GRACE_MS: u64 = 1_000;
 
+/// While counts follow each other, the log's time alternates between turns of this length for loans and for counts.
+const TURN_MS: u64 = 250;
+
 /// The index of the pieces for one shard.
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
@@ -145,6 +148,18 @@ impl State {
         });
         if self.loans.within(new.ranges()).next().is_some() {
             self.tell_first_shard(Item::Recall(new));
+        }
+    }
+
+    /// Recalls for a command that counts or lists keys, unless it is the turn of the loans. Its relay then asks again.
+    ///
+    /// An operation may need the keys of several homes at once. Their clocks agree, so they have the same turns.
+    pub(crate) fn recall_for_count(&mut self, slots: &SlotSet) {
+        let last = self.loans.pairs.get(&ShardId::FIRST).map(|it| &it.recall);
+        let ended_ms = last.map_or(0, |it| it.since_ms.saturating_add(it.grace_ms));
+        let follows_another = self.time_ms().saturating_sub(ended_ms) < TURN_MS;
+        if !(follows_another && (self.time_ms() / TURN_MS).is_multiple_of(2)) {
+            self.recall(slots, COUNT_GRACE_MS);
         }
     }
 

@@ -1,6 +1,6 @@
 //! A home lends keys, and takes them back.
 
-use shards::loans::{self, LEVEL, Lives, Pair, Recall};
+use shards::loans::{self, LEVEL, Lives, Pair};
 use shards::{Route, ShardId, SlotRange, SlotSet, Step};
 
 use crate::data::{Entry, Key, entry_bytes, key_slot};
@@ -43,7 +43,9 @@ impl Store {
         }
         // An expired recall must not come into force again with the next loan.
         if !own.is_empty() && self.state.recalled_slots().is_none() {
-            (self.state).change_pair(ShardId::FIRST, |pair, _| pair.recall = Recall::default());
+            (self.state).change_pair(ShardId::FIRST, |pair, _| {
+                pair.recall.slots = SlotSet::default()
+            });
         }
         if !own.is_empty() && !self.may_lend(&own, needed_count) {
             return Some(misses.encode());

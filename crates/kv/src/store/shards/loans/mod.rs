@@ -18,7 +18,7 @@ use shards::{ShardId, Standing};
 
 use super::Chore;
 use crate::data::{Entry, Key};
-use crate::runtime::loans::{Arrival, COUNT_GRACE_MS, Item, Packer, Unpacker};
+use crate::runtime::loans::{Arrival, Item, Packer, Unpacker};
 use crate::runtime::{Effects, WriteOutcome};
 use crate::store::Store;
 use crate::work::steps;
@@ -60,7 +60,7 @@ impl Store {
             LoanEntry::Lend { keys, needed_count } => {
                 error = self.lend(keys, needed_count, effects)
             }
-            LoanEntry::Recall(slots) if is_home => self.state.recall(&slots, COUNT_GRACE_MS),
+            LoanEntry::Recall(slots) if is_home => self.state.recall_for_count(&slots),
             LoanEntry::Return(keys) if is_first => {
                 self.state.loans.counts.return_entries += 1;
                 self.send_home(keys.iter().map(|key| Key::new(key)).collect(), effects);
