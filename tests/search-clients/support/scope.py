@@ -13,7 +13,8 @@ from unittest.mock import Mock
 import pytest
 
 LIST = Path(__file__).resolve().parents[1] / "left-out.toml"
-PATTERNS = [pattern for entry in tomllib.loads(LIST.read_text()).get(os.environ["SUITE"], []) for pattern in entry["tests"]]
+ENTRIES = tomllib.loads(LIST.read_text()).get(os.environ["SUITE"], [])
+PATTERNS = [pattern for entry in ENTRIES if os.environ["HAS_SHARDS"] or not entry.get("only-with-shards") for pattern in entry["tests"]]
 
 # RedisVL's tests start Redis through this module, and ask it for the address.
 compose = ModuleType("testcontainers.compose")
