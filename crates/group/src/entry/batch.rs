@@ -9,7 +9,7 @@
 //! one.
 //!
 //! In a relayed batch, `u16 0xFFFA | u64 chain` may come before that: see [`Store::begin_chain`](kv::Store::begin_chain).
-//! Behind a chain, `u16 0xFFF9 | u32 length | patterns` may name the patterns whose keys the relay has gathered.
+//! Behind a chain, `u16 0xFFF9 | u32 length | patterns and keys` may name the patterns whose keys the relay has gathered, and those keys.
 //!
 //! A member's batch contains only writes. The reads between them run only at the gateway (see
 //! the gateway's plans), so they cost the other replicas nothing. A [relayed](super::relayed) batch has both.
@@ -184,7 +184,7 @@ impl<'a> BatchReader<'a> {
         self.chain
     }
 
-    /// The listed patterns of that record, in Borsh. They are valid only if it has a chain.
+    /// The listed patterns of that record and their keys, in Borsh. They are valid only if it has a chain.
     #[inline]
     pub fn listed(&self) -> &'a [u8] {
         self.listed
@@ -219,11 +219,11 @@ pub fn push_chain(out: &mut Vec<u8>, chain: u64) {
     out.extend_from_slice(&chain.to_le_bytes());
 }
 
-/// Appends the listed patterns of the next record, behind its chain.
-pub fn push_listed(out: &mut Vec<u8>, patterns: &[u8]) {
+/// Appends the listed patterns of the next record and their keys, behind its chain.
+pub fn push_listed(out: &mut Vec<u8>, listed: &[u8]) {
     out.extend_from_slice(&LISTED.to_le_bytes());
-    out.extend_from_slice(&(patterns.len() as u32).to_le_bytes());
-    out.extend_from_slice(patterns);
+    out.extend_from_slice(&(listed.len() as u32).to_le_bytes());
+    out.extend_from_slice(listed);
 }
 
 /// Appends the caller of the next record, unless it is the default.

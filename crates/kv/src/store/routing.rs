@@ -109,7 +109,7 @@ impl Store {
         self.state.loans.has_script_missed.get()
     }
 
-    /// Notes the chain of the next record of a relayed batch, or 0, and the patterns that its relay has listed.
+    /// Notes the chain of the next record of a relayed batch, or 0, and the patterns and keys that its relay has listed.
     /// Returns true if the record must not run, because an earlier one of its chain was refused.
     #[inline]
     pub fn begin_chain(&mut self, chain: u64, listed: &[u8]) -> bool {

@@ -1,7 +1,7 @@
 //! Finds the keys that a KEYS or SCAN within a script or transaction may return.
 //!
 //! The relay runs KEYS in all shards, and adds the names to the part's span. The part then borrows them, and its record
-//! tells the first shard that the pattern is *listed*. So it sees every key that has existed since its start.
+//! names them, and tells the first shard that the pattern is *listed*. So it sees every key that has existed since its start.
 
 use group::entry::command::push_command;
 use group::entry::relayed::Style;

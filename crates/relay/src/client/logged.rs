@@ -35,7 +35,7 @@ impl<K: Copy + Ord> Client<K> {
             part,
         };
         let span = self.jobs[job].parts[part].span.as_ref();
-        let listed = span.and_then(|it| it.encoded_patterns());
+        let listed = span.and_then(|it| it.encoded_listing());
         // The other kinds run alone.
         let has_chain = matches!(kind, Kind::Plain | Kind::Script { .. }) || listed.is_some();
         let chain = has_chain.then(|| self.chain(shared));

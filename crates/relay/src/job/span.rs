@@ -107,9 +107,12 @@ impl Span {
         !self.patterns.is_empty()
     }
 
-    /// Returns the patterns for the part's record, if it has any.
-    pub(crate) fn encoded_patterns(&self) -> Option<Vec<u8>> {
-        let encode = || borsh::to_vec(&Vec::from_iter(self.patterns.keys())).ok();
+    /// Returns the patterns and the keys for the part's record, if it has a pattern.
+    pub(crate) fn encoded_listing(&self) -> Option<Vec<u8>> {
+        let encode = || {
+            let patterns = Vec::from_iter(self.patterns.keys());
+            borsh::to_vec(&(patterns, Vec::from_iter(self.keys.keys()))).ok()
+        };
         self.has_patterns().then(encode)?
     }
 

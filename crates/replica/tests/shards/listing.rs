@@ -2,7 +2,7 @@
 
 use super::Shards;
 use super::loans::{await_returns, eval, keys, store};
-use super::plain::Plain;
+use super::plain::{Plain, lines};
 
 const SORTED_KEYS: &str = "local keys = redis.call('keys', ARGV[1]) table.sort(keys) return keys";
 
@@ -68,4 +68,40 @@ fn a_transaction_lists_keys_on_the_ordinary_port_only() {
         direct.starts_with("-ERR a sharded cluster allows no command"),
         "{direct}"
     );
+}
+
+#[test]
+fn a_list_has_the_keys_that_went_home_without_its_relay() {
+    let mut shards = Shards::resting(3, 1);
+    let jobs = keys::<3>(&mut shards, "job");
+    let (plain, other) = (Plain::new(&mut shards, 3), Plain::new(&mut shards, 2));
+    for key in &jobs {
+        plain.ask(&mut shards, &format!("SET {key} 1"));
+    }
+    for _ in 0..3 {
+        let reply = plain.ask(&mut shards, "MULTI;KEYS job*;EXEC");
+        assert_eq!(reply.matches("job").count(), 3, "{reply}");
+        assert_eq!(other.ask(&mut shards, "DBSIZE"), "3");
+    }
+}
+
+#[test]
+fn a_list_has_all_keys_while_slots_leave_and_reach_the_first_shard() {
+    let mut shards = Shards::new(1, |config| config.shard_limits.range_keys = 5);
+    let plain = Plain::new(&mut shards, 1);
+    plain.ask(&mut shards, &lines(60, |n| format!("SET job{n} 1")));
+    let list_until = |shards: &mut Shards, done: fn(u16) -> bool| {
+        shards.run_until("the slots have moved", |shards| {
+            let count = "EVAL return#redis.call('keys','job*') 0";
+            assert_eq!(plain.ask(shards, count), "60");
+            plain.send(shards, "MULTI;KEYS job*;EXEC");
+            let [_, _, reply] = [(); 3].map(|()| plain.reply(shards));
+            assert_eq!(reply.matches("job").count(), 60, "{reply}");
+            done(shards.state(2).slots().count())
+        });
+    };
+    shards.add();
+    list_until(&mut shards, |count| count > 8_000);
+    shards.show(1, "QUORATE SHARD REMOVE 2");
+    list_until(&mut shards, |count| count == 0);
 }

@@ -47,7 +47,7 @@ impl State {
         if chain == 0 {
             return false;
         }
-        self.loans.listed.set(listed);
+        self.set_listed(listed);
         let fenced = self.loans.fences.chains.get(&self.connection());
         fenced.is_some_and(|(it, _)| *it == chain)
     }

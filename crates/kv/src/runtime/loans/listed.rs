@@ -1,11 +1,12 @@
 //! KEYS and SCAN within a script or transaction run on the first shard, after their relay has *listed* the pattern in all
-//! shards and borrowed the matching keys.
+//! shards and borrowed the matching keys. Its record names those, because a key may have left again, or not have arrived.
 
 use std::collections::BTreeSet;
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use shards::{SLOT_COUNT, SlotSet, Standing};
 
+use super::Misses;
 use crate::runtime::State;
 use crate::syntax::glob;
 
@@ -20,18 +21,11 @@ pub struct Listing {
     pub lent: Vec<Vec<u8>>,
 }
 
-/// The listed patterns of the last record that had a chain.
+/// The last record that had a chain: its listed patterns, and the keys of their lists that this shard lacks.
 #[derive(Debug, Default)]
-pub(super) struct Listed(BTreeSet<Vec<u8>>);
-
-impl Listed {
-    #[inline]
-    pub(super) fn set(&mut self, encoded: &[u8]) {
-        if !(encoded.is_empty() && self.0.is_empty()) {
-            let patterns = borsh::from_slice::<Vec<Vec<u8>>>(encoded);
-            self.0 = patterns.into_iter().flatten().collect();
-        }
-    }
+pub(super) struct Listed {
+    patterns: BTreeSet<Vec<u8>>,
+    misses: Misses,
 }
 
 impl State {
@@ -49,9 +43,31 @@ impl State {
         }
     }
 
-    /// Returns true if the current operation may take this shard's matching keys for all.
-    pub(super) fn has_listed(&self, pattern: &[u8]) -> bool {
-        let is_listed = self.is_in_chain() && self.loans.listed.0.contains(pattern);
-        self.shards.is_first() && (is_listed || self.shards.slots().count() == SLOT_COUNT)
+    /// Takes the listed patterns of the next record and their keys, in Borsh.
+    #[inline]
+    pub(super) fn set_listed(&mut self, encoded: &[u8]) {
+        if encoded.is_empty() && self.loans.listed.patterns.is_empty() {
+            return;
+        }
+        let (patterns, keys): (Vec<Vec<u8>>, Vec<Vec<u8>>) =
+            borsh::from_slice(encoded).unwrap_or_default();
+        let mut misses = Misses::default();
+        (keys.iter()).for_each(|key| self.find_miss(key, true, &mut misses));
+        let patterns = patterns.into_iter().collect();
+        self.loans.listed = Listed { patterns, misses };
+    }
+
+    /// Adds a miss unless the current operation may take this shard's keys that match a pattern for all.
+    pub(super) fn find_pattern_miss(&self, pattern: &[u8], misses: &mut Misses) {
+        let (listed, is_first) = (&self.loans.listed, self.shards.is_first());
+        if is_first && self.shards.slots().count() == SLOT_COUNT {
+            return;
+        }
+        if !(is_first && self.is_in_chain() && listed.patterns.contains(pattern)) {
+            misses.add_pattern(pattern);
+        } else if misses.is_empty() {
+            // A script can ask for each page of a SCAN. After another miss, the next attempt finds these.
+            misses.clone_from(&listed.misses);
+        }
     }
 }

@@ -93,7 +93,7 @@ impl Misses {
         }
     }
 
-    fn add_pattern(&mut self, pattern: &[u8]) {
+    pub(super) fn add_pattern(&mut self, pattern: &[u8]) {
         if self.named_bytes < NAMED_BYTES_MAX && self.patterns.insert(pattern.to_vec()) {
             self.named_bytes += pattern.len() + 8;
         }
@@ -112,8 +112,7 @@ impl State {
             }
         }
         (reach.keys().iter()).for_each(|key| self.find_miss(key, renews, misses));
-        let unlisted = reach.patterns().iter().filter(|it| !self.has_listed(it));
-        unlisted.for_each(|pattern| misses.add_pattern(pattern));
+        (reach.patterns().iter()).for_each(|pattern| self.find_pattern_miss(pattern, misses));
     }
 
     /// Does the same for one command, with the keys that the patterns of SORT name.
@@ -185,7 +184,7 @@ impl State {
             && shards.is_first()
     }
 
-    fn find_miss(&self, key: &[u8], renews: bool, misses: &mut Misses) {
+    pub(super) fn find_miss(&self, key: &[u8], renews: bool, misses: &mut Misses) {
         let slot = key_slot(key);
         let loan = self.loans.slots.get(&slot).and_then(|loans| loans.get(key));
         let is_borrower = self.shards.is_first() && self.shards.standing() == Standing::Open;
