@@ -376,6 +376,8 @@ canaries! {
     ReadNotConfirmed = 90;
     /// The confirmation of a read overlooks a key that came and went.
     ConfirmationOverlooksAbsentKey = 90;
+    /// The first shard runs a script's KEYS although it lacks a listed key.
+    ListedKeysNotChecked = 90;
     /// A key that arrives with its slot is not noted for the search indexes.
     ArrivalNotIndexed = 91;
     /// The first shard shows a borrowed key in the share of its own slots.

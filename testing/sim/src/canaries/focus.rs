@@ -388,7 +388,9 @@ impl Focus {
                 (STEADY_LOANS, Some("liveness"))
             }
             Canary::FlushMissesLoans => (&[CalmLoans, FinalFlush], Some("whole keyspace")),
-            Canary::RelaySkipsLentKeys => (STEADY_LOANS, Some("whole keyspace")),
+            Canary::RelaySkipsLentKeys | Canary::ListedKeysNotChecked => {
+                (STEADY_LOANS, Some("whole keyspace"))
+            }
             Canary::LoanOvertakesFeed => {
                 (&[CalmLoans, Feeds, With(F::ShardMessageLost)], Some("feed"))
             }

@@ -9,6 +9,9 @@ use crate::history::{History, Reply};
 use crate::judges::Violation;
 use crate::judges::shards::{Owners, broken, contents, feed, group_of, named, success};
 
+/// A request that lists all counters within a script.
+pub const LISTING: &str = "EVAL return(redis.call('KEYS','*}n')) 0";
+
 /// Checks the replies to `KEYS`, `SCAN` and `DBSIZE`, except those on the `plain` connections.
 ///
 /// # Errors
@@ -50,8 +53,8 @@ pub fn check(
     Ok(())
 }
 
-/// Checks the replies to `KEYS` and `DBSIZE` on the `plain` connections that always relayed. No client deletes a
-/// counter, so those of earlier `writes` must show.
+/// Checks the replies to `KEYS`, also in a script, and `DBSIZE` on the `plain` connections that always relayed. No
+/// client deletes a counter, so those of earlier `writes` must show.
 ///
 /// # Errors
 /// If one misses such a key, or shows a key twice.
@@ -60,7 +63,9 @@ pub fn check_relayed(
     writes: &History,
     plain: &BTreeMap<u32, bool>,
 ) -> Result<(), Violation> {
-    let requests = named(history, "KEYS").chain(named(history, "DBSIZE"));
+    let script = LISTING.split(' ').nth(1).expect("a script").as_bytes();
+    let scripts = named(history, "EVAL").filter(|(_, it)| it.commands[0][1] == script);
+    let requests = (named(history, "KEYS").chain(scripts)).chain(named(history, "DBSIZE"));
     for (op, operation) in requests.filter(|(_, it)| plain.get(&it.process) == Some(&true)) {
         let counters = named(writes, "INCR").filter_map(|(_, write)| {
             (success(write)?.1 < operation.invoked_us).then_some(&write.commands[0][1][..])

@@ -4,6 +4,7 @@ use shards::Transfer;
 
 use crate::clients::dice::Dice;
 
+use crate::judges::shards::keyspace;
 use crate::tape::{Site, SiteKind};
 use crate::world::shards::clients::{Role, is_plain};
 use crate::world::shards::group::Place;
@@ -153,6 +154,10 @@ impl Cluster {
                     "KEYS *",
                     "SCAN 0 COUNT 999",
                 ]);
+                let template = match template == "KEYS *" && self.crosses(client, dice) {
+                    true => keyspace::LISTING,
+                    false => template,
+                };
                 let group = dice.pick(&self.listed());
                 self.ask_group(client, group, template, dice);
             }
