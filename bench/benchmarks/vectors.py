@@ -1,6 +1,6 @@
 """Queries for the nearest vectors, beside hnswlib, faiss and Redis's vector sets.
 
-  bench/run vectors                   200,000 and 1,000,000 vectors; expect hours, and 16 GiB of memory
+  bench/run vectors                   200,000 and 1,000,000 vectors; over an hour, and 16 GiB of memory
   bench/run vectors --counts 50000    other sizes
   bench/run vectors --smoke           a minute, once the tools are installed; prints, and changes no page
   bench/run vectors --render          only writes the page and its plot from the stored results
