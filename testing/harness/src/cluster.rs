@@ -19,6 +19,10 @@ pub struct Plan {
     pub nodes: usize,
     /// If true, peer traffic passes through a [`Network`].
     pub is_proxied: bool,
+    /// If true, each node runs on a [`Machine`](crate::Machine).
+    pub has_machines: bool,
+    /// The memory of each machine. 0 sets no limit.
+    pub memory_bytes: u64,
     /// Extra settings for all nodes.
     pub settings: Vec<(&'static str, String)>,
     /// Environment variables for all nodes.
@@ -32,6 +36,8 @@ impl Plan {
         Plan {
             nodes,
             is_proxied: false,
+            has_machines: false,
+            memory_bytes: 0,
             settings: Vec::new(),
             variables: Vec::new(),
             program: None,
@@ -41,6 +47,18 @@ impl Plan {
     pub fn proxied(mut self) -> Plan {
         self.is_proxied = true;
         self
+    }
+
+    /// Puts the nodes' links, disks and memory under the test's control.
+    pub fn on_bed(mut self) -> Plan {
+        self.has_machines = true;
+        self.proxied()
+    }
+
+    /// Starts the nodes on the bed, with this much memory each.
+    pub fn with_memory(mut self, bytes: u64) -> Plan {
+        self.memory_bytes = bytes;
+        self.on_bed()
     }
 
     /// Gives the nodes the product's limit on the size of a write, instead of a small log.
@@ -124,6 +142,9 @@ impl Cluster {
             }
             let mut node = Node::new(id, clients[id - 1], directory.path(), settings);
             node.set_variables(&plan.variables);
+            if plan.has_machines {
+                node.put_on_machine().limit_memory(plan.memory_bytes);
+            }
             if let Some(program) = &plan.program {
                 node.set_program(program);
             }

@@ -1,6 +1,7 @@
 //! Shared support for tests that use real processes and sockets.
 //!
 //! - [`Cluster`] runs nodes that a test can kill, freeze and partition. [`Shards`] joins several.
+//! - [`Plan::on_bed`] gives them a [`Network`] of slow links, and a [`Machine`] each, whose disk can hang.
 //! - [`quorate`] and [`Running`] run any other command of the program.
 //! - [`Redis`] runs a real Redis, and [`FakeServer`] a scripted one.
 //! - [`S3`] runs a real S3 server that a test can stop, slow down and fill.
@@ -14,6 +15,7 @@ mod connection;
 mod disk;
 mod fake_server;
 pub mod load;
+mod machine;
 mod node;
 mod ports;
 mod process;
@@ -31,13 +33,14 @@ pub use self::{
     connection::{Connection, encode, text},
     disk::SmallDisk,
     fake_server::{FakeServer, Reply},
+    machine::{Disk, Machine},
     node::{Exit, Info, Node},
     ports::{free_dev_ports, free_ports},
     process::{
         Output, Running, built, in_own_process, io_threads, output, output_with_input, program,
         quorate, signal,
     },
-    proxy::Network,
+    proxy::{Link, Network},
     redis::Redis,
     s3::S3,
     shards::Shards,

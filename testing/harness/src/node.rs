@@ -3,6 +3,7 @@
 use std::{
     collections::BTreeMap,
     fs::{self, OpenOptions},
+    os::unix::fs::FileExt,
     path::{Path, PathBuf},
     process::{Child, Stdio},
     time::Duration,
@@ -12,6 +13,7 @@ use resp::Value;
 use rustix::process::Signal;
 
 use crate::connection::{Connection, text};
+use crate::machine::Machine;
 use crate::process::{program, without_settings};
 
 /// Lines of a node's log that a failed test prints.
@@ -37,6 +39,7 @@ pub struct Node {
     data_dir: PathBuf,
     log: PathBuf,
     child: Option<Child>,
+    machine: Option<Machine>,
 }
 
 /// The result of a node that exited.
@@ -76,6 +79,7 @@ impl Node {
             data_dir: directory.join(format!("node-{id}")),
             log: directory.join(format!("node-{id}.log")),
             child: None,
+            machine: None,
         }
     }
 
@@ -83,7 +87,15 @@ impl Node {
         assert!(self.child.is_none(), "node {} is already running", self.id);
         let log = OpenOptions::new().create(true).append(true).open(&self.log);
         let log = log.expect("the log of a node can be written");
-        let mut command = without_settings(&self.program);
+        let mut command = match &self.machine {
+            None => without_settings(&self.program),
+            Some(machine) => {
+                let [launcher, words @ ..] = machine.launcher(&self.data_dir);
+                let mut command = without_settings(Path::new(&launcher));
+                command.args(words).arg(&self.program);
+                command
+            }
+        };
         command
             .arg("serve")
             .arg("--exit-with-parent")
@@ -103,6 +115,31 @@ impl Node {
             .stdout(log.try_clone().expect("a second handle to a file"))
             .stderr(log);
         self.child = Some(command.spawn().expect("the binary starts"));
+    }
+
+    /// Runs the node on a machine from its next start.
+    pub fn put_on_machine(&mut self) -> &Machine {
+        self.machine.get_or_insert_with(Machine::healthy)
+    }
+
+    pub fn machine(&self) -> &Machine {
+        self.machine.as_ref().expect("the node is on the bed")
+    }
+
+    /// Flips a bit where the log first holds `marker`. Returns false if it does not hold it.
+    pub fn flip_bit_in_log(&self, marker: &[u8]) -> bool {
+        let files = fs::read_dir(self.data_dir.join("wal")).expect("the node has a log");
+        let mut paths: Vec<PathBuf> = files.flatten().map(|file| file.path()).collect();
+        paths.sort();
+        // A running node may remove a segment at any time.
+        let flip = |path: &PathBuf| {
+            let bytes = fs::read(path).ok()?;
+            let offset = bytes.windows(marker.len()).position(|it| it == marker)?;
+            let file = OpenOptions::new().write(true).open(path).ok()?;
+            file.write_all_at(&[marker[0] ^ 0x10], offset as u64).ok()?;
+            file.sync_data().ok()
+        };
+        paths.iter().find_map(flip).is_some()
     }
 
     /// Changes a setting for the next start.

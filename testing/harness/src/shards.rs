@@ -156,11 +156,13 @@ impl Shards {
         self.network().heal();
     }
 
-    fn network(&self) -> &Network {
+    /// The links between all nodes. [`Shards::proxy`] numbers their ends.
+    pub fn network(&self) -> &Network {
         self.network.as_ref().expect("the plan is proxied")
     }
 
-    fn proxy(&self, node: (usize, usize)) -> usize {
+    /// Returns a node's number in the network.
+    pub fn proxy(&self, node: (usize, usize)) -> usize {
         self.network().node_at(self.node(node).peer_address())
     }
 

@@ -1,0 +1,154 @@
+//! The disk and the memory of one process, under a test's control.
+//!
+//! The launcher in `machine.c` runs any program, and obeys a small file that both sides share. It
+//! needs `cc` and Linux 5.19, and no root.
+
+use std::{
+    env,
+    ffi::OsString,
+    fs,
+    hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
+    os::unix::fs::FileExt,
+    path::{Path, PathBuf},
+    process::{self, Command},
+    sync::LazyLock,
+    time::Duration,
+};
+
+use tempfile::NamedTempFile;
+
+use crate::output_with_input;
+
+static LAUNCHER: LazyLock<PathBuf> = LazyLock::new(build_launcher);
+
+/// A machine for one process at a time. Its state outlasts restarts.
+pub struct Machine {
+    control: NamedTempFile,
+    can_freeze: bool,
+}
+
+/// The state of a machine's disk. A change also applies to the calls that wait.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Disk {
+    Healthy,
+    /// Each sync takes this much longer.
+    Slow(Duration),
+    /// Syncs wait.
+    Hung,
+    /// Syncs wait, and so do opens, writes, `pread`, renames and `stat` in the data directory.
+    Frozen,
+}
+
+/// The 64-bit words of the control file.
+enum Word {
+    SyncMicros,
+    MemoryBytes,
+    WaitingCalls,
+    SyncCount,
+    MemoryKills,
+}
+
+impl Machine {
+    pub fn healthy() -> Machine {
+        let control = NamedTempFile::with_prefix("quorate-machine-").expect("a temporary file");
+        let machine = Machine {
+            control,
+            can_freeze: true,
+        };
+        // The last word gives the file its length.
+        machine.write(Word::MemoryKills, 0);
+        machine
+    }
+
+    /// A machine whose reads and writes take no detour. So its disk cannot be [`Disk::Frozen`].
+    pub fn for_benchmarks() -> Machine {
+        Machine {
+            can_freeze: false,
+            ..Machine::healthy()
+        }
+    }
+
+    /// Returns the words to put before a command. The command keeps the process id.
+    pub fn launcher(&self, data_dir: &Path) -> [OsString; 4] {
+        assert!(data_dir.is_absolute(), "{data_dir:?} must be absolute");
+        let calls = if self.can_freeze { "all" } else { "syncs" };
+        [
+            LAUNCHER.as_path().into(),
+            self.control.path().into(),
+            data_dir.into(),
+            calls.into(),
+        ]
+    }
+
+    pub fn set_disk(&self, disk: Disk) {
+        assert!(
+            self.can_freeze || disk != Disk::Frozen,
+            "a machine for benchmarks cannot freeze"
+        );
+        let micros = match disk {
+            Disk::Healthy => 0,
+            Disk::Slow(delay) => delay.as_micros() as i64,
+            Disk::Hung => -1,
+            Disk::Frozen => -2,
+        };
+        self.write(Word::SyncMicros, micros);
+    }
+
+    /// Shows this size in `/proc/meminfo`, and kills a process that exceeds it. 0 lifts the limit.
+    ///
+    /// The watchdog looks every 20 ms, so it can miss a shorter peak.
+    pub fn limit_memory(&self, bytes: u64) {
+        self.write(Word::MemoryBytes, bytes as i64);
+    }
+
+    /// Returns the number of calls that wait for the disk now.
+    pub fn waiting_calls(&self) -> u64 {
+        self.read(Word::WaitingCalls)
+    }
+
+    /// Returns the number of syncs that have begun.
+    pub fn sync_count(&self) -> u64 {
+        self.read(Word::SyncCount)
+    }
+
+    /// Returns the number of processes that were killed for their memory.
+    pub fn memory_kills(&self) -> u64 {
+        self.read(Word::MemoryKills)
+    }
+
+    fn write(&self, word: Word, value: i64) {
+        let written = self
+            .control
+            .as_file()
+            .write_all_at(&value.to_ne_bytes(), word as u64 * 8);
+        written.expect("the control file can be written");
+    }
+
+    fn read(&self, word: Word) -> u64 {
+        let mut bytes = [0; 8];
+        let read = self
+            .control
+            .as_file()
+            .read_exact_at(&mut bytes, word as u64 * 8);
+        read.expect("the control file can be read");
+        u64::from_ne_bytes(bytes)
+    }
+}
+
+/// Compiles the launcher beside the running program, once for each version of its source.
+fn build_launcher() -> PathBuf {
+    let source = include_str!("machine.c");
+    let version = BuildHasherDefault::<DefaultHasher>::new().hash_one(source);
+    let program = env::current_exe().expect("the path of the test");
+    let path = program.with_file_name(format!("quorate-machine-{version:x}"));
+    if !path.exists() {
+        // Other tests may build it at the same time.
+        let own = path.with_extension(process::id().to_string());
+        let mut compiler = Command::new("cc");
+        compiler.args(["-O", "-x", "c", "-", "-o"]).arg(&own);
+        let output = output_with_input(&mut compiler, source);
+        assert_eq!(output.code, 0, "cc machine.c: {}", output.stderr);
+        fs::rename(own, &path).expect("the launcher can be renamed");
+    }
+    path
+}
