@@ -309,6 +309,13 @@ pub struct LockedToRead {
 }
 
 impl LockedToRead {
+    /// Returns true if this node has met the other's id with a different data directory.
+    pub fn disowns(&self, vfs: Arc<dyn Vfs>, other: &LockedToRead) -> Result<bool, DataDirError> {
+        let known = KnownPeers::read(vfs, &self.path, self.identity.cluster, self.identity.node)?;
+        let run = known.run(other.identity.node);
+        Ok(run.is_some_and(|run| ![0, other.identity.directory].contains(&run.directory)))
+    }
+
     pub fn identity(&self) -> IdentityFile {
         self.identity
     }

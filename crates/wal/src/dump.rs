@@ -98,7 +98,11 @@ pub fn dump(
     })
 }
 
-fn walk(vfs: &dyn Vfs, path: &Path, line: &mut dyn FnMut(DumpLine)) -> Result<(), OfflineError> {
+pub(crate) fn walk(
+    vfs: &dyn Vfs,
+    path: &Path,
+    line: &mut dyn FnMut(DumpLine),
+) -> Result<(), OfflineError> {
     let dir = log_dir(vfs, path)?;
     let io = |operation, path: &Path| {
         let path = path.to_path_buf();

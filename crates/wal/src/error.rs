@@ -22,7 +22,7 @@ pub enum OpenError {
     #[error(
         "{}: {damage}; this node must not run on it: inspect it with `quorate wal verify`, then \
          replace the node by `quorate serve --join HOST:PORT --replace ID` with a new --data-dir: \
-         the other nodes have its data", dir.display()
+         the other nodes have its data; if all are damaged, try `quorate wal repair`", dir.display()
     )]
     Damaged { dir: PathBuf, damage: Damage },
     /// Caller: a newer release wrote the log.
@@ -107,9 +107,6 @@ pub enum WalError {
         source: io::Error,
     },
     /// Disk: an entry has been damaged since it was written or recovered.
-    #[error(
-        "{0}; check the disk and start this node again: it goes on if its snapshot holds all that \
-         is lost, and says what to do if not"
-    )]
+    #[error("{0}; check the disk")]
     Damaged(Damage),
 }

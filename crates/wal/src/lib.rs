@@ -55,6 +55,8 @@
 //! - *Synced data is damaged.* [`OpenError::Damaged`] gives the segment, offset and reason, and the
 //!   node does not start. [`decision`] explains how damage differs from a torn write. With
 //!   [`Options::snapshot`], the log opens if nothing after that snapshot is lost.
+//! - *An open log turns out to be damaged.* [`Wal::begin_repair`] gives up its segments, and
+//!   [`Wal::poll_repair`] names the entries that a snapshot must cover.
 //! - *The disk is full.* If the next segment cannot be preallocated, [`Wal::space`] returns
 //!   [`Space::Low`], and the caller should refuse new work. A call that does not fit returns
 //!   [`WalError::Full`] and writes nothing. The last space is reserved for small records such as
@@ -63,8 +65,8 @@
 //! # Not included
 //!
 //! The log does not manage snapshots: a [`RecordKind::Base`] tells it which segments
-//! [`Wal::remove_obsolete`] may delete. It has no compression, encryption or threads. It does not
-//! repair damage; the data must come from a snapshot or the node's peers.
+//! [`Wal::remove_obsolete`] may delete. It has no compression, encryption or threads. It has no
+//! redundancy: lost data must come from a [snapshot](needed_snapshot) or [another log](fill_entries).
 
 pub mod charter;
 pub mod data_dir;
@@ -76,7 +78,9 @@ pub mod oldest;
 mod damage;
 mod dump;
 mod error;
+mod fill;
 mod index;
+mod live_repair;
 mod located;
 mod log;
 mod order;
@@ -98,12 +102,16 @@ pub use crate::damage::{Damage, Why};
 pub use crate::data_dir::{DataDir, DataDirError, LockedToRead};
 pub use crate::dump::{DumpLine, DumpRecord, dump};
 pub use crate::error::{OpenError, RESTORE_ADVICE, WalError};
+pub use crate::fill::fill_entries;
 pub use crate::known_peers::{KnownPeers, PeerRun};
+pub use crate::live_repair::RepairState;
 pub use crate::located::Located;
 pub use crate::log::{Options, Preparation, SMALL_ENTRY_BYTES, Space, Wal};
 pub use crate::read_only::ReadOnlyLog;
 pub use crate::record::{Identity, Record, RecordKind};
-pub use crate::recovery::{GroupLog, Recovery, SnapshotEnd, TornTail};
+pub use crate::recovery::{
+    GroupLog, NeededSnapshot, Recovery, SnapshotEnd, TornTail, needed_snapshot,
+};
 pub use crate::scrub::ScrubStep;
 pub use crate::verify::{
     OfflineError, Problem, Report, SegmentReport, SegmentState, verify, verify_with,

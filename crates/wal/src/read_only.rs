@@ -67,6 +67,11 @@ impl ReadOnlyLog {
             unsynced: Batch::default(),
         };
         let recovery = examination.recovery();
+        if let Some(emptied) = examination.healing.and_then(|it| it.emptied)
+            && let Some(snapshot) = snapshot
+        {
+            examination.groups.insert(snapshot.group, emptied);
+        }
         let log = ReadOnlyLog {
             groups: examination.groups,
             readback: Readback::new(vfs, dir, identity),

@@ -17,8 +17,8 @@ use crate::format::{FORMAT_VERSION, SegmentHeader, segment_seed};
 use crate::index::GroupIndex;
 use crate::oldest::{self, OLDEST_NAME};
 use crate::recovery::files::{SegmentFile, judge_files, list_files, oldest_needed};
-pub use crate::recovery::heal::SnapshotEnd;
 pub(crate) use crate::recovery::heal::{Healing, Place};
+pub use crate::recovery::heal::{NeededSnapshot, SnapshotEnd, needed_snapshot};
 pub(crate) use crate::recovery::repair::repair;
 use crate::remove::Closed;
 use crate::segment::reader::{Reader, Step};
@@ -380,7 +380,9 @@ impl Examination {
 
     /// The examination's outcome as callers see it.
     pub(crate) fn recovery(&self) -> Recovery {
+        let emptied = self.healing.as_ref().and_then(|it| it.emptied.as_ref());
         let groups = self.groups.iter().map(|(group, index)| {
+            let index = emptied.unwrap_or(index);
             let last = index.last();
             let log = GroupLog {
                 state: index.state().cloned(),

@@ -85,8 +85,9 @@ pub enum SegmentState {
 pub enum Problem {
     /// The log is damaged.
     #[error(
-        "{0}; replace the node by `quorate serve --join HOST:PORT --replace ID` with another \
-         --data-dir: the other nodes have its data"
+        "{0}; start the node, which asks the others for a snapshot; if it refuses, replace the node \
+         by `quorate serve --join HOST:PORT --replace ID` with another --data-dir; if all are \
+         damaged, try `quorate wal repair`"
     )]
     Damaged(Damage),
     #[error("segment {segment} has format version {version}, which this program does not know")]

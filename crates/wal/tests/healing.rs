@@ -1,13 +1,15 @@
 //! Damage that a snapshot covers. The log then opens with all that it held after the snapshot, or
 //! not at all.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use crate::common::{GROUP, IDENTITY, dir, entry_of, image, open, options, restore, segment_path};
 use bytes::Bytes;
 use vfs::{Crash, MemVfs, Vfs};
 use wal::{
-    GroupLog, OpenError, Options, ReadOnlyLog, Record, Recovery, SnapshotEnd, Wal, verify_with,
+    GroupLog, OpenError, Options, ReadOnlyLog, Record, Recovery, SnapshotEnd, Wal, fill_entries,
+    needed_snapshot, verify_with,
 };
 
 const BODY: usize = 300;
@@ -105,8 +107,11 @@ impl Whole {
         let report = verify_with(disk, dir(), Some(end)).unwrap();
         let read_only =
             ReadOnlyLog::open_with(Arc::new(disk.clone()), dir(), IDENTITY, &[], Some(end));
+        let needed = needed_snapshot(disk, dir(), IDENTITY, GROUP);
         assert!(image(disk) == before, "reading has changed the log");
         let opened = heal(disk, end);
+        let is_met = needed.is_ok_and(|it| it.is_met_by(end.term, end.index));
+        assert_eq!(is_met, opened.is_ok());
         assert_eq!([report.is_intact(), read_only.is_ok()], [opened.is_ok(); 2]);
         let Ok((mut log, recovery)) = opened else {
             assert!(image(disk) == before, "a refused log is not touched");
@@ -182,12 +187,146 @@ fn a_lost_truncation_brings_no_entry_back() {
     assert_eq!(first_after(&log, 9, IN_HEADER, snapshot(2, 6)), Some(7));
 }
 
+/// Writes a log, and flips a bit at `offset` within one of its records.
+fn flipped(records: &[Vec<Record>], which: usize, offset: u64) -> MemVfs {
+    let (disk, places) = written(records);
+    let (segment, start) = places[which];
+    disk.flip_bit(&segment_path(segment), start + offset, 0)
+        .unwrap();
+    disk
+}
+
+/// Checks that a snapshot replaces all entries, keeps the vote, and lets the log go on.
+fn assert_emptied(disk: &MemVfs, end: SnapshotEnd) {
+    let (id, next) = ((end.term, end.index), end.index + 1);
+    let (log, _) =
+        ReadOnlyLog::open_with(Arc::new(disk.clone()), dir(), IDENTITY, &[], Some(end)).unwrap();
+    assert!(
+        log.read(GROUP, next, u64::MAX, usize::MAX)
+            .unwrap()
+            .is_empty()
+    );
+    let (mut log, recovery) = heal(disk, end).unwrap();
+    let found = &recovery.groups[&GROUP];
+    assert_eq!((found.base, found.last, found.tagged.len()), (id, id, 0));
+    assert!(found.state.as_ref().unwrap().starts_with(b"vote"));
+    let later = entries(end.term, next..=next + 25);
+    log.append(&later).unwrap();
+    log.sync().unwrap();
+    drop(log);
+    let (log, _) = heal(disk, end).unwrap();
+    assert!(log.read(GROUP, next, u64::MAX, usize::MAX).unwrap() == later);
+}
+
 #[test]
-fn entries_that_may_belong_to_another_history_do_not_heal() {
-    // A received snapshot ends with entry 5 of term 2. A crash kept it from replacing the log.
+fn entries_that_may_continue_the_snapshot_are_not_dropped() {
     let log = [entries(1, 1..=5), entries(3, 6..=8), state("vote")];
-    for (which, offset) in [(4, IN_HEADER), (4, IN_BODY), (1, IN_BODY)] {
-        assert_eq!(first_after(&log, which, offset, snapshot(2, 5)), None);
+    assert_eq!(first_after(&log, 4, IN_HEADER, snapshot(2, 5)), None);
+    assert_eq!(first_after(&log, 6, IN_BODY, snapshot(3, 6)), None);
+    // The truncation makes a lost entry the last one, so no term is known to be later.
+    let log = [entries(2, 1..=8), truncate(6), state("vote")];
+    assert_eq!(first_after(&log, 6, IN_BODY, snapshot(2, 3)), None);
+}
+
+#[test]
+fn a_snapshot_that_the_log_does_not_continue_empties_it() {
+    let log = [entries(1, 1..=5), entries(3, 6..=8), state("vote")];
+    assert_emptied(&flipped(&log, 4, IN_BODY), snapshot(2, 5));
+    for offset in [IN_HEADER, IN_BODY] {
+        assert_emptied(&flipped(&log, 1, offset), snapshot(2, 5));
+        assert_emptied(&flipped(&log, 6, offset), snapshot(3, 20));
+        assert_emptied(&flipped(&log, 6, offset), snapshot(4, 3));
+    }
+}
+
+#[test]
+fn a_snapshot_that_contradicts_the_base_does_not_heal() {
+    let log = [entries(1, 1..=9), base(1, 5), state("vote")];
+    assert!(heal(&flipped(&log, 2, IN_BODY), snapshot(2, 5)).is_err());
+}
+
+#[test]
+fn a_crash_at_any_step_of_emptying_keeps_the_vote() {
+    // 21 entries and the vote fill the first segment, so the base needs another.
+    for (last, end) in [
+        (15, snapshot(1, 30)),
+        (21, snapshot(1, 30)),
+        (21, snapshot(2, 3)),
+    ] {
+        let log = [entries(1, 1..=last), state("vote")];
+        for (offset, how) in [(IN_HEADER, Crash::LoseUnsynced), (IN_BODY, Crash::Torn)] {
+            for step in 1.. {
+                let disk = flipped(&log, 9, offset);
+                disk.halt_at_operation(disk.operations() + step);
+                if let Ok((mut log, _)) = heal(&disk, end) {
+                    while log.remove_obsolete().is_ok_and(|more| more) {}
+                }
+                if disk.halted_in().is_none() {
+                    break;
+                }
+                disk.crash(how);
+                assert_emptied(&disk, end);
+            }
+        }
+    }
+}
+
+/// Puts the first segment of another disk into a directory of this one.
+fn beside(disk: &MemVfs, other: &MemVfs) -> &'static Path {
+    let from = Path::new("/other");
+    vfs::create_dir_durable(disk, from).unwrap();
+    let mut file = disk
+        .create(&from.join(wal::format::segment_name(1)))
+        .unwrap();
+    file.write_all_at(0, &other.contents(&segment_path(1)).unwrap())
+        .unwrap();
+    file.sync_data().unwrap();
+    disk.sync_dir(from).unwrap();
+    from
+}
+
+#[test]
+fn another_damaged_log_fills_an_entry_despite_a_crash_at_any_step() {
+    let log = [state("vote"), entries(1, 1..=9)];
+    let segment = |disk: &MemVfs| disk.contents(&segment_path(1)).unwrap();
+    let whole = segment(&written(&log).0);
+    let in_padding = 56 + BODY as u64;
+    for offset in [IN_BODY, in_padding] {
+        for step in 1.. {
+            let disk = flipped(&log, 5, offset);
+            let from = beside(&disk, &flipped(&log[1..], 2, IN_HEADER));
+            let damaged = segment(&disk);
+            disk.halt_at_operation(disk.operations() + step);
+            let filled = fill_entries(&disk, dir(), from);
+            disk.crash(Crash::Torn);
+            if let Ok(count) = filled {
+                assert!(count == 1 && segment(&disk) == whole);
+                break;
+            }
+            assert!([&whole, &damaged].contains(&&segment(&disk)), "step {step}");
+            fill_entries(&disk, dir(), from).unwrap();
+            assert!(
+                segment(&disk) == whole && open(&disk).is_ok(),
+                "step {step}"
+            );
+        }
+    }
+}
+
+#[test]
+fn an_entry_of_another_term_or_content_fills_nothing() {
+    let lost = entry_of(1, 5, BODY);
+    let body = Bytes::from(vec![0xee; BODY]);
+    for other in [
+        Record {
+            term: 2,
+            ..lost.clone()
+        },
+        Record { body, ..lost },
+    ] {
+        let disk = flipped(&[entries(1, 1..=9)], 4, IN_BODY);
+        let from = beside(&disk, &written(&[vec![other]]).0);
+        assert_eq!(fill_entries(&disk, dir(), from).unwrap(), 0);
     }
 }
 

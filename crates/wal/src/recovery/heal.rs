@@ -3,6 +3,9 @@
 //! Damaged bytes may have held anything: entries, a truncation, a base or a state. So recovery
 //! forgets the group there, and learns it again from the later records alone. FORMAT.md has the
 //! rule. The damaged bytes stay until their segment is removed, and each start repeats the proof.
+//!
+//! A log is never cut at its damage, because its node would then vote without entries that it has
+//! acknowledged. [`needed_snapshot`] tells which snapshot the node must get instead.
 
 use std::io;
 use std::path::Path;
@@ -12,10 +15,10 @@ use vfs::Vfs;
 
 use crate::decision::{Behind, Stop};
 use crate::format::{BASE_EMPTIES, DiskKind, RecordHeader, SegmentHeader, VERSION_WITH_BASES};
-use crate::index::{Carried, GroupIndex, Id};
+use crate::index::{Base, Carried, GroupIndex, Id};
 use crate::recovery::{Examination, ExamineError, examine_once};
 use crate::segment::reader::Reader;
-use crate::{Damage, Identity, Record, Why};
+use crate::{Damage, Identity, OpenError, Record, Why};
 
 /// The last entry of a durable snapshot, which the caller has verified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,10 +29,68 @@ pub struct SnapshotEnd {
     pub index: u64,
 }
 
+/// The condition under which a committed snapshot replaces all that a log lacks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct NeededSnapshot {
+    /// The term of the log's last entry, or `u64::MAX` if it is unknown. A snapshot that ends in a
+    /// later term shows that none of the log's entries after it is committed.
+    pub term: u64,
+    /// The entry that any other snapshot must reach.
+    pub index: u64,
+}
+
+impl NeededSnapshot {
+    pub fn new(term: u64, index: u64) -> NeededSnapshot {
+        NeededSnapshot { term, index }
+    }
+
+    /// Returns true if a snapshot that ends with this entry suffices.
+    pub fn is_met_by(self, term: u64, index: u64) -> bool {
+        index >= self.index || term > self.term
+    }
+
+    fn of(log: &GroupIndex) -> NeededSnapshot {
+        let last = log.last();
+        let index = match log.first_known() {
+            Some(known) => known.id.index,
+            None if log.lacks_entries() => last.index.saturating_add(1),
+            None => log.base().id.index,
+        };
+        let term = if last.term == 0 { u64::MAX } else { last.term };
+        NeededSnapshot { term, index }
+    }
+}
+
+/// Returns the snapshot that a group needs to use the log in `dir`. Changes nothing.
+///
+/// Fails with [`OpenError::Damaged`] if none can help, because the vote or the log's end is unknown.
+pub fn needed_snapshot(
+    vfs: &dyn Vfs,
+    dir: &Path,
+    identity: Identity,
+    group: u64,
+) -> Result<NeededSnapshot, OpenError> {
+    let mut first = Examination::default();
+    let examined = match examine_once(vfs, dir, identity, None, &mut first) {
+        Ok(()) => Ok(first),
+        Err(ExamineError::Damaged(damage)) => {
+            read_past(vfs, dir, identity, None, &[], group, damage)
+                .and_then(|read| read.ok_or(ExamineError::Damaged(damage)))
+        }
+        Err(other) => Err(other),
+    };
+    let mut examination = examined.map_err(|error| error.into_open_error(dir))?;
+    let mut needed = NeededSnapshot::of(examination.groups.entry(group).or_default());
+    // A damaged log opens only with a snapshot, even if no entry is lost.
+    needed.index = needed.index.max(examination.healing.is_some().into());
+    Ok(needed)
+}
+
 /// The progress of an examination that goes on behind damage.
 #[derive(Debug)]
 pub(crate) struct Healing {
-    snapshot: SnapshotEnd,
+    group: u64,
     /// The first damage.
     pub(crate) damage: Damage,
     /// Older segments are given up.
@@ -42,6 +103,9 @@ pub(crate) struct Healing {
     knows_state: bool,
     /// The record that drops the lost entries, unless the log has one.
     pub(crate) base: Option<Record>,
+    /// The log after that record, if it drops all entries. The group's index keeps them until the
+    /// record is written, so that a carry before it agrees with the earlier records.
+    pub(crate) emptied: Option<GroupIndex>,
 }
 
 /// The beginning of a record, and the chain value there.
@@ -64,20 +128,36 @@ pub(super) fn examine(
     let Some(snapshot) = first.snapshot else {
         return Ok(None);
     };
+    let (tags, group) = (first.keep_tags, snapshot.group);
+    let read = read_past(vfs, dir, identity, spare_bytes, tags, group, damage)?;
+    Ok(read.and_then(|mut examination| examination.cover(snapshot).map(|()| examination)))
+}
+
+/// Reads a log past its damage. Returns `None` unless later records prove its state and its end.
+fn read_past(
+    vfs: &dyn Vfs,
+    dir: &Path,
+    identity: Identity,
+    spare_bytes: Option<u64>,
+    keep_tags: &'static [u8],
+    group: u64,
+    damage: Damage,
+) -> Result<Option<Examination>, ExamineError> {
     let mut oldest = 0;
     loop {
-        let mut examination = Examination::new(first.keep_tags, None);
+        let mut examination = Examination::new(keep_tags, None);
         examination.healing = Some(Healing {
-            snapshot,
+            group,
             damage,
             oldest,
             intact_from: None,
             knows_end: true,
             knows_state: true,
             base: None,
+            emptied: None,
         });
         let found = match examine_once(vfs, dir, identity, spare_bytes, &mut examination) {
-            Ok(()) => return Ok(examination.prove().map(|()| examination)),
+            Ok(()) => return Ok(Some(examination).filter(Examination::is_understood)),
             Err(ExamineError::Damaged(found)) => found,
             Err(other) => return Err(other),
         };
@@ -117,7 +197,7 @@ impl Examination {
         segment: &SegmentHeader,
         stop: Stop,
     ) -> io::Result<bool> {
-        let Some(group) = self.healing.as_ref().map(|it| it.snapshot.group) else {
+        let Some(group) = self.healing.as_ref().map(|it| it.group) else {
             return Ok(false);
         };
         let entry = match stop {
@@ -154,15 +234,36 @@ impl Examination {
         Ok(true)
     }
 
-    /// Checks the proof, and moves the base behind the lost entries.
-    fn prove(&mut self) -> Option<()> {
-        let healing = self.healing.as_mut()?;
-        let SnapshotEnd { group, term, index } = healing.snapshot;
-        let is_understood = healing.knows_end
-            && healing.knows_state
-            && self.groups.len() == 1
-            && (self.segments.iter()).all(|read| read.header.version >= VERSION_WITH_BASES);
-        let log = self.groups.get_mut(&group).filter(|_| is_understood)?;
+    fn is_understood(&self) -> bool {
+        self.healing.as_ref().is_some_and(|healing| {
+            healing.knows_end
+                && healing.knows_state
+                && self.groups.keys().eq([&healing.group])
+                && (self.segments.iter()).all(|read| read.header.version >= VERSION_WITH_BASES)
+        })
+    }
+
+    /// Moves the base behind the lost entries, if the snapshot suffices. As in any installation, the
+    /// later entries stay if they continue the snapshot (Raft paper, figure 13).
+    fn cover(&mut self, snapshot: SnapshotEnd) -> Option<()> {
+        let SnapshotEnd { group, term, index } = snapshot;
+        let (healing, log) = (self.healing.as_mut()?, self.groups.get_mut(&group)?);
+        if !NeededSnapshot::of(log).is_met_by(term, index) {
+            return None;
+        }
+        let id = Id { term, index };
+        let is_continued =
+            log.holds(id) == Some(true) || log.first_known().is_some_and(|known| known.id == id);
+        if !is_continued {
+            // The log's time comes from the snapshot until an entry follows.
+            let emptied = healing.emptied.insert(GroupIndex::default());
+            emptied.move_base(Base { id, stamp: 0 });
+            emptied.set_state(log.state().cloned());
+            healing.base = Some(Record::base(group, term, index, 0));
+            self.tagged.remove(&group);
+            // The base is committed, so only a snapshot of another history contradicts it.
+            return (index >= log.first()).then_some(());
+        }
         if log.lacks_entries() {
             let base = log.first_known()?;
             log.move_base(base);
@@ -171,8 +272,7 @@ impl Examination {
         if let Some(tagged) = self.tagged.get_mut(&group) {
             tagged.retain(|entry| entry.index >= log.first());
         }
-        // The same index and term show that the log's later entries continue the snapshot.
-        (log.holds(Id { term, index }) == Some(true)).then_some(())
+        Some(())
     }
 }
 
