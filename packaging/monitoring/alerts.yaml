@@ -28,6 +28,17 @@ groups:
           summary: A voter of {{ $labels.cluster }} does not answer.
           first_command: quorate status
 
+      # A start with much data can take some minutes.
+      - alert: QuorateNodeNotReady
+        expr: |
+          (quorate_ready == 0)
+          * on (job, instance) group_left (cluster, node) quorate_node_info
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Requests to node {{ $labels.node }} of {{ $labels.cluster }} would not be answered in time.
+          first_command: quorate status
+
       - alert: QuorateNoRoomForFailure
         expr: |
           max by (cluster) ((quorate_failures_tolerated and quorate_voters > 1)
@@ -85,6 +96,17 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Syncs of node {{ $labels.node }} of {{ $labels.cluster }} take over 250 ms.
+          first_command: iostat -x 1
+
+      # A sync that never ends is in no histogram.
+      - alert: QuorateDiskHangs
+        expr: |
+          (quorate_wal_slow_sync_seconds > 10)
+          * on (job, instance) group_left (cluster, node) quorate_node_info
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: The disk of node {{ $labels.node }} of {{ $labels.cluster }} hangs.
           first_command: iostat -x 1
 
       # A rolling update causes up to three.

@@ -31,6 +31,8 @@ HEALTHY = {
 CASES = [
     ("healthy", 300, 0, {}, []),
     ("one node unready", 5, 1, {"ready": "0*"}, []),
+    ("a node stays unready", 11, 1, {"ready": "0*"}, ["NodeNotReady warning"]),
+    ("a hung disk", 3, 1, {"wal_slow_sync_seconds": "0+60*"}, ["DiskHangs critical"]),
     ("no node ready", 5, 3, {"ready": "0*"}, ["NoQuorum critical"]),
     ("all nodes vanish", 10, 3, {"ready": "1 stale", "node_info": "1 stale"}, ["NoQuorum critical"]),
     ("clients refused", 5, 1, {"no_quorum_total": "0+3*"}, ["NoQuorum critical"]),

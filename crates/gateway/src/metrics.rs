@@ -112,8 +112,8 @@ metrics! {
         "memory_full" memory_full: bool = group.is_memory_full();
         /// Members whose wall clocks are more than a second off the median
         "clocks_off" clocks_off: u64 = group.log_clock().off_count() as u64;
-        /// 1 while this node can serve reads
-        "ready" ready: bool = is_ready(gateway, group);
+        /// 1 while this node would answer a request in time
+        "ready" ready: bool = group.is_ready() && !gateway.is_stopping() && gateway.busy_error().is_none();
     }
     counters {
         /// Changes of leader seen
@@ -198,7 +198,7 @@ metrics! {
         can_evict: bool = can_evict(group);
         /// The node has caught up, and the cluster settings of its configuration are in the log.
         has_current_settings: bool =
-            is_ready(gateway, group) && gateway.changed_settings(group).next().is_none();
+            is_current(gateway, group) && gateway.changed_settings(group).next().is_none();
         /// The bytes by which the data may still grow on the tightest member, if the log says so.
         memory_room_bytes: Option<u64> = store.memory_room();
         /// The newest entry after which a majority was found to have this node's data.
@@ -210,7 +210,7 @@ metrics! {
     }
 }
 
-fn is_ready(gateway: &Gateway, group: &Group) -> bool {
+fn is_current(gateway: &Gateway, group: &Group) -> bool {
     !gateway.is_stopping() && group.is_current()
 }
 

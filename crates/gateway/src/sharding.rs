@@ -176,7 +176,8 @@ impl Host for GroupHost<'_> {
             peer_address: peer_address(member).to_owned(),
             client_address: member.client_addr.clone(),
             direct_address: member.direct_addr.clone(),
-            is_down: !member.connected,
+            // While the leader cannot serve, no member is a better choice than another.
+            is_down: !member.connected || (self.0.is_ready() && !self.0.serves(*id)),
         });
         Contact {
             version: 0,

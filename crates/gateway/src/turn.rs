@@ -9,6 +9,7 @@ mod sequels;
 mod settings;
 mod shards;
 mod shell;
+mod stalls;
 pub(crate) mod steps;
 mod subscribers;
 
@@ -196,6 +197,7 @@ impl Node<'_> {
     pub fn check_clients(&mut self) {
         commands::close_idle(self);
         self.gateway.close_unauthenticated();
+        self.dismiss_listeners();
         self.check_relays();
     }
 

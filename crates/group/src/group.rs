@@ -8,12 +8,14 @@ mod checks;
 mod clocks;
 mod commit_notices;
 mod disks;
+mod health;
 mod install;
 mod levels;
 mod marks;
 mod members;
 mod membership;
 mod memory;
+mod repair;
 mod snapshots;
 mod start;
 mod stop;
@@ -45,11 +47,13 @@ use crate::storage;
 use self::archiving::Archiving;
 use self::commit_notices::CommitNotices;
 use self::disks::Disks;
+use self::health::Health;
 use self::install::Keys;
 use self::levels::Raise;
 use self::marks::Mark;
 use self::membership::Changes;
 use self::memory::Memories;
+use self::repair::Repairs;
 use self::verdicts::Verdicts;
 
 pub use self::install::KEYS_LOST;
@@ -87,10 +91,14 @@ pub struct Group {
     log_clock: LogClock,
     /// Decides when to take a snapshot, and how far to cut the log.
     pub(crate) compaction: Compaction,
+    /// The repairs of this node's log.
+    repairs: Repairs,
     /// The members' state hashes.
     consistency: Consistency,
     /// The members' full disks.
     disks: Disks,
+    /// The progress of this node and of the other members.
+    health: Health,
     /// The members' free memory.
     memories: Memories,
     /// Messages that leave at the next drain.
@@ -177,8 +185,10 @@ impl Group {
             changes: Changes::new(),
             log_clock: LogClock::new(config.node, now),
             compaction: Compaction::default(),
+            repairs: Repairs::default(),
             consistency: Consistency::default(),
             disks: Disks::default(),
+            health: Health::new(now.mono_us),
             memories: Memories::default(),
             messages: Vec::new(),
             commit_notices: CommitNotices::new(config.notice_delay_us),
@@ -223,6 +233,7 @@ impl Group {
         self.tick_disks();
         self.advance_intents();
         self.raise_level(feature_level_max);
+        self.advance_repair();
         self.poll_archive();
     }
 
@@ -239,7 +250,7 @@ impl Group {
         }
     }
 
-    /// Requests a read index. Returns false if no leader is known.
+    /// Requests a read index. Returns false if no leader is known. [`Group::tick_health`] uses the token 0.
     #[inline]
     pub fn read_index(&mut self, token: ReadToken) -> bool {
         self.raft.read_index(token).is_ok()
@@ -296,6 +307,11 @@ impl Group {
         self.changes.handshakes.insert(peer, info);
         self.changes.note_connected();
         self.raft.peer_connected(peer);
+    }
+
+    /// Notes that bytes of an unfinished message have come from a peer.
+    pub fn peer_sending(&mut self, peer: NodeId) {
+        self.raft.peer_sending(peer);
     }
 
     /// Handles the end of a connection to a peer.
@@ -403,7 +419,8 @@ impl Group {
 
     /// Queues Raft's messages, and returns its other output. Returns `None` if Raft has nothing to do.
     pub fn poll(&mut self) -> Option<Progress> {
-        let ready = self.raft.ready()?;
+        let mut ready = self.raft.ready()?;
+        (self.health).take_answer(&mut ready.reads, &mut ready.reads_failed);
         self.send_all(ready.messages);
         let write = ready.persist.map(|mut persist| {
             self.note_appended(&persist);

@@ -21,7 +21,7 @@ pub enum PeerMessage {
     ClockRequest(ClockRequest),
     /// The answer.
     ClockResponse(ClockResponse),
-    /// The sender's disk is full, or has space again.
+    /// The sender's disk is full, or the sender is not ready, or that has ended.
     DiskState(DiskState),
     /// A member tells the leader the bytes by which its data may still grow. 0 means that it is full.
     MemoryRoom(u64),
@@ -65,7 +65,8 @@ pub struct Copies {
 pub struct DiskState {
     /// The log cannot allocate its next segment.
     pub is_full: bool,
-    /// The member lacks committed entries and has no room for them.
+    /// The member is not ready. With `is_full`, it lacks committed entries and has no room for them. Releases before
+    /// 0.5.0 read this field only then.
     pub is_behind: bool,
 }
 

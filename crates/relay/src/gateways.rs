@@ -1,6 +1,7 @@
 //! Keeps the channels to other nodes, and chooses the node for the inner connections of each shard.
 //!
 //! A node on the relay's own machine is best. A follower is next, because that spares the leader the reads.
+//! Each packet says whether its node is *fit*: it makes progress, and does not stop. Reads leave an unfit node.
 
 use std::collections::BTreeMap;
 
@@ -45,6 +46,10 @@ pub(crate) struct Outbound {
 impl Outbound {
     pub(crate) fn is_fit(&self) -> bool {
         self.is_fit
+    }
+
+    fn is_doubtful(&self, now_us: u64) -> bool {
+        !self.is_fit || self.channel.silent_us(now_us) > DOUBT_US
     }
 }
 
@@ -129,6 +134,21 @@ impl Gateways {
         Some(id)
     }
 
+    /// Returns the channels whose nodes are unfit or silent, and still have connections.
+    pub(crate) fn unfit(&self, now_us: u64) -> Vec<u64> {
+        let unfit = (self.channels.iter())
+            .filter(|(_, it)| it.is_doubtful(now_us) && it.connection_count > 0);
+        unfit.map(|(id, _)| *id).collect()
+    }
+
+    /// Returns true if the node for new connections to a shard has said that it is fit.
+    pub(crate) fn has_fit_choice(&mut self, place: &Place<'_>, shard: ShardId) -> bool {
+        let chosen = self
+            .choose(place, shard)
+            .and_then(|id| self.channels.get(&id));
+        chosen.is_some_and(|it| it.token != 0 && !it.is_doubtful(place.now_us))
+    }
+
     /// Returns the id of the channel to a peer address of the shard with this identity, and opens it if needed.
     pub(crate) fn open(&mut self, address: &str, identity: u64, now_us: u64) -> u64 {
         let mut channels = self.channels.iter();
@@ -164,7 +184,7 @@ impl Gateways {
             (
                 self.avoided.get(address),
                 member.is_down,
-                known.is_some_and(|it| !it.is_fit || it.channel.silent_us(place.now_us) > DOUBT_US),
+                known.is_some_and(|it| it.is_doubtful(place.now_us)),
                 host(address) != host(place.address),
                 member.id == contact.leader,
                 known.is_none(),
@@ -213,6 +233,15 @@ impl Gateways {
             (None, None) => {}
         }
         Ok(Vec::new())
+    }
+
+    /// Counts the bytes of a node's unfinished message as contact, except for caches, whose invalidations are late.
+    pub(crate) fn link_sending(&mut self, address: &str, now_us: u64) {
+        for outbound in self.channels.values_mut() {
+            if outbound.address == address && outbound.token != 0 && !outbound.has_tracking {
+                outbound.channel.note_contact(now_us);
+            }
+        }
     }
 
     /// Notes that the link to a node has broken. If the node `is_gone`, returns its channel.

@@ -23,8 +23,8 @@ use crate::wire::{Offer, ToLane};
 /// The interval of the work that only time brings.
 const TICK_US: u64 = 5_000;
 
-/// The interval at which clients that track prefixes connect to the shards that they lack.
-const LISTEN_US: u64 = 100_000;
+/// The interval of the checks that visit many clients.
+const CHECK_US: u64 = 100_000;
 
 /// The sessions of the relay's clients. `K` names one.
 pub trait Clients<K> {
@@ -92,7 +92,7 @@ pub struct Relay<K> {
     request_count: u64,
     /// The clients that track prefixes, and so need a connection to every shard.
     listeners: BTreeSet<K>,
-    listened_us: u64,
+    checked_us: u64,
     /// True if a stopping node should stay for the last notes of its lanes.
     has_notes: bool,
     tick_us: u64,
@@ -124,7 +124,7 @@ impl<K: Copy + Ord> Relay<K> {
             busy_count: 0,
             request_count: 0,
             listeners: BTreeSet::new(),
-            listened_us: 0,
+            checked_us: 0,
             has_notes: false,
             tick_us: 0,
             packets: Vec::new(),
@@ -382,6 +382,11 @@ impl<K: Copy + Ord> Relay<K> {
         }
     }
 
+    /// Notes that bytes of an unfinished message have come from a peer address.
+    pub fn link_sending(&mut self, address: &str, now_us: u64) {
+        self.shared.gateways.link_sending(address, now_us);
+    }
+
     /// Notes that the link to a peer address has broken. `is_gone` is true if no process listens there.
     pub fn link_broken(&mut self, address: &str, is_gone: bool, now_us: u64) {
         if let Some(ended) = self.shared.gateways.link_broken(address, is_gone, now_us) {
@@ -404,7 +409,11 @@ impl<K: Copy + Ord> Relay<K> {
             self.touched.append(&mut self.waiting);
             self.shared.lanes.tick(place, &mut self.shared.gateways);
             self.take_answers(place);
-            self.keep_listening(place);
+            if place.now_us >= self.checked_us + CHECK_US {
+                self.checked_us = place.now_us;
+                self.keep_listening(place);
+                self.leave_unfit_nodes(place);
+            }
         }
         for key in self.shared.lanes.out.blocked.drain(..) {
             sessions.note_blocked(key);
@@ -477,15 +486,34 @@ impl<K: Copy + Ord> Relay<K> {
         self.shared.lanes.out.answers = answers;
     }
 
+    /// Connects the clients that track prefixes to the shards that they lack.
     fn keep_listening(&mut self, place: &Place<'_>) {
-        if place.now_us >= self.listened_us + LISTEN_US {
-            self.listened_us = place.now_us;
-            for key in &self.listeners {
-                if let Some(client) = self.clients.get_mut(key) {
-                    client.keep_listening(&mut self.shared, place);
+        for key in &self.listeners {
+            if let Some(client) = self.clients.get_mut(key) {
+                client.keep_listening(&mut self.shared, place);
+            }
+        }
+    }
+
+    /// Repeats the reads that wait at an unfit node at a fit one, before they fail.
+    fn leave_unfit_nodes(&mut self, place: &Place<'_>) {
+        for channel in self.shared.gateways.unfit(place.now_us) {
+            for (id, key) in self.connections_of(channel) {
+                if let Some(client) = self.clients.get_mut(&key)
+                    && let Some(shard) = client.shard_of_reads(id)
+                    && self.shared.gateways.has_fit_choice(place, shard)
+                {
+                    client.lose(&mut self.shared, place.now_us, id, false);
+                    self.touched.insert(key);
                 }
             }
         }
+    }
+
+    fn connections_of(&self, channel: u64) -> Vec<(u64, K)> {
+        let connections = self.shared.connections.iter();
+        let found = connections.filter(|(_, (_, it))| *it == channel);
+        found.map(|(id, (key, _))| (*id, *key)).collect()
     }
 
     /// Delivers a client's finished replies. Returns its turn if its bounced parts must be sent again now.
@@ -533,10 +561,7 @@ impl<K: Copy + Ord> Relay<K> {
     }
 
     fn end_channel(&mut self, ended: Ended, now_us: u64) {
-        let connections = self.shared.connections.iter();
-        let lost = connections.filter(|(_, (_, channel))| *channel == ended.id);
-        let lost: Vec<(u64, K)> = lost.map(|(id, (key, _))| (*id, *key)).collect();
-        for (id, key) in lost {
+        for (id, key) in self.connections_of(ended.id) {
             if let Some(client) = self.clients.get_mut(&key) {
                 client.lose(&mut self.shared, now_us, id, ended.is_clean);
                 self.touched.insert(key);

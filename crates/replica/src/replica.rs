@@ -91,6 +91,10 @@ impl Replica {
             self.group.propose_noop();
         }
         let (is_busy, room) = (self.is_busy(), self.group.changed_room());
+        self.group.tick_health(
+            is_busy || matches!(self.stage, Stage::Resting),
+            self.gateway.receipt_wait_us(),
+        );
         self.node().tick(is_busy, room);
         // Checks of all clients run once a second, however short the tick is.
         if now.mono_us.saturating_sub(self.clients_checked_us) >= 1_000_000 {
@@ -116,6 +120,13 @@ impl Replica {
     pub fn peer_disconnected(&mut self, now: Now, peer: NodeId, reason: Disconnect) {
         self.set_now(now);
         self.group.peer_disconnected(peer, reason);
+    }
+
+    /// Reports that bytes of an unfinished message have come from a peer. Without this call, a large message on a slow
+    /// link looks like silence.
+    pub fn peer_sending(&mut self, now: Now, peer: NodeId) {
+        self.set_now(now);
+        self.group.peer_sending(peer);
     }
 
     /// Handles a peer's message. Invalid messages are dropped.
@@ -205,7 +216,7 @@ impl Replica {
     }
 
     /// Returns true if this node knows a leader, has applied all entries that it knows are
-    /// committed, and is not stopping.
+    /// committed, and is not stopping. A health check needs [`Group::is_ready`] instead.
     pub fn is_ready(&self) -> bool {
         !self.gateway.is_stopping() && self.group.is_current()
     }
@@ -218,6 +229,11 @@ impl Replica {
     /// Returns how far a member's wall clock is ahead of the voters' median, if both are known.
     pub fn clock_off_ms(&self, member: NodeId) -> Option<i64> {
         self.group.clock_off_ms(member)
+    }
+
+    /// Returns the group, for inspection.
+    pub fn group(&self) -> &Group {
+        &self.group
     }
 
     /// Returns the Raft state, for inspection.
@@ -269,6 +285,12 @@ impl Replica {
     /// Returns the latencies of each command that has run, unless it waits by design.
     pub fn command_latencies(&self) -> Vec<(String, gateway::Latencies)> {
         self.gateway.command_latencies()
+    }
+
+    /// Returns the measurements of requests.
+    #[inline]
+    pub fn timing(&mut self) -> &mut gateway::Timing {
+        self.gateway.timing()
     }
 
     /// Counts the clients. This visits each of them.

@@ -54,6 +54,7 @@ impl Group {
 
     /// Handles a member's report about its disk.
     pub fn on_disk_state(&mut self, from: NodeId, state: DiskState) {
+        self.health.on_report(from, state, self.now.mono_us);
         match state.is_full {
             true => self
                 .disks
@@ -69,11 +70,12 @@ impl Group {
         self.disks
             .full_peers
             .retain(|_, (_, told_us)| now_us < *told_us + kept_us);
+        let has_news = self.consensus.disk_full || self.health.is_withdrawn;
+        if has_news && now_us >= self.disks.next_tell_us {
+            self.tell_disk();
+        }
         if !self.consensus.disk_full {
             return;
-        }
-        if now_us >= self.disks.next_tell_us {
-            self.tell_disk();
         }
         let wait_us = HAND_OVER_HEARTBEATS * self.config.heartbeat_ms * 1000;
         if self.raft.is_leader() && now_us >= self.disks.full_since_us + wait_us {
@@ -154,11 +156,14 @@ impl Group {
         fits
     }
 
-    fn tell_disk(&mut self) {
+    pub(super) fn tell_disk(&mut self) {
         self.disks.next_tell_us = self.now.mono_us + self.config.heartbeat_ms * 1000;
         let state = DiskState {
             is_full: self.consensus.disk_full,
-            is_behind: self.is_behind_on_full_disk(),
+            is_behind: match self.consensus.disk_full {
+                true => self.is_behind_on_full_disk(),
+                false => self.health.is_withdrawn,
+            },
         };
         for (&id, member) in &self.members {
             if id != self.config.node && member.connected && self.tells_disk(id) {

@@ -175,6 +175,17 @@ impl<K: Copy + Ord> Client<K> {
         Some(self.connections.len() - 1)
     }
 
+    /// Returns the shard of a connection that waits only for reads, which any node there could answer.
+    pub(crate) fn shard_of_reads(&self, id: u64) -> Option<ShardId> {
+        let connection = self.connections.iter().find(|it| it.id == id)?;
+        let reads =
+            |(number, _): &(u64, usize)| !self.jobs[(number - self.first_job) as usize].is_write;
+        let is_free =
+            !connection.is_watching && !connection.is_pinned && connection.partial_bytes() == 0;
+        (is_free && !connection.sent.is_empty() && connection.sent.iter().all(reads))
+            .then_some(connection.shard)
+    }
+
     /// Lets more replies come, unless the client is behind with reading.
     pub(crate) fn give_credit(&mut self, shared: &mut Shared<K>) {
         for connection in self.connections.iter_mut().filter(|it| it.needs_credit()) {

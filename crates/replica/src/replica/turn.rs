@@ -277,6 +277,9 @@ impl Replica {
 
     /// Runs the reads whose read index is applied, until one of them pauses.
     fn run_reads(&mut self) {
+        if !self.is_busy() {
+            self.group.serve_probe();
+        }
         while !self.is_busy()
             && !self.group.is_emptied()
             && let Some(plan) = self

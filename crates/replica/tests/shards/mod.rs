@@ -10,6 +10,7 @@ mod cuts;
 mod eviction;
 mod farewell;
 mod feeds;
+mod health;
 mod joining;
 mod joint_reads;
 mod lanes;

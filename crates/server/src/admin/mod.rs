@@ -3,7 +3,7 @@
 //! - `/` and `/status.json`: the state of the cluster as this node sees it.
 //! - `/metrics`: metrics in Prometheus's text format, or in OpenMetrics on request.
 //! - `/healthz`: 200 while the process runs. Use it as a liveness probe.
-//! - `/readyz`: 200 while this node can serve reads, otherwise 503 with the reason.
+//! - `/readyz`: 200 while this node would answer a request in time, otherwise 503 with the reason.
 //!
 //! Replies come from the reactor's last published state. Requests therefore cannot slow the
 //! reactor, and a stuck reactor shows as a 503. The port is read-only and has no authentication, so

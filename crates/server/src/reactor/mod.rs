@@ -23,6 +23,7 @@ mod snapshots;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::JoinHandle;
 use std::time::Duration;
 
 use mio::{Events, Poll, Waker};
@@ -46,7 +47,7 @@ use crate::net::tokens::Source;
 use crate::os::clock::Clock;
 use crate::os::memory_warning::MemoryWarning;
 use crate::os::signals::Signals;
-use crate::os::{EXIT_FAILURE, descriptors, host, supervisor};
+use crate::os::{EXIT_FAILURE, descriptors, host, stderr, supervisor};
 use crate::peer::{PeerEvent, Peers};
 use crate::ports::listener::{Listener, Origin};
 use crate::ports::tls::Renewal;
@@ -65,8 +66,6 @@ const SCRATCH_BYTES: usize = 256 * 1024;
 const TICKS_PER_TURN_MAX: u64 = 2;
 
 const PUBLISH_INTERVAL_US: u64 = 250_000;
-/// How long a node may be behind and still count as ready.
-const LAG_GRACE_US: u64 = 1_000_000;
 
 const HOST_STATS_INTERVAL_US: u64 = 1_000_000;
 
@@ -148,11 +147,12 @@ pub(crate) struct Reactor {
     turns: u64,
     /// The shutdown deadline for requests in flight, once a stop has begun.
     stop_by_us: Option<u64>,
+    /// The thread that removes the file of the unix socket.
+    unlinking: Option<JoinHandle<()>>,
     /// The last published readiness.
     is_ready: bool,
     /// False until the node is ready for the first time. Only then does it wait for its search indexes.
     was_ready: bool,
-    unready_since_us: Option<u64>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -170,7 +170,12 @@ fn why_refused(error: &io::Error) -> String {
 }
 
 impl Reactor {
-    pub(crate) fn new(parts: Parts) -> Reactor {
+    pub(crate) fn new(mut parts: Parts) -> Reactor {
+        let clock = parts.clock;
+        parts
+            .replica
+            .timing()
+            .set_stopwatch(move || clock.mono_us());
         Reactor {
             parts,
             output: Output::default(),
@@ -189,9 +194,9 @@ impl Reactor {
             },
             turns: 0,
             stop_by_us: None,
+            unlinking: None,
             is_ready: false,
             was_ready: false,
-            unready_since_us: None,
         }
     }
 
@@ -217,6 +222,7 @@ impl Reactor {
         let listeners = || clients.iter().chain(&parts.peer_listeners);
         let is_busy = parts.replica.has_work()
             || parts.clients.has_work()
+            || parts.clients.receipts.has_work(&parts.replica)
             || parts.peers.has_work()
             || listeners().any(|listener| listener.is_due(now_us));
         let until = listeners()
@@ -249,6 +255,7 @@ impl Reactor {
         self.parts.links.send_steps(now, &mut self.parts.replica);
         self.carry_out(now)?;
         self.parts.links.supervise(now, &mut self.parts.replica);
+        self.parts.replica.timing().end_turn(now.mono_us);
         self.publish(now);
         Ok(self.poll_stop(now))
     }
@@ -336,10 +343,15 @@ impl Reactor {
                     replica.peer_disconnected(now, node, reason);
                 }
                 PeerEvent::Message(node, message) => replica.peer_message(now, node, message),
+                PeerEvent::Sending(node) => replica.peer_sending(now, node),
+                PeerEvent::LinkSending(address) => replica.link_sending(now, &address),
                 PeerEvent::LinkBroken(address, is_gone) => {
                     replica.link_broken(now, address, is_gone)
                 }
                 PeerEvent::Link(message) => replica.link_message(now, message),
+                PeerEvent::SnapshotRequest(node, connection) => {
+                    parts.snapshots.supply(node, connection, replica.raft());
+                }
                 PeerEvent::Snapshot(node, connection) => {
                     let applied = LogIndex(replica.metrics().applied_index);
                     parts.snapshots.receive(node, connection, applied);
@@ -370,6 +382,7 @@ impl Reactor {
                 }
                 Completion::Space { is_low } => self.disk_space(now, is_low),
                 Completion::Room(bytes) => replica.disk_room(bytes),
+                Completion::Repair(state) => replica.log_repair_changed(now, state),
                 Completion::Failed(failure) => return Err(ServeError::Disk(failure)),
             }
         }
@@ -431,20 +444,16 @@ impl Reactor {
             ..
         } = &mut self.parts;
         let output = &mut self.output;
-        replica.drain(now, output);
+        clients.receipts.drain(replica, now, output);
         if let Some(refused) = output.outdated.take() {
             return Err(ServeError::Outdated(refused));
         }
         if let Some(reason) = output.fatal.take() {
             error!("{reason}; this node stops");
             match on_failure {
-                OnFailure::Exit => std::process::exit(EXIT_FAILURE),
+                OnFailure::Exit => stderr::flush_and_exit(EXIT_FAILURE),
                 OnFailure::Report => return Err(ServeError::Replicated(reason)),
             }
-        }
-        if let Some(receipt) = replica.receipt_for_turn() {
-            // After a failure, this turn's batches show the next run that the old receipt is outdated.
-            let _ = clients.receipts.store(receipt);
         }
         let membership = output.membership.take();
         if let Some(membership) = &membership {
@@ -509,8 +518,8 @@ impl Reactor {
     /// Publishes state for the admin port and INFO, periodically and as soon as the node becomes
     /// ready.
     fn publish(&mut self, now: Now) {
-        let should_log = !self.is_ready && self.parts.replica.is_ready();
-        if now.mono_us < self.next_publish_us && !should_log {
+        let is_newly_ready = !self.was_ready && self.parts.replica.group().is_ready();
+        if now.mono_us < self.next_publish_us && !is_newly_ready {
             return;
         }
         self.next_publish_us = now.mono_us + PUBLISH_INTERVAL_US;
@@ -555,22 +564,15 @@ impl Reactor {
             ..Snapshot::default()
         };
         let parts = &mut self.parts;
+        (parts.observer).note_times(now, &mut parts.replica, parts.disk.waits());
         parts
             .observer
             .observe(now, &mut parts.replica, &mut parts.peers, &mut snapshot);
         parts.published.publish(snapshot);
     }
 
-    /// Decides readiness. A follower is usually a few entries behind, which reads tolerate. A node
-    /// is unready only if it stays behind or knows no leader.
+    /// Adds the shell's conditions, which concern only the start, to the replica's readiness.
     fn judge_readiness(&mut self, now: Now, metrics: &mut replica::Metrics) {
-        let since_us = *self.unready_since_us.get_or_insert(now.mono_us);
-        if metrics.ready {
-            self.unready_since_us = None;
-        } else {
-            let is_lagging = metrics.leader != 0 && now.mono_us - since_us < LAG_GRACE_US;
-            metrics.ready = self.is_ready && is_lagging;
-        }
         metrics.ready &= now.mono_us >= self.parts.serves_clients_from_us;
         self.replay.note(metrics);
         metrics.ready &= self.was_ready || metrics.search_indexes_building == 0;
@@ -613,7 +615,7 @@ impl Reactor {
         info!("stopping: no new connections, leadership is handed over");
         supervisor::stopping(patience);
         self.stop_by_us = Some(now.mono_us + patience.as_micros() as u64);
-        self.parts.client_listeners.clear();
+        self.unlinking = Listener::close_all(&mut self.parts.client_listeners);
         self.parts.replica.begin_shutdown(now);
         self.next_publish_us = 0;
     }
@@ -630,6 +632,7 @@ impl Reactor {
         warn_of_tail(&parts.replica);
         self.parts.snapshots.close();
         self.parts.disk.close();
+        let _ = self.unlinking.map(JoinHandle::join);
         info!("stopped");
         Ok(())
     }

@@ -25,6 +25,7 @@ impl Status {
             "leader": self.leader(),
             "voters": self.voters().len(),
             "voters_up": self.voters_up(),
+            "voters_stalled": self.stalled_voters(),
             "failures_tolerated": self.failures_tolerated(),
             "feature_level": self.level(),
             "changes": self.changes(),
@@ -43,6 +44,12 @@ impl Status {
         let history = self.history().into_iter().flat_map(|it| it.values());
         document["history"] = history.map(range_json).collect();
         document["totals"] = self.totals_json();
+        document["request_time"] = self.splits_json();
+        for (at, row) in self.rows.iter().enumerate() {
+            if let Ok(node) = &row.node {
+                document["nodes"][at]["request_time"] = node.shell.times.splits.to_json();
+            }
+        }
         for (name, list) in self.lists_json() {
             document[name] = list;
         }
@@ -143,6 +150,8 @@ impl Status {
                 "commit": node.raft.commit,
                 "applied": node.raft.applied,
                 "lag": self.lag(node),
+                "request_delay_ms": node.status.request_delay_ms,
+                "slow_sync_ms": node.status.slow_sync_ms,
                 "uptime_seconds": node.server.uptime_seconds,
                 "version": node.server.version,
                 "feature_level": node.raft.level,

@@ -12,7 +12,7 @@
 //! | `observer`, `published` | builds this node's description in the reactor, and hands it to the admin port |
 //! | `load`, `slowest`, `history` | sample counters that exist anyway, so a command costs no more |
 //! | `events`, `journal` | find and keep the events |
-//! | `writes`, `problems`, `totals` | judge the rows, and add them up |
+//! | `writes`, `health`, `problems`, `totals` | judge the rows, and add them up |
 //! | `text`, `json`, `page`, `lists` | show them |
 //! | `shards` | does all that for the other shards |
 
@@ -20,6 +20,7 @@ mod archive_info;
 mod archive_report;
 mod events;
 mod fit;
+mod health;
 mod history;
 mod indexes;
 mod journal;
@@ -34,6 +35,7 @@ pub(crate) mod progress;
 mod published;
 mod shards;
 mod slowest;
+mod splits;
 mod text;
 mod totals;
 mod writes;
@@ -109,9 +111,11 @@ impl Status {
         }
     }
 
-    /// Returns true if exactly one node leads and a majority of the voters answers.
+    /// Returns true if exactly one node leads and a majority of the voters answers and makes progress.
     pub fn is_healthy(&self) -> bool {
-        self.conflict().is_none() && self.leader().is_some() && self.voters_up() >= self.quorum()
+        self.conflict().is_none()
+            && self.leader().is_some()
+            && self.voters_working() >= self.quorum()
     }
 
     /// Returns the highest commit index of any node.
@@ -145,7 +149,13 @@ impl Status {
             state.map(|state| format!("{name}: {state}"))
         };
         let of_nodes = self.rows.iter().find_map(of_row);
-        of_nodes.or_else(|| self.changes().into_iter().next())
+        let stalled = self
+            .stalled_voters()
+            .first()
+            .map(|id| format!("node {id} takes no part in commits"));
+        of_nodes
+            .or(stalled)
+            .or_else(|| self.changes().into_iter().next())
     }
 
     fn nodes(&self) -> impl Iterator<Item = &NodeInfo> {
@@ -188,11 +198,16 @@ impl Status {
         self.voters().iter().filter(is_up).count()
     }
 
-    /// Counts the voters that answer and have room for new entries.
+    /// Counts the voters that answer and are not stalled.
+    fn voters_working(&self) -> usize {
+        self.voters_up() - self.stalled_voters().len()
+    }
+
+    /// Counts those of them that have room for new entries.
     fn voters_writable(&self) -> usize {
         let is_full =
             |node: &&NodeInfo| node.shell.is_disk_full && self.voters().contains(&node.id);
-        self.voters_up()
+        self.voters_working()
             .saturating_sub(self.nodes().filter(is_full).count())
     }
 
@@ -281,6 +296,11 @@ impl Status {
                 "Not serving, no quorum: {count}, {} are needed",
                 self.quorum()
             );
+        }
+        if self.voters_working() < self.quorum()
+            && let Some(nodes) = node_list(self.stalled_voters().into_iter())
+        {
+            return format!("Not serving: nothing commits without {nodes}; {count}");
         }
         let Some(leader) = self.leader() else {
             return format!("Not serving: no leader at the moment; {count}");

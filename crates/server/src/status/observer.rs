@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::UNIX_EPOCH;
 
 use replica::report::{numbered, written};
@@ -12,6 +12,7 @@ use tracing::warn;
 use super::archive_info::{ArchiveInfo, ArchiveSettings};
 use super::archive_report::Reminder;
 use super::events::EventLog;
+use super::health::HealthWatch;
 use super::history::{Range, Recorder};
 use super::journal::Event;
 use super::load::{Load, Sampler};
@@ -19,10 +20,12 @@ use super::shards::{
     Bulletins, LoanReport, LoanWatch, Membership, ShardChanges, ShardTable, ShardWatch,
 };
 use super::slowest::{CommandTime, SlowCommands};
+use super::splits::{TimeReport, Window};
 use super::text::clock_text;
 use super::writes::Refusals;
 use super::{Absence, NodeInfo, Row, Status};
 use crate::config::{Address, Config};
+use crate::data_dir::free_space::FreeSpace;
 use crate::peer::Peers;
 use crate::ports::tls::CertificateMetrics;
 use crate::status::Snapshot;
@@ -33,15 +36,17 @@ const CLIENTS_INTERVAL_US: u64 = 1_000_000;
 /// Keeps this node's view of the cluster.
 #[derive(Debug)]
 pub(crate) struct Observer {
-    data_dir: PathBuf,
+    free_space: FreeSpace,
     admin_address: Option<Address>,
     has_peer_tls: bool,
     certificates: CertificateMetrics,
     archive: Option<ArchiveSettings>,
     archive_reminder: Reminder,
     events: EventLog,
+    health: HealthWatch,
     sampler: Sampler,
     slow_commands: SlowCommands,
+    times: Window,
     history: Recorder,
     /// The last counts of the clients, and their time.
     clients: Option<(u64, ClientsReport)>,
@@ -64,16 +69,18 @@ record! {
     pub(crate) struct ShellReport;
     fn of(observer: &Observer, snapshot: &Snapshot, replica: &Replica);
     /// "ready", or the reason why not.
-    "node_state" pub(super) state: Option<String> = Some(state(snapshot).into());
+    "node_state" pub(super) state: Option<String> = Some(state(snapshot, replica).into());
     "node_admin_address" pub(super) admin_address: Option<Address> = observer.admin_address.clone();
-    "node_disk_free_bytes" pub(crate) disk_free_bytes: Option<u64> =
-        rustix::fs::statvfs(&observer.data_dir).ok().map(|it| it.f_bavail.saturating_mul(it.f_frsize));
+    "node_disk_free_bytes" pub(crate) disk_free_bytes: Option<u64> = observer.free_space.bytes();
     "node_disk_full" pub(super) is_disk_full: bool = snapshot.replica.disk_full;
     "node_snapshot_failed" pub(super) has_snapshot_failed: bool = snapshot.replica.snapshot_failed;
     "node_reload_failed_certificates" has_bad_certificates: bool = observer.certificates.has_renewal_failed();
     "node_reload_failed_users" has_bad_users: bool = snapshot.has_bad_users;
     "node_reload_failed_settings" has_bad_settings: bool = snapshot.has_bad_settings;
-    "node_damage_found" pub(super) damage_count: u64 = snapshot.snapshots.damage_found;
+    "node_damage_found" pub(super) damage_count: u64 = snapshot.snapshots.damage_found + replica.log_repair().damage_count;
+    /// `None` until the running node finds damage in its log.
+    "node_log_repaired" pub(super) is_log_repaired: Option<bool> =
+        Some(replica.log_repair()).filter(|it| it.damage_count > 0).map(|it| it.cause.is_none());
     "node_memory_bytes" pub(super) memory_bytes: Option<u64> = Some(snapshot.host.rss_bytes);
     "node_memory_full" pub(super) is_memory_full: bool = snapshot.replica.memory_full;
     "node_keys" pub(super) key_count: Option<u64> = Some(snapshot.replica.keys);
@@ -83,6 +90,9 @@ record! {
     "node_feed_outbox_entries" pub(super) outbox_count: u64 = snapshot.replica.feed_outbox_entries;
     /// The other members under CLIENT PAUSE, which may not answer INFO themselves.
     "peers_paused" pub(super) paused_peers: Option<Vec<u64>> = Some(observer.paused_peers.clone()).filter(|it| !it.is_empty());
+    /// The members behind slow links, with the round trip in milliseconds, and those without a connection.
+    "peers_slow" pub(super) slow_peers: Vec<(u64, u64)> = observer.health.slow_peers.clone();
+    "peers_lost" pub(super) lost_peers: Vec<u64> = observer.health.lost_peers.clone();
     "node_peer_tls" pub(super) has_peer_tls: Option<bool> = Some(observer.has_peer_tls);
     "node_data_bytes" pub(super) data_bytes: Option<u64> = Some(snapshot.replica.data_bytes);
     "node_max_memory_bytes" max_memory_bytes: u64 = snapshot.replica.max_memory_bytes;
@@ -99,6 +109,7 @@ record! {
     "node_program_replaced" pub(super) is_program_replaced: Option<bool> =
         std::env::current_exe().ok().map(|path| path.to_string_lossy().ends_with(" (deleted)"));
     "" pub(super) load: Load = observer.sampler.load();
+    "" pub(crate) times: TimeReport = TimeReport::of(&observer.times, &snapshot.peers);
     /// Newest first.
     "event_" pub(super) events: BTreeMap<u64, Event> = numbered(observer.events.journal.events().cloned());
     "slow_" pub(super) slowest: BTreeMap<u64, CommandTime> = numbered(observer.slow_commands.slowest.clone());
@@ -160,15 +171,17 @@ impl Observer {
             );
         }
         Observer {
-            data_dir: config.data_dir.clone(),
+            free_space: FreeSpace::watch(&config.data_dir),
             admin_address: admin.first().and_then(|bound| page_address(config, *bound)),
             has_peer_tls: config.has_peer_tls(),
             certificates: certificates.clone(),
             archive: ArchiveSettings::of(config),
             archive_reminder: Reminder::default(),
             events,
+            health: HealthWatch::default(),
             sampler: Sampler::default(),
             slow_commands: SlowCommands::default(),
+            times: Window::default(),
             history: Recorder::default(),
             clients: None,
             shards: ShardWatch::default(),
@@ -203,8 +216,10 @@ impl Observer {
         {
             self.clients = Some((now.mono_us, replica.clients_report()));
         }
+        self.health.observe_links(now.mono_us, &snapshot.peers);
         snapshot.own = self.report(now, snapshot, replica, peers);
         let Some(own) = &snapshot.own else { return };
+        self.health.log(now.mono_us, own);
         if let Some(line) = self.archive_reminder.due(now.mono_us, own) {
             warn!("{line}");
         }
@@ -223,6 +238,7 @@ impl Observer {
         rows.sort_by_key(|row| row.id);
         self.events.observe(now.wall_ms, own, &rows);
         self.note_peers(own, &rows);
+        self.times.note_members(own, &rows);
         let status = || Status::new(rows.clone());
         self.bulletins
             .send(now.mono_us, replica, own.is_leader(), status);
@@ -231,6 +247,11 @@ impl Observer {
             (0..sample_count).for_each(|_| self.history.add(sample));
         }
         snapshot.rows = rows;
+    }
+
+    /// Takes the times of requests, and the counters of the waits for the disk.
+    pub(crate) fn note_times(&mut self, now: Now, replica: &mut Replica, disk: (u64, u64)) {
+        self.times.add(now.mono_us, replica.timing().take(), disk);
     }
 
     /// Follows the answers to QUORATE BACKUP, to notice when a client has fetched a whole file.
@@ -325,16 +346,23 @@ fn restored_ms(data_dir: &Path) -> Option<u64> {
     (charter.former_cluster != 0).then_some(wall_ms)
 }
 
-fn state(snapshot: &Snapshot) -> &'static str {
+fn state(snapshot: &Snapshot, replica: &Replica) -> &'static str {
     let metrics = &snapshot.replica;
     if snapshot.is_stopping {
         "stopping"
     } else if metrics.disk_full {
         "disk full"
-    } else if metrics.ready {
-        "ready"
+    } else if !replica.group().takes_part(replica.config().node) {
+        "disk hangs"
     } else if metrics.leader == 0 {
         "no leader"
+    } else if metrics.ready {
+        "ready"
+    } else if metrics.applied_index >= metrics.commit_index
+        && metrics.last_index > metrics.commit_index
+        && replica.group().stall_us() >= replica.group().patience_us()
+    {
+        "stalled"
     } else {
         "catching up"
     }

@@ -84,6 +84,7 @@ impl Status {
         }
         problems.extend(self.authority().and_then(memory));
         problems.extend(self.authority().and_then(failed_source));
+        problems.extend(self.slow_parts());
         problems.extend(self.shard_problems());
         problems.extend(self.archive_problems());
         problems.extend(self.long_scripts());
@@ -272,9 +273,17 @@ fn low_disk(node: &NodeInfo) -> Option<Problem> {
 }
 
 fn damage(node: &NodeInfo) -> Option<Problem> {
+    let repair = match node.shell.is_log_repaired {
+        None => "",
+        Some(false) => ", and is repairing its log: keep it running",
+        Some(true) => ", and has repaired its log",
+    };
     (node.shell.damage_count > 0).then(|| {
         Severity::Alarm.problem(
-            format!("node {} has found damaged files on its disk", node.id),
+            format!(
+                "node {} has found damaged files on its disk{repair}",
+                node.id
+            ),
             "Replace the disk, then the node",
             format!("quorate replace-node {}", node.id),
         )

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use replica::{HostStats, Traffic};
 use shards::Standing;
 
+use super::health::time_text;
 use super::{NodeInfo, Row, Status};
 use crate::peer::{LinkStatistics, PeerStatistics};
 use crate::snapshots::SnapshotStatistics;
@@ -69,7 +70,7 @@ impl Published {
         *self.lock() = Some((Instant::now(), snapshot));
     }
 
-    /// Returns the reason why the node cannot serve reads, if any.
+    /// Returns the reason why the node is not ready, if any.
     pub(crate) fn unready_reason(&self) -> Option<String> {
         let guard = self.lock();
         let Some((published, snapshot)) = guard.as_ref() else {
@@ -87,6 +88,8 @@ impl Published {
             None
         } else if metrics.disk_full {
             Some("the disk is full".into())
+        } else if snapshot.own.as_ref().is_some_and(NodeInfo::has_hung_disk) {
+            Some("the disk hangs".into())
         } else if metrics.leader == 0 {
             Some(format!(
                 "no leader: {} of {} members are connected",
@@ -94,6 +97,15 @@ impl Published {
             ))
         } else if let Some(script) = snapshot.own.as_ref().and_then(|own| own.script.as_ref()) {
             Some(script.to_string())
+        } else if let Some(own) = snapshot
+            .own
+            .as_ref()
+            .filter(|it| it.state() == Some("stalled"))
+        {
+            Some(format!(
+                "stalled: an entry has waited {} for a majority of the disks",
+                time_text(own.status.request_delay_ms)
+            ))
         } else {
             Some(format!(
                 "catching up: applied {} of {} entries",

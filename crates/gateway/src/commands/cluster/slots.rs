@@ -247,6 +247,7 @@ fn info(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_
     let slots = if shards.is_empty() { 0 } else { kv::SLOT_COUNT };
     let slots_ok = match node.group.consensus().leader {
         None => 0,
+        Some(_) if !node.group.serves(node.gateway.config.node) => 0,
         Some(_) if answers_for_cluster(node, client) => served_slot_count(node).min(slots),
         Some(_) => slots,
     };

@@ -185,7 +185,7 @@ fn with_local_facts<'a>(node: &Node, id: NodeId, listed: Listed<'a>) -> Listed<'
     let member = node.group.members().get(&id);
     Listed {
         is_myself,
-        is_reachable: is_myself || member.is_some_and(|it| it.connected),
+        is_reachable: node.group.serves(id),
         offset: match is_myself {
             true => node.group.consensus().applied.0,
             false => member.map_or(0, |it| it.matched),

@@ -20,6 +20,9 @@ use crate::report::{numbered, written};
 /// The most followed servers, and the most Redis replicas, that a report lists.
 const SERVERS_MAX: usize = 32;
 
+/// A report names the members that get entries at least this late.
+const LATE_MS: u64 = 3_000;
+
 record! {
     /// The section `server` of INFO. Its private fields exist only for Redis's tools.
     #[derive(Default)]
@@ -103,6 +106,14 @@ record! {
     "members_changing" pub is_changing: bool = node.group.consensus().is_changing;
     "member_" pub members: BTreeMap<u64, MemberReport> =
         node.group.members().iter().map(|(id, it)| (id.0, MemberReport::of(node, *id, it))).collect();
+    /// The time that a request would have waited lately, or by now.
+    "request_delay_ms" pub request_delay_ms: u64 = node.group.request_delay_us() / 1_000;
+    /// The time of a sync, while the node's disk is slow or hangs.
+    "slow_sync_ms" pub slow_sync_ms: Option<u64> = node.group.slow_sync_us().map(|it| it / 1_000);
+    /// The members that take no part in commits. A follower names only itself, if its disk hangs.
+    "members_stalled" pub stalled: BTreeSet<u64> = stalled(node.group);
+    /// On the leader, the members whose disks get entries late, with that delay in milliseconds.
+    "members_late" pub late: Vec<(u64, u64)> = late(node.group);
     "running_script" pub script: Option<ScriptReport> = running_script(node);
     /// The server or servers that the cluster follows.
     "follows" pub follows: Option<String> = follows(node.group);
@@ -210,6 +221,21 @@ fn role(group: &Group) -> &'static str {
         Role::Follower => "follower",
         Role::PreCandidate | Role::Candidate => "candidate",
     }
+}
+
+fn stalled(group: &Group) -> BTreeSet<u64> {
+    let is_known = |id: &&NodeId| group.raft().is_leader() || **id == group.config().node;
+    let known = group.members().keys().filter(is_known);
+    known
+        .filter(|id| !group.takes_part(**id))
+        .map(|id| id.0)
+        .collect()
+}
+
+fn late(group: &Group) -> Vec<(u64, u64)> {
+    let connected = group.members().iter().filter(|(_, it)| it.connected);
+    let delays = connected.map(|(id, _)| (id.0, group.copy_delay_us(*id) / 1_000));
+    delays.filter(|(_, ms)| *ms >= LATE_MS).collect()
 }
 
 fn running_script(node: &Node) -> Option<ScriptReport> {

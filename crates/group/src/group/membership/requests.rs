@@ -302,7 +302,7 @@ impl Group {
             let (mut voters, mut alive) = (0, 0);
             for voter in left {
                 voters += 1;
-                alive += usize::from(self.is_alive(*voter));
+                alive += usize::from(self.is_alive(*voter) && self.takes_part(*voter));
             }
             Spare { voters, alive }
         };

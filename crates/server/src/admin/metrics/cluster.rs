@@ -20,6 +20,10 @@ pub(super) fn encode(encoder: &mut DescriptorEncoder<'_>, snapshot: &Snapshot) -
         figures! { encoder,
             /// Committed entries that this node has not applied
             Gauge raft_lag_entries: status.lag(own),
+            /// Time that a request would have waited lately, or by now
+            GaugeMs request_delay_seconds: own.status.request_delay_ms,
+            /// Time of a sync while the disk is slow or hangs, else 0
+            GaugeMs wal_slow_sync_seconds: own.status.slow_sync_ms.unwrap_or(0),
         }
         if let Some(bytes) = own.shell.disk_free_bytes {
             figures! { encoder,

@@ -18,7 +18,7 @@ pub(crate) fn awaits_master(node: &Node) -> bool {
         && gateway.now.since_us(since_us.max(gateway.started.mono_us)) < patience_us
 }
 
-/// Returns the leader, unless it is gone or about to stop.
+/// Returns the leader, unless it is gone, not ready, or about to stop.
 pub(super) fn current_master(node: &Node) -> Option<NodeId> {
     let leader = node.group.consensus().leader;
     leader.filter(|id| serves_clients(node, *id))
@@ -26,11 +26,12 @@ pub(super) fn current_master(node: &Node) -> Option<NodeId> {
 
 /// Returns true if a member takes clients, as far as this node knows.
 pub(super) fn serves_clients(node: &Node, id: NodeId) -> bool {
-    if id == node.gateway.config.node {
-        return !node.gateway.is_stopping();
-    }
-    let serves = |it: &Member| it.connected && it.is_alive && it.stopping.is_none();
-    node.group.members().get(&id).is_some_and(serves)
+    let stays = |it: &Member| it.is_alive && it.stopping.is_none();
+    node.group.serves(id)
+        && match id == node.gateway.config.node {
+            true => !node.gateway.is_stopping(),
+            false => node.group.members().get(&id).is_some_and(stays),
+        }
 }
 
 pub(super) fn master_name<'a>(node: &'a Node) -> &'a str {

@@ -1,0 +1,54 @@
+//! The clients of healthy nodes do not suffer from a stalled node of another shard.
+
+use super::Shards;
+use super::plain::{Plain, key_of};
+
+#[test]
+fn reads_leave_a_node_that_makes_no_progress() {
+    let mut shards = Shards::resting(2, 3);
+    let key = key_of(&mut shards, 2);
+    let [reader, writer] = [(); 2].map(|()| Plain::new(&mut shards, 1));
+    for id in 1..=3 {
+        for is_cut in [true, false] {
+            match is_cut {
+                true => shards.group(2).isolate(id),
+                false => shards.group(2).node(id).disk_stalled = true,
+            }
+            // A node with a hung disk goes on until the leader's window is full.
+            for _ in 0..300 {
+                let count = writer.ask(&mut shards, &format!("INCR {key}"));
+                assert!(!count.starts_with('-'), "{count}");
+                assert_eq!(reader.ask(&mut shards, &format!("GET {key}")), count);
+            }
+            let direct = shards.client(1, 1);
+            let slots = crate::common::show(&shards.call(1, direct, &["CLUSTER", "SLOTS"]));
+            assert!(
+                is_cut || !slots.contains(&format!("127.0.0.2 900{id}")),
+                "{slots}"
+            );
+            shards.group(2).node(id).disk_stalled = false;
+            shards.group(2).heal();
+            shards.run_ms(3_000);
+        }
+    }
+}
+
+#[test]
+fn a_wait_in_a_shard_that_stays_cut_off_ends() {
+    let mut shards = Shards::resting(2, 1);
+    let key = key_of(&mut shards, 2);
+    let workers = [
+        format!("BLPOP {key} 0"),
+        format!("XREAD BLOCK 0 STREAMS {key} $"),
+    ]
+    .map(|line| {
+        let worker = Plain::new(&mut shards, 1);
+        worker.send(&mut shards, &line);
+        worker
+    });
+    shards.run_ms(500);
+    shards.cut.extend([(1, 2), (2, 1)]);
+    for worker in workers {
+        assert!(worker.reply(&mut shards).starts_with('-'));
+    }
+}
