@@ -1,19 +1,20 @@
 """Measures how long writes pause when the leader goes, for three nodes of Quorate and of etcd.
 
-A client writes through a follower. The leader is killed, stopped by SIGTERM, or asked to hand over. The run fails if a system has lost
-an acknowledged write. etcd is installed from Debian if it is missing.
+A client writes through a follower. The leader is killed, stopped by SIGTERM, or asked to hand over, or it vanishes without closing
+its sockets. The run fails if a system has lost an acknowledged write. etcd is installed from Debian if it is missing.
 
-  bench/run failover            100 trials of each event: 6 minutes
-  bench/run failover --quick    10 trials: less than a minute
+  bench/run failover            100 trials of each event: 12 minutes
+  bench/run failover --quick    10 trials: about a minute
   bench/run failover --smoke    one trial, with the installed systems
 
 QUORATE names a program that is built already.
 """
 
 import argparse
+import json
 import shutil
 
-from comparison import failover, machine, report
+from comparison import failover, machine, pages, report
 from comparison.systems import Quorate
 from nodes import Failure
 
@@ -23,6 +24,8 @@ def main() -> None:
     parser.set_defaults(trials=100)
     parser.add_argument("--quick", dest="trials", action="store_const", const=10)
     parser.add_argument("--smoke", dest="trials", action="store_const", const=1)
+    parser.add_argument("--trials", type=int, help="the number of trials of each event")
+    parser.add_argument("--publish", action="store_true", help="replace these figures in the manual and the README")
     parser.add_argument("--dir", help="a directory on a disk, for the data")
     options = parser.parse_args()
     is_smoke = options.trials == 1
@@ -32,10 +35,15 @@ def main() -> None:
     Quorate.program = machine.build_quorate()
     folder = machine.work_folder(options.dir)
     try:
-        print(*report.origin(machine.describe(folder, names, Quorate.program), "bench/run failover"), sep="\n")
+        origin = report.origin(machine.describe(folder, names, Quorate.program), "bench/run failover")
+        print(*origin, sep="\n")
         trials = failover.measure(names, folder, options.trials)
     finally:
         shutil.rmtree(folder, ignore_errors=True)
     print(*failover.lines(trials), sep="\n")
     if is_smoke and any(trial["failed"] for by_system in trials.values() for trial in by_system["quorate"]):
         raise Failure("a write through a follower of Quorate has failed")
+    if options.publish:
+        results = json.loads((machine.ROOT / pages.RESULTS).read_text()) | {"failover": trials, "failover_origin": origin}
+        pages.save(machine.ROOT / pages.RESULTS, results)
+        pages.write(machine.ROOT, results)

@@ -41,7 +41,7 @@ def takes_part(system: str, work: Work) -> bool:
     if system == "waitaof":
         # Its reads are those of Redis. A lone connection would measure only the replicas' timer: see docs/reference/benchmarks.md#limits.
         return not work.read_share and work.connections > 1
-    # The slow disk cannot delay etcd, which does not use the C library. The row for tmpfs needs only the fast peers.
+    # The rows for other disks need only the fast peers.
     return system != "etcd" or work.disk == "fast"
 
 
@@ -50,9 +50,9 @@ def measure(plan: Plan, chosen: list[Work]) -> Iterator[tuple[Work, Turns]]:
     for disk, group in itertools.groupby(chosen, key=lambda work: work.disk):
         on_disk = list(group)
         with contextlib.ExitStack() as stack:
-            folder, environment = stack.enter_context(disks.prepared(disk, plan.folder))
+            folder, sync_ms = stack.enter_context(disks.prepared(disk, plan.folder))
             names = [name for name in plan.systems if any(takes_part(name, work) for work in on_disk)]
-            systems = {name: stack.enter_context(works.started(SYSTEMS[name], folder, environment)) for name in names}
+            systems = {name: stack.enter_context(works.started(SYSTEMS[name], folder, sync_ms=sync_ms)) for name in names}
             for system in systems.values():
                 works.fill(system, plan.generator, plan.keys)
             for work in on_disk:

@@ -32,7 +32,7 @@ def measure(
     kinds = [kind for kind in kinds if issubclass(kind, Quorate) or not workload.is_json]
     times: dict[str, list[float]] = {kind.name: [] for kind in kinds}
     with contextlib.ExitStack() as stack:
-        folder = folder or str(stack.enter_context(disks.prepared("tmpfs", None))[0])
+        folder = folder or str(stack.enter_context(disks.prepared("tmpfs"))[0])
         servers = [stack.enter_context(works.started(kind, folder, nodes=1)) for kind in kinds]
         for server in servers:
             for script in SCRIPTS.values():

@@ -49,6 +49,12 @@ async def end_leader(system: Cluster, signal_number: int) -> None:
     await asyncio.to_thread(process.wait)
 
 
+async def vanish(system: Cluster) -> None:
+    """Ends the leader as a power failure does: no peer sees a socket close."""
+    system.set_silent(system.place(system.leader), True)
+    await end_leader(system, signal.SIGKILL)
+
+
 async def transfer(system: Cluster) -> None:
     """Hands leadership over to the node that has no client."""
     await asyncio.to_thread(system.transfer, system.third)
@@ -58,6 +64,7 @@ EVENTS: dict[str, tuple[str, Callable[[Cluster], Awaitable[None]]]] = {
     "kill": ("`kill -9` of the leader", lambda system: end_leader(system, signal.SIGKILL)),
     "stop": ("SIGTERM to the leader", lambda system: end_leader(system, signal.SIGTERM)),
     "transfer": ("planned transfer", transfer),
+    "vanish": ("the leader vanishes, and closes no socket", vanish),
 }
 
 
@@ -129,6 +136,8 @@ async def observe(system: Cluster, event: str) -> Trial:
     began = await happening
     await client.write_some()
     place = system.place(system.leader)
+    if system.is_proxied:
+        system.set_silent(place, False)
     if system.processes[place].poll() is not None:
         system.start_again(place)
     await asyncio.to_thread(system.wait_until_settled)
@@ -140,18 +149,24 @@ async def observe(system: Cluster, event: str) -> Trial:
 
 def measure(names: list[str], folder: str, count: int) -> Trials:
     """Runs `count` trials of each event on each system. Raises if a system has lost an acknowledged write."""
-    trials: Trials = {event: {name: [] for name in names} for event in EVENTS}
+    # Proxies would add to the pauses of a few milliseconds, so only the event that needs them has them.
+    direct = measure_events([event for event in EVENTS if event != "vanish"], names, folder, count, is_proxied=False)
+    return direct | measure_events(["vanish"], names, folder, count, is_proxied=True)
+
+
+def measure_events(events: list[str], names: list[str], folder: str, count: int, is_proxied: bool) -> Trials:
+    trials: Trials = {event: {name: [] for name in names} for event in events}
     with contextlib.ExitStack() as stack:
-        systems: list[Any] = [stack.enter_context(works.started(SYSTEMS[name], folder)) for name in names]
+        systems: list[Any] = [stack.enter_context(works.started(SYSTEMS[name], folder, is_proxied=is_proxied)) for name in names]
         # New nodes write zeros where their logs will be, which keeps the disk busy.
         for system in systems:
             system.wait_until_quiet()
-        for (event, (title, _)), number in itertools.product(EVENTS.items(), range(count)):
+        for event, number in itertools.product(events, range(count)):
             for system in rotated(systems, number):
                 # A cluster that never recovers must not hang the run.
                 trials[event][system.name].append(asyncio.run(asyncio.wait_for(observe(system, event), TRIAL_SECONDS_MAX)))
             pauses = "".join(f"  {name} {figure(own[-1]['pause_ms']):>5} ms" for name, own in trials[event].items())
-            say(f"{title}, {number + 1} of {count}:{pauses}")
+            say(f"{EVENTS[event][0]}, {number + 1} of {count}:{pauses}")
         for system in systems:
             check_counter(system, [trial for by_system in trials.values() for trial in by_system[system.name]])
     return trials

@@ -4,7 +4,7 @@ import json
 import re
 import statistics
 from pathlib import Path
-from typing import Any, TypedDict
+from typing import Any, NotRequired, TypedDict
 
 from nodes import Failure
 
@@ -39,6 +39,8 @@ class Results(TypedDict):
     peaks: memory.Peaks
     threads: threads.Times
     failover: failover.Trials
+    # The paragraph that describes a later run of only that part.
+    failover_origin: NotRequired[list[str]]
 
 
 def save(path: Path, results: Results) -> None:
@@ -63,7 +65,7 @@ def write(root: Path, results: Results) -> None:
         "memory": memory.lines(results["memory"], keys),
         "peaks": memory.peak_lines(results["peaks"], keys),
         "threads": threads.lines(results["threads"]),
-        "failover": failover.lines(results["failover"]),
+        "failover": [*results.get("failover_origin", []), *failover.lines(results["failover"])] if results["failover"] else [],
     })  # fmt: skip
     replace_parts(root / README, {"speed": summary(results)})
 
@@ -131,6 +133,10 @@ def summary(results: Results) -> list[str]:
     if results["failover"]:
         pause = statistics.median(trial["pause_ms"] for trial in results["failover"]["kill"]["quorate"])
         sentences.append(f"After `kill -9` of the leader, writes paused for a median of {figure(pause)} ms.")
+    if vanished := results["failover"].get("vanish"):
+        medians = {name: statistics.median(trial["pause_ms"] for trial in own) for name, own in vanished.items()}
+        pauses = " and ".join(f"{figure(median)} ms in {SYSTEMS[name].label}" for name, median in medians.items())
+        sentences.append(f"When the leader [vanished without closing its sockets]({PAGE}#when-the-leader-goes), they paused for {pauses}.")
     return [*report.table(["commands a second", *head], rows), "", *report.paragraph(" ".join(sentences))[:-1]]
 
 

@@ -7,6 +7,7 @@ import pathlib
 import re
 import time
 
+from bed import Bed
 from nodes import OPENER, Process, fields, request, serve_command, wait_until
 
 from . import machine
@@ -36,6 +37,10 @@ class System:
     elects_leaders = True
     # Further environment variables of the nodes.
     environment = {}
+    # The test bed adds this time to each sync.
+    sync_ms: float = 0
+    # If true, Quorate and etcd reach their peers through the test bed's proxies.
+    is_proxied = False
 
     def __init__(self, folder, nodes=NODES):
         self.folder = pathlib.Path(folder)
@@ -44,9 +49,13 @@ class System:
         self.ports = machine.free_ports(nodes)
         self.peer_ports = machine.free_ports(nodes)
         self.leader = self.follower = ""
+        self.bed, self.proxies = None, []
 
     def __enter__(self):
         try:
+            if self.sync_ms or self.is_proxied:
+                self.bed = Bed()
+                self.proxies = [self.bed.proxy(port) for port in self.peer_ports if self.is_proxied]
             self.start()
             self.wait_until_settled()
         except BaseException:
@@ -58,7 +67,25 @@ class System:
         self.stop()
 
     def spawn(self, *command):
+        if self.sync_ms:
+            own = self.bed.machine(self.folder, can_freeze=False)
+            self.bed.set_disk(own, self.sync_ms)
+            command = (*own.launcher, *command)
         self.processes.append(Process(command, self.folder / f"log-{len(self.processes) + 1}", self.environment))
+        self.name_processes()
+
+    def name_processes(self):
+        for proxy, process in zip(self.proxies, self.processes):
+            self.bed.set_process(proxy, process.pid)
+
+    @property
+    def dialled_ports(self):
+        """The ports at which the nodes reach each other."""
+        return [proxy.port for proxy in self.proxies] or self.peer_ports
+
+    def set_silent(self, place, is_silent):
+        """Holds back all that a node and its peers send each other, or lets it pass again."""
+        self.bed.link([self.proxies[place]], self.proxies, is_silent=is_silent)
 
     def place(self, address):
         """Which node clients reach at an address: its place in `ports` and `processes`."""
@@ -74,12 +101,16 @@ class System:
         """Starts a node that has ended, on the data that it left. Not from a thread: the node would end with it."""
         ended = self.processes[place]
         self.processes[place] = Process(ended.args, ended.log, self.environment)
+        self.name_processes()
 
     def stop(self):
         """Ends the processes that this started, and no others. Their data is thrown away, so they need not end well."""
         for process in self.processes:
             process.end()
         self.processes = []
+        if self.bed:
+            self.bed.close()
+            self.bed = None
 
     def wait_until_settled(self):
         def roles():
@@ -138,7 +169,9 @@ class Quorate(System):
 
     def start(self):
         for node, port in enumerate(self.ports, 1):
-            self.spawn(*serve_command(self.program, node, port, self.peer_ports, self.folder / f"node-{node}"))
+            own, dialled = (f"127.0.0.1:{ports[node - 1]}" for ports in (self.peer_ports, self.dialled_ports))
+            flags = ["--peer-bind", own, "--advertise-peer", dialled] if self.is_proxied else []
+            self.spawn(*serve_command(self.program, node, port, self.dialled_ports, self.folder / f"node-{node}", *flags))
 
     def roles(self):
         nodes = {port: info(port) for port in self.ports}
@@ -227,13 +260,13 @@ class Etcd(System):
     programs = ("etcd",)
 
     def start(self):
-        members = ",".join(f"n{node}=http://127.0.0.1:{port}" for node, port in enumerate(self.peer_ports, 1))
-        for node, (port, peer_port) in enumerate(zip(self.ports, self.peer_ports), 1):
-            client, peer = f"http://127.0.0.1:{port}", f"http://127.0.0.1:{peer_port}"
+        members = ",".join(f"n{node}=http://127.0.0.1:{port}" for node, port in enumerate(self.dialled_ports, 1))
+        for node, ports in enumerate(zip(self.ports, self.peer_ports, self.dialled_ports), 1):
+            client, peer, dialled = (f"http://127.0.0.1:{port}" for port in ports)
             self.spawn(
                 "etcd", "--name", f"n{node}", "--data-dir", self.folder / f"node-{node}", "--log-level", "error",
                 "--listen-client-urls", client, "--advertise-client-urls", client,
-                "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
+                "--listen-peer-urls", peer, "--initial-advertise-peer-urls", dialled,
                 "--initial-cluster", members, "--initial-cluster-state", "new",
             )  # fmt: skip
 

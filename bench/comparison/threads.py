@@ -63,7 +63,7 @@ class Plan:
 
 def measure(plan: Plan, transport: str) -> list[Setup]:
     with contextlib.ExitStack() as stack:
-        folder = plan.folder or str(stack.enter_context(disks.prepared("tmpfs", None))[0])
+        folder = plan.folder or str(stack.enter_context(disks.prepared("tmpfs"))[0])
         certificates = make_certificates(Path(folder)) if transport == "tls" else None
         pairs = []
         for system in plan.systems:

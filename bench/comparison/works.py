@@ -80,12 +80,12 @@ def generate(generator: Path, *flags: object) -> dict[str, Any]:
 
 
 @contextlib.contextmanager
-def started(kind: type[Kind], folder: str | Path, environment: dict[str, str] | None = None, nodes: int = NODES) -> Iterator[Kind]:
-    """Runs a system in a temporary directory."""
+def started(kind: type[Kind], folder: str | Path, *, nodes: int = NODES, sync_ms: float = 0, is_proxied: bool = False) -> Iterator[Kind]:
+    """Runs a system in a temporary directory. Slower syncs and proxies put it on the test bed."""
     own = Path(tempfile.mkdtemp(prefix=f"{kind.name}-", dir=folder))
     try:
         system = kind(own / "nodes", nodes)
-        system.environment = system.environment | (environment or {})
+        system.sync_ms, system.is_proxied = sync_ms, is_proxied
         with system:
             yield system
     finally:
