@@ -1,0 +1,149 @@
+"""The faults, and the harm that each may do."""
+
+import dataclasses
+import os
+from collections.abc import Callable
+
+from bed import Disk
+from clients import Client
+from nodes import Failure, wait_until
+from zones import REQUEST_TIMEOUT_SECONDS, Node, Zones, leader_among
+
+LARGE_BYTES = 4_000_000
+
+
+@dataclasses.dataclass
+class Harm:
+    """The consequences that a fault permits. All others are findings."""
+
+    # These nodes cannot answer. Their clients may get errors, and the health signals must say so.
+    down: list[Node] = dataclasses.field(default_factory=list)
+    # Their clients may also lose the connection.
+    closes_connections: bool = False
+    # The clients of all nodes may get errors.
+    is_outage: bool = False
+    # The shards that may elect a leader.
+    electing: set[int] = dataclasses.field(default_factory=set)
+    # The longest call at any other node. It must not sit out a timeout.
+    pause_seconds: float = REQUEST_TIMEOUT_SECONDS - 0.5
+    # A word that a problem of the status must contain.
+    cause: str = ""
+
+
+class Scene:
+    """One fault in one shard. Each method notes its harm before it acts."""
+
+    def __init__(self, zones: Zones, members: list[Node]) -> None:
+        self.zones, self.members, self.harm = zones, members, Harm()
+        self.leader = leader_among(members)
+        self.followers = [node for node in members if node != self.leader]
+        self.leaders = [leader_among(shard) for shard in zones.shards]
+
+    def lose(self, nodes: list[Node]) -> None:
+        self.harm.down += nodes
+        self.harm.electing |= {node.shard for node in nodes if node in self.leaders}
+        if len(set(self.harm.down) & set(self.members)) > 1:
+            self.harm.is_outage = True
+            self.harm.electing.add(self.leader.shard)
+
+    def slow_disks(self, nodes: list[Node], sync_ms: float) -> None:
+        self.harm.cause = "disk"
+        # A waiting pop needs several entries, and each waits for the sync before it.
+        self.harm.pause_seconds += 6 * sync_ms / 1000
+        for node in nodes:
+            self.zones.bed.set_disk(node.machine, sync_ms)
+
+    def stop_disks(self, nodes: list[Node], disk: Disk) -> None:
+        self.lose(nodes)
+        self.harm.cause = "disk"
+        for node in nodes:
+            self.zones.bed.set_disk(node.machine, disk)
+
+    def cut_off(self, nodes: list[Node]) -> None:
+        self.lose(nodes)
+        self.harm.closes_connections = True
+        self.zones.cut_off(nodes)
+
+    def kill(self, node: Node) -> None:
+        self.lose([node])
+        self.harm.closes_connections = True
+        node.kill()
+
+    def vanish(self) -> None:
+        self.cut_off([self.leader])
+        self.leader.kill()
+
+    def elect_on_slow_disks(self) -> None:
+        # This election takes longer than a request may wait.
+        self.harm.is_outage = True
+        self.slow_disks(self.members, 700)
+        self.kill(self.leader)
+        leader_among(self.followers)
+
+    def send_large_value(self) -> None:
+        client, value = Client(self.leader), os.urandom(LARGE_BYTES)
+        before = self.carried_bytes()
+        self.zones.link_zones(round_trip_ms=20, mbit=25)
+        client.set(key := self.own_key(), value)
+        if client.getdel(key) != value:
+            raise Failure("the large value has changed")
+        if (sent := self.carried_bytes() - before) > 2 * LARGE_BYTES * len(self.followers):
+            raise Failure(f"the leader sent {sent} bytes for a value of {LARGE_BYTES}")
+
+    def carried_bytes(self) -> int:
+        return sum(self.zones.bed.carried_bytes(self.leader.proxy, node.proxy) for node in self.followers)
+
+    def own_key(self) -> str:
+        return next(key for key in (f"own:{number}" for number in range(1000)) if self.zones.serves(self.leader, key))
+
+    def flip_while_running(self) -> None:
+        # A node stops at its fourth repair in an hour.
+        node = min(self.members, key=lambda it: it.flip_count)
+        damaged = flip(node, self.write_marker(node))
+        wait_until(f"{node} to replace its damaged log", lambda: not node.find_in_log(damaged), seconds=30, pause_seconds=1)
+
+    def flip_while_stopped(self) -> None:
+        node = self.followers[0]
+        marker = self.write_marker(node)
+        self.kill(node)
+        flip(node, marker)
+
+    def write_marker(self, node: Node) -> bytes:
+        """Returns bytes of an entry that the node has applied. Others follow it, since damage at the end looks like a torn write."""
+        client, key, marker = Client(node), self.own_key(), os.urandom(32)
+        for value in marker, b"later", b"last":
+            client.set(key, value)
+        return marker
+
+
+def flip(node: Node, marker: bytes) -> bytes:
+    """Flips a bit of the marker in a node's log, and returns the damaged bytes."""
+    if not (found := node.find_in_log(marker)):
+        raise Failure(f"the log of {node} lacks an entry that it has just applied")
+    damaged = bytes([marker[0] ^ 1]) + marker[1:]
+    with open(found[0], "r+b", buffering=0) as file:
+        os.pwrite(file.fileno(), damaged, found[1])
+        os.fsync(file)
+    node.flip_count += 1
+    return damaged
+
+
+FAULTS: dict[str, Callable[[Scene], None]] = {
+    "none": lambda it: None,
+    "slow-disks": lambda it: it.slow_disks(it.members, 400),
+    "slow-follower": lambda it: it.slow_disks(it.followers[:1], 700),
+    "slow-election": Scene.elect_on_slow_disks,
+    "hung-leader": lambda it: it.stop_disks([it.leader], "hung"),
+    "hung-follower": lambda it: it.stop_disks(it.followers[:1], "hung"),
+    "hung-majority": lambda it: it.stop_disks(it.followers, "hung"),
+    "frozen-leader": lambda it: it.stop_disks([it.leader], "frozen"),
+    "frozen-follower": lambda it: it.stop_disks(it.followers[:1], "frozen"),
+    "far-zones": lambda it: it.zones.link_zones(round_trip_ms=70),
+    "large-value": Scene.send_large_value,
+    "cut-leader": lambda it: it.cut_off([it.leader]),
+    "cut-zone": lambda it: it.cut_off([node for node in it.zones.nodes if node.zone == it.followers[0].zone]),
+    "killed-leader": lambda it: it.kill(it.leader),
+    "vanished-leader": Scene.vanish,
+    "flip-running": Scene.flip_while_running,
+    "flip-stopped": Scene.flip_while_stopped,
+}

@@ -1,0 +1,70 @@
+"""The judges of errors, pauses, health signals and growth. Each yields its findings."""
+
+import collections
+import re
+import statistics
+from collections.abc import Iterator
+
+from clients import Call
+from faults import Harm
+from zones import DATA_BYTES, MIB, REQUEST_TIMEOUT_SECONDS, SEGMENT_BYTES, Node
+
+UNAVAILABLE = {"NOQUORUM", "UNCERTAIN", "LOADING", "CLUSTERDOWN"}
+# Two snapshots and one that is being written; the log since the older, its tail, and spare segments.
+DISK_BYTES_MAX = 3 * DATA_BYTES + 8 * SEGMENT_BYTES
+MEMORY_GROWTH_BYTES_MAX = 32 * MIB
+# With fewer samples, the middle of the run still meets each fault for the first time.
+GROWTH_SAMPLES_MIN = 50
+
+
+def calls(seen: list[Call], harm: Harm) -> Iterator[str]:
+    """Each error needs a fault that permits it. Even a node that is down must answer."""
+    wrong = collections.defaultdict(list)
+    for call in seen:
+        is_hit = harm.is_outage or call.node in harm.down
+        code = call.error.partition(" ")[0]
+        may_close = harm.closes_connections and call.node in harm.down
+        if code and not (is_hit and code in UNAVAILABLE or may_close and code == "CLOSED"):
+            wrong[f"error: {code}"].append(call)
+        elif call.seconds > harm.pause_seconds + 2 * REQUEST_TIMEOUT_SECONDS * is_hit:
+            wrong["pause: a late reply"].append(call)
+    for kind, own in wrong.items():
+        worst = max(own, key=lambda call: call.seconds)
+        commands, nodes = (", ".join(sorted({str(getattr(call, name)) for call in own})) for name in ("command", "node"))
+        yield f"{kind} in {len(own)} calls ({commands}) at {nodes}, after up to {worst.seconds:.1f} s {worst.error}".strip()
+
+
+def signals(members: list[Node], harm: Harm) -> Iterator[str]:
+    """/readyz and the status of one shard must describe its present state."""
+    up = [node for node in members if node not in harm.down]
+    has_majority = len(up) >= 2
+    for node in members:
+        wanted = 200 if node in up and has_majority else 503
+        if node.process and (code := node.readiness()) != wanted:
+            yield f"/readyz of {node} answers {code} instead of {wanted}"
+        if node.process and not node.info():
+            yield f"{node} does not answer INFO"
+    status = up[0].status()
+    for name, value in ("writable", has_majority), ("failures_tolerated", int(up == members)):
+        if status.get(name) != value:
+            yield f"the status at {up[0]} has {name} {status.get(name)} instead of {value}"
+    problems = [problem["text"] for problem in status.get("problems", [])]
+    if harm.cause not in " ".join(problems):
+        yield f"no problem of the status names the {harm.cause}: {problems}"
+    for node in members:
+        if node not in up and not any(re.search(rf"\b[Nn]odes? (\d, |\d and )*{node.zone}\b", text) for text in problems):
+            yield f"no problem of the status names {node}: {problems}"
+    if harm == Harm() and status.get("alarms"):
+        yield f"the status at {up[0]} has the alarms {status['alarms']}"
+
+
+def growth(memory: list[int], disk: list[int]) -> Iterator[str]:
+    """Takes the largest node's bytes after each fault. The data has a constant size, so both must level off."""
+    if max(disk, default=0) > DISK_BYTES_MAX:
+        yield f"growth: a data directory took {max(disk) // MIB} MiB, and {DISK_BYTES_MAX // MIB} suffice"
+    if len(memory) >= GROWTH_SAMPLES_MIN:
+        third = len(memory) // 3
+        for name, samples, allowed in ("memory", memory, MEMORY_GROWTH_BYTES_MAX), ("disk", disk, 2 * SEGMENT_BYTES):
+            middle, last = statistics.median_low(samples[third:-third]), statistics.median_low(samples[-third:])
+            if last > middle + allowed:
+                yield f"growth: {name} rose from {middle // MIB} MiB in the run's middle third to {last // MIB} in its last"

@@ -1,0 +1,154 @@
+"""A cluster on the test bed. Each shard has a node in each of three zones, with a network disk and limited memory."""
+
+import contextlib
+import itertools
+import json
+import os
+import subprocess
+import urllib.error
+from pathlib import Path
+from typing import Any
+
+from bed import Bed
+from nodes import OPENER, Failure, Process, fields, request, serve_command, wait_until
+
+MIB = 1 << 20
+ROUND_TRIP_MS, SYNC_MS = 1.5, 2
+MEMORY_BYTES, DATA_BYTES, SEGMENT_BYTES = 512 * MIB, 12 * MIB, 8 * MIB
+# All timeouts have their defaults. The sizes are small, so that a light load causes evictions and snapshots.
+REQUEST_TIMEOUT_SECONDS = 5
+SETTINGS = {
+    "maxmemory": DATA_BYTES, "maxmemory-policy": "volatile-lru", "max-entry-size": "5MiB", "wal-segment-size": SEGMENT_BYTES,
+    "snapshot-log-size-min": "4MiB", "log-tail-size": "2MiB", "scrub-bytes-per-second": "4MiB",
+}  # fmt: skip
+
+
+def at(port: int) -> str:
+    return f"127.0.0.1:{port}"
+
+
+class Node:
+    """A member of a shard. Its id is the number of its zone."""
+
+    def __init__(self, bed: Bed, folder: Path, shard: int, zone: int) -> None:
+        self.shard, self.zone = shard, zone
+        self.data = folder / f"node-{shard}-{zone}"
+        self.port, self.peer_port, self.admin_port, self.direct_port = (bed.free_port() for _ in range(4))
+        self.proxy, self.machine = bed.proxy(self.peer_port), bed.machine(self.data)
+        bed.limit_memory(self.machine, MEMORY_BYTES)
+        self.command: list[object] = []
+        self.process: Process | None = None
+        # The bits that were flipped since its start.
+        self.flip_count = 0
+
+    def __repr__(self) -> str:
+        return f"node {self.shard}-{self.zone}"
+
+    def start(self) -> None:
+        self.process, self.flip_count = Process([*self.machine.launcher, *self.command], self.data.with_suffix(".log")), 0
+
+    def kill(self) -> None:
+        process, self.process = self.process, None
+        if process:
+            process.end()
+
+    def tool(self, *words: str) -> subprocess.CompletedProcess[str]:
+        try:
+            return subprocess.run([os.environ["QUORATE"], *words, "--cluster", at(self.port)], capture_output=True, text=True, timeout=120)
+        except subprocess.TimeoutExpired:
+            raise Failure(f"quorate {words[0]} hangs at {self}") from None
+
+    def status(self) -> dict[str, Any]:
+        return dict(json.loads(self.tool("status", "--json").stdout or "{}"))
+
+    def info(self, section: str = "raft") -> dict[str, str]:
+        try:
+            return fields(request(self.port, "INFO", section, seconds=3))
+        except OSError:
+            return {}
+
+    def readiness(self) -> int | None:
+        """Returns the code of /readyz, or None without an answer."""
+        try:
+            with OPENER.open(f"http://{at(self.admin_port)}/readyz", timeout=3) as reply:
+                return int(reply.status)
+        except urllib.error.HTTPError as error:
+            return error.code
+        except OSError:
+            return None
+
+    def memory_bytes(self) -> int:
+        assert self.process
+        _, resident, shared, *_ = map(int, Path(f"/proc/{self.process.pid}/statm").read_text().split())
+        return (resident - shared) * os.sysconf("SC_PAGE_SIZE")
+
+    def disk_bytes(self) -> int:
+        total = 0
+        for path in self.data.rglob("*"):
+            with contextlib.suppress(FileNotFoundError):
+                total += path.stat().st_blocks * 512
+        return total
+
+    def find_in_log(self, wanted: bytes) -> tuple[Path, int] | None:
+        for path in sorted(self.data.glob("wal/*.wal"), reverse=True):
+            with contextlib.suppress(FileNotFoundError):
+                if (offset := path.read_bytes().find(wanted)) >= 0:
+                    return path, offset
+        return None
+
+
+class Zones:
+    def __init__(self, folder: Path, shard_count: int) -> None:
+        self.bed = Bed()
+        self.shards = [[Node(self.bed, folder, shard + 1, zone) for zone in (1, 2, 3)] for shard in range(shard_count)]
+        self.nodes = [node for shard in self.shards for node in shard]
+        for node in self.nodes:
+            settings = SETTINGS | {"peer-bind": at(node.peer_port), "advertise-peer": at(node.proxy.port)}
+            settings["admin-bind"] = at(node.admin_port)
+            if shard_count > 1:
+                settings["direct-bind"] = at(node.direct_port)
+            if node.shard > 1:
+                settings["shard-of"] = at(self.nodes[0].proxy.port)
+            peers = [peer.proxy.port for peer in self.shards[node.shard - 1]]
+            flags = (f"--{name}={value}" for name, value in settings.items())
+            node.command = serve_command(os.environ["QUORATE"], node.zone, node.port, peers, node.data, *flags)
+
+    def start(self) -> None:
+        self.heal()
+        steps = [(shard[0], ["status", "--wait", "caught-up"]) for shard in self.shards]
+        steps += [(self.nodes[0], ["add-shard", at(shard[0].proxy.port), "--force"]) for shard in self.shards[1:]]
+        for node, words in steps:
+            if (result := node.tool(*words)).returncode != 0:
+                raise Failure(f"quorate {words[0]} failed at {node}: {result.stderr.strip()}")
+
+    def heal(self) -> None:
+        """Gives all links and disks their usual speed, and starts the nodes that were killed."""
+        for one, other in itertools.combinations(self.nodes, 2):
+            self.bed.link([one.proxy], [other.proxy], round_trip_ms=0 if one.zone == other.zone else ROUND_TRIP_MS)
+        for node in self.nodes:
+            self.bed.set_disk(node.machine, SYNC_MS)
+            if not node.process:
+                node.start()
+
+    def link_zones(self, round_trip_ms: float, mbit: float = 0) -> None:
+        for one, other in itertools.combinations(self.nodes, 2):
+            if one.zone != other.zone:
+                self.bed.link([one.proxy], [other.proxy], round_trip_ms=round_trip_ms, mbit=mbit)
+
+    def cut_off(self, some: list[Node]) -> None:
+        self.bed.link([node.proxy for node in some], [node.proxy for node in self.nodes if node not in some], is_silent=True)
+
+    def serves(self, node: Node, key: str) -> bool:
+        return len(self.shards) == 1 or not request(node.direct_port, "EXISTS", key).startswith("-MOVED")
+
+    def terms(self) -> list[int]:
+        return [max(int(node.info().get("raft_term", 0)) for node in shard) for shard in self.shards]
+
+    def close(self) -> None:
+        for node in self.nodes:
+            node.kill()
+        self.bed.close()
+
+
+def leader_among(nodes: list[Node]) -> Node:
+    return wait_until("a leader", lambda: [it for it in nodes if it.info().get("raft_role") == "leader"], seconds=30, pause_seconds=0.2)[0]
