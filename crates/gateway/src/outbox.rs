@@ -76,6 +76,10 @@ pub(crate) struct Outbox {
 /// See [`Outbox::patience_us`].
 const PATIENCE_GROWTH_MAX: u64 = 8;
 
+/// The least resend timeout for each byte that was sent, so resends take at most 1 Mbit/s. A long
+/// timeout costs little, because a broken connection or a new leader causes a resend at once.
+const PATIENCE_US_PER_BYTE: u64 = 8;
+
 /// The limit on bytes sent but not applied. It bounds the burst after a leader change, and keeps a
 /// backlog from delaying heartbeats on the same connection.
 const HANDED_BYTES_MAX: u64 = 4 << 20;
@@ -531,8 +535,10 @@ impl Outbox {
             self.rewind = None;
             return;
         }
-        let is_stuck =
-            self.handed > 0 && now_us.saturating_sub(self.progress_us) > self.patience_us;
+        let handed = self.unapplied.iter().take(self.handed);
+        let travel_us = handed.map(|it| it.bytes as u64).sum::<u64>() * PATIENCE_US_PER_BYTE;
+        let waited_us = now_us.saturating_sub(self.progress_us);
+        let is_stuck = self.handed > 0 && waited_us > self.patience_us.max(travel_us);
         if is_stuck || (self.handed > 0 && buggify::point(Point::ResendEarly)) {
             let most_us = self.patience_least_us.saturating_mul(PATIENCE_GROWTH_MAX);
             self.patience_us = self.patience_us.saturating_mul(2).min(most_us);
@@ -551,7 +557,10 @@ impl Outbox {
     fn expire(&mut self, now_us: u64, failed: &mut Vec<(Plan, Failure)>) {
         let mut dropped = 0;
         for batch in &mut self.unapplied {
-            if batch.deadline_us > now_us {
+            // A batch on its way gets one more second for each MiB.
+            let is_on_its_way = self.target.is_some() && batch.hands > 0;
+            let extra_us = u64::from(is_on_its_way) * (batch.bytes as u64 >> 20) * 1_000_000;
+            if batch.deadline_us + extra_us > now_us {
                 break;
             }
             let waited_ms = (now_us - batch.created_us) / 1000;

@@ -160,6 +160,7 @@ impl Raft {
         self.commit_up_to(heartbeat.commit);
         if let State::Follower(follower) = &mut self.state {
             follower.round_echoed = follower.round_echoed.max(heartbeat.round);
+            follower.response_elapsed = 0;
         }
         let Heartbeat {
             term,

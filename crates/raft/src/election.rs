@@ -30,6 +30,7 @@ impl Raft {
     /// Advances the election timer, and starts an election when one is due.
     pub(crate) fn tick_election(&mut self) {
         self.election_elapsed = self.election_elapsed.saturating_add(1);
+        self.allow_for_disks();
         let is_alone = self.confs.latest().is_only_voter(self.config.id);
         let is_early = match &mut self.state {
             State::Follower(Follower {
@@ -81,6 +82,7 @@ impl Raft {
         self.term = self.term.next();
         self.vote = Some(self.config.id);
         self.change_state(State::Candidate(Votes::new()));
+        self.back_off();
         self.ask_voters(RequestVote {
             term: self.term,
             last: self.log.last(),
@@ -184,10 +186,13 @@ impl Raft {
         };
         let granted = is_free && self.is_up_to_date(message.last);
         if granted {
-            self.vote = Some(from);
+            let is_new = self.vote.replace(from).is_none();
             match self.state {
                 State::Follower(_) => self.reset_election_timer(),
                 _ => self.become_follower(self.term, None),
+            }
+            if is_new {
+                self.back_off();
             }
         }
         self.outbox.send(

@@ -23,6 +23,7 @@ impl Raft {
         let mut raft = self.clone();
         raft.election_elapsed = 0;
         raft.election_timeout = 0;
+        raft.campaign_count = 0;
         raft.random = Random::for_node(0, raft.config.id);
         raft.config.seed = 0;
         raft.writes.rename();
@@ -30,6 +31,7 @@ impl Raft {
         match &mut raft.state {
             State::Follower(follower) => {
                 follower.reads.forget_time();
+                follower.response_elapsed = 0;
                 if !resets {
                     follower.ignored_pre_vote = None;
                 }

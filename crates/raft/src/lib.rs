@@ -93,6 +93,9 @@
 //! only if a majority loses contact within one heartbeat interval. Safety is unaffected, because
 //! the voting rules stay the same.
 //!
+//! *Slow links and disks.* A message that is still arriving counts as contact
+//! ([`Raft::peer_sending`]), and campaigns wait longer when votes are slow. See `patience`.
+//!
 //! *Asynchronous storage* (thesis, section 10.2.1). The leader sends entries before it has written
 //! them, and a replica accepts inputs while its disk works.
 //!
@@ -124,6 +127,7 @@ mod log;
 mod membership;
 mod message;
 mod outbox;
+mod patience;
 mod progress;
 mod quorum;
 mod raft;

@@ -58,6 +58,9 @@ pub(crate) struct Progress {
     pub(crate) on_heartbeat_response: OnHeartbeatResponse,
     /// An empty append is due, even if the window is full. Its response reveals any lost messages.
     pub(crate) check_due: bool,
+    /// The last probe left its entries out. The window holds one append until the follower has
+    /// stored one, because a follower with a full disk accepts only the probe.
+    pub(crate) is_on_trial: bool,
     /// `match_index` when the last heartbeat was sent.
     match_at_heartbeat: LogIndex,
 }
@@ -166,6 +169,7 @@ impl Progress {
             read_failed: false,
             on_heartbeat_response: OnHeartbeatResponse::Nothing,
             check_due: false,
+            is_on_trial: false,
             match_at_heartbeat: LogIndex(0),
         }
     }
@@ -199,7 +203,10 @@ impl Progress {
                 self.next_index = index.next();
                 self.state = ProgressState::Replicate(Inflight::default());
             }
-            ProgressState::Replicate(inflight) => inflight.free_to(index),
+            ProgressState::Replicate(inflight) => {
+                inflight.free_to(index);
+                self.is_on_trial &= !is_news;
+            }
             // The follower has reached the log, with or without the requested snapshot.
             ProgressState::Snapshot(_) if index >= base => {
                 self.next_index = index.next();

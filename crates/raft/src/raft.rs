@@ -30,11 +30,6 @@ use crate::types::{
 };
 use crate::writes::{Promise, Writes};
 
-/// The number of maximum election timeouts that a leader waits for its disk before it steps down. A
-/// leader with a hung disk still sends heartbeats, so no follower would replace it (hashicorp raft
-/// issue 503).
-const DISK_PATIENCE_TIMEOUTS: u32 = 2;
-
 /// One replica of one group. See the crate's documentation for the contract.
 #[derive(Clone, Debug, Hash)]
 pub struct Raft {
@@ -52,6 +47,8 @@ pub struct Raft {
     pub(crate) election_elapsed: u32,
     /// An election starts when `election_elapsed` reaches this value. Each reset draws a new one.
     pub(crate) election_timeout: u32,
+    /// The campaigns in which this node has voted since it last knew a leader.
+    pub(crate) campaign_count: u32,
     /// See [`Raft::begin_stop`].
     pub(crate) is_stopping: bool,
     /// The last leader whose request to take over was declined, and its term.
@@ -100,6 +97,8 @@ pub(crate) struct Follower {
     pub(crate) session: Session,
     /// The latest round of the leader that was echoed.
     pub(crate) round_echoed: Round,
+    /// Ticks since a heartbeat was answered.
+    pub(crate) response_elapsed: u32,
     /// The highest index for which an acceptance was queued to wait for the disk.
     pub(crate) acceptance_said: LogIndex,
     pub(crate) reads: ForwardedReads,
@@ -164,6 +163,7 @@ impl Raft {
             writes: Writes::new(promise, recovered.hard_state.commit),
             election_elapsed: 0,
             election_timeout: 0,
+            campaign_count: 0,
             is_stopping: false,
             declined: None,
             random,
@@ -185,13 +185,14 @@ impl Raft {
 
     /// Advances time by one tick.
     pub fn tick(&mut self) {
-        self.writes.tick();
+        self.writes.tick(self.is_overtaken());
         self.read_back.tick();
         self.shrink_cache();
         match &mut self.state {
             State::Leader(_) => self.tick_leader(),
             State::Follower(follower) => {
                 follower.reads.tick(self.config.heartbeat_ticks);
+                follower.response_elapsed = follower.response_elapsed.saturating_add(1);
                 self.tick_election();
             }
             State::PreCandidate(_) | State::Candidate(_) => self.tick_election(),
@@ -518,6 +519,9 @@ impl Raft {
             State::Follower(follower) => self.reads_failed.extend(follower.reads.into_tokens()),
             State::PreCandidate(_) | State::Candidate(_) => {}
         }
+        if self.leader().is_some() {
+            self.campaign_count = 0;
+        }
         self.reset_election_timer();
     }
 
@@ -558,18 +562,9 @@ impl Raft {
         id
     }
 
-    /// Returns true if the disk has stalled for so long that this node should not lead.
-    pub(crate) fn disk_hangs(&self) -> bool {
-        let patience = self
-            .config
-            .election_timeout_ticks_max
-            .saturating_mul(DISK_PATIENCE_TIMEOUTS);
-        self.writes.stalled_ticks() > patience
-    }
-
     fn tick_leader(&mut self) {
         let election_timeout_ticks_min = self.config.election_timeout_ticks_min;
-        let disk_hangs = self.disk_hangs();
+        let must_give_way = self.must_give_way();
         let State::Leader(leader) = &mut self.state else {
             return;
         };
@@ -587,7 +582,7 @@ impl Raft {
         let hears_quorum =
             quorum::reached(self.confs.latest(), heard) || buggify::point(Point::LeaderKeepsOffice);
         let is_alone = self.confs.latest().is_only_voter(id);
-        if !hears_quorum || (disk_hangs && !is_alone) {
+        if !hears_quorum || (must_give_way && !is_alone) {
             // CheckQuorum (thesis, section 6.2): a leader that cannot make progress steps down.
             self.become_follower(self.term, None);
             return;

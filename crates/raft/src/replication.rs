@@ -24,6 +24,9 @@ use crate::read_index::Audience;
 use crate::snapshot::SendSnapshot;
 use crate::types::{Entry, EntryId, EntryKind, LogIndex, NodeId, ReadRequestId, Round, Term};
 
+/// The most bytes of entries in a probe. It is repeated at each heartbeat until it is answered.
+const PROBE_BYTES_MAX: usize = 4 << 10;
+
 /// The sizes of proposals that are uncommitted or not yet on the leader's disk. Followers can
 /// commit entries before a slow leader writes them, but those entries still occupy its memory.
 #[derive(Clone, Debug, Default, Hash)]
@@ -354,22 +357,28 @@ impl Sender<'_> {
         }
     }
 
-    /// Sends one append to find where the logs match. It includes cached entries, because the guess
-    /// is usually right.
+    /// Sends one append to find where the logs match. It includes cached entries if they are
+    /// small, because the guess is usually right.
     fn probe(&mut self, node: NodeId, progress: &mut Progress) -> bool {
         let bytes_max = self.append_bytes_max();
         let last = self.log.last().index;
-        let entries = self
+        let mut entries = self
             .log
             .cached(progress.next_index, last, bytes_max)
             .unwrap_or_default();
+        let bytes: usize = entries.iter().map(Entry::size_bytes).sum();
+        progress.is_on_trial = bytes > PROBE_BYTES_MAX;
+        if progress.is_on_trial {
+            entries.clear();
+        }
         self.send(node, progress, entries)
     }
 
     /// Fills the window. If no entries remain, announces a new commit index.
     fn stream(&mut self, node: NodeId, progress: &mut Progress) -> bool {
         let inflight_bytes_max = self.config.inflight_bytes_max;
-        let inflight_messages_max = match buggify::point(Point::WindowOfOne) {
+        let is_narrow = buggify::point(Point::WindowOfOne) || progress.is_on_trial;
+        let inflight_messages_max = match is_narrow {
             false => self.config.inflight_messages_max,
             true => 1,
         };

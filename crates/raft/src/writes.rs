@@ -47,6 +47,10 @@ pub(crate) struct Writes {
     written_commit: LogIndex,
     /// Ticks since the disk last completed anything, while writes are under way.
     stalled_ticks: u32,
+    /// Those of them in which another voter's disk was ahead.
+    overtaken_ticks: u32,
+    /// The longest recent stall that has ended. Each completion halves it.
+    recent_ticks: u32,
 }
 
 impl Writes {
@@ -58,6 +62,8 @@ impl Writes {
             written_promise: promise,
             written_commit: commit,
             stalled_ticks: 0,
+            overtaken_ticks: 0,
+            recent_ticks: 0,
         }
     }
 
@@ -95,7 +101,8 @@ impl Writes {
             }
         }
         if log_end.is_some() {
-            self.stalled_ticks = 0;
+            self.recent_ticks = self.stalled_ticks.max(self.recent_ticks / 2);
+            (self.stalled_ticks, self.overtaken_ticks) = (0, 0);
         }
         log_end
     }
@@ -112,27 +119,33 @@ impl Writes {
         }
     }
 
-    pub(crate) fn tick(&mut self) {
-        let ticks = if self.under_way.is_empty() {
-            0
-        } else {
-            self.stalled_ticks.saturating_add(1)
-        };
-        self.stalled_ticks = ticks;
+    pub(crate) fn tick(&mut self, is_overtaken: bool) {
+        if !self.under_way.is_empty() {
+            self.stalled_ticks = self.stalled_ticks.saturating_add(1);
+            self.overtaken_ticks = self.overtaken_ticks.saturating_add(is_overtaken.into());
+        }
     }
 
-    /// Normalizes write ids and the timer for a fingerprint.
+    /// Normalizes write ids and the timers for a fingerprint.
     pub(crate) fn rename(&mut self) {
         let count = self.under_way.len() as u64;
         for (id, write) in (1..).zip(&mut self.under_way) {
             write.id = WriteId(id);
         }
         self.last_id = WriteId(count);
-        self.stalled_ticks = 0;
+        (self.stalled_ticks, self.overtaken_ticks, self.recent_ticks) = (0, 0, 0);
     }
 
     pub(crate) fn stalled_ticks(&self) -> u32 {
         self.stalled_ticks
+    }
+
+    pub(crate) fn overtaken_ticks(&self) -> u32 {
+        self.overtaken_ticks
+    }
+
+    pub(crate) fn recent_ticks(&self) -> u32 {
+        self.recent_ticks
     }
 
     pub(crate) fn durable_promise(&self) -> Promise {

@@ -3,6 +3,9 @@
 //! Links may lose, repeat and reorder packets. So the bytes are numbered, and the sender repeats those that are
 //! not acknowledged in time. A broken link between two living nodes therefore causes no error.
 //!
+//! Many bytes may only be slow, so the sender first repeats one of them, as a *probe*. An acknowledgement that ends
+//! just behind that byte proves that the others are lost.
+//!
 //! The relay draws the channel's id, and the endpoint answers with a *token*. The relay sends no frame before
 //! it has that. So a late packet cannot run a write again after the endpoint has forgotten the channel.
 //!
@@ -31,6 +34,9 @@ const ACK_BYTES: u64 = WINDOW_BYTES / 8;
 /// The first and the longest wait for an acknowledgement.
 const RESEND_US: u64 = 100_000;
 const RESEND_US_MAX: u64 = 800_000;
+
+/// The most bytes that are repeated without a probe.
+const RESEND_BYTES_MAX: u64 = 4 << 10;
 
 /// Each side sends a packet at least this often.
 const PING_US: u64 = 250_000;
@@ -190,6 +196,8 @@ pub(crate) struct Channel {
     /// The time at which the unacknowledged bytes are sent again, and the wait for that.
     resend_at_us: u64,
     resend_us: u64,
+    /// True if a probe has left since the last acknowledgement.
+    is_probing: bool,
     /// The time by which the next packet must leave.
     due_us: u64,
     /// The beginning of the next frame.
@@ -206,6 +214,11 @@ impl Channel {
             resend_us: RESEND_US,
             ..Channel::default()
         }
+    }
+
+    /// Notes a sign of life of the other side, whose packets may wait behind a large message.
+    pub(crate) fn note_contact(&mut self, now_us: u64) {
+        self.heard_us = now_us;
     }
 
     pub(crate) fn silent_us(&self, now_us: u64) -> u64 {
@@ -232,7 +245,7 @@ impl Channel {
         self.held_bytes() > PACKET_BYTES_MAX
     }
 
-    /// Makes a packet due at once, with all bytes that are not acknowledged.
+    /// Makes a packet due at once, and with it the repair of lost ones.
     pub(crate) fn hurry(&mut self) {
         (self.due_us, self.resend_at_us) = (0, 0);
     }
@@ -279,8 +292,13 @@ impl Channel {
     /// Returns the next segment that is due.
     pub(crate) fn next_segment(&mut self, now_us: u64) -> Option<Segment> {
         if self.sent > self.acked && now_us >= self.resend_at_us {
-            self.sent = self.acked;
             self.resend_us = RESEND_US_MAX.min(2 * self.resend_us);
+            self.is_probing = self.sent - self.acked > RESEND_BYTES_MAX;
+            if self.is_probing {
+                self.resend_at_us = now_us + self.resend_us;
+                return Some(self.segment(self.acked, 1, now_us));
+            }
+            self.sent = self.acked;
         }
         let sendable = self.end().min(self.acked + WINDOW_BYTES) - self.sent;
         if sendable == 0 && now_us < self.due_us {
@@ -293,13 +311,17 @@ impl Channel {
         if self.sent == self.acked {
             self.resend_at_us = now_us + self.resend_us;
         }
-        let (offset, start) = (self.sent, (self.sent - self.base) as usize);
-        let bytes = self.out[start..][..PACKET_BYTES_MAX.min(sendable as usize)].to_vec();
-        self.sent += bytes.len() as u64;
+        let (offset, count) = (self.sent, PACKET_BYTES_MAX.min(sendable as usize));
+        self.sent += count as u64;
+        Some(self.segment(offset, count, now_us))
+    }
+
+    fn segment(&mut self, offset: u64, count: usize, now_us: u64) -> Segment {
+        let bytes = self.out[(offset - self.base) as usize..][..count].to_vec();
         (self.open_frame, self.reported) = (None, self.received);
         self.due_us = now_us + PING_US;
         let ack = self.received;
-        Some(Segment { ack, offset, bytes })
+        Segment { ack, offset, bytes }
     }
 
     /// Takes the other side's segment. Returns the frames that it completes, for [`frames`].
@@ -336,6 +358,9 @@ impl Channel {
     fn note_acked(&mut self, ack: u64, now_us: u64) {
         if ack <= self.acked || ack > self.end() {
             return;
+        }
+        if std::mem::take(&mut self.is_probing) && ack == self.acked + 1 {
+            self.sent = ack;
         }
         (self.acked, self.sent) = (ack, self.sent.max(ack));
         (self.resend_us, self.resend_at_us) = (RESEND_US, now_us + RESEND_US);
@@ -375,6 +400,29 @@ fn first_frame(bytes: &[u8]) -> Option<(u64, u8, &[u8])> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// A packet takes 260 ms, which is far more than the first wait for an acknowledgement.
+    #[test]
+    fn bytes_cross_a_narrow_link_once() {
+        let (mut sender, mut receiver) = (Channel::new(0), Channel::new(0));
+        sender.push_data(1, &vec![7; 6_000_000]);
+        let (mut network, mut free_us, mut carried) = (Vec::new(), 0, 0);
+        for now_us in (0..15_000_000).step_by(10_000) {
+            while let Some(segment) = sender.next_segment(now_us) {
+                carried += segment.bytes.len();
+                free_us = now_us.max(free_us) + 2 * segment.bytes.len() as u64;
+                network.push((free_us, segment));
+            }
+            for (_, segment) in network.extract_if(.., |it| it.0 <= now_us) {
+                receiver.take(segment, now_us);
+            }
+            if let Some(segment) = receiver.next_segment(now_us) {
+                sender.take(segment, now_us);
+            }
+            assert!(carried < 6_001_000, "{carried} bytes");
+        }
+        assert!(sender.is_flushed());
+    }
 
     /// Each seed loses, repeats and delays other packets.
     #[test]

@@ -378,3 +378,20 @@ fn leaders_that_commit_nothing_get_no_second_copy() {
     assert!(world.outbox.inherited_applied());
     assert_eq!(world.hand_over(), ["n3<-2b", "n3<-3c"]);
 }
+
+#[test]
+fn a_large_batch_gets_time_for_its_size_while_a_leader_is_known() {
+    for has_leader in [true, false] {
+        let mut world = World::new();
+        world.write(&"x".repeat(2 << 20));
+        assert_eq!(world.hand_over().len(), 1);
+        if !has_leader {
+            world.outbox.set_leader(None, Term(7));
+        }
+        assert_eq!(world.tick_after(TIMEOUT_US).is_empty(), has_leader);
+        assert_eq!(world.tick_after(TIMEOUT_US).is_empty(), !has_leader);
+        assert!(world.hand_over().is_empty(), "it may be on its way");
+        world.tick_after(60_000_000);
+        assert_eq!(world.hand_over().len(), usize::from(has_leader));
+    }
+}

@@ -43,6 +43,14 @@ impl Gateway {
         }
     }
 
+    /// Notes that bytes of an unfinished message have come from a peer address.
+    pub fn link_sending(&mut self, address: &str) {
+        if let Some(relaying) = &mut self.relaying {
+            relaying.relay.link_sending(address, self.now.mono_us);
+            relaying.endpoint.link_sending(address, self.now.mono_us);
+        }
+    }
+
     /// Returns the state of all shards, unless this shard's leader has been silent.
     pub fn shards_overview(&self) -> Option<&Overview> {
         self.sharding.agent.overview(self.now.mono_us)

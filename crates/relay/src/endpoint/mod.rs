@@ -326,6 +326,15 @@ impl<S: Copy + Ord> Endpoint<S> {
         self.touched.insert(session);
     }
 
+    /// Notes that bytes of an unfinished message have come from a peer address.
+    pub fn link_sending(&mut self, address: &str, now_us: u64) {
+        for inbound in self.channels.values_mut() {
+            if inbound.address == address {
+                inbound.channel.note_contact(now_us);
+            }
+        }
+    }
+
     /// Ends the channels of a node whose process is gone. Their waits then take no more elements.
     pub fn node_gone(&mut self, address: &str, node: &mut impl Sessions<Id = S>) {
         self.end_channels(node, |inbound| inbound.address == address);

@@ -17,6 +17,9 @@ const ATTEMPT_US: u64 = 50_000;
 /// A lane's patience doubles with each node that makes no progress, up to this many times.
 const DOUBLINGS_MAX: u32 = 3;
 
+/// The time in which a shard with slow links replicates a byte.
+const US_PER_BYTE: u64 = 1;
+
 /// A lane's connection to one node.
 #[derive(Debug)]
 pub(super) struct Intake {
@@ -139,6 +142,8 @@ impl<K: Copy + Ord> Lane<K> {
             return false;
         };
         let silent_us = outbound.channel.silent_us(now_us);
+        let sent = self.batches.iter().take(intake.sent_count);
+        let travel_us = sent.map(|it| it.bytes() as u64 * US_PER_BYTE).sum::<u64>();
         if let Some(Offer::Lane(terms)) = outbound.offer
             && terms.identity == self.terms.identity
         {
@@ -148,7 +153,9 @@ impl<K: Copy + Ord> Lane<K> {
             if self.batches.is_empty() {
                 self.terms.epoch = self.terms.epoch.max(terms.epoch);
             }
-            if outbound.is_fit() {
+            // Large batches may be the very reason why a leader is slow.
+            let is_excused = link.leads && terms.leader.is_some() && travel_us > DOUBT_US;
+            if outbound.is_fit() || is_excused {
                 intake.fit_us = now_us;
             }
         }
@@ -158,7 +165,7 @@ impl<K: Copy + Ord> Lane<K> {
         {
             (intake.moved_us, self.working_us) = (now_us, now_us);
         }
-        let patience_us = DOUBT_US << link.stuck_count.min(DOUBLINGS_MAX);
+        let patience_us = (DOUBT_US + travel_us) << link.stuck_count.min(DOUBLINGS_MAX);
         let active_us = intake.moved_us.max(self.progress_us).max(self.working_us);
         let oldest = self.batches.front();
         let is_stuck = oldest.is_some_and(|it| now_us > it.created_us.max(active_us) + patience_us);

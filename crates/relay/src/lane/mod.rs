@@ -21,7 +21,7 @@ use raft::NodeId;
 use shards::ShardId;
 
 use crate::channel::{Control, Place};
-use crate::gateways::Gateways;
+use crate::gateways::{DOUBT_US, Gateways};
 use crate::reports::UNCONFIRMED_BYTES_MAX;
 
 use self::batch::Batch;
@@ -347,8 +347,12 @@ impl<K: Copy + Ord> Lane<K> {
     /// Fails the parts whose time is over. A numbered batch stays without them, so that the numbers have no gap.
     fn expire_batches(&mut self, place: &Place<'_>, out: &mut Outcomes<K>) {
         let mut has_expired = false;
+        let is_heard = place.now_us <= self.link.heard_us + DOUBT_US;
         for batch in self.batches.iter_mut().filter(|it| it.has_parts()) {
-            if place.now_us < batch.created_us.max(self.working_us) + place.timeout_us {
+            // A batch on its way gets one more second for each MiB.
+            let is_on_its_way = is_heard && batch.sent_count > 0;
+            let extra_us = u64::from(is_on_its_way) * (batch.bytes() as u64 >> 20) * 1_000_000;
+            if place.now_us < batch.created_us.max(self.working_us) + place.timeout_us + extra_us {
                 break;
             }
             let waited_ms = (place.now_us - batch.created_us) / 1_000;

@@ -22,6 +22,12 @@ impl Replica {
         self.gateway.link_message(bytes);
     }
 
+    /// Like [`peer_sending`](Self::peer_sending), for the link from a peer address.
+    pub fn link_sending(&mut self, now: Now, address: &str) {
+        self.set_now(now);
+        self.gateway.link_sending(address);
+    }
+
     /// Reports that the link to a peer address has broken. `is_gone` is true if the connection was refused, so that
     /// no process listens there. Without this call, the relay notices a dead node only by its silence.
     pub fn link_broken(&mut self, now: Now, address: String, is_gone: bool) {

@@ -9,7 +9,6 @@ use raft::NodeId;
 use replica::PeerMessage;
 use replica::founding::Answer;
 use tracing::debug;
-use wal::KnownPeers;
 
 use super::PeerContext;
 use super::codec::{self, DecodeError, Greeting, Incoming};
@@ -17,7 +16,7 @@ use super::frame::FRAME_BYTES_MAX;
 use super::handshake::{
     Denial, HANDSHAKE_BYTES_MAX, Hello, LivePeer, Purpose, Refused, judge_hello,
 };
-use super::history::remember;
+use super::history::History;
 use super::stream::{Detached, Fill, Stream, invalid_data, next_greeting};
 use super::transfer::TRANSFER_FRAME_BYTES_MAX;
 
@@ -30,7 +29,11 @@ pub(super) struct Inbound {
     stream: Stream,
     pub(super) address: SocketAddr,
     phase: Phase,
+    /// The dialler's greeting, while it waits for the [`History`].
+    pub(super) unrecorded: Option<Hello>,
     pub(super) last_heard_us: u64,
+    /// The number in the last pong, and its time.
+    pong: (u64, u64),
     /// The status report that came with the last ping.
     pub(super) report: Vec<u8>,
     pub(super) messages_received: u64,
@@ -71,7 +74,9 @@ impl Inbound {
             phase: Phase::Greeting {
                 until_us: now_us + GREETING_TIMEOUT_US,
             },
+            unrecorded: None,
             last_heard_us: now_us,
+            pong: (0, now_us),
             report: Vec::new(),
             messages_received: 0,
         }
@@ -130,6 +135,10 @@ impl Inbound {
         self.stream.received_bytes
     }
 
+    pub(super) fn is_within_frame(&self) -> bool {
+        self.stream.reader.buffered() > 0
+    }
+
     /// Reads one turn's input, passes messages to `deliver` and writes pending output. An error
     /// ends the connection. `UnexpectedEof` means that the peer closed it.
     pub(super) fn drive(
@@ -139,6 +148,7 @@ impl Inbound {
         scratch: &mut [u8],
         deliver: &mut impl FnMut(NodeId, PeerMessage),
     ) -> io::Result<Outcome> {
+        let bytes_before = self.stream.received_bytes;
         let fill = self.stream.fill(scratch)?;
         let mut outcome = Outcome::Quiet;
         match self.phase {
@@ -149,6 +159,9 @@ impl Inbound {
             },
             Phase::Up { node, is_newer, .. } => {
                 outcome = self.receive(context, now_us, (node, is_newer), deliver)?;
+                if self.stream.received_bytes > bytes_before {
+                    self.note_bytes(context, now_us);
+                }
             }
             Phase::Snapshot | Phase::Ending => {}
         }
@@ -159,18 +172,20 @@ impl Inbound {
         Ok(outcome)
     }
 
-    /// Admits or refuses the dialler, and sends the verdict.
+    /// Admits or refuses the dialler, and sends the verdict. Returns `None` if that must wait.
     pub(super) fn judge(
         &mut self,
         context: &PeerContext,
-        known: &mut KnownPeers,
+        known: &mut History,
         now_us: u64,
         live: Option<LivePeer>,
         hello: &Hello,
-    ) -> Result<(), Denial> {
+    ) -> Option<Result<(), Denial>> {
         let (ours, run) = (&context.hello, known.run(hello.node.0));
-        let verdict = judge_hello(ours, &context.members, run, live, hello)
-            .and_then(|run| remember(known, ours, run));
+        let verdict = judge_hello(ours, &context.members, run, live, hello);
+        let verdict = known.remember(ours, verdict);
+        self.unrecorded = verdict.is_none().then(|| hello.clone());
+        let verdict = verdict?;
         let answer = match &verdict {
             Ok(()) => {
                 self.last_heard_us = now_us;
@@ -203,7 +218,7 @@ impl Inbound {
         codec::encode_greeting(&answer, true, self.stream.out());
         // The next read sees any error again and ends the connection.
         let _ = self.stream.flush();
-        verdict
+        Some(verdict)
     }
 
     /// Answers the question of a node without data.
@@ -229,6 +244,20 @@ impl Inbound {
         let _ = self.stream.transport.deregister(registry);
     }
 
+    /// Counts bytes as contact, and repeats the last pong if the next ping is late.
+    fn note_bytes(&mut self, context: &PeerContext, now_us: u64) {
+        self.last_heard_us = now_us;
+        let (number, at_us) = self.pong;
+        if now_us > at_us + context.ping_interval_us * 3 / 2 {
+            self.send_pong(context, number, now_us);
+        }
+    }
+
+    fn send_pong(&mut self, context: &PeerContext, number: u64, now_us: u64) {
+        self.pong = (number, now_us);
+        codec::encode_pong(context.scope, number, self.stream.out());
+    }
+
     fn receive(
         &mut self,
         context: &PeerContext,
@@ -237,7 +266,6 @@ impl Inbound {
         deliver: &mut impl FnMut(NodeId, PeerMessage),
     ) -> io::Result<Outcome> {
         while let Some(body) = self.stream.reader.next_body().map_err(invalid_data)? {
-            self.last_heard_us = now_us;
             match codec::decode_message(context.scope, body.clone()) {
                 Ok(Incoming::Message(message)) => {
                     self.messages_received += 1;
@@ -245,7 +273,7 @@ impl Inbound {
                 }
                 Ok(Incoming::Ping(number)) => {
                     self.report = super::reports::of_ping(body);
-                    codec::encode_pong(context.scope, number, self.stream.out());
+                    self.send_pong(context, number, now_us);
                 }
                 Ok(Incoming::Pong(_)) => {
                     return Err(invalid_data(

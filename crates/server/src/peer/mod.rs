@@ -12,6 +12,7 @@
 //! When a process dies, its kernel closes its connections and refuses new ones. The replica gets
 //! [`Disconnect::Reset`] and may start an election without waiting for a timeout. Pings detect a
 //! silent network: with no pong within the idle timeout, the replica gets [`Disconnect::Lost`].
+//! A ping may wait behind large frames, so their receiver repeats its last pong while bytes arrive.
 //!
 //! # Message loss
 //! Messages are dropped if the peer is disconnected or its queue is full. Raft tolerates this. The
@@ -62,6 +63,7 @@ use self::compression::BatchCompressor;
 use self::handshake::{
     Denial, Hello, MemberList, PROTOCOL_VERSION_SNAPSHOT, Purpose, RefusalReason, Refused,
 };
+use self::history::History;
 use self::inbound::Inbound;
 use self::links::ShardLinks;
 use self::outbound::Outbound;
@@ -147,12 +149,18 @@ pub(crate) enum PeerEvent {
     /// Messages to this peer are dropped until it reconnects.
     Disconnected(NodeId, Disconnect),
     Message(NodeId, PeerMessage),
+    /// Bytes of an unfinished frame have come from this peer.
+    Sending(NodeId),
     /// A message that a link has brought.
     Link(Vec<u8>),
+    /// Bytes of an unfinished frame have come on the link from this peer address.
+    LinkSending(String),
     /// The link to a peer address has failed. True if the connection was refused.
     LinkBroken(String, bool),
     /// A connection on which this peer brings a snapshot.
     Snapshot(NodeId, Detached),
+    /// A connection on which this peer asks for a snapshot, because its data is damaged.
+    SnapshotRequest(NodeId, Detached),
     /// A member remembers a newer run of this node than its data directory does. This node must
     /// stop.
     Outdated(Refused),
@@ -235,7 +243,7 @@ impl Peer {
 #[derive(Debug)]
 pub(crate) struct Peers {
     context: PeerContext,
-    known: KnownPeers,
+    known: History,
     /// See [`PeerSettings::hints`].
     hints: BTreeMap<NodeId, String>,
     /// Current, possible and former members. Slots are never reused, because pending events and
@@ -278,10 +286,10 @@ impl Peers {
                 ping_interval_us: settings.idle_timeout_us / 4,
                 report: bytes::Bytes::new(),
                 seed: settings.seed,
-                resolver: Resolver::new(waker),
+                resolver: Resolver::new(Arc::clone(&waker)),
                 registry,
             },
-            known: settings.known,
+            known: History::new(settings.known, waker),
             peers,
             inbound: Vec::new(),
             links: ShardLinks::new(settings.entry_bytes_max),
@@ -413,6 +421,7 @@ impl Peers {
         now_us: u64,
         scratch: &mut [u8],
     ) -> std::vec::Drain<'_, PeerEvent> {
+        let has_recorded = self.known.complete();
         while let Some((source, lookup)) = self.context.resolver.answer() {
             match source {
                 Source::Outbound(index) => {
@@ -443,6 +452,9 @@ impl Peers {
                     self.drive_inbound(index, now_us, scratch);
                 }
             }
+        }
+        if has_recorded {
+            self.greet_waiting(now_us);
         }
         self.links
             .receive(&self.context, now_us, scratch, &mut self.events);
@@ -653,7 +665,7 @@ impl Peers {
             return;
         };
         let events = &mut self.events;
-        let heard_before = events.len();
+        let (heard_before, bytes_before) = (events.len(), inbound.bytes_received());
         let mut deliver = |node, message| events.push(PeerEvent::Message(node, message));
         let outcome = inbound.drive(&self.context, now_us, scratch, &mut deliver);
         if events.len() > heard_before {
@@ -663,6 +675,9 @@ impl Peers {
             if let Some(place) = place {
                 self.peers[place].reported.heard();
             }
+        }
+        if inbound.bytes_received() > bytes_before && inbound.is_within_frame() {
+            events.extend(inbound.node().map(PeerEvent::Sending));
         }
         match outcome {
             Ok(inbound::Outcome::Quiet) => {}
@@ -692,6 +707,18 @@ impl Peers {
         }
     }
 
+    /// Judges the greetings again that have waited for the [`History`].
+    fn greet_waiting(&mut self, now_us: u64) {
+        for index in 0..self.inbound.len() {
+            if let Some(hello) = self.inbound[index]
+                .as_mut()
+                .and_then(|it| it.unrecorded.take())
+            {
+                self.greet(index, now_us, &hello);
+            }
+        }
+    }
+
     /// Handles the greeting of an inbound connection.
     fn greet(&mut self, index: usize, now_us: u64, hello: &Hello) {
         if let Some(inbound) = self.inbound[index].take_if(|_| hello.purpose == Purpose::Link) {
@@ -707,13 +734,18 @@ impl Peers {
         let Some(inbound) = &mut self.inbound[index] else {
             return;
         };
-        if hello.purpose == Purpose::Question {
+        let asks_for_snapshot = handshake::asks_for_snapshot(hello);
+        if hello.purpose == Purpose::Question && !asks_for_snapshot {
             inbound.answer(answer(&self.context, &self.known));
             return;
         }
         let address = inbound.address.to_string();
         let peer = place(&self.peers, hello.node);
-        if let Err(denial) = inbound.judge(&self.context, &mut self.known, now_us, live, hello) {
+        let Some(verdict) = inbound.judge(&self.context, &mut self.known, now_us, live, hello)
+        else {
+            return;
+        };
+        if let Err(denial) = verdict {
             let (Denial::Refuse(refused) | Denial::Stop(refused)) = &denial;
             let mut nowhere = None;
             let logged = peer.map_or(&mut nowhere, |peer| &mut self.peers[peer].logged);
@@ -724,8 +756,10 @@ impl Peers {
             return;
         }
         if hello.purpose == Purpose::Snapshot {
-            self.hand_over(index, hello.node);
-            return;
+            return self.hand_over(index, hello.node, PeerEvent::Snapshot);
+        }
+        if asks_for_snapshot {
+            return self.hand_over(index, hello.node, PeerEvent::SnapshotRequest);
         }
         // The same process has reconnected. Close its old connection silently.
         if let Some(earlier) = earlier {
@@ -748,13 +782,13 @@ impl Peers {
         }
     }
 
-    /// Passes a snapshot connection on to the receiving thread, to keep its load off the reactor.
-    fn hand_over(&mut self, index: usize, node: NodeId) {
+    /// Passes a snapshot connection on to its thread, to keep its load off the reactor.
+    fn hand_over(&mut self, index: usize, node: NodeId, event: fn(NodeId, Detached) -> PeerEvent) {
         let Some(inbound) = self.inbound[index].take() else {
             return;
         };
         match inbound.detach(&self.context.registry) {
-            Ok(detached) => self.events.push(PeerEvent::Snapshot(node, detached)),
+            Ok(detached) => self.events.push(event(node, detached)),
             Err(error) => warn!(peer = node.0, %error, "cannot accept a snapshot's connection"),
         }
     }
@@ -823,7 +857,7 @@ fn place(peers: &[Peer], node: NodeId) -> Option<usize> {
 }
 
 /// Returns this node's answer to a node without data.
-fn answer(context: &PeerContext, known: &KnownPeers) -> Answer {
+fn answer(context: &PeerContext, known: &History) -> Answer {
     let own = &context.hello;
     let members = context.addresses.iter().map(|(id, address)| {
         let member = KnownMember {

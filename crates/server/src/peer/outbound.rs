@@ -6,7 +6,6 @@ use raft::NodeId;
 use replica::founding::LISTEN_US;
 use replica::{Disconnect, PeerMessage};
 use tracing::debug;
-use wal::KnownPeers;
 
 use crate::net::tls_failures::TlsFailures;
 use crate::net::tokens::Source;
@@ -17,7 +16,7 @@ use super::compression::{BatchCompressor, LinkPolicy};
 use super::dialler::{BACKOFF_MAX_US, Dialler, Phase};
 use super::frame::FRAME_BYTES_MAX;
 use super::handshake::{Denial, Hello, Refused, judge_welcome};
-use super::history::remember;
+use super::history::History;
 use super::stream::{Fill, Stream, invalid_data, is_reset, next_greeting};
 
 const ADDRESSES_MAX: usize = 4;
@@ -39,8 +38,12 @@ pub(super) struct Outbound {
     /// peer or from this node's configuration.
     addresses: Vec<String>,
     pub(super) dialler: Dialler,
+    /// The peer's greeting, while it waits for the [`History`].
+    unrecorded: Option<Hello>,
     last_heard_us: u64,
     last_ping_us: u64,
+    /// The time of the last ping that was answered.
+    answered_ping_us: u64,
     compression: LinkPolicy,
     tls_failures: TlsFailures,
     pub(super) statistics: OutboundStatistics,
@@ -76,8 +79,10 @@ impl Outbound {
             node,
             addresses: vec![address.clone()],
             dialler: Dialler::new(address, Source::Outbound(index), CONNECT_TIMEOUT_US),
+            unrecorded: None,
             last_heard_us: 0,
             last_ping_us: 0,
+            answered_ping_us: 0,
             compression: LinkPolicy::Never,
             tls_failures: TlsFailures::default(),
             statistics: OutboundStatistics::default(),
@@ -161,7 +166,7 @@ impl Outbound {
     pub(super) fn drive(
         &mut self,
         context: &PeerContext,
-        known: &mut KnownPeers,
+        known: &mut History,
         now_us: u64,
         scratch: &mut [u8],
     ) -> io::Result<Outcome> {
@@ -214,6 +219,7 @@ impl Outbound {
     /// Closes the connection and redials after the usual delay. Moves to the peer's next address
     /// once all socket addresses of the current one have failed.
     pub(super) fn drop_connection(&mut self, context: &PeerContext, now_us: u64) {
+        self.unrecorded = None;
         self.dialler.back_off(context, now_us);
         if !self.dialler.has_untried() {
             let current = self
@@ -243,20 +249,24 @@ impl Outbound {
     fn receive_greeting(
         &mut self,
         context: &PeerContext,
-        known: &mut KnownPeers,
+        known: &mut History,
         now_us: u64,
     ) -> io::Result<Option<Outcome>> {
         let Some(stream) = &mut self.dialler.stream else {
             return Ok(None);
         };
-        let Some(greeting) = next_greeting(&mut stream.reader)? else {
+        let waiting = self.unrecorded.take().map(Greeting::Welcome);
+        let Some(greeting) = next_greeting(&mut stream.reader)?.or(waiting) else {
             return Ok(None);
         };
         match greeting {
             Greeting::Welcome(hello) => {
                 let (ours, run) = (&context.hello, known.run(hello.node.0));
-                let verdict = judge_welcome(ours, &context.members, run, self.node, &hello)
-                    .and_then(|run| remember(known, ours, run));
+                let verdict = judge_welcome(ours, &context.members, run, self.node, &hello);
+                let Some(verdict) = known.remember(ours, verdict) else {
+                    self.unrecorded = Some(hello);
+                    return Ok(None);
+                };
                 if let Err(denial) = verdict {
                     codec::encode_refusal(context.scope, &denial.answer(ours), stream.out());
                     // Best effort: the refusal is lost if the socket is full.
@@ -298,7 +308,10 @@ impl Outbound {
         while let Some(body) = stream.reader.next_body().map_err(invalid_data)? {
             self.last_heard_us = now_us;
             match codec::decode_message(context.scope, body).map_err(invalid_data)? {
+                // A repeated pong only shows that bytes arrive.
+                Incoming::Pong(sent_us) if sent_us <= self.answered_ping_us => {}
                 Incoming::Pong(sent_us) => {
+                    self.answered_ping_us = sent_us.min(now_us);
                     self.statistics.round_trip_us = now_us.saturating_sub(sent_us);
                     self.compression
                         .note_round_trip(self.statistics.round_trip_us);

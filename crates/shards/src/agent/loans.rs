@@ -9,6 +9,7 @@ use crate::state::Standing;
 
 use super::host::Host;
 use super::peers::Peers;
+use super::resend::Resend;
 use super::{Agent, Turn};
 
 /// The time without progress after which shipments and entries of the log count as lost.
@@ -49,6 +50,7 @@ struct Exchange {
     in_flight: VecDeque<(u64, usize)>,
     /// The time of the last confirmation, or of the first shipment after a rest.
     progress_us: u64,
+    resend: Resend,
     /// Its shipments that wait for the log's time, or for room.
     arrived: VecDeque<Shipment>,
     /// The last number that it was told of. `None` if it has sent something again.
@@ -194,6 +196,7 @@ impl Exchange {
             Note::Receipt(receipt) if receipt.number > self.confirmed.number => {
                 (self.confirmed, self.progress_us) = (receipt, duty.turn.now_us);
                 self.in_flight.retain(|(last, _)| *last > receipt.number);
+                self.resend.note_progress();
             }
             Note::Receipt(_) => {}
             Note::Shipment(shipment)
@@ -259,7 +262,9 @@ impl Exchange {
         let (Some(oldest), Some(from)) = (duty.stored.oldest(peer), state.number()) else {
             return self.in_flight.clear();
         };
-        if now_us >= self.progress_us + REPEAT_US {
+        let (bytes, heard) = (self.bytes_in_flight(), duty.peers.get(state, peer));
+        let wait = (self.progress_us, REPEAT_US);
+        if self.resend.take_due(bytes, heard, wait, now_us) {
             self.in_flight.clear();
         }
         while self.has_room(duty.shipment_bytes) {
@@ -292,8 +297,12 @@ impl Exchange {
         }
     }
 
+    fn bytes_in_flight(&self) -> usize {
+        self.in_flight.iter().map(|(_, bytes)| bytes).sum()
+    }
+
     fn has_room(&self, shipment_bytes: usize) -> bool {
-        let bytes: usize = self.in_flight.iter().map(|(_, bytes)| bytes).sum();
+        let bytes = self.bytes_in_flight();
         self.in_flight.len() < WINDOW && bytes < WINDOW_FULL * shipment_bytes.max(1)
     }
 }

@@ -30,6 +30,7 @@ mod peers;
 mod range;
 mod removal;
 mod requests;
+mod resend;
 mod search;
 mod source;
 mod strangers;

@@ -35,6 +35,8 @@ pub(super) struct Heard {
     /// The same, or else the part that concerns an earlier life of this shard.
     pub(super) last_partner: Partner,
     pub(super) at_us: u64,
+    /// The time of the first report from this leader.
+    pub(super) leads_since_us: u64,
     /// The lead of its log's time over that of this shard.
     pub(super) clock_off_ms: i64,
     life: u64,
@@ -115,7 +117,9 @@ impl Peers {
         if is_misdirected || known.is_some_and(|known| known.report.version > report.version) {
             return;
         }
-        if known.is_none_or(|known| known.address != message.address) {
+        let same = known.filter(|known| known.address == message.address);
+        let leads_since_us = same.map_or(turn.now_us, |it| it.leads_since_us);
+        if same.is_none() {
             // A new leader knows nothing yet.
             self.repeat_to(from);
         }
@@ -126,6 +130,7 @@ impl Peers {
                 .filter(|_| is_about_this_life)
                 .unwrap_or_default(),
             last_partner: addressee.partner,
+            leads_since_us,
             at_us: turn.now_us,
             clock_off_ms: times[0].wrapping_sub(times[1]).cast_signed(),
             life: message.sender.life,
@@ -162,6 +167,7 @@ impl Peers {
             }
         }
         let heard = Heard {
+            leads_since_us: 0,
             report,
             partner: Partner::default(),
             last_partner: Partner::default(),

@@ -9,6 +9,7 @@ use crate::state::{Attempt, Content, Digest, Outgoing, Piece, Step, Transfer};
 use super::Turn;
 use super::host::{Host, Limits};
 use super::peers::{Heard, Peers};
+use super::resend::{Resend, first_travel_us};
 
 /// The most pieces that the target has not applied yet.
 const WINDOW: usize = 4;
@@ -22,6 +23,7 @@ const ROUNDS_MAX: u32 = 32;
 const QUICK_ROUND_US: u64 = 50_000;
 
 /// The time without progress after which the pieces are sent again, and after which an undecided move ends.
+/// Both grow with the size of the pieces.
 const RESEND_US: u64 = 300_000;
 const ABORT_US: u64 = 10_000_000;
 
@@ -56,6 +58,7 @@ pub(super) struct Source<C> {
     unapplied: VecDeque<Piece>,
     progress_us: u64,
     sent_us: u64,
+    resend: Resend,
     /// True if the range had lent keys when it should depart.
     has_lent: bool,
 }
@@ -73,6 +76,7 @@ impl<C: Default> Source<C> {
             unapplied: VecDeque::new(),
             progress_us: turn.now_us,
             sent_us: turn.now_us,
+            resend: Resend::default(),
             has_lent: false,
         };
         if let Some(outgoing) = turn.state.outgoing() {
@@ -115,7 +119,8 @@ impl<C: Default> Source<C> {
             }
             self.note_applied(incoming.next_piece, turn.now_us);
         }
-        let is_stuck = turn.now_us >= self.progress_us + ABORT_US;
+        let bytes = self.unapplied_bytes();
+        let is_stuck = turn.now_us >= self.progress_us + ABORT_US + first_travel_us(bytes);
         // A leaving target refuses the first piece. The timeout alone would not do: each new leader restarts it.
         let is_unfit = heard.is_some_and(|it| !can_take(it, &turn.local.figures))
             || turn.state.roster().status(outgoing.to) != Some(Status::Active);
@@ -124,7 +129,8 @@ impl<C: Default> Source<C> {
             // The copy goes on until the log has decided between this step and an earlier `Depart`.
             turn.propose(&Step::Abort { id });
         }
-        if !self.unapplied.is_empty() && turn.now_us >= self.sent_us + RESEND_US {
+        let wait = (self.sent_us, RESEND_US);
+        if !self.unapplied.is_empty() && self.resend.take_due(bytes, heard, wait, turn.now_us) {
             self.sent_us = turn.now_us;
             for piece in &self.unapplied {
                 peers.send(turn, outgoing.to, Body::Piece(piece.clone()));
@@ -134,6 +140,14 @@ impl<C: Default> Source<C> {
         true
     }
 
+    fn unapplied_bytes(&self) -> usize {
+        let sizes = self.unapplied.iter().map(|it| match &it.content {
+            Content::Keys(bytes) => bytes.len(),
+            _ => 0,
+        });
+        sizes.sum()
+    }
+
     fn note_applied(&mut self, next_piece: u64, now_us: u64) {
         while self
             .unapplied
@@ -141,6 +155,7 @@ impl<C: Default> Source<C> {
             .is_some_and(|it| it.number < next_piece)
         {
             self.unapplied.pop_front();
+            self.resend.note_progress();
             (self.progress_us, self.sent_us) = (now_us, now_us);
         }
     }

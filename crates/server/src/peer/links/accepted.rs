@@ -21,6 +21,8 @@ const RECEIPT_US: u64 = 250_000;
 pub(super) struct Accepted {
     stream: Stream,
     origin: SocketAddr,
+    /// The dialler's peer address.
+    address: String,
     heard_us: u64,
     /// The time of the last receipt, and the count of bytes that had arrived by then.
     receipt: (u64, u64),
@@ -50,6 +52,7 @@ impl Accepted {
             receipt: (now_us, stream.received_bytes),
             stream,
             origin,
+            address: hello.peer_addr.clone(),
             heard_us: now_us,
         })
     }
@@ -80,6 +83,11 @@ impl Accepted {
         }
         self.stream.flush()?;
         Ok(fill == Fill::More)
+    }
+
+    /// Returns the dialler's peer address if this turn has brought a part of a frame.
+    pub(super) fn unfinished_sender(&self, now_us: u64) -> Option<String> {
+        (self.heard_us == now_us && self.stream.reader.buffered() > 0).then(|| self.address.clone())
     }
 
     /// Sends a receipt if one is due. Returns false if the link has ended.

@@ -236,7 +236,10 @@ impl ShardLinks {
                     events.push(PeerEvent::Link(message));
                 };
                 match link.drive(now_us, bytes_max, scratch, &mut deliver) {
-                    Ok(has_more) => has_more,
+                    Ok(has_more) => {
+                        events.extend(link.unfinished_sender(now_us).map(PeerEvent::LinkSending));
+                        has_more
+                    }
                     Err(error) => {
                         link.report(&error, self.is_sharded);
                         self.accepted[index] = None;

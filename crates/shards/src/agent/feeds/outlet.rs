@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use crate::agent::host::Host;
+use crate::agent::resend::Resend;
 use crate::feeds::{self, Entry, FeedId, Item, Note, Place, Receipt};
 use crate::roster::ShardId;
 
@@ -31,6 +32,7 @@ pub(super) struct Outlet {
     is_in_unit: bool,
     /// The time of the last confirmation, or of the first shipment after a rest.
     progress_us: u64,
+    resend: Resend,
     trim_us: u64,
     /// The oldest number at the last [`Entry::Drain`], and the time of that.
     drained: Option<(u64, u64)>,
@@ -41,6 +43,7 @@ impl Outlet {
         if number > self.confirmed {
             (self.confirmed, self.progress_us, self.is_cautious) = (number, now_us, false);
             self.in_flight.retain(|(last, _)| *last > number);
+            self.resend.note_progress();
         }
     }
 
@@ -84,7 +87,9 @@ impl Outlet {
         numbers: &Range<u64>,
     ) {
         let (state, now_us) = (duty.turn.state, duty.turn.now_us);
-        if !self.in_flight.is_empty() && now_us >= self.progress_us + REPEAT_US {
+        let (bytes, heard) = (self.bytes_in_flight(), duty.peers.get(state, to));
+        let wait = (self.progress_us, REPEAT_US);
+        if !self.in_flight.is_empty() && self.resend.take_due(bytes, heard, wait, now_us) {
             self.in_flight.clear();
             self.is_cautious = true;
         }
@@ -115,8 +120,12 @@ impl Outlet {
         }
     }
 
+    fn bytes_in_flight(&self) -> usize {
+        self.in_flight.iter().map(|(_, bytes)| bytes).sum()
+    }
+
     fn has_room(&self, shipment_bytes: usize) -> bool {
-        let bytes: usize = self.in_flight.iter().map(|(_, bytes)| bytes).sum();
+        let bytes = self.bytes_in_flight();
         let is_open = self.in_flight.len() < WINDOW && bytes < WINDOW_FULL * shipment_bytes;
         self.in_flight.is_empty() || (is_open && !self.is_cautious)
     }

@@ -1,0 +1,93 @@
+//! Tells slow links and disks from failed ones, so that slowness causes no election and elections
+//! end. These rules change only timers, and so cannot affect safety.
+
+use crate::message::HeartbeatResponse;
+use crate::raft::{Raft, State};
+use crate::types::{NodeId, Round};
+
+/// No wait exceeds this many of the longest election timeouts.
+const TIMEOUTS_MAX: u32 = 8;
+
+/// The number of longest election timeouts after which a disk may hang.
+const DISK_PATIENCE_TIMEOUTS: u32 = 2;
+
+impl Raft {
+    /// Reports that bytes of an unfinished message have come from `peer`. They count as contact,
+    /// because heartbeats and their responses wait behind that message.
+    ///
+    /// A follower meanwhile keeps answering its leader. Those answers confirm no round.
+    pub fn peer_sending(&mut self, peer: NodeId) {
+        match &mut self.state {
+            State::Leader(leader) => {
+                if let Some(progress) = leader.progress.get_mut(&peer) {
+                    progress.quiet_ticks = 0;
+                }
+            }
+            State::Follower(follower)
+                if follower.leader == Some(peer) && !follower.leader_reset =>
+            {
+                self.election_elapsed = 0;
+                if follower.response_elapsed >= self.config.heartbeat_ticks {
+                    follower.response_elapsed = 0;
+                    let response = HeartbeatResponse {
+                        term: self.term,
+                        round: Round(0),
+                        session: follower.session,
+                    };
+                    self.outbox.send(peer, response);
+                }
+            }
+            _ => {}
+        }
+        self.check();
+    }
+
+    /// Lengthens the timeout of the campaign in which this node has just voted. Each failed campaign
+    /// doubles it, because other voters may need longer to store their votes.
+    pub(crate) fn back_off(&mut self) {
+        let factor = 2_u32.saturating_pow(self.campaign_count).min(TIMEOUTS_MAX);
+        self.election_timeout = self.election_timeout.saturating_mul(factor);
+        self.campaign_count = self.campaign_count.saturating_add(1);
+    }
+
+    /// Adds two ticks to a campaign for each tick that this node's vote waits for the disk: one
+    /// for this disk, and one for those of the others.
+    pub(crate) fn allow_for_disks(&mut self) {
+        if self.leader().is_none() && self.writes.durable_promise() != self.promise() {
+            let longer = self.election_timeout.saturating_add(2);
+            self.election_timeout = longer.min(self.timeouts(TIMEOUTS_MAX));
+        }
+    }
+
+    /// Returns true if the disk has stalled for so long that it may hang.
+    pub(crate) fn disk_hangs(&self) -> bool {
+        self.writes.stalled_ticks() > self.timeouts(DISK_PATIENCE_TIMEOUTS)
+    }
+
+    /// Returns true if a leader must step down for its disk. It still sends heartbeats, so no
+    /// follower would replace it (hashicorp raft issue 503).
+    ///
+    /// An election gains nothing while all disks are slow. So the wait counts only while another
+    /// voter is ahead, and it allows for the time that recent writes took.
+    pub(crate) fn must_give_way(&self) -> bool {
+        let usual = self.writes.recent_ticks().saturating_mul(2);
+        let patience = self.timeouts(DISK_PATIENCE_TIMEOUTS).saturating_add(usual);
+        let is_behind = self.writes.overtaken_ticks() > patience;
+        let is_hopeless = self.writes.stalled_ticks() > self.timeouts(TIMEOUTS_MAX);
+        self.disk_hangs() && (is_behind || is_hopeless)
+    }
+
+    /// Returns true if this node leads, and another voter has stored more of its log.
+    pub(crate) fn is_overtaken(&self) -> bool {
+        let State::Leader(leader) = &self.state else {
+            return false;
+        };
+        leader.progress.iter().any(|(node, peer)| {
+            peer.match_index > self.log.durable() && self.confs.latest().is_voter(*node)
+        })
+    }
+
+    fn timeouts(&self, count: u32) -> u32 {
+        self.config.election_timeout_ticks_max.saturating_mul(count)
+    }
+}
