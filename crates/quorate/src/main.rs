@@ -117,7 +117,7 @@ enum Command {
     Archive(archive_tools::ArchiveCommand),
     /// Create a new cluster from a node's data, after the majority is lost or to undo a write.
     Recover(recover::RecoverArguments),
-    /// Verify a node's log, or find writes in it.
+    /// Verify or repair a node's log, or find writes in it.
     #[command(subcommand)]
     Wal(wal_tools::WalCommand),
     /// Generate man pages, shell completions or a sample configuration.

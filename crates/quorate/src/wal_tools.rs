@@ -1,4 +1,6 @@
-//! `quorate wal`: inspects a node's log without changing it.
+//! `quorate wal`: inspects or repairs a node's log.
+
+mod repair;
 
 use std::{
     borrow::Cow,
@@ -25,7 +27,7 @@ use crate::{dev::DEV_DATA_DIRECTORY, failure::Failure, outcome::Format, point};
 pub(crate) enum WalCommand {
     /// Check every record, without changing anything.
     ///
-    /// The exit code is 0 if a node would start on this log, else 1.
+    /// The exit code is 0 if a node would start on this log without its peers, else 1.
     Verify {
         /// A node's data directory, or a node directory of `quorate dev`.
         dir: PathBuf,
@@ -45,11 +47,28 @@ pub(crate) enum WalCommand {
         #[command(flatten)]
         format: Format,
     },
+    /// Repair a stopped node's damaged data from another node's directory.
+    ///
+    /// This is the last resort when all nodes are damaged: a node that starts asks the running ones
+    /// by itself. It copies damaged entries, and a snapshot if that is not enough. It never drops a
+    /// vote or a committed entry. The exit code is 0 if the node can start now, else 1.
+    Repair {
+        /// The damaged node's data directory, or a node directory of `quorate dev`.
+        dir: PathBuf,
+        /// The directory of another stopped member of the same shard, or a copy. It is only read.
+        #[arg(long, value_name = "DIRECTORY")]
+        from: PathBuf,
+        #[command(flatten)]
+        format: Format,
+    },
 }
 
 pub(crate) fn run(command: &WalCommand) -> Result<ExitCode, Failure> {
     match command {
         WalCommand::Verify { dir, format } => verify(&data_directory(dir), *format),
+        WalCommand::Repair { dir, from, format } => {
+            repair::run(&data_directory(dir), &data_directory(from), *format)
+        }
         WalCommand::Dump {
             dir,
             filter,

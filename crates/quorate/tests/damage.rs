@@ -48,6 +48,14 @@ fn files(directory: &Path) -> Vec<PathBuf> {
     files
 }
 
+fn last_segment(directory: &Path) -> PathBuf {
+    let is_used = |path: &PathBuf| fs::read(path).is_ok_and(|it| it.starts_with(b"QUORAWAL"));
+    files(&directory.join("wal"))
+        .into_iter()
+        .rfind(is_used)
+        .expect("a segment")
+}
+
 fn flip(path: &Path, offset: usize) {
     let mut bytes = fs::read(path).expect("a file of the node");
     bytes[offset] ^= 0x10;
@@ -90,17 +98,12 @@ fn one_flipped_bit_in_any_file_is_named_and_never_served() {
     assert!(logs.len() >= 5, "{logs:?}");
     let snapshots = files(&directory.join("snapshots"));
     let snapshot = snapshots.last().expect("a snapshot was taken");
-    // Damage the log after the snapshot. Damage at its very end would look like a torn write.
-    let in_the_log = &logs[logs.len() * 2 / 3];
+    // Without the header of the last segment in use, the vote and the log's end are unknown.
+    let in_the_log = &last_segment(&directory);
     let segment = in_the_log.file_stem().and_then(|name| name.to_str());
     let segment = segment.and_then(|name| name.parse::<u64>().ok());
     let segment = format!("segment {}", segment.expect("a number"));
     for (path, offset, says) in [
-        (
-            in_the_log,
-            60_000,
-            [segment.as_str(), "is damaged at offset "],
-        ),
         (in_the_log, 20, [segment.as_str(), "is damaged at offset 0"]),
         (&directory.join("IDENTITY"), 20, ["IDENTITY", "is damaged"]),
         (&directory.join("PEERS"), 20, ["PEERS", "is damaged"]),
@@ -130,7 +133,7 @@ fn one_flipped_bit_in_any_file_is_named_and_never_served() {
         node.is_ready().then_some(())
     });
     let served = text(&cluster.ask_all(&["GET", "served"]));
-    assert_eq!(served, "4");
+    assert_eq!(served, "3");
     for number in 0..VALUES {
         let reply = cluster.ask_all(&["GETRANGE", &format!("key:{number}"), "0", "1"]);
         assert_eq!(text(&reply), "2:", "key:{number}");
@@ -145,7 +148,7 @@ fn one_flipped_bit_in_any_file_is_named_and_never_served() {
 
     // Damage the node permanently, then replace it as its error message suggests.
     cluster.node_mut(victim).kill();
-    flip(in_the_log, 20);
+    flip(&last_segment(&directory), 20);
     refused(&mut cluster, victim);
     let replaced = victim.to_string();
     let new = cluster.join(leader, &[("replace", &replaced)]);
@@ -190,13 +193,8 @@ fn damage_before_the_snapshot_heals_and_a_lone_node_is_sent_to_its_backup() {
     let directory = cluster.node(1).data_dir().to_owned();
     let verify = || output(quorate().args(["wal", "verify"]).arg(&directory));
 
-    // The running node finds the damage first.
+    cluster.node_mut(1).kill();
     flip_in_round(&directory, 2);
-    let Exit { code, stderr } = poll("the node stops", || cluster.node_mut(1).exit());
-    assert!(
-        code == Some(1) && stderr.contains("start this node again"),
-        "{stderr}"
-    );
     let report = verify();
     assert!(
         report.code == 0 && report.stdout.contains("is damaged"),

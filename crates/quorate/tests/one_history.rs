@@ -23,7 +23,7 @@ fn stopped(cluster: &mut Cluster, id: usize) -> (Option<i32>, String) {
 }
 
 /// Returns the status line and body of a response from the admin port.
-fn http_get(port: u16, path: &str) -> Option<String> {
+pub(crate) fn http_get(port: u16, path: &str) -> Option<String> {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).ok()?;
     let request = format!("GET {path} HTTP/1.1\r\nHost: test\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).ok()?;

@@ -169,7 +169,7 @@ impl ServeError {
     }
 
     /// Describes the lost data, if that is the error.
-    fn loss(&self) -> Option<String> {
+    pub(crate) fn loss(&self) -> Option<String> {
         let (path, loss) = match self {
             ServeError::Log(OpenError::Damaged { dir, damage }) => (dir, damage.to_string()),
             ServeError::Log(OpenError::LogMissing { dir }) => (dir, "the log is gone".into()),

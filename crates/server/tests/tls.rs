@@ -214,4 +214,14 @@ fn a_snapshot_is_brought_over_tls_as_well() {
     assert_eq!(late.call(&["GET", "big:9"]), bulk(&value));
     let info = format!("{:?}", late.call(&["INFO", "persistence"]));
     assert!(!info.contains("snapshot_index:0"), "{info}");
+
+    // A node that has lost its snapshot fetches one before it starts.
+    drop(late);
+    cluster.stop(2);
+    std::fs::remove_dir_all(dir.path().join("3/snapshots")).expect("removed");
+    cluster.restart(2);
+    assert_eq!(
+        cluster.node(2).client().call(&["GET", "big:9"]),
+        bulk(&value)
+    );
 }

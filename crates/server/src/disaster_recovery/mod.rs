@@ -37,7 +37,7 @@ pub enum RecoverError {
     #[error("{}: exists already: choose a new directory for the new cluster's data", path.display())]
     Exists { path: PathBuf },
     /// Entries are missing between the snapshot and the log.
-    #[error("{}: the log begins after entry {base}, and no good snapshot holds the earlier entries", path.display())]
+    #[error("{}: the log begins after entry {base}, and no good snapshot holds the earlier entries; `quorate wal repair` copies one from another node", path.display())]
     Gap { path: PathBuf, base: u64 },
     /// The snapshot and the log conflict.
     #[error(

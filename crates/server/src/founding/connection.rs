@@ -22,7 +22,7 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 const ANSWER_BYTES_MAX: usize = 1 << 20;
 
 /// A blocking connection.
-pub(super) struct Connection {
+pub(crate) struct Connection {
     stream: BlockingStream,
     reader: FrameReader,
 }
@@ -39,7 +39,7 @@ impl Connection {
     }
 
     /// Takes a connection from the peer port.
-    pub(super) fn accept(
+    pub(crate) fn accept(
         socket: TcpStream,
         tls: Option<&Arc<rustls::ServerConfig>>,
     ) -> io::Result<Connection> {
@@ -71,7 +71,7 @@ impl Connection {
     }
 
     /// Waits for the other node's greeting.
-    pub(super) fn hear(&mut self) -> io::Result<Hello> {
+    pub(crate) fn hear(&mut self) -> io::Result<Hello> {
         match self.receive()? {
             Greeting::Hello(hello) => Ok(hello),
             _ => Err(io::ErrorKind::InvalidData.into()),

@@ -9,7 +9,7 @@
 //! Nothing is written before the decision. A node that stops here leaves its data directory as it was.
 
 mod archived;
-mod connection;
+pub(crate) mod connection;
 
 use std::collections::BTreeMap;
 use std::net::TcpListener;

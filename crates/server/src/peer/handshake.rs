@@ -30,3 +30,9 @@ pub const HANDSHAKE_BYTES_MAX: usize = 4096;
 
 /// The longest advertised client address and version text taken from a peer.
 pub const TEXT_BYTES_MAX: usize = 256;
+
+/// Returns true if a greeting asks for a snapshot: it is the question of a node that has a data
+/// directory. Releases before 0.5.0 answer it like any question, which changes nothing there.
+pub(crate) fn asks_for_snapshot(hello: &Hello) -> bool {
+    hello.purpose == Purpose::Question && hello.incarnation > 0
+}

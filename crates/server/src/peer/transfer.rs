@@ -29,6 +29,9 @@
 //! The acceptor sends `Holds` or an early `Working` only if the offer announces support, because
 //! earlier releases treat them as errors.
 //!
+//! A node that finds damage at its start dials with a question instead. Once it is welcome, it sends
+//! `Holds` with the term and index of its [`wal::NeededSnapshot`]. Then the two swap their parts.
+//!
 //! Each chunk has the checksum of its [`super::frame`]. The whole file is verified again before it
 //! gets its final name.
 

@@ -71,6 +71,7 @@ impl Reactor {
                 replica.snapshot_lost(now);
                 replica.request_snapshot(now);
             }
+            Completion::Wanted => replica.request_snapshot(now),
             Completion::Backup { client, answer } => {
                 observer.note_backup(now, client, &answer);
                 replica.answer_backup(now, client, answer);

@@ -3,12 +3,14 @@
 //! 1. Read the certificates and the archive's variables, and bind every port.
 //! 2. Lock and check the data directory, then raise its incarnation. Refuse a directory that is
 //!    foreign, in use, too new or damaged.
-//! 3. Load the newest valid snapshot and recover the log, both at once. Then build the replica.
+//! 3. Load the newest valid snapshot and recover the log, both at once. If they have lost entries,
+//!    wait for a member's snapshot ([`repair`]). Then build the replica.
 //! 4. Start the threads and the reactor. It first applies the committed entries, while clients may
 //!    already connect and wait.
 
 mod check;
 mod recover;
+mod repair;
 
 use std::mem;
 use std::net::{SocketAddr, TcpListener};
@@ -24,7 +26,7 @@ use replica::{ClientPort, NodeInfo, OutputLimits, Replica};
 use snapshot::Directory;
 use tracing::{error, info, warn};
 use vfs::Vfs;
-use wal::DataDir;
+use wal::{DataDir, KnownPeers};
 
 use crate::admin::Admin;
 use crate::admin::metrics;
@@ -155,6 +157,8 @@ struct Run {
     identity: Identity,
     data_dir: DataDir,
     directory_id: u64,
+    /// Taken when the connections to peers begin.
+    known_peers: Option<KnownPeers>,
     drawn: Drawn,
     has_real_files: bool,
     /// True if the node listens for other members before it serves clients.
@@ -184,7 +188,8 @@ struct Drawn {
 }
 
 impl Server {
-    /// Does everything up to the first turn of the reactor.
+    /// Does everything up to the first turn of the reactor. A node with damaged data waits here until
+    /// a member gives it a snapshot.
     ///
     /// # Errors
     /// For every reason not to start; see [`ServeError`].
@@ -212,7 +217,7 @@ impl Server {
         let direct_addrs = addresses(&bound.direct)?;
         let admin_addrs = addresses(&bound.admin)?;
 
-        let (mut run, storage) = Run::open(config, options.vfs.take(), &figures)?;
+        let (mut run, storage) = Run::open(config, options.vfs.take(), &bound, &figures)?;
         let restored = run.restore(config, storage, &bound)?;
         let crash_marker = run.has_real_files.then(|| {
             let replica = &restored.replica;
@@ -258,16 +263,7 @@ impl Server {
     /// If the node cannot continue. With [`OnFailure::Exit`], a disk that fails ends the process instead.
     pub fn run(mut self) -> Result<(), ServeError> {
         let result = self.reactor.run();
-        if let Err(ServeError::Outdated(refused)) = &result
-            && refused.reason == RefusalReason::DataLost
-        {
-            error!("this node stops, and its data directory is not used again");
-            self.data_dir.set_outdated()?;
-        }
-        if let Err(ServeError::Removed(_)) = &result {
-            self.data_dir.set_removed()?;
-        }
-        result
+        mark_if_final(&mut self.data_dir, result)
     }
 
     /// Stops the node from another thread.
@@ -288,11 +284,29 @@ impl Server {
     }
 }
 
+/// Marks the data directory if the cluster has refused it for good. Returns the result.
+fn mark_if_final<T>(
+    data_dir: &mut DataDir,
+    result: Result<T, ServeError>,
+) -> Result<T, ServeError> {
+    if let Err(ServeError::Outdated(refused)) = &result
+        && refused.reason == RefusalReason::DataLost
+    {
+        error!("this node stops, and its data directory is not used again");
+        data_dir.set_outdated()?;
+    }
+    if let Err(ServeError::Removed(_)) = &result {
+        data_dir.set_removed()?;
+    }
+    result
+}
+
 impl Run {
     /// Locks and checks the data directory, and recovers the snapshot and the log.
     fn open(
         config: &Config,
         vfs: Option<Arc<dyn Vfs>>,
+        bound: &Bound,
         figures: &Figures,
     ) -> Result<(Run, Storage), ServeError> {
         let (has_real_files, path) = (vfs.is_none(), &config.data_dir);
@@ -306,8 +320,18 @@ impl Run {
         let (cluster, node) = (ClusterId(identity.cluster), NodeId(identity.node));
         let mut data_dir = DataDir::open(Arc::new(vfs.clone()), path, cluster.0, node.0)?;
         let drawn = Drawn::new()?;
-        let directory_id = data_dir.directory_id(drawn.directory)?;
-        let mut storage = open_storage(config, cluster, &vfs, &mut data_dir, &figures.published)?;
+        let mut run = Run {
+            identity,
+            directory_id: data_dir.directory_id(drawn.directory)?,
+            known_peers: data_dir.take_known_peers(),
+            data_dir,
+            drawn,
+            has_real_files,
+            listens: false,
+        };
+        let opened = open_storage(config, &vfs, &mut run, bound, &figures.published);
+        let mut storage = mark_if_final(&mut run.data_dir, opened)?;
+        let identity = &run.identity;
         if storage.is_healed {
             figures.disk.count_damage();
         }
@@ -318,7 +342,7 @@ impl Run {
         if has_real_files {
             ownership::make_private(path);
         }
-        let conf = conf_found(&identity, &storage);
+        let conf = conf_found(identity, &storage);
         // A node that has peers needs a peer port.
         if conf.members().iter().any(|id| *id != node) && !config.serves_peers() {
             return Err(ServeError::NoPeerPort { node: node.0 });
@@ -326,14 +350,7 @@ impl Run {
         if storage.is_new && !identity.is_joined {
             info!("new, empty cluster founded in {}", path.display());
         }
-        let run = Run {
-            identity,
-            data_dir,
-            directory_id,
-            drawn,
-            has_real_files,
-            listens: !storage.is_new && must_listen(&conf, node, config.serves_peers()),
-        };
+        run.listens = !storage.is_new && must_listen(&conf, node, config.serves_peers());
         Ok((run, storage))
     }
 
@@ -739,7 +756,7 @@ fn peer_settings(
     hello: Hello,
     tls: Option<PeerTls>,
 ) -> PeerSettings {
-    let known = run.data_dir.take_known_peers();
+    let known = run.known_peers.take();
     let idle = (config.election_timeout * PEER_IDLE_ELECTIONS).max(PEER_IDLE_MIN);
     PeerSettings {
         scope: Scope {

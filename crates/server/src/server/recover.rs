@@ -11,14 +11,16 @@ use replica::storage;
 use snapshot::Directory;
 use tracing::{error, info, warn};
 use vfs::{LossyVfs, StdVfs, SyncMode, Vfs};
-use wal::{DataDir, OpenError, Recovery, Wal};
+use wal::{KnownPeers, OpenError, Recovery, Wal};
 
+use super::repair::await_snapshot;
+use super::{Bound, Run};
 use crate::GROUP;
 use crate::config::{Config, TestVfs};
 use crate::disk::{GuardedVfs, Log};
 use crate::error::ServeError;
 use crate::peer::codec::Scope;
-use crate::snapshots;
+use crate::snapshots::{self, SnapshotStartError};
 use crate::status::Published;
 use crate::status::progress::{self, LoadProgress};
 
@@ -37,7 +39,7 @@ pub(super) struct Storage {
     pub(super) founders: Option<Vec<(NodeId, String)>>,
     /// True if there was neither a log nor a snapshot.
     pub(super) is_new: bool,
-    /// True if the log has damage that the snapshot covers.
+    /// True if the snapshot covers damage to the log, or was fetched because of damage.
     pub(super) is_healed: bool,
 }
 
@@ -53,41 +55,49 @@ pub(super) fn choose_vfs(choice: TestVfs) -> Arc<dyn Vfs> {
 /// Loads the newest valid snapshot and recovers the log. Fails if they are inconsistent.
 pub(super) fn open_storage(
     config: &Config,
-    cluster: ClusterId,
     vfs: &GuardedVfs,
-    data_dir: &mut DataDir,
+    run: &mut Run,
+    bound: &Bound,
     published: &Published,
 ) -> Result<Storage, ServeError> {
     let scope = Scope {
-        cluster,
+        cluster: ClusterId(run.identity.cluster),
         group: GROUP,
     };
     // This comes first, because it may free space that the log needs.
-    let directory = snapshots::open(Arc::new(vfs.clone()), &data_dir.snapshots_path())?;
-    let dir = data_dir.wal_path();
+    let directory = snapshots::open(Arc::new(vfs.clone()), &run.data_dir.snapshots_path())?;
+    let dir = run.data_dir.wal_path();
     let options = wal::Options {
         segment_bytes: config.wal_segment_size.0,
         keep_tags: storage::KEPT_TAGS,
         ..wal::Options::default()
     };
-    let open_log = || data_dir.open_wal(options.clone());
-    let (snapshots, opened) = load_beside_log(directory, scope, published, open_log)?;
-    let (wal, recovery) = match (opened, snapshots.choice.last()) {
-        (Err(OpenError::Damaged { .. }), Some(last)) => {
-            info!(
-                "the log is damaged; reading it again to see if the snapshot holds all that is lost"
-            );
-            let snapshot = Some(storage::snapshot_end(GROUP, last));
-            data_dir.open_wal(wal::Options {
-                snapshot,
-                ..options
-            })?
-        }
-        (opened, _) => opened?,
-    };
-    log_recovery(&recovery);
+    let open_log = || run.data_dir.open_wal(options.clone());
+    let (mut snapshots, mut opened) = load_beside_log(directory, scope, published, open_log)?;
+    if opened.is_err() && snapshots.last().is_some() {
+        info!("the log is damaged; reading it again to see if the snapshot holds all that is lost");
+        opened = open_with_snapshot(run, &options, &snapshots);
+    }
+    let mut joined = join(opened, &snapshots);
+    let has_peers = config.serves_peers() && !KnownPeers::are_absent(vfs, &config.data_dir);
+    let loss = joined
+        .as_ref()
+        .err()
+        .filter(|_| has_peers)
+        .and_then(lost_entries);
+    if let Some(loss) = &loss {
+        let (cluster, node) = (run.identity.cluster, run.identity.node);
+        let needed = wal::needed_snapshot(vfs, &dir, wal::Identity { cluster, node }, GROUP.0)?;
+        error!("{loss}; this node asks the others for a snapshot; check the disk");
+        // Two states may not fit into memory.
+        snapshots.choice.state = None;
+        let (state, found) =
+            await_snapshot(config, run, bound, published, needed, &snapshots.directory)?;
+        snapshots.replace(state, found);
+        joined = join(open_with_snapshot(run, &options, &snapshots), &snapshots);
+    }
+    let (wal, recovery) = joined?;
     let log = recovery.groups.get(&GROUP.0);
-    snapshots.settle(log)?;
     let recovered = storage::recovered(log).map_err(|source| ServeError::Storage {
         dir: dir.clone(),
         source,
@@ -113,11 +123,41 @@ pub(super) fn open_storage(
         feature_level,
         founders,
         is_new,
-        is_healed: recovery.healed.is_some(),
+        is_healed: recovery.healed.is_some() || loss.is_some(),
     })
 }
 
 type OpenedLog = Result<(Wal, Recovery), OpenError>;
+
+/// Opens the log despite the damage that the chosen snapshot covers.
+fn open_with_snapshot(
+    run: &mut Run,
+    options: &wal::Options,
+    snapshots: &snapshots::Start,
+) -> OpenedLog {
+    let last = snapshots.choice.last();
+    run.data_dir.open_wal(wal::Options {
+        snapshot: last.map(|last| storage::snapshot_end(GROUP, last)),
+        ..options.clone()
+    })
+}
+
+/// Returns the log if it continues from the chosen snapshot.
+fn join(opened: OpenedLog, snapshots: &snapshots::Start) -> Result<(Wal, Recovery), ServeError> {
+    let (wal, recovery) = opened?;
+    log_recovery(&recovery);
+    snapshots.settle(recovery.groups.get(&GROUP.0))?;
+    Ok((wal, recovery))
+}
+
+/// Describes the error if a member's snapshot may resolve it.
+fn lost_entries(error: &ServeError) -> Option<String> {
+    match error {
+        ServeError::Log(OpenError::Damaged { .. })
+        | ServeError::Snapshot(SnapshotStartError::Gap { .. }) => error.loss(),
+        _ => None,
+    }
+}
 
 /// Loads the snapshot while another thread reads and checks the log. Damage to the log is returned
 /// beside the snapshot, which may cover it.

@@ -16,7 +16,7 @@ use crate::net::blocking::BlockingStream;
 use crate::net::transport::host_of;
 use crate::peer::codec::{self, DecodeError, Greeting, Scope};
 use crate::peer::frame::{FrameError, FrameReader};
-use crate::peer::handshake::{HANDSHAKE_BYTES_MAX, MAGIC, Refused, judge_welcome};
+use crate::peer::handshake::{HANDSHAKE_BYTES_MAX, Hello, MAGIC, Refused, judge_welcome};
 use crate::peer::transfer::{TRANSFER_FRAME_BYTES_MAX, Transfer, decode_transfer, encode_transfer};
 use crate::peer::{Detached, SnapshotTarget};
 
@@ -92,6 +92,9 @@ pub(super) enum TransferError {
     /// One side refuses the other.
     #[error("{0}")]
     Refused(Refused),
+    /// The peer took a request for a snapshot for an ordinary question.
+    #[error("it has no data, or needs an upgrade to release 0.5.0")]
+    Unable,
     /// The peer has restarted since its message connection was made.
     #[error("node {} has restarted meanwhile", .0.0)]
     OtherRun(NodeId),
@@ -149,25 +152,41 @@ impl Channel {
 
     /// Dials a peer and greets it.
     pub(super) fn dial(target: &SnapshotTarget, stop: Stop) -> Result<Channel, TransferError> {
-        let addresses = Vec::from_iter(target.address.to_socket_addrs()?);
+        let mut channel =
+            Channel::connect(&target.address, target.tls.as_ref(), target.scope, stop)?;
+        let (ours, run) = (&target.hello, Some(target.run));
+        let welcome = channel.greet(ours)?;
+        judge_welcome(ours, &target.members, run, target.node, &welcome)
+            .map_err(|denial| TransferError::Refused(denial.answer(ours)))?;
+        if welcome.run() != target.run {
+            return Err(TransferError::OtherRun(target.node));
+        }
+        Ok(channel)
+    }
+
+    /// Dials a peer address. [`Channel::greet`] must follow.
+    pub(super) fn connect(
+        address: &str,
+        tls: Option<&Arc<rustls::ClientConfig>>,
+        scope: Scope,
+        stop: Stop,
+    ) -> Result<Channel, TransferError> {
+        let addresses = Vec::from_iter(address.to_socket_addrs()?);
         if stop.is_raised() {
             return Err(TransferError::Stopped);
         }
-        let (tls, host) = (target.tls.as_ref(), host_of(&target.address));
-        let stream = BlockingStream::dial(&addresses, tls, host, CONNECT_TIMEOUT)?;
+        let stream = BlockingStream::dial(&addresses, tls, host_of(address), CONNECT_TIMEOUT)?;
         stream.set_read_timeout(POLL)?;
         stream.set_write_timeout(POLL)?;
-        let mut channel = Channel {
+        Ok(Channel {
             stream,
             reader: FrameReader::new(HANDSHAKE_BYTES_MAX),
-            scope: target.scope,
+            scope,
             out: Vec::new(),
             scratch: vec![0; SCRATCH_BYTES],
             stop,
             patience: SILENCE_MAX,
-        };
-        channel.greet(target)?;
-        Ok(channel)
+        })
     }
 
     /// Sends a message, and waits until the socket has taken it.
@@ -199,8 +218,9 @@ impl Channel {
         self.stream.close();
     }
 
-    fn greet(&mut self, target: &SnapshotTarget) -> Result<(), TransferError> {
-        let hello = Greeting::Hello(target.hello.clone());
+    /// Greets the peer, and returns its welcome for the caller to judge.
+    pub(super) fn greet(&mut self, ours: &Hello) -> Result<Hello, TransferError> {
+        let hello = Greeting::Hello(ours.clone());
         codec::encode_greeting(&hello, true, &mut self.out);
         self.flush()?;
         let magic = loop {
@@ -216,18 +236,11 @@ impl Channel {
         let welcome = match codec::decode_greeting(body)? {
             Greeting::Welcome(welcome) => welcome,
             Greeting::Refused(refused) => return Err(TransferError::Refused(refused)),
-            Greeting::Hello(_) | Greeting::Answer(_) => {
-                return Err(TransferError::OutOfTurn("a greeting"));
-            }
+            Greeting::Answer(_) => return Err(TransferError::Unable),
+            Greeting::Hello(_) => return Err(TransferError::OutOfTurn("a greeting")),
         };
-        let (ours, run) = (&target.hello, Some(target.run));
-        judge_welcome(ours, &target.members, run, target.node, &welcome)
-            .map_err(|denial| TransferError::Refused(denial.answer(ours)))?;
-        if welcome.run() != target.run {
-            return Err(TransferError::OtherRun(target.node));
-        }
         self.reader.set_body_bytes_max(TRANSFER_FRAME_BYTES_MAX);
-        Ok(())
+        Ok(welcome)
     }
 
     fn body(&mut self) -> Result<bytes::Bytes, TransferError> {

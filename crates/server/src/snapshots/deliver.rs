@@ -54,14 +54,14 @@ impl Delivery {
             "sending a snapshot"
         );
         let mut sending = Sending {
-            target: &self.target,
+            to,
             source: &mut source,
             on_older: &self.on_older,
             bytes_per_second: self.bytes_per_second,
             stop: &self.stop,
             sent_bytes: &self.sent_bytes,
         };
-        match sending.run() {
+        match sending.run(&self.target) {
             Ok(last) => {
                 info!(
                     peer = to.0,

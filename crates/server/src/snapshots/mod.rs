@@ -7,6 +7,7 @@
 //!   it checks files for damage ([`scrub`]).
 //! - The **receiver** ([`receive`]) stores, verifies and loads a leader's snapshot.
 //! - One **sender** ([`send`]) runs for each peer that needs a snapshot.
+//! - One **supplier** ([`supply`]) runs for each damaged peer that [fetches](mod@fetch) one at its start.
 //! - The **backup reader** ([`backup`]) reads chunks for clients.
 //! - The archive's threads read a file as a [`stream`].
 //!
@@ -28,6 +29,7 @@
 mod backup;
 mod channel;
 mod deliver;
+mod fetch;
 mod load;
 mod pace;
 mod receive;
@@ -35,6 +37,7 @@ mod scrub;
 mod send;
 mod start;
 mod stream;
+mod supply;
 #[cfg(test)]
 mod tests;
 mod write;
@@ -61,6 +64,7 @@ use self::write::{Job, Writing};
 use crate::peer::codec::Scope;
 use crate::peer::{Detached, SnapshotTarget};
 
+pub(crate) use self::fetch::{FetchError, Supplier, fetch};
 pub use self::load::ParallelLoader;
 pub(crate) use self::pace::Memory;
 pub use self::start::SnapshotStartError;
@@ -120,6 +124,8 @@ pub(crate) enum Completion {
     /// The file is unreadable, or was damaged and set aside. A new one must be written while the
     /// state is still in memory.
     Lost { is_damage: bool },
+    /// A damaged peer needs a newer snapshot than this node has.
+    Wanted,
     /// The reply to a client's backup request.
     Backup {
         client: ClientId,
@@ -229,6 +235,8 @@ pub(crate) struct Snapshots {
     sending: BTreeMap<NodeId, JoinHandle<()>>,
     /// Sender threads that have reported completion and are exiting.
     ending: Vec<JoinHandle<()>>,
+    /// The last thread that answered each damaged peer.
+    supplying: BTreeMap<NodeId, JoinHandle<()>>,
     checked: CheckedFiles,
     newest: Option<EntryId>,
     sent_bytes: Arc<AtomicU64>,
@@ -306,6 +314,7 @@ impl Snapshots {
             receiving: stop.child(),
             sending: BTreeMap::new(),
             ending: Vec::new(),
+            supplying: BTreeMap::new(),
             checked: CheckedFiles::default(),
             newest,
             sent_bytes: Arc::default(),
@@ -497,6 +506,7 @@ impl Snapshots {
         lock(&self.outbox.completions).clear();
         let senders = std::mem::take(&mut self.sending).into_values();
         let senders = senders.chain(std::mem::take(&mut self.ending));
+        let senders = senders.chain(std::mem::take(&mut self.supplying).into_values());
         let readers = self
             .receiver
             .take()
@@ -588,6 +598,7 @@ impl Snapshots {
                 self.checked.clear();
             }
             Completion::Backup { .. }
+            | Completion::Wanted
             | Completion::Sending { .. }
             | Completion::Arrived { .. }
             | Completion::InstallFailed => {}

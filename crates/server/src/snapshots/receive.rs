@@ -51,7 +51,7 @@ pub(super) struct Receiving {
 }
 
 /// Reports progress on a file, so that the sender does not time out, and checks for cancellation.
-struct ProgressReporter<'a> {
+pub(super) struct ProgressReporter<'a> {
     channel: &'a mut Channel,
     stop: &'a Stop,
     interval: Duration,
@@ -59,9 +59,19 @@ struct ProgressReporter<'a> {
     failure: Option<TransferError>,
 }
 
-impl ProgressReporter<'_> {
+impl<'a> ProgressReporter<'a> {
+    pub(super) fn new(channel: &'a mut Channel, stop: &'a Stop) -> ProgressReporter<'a> {
+        ProgressReporter {
+            channel,
+            stop,
+            interval: WORKING_INTERVAL,
+            told: Instant::now(),
+            failure: None,
+        }
+    }
+
     /// Reports progress if it is due. Returns false to cancel.
-    fn hear(&mut self, done: u64, total: u64) -> bool {
+    pub(super) fn hear(&mut self, done: u64, total: u64) -> bool {
         if self.failure.is_none() && self.told.elapsed() >= self.interval {
             self.told = Instant::now();
             let told = self.channel.send(&Transfer::Working { done, total });
@@ -122,7 +132,7 @@ impl Receiving {
         applied: LogIndex,
         stop: &Stop,
     ) -> Result<Option<Offer>, TransferError> {
-        let mut offer = Self::offered(channel)?;
+        let mut offer = offered(channel)?;
         let mut answer = self.answer(&offer, applied, offer.hears_holds)?;
         if let Answer::HasPart(file) = answer {
             channel.send(&Transfer::Holds {
@@ -132,7 +142,7 @@ impl Receiving {
             })?;
             // The sender may have to read that file before it offers one again.
             channel.set_patience(reading_patience(file.bytes));
-            offer = Self::offered(channel)?;
+            offer = offered(channel)?;
             answer = self.answer(&offer, applied, false)?;
         }
         if answer == Answer::Unwanted {
@@ -148,34 +158,15 @@ impl Receiving {
         Ok(Some(offer))
     }
 
-    fn offered(channel: &mut Channel) -> Result<Offer, TransferError> {
-        match channel.receive()? {
-            Transfer::Offer(offer) => Ok(offer),
-            Transfer::Failed { text } => Err(TransferError::GivenUp(text)),
-            _ => Err(TransferError::OutOfTurn("something other than an offer")),
-        }
-    }
-
     fn answer(
         &self,
         offer: &Offer,
         applied: LogIndex,
         may_name_part: bool,
     ) -> Result<Answer, TransferError> {
-        let file = self.file_id(offer);
+        let file = file_id(self.scope, offer);
         let answer = self.directory.answer_offer(file, applied.0, may_name_part);
         answer.map_err(|error| file_error(&error))
-    }
-
-    fn file_id(&self, offer: &Offer) -> FileId {
-        FileId {
-            cluster: self.scope.cluster.0,
-            group: self.scope.group.0,
-            index: offer.last.index.0,
-            term: offer.last.term.0,
-            bytes: offer.bytes,
-            checksum: offer.checksum,
-        }
     }
 
     /// Receives the file, up to its last byte.
@@ -186,8 +177,8 @@ impl Receiving {
         offer: Offer,
         stop: &Stop,
     ) -> Result<Received, TransferError> {
-        let id = self.file_id(&offer);
-        let (mut receiver, mut offset) = self.begin(channel, id, offer.hears_working, stop)?;
+        let id = file_id(self.scope, &offer);
+        let (receiver, offset) = self.begin(channel, id, offer.hears_working, stop)?;
         info!(
             peer = from.0,
             index = id.index,
@@ -195,25 +186,14 @@ impl Receiving {
             offset,
             "a snapshot is being received"
         );
-        channel.send(&Transfer::Resume { offset })?;
         let mut measured = Instant::now();
-        while offset < id.bytes {
-            let (at, bytes) = match channel.receive()? {
-                Transfer::Chunk { offset, bytes } if !bytes.is_empty() => (offset, bytes),
-                Transfer::Failed { text } => return Err(TransferError::GivenUp(text)),
-                _ => return Err(TransferError::OutOfTurn("something other than a chunk")),
-            };
-            receiver.chunk(at, &bytes).map_err(receive_error)?;
-            let count = bytes.len() as u64;
+        receive_rest(channel, receiver, |count| {
             self.received_bytes.fetch_add(count, Ordering::Relaxed);
-            offset += count;
             if measured.elapsed() >= MEASURE_INTERVAL {
                 measured = Instant::now();
                 self.outbox.measure(&self.directory);
             }
-            channel.send(&Transfer::Received { offset })?;
-        }
-        receiver.complete().map_err(receive_error)
+        })
     }
 
     /// Opens the file and verifies any part already received.
@@ -239,11 +219,8 @@ impl Receiving {
 
     fn telling<'a>(&self, channel: &'a mut Channel, stop: &'a Stop) -> ProgressReporter<'a> {
         ProgressReporter {
-            channel,
-            stop,
             interval: self.working_interval,
-            told: Instant::now(),
-            failure: None,
+            ..ProgressReporter::new(channel, stop)
         }
     }
 
@@ -292,11 +269,56 @@ impl Receiving {
     }
 }
 
-fn file_error(error: &snapshot::SnapshotError) -> TransferError {
+/// Waits for the sender's offer.
+pub(super) fn offered(channel: &mut Channel) -> Result<Offer, TransferError> {
+    loop {
+        match channel.receive()? {
+            Transfer::Working { .. } => {}
+            Transfer::Offer(offer) => return Ok(offer),
+            Transfer::Failed { text } => return Err(TransferError::GivenUp(text)),
+            _ => return Err(TransferError::OutOfTurn("something other than an offer")),
+        }
+    }
+}
+
+pub(super) fn file_id(scope: Scope, offer: &Offer) -> FileId {
+    FileId {
+        cluster: scope.cluster.0,
+        group: scope.group.0,
+        index: offer.last.index.0,
+        term: offer.last.term.0,
+        bytes: offer.bytes,
+        checksum: offer.checksum,
+    }
+}
+
+/// Asks for the missing bytes of a file, and stores them. `on_chunk` gets the size of each chunk.
+pub(super) fn receive_rest(
+    channel: &mut Channel,
+    mut receiver: Receiver,
+    mut on_chunk: impl FnMut(u64),
+) -> Result<Received, TransferError> {
+    let mut offset = receiver.received_bytes();
+    channel.send(&Transfer::Resume { offset })?;
+    while offset < receiver.id().bytes {
+        let (at, bytes) = match channel.receive()? {
+            Transfer::Chunk { offset, bytes } if !bytes.is_empty() => (offset, bytes),
+            Transfer::Failed { text } => return Err(TransferError::GivenUp(text)),
+            _ => return Err(TransferError::OutOfTurn("something other than a chunk")),
+        };
+        receiver.chunk(at, &bytes).map_err(receive_error)?;
+        on_chunk(bytes.len() as u64);
+        offset = receiver.received_bytes();
+        channel.send(&Transfer::Received { offset })?;
+    }
+    receiver.complete().map_err(receive_error)
+}
+
+pub(super) fn file_error(error: &snapshot::SnapshotError) -> TransferError {
     TransferError::File(error.to_string())
 }
 
-fn receive_error(error: ReceiveError) -> TransferError {
+pub(super) fn receive_error(error: ReceiveError) -> TransferError {
     match error {
         ReceiveError::Useless(error) => TransferError::Useless(error.to_string()),
         error => TransferError::File(error.to_string()),

@@ -9,7 +9,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use raft::EntryId;
+use raft::{EntryId, NodeId};
 use snapshot::{FileId, Source, TransferSource};
 use tracing::{debug, info, warn};
 
@@ -31,7 +31,7 @@ const REST_MAX: Duration = Duration::from_millis(50);
 
 /// One transfer.
 pub(super) struct Sending<'a> {
-    pub(super) target: &'a SnapshotTarget,
+    pub(super) to: NodeId,
     /// The file to send, and others that can take its place.
     pub(super) source: &'a mut TransferSource,
     /// Called when an older file is sent instead of the newest.
@@ -45,11 +45,11 @@ pub(super) struct Sending<'a> {
 impl Sending<'_> {
     /// Sends until the peer has installed a snapshot or declined it. Returns that snapshot's last
     /// entry.
-    pub(super) fn run(&mut self) -> Result<EntryId, TransferError> {
+    pub(super) fn run(&mut self, target: &SnapshotTarget) -> Result<EntryId, TransferError> {
         let (mut attempts, mut furthest) = (ATTEMPTS, 0);
         loop {
             let mut reached = 0;
-            let error = match self.attempt(&mut reached) {
+            let error = match self.attempt(target, &mut reached) {
                 Ok(last) => return Ok(last),
                 Err(error) => error,
             };
@@ -60,14 +60,18 @@ impl Sending<'_> {
             if attempts == 0 || !error.is_of_connection() || self.stop.is_raised() {
                 return Err(error);
             }
-            debug!(peer = self.target.node.0, %error, reached, "a snapshot's connection broke");
+            debug!(peer = self.to.0, %error, reached, "a snapshot's connection broke");
             thread::sleep(RETRY_PAUSE);
         }
     }
 
     /// One connection. `reached` is set to how much of the file the peer has confirmed.
-    fn attempt(&mut self, reached: &mut u64) -> Result<EntryId, TransferError> {
-        let mut channel = Channel::dial(self.target, self.stop.clone())?;
+    fn attempt(
+        &mut self,
+        target: &SnapshotTarget,
+        reached: &mut u64,
+    ) -> Result<EntryId, TransferError> {
+        let mut channel = Channel::dial(target, self.stop.clone())?;
         let last = self.run_transfer(&mut channel, reached)?;
         channel.close();
         Ok(last)
@@ -98,7 +102,7 @@ impl Sending<'_> {
                 }
                 Transfer::Resume { offset } if offset <= offer.bytes => break offset,
                 Transfer::Unwanted { text } => {
-                    info!(peer = self.target.node.0, %text, "the peer needs no snapshot");
+                    info!(peer = self.to.0, %text, "the peer needs no snapshot");
                     return Ok(offer.last);
                 }
                 Transfer::Failed { text } => return Err(TransferError::GivenUp(text)),
@@ -107,7 +111,7 @@ impl Sending<'_> {
         };
         if offset > 0 {
             info!(
-                peer = self.target.node.0,
+                peer = self.to.0,
                 index = offer.last.index.0,
                 offset,
                 "resuming a snapshot transfer"
@@ -140,7 +144,7 @@ impl Sending<'_> {
             Ok(true) => (self.on_older)(last),
             Ok(false) => {}
             Err(error) => {
-                warn!(peer = self.target.node.0, %error, "the newest snapshot is sent instead");
+                warn!(peer = self.to.0, %error, "the newest snapshot is sent instead");
             }
         }
     }

@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use raft::EntryId;
 use replica::LoadedSnapshot;
-use snapshot::{Choice, Directory, LogMismatch, Position, SnapshotError, Watch};
+use snapshot::{Choice, Directory, Found, LogMismatch, Position, SnapshotError, Watch};
 use thiserror::Error;
 use tracing::{error, info, warn};
 use vfs::Vfs;
@@ -106,6 +106,14 @@ impl Start {
         last.map(|last| super::position(last.term, last.index))
     }
 
+    /// Makes a fetched snapshot the chosen one. It may have replaced a damaged file of its name.
+    pub(crate) fn replace(&mut self, state: LoadedSnapshot, found: Found) {
+        self.choice
+            .passed_over
+            .retain(|file| file.path != found.path);
+        (self.choice.state, self.choice.found) = (Some(state), Some(found));
+    }
+
     /// Fails if the log does not continue from the snapshot. Otherwise sets damaged files aside.
     pub(crate) fn settle(&self, log: Option<&GroupLog>) -> Result<(), SnapshotStartError> {
         let (term, index) = log.map_or((0, 0), |log| log.base);
@@ -120,7 +128,7 @@ impl Start {
         for (file, path) in self.choice.passed_over.iter().zip(settled.set_aside) {
             error!(
                 kept_as = %path.display(),
-                "{}; this node starts without it, from its log and any older snapshot",
+                "{}; this node starts without it, from its log and any other snapshot",
                 file.error
             );
         }

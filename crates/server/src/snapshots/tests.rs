@@ -216,7 +216,7 @@ fn run_transfer(place: &Place, sender: &Directory) -> Result<EntryId, TransferEr
     let delivery = delivery(sender);
     let mut source = delivery.choose().expect("a file");
     let mut sending = Sending {
-        target: &delivery.target,
+        to: delivery.target.node,
         source: &mut source,
         on_older: &|_| {},
         bytes_per_second: 0,

@@ -57,6 +57,23 @@ impl<'a> LoadProgress<'a> {
         }
     }
 
+    /// Records that a peer has sent `done` of a snapshot's `total` bytes.
+    pub(crate) fn receiving_snapshot(&mut self, peer: u64, done: u64, total: u64) {
+        if self.reported.elapsed() >= INTERVAL {
+            let percent = done.saturating_mul(100) / total.max(1);
+            info!(
+                peer,
+                percent,
+                bytes = done,
+                of = total,
+                "receiving a snapshot"
+            );
+            self.publish(format!(
+                "repairing damage: receiving a snapshot from node {peer}, {percent}%"
+            ));
+        }
+    }
+
     /// Reports that the node has waited another interval for the log.
     pub(crate) fn reading_log(&mut self) {
         if *self.published.start_phase() == WAITING_FOR_SPACE {

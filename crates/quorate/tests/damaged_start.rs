@@ -1,0 +1,243 @@
+//! A node that finds damage at its start gets a snapshot from a member, or from `quorate wal repair`.
+
+use std::fs;
+use std::path::Path;
+
+use harness::{Cluster, Node, Plan, Shards, free_ports, output, poll, quorate, text, wait_until};
+
+use crate::one_history::http_get;
+
+const KEYS: usize = 20;
+const REPAIRED: &str = "received a snapshot that covers the damage";
+
+fn value(key: usize) -> String {
+    format!("the value of key {key}.")
+}
+
+fn write(node: &Node) {
+    let mut connection = node.connect();
+    for key in 0..KEYS {
+        connection.call(&["SET", &key.to_string(), &value(key)]);
+    }
+}
+
+/// Starts a cluster, and waits until every node has all keys on its disk.
+fn filled(plan: &Plan) -> Cluster {
+    let cluster = Cluster::start(plan);
+    write(cluster.node(1));
+    assert_whole(&cluster);
+    cluster
+        .nodes
+        .iter()
+        .for_each(|node| await_in_log(node, KEYS - 1));
+    cluster
+}
+
+fn await_in_log(node: &Node, key: usize) {
+    wait_until("the key is in the log", || dump(node).contains(&value(key)));
+}
+
+fn dump(node: &Node) -> String {
+    output(quorate().args(["wal", "dump"]).arg(node.data_dir())).stdout
+}
+
+fn assert_whole(cluster: &Cluster) {
+    cluster.await_ready(&cluster.ids());
+    for key in 0..KEYS {
+        assert_eq!(
+            text(&cluster.ask_all(&["GET", &key.to_string()])),
+            value(key)
+        );
+    }
+}
+
+fn damage_entry(node: &mut Node, key: usize) {
+    node.kill();
+    assert!(node.flip_bit_in_log(value(key).as_bytes()));
+}
+
+/// Lets a node cut its log behind a snapshot, stops it, and damages that snapshot.
+fn damage_snapshot(node: &mut Node) {
+    node.connect().call(&["SAVE"]);
+    wait_until("the log is cut", || {
+        dump(node).contains("a snapshot replaces the log")
+    });
+    node.kill();
+    for file in fs::read_dir(node.data_dir().join("snapshots")).expect("a directory") {
+        let path = file.expect("a file").path();
+        let mut bytes = fs::read(&path).expect("a snapshot");
+        let middle = bytes.len() / 2;
+        bytes[middle] ^= 1;
+        fs::write(path, bytes).expect("written back");
+    }
+}
+
+#[track_caller]
+fn assert_repair(node: &Node, from: &Path, code: i32, says: &str) {
+    let ran = output(
+        quorate()
+            .args(["wal", "repair"])
+            .arg(node.data_dir())
+            .arg("--from")
+            .arg(from),
+    );
+    assert!(
+        ran.code == code && format!("{ran:?}").contains(says),
+        "{ran:?}"
+    );
+}
+
+#[test]
+fn one_member_without_a_quorum_repairs_a_log_and_a_snapshot() {
+    let mut cluster = filled(&Plan::of(3).set("log-tail-size", "0KiB"));
+    damage_snapshot(cluster.node_mut(3));
+    damage_entry(cluster.node_mut(2), 5);
+    for _ in 0..2 {
+        for id in [2, 3] {
+            cluster.node_mut(id).start();
+        }
+        assert_whole(&cluster);
+        cluster.node(2).connect().call(&["SET", "later", "1"]);
+        for id in [2, 3] {
+            assert_eq!(cluster.node(id).log().matches(REPAIRED).count(), 1);
+            cluster.node_mut(id).kill();
+        }
+    }
+}
+
+#[test]
+fn a_waiting_node_says_why_and_gives_no_vote_to_a_node_that_lags() {
+    let mut cluster = Cluster::of_three();
+    cluster.node_mut(3).kill();
+    cluster.leader_among(&[1, 2]);
+    write(cluster.node(1));
+    cluster.node_mut(1).kill();
+    damage_entry(cluster.node_mut(2), 5);
+    let admin = free_ports(1)[0];
+    cluster
+        .node_mut(2)
+        .set("admin-bind", &format!("127.0.0.1:{admin}"));
+    cluster.node_mut(2).start();
+    cluster.node_mut(3).start();
+    let said = poll("the node says why it waits", || {
+        http_get(admin, "/readyz").filter(|it| it.contains("has applied the log only up to"))
+    });
+    for part in [
+        "503",
+        "waiting for a member's snapshot",
+        "quorate wal repair",
+    ] {
+        assert!(said.contains(part), "{said}");
+    }
+    assert!(!cluster.node(2).is_ready());
+    assert_eq!(cluster.node(3).info().expect("it runs").leader, None);
+    wait_until("it is logged", || {
+        cluster.node(2).log().contains("waiting for a member's")
+    });
+
+    cluster.node(2).terminate();
+    assert_eq!(
+        poll("it stops", || cluster.node_mut(2).exit()).code,
+        Some(0)
+    );
+    cluster.node_mut(2).start();
+    cluster.node_mut(1).start();
+    assert_whole(&cluster);
+}
+
+#[test]
+fn a_node_asks_a_member_that_only_its_lost_entries_name() {
+    let peer = format!("127.0.0.1:{}", free_ports(1)[0]);
+    let mut cluster = Cluster::start(&Plan::of(1).set("peer-bind", &peer));
+    let joined = cluster.join(1, &[]);
+    cluster.await_ready(&[1, joined]);
+    write(cluster.node(joined));
+    damage_entry(cluster.node_mut(1), 5);
+    cluster.node_mut(1).start();
+    assert_whole(&cluster);
+}
+
+#[test]
+fn a_removed_node_does_not_wait() {
+    let mut cluster = filled(&Plan::of(3));
+    damage_entry(cluster.node_mut(3), 5);
+    let new = cluster.join(cluster.leader_among(&[1, 2]), &[("replace", "3")]);
+    cluster.await_ready(&[new]);
+    wait_until("node 3 is removed", || {
+        let status = text(&cluster.node(1).ask(&["INFO", "status"]));
+        status.contains("member_4") && !status.contains("member_3")
+    });
+    cluster.node_mut(3).start();
+    assert_eq!(
+        poll("it stops", || cluster.node_mut(3).exit()).code,
+        Some(3)
+    );
+    assert!(!cluster.node(3).log().contains(REPAIRED));
+}
+
+#[test]
+fn a_node_of_a_shard_gets_the_snapshot_of_its_own_shard() {
+    let mut shards = Shards::of(2, &Plan::of(2));
+    write(shards.node((1, 1)));
+    let node = shards.node_mut((2, 2));
+    let count = node.own_key_count();
+    node.kill();
+    assert!(count > 1 && node.flip_bit_in_log(b"the value of key"));
+    node.start();
+    shards.group(2).await_ready(&[1, 2]);
+    let node = shards.node((2, 2));
+    for key in 0..KEYS {
+        assert_eq!(text(&node.ask(&["GET", &key.to_string()])), value(key));
+    }
+    assert_eq!(node.own_key_count(), count);
+    assert!(node.log().contains(REPAIRED));
+
+    shards.node_mut((1, 1)).kill();
+    shards.node_mut((2, 2)).kill();
+    assert_repair(
+        shards.node((2, 2)),
+        shards.node((1, 1)).data_dir(),
+        2,
+        "another cluster or shard",
+    );
+}
+
+#[test]
+fn nodes_that_are_all_damaged_are_repaired_offline() {
+    let mut cluster = filled(&Plan::of(3));
+    assert_repair(cluster.node(1), cluster.node(2).data_dir(), 2, "in use");
+    for (id, key) in [(1, 5), (2, 5), (3, 9)] {
+        damage_entry(cluster.node_mut(id), key);
+    }
+    for (id, from, code, says) in [
+        (1, 1, 2, "another node's directory"),
+        (1, 2, 1, "entries copied: 0; NOT REPAIRED"),
+        (1, 3, 0, "entries copied: 1; the node can start"),
+        (1, 3, 0, "entries copied: 0; the node can start"),
+        (3, 2, 0, "entries copied: 1; the node can start"),
+    ] {
+        assert_repair(cluster.node(id), cluster.node(from).data_dir(), code, says);
+    }
+    cluster.start_all();
+    assert_whole(&cluster);
+}
+
+#[test]
+fn an_offline_repair_copies_a_snapshot_where_entries_do_not_help() {
+    let mut cluster = filled(&Plan::of(2).set("log-tail-size", "0KiB"));
+    damage_snapshot(cluster.node_mut(1));
+    cluster.node(2).connect().call(&["BGSAVE"]);
+    wait_until("a snapshot", || {
+        cluster.node(2).log().contains("took a snapshot")
+    });
+    cluster.node_mut(2).kill();
+    assert_repair(
+        cluster.node(1),
+        cluster.node(2).data_dir(),
+        0,
+        "copied the snapshot",
+    );
+    cluster.start_all();
+    assert_whole(&cluster);
+    assert!(!cluster.node(1).log().contains(REPAIRED));
+}
