@@ -73,6 +73,10 @@ pub struct RunReport {
     pub installs: u64,
     /// Starts on a damaged log that a snapshot covers.
     pub healed_starts: u64,
+    /// Snapshots that damaged nodes got from members before they started.
+    pub fetched_snapshots: u64,
+    /// Repairs of a log that running nodes have completed.
+    pub log_repairs: u64,
     /// Changes of members that were committed, those that leave a joint configuration included.
     pub changes: u64,
     /// The writes that met a limit.

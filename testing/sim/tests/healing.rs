@@ -7,11 +7,11 @@ use sim::world;
 use sim::world::condition::{Condition, all_hold};
 
 #[test]
-fn nodes_start_on_damage_that_their_snapshots_cover() {
+fn nodes_start_on_damage_that_their_own_or_fetched_snapshots_cover() {
     for class in [FaultClass::BitFlip, FaultClass::ZeroedSector] {
         let conditions = [Condition::Every(8, class), Condition::ShortLogs];
         let seeds = (1..).filter(|&seed| all_hold(&conditions, seed, Profile::Default));
-        let mut healed = 0;
+        let (mut healed, mut fetched) = (0, 0);
         let has_healed = seeds.take(40).any(|seed| {
             let mut options = RunOptions::new(seed, Profile::Default);
             options.duration_us = 20_000_000;
@@ -22,8 +22,12 @@ fn nodes_start_on_damage_that_their_snapshots_cover() {
                 report.failure
             );
             healed += report.healed_starts;
-            healed >= 3
+            fetched += report.fetched_snapshots;
+            healed >= 3 && fetched >= 1
         });
-        assert!(has_healed, "{class:?}: only {healed} starts");
+        assert!(
+            has_healed,
+            "{class:?}: only {healed} starts, {fetched} snapshots"
+        );
     }
 }

@@ -152,7 +152,9 @@ impl Focus {
                 ],
             )
             .caught_by("stopping_leaders"),
-            Canary::HungDiskLeads => Focus::new(30, &[Nodes(3), Every(8, F::HungDisk)]),
+            Canary::HungDiskLeads | Canary::LargeAppendResent => {
+                Focus::new(1, &[Nodes(3), LongLogs])
+            }
             Canary::SilentPeerBlocksOthers | Canary::LostAppendNotRepaired => {
                 Focus::new(10, &[Nodes(3), ManyPackets(F::Loss), Without(F::Buggify)])
             }
@@ -216,10 +218,23 @@ impl Focus {
                     RarePath(Point::SnapshotSentUnneeded),
                 ],
             ),
+            Canary::RepairCutsBeforeSnapshot | Canary::RepairKeepsDamagedSegment => {
+                Focus::new(20, &[Nodes(1), FixedMembers, Every(8, F::BitFlip)])
+            }
+            Canary::RepairWaitsForFollowers => {
+                Focus::new(40, &[Every(8, F::BitFlip), Every(5, F::StoreAbsent)])
+            }
             Canary::DamagedLogBegunAnew => Focus::new(
                 20,
                 &[Nodes(3), FixedMembers, Every(8, F::BitFlip), LargeValues],
             ),
+            Canary::RepairCutsLog
+            | Canary::RepairDropsMatchingTail
+            | Canary::RepairTakesShortSnapshot
+            | Canary::RepairKeepsOtherTail
+            | Canary::RepairGuessesVote => {
+                Focus::new(20, &[FixedMembers, Every(8, F::BitFlip), ShortLogs])
+            }
             Canary::DamageCutAsTornTail => Focus::new(
                 20,
                 &[
@@ -323,6 +338,13 @@ impl Focus {
             | Canary::ExpiredDocumentFound => {
                 Focus::new(20, &[Searches, BusyClients]).caught_by("search")
             }
+            Canary::ReadyWithoutProgress
+            | Canary::ReadyWithoutCommits
+            | Canary::ElectionEndsReadiness
+            | Canary::HungVoterCounts
+            | Canary::CutOffNodeKeepsWaiters => {
+                Focus::new(1, &[Nodes(3), FixedMembers, Without(F::Buggify)]).caught_by("readiness")
+            }
             _ => Focus::among_shards(canary),
         }
     }
@@ -409,6 +431,7 @@ impl Focus {
                 ],
                 Some("search"),
             ),
+            Canary::RelayStaysAtStalledNode => (STEADY_MOVES, Some("readiness")),
             _ => return Focus::NONE,
         };
         Focus {

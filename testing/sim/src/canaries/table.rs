@@ -16,7 +16,12 @@ use crate::canaries::{Hunt, Sought};
 /// - `InstallKeepsConflictingLog` and `BaseKeepsOtherTail` need a snapshot for a node whose log is
 ///   longer and contradicts it. An isolated leader appends little before it steps down, so the
 ///   others soon commit and compact past its log.
+/// - `RepeatConfirmsRound` needs the same delay as `LateAnswerConfirmsRound`.
+/// - `PreVotesBackOff` and `BackOffNeverEnds` only prolong a failed campaign, within the bounds of liveness.
 pub const WITHOUT_WORLD: &[Canary] = &[
+    Canary::RepeatConfirmsRound,
+    Canary::PreVotesBackOff,
+    Canary::BackOffNeverEnds,
     Canary::LateAnswerOfOldSession,
     Canary::LateAnswerConfirmsRound,
     Canary::InstallKeepsConflictingLog,
@@ -36,6 +41,8 @@ pub const SLOW: &[Canary] = &[
     Canary::AcceptanceOfOldTermCounts,
     Canary::CommitBeyondDurable,
     Canary::TornTailLeftInPlace,
+    Canary::RepairKeepsOtherTail,
+    Canary::RepairGuessesVote,
     Canary::RefusalOvertakesReplies,
 ];
 
@@ -46,11 +53,8 @@ pub fn line(canary: Canary, start: usize, hunt: &Hunt) -> String {
         Some(catch) => format!(
             "seed {} ({}--duration {}) after {:.1} s: {}",
             catch.seed,
-            if canary.needs_shards() {
-                "--profile shards "
-            } else {
-                ""
-            },
+            super::profile_for(canary)
+                .map_or(String::new(), |it| format!("--profile {} ", it.name())),
             catch.duration_us as f64 / 1e6,
             catch.at_us as f64 / 1e6,
             catch.violation

@@ -15,21 +15,25 @@
 //! | `node`, `process` | disks, clocks, processes, and the disk thread |
 //! | `memory` | the free memory that nodes report |
 //! | `snapshots`, `transfers` | snapshots of nodes, written, sent and installed |
+//! | `repairs` | damage that running nodes find, and its repair |
 //! | `searches` | the threads that work on search indexes |
 //! | `archive` | the archive's store, and restores from it |
-//! | `network`, `peers`, `handshake` | packets, connections, and what nodes say when they meet |
+//! | `network`, `bandwidth`, `peers`, `handshake` | packets, connections, and what nodes say when they meet |
 //! | `members` | dialling during membership changes, and stopping removed nodes |
 //! | `founding` | nodes without data, and what they ask the others |
 //! | `wrong_directory` | nodes on the wrong data directory |
 //! | `operator` | the people who change the members |
 //! | `gateways` | connections of clients |
 //! | `nemesis` | faults, and their ends |
-//! | `phases`, `stable_leader`, `order` | healing, and what must follow |
+//! | `phases`, `stable_leader`, `order`, `readiness` | healing, and what must follow |
+//! | `slowness` | runs whose links stay narrow and whose disks stay slow |
 //! | `watch` | facts for the judges, and the trace |
 //! | `shards` | several worlds as the shards of one cluster |
 
 mod archive;
+mod bandwidth;
 pub mod condition;
+mod cover;
 mod founding;
 mod gateways;
 mod handshake;
@@ -44,8 +48,11 @@ mod peers;
 mod phases;
 mod process;
 mod queue;
+mod readiness;
+mod repairs;
 mod searches;
 mod shards;
+mod slowness;
 mod snapshots;
 mod stable_leader;
 mod swarm;
@@ -247,6 +254,9 @@ impl World {
     /// Runs all phases.
     fn live(&mut self) {
         self.begin();
+        if self.options.profile == crate::profile::Profile::Slow {
+            return self.live_slowly();
+        }
         self.with_clients(|clients, scene| clients.begin(scene));
         self.run_until(self.options.duration_us);
         if self.failure.is_none() {
@@ -290,6 +300,7 @@ impl World {
             Event::Turn { node, life } => self.end_turn(node, life),
             Event::Deadline { node, life } => self.deadline_passes(node, life),
             Event::Arrive { packet } => self.arrive(packet),
+            Event::Bytes { from, to, epoch } => self.bytes_arrive(from, to, epoch),
             Event::DiskStart { node, life } => self.disk_starts(node, life),
             Event::DiskEnd { node, life } => self.disk_ends(node, life),
             Event::Snapshot { node, life } => self.snapshot_step(node, life),

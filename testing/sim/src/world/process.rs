@@ -15,6 +15,7 @@ use crate::tape::{Site, SiteKind};
 use crate::world::World;
 use crate::world::node::{Down, Found, GROUP, Process, StartFailure, UnderWay};
 use crate::world::queue::Event;
+use crate::world::repairs::STOP_REASON;
 
 /// The most missed ticks that one turn makes up for, as on the server.
 const TICKS_PER_TURN_MAX: u64 = 2;
@@ -116,18 +117,26 @@ impl World {
                 place.down = Down::No;
                 self.started(node, &found);
             }
-            Err(StartFailure::Disk(text)) => {
-                let id = place.id;
-                place.vfs.crash(Crash::Process);
-                self.show(|| TraceKind::Ended {
-                    node: id,
-                    text: format!("did not start: {text}"),
-                });
-                self.restart_later(node);
-            }
+            Err(StartFailure::Disk(text)) => self.start_failed(node, &text),
             Err(StartFailure::Refused(_)) if place.is_retired => place.down = Down::Removed,
-            Err(StartFailure::Refused(text)) => self.refused(node, text),
+            Err(StartFailure::Refused(text)) => self.cover_or_refuse(node, text),
         }
+    }
+
+    /// Handles a disk's failure during a start.
+    pub(super) fn start_failed(&mut self, node: usize, text: &str) {
+        let place = &self.nodes[node];
+        let id = place.id;
+        let how = match place.is_damaged && place.vfs.halted_in().is_some() {
+            true => self.power_failure(node),
+            false => Crash::Process,
+        };
+        self.nodes[node].crash_disk(how);
+        self.show(|| TraceKind::Ended {
+            node: id,
+            text: format!("did not start: {text}"),
+        });
+        self.restart_later(node);
     }
 
     fn started(&mut self, node: usize, found: &Found) {
@@ -263,6 +272,9 @@ impl World {
                 replica.tick(now);
             }
         });
+        if let Err(error) = self.tick_repair(node, life) {
+            return self.disk_failed(node, &error);
+        }
         if let Some(stops_at_us) = stops_at_us {
             self.stop_if_finished(node, stops_at_us);
         }
@@ -342,7 +354,7 @@ impl World {
     /// freed its keys for a load that failed.
     fn gave_up(&mut self, node: usize, reason: &str) {
         self.crash(node, Crash::Process, reason);
-        match reason == replica::KEYS_LOST {
+        match reason == replica::KEYS_LOST || reason.starts_with(STOP_REASON) {
             true => self.restart_later(node),
             false => self.refused(node, reason.to_owned()),
         }
@@ -485,7 +497,8 @@ impl World {
             0 => 0,
             mean => self.tape.exponential_us(site, mean),
         };
-        let takes_us = self.swarm.disk_us + jitter_us + slow_us;
+        let sync_us = u64::from(sync) * self.nodes[node].slow_sync_us;
+        let takes_us = self.swarm.disk_us + jitter_us + slow_us + sync_us;
         self.queue
             .push(self.now_us + takes_us, Event::DiskEnd { node, life });
     }
@@ -548,12 +561,7 @@ impl World {
                 return Ok(());
             };
             let (first, last) = (read.first.0, read.last.0);
-            let found = process.wal.read(GROUP, first, last, read.bytes_max);
-            let records = match found {
-                // A snapshot has replaced them since they were asked for: that is no fault.
-                Err(WalError::NotHeld { .. }) => Vec::new(),
-                found => found?,
-            };
+            let records = (process.wal).read_or_repair(GROUP, first, last, read.bytes_max)?;
             let entries: Result<Vec<_>, _> = records.into_iter().map(storage::entry).collect();
             match entries {
                 Ok(entries) => self.input(node, |replica, now| {
@@ -562,7 +570,7 @@ impl World {
                 Err(error) => self.gave_up(node, &error.to_string()),
             }
         }
-        Ok(())
+        self.poll_repair(node, life)
     }
 
     /// Prepares space for future writes, and reports a full disk.

@@ -2,9 +2,12 @@
 //!
 //! They need the patched build, so the command `canaries` runs them instead of `cargo test`.
 
+mod cover;
 mod divergence;
 mod group;
+pub mod live_repair;
 mod log;
+mod patience;
 mod rare_orders;
 mod schedules_of_2015;
 mod search;
@@ -61,6 +64,16 @@ pub const ALL: &[Scenario] = scenarios! {
     BaseKeepsOtherTail: search::conflicting_log_survives_a_snapshot;
     InstallKeepsConflictingLog: search::conflicting_log_survives_a_snapshot;
     SegmentsRemovedBeforeBase: log::recovery_reports_a_missing_segment;
+    RepairCutsLog: cover::acknowledged_entries_are_cut;
+    RepairDropsMatchingTail: cover::entries_after_the_snapshot_are_lost;
+    RepairTakesShortSnapshot: cover::log_ends_before_the_damage;
+    RepairKeepsOtherTail: cover::uncommitted_entry_becomes_the_base;
+    RepairGuessesVote: cover::vote_is_forgotten;
+    CampaignsNeverBackOff: patience::slow_voter_elects_nobody;
+    CampaignsNeverBackOff: patience::first_campaign_on_slow_disks_fails;
+    PreVotesBackOff: patience::first_campaign_after_a_cut_waits_long;
+    BackOffNeverEnds: patience::campaign_after_good_elections_waits_long;
+    RepeatConfirmsRound: patience::repeated_answers_confirm_a_stale_read;
     EffectsSkipped: divergence::replicas_detect_it;
     DifferenceUnseen: divergence::only_the_judge_detects_it;
 };

@@ -170,7 +170,8 @@ impl LastLife {
     }
 
     /// Returns true if the disk may hold `found` after this life: all confirmed records, followed
-    /// by any prefix of the unconfirmed ones. Healing may have moved the base on.
+    /// by any prefix of the unconfirmed ones. Healing may have moved the base on. That empties only
+    /// a log that lacks the new base.
     pub fn may_leave(&self, found: &Disk, is_healed: bool, ledger: &Ledger) -> bool {
         let mut disk = self.durable.clone();
         let agreement = |disk: &Disk| {
@@ -179,10 +180,12 @@ impl LastLife {
         };
         let mut agree = agreement(&disk);
         let is_found = |disk: &Disk, agree: usize| {
-            agree == found.log.len()
-                && disk.log.len() == agree
-                && disk.state == found.state
-                && (disk.base == found.base || (is_healed && disk.base.index < found.base.index))
+            let has_moved = is_healed && disk.base.index < found.base.index;
+            let is_kept = agree == found.log.len() && disk.log.len() == agree;
+            let is_emptied = has_moved && !disk.holds(found.base) && found.last() == found.base;
+            disk.state == found.state
+                && (is_kept || is_emptied)
+                && (disk.base == found.base || has_moved)
         };
         if is_found(&disk, agree) {
             return true;

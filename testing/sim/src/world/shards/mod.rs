@@ -13,6 +13,7 @@
 //! | `pauses` | the errors that a relayed client must not get |
 //! | `feed` | a change feed across the shards |
 //! | `searches` | documents, and queries over all shards |
+//! | `slowness` | large values on links that stay narrow |
 //! | `links` | messages between shards |
 //! | `group` | one world as a shard |
 //! | `plan` | the options of a run |
@@ -28,9 +29,11 @@ mod operator;
 mod pauses;
 mod phases;
 mod plan;
+mod readiness;
 mod replacement;
 mod requests;
 mod searches;
+mod slowness;
 mod workload;
 
 use crate::clients::dice::Dice;
@@ -84,6 +87,11 @@ enum Event {
         to: Place,
         bytes: Vec<u8>,
     },
+    /// Bytes of an unfinished message arrive.
+    Bytes {
+        from: Place,
+        to: Place,
+    },
     /// A client acts, if it is idle.
     Act {
         client: usize,
@@ -118,6 +126,8 @@ pub(super) fn run(options: &RunOptions) -> RunReport {
     let mut plan = Plan::draw(&mut tape);
     if options.profile == Profile::ManyShards {
         plan.fit_many_shards();
+    } else if options.profile == Profile::SlowShards {
+        plan.fit_slowness();
     }
     let points = plan.active_points();
     let mut cluster = Cluster {
@@ -139,6 +149,9 @@ pub(super) fn run(options: &RunOptions) -> RunReport {
         is_healing: false,
     };
     let (outcome, decisions) = armed(options, &points, |silence| {
+        if options.profile == Profile::SlowShards {
+            return cluster.live_slowly();
+        }
         cluster.live();
         // Only whole leases let all keys of a large operation meet for certain.
         silence(buggify::Point::LoanEndsEarly);
@@ -189,6 +202,7 @@ impl Cluster {
     fn handle(&mut self, event: Event) {
         match event {
             Event::Message { from, to, bytes } => self.deliver(from, to, bytes),
+            Event::Bytes { from, to } => self.bytes_arrive(from, to),
             Event::Act { client } => self.act(client),
             Event::Aim { tag } => self.aim(tag),
             Event::Borrow { tag, letter } => self.borrow(tag, letter),
@@ -268,6 +282,8 @@ impl Cluster {
             report.transfers += own.transfers;
             report.installs += own.installs;
             report.healed_starts += own.healed_starts;
+            report.fetched_snapshots += own.fetched_snapshots;
+            report.log_repairs += own.log_repairs;
             report.changes += own.changes;
             report.archive.merge(own.archive);
             report.choices.extend(own.choices);
