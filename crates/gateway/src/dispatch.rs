@@ -48,6 +48,7 @@ use crate::node::Node;
 use crate::outbox::plan::{Mark, Plan};
 use crate::session::CatchUp;
 use crate::settings::QUORATE_SET;
+use crate::stats::timing::RequestKind;
 
 type Request<'a> = SmallVec<[&'a [u8]; 8]>;
 
@@ -157,6 +158,7 @@ impl Node<'_> {
         let Some(session) = self.gateway.sessions.find_mut(client) else {
             return;
         };
+        session.held_since_us = session.held_since_us.filter(|_| stalled);
         session.input.put_back(parser, input, start, stalled);
         if session.input.resume() {
             self.gateway.sessions.resume(client);
@@ -336,6 +338,8 @@ impl Node<'_> {
             return self.queue(client, run, spec, kind, args);
         }
         if matches!(kind, Kind::Read | Kind::Write | Kind::Exec) && self.gateway.holds_requests() {
+            let now_us = self.gateway.now.mono_us;
+            self.session(client).held_since_us.get_or_insert(now_us);
             self.gateway.sessions.stall(client);
             return Taken::No;
         }
@@ -587,7 +591,19 @@ impl Node<'_> {
         let plan = self.plan(run);
         plan.end_run(client);
         plan.arrived_us.get_or_insert(now_us);
-        self.session(client).begin_run(run.target == Target::Log);
+        let session = self.session(client);
+        session.begin_run(run.target == Target::Log);
+        if let Some(since_us) = session.held_since_us.take() {
+            let kind = if run.target == Target::Log {
+                RequestKind::Write
+            } else {
+                RequestKind::Read
+            };
+            let count = self.plan(run).last_run_length();
+            self.gateway
+                .timing
+                .add(kind, 0, count * (now_us - since_us));
+        }
     }
 }
 

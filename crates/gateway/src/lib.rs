@@ -89,6 +89,7 @@ pub use session::Orders;
 pub use session::blocked::Deferred;
 pub use session::output_limits::{Backlog, OutputLimits};
 pub use settings::ClusterSetting;
+pub use stats::timing::{RequestTimes, Timing};
 pub use stats::{ACL_REASONS, Latencies, Traffic};
 pub use turn::steps::{SentStep, SourceWrites, Step, StepOutcome};
 pub use users::sources::UserNews;

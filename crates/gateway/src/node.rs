@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use group::{Applied, Config, Group, MarkStep, MemberChange, MemorySample, Now, PeerMessage};
-use kv::{CommandId, CommandTable, MemoryRoom, PausedCommand};
+use kv::{CommandFlags, CommandId, CommandTable, MemoryRoom, PausedCommand};
 use raft::{NodeId, Random};
 use resp::Encoder;
 
@@ -29,13 +29,17 @@ use crate::session::{Multi, Orders, Session, Sessions};
 use crate::settings::{ClusterSetting, QUORATE_SET, Settings};
 use crate::sharding::Sharding;
 use crate::stats::Stats;
-use crate::stats::slowlog::{Call, CommandLogs};
+use crate::stats::slowlog::{Call, CommandLogs, shortened};
+use crate::stats::timing::Timing;
 use crate::users::Access;
 use crate::watch::Watchers;
 
 /// Gateways hold new requests once a script has run this long. Earlier requests enter the log behind
 /// it.
 const HELD_AFTER_US: u64 = 50_000;
+
+/// The relay's messages wait this long for a receipt. Links may lose messages, so the relay repeats them.
+const LINKS_KEPT_US: u64 = 1_000_000;
 
 /// The time in which a client must authenticate, if a password is required.
 const AUTHENTICATION_DEADLINE_US: u64 = 10_000_000;
@@ -77,6 +81,10 @@ pub struct Gateway {
     /// Messages to peers.
     messages: Vec<(NodeId, PeerMessage)>,
     pub(crate) blocked: BlockedClients,
+    /// True if the shell stores no receipt in this turn.
+    pub(crate) is_receipt_delayed: bool,
+    /// The time since which that holds output back.
+    pub(crate) receipt_awaited_us: Option<u64>,
     /// Requests for the shell to read a snapshot file.
     backups: Vec<BackupRequest>,
     pub(crate) migrations: Migrations,
@@ -110,6 +118,7 @@ pub struct Gateway {
     /// Counters for INFO and metrics.
     pub(crate) stats: Stats,
     pub(crate) command_logs: CommandLogs,
+    pub(crate) timing: Timing,
     host: HostStats,
     /// Random numbers that may differ between replicas.
     pub(crate) random: Random,
@@ -183,6 +192,8 @@ impl Gateway {
             requests: Vec::new(),
             messages: Vec::new(),
             blocked: BlockedClients::new(&config),
+            is_receipt_delayed: false,
+            receipt_awaited_us: None,
             backups: Vec::new(),
             migrations: Migrations::default(),
             sharding: Sharding::new(&config),
@@ -200,6 +211,7 @@ impl Gateway {
             applied: Vec::new(),
             stats: Stats::new(group.consensus().applied.0),
             command_logs: CommandLogs::default(),
+            timing: Timing::default(),
             host: HostStats::default(),
             random: Random::new(config.seed),
             settings,
@@ -254,6 +266,9 @@ impl Gateway {
         self.outbox.close_batch(now_us, self.timeout_us());
         self.outbox
             .withdraw_pops(|it| self.sessions.find(it).is_none());
+        if self.waits_for_receipt() {
+            return;
+        }
         self.stats.batches_resent +=
             self.outbox
                 .hand_over(propose, now_us, time_ms, &mut self.messages);
@@ -273,12 +288,25 @@ impl Gateway {
 
     /// Ends a turn.
     pub fn end_turn(&mut self) -> TurnOutput<'_> {
+        let waits_for_receipt = self.waits_for_receipt();
+        if waits_for_receipt {
+            self.receipt_awaited_us.get_or_insert(self.now.mono_us);
+        }
         let links = &mut self.sharding.links;
         links
             .iter_mut()
             .for_each(|(_, message)| message.push(FOR_AGENT));
         if let Some(relaying) = &mut self.relaying {
-            links.append(&mut relaying.links);
+            match waits_for_receipt {
+                false => links.append(&mut relaying.links),
+                true if self
+                    .receipt_awaited_us
+                    .is_some_and(|it| self.now.since_us(it) > LINKS_KEPT_US) =>
+                {
+                    relaying.links.clear()
+                }
+                true => {}
+            }
         }
         links.append(&mut self.all_shards.links);
         TurnOutput {
@@ -355,7 +383,29 @@ impl Gateway {
             .expect("a session command runs only for a connected client")
     }
 
-    /// Counts a client's command, and shows it to monitors and caches.
+    /// Returns the measurements of requests.
+    #[inline]
+    pub fn timing(&mut self) -> &mut Timing {
+        &mut self.timing
+    }
+
+    /// Logs the long command that has just ended, whose client is not here. It has held this node up too.
+    #[cold]
+    pub(crate) fn note_foreign_call(&mut self, id: CommandId, args: &[&[u8]], node: u64) {
+        // The nodes' own commands may have secrets, in a form that the log cannot hide.
+        let hidden = CommandFlags::ADMIN | CommandFlags::SKIP_SLOWLOG;
+        let spec = args
+            .first()
+            .and_then(|_| self.commands.lookup_request(args));
+        if spec.is_some_and(|spec| spec.id == id && !spec.flags.intersects(hidden)) {
+            let client = (format!("node-{node}:0"), Bytes::new());
+            let times = (self.now.wall_ms, self.timing.last_us());
+            self.command_logs
+                .record_slow(&self.settings, client, times, shortened(args, false));
+        }
+    }
+
+    /// Counts a client's command, and shows it to monitors and caches. `waited_us` ends at the start of this turn.
     #[inline(always)]
     pub(crate) fn note_call(
         &mut self,
@@ -363,7 +413,7 @@ impl Gateway {
         id: CommandId,
         args: &[&[u8]],
         reply: &[u8],
-        duration_us: u64,
+        (waited_us, execution_us): (u64, u64),
     ) {
         if self.watchers.is_in_use() {
             self.watchers
@@ -372,11 +422,16 @@ impl Gateway {
         let (settings, wall_ms) = (&self.settings, self.now.wall_ms);
         let has_failed = reply.first() == Some(&b'-');
         self.stats.count_call(id, reply, has_failed);
-        self.stats
-            .count_time(self.commands, settings, id, wall_ms, duration_us);
+        self.stats.count_time(
+            self.commands,
+            settings,
+            id,
+            wall_ms,
+            waited_us.max(execution_us),
+        );
         let call = Call {
             args,
-            duration_us,
+            duration_us: execution_us,
             reply_bytes: reply.len(),
             has_failed,
         };

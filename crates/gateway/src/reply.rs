@@ -479,12 +479,13 @@ impl<'a> Runner<'a> {
             }
             return true;
         }
+        let execution_us = self.gateway.timing.count_request();
         self.gateway.note_call(
             client,
             access::counted_id(command),
             &command.args,
             reply,
-            duration_us,
+            (duration_us, execution_us),
         );
         if is_error {
             self.mark_script_error(group.store(), command, length);

@@ -53,6 +53,10 @@ pub(crate) struct Session {
     pub(crate) connected_us: u64,
     /// The time of the client's last command, or of the last reply that it took.
     pub(crate) active_us: u64,
+    /// The time since which a long script holds the next request back.
+    pub(crate) held_since_us: Option<u64>,
+    /// The number of timed requests at the relay, and the sum of their starts.
+    relayed_starts: (u64, u128),
     /// The last command, for CLIENT LIST.
     pub(crate) last_command: Option<&'static CommandSpec>,
     /// RESP version, by HELLO.
@@ -318,8 +322,23 @@ impl Session {
         (self.solo, self.waits_at_relay) = (runs_alone, may_wait);
     }
 
+    /// Notes the start of a relayed request that does not wait by design.
+    pub(crate) fn time_relayed(&mut self, now_us: u64) {
+        let (count, sum_us) = self.relayed_starts;
+        self.relayed_starts = (count + 1, sum_us + u128::from(now_us));
+    }
+
+    /// Takes a start for a relayed reply. It is their mean, which keeps the sum of all times exact.
+    pub(crate) fn take_relayed_start_us(&mut self) -> Option<u64> {
+        let (count, sum_us) = self.relayed_starts;
+        let start_us = sum_us.checked_div(count.into())?;
+        self.relayed_starts = (count - 1, sum_us - start_us);
+        Some(start_us as u64)
+    }
+
     /// Notes that the relay has answered all requests.
     pub(crate) fn end_relayed(&mut self) {
+        self.relayed_starts = (0, 0);
         (self.is_relayed, self.waits_at_relay) = (false, false);
         self.is_blocked_in_shard = false;
         self.end_run();

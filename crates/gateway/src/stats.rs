@@ -4,6 +4,7 @@ mod acl_log;
 mod latency;
 mod rate;
 pub(crate) mod slowlog;
+pub(crate) mod timing;
 mod traffic;
 
 pub use acl_log::ACL_REASONS;

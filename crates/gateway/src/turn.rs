@@ -44,6 +44,7 @@ impl Gateway {
             _ if self.access.rounds.answer(token, index) => {}
             Some(index) => {
                 self.stats.read_rounds += 1;
+                self.reads.time_confirmation(token, index, self.now.mono_us);
                 self.reads.confirmed(token, index);
             }
             None => self.reads.refused(token),
@@ -224,6 +225,7 @@ impl Node<'_> {
 
     /// Answers the clients whose keys an entry has served. If it `is_complete`, also serves streams and caches.
     pub fn end_entry(&mut self, is_complete: bool) {
+        self.gateway.timing.end_slice(self.gateway.now.mono_us);
         let mut blocking = self.blocking();
         blocking.answer_waits();
         if is_complete {

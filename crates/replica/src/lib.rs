@@ -52,6 +52,7 @@ pub use gateway::{
     MemberReport, PrefixReport, RaftReport, ScriptReport, ServerReport, StatusReport,
 };
 pub use gateway::{MigrateAnswer, MigrateError, MigrateRequest};
+pub use gateway::{RequestTimes, Timing};
 pub use gateway::{SentStep, SourceWrites, Step, StepOutcome};
 pub use gateway::{record, report, values};
 pub use group::entry::features::{FeatureLevelError, FeatureLevels};

@@ -108,5 +108,7 @@ pub fn serve(config: &Config, loader: Loader) -> Result<(), ServeError> {
         loader: Some(loader),
         ..Options::default()
     };
-    Server::start(config, options)?.run()
+    let result = Server::start(config, options).and_then(Server::run);
+    os::stderr::flush();
+    result
 }

@@ -97,6 +97,11 @@ impl KnownPeers {
         self.runs.get(&node).copied()
     }
 
+    /// The newest known run of each member.
+    pub fn runs(&self) -> impl Iterator<Item = PeerRun> {
+        self.runs.values().copied()
+    }
+
     /// Writes the file again if the previous process may have overwritten it without a sync.
     pub(crate) fn make_durable(&self) -> Result<(), DataDirError> {
         let bytes = encode(self.cluster, self.node, &self.runs);

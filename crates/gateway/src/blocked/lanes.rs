@@ -91,6 +91,12 @@ impl BlockedClients {
         self.keys.pops.has_unsent(client) || lanes.any(|pops| pops.has_unsent(client))
     }
 
+    /// Returns true if the receipt has changed since the shell took it.
+    #[inline]
+    pub(crate) fn has_new_receipt(&self) -> bool {
+        self.keys.pops.is_changed() || self.lanes.shards.values().any(Pops::is_changed)
+    }
+
     /// Takes the last receipt of this node's earlier incarnations.
     pub(crate) fn recover_receipt(&mut self, bytes: &[u8]) {
         for (identity, part) in receipt::split(bytes) {

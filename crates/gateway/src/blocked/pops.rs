@@ -162,6 +162,14 @@ impl Pops {
         std::mem::take(&mut self.is_changed)
     }
 
+    pub(super) fn is_changed(&self) -> bool {
+        self.is_changed
+    }
+
+    pub(crate) fn is_expected(&self) -> bool {
+        self.is_expected
+    }
+
     pub(super) fn receipt(&self) -> &Receipt {
         &self.receipt
     }

@@ -104,7 +104,10 @@ impl Gateway {
         let args = deferred.args();
         write(&args, &mut out);
         let duration_us = self.now.mono_us - deferred.since_us;
-        self.note_call(client, deferred.spec.id, &args, &reply, duration_us);
+        // These waits are the execution in Redis. The others are waits for nodes.
+        let is_execution = matches!(deferred.spec.name, "sleep" | "debug" | "save" | "migrate");
+        let times = (duration_us, if is_execution { duration_us } else { 0 });
+        self.note_call(client, deferred.spec.id, &args, &reply, times);
         if let Some(session) = self.sessions.find_mut(client) {
             if !session.reply_mode.is_silent() {
                 session.output.push(&reply);

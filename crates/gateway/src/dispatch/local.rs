@@ -8,6 +8,7 @@ use crate::client::ClientId;
 use crate::commands::kinds::is_push;
 use crate::commands::{self, Begin, Schedule, run_session_command};
 use crate::node::Node;
+use crate::stats::timing::{needs_exact_times, session_steps};
 
 use super::{Run, Taken, Target};
 
@@ -122,10 +123,15 @@ impl Node<'_> {
         let mut output = session.output.lend();
         let length = output.len();
         let protocol = session.protocol;
+        let is_timed = needs_exact_times(&self.gateway.settings)
+            || command.is_some_and(|(spec, _)| session_steps(spec) > 0);
+        let start_us = is_timed.then(|| self.gateway.timing.read_us());
         run(self, &mut Encoder::new(&mut output, protocol));
         if let Some((spec, args)) = command {
+            let execution_us =
+                start_us.map_or(0, |it| self.gateway.timing.read_us().saturating_sub(it));
             self.gateway
-                .note_call(client, spec.id, args, &output[length..], 0);
+                .note_call(client, spec.id, args, &output[length..], (0, execution_us));
         }
         self.gateway
             .watchers

@@ -252,6 +252,9 @@ impl Node<'_> {
         }
         let may_wait = spec.flags.contains(CommandFlags::BLOCKING);
         session.begin_relayed(runs_alone, may_wait);
+        if !may_wait {
+            session.time_relayed(place.now_us);
+        }
         session.may_have_pops |= may_wait && matches!(kind(spec.id), Kind::Write);
         if is_tracking {
             self.note_tracked_request(client, spec, args);

@@ -47,6 +47,8 @@ pub struct Plan {
     pub(crate) buffer: Vec<u8>,
     /// The arrival time of the first run.
     pub(crate) arrived_us: Option<u64>,
+    /// The read index, and the time of its confirmation.
+    pub(crate) confirmed: (LogIndex, u64),
     /// The index that the reads must see, if they were begun before it was applied.
     pub(crate) early_index: Option<LogIndex>,
     /// The client of the last step, so that a run names it only once.
@@ -92,6 +94,14 @@ impl Plan {
     pub(crate) fn name(&mut self, session: ClientId, arrived_us: u64) {
         self.steps.push(Step::Client(session));
         self.arrived_us = Some(arrived_us);
+    }
+
+    /// Returns the number of commands in the run that has just ended.
+    pub(crate) fn last_run_length(&self) -> u64 {
+        let steps = self.steps.iter().rev().skip(1);
+        steps
+            .take_while(|step| !matches!(step, Step::Client(_) | Step::EndRun))
+            .count() as u64
     }
 
     pub(crate) fn first_client(&self) -> Option<ClientId> {
@@ -194,6 +204,7 @@ impl Plan {
     pub(crate) fn take_runs(&mut self, mut selects: impl FnMut(&[Step], &[u8]) -> bool) -> Plan {
         let mut taken = Plan {
             arrived_us: self.arrived_us,
+            confirmed: self.confirmed,
             ..Plan::default()
         };
         let all = std::mem::replace(self, taken.clone());

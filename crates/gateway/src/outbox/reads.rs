@@ -120,6 +120,17 @@ impl Reads {
         }
     }
 
+    /// Notes the time of a confirmation in its plans, before [`Reads::confirmed`].
+    pub(crate) fn time_confirmation(&mut self, token: ReadToken, index: LogIndex, now_us: u64) {
+        for waiting in self
+            .waiting
+            .iter_mut()
+            .filter(|it| it.stage == Stage::Asked(token))
+        {
+            waiting.plan.confirmed = (index, now_us);
+        }
+    }
+
     /// A read index was confirmed.
     pub(crate) fn confirmed(&mut self, token: ReadToken, index: LogIndex) {
         if buggify::point(Point::ReadIndexDropped) {

@@ -14,6 +14,7 @@ use shards::SlotSet;
 
 use crate::all_shards::FarSubscribers;
 use crate::blocked::BlockedClients;
+use crate::client::ClientId;
 use crate::node::{Gateway, Node};
 use crate::session::Sessions;
 use crate::watch::Watchers;
@@ -100,9 +101,30 @@ impl Sink for Gateway {
     }
 
     #[inline]
-    fn end_write(&mut self, _: &Group, _: &Command<'_>, outcome: WriteOutcome, _: bool) {
+    fn end_write(&mut self, group: &Group, command: &Command<'_>, outcome: WriteOutcome, _: bool) {
+        self.time_write(group, command, outcome, None);
         if outcome != WriteOutcome::Paused {
             self.blocked.note_began(&mut self.sessions, None, false);
+        }
+    }
+}
+
+impl Gateway {
+    /// Measures this turn's work on a write. The write of a `client` is logged when it is counted.
+    #[inline]
+    pub(super) fn time_write(
+        &mut self,
+        group: &Group,
+        command: &Command<'_>,
+        outcome: WriteOutcome,
+        client: Option<ClientId>,
+    ) {
+        let (steps, is_paused) = (
+            group.store().applied_steps(),
+            outcome == WriteOutcome::Paused,
+        );
+        if self.timing.end_write(&self.settings, steps, is_paused) && client.is_none() {
+            self.note_foreign_call(command.id, &command.args, self.timing.origin);
         }
     }
 }

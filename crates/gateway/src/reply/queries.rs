@@ -1,10 +1,12 @@
 //! Leaves holes in a reply for the answers of searches.
 
 use group::Group;
-use kv::{CommandSpec, ReadOutcome, Store};
+use group::entry::command::Command;
+use kv::{ReadOutcome, Store};
 use raft::LogIndex;
 
 use crate::session::blocked::{Hole, OpenReply};
+use crate::stats::slowlog::shortened;
 
 use super::{PartialReply, Point, Runner};
 
@@ -21,7 +23,7 @@ impl Runner<'_> {
     pub(super) fn leave_hole(
         &mut self,
         store: &Store,
-        (spec, outcome): (&CommandSpec, ReadOutcome),
+        (command, outcome): (&Command<'_>, ReadOutcome),
         start: usize,
     ) {
         // The index drops a query that no client waits for.
@@ -32,7 +34,9 @@ impl Runner<'_> {
             self.out.truncate(start);
             self.partial.holes.push(Hole {
                 offset: self.partial.bytes.len() + start - self.begun.length,
-                command: spec.id,
+                command: command.id,
+                args: shortened(&command.args, false),
+                since_us: self.gateway.now.mono_us,
                 ticket,
                 answer: None,
             });

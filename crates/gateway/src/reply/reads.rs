@@ -12,6 +12,7 @@ use crate::node::{Gateway, Node};
 use crate::outbox::plan::{Plan, Step};
 use crate::session::Sessions;
 use crate::session::account::FREE_BYTES;
+use crate::stats::timing::session_steps;
 
 use super::{PartialReply, PausedPlan, Point, Runner};
 
@@ -25,9 +26,14 @@ impl Node<'_> {
             .watchers
             .note_confirmed(plan.arrived_us.unwrap_or(0));
         let mut for_log = Plan::default();
+        if paused.is_none() {
+            self.gateway.timing.paused_us = 0;
+        }
+        self.gateway.timing.begin_read_slice(plan);
         let mut runner = Runner::new(self.gateway, plan, Point::Confirmed, paused);
         runner.postponed = Some(&mut for_log);
         let paused = runner.run(self.group);
+        self.gateway.timing.end_slice(self.gateway.now.mono_us);
         if !for_log.is_empty() {
             self.gateway.reads.for_log.append(for_log);
         }
@@ -86,9 +92,14 @@ fn run_early(gateway: &mut Gateway, group: &Group, plan: &Plan, time_ms: u64) {
     let suspended = group.store().suspend_paused();
     let mut rest = Plan::default();
     (rest.arrived_us, rest.early_index) = (plan.arrived_us, plan.early_index);
+    rest.confirmed = plan.confirmed;
+    let paused_us = std::mem::take(&mut gateway.timing.paused_us);
+    gateway.timing.begin_read_slice(plan);
     let mut runner = Runner::new(gateway, plan, Point::Early { time_ms }, None);
     runner.postponed = Some(&mut rest);
     runner.run(group);
+    gateway.timing.end_slice(gateway.now.mono_us);
+    gateway.timing.paused_us = paused_us;
     group.store().restore_paused(suspended);
     if !rest.is_empty() {
         gateway.reads.resume(rest);
@@ -98,16 +109,8 @@ fn run_early(gateway: &mut Gateway, group: &Group, plan: &Plan, time_ms: u64) {
 impl<'a> Runner<'a> {
     pub(super) fn read(&mut self, group: &Group, step: Step) -> ReadOutcome {
         let command = self.command(step);
-        if let Point::Failed(failure) = self.point {
-            if self.client.is_some() {
-                self.gateway.stats.count_failure(failure);
-                self.encoder().error(failure.of_read());
-            }
-            return ReadOutcome::Done;
-        }
-        if self.client.is_none() {
-            // The read may have paused before its client disconnected.
-            group.store().give_up_read();
+        if self.client.is_none() || matches!(self.point, Point::Failed(_)) {
+            self.skip_read(group, &command);
             return ReadOutcome::Done;
         }
         if self.step >= self.prefetched {
@@ -143,7 +146,9 @@ impl<'a> Runner<'a> {
             Some(transaction) => &mut transaction.read_steps,
             None => &mut 0,
         };
+        let steps_before = *steps;
         let mut outcome = store.read_after(steps, spec, command.db, &command.args, &env, &mut out);
+        let steps = steps.saturating_sub(steps_before);
         self.partial.is_cut |= out.is_cut();
         if small_bytes_max.is_some() && (self.partial.is_cut || self.out.len() > bytes_max) {
             outcome = self.give_up_large_read(store, outcome);
@@ -159,13 +164,18 @@ impl<'a> Runner<'a> {
             outcome = ReadOutcome::Done;
         }
         if spec.is_query() {
-            self.leave_hole(store, (spec, outcome), length);
+            self.leave_hole(store, (&command, outcome), length);
         }
         if outcome == ReadOutcome::Paused && self.is_early() {
             // Only one command can be paused. This one starts again later.
             group.store().give_up_read();
             outcome = ReadOutcome::DueByClock;
         }
+        self.gateway.timing.end_command(
+            &self.gateway.settings,
+            steps,
+            outcome == ReadOutcome::Paused,
+        );
         if outcome == ReadOutcome::Done && self.transaction.is_none() {
             self.note_executed();
         }
@@ -180,6 +190,24 @@ impl<'a> Runner<'a> {
             group.store(),
         );
         outcome
+    }
+
+    /// Ends a read that has failed, or whose client has left.
+    #[cold]
+    fn skip_read(&mut self, group: &Group, command: &Command<'_>) {
+        let gateway = &mut *self.gateway;
+        let Point::Failed(failure) = self.point else {
+            // The read may have paused before its client disconnected.
+            group.store().give_up_read();
+            if gateway.timing.end_command(&gateway.settings, 0, false) {
+                gateway.note_foreign_call(command.id, &command.args, gateway.config.node.0);
+            }
+            return;
+        };
+        if self.client.is_some() {
+            gateway.stats.count_failure(failure);
+            self.encoder().error(failure.of_read());
+        }
     }
 
     /// Returns the length of `out` up to which a read may run while the account is short. Returns
@@ -273,6 +301,17 @@ impl<'a> Runner<'a> {
             &mut out,
         );
         self.partial.is_cut |= out.is_cut();
+        match (self.point, COMMANDS.by_id(command.id)) {
+            // A failed plan runs outside of any slice.
+            (Point::Failed(_), _) | (_, None) => self.gateway.timing.skip_command(),
+            (_, Some(spec)) => {
+                _ = self.gateway.timing.end_command(
+                    &self.gateway.settings,
+                    session_steps(spec),
+                    false,
+                )
+            }
+        }
         self.count(group, &command, (length, false));
         if let Some(session) = self.gateway.sessions.find(client) {
             self.protocol = session.protocol;
@@ -328,7 +367,7 @@ impl<'a> Runner<'a> {
     fn take_rest(&mut self) -> Plan {
         let mut rest = Plan::default();
         rest.arrived_us = Some(self.arrived_us);
-        rest.early_index = self.plan.early_index;
+        (rest.early_index, rest.confirmed) = (self.plan.early_index, self.plan.confirmed);
         self.postpone(&mut rest);
         rest
     }

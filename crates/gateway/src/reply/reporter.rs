@@ -112,8 +112,11 @@ impl<'a> Reporter<'a> {
                 session.select(command.db.into());
                 let is_in_transaction = replies.transaction.is_some();
                 if !log_late_denials(gateway, client, (store, command.id), is_in_transaction) {
-                    let duration_us = gateway.now.since_us(arrived_us);
-                    gateway.note_call(client, command.id, &command.args, reply, duration_us);
+                    let times = (
+                        gateway.now.since_us(arrived_us),
+                        gateway.timing.count_request(),
+                    );
+                    gateway.note_call(client, command.id, &command.args, reply, times);
                 }
             }
             let (sessions, now) = (&mut gateway.sessions, gateway.now);
@@ -245,10 +248,19 @@ impl Sink for Reporter<'_> {
         };
         let replies = &mut self.replies;
         let mut steps = replies.transaction.map_or(0, |(_, steps)| steps);
+        let steps_before = steps;
         let out = &mut replies.encoder();
         let outcome = store.read_after(&mut steps, spec, command.db, &command.args, &env, out);
         replies.is_cut |= out.is_cut();
         replies.transaction.iter_mut().for_each(|it| it.1 = steps);
+        let (gateway, steps) = (&mut *self.gateway, steps.saturating_sub(steps_before));
+        if gateway
+            .timing
+            .end_command(&gateway.settings, steps, outcome == ReadOutcome::Paused)
+            && replies.counted.is_none()
+        {
+            gateway.note_foreign_call(command.id, &command.args, gateway.timing.origin);
+        }
         match outcome {
             ReadOutcome::Paused => return false,
             ReadOutcome::Stopped => replies.fail_command(store.take_stop_error().as_bytes()),
@@ -276,6 +288,8 @@ impl Sink for Reporter<'_> {
         outcome: WriteOutcome,
         is_cut: bool,
     ) {
+        let client = self.client();
+        self.gateway.time_write(group, command, outcome, client);
         let (store, replies) = (group.store(), &mut self.replies);
         (replies.is_cut, replies.has_write) = (replies.is_cut | is_cut, true);
         let error = match outcome {

@@ -86,6 +86,8 @@ impl Sink for Runner<'_> {
         outcome: WriteOutcome,
         is_cut: bool,
     ) {
+        self.gateway
+            .time_write(group, command, outcome, self.client);
         let start = self.write_start;
         self.partial.is_cut |= is_cut;
         let error = (outcome == WriteOutcome::Stopped).then(|| group.store().take_stop_error());

@@ -45,6 +45,9 @@ pub(crate) struct OpenReply {
 pub(crate) struct Hole {
     pub(crate) offset: usize,
     pub(crate) command: CommandId,
+    /// The shortened request, for SLOWLOG, and the time at which its index got it.
+    pub(crate) args: Vec<Bytes>,
+    pub(crate) since_us: u64,
     pub(crate) ticket: QueryTicket,
     pub(crate) answer: Option<Vec<u8>>,
 }

@@ -1,7 +1,7 @@
 //! The logs of slow commands, large requests and large replies: SLOWLOG and COMMANDLOG.
 //!
-//! Redis measures only a command's execution. Quorate measures from arrival to reply, because
-//! waiting for a majority's disks is the usual cause of delay.
+//! As in Redis, only a command's execution counts. So neither the commands that wait behind a slow one,
+//! nor slow disks and links, push it out.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -35,6 +35,7 @@ pub(crate) enum LogKind {
 /// A command that has been answered.
 pub(crate) struct Call<'a> {
     pub(crate) args: &'a [&'a [u8]],
+    /// The time of its execution.
     pub(crate) duration_us: u64,
     pub(crate) reply_bytes: usize,
     pub(crate) has_failed: bool,
@@ -111,17 +112,31 @@ impl CommandLogs {
         ];
         for ((log, limits), amount) in self.with_limits(settings).zip(amounts) {
             if limits.is_reached_by(amount) && limits.entries_max > 0 {
-                log.entries.push_front(LogEntry {
-                    id: log.next_id,
-                    wall_ms,
-                    amount,
-                    args: shortened(call.args, call.has_failed),
-                    client_addr: session.info.peer_addr.clone(),
-                    client_name: session.name.bytes().clone(),
-                });
-                log.next_id += 1;
-                log.entries.truncate(limits.entries_max);
+                log.push(
+                    limits,
+                    client_of(session),
+                    (wall_ms, amount),
+                    shortened(call.args, call.has_failed),
+                );
             }
+        }
+    }
+
+    /// Adds a [`shortened`] command to the slow log alone, if it reaches the threshold.
+    pub(crate) fn record_slow(
+        &mut self,
+        settings: &Settings,
+        client: (String, Bytes),
+        (wall_ms, duration_us): (u64, u64),
+        args: Vec<Bytes>,
+    ) {
+        if settings.slow_log.is_reached_by(duration_us) {
+            self.0[LogKind::Slow as usize].push(
+                settings.slow_log,
+                client,
+                (wall_ms, duration_us),
+                args,
+            );
         }
     }
 
@@ -147,13 +162,39 @@ impl CommandLogs {
     }
 }
 
+impl Log {
+    fn push(
+        &mut self,
+        limits: LogLimits,
+        (client_addr, client_name): (String, Bytes),
+        (wall_ms, amount): (u64, u64),
+        args: Vec<Bytes>,
+    ) {
+        self.entries.push_front(LogEntry {
+            id: self.next_id,
+            wall_ms,
+            amount,
+            args,
+            client_addr,
+            client_name,
+        });
+        self.next_id += 1;
+        self.entries.truncate(limits.entries_max);
+    }
+}
+
+/// Returns the address and the name of a client.
+pub(crate) fn client_of(session: &Session) -> (String, Bytes) {
+    (session.info.peer_addr.clone(), session.name.bytes().clone())
+}
+
 /// Returns the argument that stands for the last `count` of a long command.
 fn omission(count: usize) -> String {
     format!("... ({count} more arguments)")
 }
 
 /// Shortens a command to 32 arguments of 128 bytes, and notes how much was omitted.
-fn shortened(args: &[&[u8]], has_failed: bool) -> Vec<Bytes> {
+pub(crate) fn shortened(args: &[&[u8]], has_failed: bool) -> Vec<Bytes> {
     let secrets = match has_failed && sets_parameters(args) {
         // Any word may be the value of a misspelt `requirepass`.
         true => 2..args.len(),

@@ -9,6 +9,7 @@ use crate::errors;
 use crate::node::Node;
 use crate::session::account::Message;
 use crate::session::blocked::{Blocked, Hole, OpenReply};
+use crate::stats::slowlog::client_of;
 
 impl Node<'_> {
     /// Adds the work that the search indexes have for threads.
@@ -19,14 +20,18 @@ impl Node<'_> {
             let (waits, mut answers) = (&self.gateway.blocked.queries, Vec::new());
             let is_wanted = |ticket| waits.contains_key(&ticket);
             store.take_search_jobs(self.group.due_ms(), &is_wanted, (jobs, &mut answers));
-            answers.into_iter().for_each(|it| self.fill_hole(it));
+            answers.into_iter().for_each(|it| self.fill_hole(it, 0));
         }
     }
 
     /// Takes a job that has run, and answers its queries.
     pub fn end_search_job(&mut self, job: SearchJob) {
         let answers = self.group.store().end_search_job(self.group.due_ms(), job);
-        answers.into_iter().for_each(|it| self.fill_hole(it));
+        // A long query ends its job, so the time goes to the last one.
+        let (search_us, count) = (self.gateway.timing.take_search_us(), answers.len());
+        for (number, answer) in (1..).zip(answers) {
+            self.fill_hole(answer, if number == count { search_us } else { 0 });
+        }
     }
 
     /// Refuses an overdue client's queries whose index is still being built. The others wait on.
@@ -51,17 +56,21 @@ impl Node<'_> {
                      try again, or wait until FT.INFO says indexing 0",
                     (built * 100.0).floor()
                 );
-                self.fill_hole((ticket, error_reply(&error)));
+                self.fill_hole((ticket, error_reply(&error)), 0);
             }
         }
     }
 
-    fn fill_hole(&mut self, (ticket, mut answer): (QueryTicket, Vec<u8>)) {
+    fn fill_hole(&mut self, (ticket, mut answer): (QueryTicket, Vec<u8>), execution_us: u64) {
         let (bytes_max, gateway) = (self.gateway.reply_bytes_max(), &mut *self.gateway);
         let Some(client) = gateway.blocked.queries.remove(&ticket) else {
             return;
         };
         let session = gateway.sessions.find_mut(client);
+        // A threshold of 0 has logged the query when it began.
+        let slow_log = gateway.settings.slow_log;
+        let is_slow = slow_log.is_reached_by(execution_us) && !slow_log.is_reached_by(0);
+        let logged_client = session.as_deref().filter(|_| is_slow).map(client_of);
         let Some(Blocked::Queries(reply)) = session.and_then(|it| it.blocked.as_mut()) else {
             return;
         };
@@ -74,6 +83,19 @@ impl Node<'_> {
         else {
             return;
         };
+        let hole = &mut reply.holes[at];
+        gateway
+            .timing
+            .add_query(gateway.now.since_us(hole.since_us), execution_us);
+        if let Some(client) = logged_client {
+            let (times, args) = (
+                (gateway.now.wall_ms, execution_us),
+                std::mem::take(&mut hole.args),
+            );
+            gateway
+                .command_logs
+                .record_slow(&gateway.settings, client, times, args);
+        }
         if answer.starts_with(b"-") {
             gateway
                 .stats

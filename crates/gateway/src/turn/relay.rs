@@ -16,6 +16,7 @@ use crate::session::blocked::Blocked;
 use crate::session::login::Round;
 use crate::session::tracker::{Mode, Tracker};
 use crate::sharding::place;
+use crate::stats::timing::RequestKind;
 use crate::users::shards::lacks_users;
 
 /// A node that has this many committed entries left to apply gets no new inner connections.
@@ -145,6 +146,10 @@ impl Clients<ClientId> for Gateway {
     #[inline]
     fn deliver(&mut self, client: ClientId, reply: &[u8]) {
         if let Some(session) = self.sessions.find_mut(client) {
+            if let Some(start_us) = session.take_relayed_start_us() {
+                self.timing
+                    .add(RequestKind::Relayed, 1, self.now.since_us(start_us));
+            }
             if let Some(multi) = session.relayed_exec.take() {
                 return self.relayed_execs.push((client, multi, reply.to_vec()));
             }

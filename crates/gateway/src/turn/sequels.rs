@@ -7,6 +7,7 @@ use shards::common::Change;
 use crate::client::ClientId;
 use crate::node::Node;
 use crate::session::blocked::{Awaited, Hole, OpenReply, Sequel};
+use crate::stats::slowlog::shortened;
 
 impl Node<'_> {
     /// Begins a sequel with the relay's reply. The client has one run in flight for it.
@@ -32,6 +33,11 @@ impl Node<'_> {
         }
         let asker = (session.db(), session.protocol, seed);
         let hole = Hole {
+            args: shortened(
+                &Vec::from_iter(sequel.args.iter().map(Vec::as_slice)),
+                false,
+            ),
+            since_us: gateway.now.mono_us,
             offset: 0,
             command: sequel.spec.id,
             ticket: store.join_shares(sequel.args, asker, shares),

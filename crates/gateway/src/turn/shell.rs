@@ -182,6 +182,44 @@ impl Gateway {
         self.blocked.receipt_for_turn(&self.outbox)
     }
 
+    /// Says whether the shell stores no receipt at the end of this turn.
+    #[inline]
+    pub fn delay_receipt(&mut self, is_delayed: bool) {
+        self.is_receipt_delayed = is_delayed;
+        self.receipt_awaited_us = self.receipt_awaited_us.filter(|_| is_delayed);
+    }
+
+    /// Returns the time for which batches have waited for a receipt.
+    pub fn receipt_wait_us(&self) -> u64 {
+        self.receipt_awaited_us
+            .map_or(0, |it| self.now.since_us(it))
+    }
+
+    /// Returns true if this turn has a receipt, or batches have waited for one.
+    #[inline]
+    pub fn turn_needs_receipt(&self) -> bool {
+        self.receipt_awaited_us.is_some()
+            || self.blocked.keys.pops.is_expected()
+            || self.blocked.has_new_receipt()
+    }
+
+    /// Returns true if a receipt must precede the client's output.
+    #[inline]
+    pub fn output_needs_receipt(&self, client: ClientId) -> bool {
+        let may_have_pops = || {
+            self.sessions
+                .find(client)
+                .is_some_and(|it| it.may_have_pops)
+        };
+        self.blocked.has_unsent_pops(client) || (self.blocked.has_new_receipt() && may_have_pops())
+    }
+
+    /// Returns true if batches and the relay's messages must stay in this turn.
+    #[inline]
+    pub(crate) fn waits_for_receipt(&self) -> bool {
+        self.is_receipt_delayed && self.turn_needs_receipt()
+    }
+
     /// Counts the pops in a client's output as sent. Returns the receipt if it has changed.
     #[inline]
     pub fn receipt_for_output(&mut self, client: ClientId) -> Option<&[u8]> {

@@ -99,6 +99,25 @@ impl Replica {
         self.gateway.receipt_for_turn()
     }
 
+    /// Says that the shell stores no receipt after the next [`drain`](Self::drain). While one is
+    /// needed, no batch and no message of the relay leaves the node.
+    #[inline]
+    pub fn delay_receipt(&mut self, is_delayed: bool) {
+        self.gateway.delay_receipt(is_delayed);
+    }
+
+    /// Returns true if [`receipt_for_turn`](Self::receipt_for_turn) has a receipt, or batches have waited for one.
+    #[inline]
+    pub fn turn_needs_receipt(&self) -> bool {
+        self.gateway.turn_needs_receipt()
+    }
+
+    /// Returns false if the client's output may be written without [`receipt_for_output`](Self::receipt_for_output).
+    #[inline]
+    pub fn output_needs_receipt(&self, client: ClientId) -> bool {
+        self.gateway.output_needs_receipt(client)
+    }
+
     /// Counts the popped elements in a client's output as delivered. Call it right before each write of
     /// [`client_output`](Self::client_output), and first store the receipt that it returns.
     #[inline]

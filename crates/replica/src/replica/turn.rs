@@ -32,6 +32,7 @@ impl Replica {
             self.node().run_runnable();
             self.hand_over();
             self.read_ahead();
+            self.note_commit(now);
             self.take_progress(output);
             let applied = self.group.consensus().applied;
             self.node().confirm_logins(applied);
@@ -153,6 +154,12 @@ impl Replica {
         gateway.ask_read_indexes(|token| group.read_index(token));
     }
 
+    /// Notes the time at which entries were committed, also while apply is paused.
+    fn note_commit(&mut self, now: Now) {
+        let (commit, applied) = (self.group.raft().commit(), self.group.consensus().applied);
+        self.timing().note_commit(now.mono_us, commit, applied);
+    }
+
     /// Moves Raft's work for the shell to `output`, and applies what it has committed.
     fn take_progress(&mut self, output: &mut Output) {
         while let Some(progress) = self.group.poll() {
@@ -207,6 +214,8 @@ impl Replica {
                 let plan = is_own
                     .then(|| self.gateway.take_plan(header.sequence))
                     .flatten();
+                self.timing()
+                    .begin_batch(header.gateway, entry.id.index, plan.as_ref());
                 if self.gateway.is_in_relayed_batch() {
                     self.gateway.begin_relayed_replies(plan.as_ref());
                     return self.apply_batch(entry, None, None);
@@ -229,6 +238,9 @@ impl Replica {
         own: Option<(Plan, Option<PausedPlan>)>,
     ) {
         let (gateway, group) = (&mut self.gateway, &mut self.group);
+        gateway
+            .timing()
+            .begin_batch_slice(group.store().applied_steps());
         let (cursor, own) = match own {
             None if gateway.is_in_relayed_batch() => {
                 let mut reporter = Reporter::new(gateway);

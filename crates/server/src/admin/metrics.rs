@@ -69,6 +69,7 @@ impl Collector for SnapshotCollector {
         counters(encoder, &snapshot)?;
         cluster::encode(encoder, &snapshot)?;
         if let Some(own) = &snapshot.own {
+            traffic::encode_splits(encoder, own)?;
             archive::encode(encoder, own)?;
             shards::encode(encoder, own)?;
             if own.is_sharded() {

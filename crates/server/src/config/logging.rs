@@ -12,6 +12,7 @@ use tracing_subscriber::prelude::*;
 use tracing_subscriber::{Registry, reload};
 
 use crate::config::{Config, LogFormat, LogLevel};
+use crate::os::stderr::{self, Stderr};
 
 static FILTER: OnceLock<reload::Handle<LevelFilter, Registry>> = OnceLock::new();
 
@@ -24,7 +25,7 @@ pub(crate) fn init(config: &Config) {
         .with_target(false)
         // The report of a lost line would panic if standard error is a file on a full disk.
         .log_internal_errors(false)
-        .with_writer(std::io::stderr);
+        .with_writer(|| Stderr);
     let lines = match config.log_format {
         LogFormat::Text => lines.with_ansi(stderr_is_terminal()).boxed(),
         LogFormat::Json => lines.json().flatten_event(true).boxed(),
@@ -62,7 +63,10 @@ fn abort_on_panic() {
             thread = thread.name().unwrap_or("unnamed"),
             "internal error: {info}"
         );
-        default_hook(info);
+        // A blocked standard error must not keep the process alive.
+        if stderr::flush() {
+            default_hook(info);
+        }
         if !replica::is_panic_caught() {
             std::process::abort();
         }

@@ -180,9 +180,10 @@ impl Shared {
         }
     }
 
+    /// The first signal leaves the write to the sampler, because its handler may run on the reactor.
     fn stop(&self) {
-        self.is_stopping.store(true, Ordering::SeqCst);
-        if self.marked.load(Ordering::SeqCst) != 0 {
+        if self.is_stopping.swap(true, Ordering::SeqCst) && self.marked.load(Ordering::SeqCst) != 0
+        {
             let _ = self.write(self.marks(0));
         }
     }

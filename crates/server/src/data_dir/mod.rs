@@ -1,6 +1,8 @@
 //! The data directory's permissions, and its small files beside the log and the snapshots.
 
 pub(crate) mod crash_marker;
+pub(crate) mod free_space;
 pub(crate) mod identity;
 pub(crate) mod ownership;
 pub(crate) mod receipt;
+mod write_probe;

@@ -6,6 +6,9 @@
 //! A kill between storing the receipt and writing the reply loses that reply's elements. The file is mapped to
 //! keep that gap short. With `write(2)`, a signal at any time during the call would end the process in the gap.
 //! In a loop of only receipts and sends, 339 of 2,000 kills fell into the gap with `pwrite`, and none with a mapping.
+//!
+//! For the same reason, the reactor stores the receipt itself. A [`WriteProbe`] goes first. While that hangs,
+//! the replies and batches that need a receipt wait, and the reactor goes on.
 
 use std::fs::{self, File};
 use std::io;
@@ -14,8 +17,10 @@ use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
 use memmap2::{MmapMut, MmapOptions};
-use replica::{RECEIPT_BYTES_MAX, Replica};
+use replica::{Now, Output, RECEIPT_BYTES_MAX, Replica};
 use tracing::warn;
+
+use super::write_probe::WriteProbe;
 
 pub(crate) const NAME: &str = "RECEIPT";
 const MAGIC: &[u8; 8] = b"QUORATRC";
@@ -26,7 +31,8 @@ const ORIGIN_BYTES: usize = 80;
 const BOOT_ID_BYTES: usize = 36;
 const BOOT_ID_PATH: &str = "/proc/sys/kernel/random/boot_id";
 
-const _: () = assert!(ORIGIN_BYTES + 4 + RECEIPT_BYTES_MAX + 4 <= FILE_BYTES);
+// The last byte belongs to the probe.
+const _: () = assert!(ORIGIN_BYTES + 4 + RECEIPT_BYTES_MAX + 4 < FILE_BYTES);
 
 /// Stores a node's receipts. The default value discards them.
 #[derive(Debug, Default)]
@@ -56,6 +62,36 @@ impl Receipts {
         }
     }
 
+    /// Ends the replica's turn, and stores the receipt that its output needs.
+    pub(crate) fn drain(&mut self, replica: &mut Replica, now: Now, output: &mut Output) {
+        let may_store = match replica.turn_needs_receipt() {
+            true => self.may_store(),
+            false => self.0.as_mut().is_none_or(|it| it.probe.has_passed()),
+        };
+        replica.delay_receipt(!may_store);
+        replica.drain(now, output);
+        if !may_store || !replica.turn_needs_receipt() {
+            return;
+        }
+        if !self.may_store() {
+            // The file system froze within this turn. A link may carry a popped element.
+            output.links.clear();
+        } else if let Some(receipt) = replica.receipt_for_turn() {
+            // After a failure, this turn's batches show the next run that the old receipt is outdated.
+            let _ = self.store(receipt);
+        }
+    }
+
+    /// Returns true if another turn would store a receipt for which batches wait.
+    pub(crate) fn has_work(&mut self, replica: &Replica) -> bool {
+        replica.turn_needs_receipt() && self.0.as_mut().is_none_or(|it| !it.probe.is_overdue())
+    }
+
+    /// Returns false if [`Self::store`] would block.
+    pub(crate) fn may_store(&mut self) -> bool {
+        self.0.as_mut().is_none_or(|it| it.probe.passes())
+    }
+
     /// Replaces the receipt. If that fails, it removes the file for the rest of this run.
     ///
     /// # Errors
@@ -83,6 +119,7 @@ fn warn_of_failure(path: &Path, error: &io::Error) {
 struct ReceiptFile {
     path: PathBuf,
     file: File,
+    probe: WriteProbe,
     /// `None` if the file system cannot map files.
     map: Option<MmapMut>,
     /// The origin, then the rest of the last write.
@@ -111,6 +148,7 @@ impl ReceiptFile {
         let map = unsafe { MmapOptions::new().len(FILE_BYTES).map_mut(&file) };
         let opened = ReceiptFile {
             path: path.to_owned(),
+            probe: WriteProbe::start(file.try_clone()?, FILE_BYTES as u64 - 1)?,
             file,
             map: map.ok(),
             buffer: origin,

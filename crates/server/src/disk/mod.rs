@@ -32,8 +32,8 @@
 //! segment can lack space. The thread then reports a full disk and waits inside that write.
 //!
 //! # Damage
-//! When idle, the thread rereads the log at a limited rate. If it finds corruption the node stops,
-//! while its peers still have good copies.
+//! When idle, the thread rereads the log at a limited rate. If that or any other read finds damage,
+//! the log gives up its segments, and the replica covers them with a snapshot.
 
 mod ballast;
 mod bulk_reader;
@@ -43,6 +43,7 @@ mod read_ahead;
 mod spare;
 #[cfg(test)]
 mod tests;
+mod waits;
 mod writer;
 
 use std::io;
@@ -78,6 +79,8 @@ pub(crate) enum Completion {
     },
     /// Bytes of entries that the log still takes while the disk is short of space.
     Room(u64),
+    /// A repair of the log has begun, advanced or ended.
+    Repair(wal::RepairState),
     /// The log is unusable. Sent only with [`OnFailure::Report`].
     Failed(DiskError),
 }
@@ -164,6 +167,7 @@ struct Inbox {
     reads: Vec<ReadEntries>,
     /// Reads for the archive, which [`bulk_reader`] serves.
     bulk_reads: Vec<ReadEntries>,
+    waits: waits::Waits,
     is_thread_asleep: bool,
     /// A new scrub rate, in bytes per second.
     scrub_rate: Option<u64>,
@@ -209,6 +213,7 @@ impl Disk {
             return;
         }
         let mut inbox = lock(&self.shared.inbox);
+        inbox.waits.begin(writes);
         inbox.writes.append(writes);
         for read in reads.drain(..) {
             match archive::is_archive_read(read.request) {
@@ -244,6 +249,12 @@ impl Disk {
 
     pub(crate) fn after_sleep(&mut self) {
         self.shared.is_reactor_asleep.store(false, Ordering::SeqCst);
+    }
+
+    /// Returns the number of writes that became durable, and the microseconds that they waited for that.
+    pub(crate) fn waits(&self) -> (u64, u64) {
+        let waits = &lock(&self.shared.inbox).waits;
+        (waits.count, waits.total_us)
     }
 
     /// Returns the log's size on disk.
@@ -333,6 +344,9 @@ impl Shared {
 
     fn complete(&self, completion: Completion) {
         let is_write = matches!(completion, Completion::Persisted(_));
+        if let Completion::Persisted(write) = completion {
+            lock(&self.inbox).waits.end(write);
+        }
         lock(&self.completions).push(completion);
         if is_write && !self.awaits_writes.load(Ordering::SeqCst) {
             return;

@@ -37,6 +37,8 @@ pub(super) struct Writer {
     reads: Vec<ReadEntries>,
     /// A reused buffer.
     records: Vec<Record>,
+    /// The findings of damage that the metrics include.
+    damage_count: u64,
     spare: SpareTime,
     read_ahead: ReadAhead,
     bulk_reader: BulkReader,
@@ -76,6 +78,7 @@ impl Writer {
             writes: VecDeque::new(),
             reads: Vec::new(),
             records: Vec::new(),
+            damage_count: 0,
             read_ahead: ReadAhead::default(),
             bulk_reader: BulkReader::default(),
             spare: SpareTime::new(log.scrub_bytes_per_second, Instant::now()),
@@ -107,6 +110,7 @@ impl Writer {
 
     /// Does the most urgent task.
     fn step(&mut self, has_slept: bool) -> Result<Next, DiskError> {
+        self.poll_repair()?;
         let mut inbox = lock(&self.shared.inbox);
         let has_writes = !inbox.writes.is_empty();
         self.writes.extend(inbox.writes.drain(..));
@@ -231,12 +235,8 @@ impl Writer {
     fn read_all(&mut self) -> Result<(), DiskError> {
         let mut reads = std::mem::take(&mut self.reads);
         for read in reads.drain(..) {
-            let found = self.read_ahead.read(&self.wal, self.group, &read);
-            let records = match found {
-                // A snapshot replaced the entries after they were requested. This is not an error.
-                Err(WalError::NotHeld { .. }) => Vec::new(),
-                found => found.map_err(|source| self.wal_error(source))?,
-            };
+            let found = self.read_ahead.read(&mut self.wal, self.group, &read);
+            let records = found.map_err(|source| self.wal_error(source))?;
             let entries = records
                 .into_iter()
                 .map(storage::entry)
@@ -249,6 +249,24 @@ impl Writer {
             self.read_ahead.prepare(&self.wal, self.group, &read);
         }
         self.reads = reads;
+        Ok(())
+    }
+
+    /// Tells the reactor how a repair of the log stands.
+    fn poll_repair(&mut self) -> Result<(), DiskError> {
+        let polled = self.wal.poll_repair(self.group.0);
+        let Some(state) = polled.map_err(|source| self.wal_error(source))? else {
+            return Ok(());
+        };
+        let counted = std::mem::replace(&mut self.damage_count, state.damage_count);
+        (counted..state.damage_count).for_each(|_| self.metrics.count_damage());
+        if state.cause.is_none() {
+            self.metrics.count_repair();
+        }
+        // The repair may have started a segment.
+        self.spare.written(0);
+        self.spare.may_remove();
+        self.complete(Completion::Repair(state));
         Ok(())
     }
 
@@ -315,7 +333,7 @@ impl Writer {
     fn fail(&self, failure: DiskError) {
         error!("{failure}; this node stops: nothing more can be promised");
         match self.on_failure {
-            OnFailure::Exit => std::process::exit(crate::os::EXIT_FAILURE),
+            OnFailure::Exit => crate::os::stderr::flush_and_exit(crate::os::EXIT_FAILURE),
             OnFailure::Report => self.complete(Completion::Failed(failure)),
         }
     }

@@ -30,11 +30,15 @@ impl Clock {
 
     /// Both clocks. A wall clock before 1970 reads as 1970.
     pub(crate) fn now(&self) -> Now {
-        let passed = monotonic().saturating_sub(self.origin);
         Now {
             wall_ms: wall_ms(),
-            mono_us: u64::try_from(passed.as_micros()).unwrap_or(u64::MAX),
+            mono_us: self.mono_us(),
         }
+    }
+
+    pub(crate) fn mono_us(&self) -> u64 {
+        let passed = monotonic().saturating_sub(self.origin);
+        u64::try_from(passed.as_micros()).unwrap_or(u64::MAX)
     }
 }
 

@@ -5,6 +5,7 @@ pub(crate) mod descriptors;
 pub(crate) mod host;
 pub(crate) mod memory_warning;
 pub(crate) mod signals;
+pub(crate) mod stderr;
 pub(crate) mod supervisor;
 
 /// The exit code of a node that failed while it ran.

@@ -140,6 +140,14 @@ fn bind_one(address: SocketAddr) -> io::Result<StdListener> {
 }
 
 impl Listener {
+    /// Closes listeners. A thread closes a unix socket, because its file system may be frozen.
+    pub(crate) fn close_all(listeners: &mut Vec<Listener>) -> Option<std::thread::JoinHandle<()>> {
+        let local = listeners
+            .drain(..)
+            .find(|it| matches!(it.socket, ListenerSocket::Local(_)))?;
+        std::thread::Builder::new().spawn(move || drop(local)).ok()
+    }
+
     pub(crate) fn register(
         socket: StdListener,
         registry: &Registry,

@@ -4,17 +4,21 @@ use std::num::NonZeroUsize;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex};
 use std::thread;
+use std::time::Instant;
 
 use mio::Waker;
 use replica::{Now, Replica, SearchJob};
 use tracing::error;
+
+/// A job that has run, with its microseconds.
+type Done = (SearchJob, u64);
 
 /// The threads end when this is dropped.
 #[derive(Debug)]
 pub(crate) struct Searches {
     waker: Arc<Waker>,
     jobs: (Sender<SearchJob>, Arc<Mutex<Receiver<SearchJob>>>),
-    done: (Sender<SearchJob>, Receiver<SearchJob>),
+    done: (Sender<Done>, Receiver<Done>),
     running_count: usize,
     thread_count: usize,
     thread_count_max: usize,
@@ -36,7 +40,7 @@ impl Searches {
         }
     }
 
-    pub(super) fn start(&mut self, mut job: SearchJob) {
+    pub(super) fn start(&mut self, job: SearchJob) {
         self.running_count += 1;
         if self.thread_count < self.running_count.min(self.thread_count_max) {
             self.add_thread();
@@ -45,8 +49,7 @@ impl Searches {
         if self.thread_count > 0 {
             let _ = self.jobs.0.send(job);
         } else {
-            job.run();
-            let _ = (self.done.0.send(job), self.waker.wake());
+            let _ = (self.done.0.send(run(job)), self.waker.wake());
         }
     }
 
@@ -54,9 +57,10 @@ impl Searches {
     #[inline]
     pub(super) fn receive(&mut self, replica: &mut Replica, now: Now) {
         while self.running_count > 0
-            && let Ok(job) = self.done.1.try_recv()
+            && let Ok((job, took_us)) = self.done.1.try_recv()
         {
             self.running_count -= 1;
+            replica.timing().set_search_us(took_us);
             replica.search_job_done(now, job);
         }
     }
@@ -67,10 +71,9 @@ impl Searches {
         let started = thread::Builder::new().name("search".into()).spawn(move || {
             crate::snapshots::lower_priority();
             let next = || jobs.lock().ok()?.recv().ok();
-            while let Some(mut job) = next() {
-                job.run();
+            while let Some(job) = next() {
                 // Without the wake-up, the next tick finds the job.
-                let _ = (done.send(job), waker.wake());
+                let _ = (done.send(run(job)), waker.wake());
             }
         });
         match started {
@@ -81,4 +84,10 @@ impl Searches {
             }
         }
     }
+}
+
+fn run(mut job: SearchJob) -> Done {
+    let start = Instant::now();
+    job.run();
+    (job, start.elapsed().as_micros() as u64)
 }

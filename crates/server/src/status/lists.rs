@@ -68,6 +68,7 @@ impl Status {
                     self.feeds().into_iter().map(feed_cells).collect(),
                 )
             },
+            self.splits_list(),
             list(
                 "Slowest commands of the last 5 minutes",
                 &["Command", "Calls", "Mean", "Longest"],

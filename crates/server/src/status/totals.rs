@@ -8,6 +8,7 @@ use super::history::{Range, Sample};
 use super::journal::{Event, merged};
 use super::shards::LoanReport;
 use super::slowest::{CommandTime, slowest};
+use super::splits::Splits;
 use super::text::{duration_text, grouped, latency_text, size_text};
 use super::{NodeInfo, Status};
 use crate::config::Address;
@@ -27,6 +28,7 @@ record! {
     "outbox" outbox_count: Option<u64> = status.newest().map(|it| it.shell.outbox_count);
     "backup" pub(super) backup_seconds: Option<u64> = status.nodes().filter_map(NodeInfo::backup_seconds).max();
     "" pub(super) loans: Option<LoanReport> = status.own_loans();
+    "" pub(super) splits: Splits = Splits::sum(status.nodes().map(|it| it.shell.times.splits));
 }
 
 /// The figures of the whole cluster.

@@ -139,9 +139,8 @@ fn doctor(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder
         );
     }
     report.push_str(
-        "\nSLOWLOG GET tells which commands. A command waits for a majority's disks: look at the \
-         disks' sync times and at the network between the nodes first, then at commands that \
-         touch many or large values.\n",
+        "\nThese times include waiting. `quorate status` splits them into queue, network, sync and \
+         execution. SLOWLOG GET names the commands whose own execution was slow.\n",
     );
     text(out, report.as_bytes());
 }

@@ -7,6 +7,7 @@ use prometheus_client::metrics::MetricType;
 use replica::{Latencies, Traffic};
 
 use super::Kind;
+use crate::status::NodeInfo;
 
 /// The exported buckets, as powers of two of a microsecond: 32 µs to 8.4 s.
 const FIRST_BUCKET: usize = 5;
@@ -60,6 +61,32 @@ pub(super) fn encode(encoder: &mut DescriptorEncoder<'_>, traffic: &Traffic) -> 
         CounterUs command_seconds[command]: traffic.commands.iter().map(|(name, _, us)| (name, *us)),
         /// Error replies by code
         Counter command_errors[code]: ERROR_CODES.into_iter().chain(["other"]).zip(counts),
+    }
+    Ok(())
+}
+
+pub(super) fn encode_splits(encoder: &mut DescriptorEncoder<'_>, own: &NodeInfo) -> fmt::Result {
+    let splits = own.shell.times.splits;
+    let part = |part: usize| {
+        splits
+            .served()
+            .map(|(kind, it)| (kind, it.unwrap_or_default().means_us()[part]))
+    };
+    families! { encoder,
+        /// Mean wait of a request for other work of this node, over 10 seconds
+        GaugeUs request_queue_seconds[kind]: part(0),
+        /// Mean wait of a request for links and other nodes, over 10 seconds
+        GaugeUs request_network_seconds[kind]: part(1),
+        /// Mean wait of a request for a majority's disks, over 10 seconds
+        GaugeUs request_sync_seconds[kind]: part(2),
+        /// Mean execution of a request, over 10 seconds
+        GaugeUs request_execution_seconds[kind]: part(3),
+    }
+    if own.is_sharded() {
+        figures! { encoder,
+            /// Mean time until the relay has the reply to a request, over 10 seconds
+            GaugeUs relay_request_seconds: splits.relayed.unwrap_or_default().mean_us(),
+        }
     }
     Ok(())
 }

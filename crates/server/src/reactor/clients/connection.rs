@@ -56,6 +56,8 @@ pub(super) struct Connection {
     probe_until_us: u64,
     /// The time from which a tick tries to write.
     retry_us: u64,
+    /// True while a frozen file system holds the output back.
+    awaits_receipt: bool,
     /// True if listed in `readable`.
     pub(super) is_queued: bool,
     /// True if listed in `watched`.
@@ -100,6 +102,7 @@ impl Connection {
             probe_count: 0,
             probe_until_us: 0,
             retry_us: 0,
+            awaits_receipt: false,
             is_queued: false,
             is_watched: false,
         }
@@ -210,7 +213,13 @@ impl Connection {
         }
         let mut sent_bytes = 0;
         while socket.is_writable() {
-            if let Some(receipt) = replica.receipt_for_output(id) {
+            let needs_receipt = replica.output_needs_receipt(id);
+            self.awaits_receipt = needs_receipt && !receipts.may_store();
+            if self.awaits_receipt {
+                self.retry_us = 0;
+                break;
+            }
+            if needs_receipt && let Some(receipt) = replica.receipt_for_output(id) {
                 receipts.store(receipt)?;
             }
             let count = socket.write(replica.client_output(id))?;
@@ -319,7 +328,7 @@ impl Connection {
     /// Returns true if the connection has a deadline, or a write to retry.
     #[inline]
     pub(super) fn needs_ticks(&self) -> bool {
-        self.is_ending() || self.is_full() || self.soft_since_us.is_some()
+        self.is_ending() || self.is_full() || self.soft_since_us.is_some() || self.awaits_receipt
     }
 
     /// Returns true if either side has begun to close the connection.
