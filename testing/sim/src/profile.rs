@@ -33,6 +33,10 @@ pub enum Profile {
     Shards,
     /// One shard grows to a hundred and shrinks to forty, without faults.
     ManyShards,
+    /// Links that stay narrow and disks that stay slow.
+    Slow,
+    /// The same with two shards.
+    SlowShards,
 }
 
 impl Profile {
@@ -51,6 +55,8 @@ impl Profile {
         Profile::Archive,
         Profile::Shards,
         Profile::ManyShards,
+        Profile::Slow,
+        Profile::SlowShards,
     ];
 
     /// Its name on a command line.
@@ -69,18 +75,23 @@ impl Profile {
             Profile::Archive => "archive",
             Profile::Shards => "shards",
             Profile::ManyShards => "many-shards",
+            Profile::Slow => "slow",
+            Profile::SlowShards => "slow-shards",
         }
     }
 
     /// Returns true if its runs have several groups.
     pub fn has_shards(self) -> bool {
-        matches!(self, Profile::Shards | Profile::ManyShards)
+        matches!(
+            self,
+            Profile::Shards | Profile::ManyShards | Profile::SlowShards
+        )
     }
 
     /// Returns the default duration of a run. A second of shards holds many moves.
     pub fn duration_us(self) -> u64 {
         match self {
-            Profile::Shards => 10_000_000,
+            Profile::Shards | Profile::Slow => 10_000_000,
             _ => 120_000_000,
         }
     }
@@ -101,7 +112,7 @@ impl Profile {
             Profile::Default | Profile::Feeds | Profile::Search => !class.is_of_shards(),
             // No removal of members is known to be safe if any number of disks may be lost.
             Profile::Ruin => (!is_members && class <= F::DeadPromoted) || class.is_of_store(),
-            Profile::Calm | Profile::ManyShards => false,
+            Profile::Calm | Profile::ManyShards | Profile::Slow | Profile::SlowShards => false,
             Profile::Network => is_network || is_members || class == F::Buggify,
             Profile::Crash => is_process || is_members || class == F::Buggify,
             Profile::Disk => is_disk || is_process || class == F::Buggify,

@@ -6,6 +6,8 @@ mod documents;
 mod feeds;
 mod healing;
 mod limits;
+mod live_repair;
 mod members;
 mod searches;
 mod shards;
+mod slowness;

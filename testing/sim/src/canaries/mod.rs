@@ -265,15 +265,25 @@ where
     hunt
 }
 
-/// Returns the options of the runs for a canary. A mistake of sharding needs the profile with shards.
+/// Returns the options of the runs for a canary.
 fn template_for(canary: Canary, template: &RunOptions) -> RunOptions {
-    match canary.needs_shards() {
-        true => RunOptions {
-            profile: Profile::Shards,
-            duration_us: template.duration_us.min(Profile::Shards.duration_us()),
+    match profile_for(canary) {
+        Some(profile) => RunOptions {
+            profile,
+            duration_us: template.duration_us.min(profile.duration_us()),
             ..template.clone()
         },
-        false => template.clone(),
+        None => template.clone(),
+    }
+}
+
+/// Returns the profile that a mistake of sharding or of slowness needs.
+fn profile_for(canary: Canary) -> Option<Profile> {
+    match canary {
+        Canary::LargeTransferResent => Some(Profile::SlowShards),
+        Canary::HungDiskLeads => Some(Profile::Slow),
+        _ if matches!(canary.row(), 93 | 94) => Some(Profile::Slow),
+        _ => canary.needs_shards().then_some(Profile::Shards),
     }
 }
 

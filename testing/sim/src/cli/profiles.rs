@@ -63,6 +63,8 @@ fn summary(profile: Profile) -> &'static str {
         Profile::Search => "the faults of default, and search indexes in every run",
         Profile::Archive => "an archive whose store fails; crashes, partitions and full disks",
         Profile::Shards => "shards that come and go, while links, nodes and whole shards fail",
+        Profile::Slow => "links that stay narrow, disks that stay slow, and large values",
+        Profile::SlowShards => "the same between two shards; --duration has no effect",
         Profile::ManyShards => {
             "a hundred shards come and sixty go, under load; --duration has no effect"
         }

@@ -268,10 +268,12 @@ impl World {
             F::SlowLink => {
                 let slow_us = 20_000 + self.below(class, 200_000) as u64;
                 self.network.link(from, to).slow_us = slow_us;
+                let byte_ns = [0, 0, 2_000, 20_000][slow_us as usize % 4];
+                self.network.link(from, to).wire.byte_ns = byte_ns;
                 self.network.slowest_us = self.network.slowest_us.max(slow_us);
                 let lasts_us = self.lasts_us(class, 500_000, 5_000_000);
                 self.struck(class, &ends, || {
-                    format!("{slow_us} us more, for {lasts_us} us")
+                    format!("{slow_us} us more and {byte_ns} ns a byte, for {lasts_us} us")
                 });
                 self.undo_later(lasts_us, Undo::Speed(from, to));
             }
@@ -476,6 +478,9 @@ impl World {
     fn inject_damage(&mut self, class: FaultClass) {
         let node = self.pick_node(class);
         if !self.may_lose(node) && self.options.profile != Profile::Ruin {
+            if class == FaultClass::BitFlip {
+                self.flip_bits_everywhere();
+            }
             return;
         }
         let Some(process) = &self.nodes[node].process else {
@@ -496,7 +501,8 @@ impl World {
             .filter(|(number, _)| *number < segment)
             .count();
         let chosen = older - self.below(class, older + 1);
-        let Some((number, path)) = segments.get(chosen) else {
+        // A repair may have deleted that segment.
+        let Some((number, path)) = segments.get(chosen).filter(|it| it.0 <= segment) else {
             return;
         };
         let used = match *number == segment {
@@ -531,6 +537,7 @@ impl World {
         if self.below(class, 2) == 1 {
             self.kill(node, Crash::LoseUnsynced);
         }
+        self.scrub_later(node);
     }
 
     /// Damages a snapshot.
@@ -609,7 +616,10 @@ impl World {
         };
         match undo {
             Undo::Uncut { links, since_us } => self.uncut(&links, since_us),
-            Undo::Speed(from, to) => self.network.link(from, to).slow_us = 0,
+            Undo::Speed(from, to) => {
+                let link = self.network.link(from, to);
+                (link.slow_us, link.wire.byte_ns) = (0, 0);
+            }
             Undo::Resume(node) => self.resume(node),
             Undo::FastDisk(node) => self.nodes[node].slow_disk_us = 0,
             Undo::Room(node) => self.nodes[node].vfs.set_capacity(None),
@@ -678,6 +688,7 @@ impl World {
     /// Ends all faults. Lost disk data stays lost.
     pub(super) fn heal(&mut self) {
         self.is_healing = true;
+        self.heal_flips();
         if self.swarm.churns {
             self.start_last_machines();
         }
@@ -712,7 +723,7 @@ impl World {
 }
 
 /// The files of a node's log, by number.
-fn segment_files(vfs: &MemVfs) -> Vec<(u64, PathBuf)> {
+pub(super) fn segment_files(vfs: &MemVfs) -> Vec<(u64, PathBuf)> {
     let dir = Path::new(DATA_DIR).join("wal");
     let names = vfs.list(&dir).unwrap_or_default();
     let mut files: Vec<(u64, PathBuf)> = names

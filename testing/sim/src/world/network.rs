@@ -9,6 +9,8 @@ use std::collections::VecDeque;
 
 use replica::PeerMessage;
 
+use crate::world::bandwidth::Wire;
+
 /// How many old packets of a link are kept to be replayed.
 const OLD_PACKETS_MAX: usize = 16;
 
@@ -34,6 +36,7 @@ pub(super) struct Link {
     pub(super) clogged_until_us: u64,
     /// Added to each packet's time.
     pub(super) slow_us: u64,
+    pub(super) wire: Wire,
     /// When the last packet arrives: later ones do not overtake it.
     pub(super) last_arrival_us: u64,
     /// Earlier Raft messages, kept for replay.
@@ -147,6 +150,11 @@ impl Network {
             self.free.push(place);
         }
         packet
+    }
+
+    /// Returns the wires of all links.
+    pub(super) fn wires(&mut self) -> impl Iterator<Item = &mut Wire> {
+        self.links.iter_mut().map(|link| &mut link.wire)
     }
 
     /// Removes every cut, clog and slowness.

@@ -15,6 +15,7 @@ use wal::{DataDirError, KnownPeers, OpenError, Options, Record, Space, Wal, WalE
 use crate::tape::{Site, SiteKind, Tape};
 use crate::world::founding::Command;
 use crate::world::memory::SPARE_BYTES;
+use crate::world::repairs::Repairs;
 use crate::world::snapshots::{Opened, Snapshots};
 use crate::world::swarm::Swarm;
 use crate::world::wrong_directory::{OldDisk, WrongDirectory};
@@ -111,6 +112,8 @@ pub(super) struct Node {
     pub(super) hung_until_us: u64,
     /// Added to each disk operation.
     pub(super) slow_disk_us: u64,
+    /// Added to each sync of the log. Healing does not end it.
+    pub(super) slow_sync_us: u64,
     /// Its free memory beyond the reserve.
     pub(super) spare_bytes: u64,
     /// The process crashes after this many more outputs.
@@ -136,6 +139,7 @@ pub(super) struct Process {
     /// The run that the process announces to its peers.
     pub(super) run: PeerRun,
     pub(super) wal: Wal,
+    pub(super) repairs: Repairs,
     pub(super) snapshots: Snapshots,
     /// Writes that the disk has not started.
     pub(super) writes: VecDeque<Write>,
@@ -220,6 +224,7 @@ impl Node {
             paused_until_us: 0,
             hung_until_us: 0,
             slow_disk_us: 0,
+            slow_sync_us: 0,
             spare_bytes: SPARE_BYTES,
             crash_at_output: None,
             crash_in_snapshot: None,
@@ -316,6 +321,7 @@ impl Node {
             known_peers,
             run,
             wal,
+            repairs: Repairs::default(),
             snapshots,
             writes: VecDeque::new(),
             reads: Vec::new(),

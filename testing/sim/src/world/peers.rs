@@ -7,6 +7,7 @@ use crate::judges::Fact;
 use crate::report::{FaultClass, TraceKind};
 use crate::tape::{Site, SiteKind};
 use crate::world::World;
+use crate::world::bandwidth::frame_bytes;
 use crate::world::network::Packet;
 use crate::world::node::Down;
 use crate::world::queue::Event;
@@ -122,6 +123,7 @@ impl World {
         state.is_connected = false;
         state.epoch += 1;
         for (node, peer, reason) in [(one, other, reasons[0]), (other, one, reasons[1])] {
+            self.network.link(node, peer).wire.free_us = 0;
             let life = self.nodes[node].life;
             let (reason, wait_us) = match self.network.is_cut(peer, node) {
                 true => (Disconnect::Lost, LOST_AFTER_US),
@@ -178,6 +180,7 @@ impl World {
             self.show_sent(from, to, None, &message);
         }
         for _ in 0..copies {
+            self.occupy_link(from, to, epoch, &message);
             let at_us = self.arrival_us(from, to, is_raft, fate);
             self.show_sent(from, to, Some(at_us), &message);
             let packet = self.network.put(Packet {
@@ -189,6 +192,26 @@ impl World {
                 message: message.clone(),
             });
             self.queue.push(at_us, Event::Arrive { packet });
+        }
+    }
+
+    /// Gives a message its turn on a link, and schedules the arrivals of its parts.
+    fn occupy_link(&mut self, from: usize, to: usize, epoch: u32, message: &PeerMessage) {
+        let link = self.network.link(from, to);
+        for left_us in link.wire.carry(frame_bytes(message), self.now_us) {
+            let at_us = (left_us + self.swarm.latency_us + link.slow_us).max(link.clogged_until_us);
+            self.queue.push(at_us, Event::Bytes { from, to, epoch });
+        }
+        let delay_us = link.wire.free_us - self.now_us + link.slow_us;
+        self.network.slowest_us = self.network.slowest_us.max(delay_us);
+    }
+
+    pub(super) fn bytes_arrive(&mut self, from: usize, to: usize, epoch: u32) {
+        let is_open = self.network.pair(from, to).epoch == epoch && !self.network.is_cut(from, to);
+        if is_open && self.nodes[to].is_awake(self.now_us) {
+            self.input(to, |replica, now| {
+                replica.peer_sending(now, NodeId(from as u64 + 1))
+            });
         }
     }
 
@@ -224,8 +247,8 @@ impl World {
         }
         let (now_us, reorders) = (self.now_us, self.swarm.reorders && is_raft);
         let link = self.network.link(from, to);
-        let at_us = (now_us + travels_us + link.slow_us).max(link.clogged_until_us);
-        if is_late || reorders {
+        let at_us = (link.wire.free_us + travels_us + link.slow_us).max(link.clogged_until_us);
+        if is_late || (reorders && link.wire.free_us == now_us) {
             return at_us;
         }
         link.last_arrival_us = link.last_arrival_us.max(at_us);

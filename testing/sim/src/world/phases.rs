@@ -40,18 +40,23 @@ impl World {
         self.phase("healing");
         self.heal();
         self.demand_founders();
-        if self.options.profile == Profile::Ruin {
+        let core = if self.options.profile == Profile::Ruin {
             self.with_clients(|clients, scene| clients.settle(scene));
             self.wait_for(SETTLE_US, |_| false);
+            None
         } else {
-            self.demand_progress();
-        }
+            self.demand_progress()
+        };
         if self.failure.is_none() {
             self.judge_history();
         }
+        if let Some(core) = core.filter(|_| self.failure.is_none()) {
+            self.demand_readiness(&core);
+        }
     }
 
-    fn demand_progress(&mut self) {
+    /// Returns the nodes that have made that progress.
+    fn demand_progress(&mut self) -> Option<Vec<usize>> {
         let mut healed = self.choose_core();
         while self.swarm.churns && self.is_outgrown(&healed) {
             let again = self.choose_core();
@@ -60,21 +65,18 @@ impl World {
             }
             healed = again;
         }
-        // Ten election timeouts, and what it takes to connect, to sync and to send.
-        let patience_us = 10 * self.swarm.election_timeout_max_us() + 2_000_000;
+        let patience_us = self.election_patience_us();
         self.demand(patience_us, |world| {
             world.missing_leader(&world.members_of(&healed))
         });
         self.with_clients(|clients, scene| clients.settle(scene));
         self.demand(SETTLE_US, World::missing_answers);
         let core = match self.swarm.churns {
-            true => self.demand_order(patience_us, &healed),
-            false => Some(healed),
-        };
-        let Some(core) = core else {
-            return;
+            true => self.demand_order(patience_us, &healed)?,
+            false => healed,
         };
         self.demand_equality(patience_us, &core);
+        self.demand_repairs(&core);
         self.demand(patience_us, |world| world.missing_calm(&core));
         // A gateway's patience is at most sixteen of the longest election timeouts, or eight
         // seconds. Until its refused batches reach the log, it may still believe that a disk is
@@ -111,6 +113,13 @@ impl World {
                 self.fail(violation);
             }
         }
+        Some(core)
+    }
+
+    /// Returns the time of ten election timeouts and of three campaigns that have backed off eightfold, and what it
+    /// takes to connect, to sync and to send.
+    pub(super) fn election_patience_us(&self) -> u64 {
+        (10 + 3 * 8) * self.swarm.election_timeout_max_us() + 2_000_000
     }
 
     /// Records that these nodes have had the time to return their unsent pops.

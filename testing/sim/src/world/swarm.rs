@@ -186,6 +186,9 @@ impl Swarm {
             }
         }
         swarm.archive = ArchiveOptions::draw(profile, &mut swarm.rates, tape);
+        if profile == Profile::Slow {
+            swarm.fit_slowness();
+        }
         swarm
     }
 

@@ -16,8 +16,9 @@ use crate::judges::{Fact, Judge, Shadow, Violation, violation};
 /// Steps between checks.
 const PERIOD_STEPS: u64 = 16;
 
-/// The limit on a leader's wait for its disk, in longest election timeouts.
-const DISK_TIMEOUTS_MAX: u32 = 2;
+/// The limit on a leader's wait for its disk, in longest election timeouts. The profile `slow`
+/// checks the shorter one, which applies while other disks work.
+const DISK_TIMEOUTS_MAX: u32 = 8;
 
 #[derive(Debug, Default)]
 pub struct LeaderLimits {}
@@ -114,7 +115,7 @@ mod tests {
             uncommitted_bytes: 1_000,
             uncommitted_newest_bytes: 500,
             uncommitted_proposals: 2,
-            disk_stalled_ticks: 40,
+            disk_stalled_ticks: 160,
             log_cache_bytes: 0,
             reads_waiting: 0,
         }
@@ -143,7 +144,7 @@ mod tests {
         let alone = |status: &mut Status| {
             status.peers.clear();
             status.conf = raft::ConfState::of_voters([NodeId(1)]);
-            status.disk_stalled_ticks = 99;
+            status.disk_stalled_ticks = 999;
         };
         assert_eq!(judge(alone), Ok(()));
     }
@@ -156,8 +157,8 @@ mod tests {
             }
         });
         assert!(silent.is_err_and(|text| text.contains("hears [NodeId(1)]")));
-        let hangs = judge(|status| status.disk_stalled_ticks = 41);
-        assert!(hangs.is_err_and(|text| text.contains("hung for 41 ticks")));
+        let hangs = judge(|status| status.disk_stalled_ticks = 161);
+        assert!(hangs.is_err_and(|text| text.contains("hung for 161 ticks")));
         let greedy = judge(|status| status.uncommitted_bytes = 1_500);
         assert!(greedy.is_err_and(|text| text.contains("2 proposals of 1500 bytes")));
     }

@@ -128,7 +128,7 @@ impl World {
     }
 
     /// Starts the nodes that [`World::stop_all`] has stopped.
-    pub(super) fn start_all(&mut self) {
+    pub(in crate::world) fn start_all(&mut self) {
         for (node, place) in self.nodes.iter_mut().enumerate() {
             if place.down == Down::Frozen {
                 place.down = Down::Restarts;
@@ -151,6 +151,11 @@ impl Cluster {
         if self.options.profile == Profile::ManyShards {
             // One entry holds the roster and the map.
             (swarm.segment_bytes, swarm.snapshot_log_bytes) = (256 << 10, (1 << 20, 1 << 20));
+        }
+        if self.options.profile == Profile::SlowShards {
+            swarm.fit_slowness();
+            // Each entry then reaches each follower as an entry.
+            swarm.snapshot_log_bytes = (64 << 20, 64 << 20);
         }
         let first = first_address(self.first as u8 + 1, NodeId(1));
         swarm.shard = Some(ShardOptions {

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use crate::clients::dice::Dice;
 use crate::report::{FaultClass, TraceKind};
 use crate::tape::{Site, SiteKind};
+use crate::world::bandwidth::Wire;
 use crate::world::shards::group::Place;
 use crate::world::shards::{Cluster, Event};
 
@@ -22,9 +23,14 @@ struct Link {
     /// No message arrives before this time.
     last_arrival_us: u64,
     old: VecDeque<Vec<u8>>,
+    wire: Wire,
 }
 
 impl Links {
+    pub(super) fn wire(&mut self, from: usize, to: usize) -> &mut Wire {
+        &mut self.0.entry((from, to)).or_default().wire
+    }
+
     /// Ends all cuts. Messages that were held back still arrive late.
     pub(super) fn heal(&mut self) {
         self.0.values_mut().for_each(|link| link.cut_until_us = 0);
@@ -40,7 +46,12 @@ impl Cluster {
             Site::new(SiteKind::PacketDelay, from.group),
             self.plan.latency_us,
         );
-        let at_us = self.now_us + latency_us + self.tape.below(site, latency_us);
+        let wire = self.links.wire(from.group, to.group);
+        for left_us in wire.carry(bytes.len(), self.now_us) {
+            self.queue
+                .push(left_us + latency_us, Event::Bytes { from, to });
+        }
+        let at_us = wire.free_us + latency_us + self.tape.below(site, latency_us);
         let link = self.links.0.entry((from.group, to.group)).or_default();
         link.last_arrival_us = link.last_arrival_us.max(at_us);
         link.old.truncate(OLD_MAX - 1);
@@ -98,6 +109,15 @@ impl Cluster {
         }
         self.with_world(to.group, |world| {
             world.input(to.node, |replica, now| replica.link_message(now, bytes));
+        });
+    }
+
+    pub(super) fn bytes_arrive(&mut self, from: Place, to: Place) {
+        let address = self.groups[from.group].world.nodes[from.node]
+            .peer_addr
+            .clone();
+        self.with_world(to.group, |world| {
+            world.input(to.node, |replica, now| replica.link_sending(now, &address));
         });
     }
 

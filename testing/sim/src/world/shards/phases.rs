@@ -77,6 +77,7 @@ impl Cluster {
         if self.plan.has_searchers {
             self.insist(READER, 0, &[judges::searches::QUERY]);
         }
+        self.demand_reads_beside_stalled_node();
         let flushes = self.plan.ends_with_flush && self.plan.crossing_percent > 0;
         if !flushes {
             self.demand_service_without_first();
@@ -227,7 +228,7 @@ impl Cluster {
     }
 
     /// Describes a shard that joins or leaves, a move, a notice, or work of the balancer.
-    fn missing_rest(&self) -> Option<String> {
+    pub(super) fn missing_rest(&self) -> Option<String> {
         let roster = self.owners.state(self.first).roster();
         for (group, of) in self.groups.iter().enumerate() {
             let state = self.owners.state(group);
@@ -274,7 +275,7 @@ impl Cluster {
         connections.find_map(|it| judges::deliveries::missing(&self.records.others, it.process))
     }
 
-    fn missing_quiet(&self) -> Option<String> {
+    pub(super) fn missing_quiet(&self) -> Option<String> {
         self.listed().into_iter().find_map(|group| {
             let world = &self.groups[group].world;
             let all = world.living();
