@@ -106,7 +106,19 @@ pub fn identify(vfs: &dyn Vfs, path: &Path) -> Result<FileId, SnapshotError> {
 impl Reader {
     /// Opens a file and reads its header and head.
     pub fn open(vfs: &dyn Vfs, path: &Path) -> Result<(Meta, Reader), SnapshotError> {
-        let file = vfs.open_read(path).map_err(failed("opening", path))?;
+        Reader::of_file(vfs.open_read(path), path)
+    }
+
+    /// Like [`Reader::open`], but reads from the device and not from the page cache.
+    pub fn open_uncached(vfs: &dyn Vfs, path: &Path) -> Result<(Meta, Reader), SnapshotError> {
+        Reader::of_file(vfs.open_uncached(path), path)
+    }
+
+    fn of_file(
+        opened: io::Result<Box<dyn File>>,
+        path: &Path,
+    ) -> Result<(Meta, Reader), SnapshotError> {
+        let file = opened.map_err(failed("opening", path))?;
         let file_bytes = file.len().map_err(failed("reading", path))?;
         Reader::begin(Input::new(Origin::File(file), file_bytes, path))
     }
@@ -207,8 +219,8 @@ impl Reader {
         Ok(self.report(meta))
     }
 
-    /// Drops the bytes between `from` and the read position from the page cache, so that the next
-    /// check reads the disk.
+    /// Advises the kernel to drop the bytes between `from` and the read position from its cache. It
+    /// may keep them, so a check of the disk needs [`Reader::open_uncached`].
     pub fn forget_cached(&self, from: u64) -> Result<(), SnapshotError> {
         let len = self.input.offset.saturating_sub(from);
         let Origin::File(file) = &self.input.origin else {

@@ -34,6 +34,8 @@
 mod lossy;
 mod mem;
 mod std_vfs;
+#[cfg(target_os = "linux")]
+mod uncached;
 
 use std::ffi::OsString;
 use std::io;
@@ -62,6 +64,11 @@ pub trait Vfs: Send + Sync {
     /// Opens an existing file for reading; writing through the result fails. Offline tools use it, so
     /// that they can inspect a read-only copy of a data directory.
     fn open_read(&self, path: &Path) -> io::Result<Box<dyn File>>;
+
+    /// Like [`Vfs::open_read`], but on Linux the reads come from the device and not from the page cache.
+    fn open_uncached(&self, path: &Path) -> io::Result<Box<dyn File>> {
+        self.open_read(path)
+    }
 
     /// Atomically renames a file within its directory, replacing any file at `to`. Durable after
     /// [`Vfs::sync_dir`].

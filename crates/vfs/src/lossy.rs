@@ -79,6 +79,10 @@ impl Vfs for LossyVfs {
         Ok(self.file(path, self.inner.open_read(path)?, false))
     }
 
+    fn open_uncached(&self, path: &Path) -> io::Result<Box<dyn File>> {
+        Ok(self.file(path, self.inner.open_uncached(path)?, false))
+    }
+
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         self.inner.rename(from, to)?;
         let mut pending = guard(&self.pending);

@@ -55,6 +55,12 @@ impl Vfs for StdVfs {
         }))
     }
 
+    #[cfg(target_os = "linux")]
+    fn open_uncached(&self, path: &Path) -> io::Result<Box<dyn File>> {
+        let file = fs::File::open(path)?;
+        Ok(Box::new(crate::uncached::UncachedFile::new(file)))
+    }
+
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         fs::rename(from, to)
     }

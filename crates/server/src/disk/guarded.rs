@@ -232,6 +232,10 @@ impl Vfs for GuardedVfs {
         self.retry_on_shortage(path, OPEN_SHORTAGES, || self.0.inner.open_read(path))
     }
 
+    fn open_uncached(&self, path: &Path) -> io::Result<Box<dyn File>> {
+        self.retry_on_shortage(path, OPEN_SHORTAGES, || self.0.inner.open_uncached(path))
+    }
+
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let kept = self.pieces_kept(from);
         self.0.with_space(kept, || self.0.inner.rename(from, to))

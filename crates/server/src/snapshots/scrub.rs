@@ -100,9 +100,7 @@ impl Scrub {
         now: Instant,
     ) -> Result<Scrubbed, FileFailure> {
         let before = reader.offset();
-        let read = reader.next_block();
-        let read = read.and_then(|block| reader.forget_cached(before).map(|()| block));
-        match read {
+        match reader.next_block() {
             Err(error) => Err((path, error)),
             Ok(block) => {
                 let bytes = reader.offset() - before;
@@ -124,7 +122,7 @@ impl Scrub {
         let Some(path) = self.left.pop() else {
             return self.begin_pass(now);
         };
-        match Reader::open(self.directory.vfs().as_ref(), &path) {
+        match Reader::open_uncached(self.directory.vfs().as_ref(), &path) {
             Ok((_, reader)) => {
                 self.reader = Some((path, reader));
                 Ok(Scrubbed::default())
