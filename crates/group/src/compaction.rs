@@ -153,6 +153,13 @@ impl Compaction {
         Some(self.begun)
     }
 
+    /// Requests a snapshot, unless the delay after a failed one still lasts.
+    pub(crate) fn request_after_delay(&mut self, now: Now) {
+        if now.mono_us >= self.retry_at_us {
+            self.request();
+        }
+    }
+
     /// Returns true if a snapshot is requested or being written.
     pub fn is_running(&self) -> bool {
         self.is_wanted || self.running.is_some()

@@ -73,7 +73,8 @@ impl Output {
         self.applied.append(turn.applied);
         self.links.append(turn.links);
         self.shutdown = turn.shutdown;
-        self.fatal = group.fatal().map(str::to_owned).or(turn.fatal);
+        let fatal = group.fatal().or(group.repair_stop());
+        self.fatal = fatal.map(str::to_owned).or(turn.fatal);
     }
 
     pub(crate) fn clear(&mut self) {

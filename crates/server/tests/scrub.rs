@@ -1,14 +1,13 @@
-//! A running node detects a changed byte in its log, reports its position and stops. The others
-//! keep serving the data.
+//! A running node detects a changed byte in a closed segment, repairs its log, and counts both.
 
 use std::fs::OpenOptions;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use crate::common::{Cluster, bulk, ok, options};
-use server::{ServeError, Server};
+use crate::common::{Node, bulk, config, http_get, ok, options};
 
-const SETTINGS: [(&str, &str); 6] = [
+const SETTINGS: [(&str, &str); 7] = [
+    ("admin-bind", "127.0.0.1:0"),
     ("wal-segment-size", "128KiB"),
     ("max-entry-size", "16KiB"),
     ("max-batch-size", "16KiB"),
@@ -29,48 +28,32 @@ fn flip(path: &Path, offset: u64) {
 }
 
 #[test]
-fn a_byte_that_changed_stops_the_node_and_no_other() {
+fn a_byte_that_changed_is_repaired_and_counted() {
     let root = tempfile::tempdir().expect("a directory");
-    let mut cluster = Cluster::start(root.path(), &SETTINGS);
-    let mut client = cluster.node(0).client();
+    let config = config(root.path(), &SETTINGS);
+    let node = Node::start(&config, options());
+    let mut client = node.client();
     let value = "x".repeat(8 << 10);
     for number in 0..48 {
         let key = format!("key-{number}");
         assert_eq!(client.call(&["SET", &key, &value]), ok());
     }
-    let mut client = cluster.node(2).client();
-    assert_eq!(client.call(&["GET", "key-47"]), bulk(&value));
 
-    let wal = root.path().join("3/wal");
-    flip(&wal.join("00000000000000000002.wal"), 40_000);
-    let mut damaged = cluster.nodes[2].take().expect("it runs");
-    let error = damaged.join().expect_err("it stops by itself");
-    let ServeError::Disk(failure) = &error else {
-        panic!("another failure: {error}");
-    };
-    assert!(failure.is_damage(), "{failure}");
-    let line = error.to_string();
-    for part in [
-        wal.to_str().expect("a name"),
-        "segment 2 is damaged at offset ",
-        "start this node again",
-    ] {
-        assert!(line.contains(part), "no `{part}` in: {line}");
-    }
-    assert_eq!(line.lines().count(), 1);
+    let segment = root.path().join("wal/00000000000000000002.wal");
+    flip(&segment, 40_000);
+    let metrics = || http_get(node.admin_addr.expect("configured"), "/metrics").1;
+    harness::wait_until("the log is repaired", || {
+        assert_eq!(client.call(&["SET", "meanwhile", "served"]), ok());
+        metrics().contains("quorate_wal_repairs_total 1\n")
+    });
+    assert!(metrics().contains("quorate_wal_damage_found_total 1\n"));
+    assert!(!segment.exists());
 
-    let mut client = cluster.node(1).client();
-    assert_eq!(client.call(&["SET", "after", "two of three"]), ok());
+    node.stop().expect("it has kept running");
+    let node = Node::start(&config, options());
+    let mut client = node.client();
     for number in 0..48 {
         let key = format!("key-{number}");
         assert_eq!(client.call(&["GET", &key]), bulk(&value), "{key}");
     }
-
-    let refused = Server::start(&cluster.configs[2], options());
-    let Err(ServeError::Log(error)) = refused.map(drop) else {
-        panic!("a damaged log is used again");
-    };
-    let again = error.to_string();
-    assert!(again.contains("segment 2 is damaged at offset "), "{again}");
-    assert!(again.contains("replace the node"), "{again}");
 }

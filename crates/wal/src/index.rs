@@ -134,6 +134,15 @@ impl GroupIndex {
         self.runs.first().map(|run| run.segment)
     }
 
+    /// Returns the last held entry that begins before a segment and offset.
+    pub(crate) fn last_before(&self, end: (u64, u64)) -> Option<u64> {
+        self.runs.iter().rev().find_map(|run| {
+            let is_before = |spot: &Spot| (run.segment, u64::from(spot.offset)) < end;
+            let position = run.spots.partition_point(is_before).checked_sub(1)?;
+            Some(run.first + position as u64)
+        })
+    }
+
     /// Index, segment and offset of each entry held, in order.
     pub(crate) fn places(&self) -> impl Iterator<Item = (u64, u64, u64)> + '_ {
         self.spots_from(self.first())

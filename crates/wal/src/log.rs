@@ -13,6 +13,7 @@ use crate::format::{
     SEGMENT_HEADER_BYTES, VERSION_WITH_BASES, record_bytes,
 };
 use crate::index::{GroupIndex, Id};
+use crate::live_repair::LiveRepair;
 use crate::order::OrderCheck;
 use crate::readback::Readback;
 use crate::recovery::{self, Examination, Healing, Place, SnapshotEnd, failed};
@@ -104,6 +105,7 @@ pub struct Wal {
     pub(crate) batch: Batch,
     pub(crate) readback: Readback,
     pub(crate) scrub: Option<Cursor>,
+    pub(crate) live_repair: LiveRepair,
     /// The end of the damage that the log was opened with. Nothing before it is read again.
     pub(crate) intact_from: Option<Place>,
     pub(crate) space_wait: SpaceWait,
@@ -159,6 +161,7 @@ impl Wal {
             groups: examination.groups,
             batch: Batch::default(),
             scrub: None,
+            live_repair: LiveRepair::default(),
             intact_from: None,
             space_wait: SpaceWait::never(),
             is_latched: false,

@@ -4,8 +4,7 @@
 //! Each step verifies one bounded piece. A pass runs from the oldest needed segment to the durable
 //! end of the log, then starts over. A large record's checksum accumulates over several pieces.
 //!
-//! Closed segments are dropped from the page cache where possible, so that the check reads the
-//! disk. The active segment may come from the cache.
+//! The reads bypass the page cache. Segments that a repair has given up are skipped.
 
 use vfs::File;
 
@@ -38,7 +37,7 @@ pub struct ScrubStep {
 /// The position of the scrub.
 pub(crate) struct Cursor {
     segment: u64,
-    /// The file, unless it is the one being written.
+    /// The file, from the first read on.
     file: Option<Box<dyn File>>,
     seed: u32,
     /// The next byte to check.
@@ -75,18 +74,30 @@ impl Wal {
     /// Verifies the next piece of the durable log. `bytes_max` is clamped to between 4 and 256 KiB.
     /// The position is kept while segments come and go.
     ///
-    /// [`WalError::Damaged`] does not latch, but the caller must stop the node. Another call would
-    /// check the same position again. [`WalError::Read`] reports a failed read.
+    /// [`WalError::Damaged`] and [`WalError::Read`] do not latch. Pass them to [`Wal::begin_repair`], or
+    /// the next call checks the same position again.
     pub fn scrub_next(&mut self, bytes_max: u64) -> Result<ScrubStep, WalError> {
         self.check_latch()?;
+        if !self.is_in_use(self.writer.segment) {
+            return Ok(ScrubStep {
+                segment: self.writer.segment,
+                offset: 0,
+                bytes: 0,
+                is_pass_complete: true,
+            });
+        }
         let mut cursor = match self.scrub.take() {
             Some(cursor) if self.is_in_use(cursor.segment) => cursor,
             _ => self.first_cursor(),
         };
         let result = self.scrub_piece(&mut cursor, bytes_max);
-        if !matches!(&result, Ok(step) if step.is_pass_complete) {
-            self.scrub = Some(cursor);
+        if matches!(&result, Ok(step) if step.is_pass_complete) {
+            // A log of one segment then needs no further file descriptor.
+            let first = self.first_cursor();
+            let file = cursor.file.filter(|_| first.segment == cursor.segment);
+            cursor = Cursor { file, ..first };
         }
+        self.scrub = Some(cursor);
         result
     }
 
@@ -131,7 +142,8 @@ impl Wal {
 
     fn oldest_in_use(&self) -> u64 {
         let closed = self.segments.closed.front();
-        closed.map_or(self.writer.segment, |closed| closed.segment)
+        let oldest = closed.map_or(self.writer.segment, |closed| closed.segment);
+        oldest.max(self.live_repair.first_kept())
     }
 
     fn first_cursor(&self) -> Cursor {
@@ -186,17 +198,11 @@ impl Wal {
             source,
         };
         let mut bytes = vec![0; len as usize];
-        let file = if segment == self.writer.segment {
-            self.writer.file.as_ref()
-        } else {
-            if cursor.file.is_none() {
-                let path = self.dir.join(segment_name(segment));
-                cursor.file = Some(self.vfs.open_read(&path).map_err(failed)?);
-            }
-            let file = cursor.file.as_deref().expect("it was just opened");
-            file.forget_cached(offset, len).map_err(failed)?;
-            file
-        };
+        if cursor.file.is_none() {
+            let path = self.dir.join(segment_name(segment));
+            cursor.file = Some(self.vfs.open_uncached(&path).map_err(failed)?);
+        }
+        let file = cursor.file.as_deref().expect("it was just opened");
         let read = file.read_full_at(offset, &mut bytes).map_err(failed)?;
         if read < bytes.len() {
             let why = Why::Length;

@@ -8,6 +8,7 @@ mod format;
 mod full_disk;
 mod healing;
 mod known_peers;
+mod live_repair;
 mod model;
 mod offline;
 mod recovery_table;

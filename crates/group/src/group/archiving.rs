@@ -83,6 +83,11 @@ impl Group {
         archiving.is_some_and(|it| it.uploader.is_flushing(&self.archive_view()))
     }
 
+    /// Returns the last entry that the archive is known to have, or `None` if the archive is off.
+    pub(super) fn archive_end(&self) -> Option<LogIndex> {
+        Some(self.archiving.as_ref()?.uploader.end())
+    }
+
     pub(super) fn begin_archive_stop(&mut self) {
         if let Some(archiving) = &mut self.archiving {
             archiving.uploader.begin_stop(self.now.mono_us / 1000);

@@ -155,6 +155,11 @@ impl Group {
         };
         let cut_to = self.compaction.cut_to(&self.config, tail_bytes, needed);
         let cut_to = self.hold_for_archive(cut_to, meta.last.index);
+        self.cut_log_to(meta, cut_to);
+    }
+
+    /// Compacts the log up to an entry that the snapshot covers, even if others need it.
+    pub(super) fn cut_log_to(&mut self, meta: SnapshotMeta, cut_to: LogIndex) {
         self.compaction.note_cut(cut_to);
         self.raft.snapshot_taken(meta, cut_to);
         self.consensus.first = self.raft.status().first;
@@ -162,7 +167,7 @@ impl Group {
 
     /// Returns the index after which followers still need the log. Only those that respond or are
     /// receiving a snapshot count.
-    fn needed_by_followers(&self) -> Option<LogIndex> {
+    pub(super) fn needed_by_followers(&self) -> Option<LogIndex> {
         if !self.raft.is_leader() {
             return None;
         }

@@ -7,6 +7,7 @@ use serde_json::json;
 
 use super::writers::{Contents, Writers};
 use super::{Store, archive_field, leader_info, status};
+use crate::live_repair::{await_repairs, write_and_damage};
 
 fn await_state(cluster: &Cluster, state: &str) {
     wait_until(&format!("the archive is {state}"), || {
@@ -73,6 +74,36 @@ fn writes_go_on_while_the_store_is_slow_absent_full_and_restarted() {
     assert_eq!(store.json("verify", &[])["problems"], json!([]));
     let restored = store.restore(&[]).expect("restored");
     Contents::of(&restored.node).assert_equal(&Contents::of(cluster.node(1)));
+}
+
+#[test]
+fn a_repair_of_the_log_leaves_a_gap_only_if_the_archive_lacks_the_damaged_entry() {
+    let Some(mut store) = Store::start() else {
+        return;
+    };
+    let mut cluster = Cluster::start(&store.plan(1));
+    let first = store.await_archived(&cluster);
+    cluster.node(1).ask(&["SET", "archived-key", "1"]);
+    store.await_archived(&cluster);
+    assert!(cluster.node(1).flip_bit_in_log(b"archived-key"));
+    await_repairs(cluster.node(1), 1);
+    assert_eq!(store.await_archived(&cluster).timeline, first.timeline);
+
+    // A node that has not reached the store since its start reads no entries for it.
+    store.s3.stop();
+    cluster.node_mut(1).kill();
+    cluster.node_mut(1).start();
+    cluster.await_ready(&[1]);
+    write_and_damage(cluster.node(1), "unarchived-key");
+    await_repairs(cluster.node(1), 2);
+    store.s3.restart();
+    assert_ne!(store.await_archived(&cluster).timeline, first.timeline);
+    wait_until("the status reports the gap", || {
+        let text = status(&cluster, &[]).stdout;
+        text.contains("the archive has a gap")
+    });
+    let restored = store.restore(&[]).expect("restored");
+    assert_eq!(restored.node.ask(&["DBSIZE"]).as_integer(), Some(2));
 }
 
 #[test]

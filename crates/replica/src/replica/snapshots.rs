@@ -42,6 +42,17 @@ impl Replica {
         self.group.snapshot_lost();
     }
 
+    /// Passes on a result of [`wal::Wal::poll_repair`]. The replica covers the damage with a snapshot.
+    pub fn log_repair_changed(&mut self, now: Now, state: wal::RepairState) {
+        self.set_now(now);
+        self.group.log_repair_changed(state);
+    }
+
+    /// Returns the state that was last passed to [`log_repair_changed`](Self::log_repair_changed).
+    pub fn log_repair(&self) -> &wal::RepairState {
+        self.group.log_repair()
+    }
+
     /// Reports the start of a snapshot transfer. The log after `last` is kept until it ends, within
     /// a limit.
     pub fn snapshot_sending(&mut self, now: Now, to: NodeId, last: EntryId) {

@@ -26,6 +26,7 @@ impl Replica {
             && !self.gateway.is_relaying()
             && !self.gateway.has_savers()
             && !self.group.is_flushing_archive()
+            && !self.group.repair_needs_snapshot()
     }
 
     /// Returns true if a client of this node still waits for an answer.

@@ -18,6 +18,7 @@ pub(crate) struct DiskMetrics {
     disk_bytes: Gauge<u64, AtomicU64>,
     scrubbed: Counter,
     damage: Counter,
+    repairs: Counter,
 }
 
 impl DiskMetrics {
@@ -30,6 +31,7 @@ impl DiskMetrics {
             disk_bytes: Gauge::default(),
             scrubbed: Counter::default(),
             damage: Counter::default(),
+            repairs: Counter::default(),
         }
     }
 
@@ -45,14 +47,13 @@ impl DiskMetrics {
         self.damage.inc();
     }
 
-    #[cfg(test)]
-    pub(crate) fn scrubbed_bytes(&self) -> u64 {
-        self.scrubbed.get()
+    pub(crate) fn count_repair(&self) {
+        self.repairs.inc();
     }
 
     #[cfg(test)]
-    pub(crate) fn damage_found(&self) -> u64 {
-        self.damage.get()
+    pub(crate) fn scrubbed_bytes(&self) -> u64 {
+        self.scrubbed.get()
     }
 
     pub(crate) fn observe_sync(&self, took: Duration) {
@@ -97,8 +98,13 @@ impl DiskMetrics {
         );
         registry.register(
             "wal_damage_found",
-            "Damaged places found in the log; the node stops, or has started despite one",
+            "Damaged places found in the log; check the disk",
             self.damage.clone(),
+        );
+        registry.register(
+            "wal_repairs",
+            "Completed repairs of the log from memory",
+            self.repairs.clone(),
         );
     }
 }

@@ -21,7 +21,7 @@ impl ReadAhead {
     /// Answers a request, from memory if possible.
     pub(super) fn read(
         &mut self,
-        wal: &Wal,
+        wal: &mut Wal,
         group: GroupId,
         read: &ReadEntries,
     ) -> Result<Vec<Record>, WalError> {
@@ -29,11 +29,11 @@ impl ReadAhead {
         self.is_sequential = read.first.0 == self.next;
         let is_within = records.last().is_some_and(|last| last.index <= read.last.0);
         if !(self.is_sequential && is_within && fits(&records, read)) {
-            records = wal.read(group.0, read.first.0, read.last.0, read.bytes_max)?;
+            records = wal.read_or_repair(group.0, read.first.0, read.last.0, read.bytes_max)?;
         }
         self.next = read.first.0 + records.len() as u64;
         // Entries above the size limit are not worth holding in memory.
-        self.is_sequential &= fits(&records, read);
+        self.is_sequential &= !records.is_empty() && fits(&records, read);
         Ok(records)
     }
 
@@ -106,7 +106,7 @@ mod tests {
                 last: LogIndex(last),
                 bytes_max,
             };
-            let records = ahead.read(&wal, GroupId(1), &read).expect("entries");
+            let records = ahead.read(&mut wal, GroupId(1), &read).expect("entries");
             assert_eq!(
                 records,
                 wal.read(1, first, last, bytes_max).expect("entries")

@@ -195,11 +195,10 @@ impl SpareTime {
 
 impl Scrub {
     fn step(&mut self, wal: &mut Wal, metrics: &DiskMetrics, now: Instant) -> Result<(), WalError> {
-        let step = wal.scrub_next(SCRUB_PIECE_BYTES).inspect_err(|error| {
-            if matches!(error, WalError::Damaged(_)) {
-                metrics.count_damage();
-            }
-        })?;
+        let step = match wal.scrub_next(SCRUB_PIECE_BYTES) {
+            Ok(step) => step,
+            Err(error) => return wal.begin_repair(error),
+        };
         metrics.count_scrubbed(step.bytes);
         let nanos = u128::from(step.bytes) * 1_000_000_000 / u128::from(self.bytes_per_second);
         self.due = now + Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX));
@@ -351,20 +350,15 @@ mod tests {
     }
 
     #[test]
-    fn damage_is_counted_and_ends_the_step() {
+    fn damage_begins_a_repair() {
         let (disk, mut wal) = log(4);
         disk.flip_bit(Path::new("/wal/00000000000000000001.wal"), 5000, 1)
             .expect("the file is there");
         let metrics = DiskMetrics::new();
         let now = Instant::now();
         let mut spare = SpareTime::new(1 << 20, now);
-        let error = loop {
-            match spare.step(&mut wal, &metrics, now) {
-                Ok(_) => assert_eq!(spare.wait(now), Some(Duration::ZERO)),
-                Err(error) => break error,
-            }
-        };
-        assert!(matches!(error, WalError::Damaged(_)), "{error}");
-        assert_eq!(metrics.damage_found(), 1);
+        idle(&mut spare, &mut wal, &metrics, now);
+        let state = wal.poll_repair(1).expect("a good disk").expect("a repair");
+        assert_eq!((state.damage_count, state.last), (1, 4));
     }
 }

@@ -150,16 +150,17 @@ fn a_read_for_the_archive_is_always_answered() {
             disk.completions(&mut done);
             done.into_iter().find_map(|done| match done {
                 Completion::EntriesRead(_, entries) => {
-                    Some(Ok(Vec::from_iter(entries.iter().map(|it| it.id.index.0))))
+                    Some(Vec::from_iter(entries.iter().map(|it| it.id.index.0)))
                 }
-                Completion::Failed(failure) => Some(Err(failure.is_damage())),
+                Completion::Failed(failure) => panic!("{failure}"),
                 _ => None,
             })
         })
     };
-    assert_eq!(read(2), Ok(vec![2, 3, 4]));
-    assert_eq!(read(1), Ok(vec![]), "the log has dropped it");
+    assert_eq!(read(2), [2, 3, 4]);
+    assert_eq!(read(1), [0; 0], "the log has dropped it");
     let second = Path::new("/wal").join(wal::format::segment_name(2));
     vfs.flip_bit(&second, 1000, 0).expect("flipped");
-    assert_eq!(read(2), Err(true));
+    assert_eq!(read(2), [2]);
+    assert_eq!(read(3), [0; 0], "it is damaged");
 }
