@@ -118,6 +118,7 @@ impl World {
         }
         let full_us = archive.nodes[node].full_us;
         let may_drop = process.disk_is_low
+            || process.replica.log_repair().damage_count > 0
             || full_us.is_some_and(|full_us| self.now_us <= full_us + TURN_US_MAX)
             || self.swarm.points.contains(&Point::LogTailCut);
         let result = (archive.judge).handed(place.id, write, may_drop, &self.shadow);
@@ -160,7 +161,11 @@ impl World {
         let seen = std::mem::replace(&mut archive.nodes[node].timelines, (place.life, count));
         if count > 0 && seen != (place.life, count) {
             // The log may have been cut in this turn, up to the new timeline.
-            let base = self.shadow.node(place.id).base.index;
+            let base = match replica.log_repair().cause {
+                None => self.shadow.node(place.id).base.index,
+                // A repair cuts first, and the timeline follows from that.
+                Some(_) => raft.base().index,
+            };
             let snapshot = raft.snapshot().last.index;
             let result = archive.judge.timeline_begun(place.id, base, snapshot);
             self.report.archive.gaps += u64::from(self.judged(result) == Some(true));
