@@ -1,6 +1,6 @@
 //! Running nodes find flipped bits in their logs, and repair them from memory.
 
-use harness::{Cluster, Node, Plan, output, poll, quorate, text, wait_until};
+use harness::{Cluster, Node, Plan, Shards, output, poll, quorate, text, wait_until};
 
 pub(crate) fn await_repairs(node: &Node, count: usize) {
     wait_until("the log is repaired", || {
@@ -94,4 +94,24 @@ fn a_lone_node_stops_after_its_fourth_repair_and_has_lost_nothing() {
     cluster.node_mut(1).start();
     cluster.await_ready(&[1]);
     assert_eq!(cluster.node(1).ask(&["DBSIZE"]).as_integer(), Some(4));
+}
+
+#[test]
+fn each_shard_repairs_its_own_log() {
+    let mut shards = Shards::of(2, &Plan::of(1));
+    let keys = Vec::from_iter((0..32).map(|number| format!("key-{number}")));
+    for key in &keys {
+        shards.node((1, 1)).ask(&["SET", key, "damaged-value"]);
+    }
+    for group in &mut shards.groups {
+        assert!(group.node(1).flip_bit_in_log(b"damaged-value"));
+        await_repairs(group.node(1), 1);
+        group.node_mut(1).kill();
+        group.node_mut(1).start();
+        group.await_ready(&[1]);
+    }
+    for key in &keys {
+        let value = shards.node((1, 1)).ask(&["GET", key]);
+        assert_eq!(text(&value), "damaged-value");
+    }
 }
