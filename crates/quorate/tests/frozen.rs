@@ -63,33 +63,34 @@ fn a_relayed_pop_waits_for_its_receipt() {
     let (node, other) = (shards.node((1, 1)), shards.node((2, 1)));
     let mut direct = harness::Connection::open(other.direct_port()).expect("a direct port");
     let mut keys = (0..100).map(|it| format!("jobs{it}"));
-    let key = keys.find(|key| direct.call(&["LLEN", key]) == resp::Value::Integer(0));
+    let key = keys.find(|key| direct.ask(&["LLEN", key]).ok() == Some(resp::Value::Integer(0)));
     pop_while_frozen(node, other, &key.expect("a key of that shard"));
 }
 
 #[test]
 fn a_popped_element_waits_for_its_receipt() {
     let cluster = Cluster::start(&plan());
-    let leader = cluster.leader();
-    let (node, other) = (
-        cluster.node(cluster.others(leader)[0]),
-        cluster.node(leader),
-    );
-    assert_eq!(
-        text(&other.ask(&["CONFIG", "SET", "confirm-blocking-pops", "no"])),
-        "OK"
-    );
+    let id = cluster.others(cluster.leader())[0];
+    let (node, others) = (cluster.node(id), cluster.others(id));
+    let set_other_disks = |disk| {
+        others
+            .iter()
+            .for_each(|it| cluster.node(*it).machine().set_disk(disk))
+    };
+    node.ask(&["RPUSH", "jobs", "job"]);
+    let last_index = field(node, "raft_last_index");
+    set_other_disks(Disk::Hung);
     let mut worker = node.connect();
     worker.send(&encode(&["BLPOP", "jobs", "0"])).expect("sent");
-    wait_until("the worker waits", || field(node, "blocked_clients") == "1");
+    wait_until("the pop is in the log", || {
+        field(node, "raft_last_index") != last_index
+    });
     freeze(node);
-    other.ask(&["RPUSH", "jobs", "job"]);
+    set_other_disks(Disk::Healthy);
     wait_until("the reply waits", || {
-        // The node learns of a commit with the next entry.
-        other.ask(&["SET", "later", "1"]);
         node.log().contains("cannot store the receipt")
     });
-    assert_eq!(field(node, "blocked_clients"), "0");
+    assert_eq!(text(&node.ask(&["PING"])), "PONG");
     node.machine().set_disk(Disk::Healthy);
     assert!(
         worker

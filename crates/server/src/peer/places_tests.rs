@@ -88,6 +88,10 @@ fn what_a_peer_that_has_moved_says_counts_for_its_new_place() {
     near.set_nonblocking(true).expect("set");
     peers.accept(TcpStream::from_std(near), from, 0);
     peers.greet(0, 0, &hello(2, 1));
+    while !peers.known.complete() {
+        std::thread::yield_now();
+    }
+    peers.greet_waiting(0);
     for peer in &mut peers.peers {
         peer.reported = Reported::Disconnected(Disconnect::Reset);
     }

@@ -210,18 +210,7 @@ fn majority_disk_us(own: &NodeInfo, rows: &[Row]) -> Option<u64> {
         ))
     }));
     answers.sort_unstable();
-    // Unless more entries follow, a follower learns of a commit only when it has stored the entry.
-    let own_us = own
-        .shell
-        .times
-        .disk_us
-        .filter(|_| own.leader != Some(own.id));
-    Some(
-        answers
-            .get(own.voters.len() / 2)?
-            .1
-            .max(own_us.unwrap_or(0)),
-    )
+    Some(answers.get(own.voters.len() / 2)?.1)
 }
 
 impl Status {
