@@ -125,6 +125,7 @@ def flip(node: Node, marker: bytes) -> bytes:
         os.pwrite(file.fileno(), damaged, found[1])
         os.fsync(file)
     node.flip_count += 1
+    node.was_damaged = True
     return damaged
 
 

@@ -54,8 +54,11 @@ def signals(members: list[Node], harm: Harm) -> Iterator[str]:
     for node in members:
         if node not in up and not any(re.search(rf"\b[Nn]odes? (\d, |\d and )*{node.zone}\b", text) for text in problems):
             yield f"no problem of the status names {node}: {problems}"
-    if harm == Harm() and status.get("alarms"):
-        yield f"the status at {up[0]} has the alarms {status['alarms']}"
+    # The alarm about a disk that has damaged a file outlasts the repair.
+    explained = [f"node {node.zone} has found damaged files" for node in members if node.was_damaged]
+    alarms = [text for text in status.get("alarms", []) if not any(it in text for it in explained)]
+    if harm == Harm() and alarms:
+        yield f"the status at {up[0]} has the alarms {alarms}"
 
 
 def growth(memory: list[int], disk: list[int]) -> Iterator[str]:

@@ -138,4 +138,4 @@ def await_none(look: Callable[[], Iterable[str]], seconds: float) -> list[str]:
         is_last = time.monotonic() > deadline
         if not (found := list(look())) or is_last:
             return found
-        time.sleep(0.5)
+        time.sleep(1)

@@ -40,12 +40,14 @@ class Node:
         self.process: Process | None = None
         # The bits that were flipped since its start.
         self.flip_count = 0
+        self.was_damaged = False
 
     def __repr__(self) -> str:
         return f"node {self.shard}-{self.zone}"
 
     def start(self) -> None:
-        self.process, self.flip_count = Process([*self.machine.launcher, *self.command], self.data.with_suffix(".log")), 0
+        # Linux shares the processors among sessions. In one session, the nodes would starve together beside other work.
+        self.process, self.flip_count = Process(["setsid", *self.machine.launcher, *self.command], self.data.with_suffix(".log")), 0
 
     def kill(self) -> None:
         process, self.process = self.process, None
