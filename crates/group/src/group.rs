@@ -310,8 +310,8 @@ impl Group {
     }
 
     /// Notes that bytes of an unfinished message have come from a peer.
-    pub fn peer_sending(&mut self, peer: NodeId) {
-        self.raft.peer_sending(peer);
+    pub fn peer_sending(&mut self, peer: NodeId, message_bytes: usize) {
+        self.raft.peer_sending(peer, message_bytes);
     }
 
     /// Handles the end of a connection to a peer.
@@ -373,6 +373,7 @@ impl Group {
     /// Appends a batch that a gateway has forwarded.
     pub fn forwarded(&mut self, from: NodeId, forward: Forward) {
         self.commit_notices.note_forward(self.now.mono_us, from);
+        self.raft.peer_follows(from, forward.term);
         let header = match BatchReader::open(&forward.batch) {
             Ok((header, _)) if header.gateway == from => header,
             _ => {

@@ -3,7 +3,7 @@
 
 use crate::message::HeartbeatResponse;
 use crate::raft::{Raft, State};
-use crate::types::{NodeId, Round};
+use crate::types::{NodeId, Round, Term};
 
 /// No wait exceeds this many of the longest election timeouts.
 const TIMEOUTS_MAX: u32 = 8;
@@ -12,21 +12,24 @@ const TIMEOUTS_MAX: u32 = 8;
 const DISK_PATIENCE_TIMEOUTS: u32 = 2;
 
 impl Raft {
-    /// Reports that bytes of an unfinished message have come from `peer`. They count as contact,
-    /// because heartbeats and their responses wait behind that message.
+    /// The least size of a message whose parts count as contact. Smaller ones delay nothing, and a
+    /// node also sends them after it has stopped leading or following.
+    pub const LARGE_MESSAGE_BYTES: usize = 32 << 10;
+
+    /// Reports that a part of a message of `message_bytes` has come from `peer`. That counts as
+    /// contact if the message is large, because heartbeats and their responses wait behind it.
     ///
     /// A follower meanwhile keeps answering its leader. Those answers confirm no round.
-    pub fn peer_sending(&mut self, peer: NodeId) {
+    pub fn peer_sending(&mut self, peer: NodeId, message_bytes: usize) {
+        let is_large = message_bytes >= Raft::LARGE_MESSAGE_BYTES;
         match &mut self.state {
-            State::Leader(leader) => {
-                if let Some(progress) = leader.progress.get_mut(&peer) {
-                    progress.quiet_ticks = 0;
-                }
-            }
+            State::Leader(_) if is_large => self.peer_follows(peer, self.term),
             State::Follower(follower)
                 if follower.leader == Some(peer) && !follower.leader_reset =>
             {
-                self.election_elapsed = 0;
+                if is_large {
+                    self.election_elapsed = 0;
+                }
                 if follower.response_elapsed >= self.config.heartbeat_ticks {
                     follower.response_elapsed = 0;
                     let response = HeartbeatResponse {
@@ -40,6 +43,17 @@ impl Raft {
             _ => {}
         }
         self.check();
+    }
+
+    /// Reports that `peer` has sent a request to this node as the leader of `term`. That counts as
+    /// contact, because its responses may wait behind many such requests.
+    pub fn peer_follows(&mut self, peer: NodeId, term: Term) {
+        if let State::Leader(leader) = &mut self.state
+            && let Some(progress) = leader.progress.get_mut(&peer)
+            && term == self.term
+        {
+            progress.quiet_ticks = 0;
+        }
     }
 
     /// Lengthens the timeout of the campaign in which this node has just voted. Each failed campaign

@@ -420,6 +420,10 @@ impl Run {
         }
         self.cluster.deliveries_run = Disk::Fast;
         self.run_undisturbed(10 * 10);
+        if self.cluster.leader().is_none() {
+            // Each failed campaign may take eight timeouts.
+            self.run_undisturbed(3 * 8 * 10);
+        }
         let leader = self
             .cluster
             .leader()

@@ -122,11 +122,11 @@ impl Replica {
         self.group.peer_disconnected(peer, reason);
     }
 
-    /// Reports that bytes of an unfinished message have come from a peer. Without this call, a large message on a slow
-    /// link looks like silence.
-    pub fn peer_sending(&mut self, now: Now, peer: NodeId) {
+    /// Reports that a part of a message of `message_bytes` has come from a peer. Without this call, a large message
+    /// on a slow link looks like silence.
+    pub fn peer_sending(&mut self, now: Now, peer: NodeId, message_bytes: usize) {
         self.set_now(now);
-        self.group.peer_sending(peer);
+        self.group.peer_sending(peer, message_bytes);
     }
 
     /// Handles a peer's message. Invalid messages are dropped.

@@ -23,9 +23,11 @@ impl Replica {
     }
 
     /// Like [`peer_sending`](Self::peer_sending), for the link from a peer address.
-    pub fn link_sending(&mut self, now: Now, address: &str) {
+    pub fn link_sending(&mut self, now: Now, address: &str, message_bytes: usize) {
         self.set_now(now);
-        self.gateway.link_sending(address);
+        if message_bytes >= raft::Raft::LARGE_MESSAGE_BYTES {
+            self.gateway.link_sending(address);
+        }
     }
 
     /// Reports that the link to a peer address has broken. `is_gone` is true if the connection was refused, so that

@@ -145,6 +145,11 @@ impl FrameReader {
         Ok(Some(frame.split_off(FRAME_HEADER_BYTES)))
     }
 
+    /// Returns the announced size of the frame that [`next_body`](Self::next_body) waits for.
+    pub(super) fn unfinished_bytes(&self) -> Option<usize> {
+        Some(read_u32(self.buffer.first_chunk()?, 0) as usize)
+    }
+
     /// Bytes received that no frame has consumed.
     pub fn buffered(&self) -> usize {
         self.buffer.len()

@@ -135,8 +135,8 @@ impl Inbound {
         self.stream.received_bytes
     }
 
-    pub(super) fn is_within_frame(&self) -> bool {
-        self.stream.reader.buffered() > 0
+    pub(super) fn unfinished_bytes(&self) -> Option<usize> {
+        self.stream.reader.unfinished_bytes()
     }
 
     /// Reads one turn's input, passes messages to `deliver` and writes pending output. An error

@@ -149,12 +149,12 @@ pub(crate) enum PeerEvent {
     /// Messages to this peer are dropped until it reconnects.
     Disconnected(NodeId, Disconnect),
     Message(NodeId, PeerMessage),
-    /// Bytes of an unfinished frame have come from this peer.
-    Sending(NodeId),
+    /// A part of a frame of this size has come from this peer.
+    Sending(NodeId, usize),
     /// A message that a link has brought.
     Link(Vec<u8>),
-    /// Bytes of an unfinished frame have come on the link from this peer address.
-    LinkSending(String),
+    /// A part of a frame of this size has come on the link from this peer address.
+    LinkSending(String, usize),
     /// The link to a peer address has failed. True if the connection was refused.
     LinkBroken(String, bool),
     /// A connection on which this peer brings a snapshot.
@@ -676,8 +676,10 @@ impl Peers {
                 self.peers[place].reported.heard();
             }
         }
-        if inbound.bytes_received() > bytes_before && inbound.is_within_frame() {
-            events.extend(inbound.node().map(PeerEvent::Sending));
+        if inbound.bytes_received() > bytes_before
+            && let Some(bytes) = inbound.unfinished_bytes()
+        {
+            events.extend(inbound.node().map(|node| PeerEvent::Sending(node, bytes)));
         }
         match outcome {
             Ok(inbound::Outcome::Quiet) => {}

@@ -343,8 +343,10 @@ impl Reactor {
                     replica.peer_disconnected(now, node, reason);
                 }
                 PeerEvent::Message(node, message) => replica.peer_message(now, node, message),
-                PeerEvent::Sending(node) => replica.peer_sending(now, node),
-                PeerEvent::LinkSending(address) => replica.link_sending(now, &address),
+                PeerEvent::Sending(node, bytes) => replica.peer_sending(now, node, bytes),
+                PeerEvent::LinkSending(address, bytes) => {
+                    replica.link_sending(now, &address, bytes)
+                }
                 PeerEvent::LinkBroken(address, is_gone) => {
                     replica.link_broken(now, address, is_gone)
                 }

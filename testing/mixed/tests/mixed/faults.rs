@@ -9,8 +9,8 @@ use crate::seat::TICK_US;
 
 /// The duration of fault injection.
 pub(crate) const TROUBLE_US: u64 = 3_000_000;
-/// The time limit for recovery: about fifteen maximum election timeouts.
-const RECOVERY_MAX_US: u64 = 6_000_000;
+/// The time limit for recovery: forty maximum election timeouts. A failed campaign may take eight.
+const RECOVERY_MAX_US: u64 = 12_000_000;
 /// The interval between checks for recovery.
 const POLL_US: u64 = 5 * TICK_US;
 

@@ -300,7 +300,12 @@ impl World {
             Event::Turn { node, life } => self.end_turn(node, life),
             Event::Deadline { node, life } => self.deadline_passes(node, life),
             Event::Arrive { packet } => self.arrive(packet),
-            Event::Bytes { from, to, epoch } => self.bytes_arrive(from, to, epoch),
+            Event::Bytes {
+                from,
+                to,
+                epoch,
+                size,
+            } => self.bytes_arrive(from, to, epoch, size),
             Event::DiskStart { node, life } => self.disk_starts(node, life),
             Event::DiskEnd { node, life } => self.disk_ends(node, life),
             Event::Snapshot { node, life } => self.snapshot_step(node, life),

@@ -198,19 +198,28 @@ impl World {
     /// Gives a message its turn on a link, and schedules the arrivals of its parts.
     fn occupy_link(&mut self, from: usize, to: usize, epoch: u32, message: &PeerMessage) {
         let link = self.network.link(from, to);
-        for left_us in link.wire.carry(frame_bytes(message), self.now_us) {
+        let size = frame_bytes(message);
+        for left_us in link.wire.carry(size, self.now_us) {
             let at_us = (left_us + self.swarm.latency_us + link.slow_us).max(link.clogged_until_us);
-            self.queue.push(at_us, Event::Bytes { from, to, epoch });
+            self.queue.push(
+                at_us,
+                Event::Bytes {
+                    from,
+                    to,
+                    epoch,
+                    size,
+                },
+            );
         }
         let delay_us = link.wire.free_us - self.now_us + link.slow_us;
         self.network.slowest_us = self.network.slowest_us.max(delay_us);
     }
 
-    pub(super) fn bytes_arrive(&mut self, from: usize, to: usize, epoch: u32) {
+    pub(super) fn bytes_arrive(&mut self, from: usize, to: usize, epoch: u32, size: usize) {
         let is_open = self.network.pair(from, to).epoch == epoch && !self.network.is_cut(from, to);
         if is_open && self.nodes[to].is_awake(self.now_us) {
             self.input(to, |replica, now| {
-                replica.peer_sending(now, NodeId(from as u64 + 1))
+                replica.peer_sending(now, NodeId(from as u64 + 1), size)
             });
         }
     }

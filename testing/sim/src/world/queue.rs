@@ -21,7 +21,12 @@ pub(super) enum Event {
     /// A packet arrives. The number finds it in the network.
     Arrive { packet: u32 },
     /// Bytes of an unfinished frame arrive.
-    Bytes { from: usize, to: usize, epoch: u32 },
+    Bytes {
+        from: usize,
+        to: usize,
+        epoch: u32,
+        size: usize,
+    },
     /// A node's disk starts its pending writes.
     DiskStart { node: usize, life: u32 },
     /// A node's disk completes its current work.

@@ -4,7 +4,7 @@
 //! and a large value crosses each link about once.
 
 use raft::Term;
-use replica::{ClientId, ClientInfo};
+use replica::ClientId;
 use vfs::Crash;
 
 use crate::judges::Violation;
@@ -90,25 +90,7 @@ impl World {
         carried.max().unwrap_or(0)
     }
 
-    /// Sends a request that the history does not record. Its reply stays in the session.
-    pub(super) fn ask_aside(&mut self, node: usize, args: &[&str]) -> Option<ClientId> {
-        let bulks = args.iter().map(|it| format!("${}\r\n{it}\r\n", it.len()));
-        let request = format!("*{}\r\n{}", args.len(), String::from_iter(bulks));
-        let mut session = None;
-        self.input(node, |replica, now| {
-            let info = ClientInfo {
-                peer_addr: "127.0.0.1:19999".to_owned(),
-                ..ClientInfo::default()
-            };
-            session = replica.client_connected(now, info);
-            if let Some(session) = session {
-                replica.client_received(now, session, request.as_bytes());
-            }
-        });
-        session
-    }
-
-    /// Describes the reply to such a request, unless it has come and is no error.
+    /// Describes the reply to a [visit](World::visit), unless it has come and is no error.
     pub(super) fn missing_result(&self, node: usize, session: Option<ClientId>) -> Option<String> {
         let both = self.nodes[node].process.as_ref().zip(session);
         let reply = both.map_or(&[][..], |(it, session)| it.replica.client_output(session));
@@ -176,7 +158,7 @@ impl World {
         self.phase("the leader's disk hangs");
         let patience_us = 3 * self.swarm.election_timeout_max_us() + 8 * LASTING_SYNC_US;
         self.nodes[leader].hung_until_us = self.now_us + 2 * patience_us;
-        self.ask_aside(leader, &["SET", "large", "small"]);
+        self.visit(leader, &["SET", "large", "small"]);
         self.wait_for(patience_us, |world| world.office() != office);
         if self.office() == office {
             self.fail(no_progress(format!("n{} leads on a hung disk", leader + 1)));
@@ -184,7 +166,7 @@ impl World {
     }
 
     fn demand_result(&mut self, node: usize, args: &[&str]) {
-        let session = self.ask_aside(node, args);
+        let session = self.visit(node, args);
         self.demand(self.election_patience_us(), |it| {
             it.missing_result(node, session)
         });

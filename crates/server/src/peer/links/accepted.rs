@@ -6,11 +6,11 @@ use std::net::SocketAddr;
 use tracing::{debug, warn};
 
 use crate::net::tokens::Source;
-use crate::peer::PeerContext;
 use crate::peer::codec::{self, Greeting};
 use crate::peer::frame::{FrameError, begin_frame, finish_frame};
 use crate::peer::handshake::{Hello, judge_protocol};
 use crate::peer::stream::{Fill, Stream, invalid_data};
+use crate::peer::{PeerContext, PeerEvent};
 
 use super::{IDLE_US, greeting};
 
@@ -85,9 +85,10 @@ impl Accepted {
         Ok(fill == Fill::More)
     }
 
-    /// Returns the dialler's peer address if this turn has brought a part of a frame.
-    pub(super) fn unfinished_sender(&self, now_us: u64) -> Option<String> {
-        (self.heard_us == now_us && self.stream.reader.buffered() > 0).then(|| self.address.clone())
+    /// Returns an event if this turn has brought a part of a frame.
+    pub(super) fn sending(&self, now_us: u64) -> Option<PeerEvent> {
+        let bytes = self.stream.reader.unfinished_bytes()?;
+        (self.heard_us == now_us).then(|| PeerEvent::LinkSending(self.address.clone(), bytes))
     }
 
     /// Sends a receipt if one is due. Returns false if the link has ended.

@@ -237,7 +237,7 @@ impl ShardLinks {
                 };
                 match link.drive(now_us, bytes_max, scratch, &mut deliver) {
                     Ok(has_more) => {
-                        events.extend(link.unfinished_sender(now_us).map(PeerEvent::LinkSending));
+                        events.extend(link.sending(now_us));
                         has_more
                     }
                     Err(error) => {

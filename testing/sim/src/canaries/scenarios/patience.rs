@@ -60,7 +60,7 @@ pub(super) fn repeated_answers_confirm_a_stale_read() {
     let mut group = Group::led(&[]);
     for id in [2, 3, 4] {
         group.with(id, Raft::tick);
-        group.with(id, |raft| raft.peer_sending(NodeId(1)));
+        group.with(id, |raft| raft.peer_sending(NodeId(1), 1 << 20));
     }
     let delayed = std::mem::take(&mut group.network);
     assert_eq!(delayed.len(), 3);
@@ -118,6 +118,22 @@ fn elected_term(sync_ticks: [u32; 2]) -> Option<Term> {
         }
     }
     None
+}
+
+/// A former leader keeps sending small messages, which may arrive in parts too.
+#[test]
+fn only_the_parts_of_large_messages_are_contact() {
+    for (bytes, is_contact) in [(2_000, false), (1 << 20, true)] {
+        let mut group = Group::led(&[]);
+        for _ in 0..TIMEOUT_TICKS {
+            for (id, peer) in [(1, 2), (1, 3), (2, 1)] {
+                group.with(id, |raft| raft.peer_sending(NodeId(peer), bytes));
+                group.with(id, Raft::tick);
+            }
+        }
+        let has_leader = [1, 2].map(|id| group.nodes[&NodeId(id)].leader().is_some());
+        assert_eq!(has_leader, [is_contact; 2]);
+    }
 }
 
 #[test]

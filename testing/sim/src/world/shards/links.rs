@@ -47,9 +47,10 @@ impl Cluster {
             self.plan.latency_us,
         );
         let wire = self.links.wire(from.group, to.group);
-        for left_us in wire.carry(bytes.len(), self.now_us) {
+        let size = bytes.len();
+        for left_us in wire.carry(size, self.now_us) {
             self.queue
-                .push(left_us + latency_us, Event::Bytes { from, to });
+                .push(left_us + latency_us, Event::Bytes { from, to, size });
         }
         let at_us = wire.free_us + latency_us + self.tape.below(site, latency_us);
         let link = self.links.0.entry((from.group, to.group)).or_default();
@@ -112,12 +113,14 @@ impl Cluster {
         });
     }
 
-    pub(super) fn bytes_arrive(&mut self, from: Place, to: Place) {
+    pub(super) fn bytes_arrive(&mut self, from: Place, to: Place, size: usize) {
         let address = self.groups[from.group].world.nodes[from.node]
             .peer_addr
             .clone();
         self.with_world(to.group, |world| {
-            world.input(to.node, |replica, now| replica.link_sending(now, &address));
+            world.input(to.node, |replica, now| {
+                replica.link_sending(now, &address, size)
+            });
         });
     }
 

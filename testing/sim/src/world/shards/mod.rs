@@ -91,6 +91,7 @@ enum Event {
     Bytes {
         from: Place,
         to: Place,
+        size: usize,
     },
     /// A client acts, if it is idle.
     Act {
@@ -202,7 +203,7 @@ impl Cluster {
     fn handle(&mut self, event: Event) {
         match event {
             Event::Message { from, to, bytes } => self.deliver(from, to, bytes),
-            Event::Bytes { from, to } => self.bytes_arrive(from, to),
+            Event::Bytes { from, to, size } => self.bytes_arrive(from, to, size),
             Event::Act { client } => self.act(client),
             Event::Aim { tag } => self.aim(tag),
             Event::Borrow { tag, letter } => self.borrow(tag, letter),

@@ -99,7 +99,7 @@ impl Cluster {
     /// Asks a node of the first shard.
     fn demand_result(&mut self, node: usize, args: &[&str]) {
         let mut session = None;
-        self.with_world(0, |world| session = world.ask_aside(node, args));
+        self.with_world(0, |world| session = world.visit(node, args));
         self.demand(|it| it.groups[0].world.missing_result(node, session));
     }
 }
