@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from bed import Disk
 from clients import Client
-from nodes import Failure, wait_until
+from nodes import Failure, request, wait_until
 from zones import REQUEST_TIMEOUT_SECONDS, Node, Zones, leader_among
 
 LARGE_BYTES = 4_000_000
@@ -76,9 +76,11 @@ class Scene:
     def elect_on_slow_disks(self) -> None:
         # This election takes longer than a request may wait.
         self.harm.is_outage = True
+        key = self.own_key()
         self.slow_disks(self.members, 700)
         self.kill(self.leader)
-        leader_among(self.followers)
+        wait_until("a write at each follower", lambda: {request(node.port, "SET", key, "1", seconds=30) for node in self.followers},
+                   lambda replies: replies == {"+OK"}, seconds=30)
 
     def send_large_value(self) -> None:
         client, value = Client(self.leader), os.urandom(LARGE_BYTES)
