@@ -19,7 +19,7 @@ fn await_log(cluster: &Cluster, id: usize, part: &str) {
 
 #[test]
 fn hung_disks_count_as_failures() {
-    let cluster = Cluster::start(&Plan::of(3).on_bed().set("request-timeout", "3s"));
+    let cluster = Cluster::start(&Plan::of(3).on_bed());
     let leader = cluster.leader();
     let followers = cluster.others(leader);
     for (&id, verdict) in followers
@@ -27,7 +27,7 @@ fn hung_disks_count_as_failures() {
         .zip([("none may fail", 0), ("nothing commits", 1)])
     {
         cluster.node(id).machine().set_disk(Disk::Hung);
-        cluster.node(leader).connect().call(&["INCR", "count"]);
+        cluster.node(leader).ask(&["INCR", "count"]);
         let problem = format!("the disk of node {id} hangs");
         await_log(&cluster, id, &problem);
         await_status(&cluster, &problem);

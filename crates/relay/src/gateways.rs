@@ -59,6 +59,8 @@ pub(crate) struct Ended {
     pub(crate) id: u64,
     /// True if none of its unanswered requests has run, or will run.
     pub(crate) is_clean: bool,
+    /// False if its node has never answered.
+    pub(crate) was_open: bool,
 }
 
 #[derive(Debug)]
@@ -271,7 +273,11 @@ impl Gateways {
         self.avoided
             .extend(outbound.map(|it| (it.address, now_us + AVOIDED_US)));
         self.chosen.clear();
-        Ended { id, is_clean }
+        Ended {
+            id,
+            is_clean,
+            was_open: !is_clean,
+        }
     }
 
     /// Ends the channels that are silent or unused, and returns the first kind.

@@ -342,8 +342,14 @@ impl<K: Copy + Ord> Relay<K> {
         for (connection, frame) in channel::frames(&frames) {
             let frame = match frame {
                 Frame::Control(Control::Bye) => {
-                    self.shared.gateways.end(id, place.now_us);
-                    return self.end_channel(Ended { id, is_clean: true }, place.now_us);
+                    let ended = self.shared.gateways.end(id, place.now_us);
+                    return self.end_channel(
+                        Ended {
+                            is_clean: true,
+                            ..ended
+                        },
+                        place.now_us,
+                    );
                 }
                 Frame::Control(Control::Offer(offer)) => {
                     self.take_offer(id, offer);
@@ -365,7 +371,7 @@ impl<K: Copy + Ord> Relay<K> {
             match frame {
                 Frame::Data(bytes) => client.receive(shared, place, connection, bytes),
                 Frame::Control(Control::Closed { is_clean }) => {
-                    client.lose(shared, place.now_us, connection, is_clean);
+                    client.lose(shared, Some(place.now_us), connection, is_clean);
                 }
                 Frame::Control(Control::Ask) => {
                     if let Some(outbound) = shared.gateways.get(id) {
@@ -503,7 +509,7 @@ impl<K: Copy + Ord> Relay<K> {
                     && let Some(shard) = client.shard_of_reads(id)
                     && self.shared.gateways.has_fit_choice(place, shard)
                 {
-                    client.lose(&mut self.shared, place.now_us, id, false);
+                    client.lose(&mut self.shared, Some(place.now_us), id, false);
                     self.touched.insert(key);
                 }
             }
@@ -563,7 +569,12 @@ impl<K: Copy + Ord> Relay<K> {
     fn end_channel(&mut self, ended: Ended, now_us: u64) {
         for (id, key) in self.connections_of(ended.id) {
             if let Some(client) = self.clients.get_mut(&key) {
-                client.lose(&mut self.shared, now_us, id, ended.is_clean);
+                client.lose(
+                    &mut self.shared,
+                    ended.was_open.then_some(now_us),
+                    id,
+                    ended.is_clean,
+                );
                 self.touched.insert(key);
             }
         }

@@ -48,7 +48,7 @@ fn no_answer_sends_clients_to_a_node_whose_disk_hangs() {
     assert_eq!(ready(&mut world, ids), [true, true, false]);
     assert_eq!(ids.map(|id| is_offered(&mut world, id)), [[false; 2]; 3]);
     assert!(ask(&mut world, hung, "CLUSTER INFO").contains("cluster_state:fail"));
-    let refusal = ask(&mut world, leader, &format!("QUORATE REMOVE {other} FORCE"));
+    let refusal = ask(&mut world, leader, &format!("QUORATE DEMOTE {other} FORCE"));
     assert!(refusal.contains("the quorum would be lost"), "{refusal}");
 
     world.node(hung).disk_stalled = false;

@@ -21,8 +21,8 @@ use super::Group;
 /// The gateway numbers its own reads from 1.
 const PROBE_TOKEN: ReadToken = ReadToken(0);
 
-/// The pause between two probes, in election timeouts.
-const PAUSE_TIMEOUTS: u64 = 2;
+/// The time between the starts of two probes, unless the first takes longer.
+const PROBE_INTERVAL_US: u64 = 250_000;
 
 /// However short `request-timeout` is, a node stays ready for this many election timeouts.
 const PATIENCE_TIMEOUTS_MIN: u64 = 10;
@@ -209,10 +209,10 @@ impl Group {
     }
 
     fn end_probe(&mut self) {
-        let (now_us, pause_us) = (self.now.mono_us, self.probe_pause_us());
+        let now_us = self.now.mono_us;
         let took_us = self.health.delay.end(now_us);
         // After a slow probe, the next one shows at once whether the fault has ended.
-        let until_us = now_us + pause_us.saturating_sub(took_us);
+        let until_us = now_us + PROBE_INTERVAL_US.saturating_sub(took_us);
         self.health.probe = Probe::Resting { until_us };
         self.health.has_served = true;
         self.announce_readiness();
@@ -224,10 +224,6 @@ impl Group {
         if std::mem::replace(&mut self.health.is_withdrawn, is_withdrawn) != is_withdrawn {
             self.tell_disk();
         }
-    }
-
-    fn probe_pause_us(&self) -> u64 {
-        PAUSE_TIMEOUTS * self.config.election_timeout_ms * 1_000
     }
 
     fn disk_stall_us(&self) -> u64 {

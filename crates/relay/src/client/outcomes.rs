@@ -258,11 +258,19 @@ impl<K: Copy + Ord> Client<K> {
     }
 
     /// Takes the end of a connection. If it `is_clean`, none of its unanswered requests has run.
-    pub(crate) fn lose(&mut self, shared: &mut Shared<K>, now_us: u64, id: u64, is_clean: bool) {
+    /// `open_until_us` is `None` if it never reached its node, so that no blocking command has waited there.
+    pub(crate) fn lose(
+        &mut self,
+        shared: &mut Shared<K>,
+        open_until_us: Option<u64>,
+        id: u64,
+        is_clean: bool,
+    ) {
         let Some(connection) = self.connections.iter_mut().find(|it| it.id == id) else {
             return;
         };
-        let (shard, waited_us) = (connection.shard, now_us - connection.sent_us);
+        let shard = connection.shard;
+        let waited_us = open_until_us.map_or(0, |it| it - connection.sent_us);
         let sent = connection.sent.drain(..);
         let sent = sent.map(|(number, part)| ((number - self.first_job) as usize, part));
         let sent: Vec<(usize, usize)> = sent.collect();

@@ -41,6 +41,8 @@ pub(super) struct Link {
     pub(super) leads: bool,
     /// The last time at which any node answered.
     pub(super) heard_us: u64,
+    /// The last time at which a fit one did.
+    pub(super) served_us: u64,
     /// The nodes that were left since the last progress.
     pub(super) stuck_count: u32,
     /// The addresses of the nodes that lack reports, and the time at which the first said so.
@@ -157,6 +159,7 @@ impl<K: Copy + Ord> Lane<K> {
             let is_excused = link.leads && terms.leader.is_some() && travel_us > DOUBT_US;
             if outbound.is_fit() || is_excused {
                 intake.fit_us = now_us;
+                link.served_us = link.served_us.max(now_us - silent_us);
             }
         }
         let moved_bytes = outbound.channel.moved_bytes();

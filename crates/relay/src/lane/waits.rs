@@ -115,14 +115,18 @@ impl<K: Copy + Ord> Lane<K> {
         }
     }
 
-    /// Fails the waits whose end no report has confirmed within the timeout of a request.
+    /// Fails the waits whose end no report has confirmed within the timeout of a request. Fails all of them if
+    /// no fit node has answered for twice that time, because their clients may reach the shard through another relay.
     pub(super) fn expire_waits(&mut self, place: &Place<'_>, out: &mut Outcomes<K>) {
         // Only a lane without news can have such waits.
-        if place.now_us < self.progress_us.max(self.working_us) + place.timeout_us {
+        let news_us = self.progress_us.max(self.working_us);
+        if place.now_us < news_us + place.timeout_us {
             return;
         }
+        let is_cut_off = place.now_us >= news_us.max(self.link.served_us) + 2 * place.timeout_us;
         let is_late = |until_us: u64| until_us.saturating_add(place.timeout_us) <= place.now_us;
-        let late = (self.waits.iter()).filter(|(_, it)| it.until_us.is_some_and(is_late));
+        let late =
+            (self.waits.iter()).filter(|(_, it)| is_cut_off || it.until_us.is_some_and(is_late));
         for wait in Vec::from_iter(late.map(|(wait, _)| *wait)) {
             let waited_ms = place.timeout_us / 1_000;
             let answer = Answer::Failed(Failure::Unconfirmed { waited_ms });
