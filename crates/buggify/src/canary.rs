@@ -397,12 +397,76 @@ canaries! {
     QueryOvertakesChanges = 92;
     /// A search index keeps a key that has expired.
     ExpiredDocumentFound = 92;
+    /// A follower takes a large frame that is still arriving for silence.
+    PartialFrameIsSilence = 93;
+    /// A follower does not answer its leader while a large frame arrives.
+    FollowerSilentDuringFrame = 93;
+    /// A repeated heartbeat response confirms a new round.
+    RepeatConfirmsRound = 93;
+    /// A leader resends entries that are still on their way.
+    LargeAppendResent = 93;
+    /// A gateway resends a batch that is still on its way.
+    LargeForwardResent = 93;
+    /// A leader takes a large batch that is still arriving for silence.
+    ForwardingFollowerIsSilent = 93;
+    /// The parts of a small message count as contact, so a former leader blocks elections.
+    SmallFrameIsContact = 93;
+    /// A failed campaign does not lengthen the timeout.
+    CampaignsNeverBackOff = 94;
+    /// A failed pre-vote lengthens the timeout.
+    PreVotesBackOff = 94;
+    /// The timeout stays long after a leader is heard.
+    BackOffNeverEnds = 94;
+    /// A leader steps down because all disks are slow.
+    SlowDiskDeposesLeader = 94;
+    /// A node cuts its log at the damage, and votes.
+    RepairCutsLog = 95;
+    /// A repair drops the entries that follow the snapshot.
+    RepairDropsMatchingTail = 95;
+    /// A repair takes a snapshot that does not cover the damage.
+    RepairTakesShortSnapshot = 95;
+    /// A repair keeps entries that contradict the snapshot.
+    RepairKeepsOtherTail = 95;
+    /// A node repairs a log whose vote or end is unknown.
+    RepairGuessesVote = 95;
+    /// A running node deletes damaged segments before a snapshot covers them.
+    RepairCutsBeforeSnapshot = 95;
+    /// A running node keeps a damaged segment after its repair.
+    RepairKeepsDamagedSegment = 95;
+    /// A repair waits without end for followers or an archive that want the damaged entries.
+    RepairWaitsForFollowers = 95;
+    /// A node goes on although it can never apply a damaged entry.
+    RepairAwaitsUnreadableEntry = 95;
+    /// A repair takes no snapshot until the whole log is applied, although a follower needs one first.
+    RepairAwaitsCommit = 95;
+    /// A node stops while only its memory has the damaged entries.
+    StopInterruptsRepair = 95;
+    /// A node goes on however often its log is damaged.
+    RepairsWithoutLimit = 95;
+    /// A node stays ready although it cannot apply its read index.
+    ReadyWithoutProgress = 96;
+    /// A node stays ready although nothing commits.
+    ReadyWithoutCommits = 96;
+    /// A node is unready as soon as it knows no leader.
+    ElectionEndsReadiness = 96;
+    /// A voter counts although its disk hangs.
+    HungVoterCounts = 96;
+    /// A node that stays cut off keeps its subscribers and waiting clients.
+    CutOffNodeKeepsWaiters = 96;
+    /// The relay leaves its reads at a node that makes no progress.
+    RelayStaysAtStalledNode = 97;
+    /// A large message between shards is resent while it is on its way.
+    LargeTransferResent = 97;
+    /// A channel resends all unacknowledged bytes without a probe.
+    ChannelResendsWindow = 97;
+    /// A lane leaves a node that is still replicating its large batch.
+    LaneLeavesLargeBatch = 97;
 }
 
 impl Canary {
     /// Returns true if it shows only in a cluster with several shards.
     pub fn needs_shards(self) -> bool {
-        (83..=91).contains(&self.row())
+        matches!(self.row(), 83..=91 | 97)
     }
 }
 

@@ -280,7 +280,9 @@ fn template_for(canary: Canary, template: &RunOptions) -> RunOptions {
 /// Returns the profile that a mistake of sharding or of slowness needs.
 fn profile_for(canary: Canary) -> Option<Profile> {
     match canary {
-        Canary::LargeTransferResent => Some(Profile::SlowShards),
+        Canary::LargeTransferResent
+        | Canary::ChannelResendsWindow
+        | Canary::LaneLeavesLargeBatch => Some(Profile::SlowShards),
         Canary::HungDiskLeads => Some(Profile::Slow),
         _ if matches!(canary.row(), 93 | 94) => Some(Profile::Slow),
         _ => canary.needs_shards().then_some(Profile::Shards),

@@ -18,6 +18,7 @@ use crate::canaries::{Hunt, Sought};
 ///   others soon commit and compact past its log.
 /// - `RepeatConfirmsRound` needs the same delay as `LateAnswerConfirmsRound`.
 /// - `PreVotesBackOff` and `BackOffNeverEnds` only prolong a failed campaign, within the bounds of liveness.
+/// - The other four change only when a repair from memory begins, or when its node stops.
 pub const WITHOUT_WORLD: &[Canary] = &[
     Canary::RepeatConfirmsRound,
     Canary::PreVotesBackOff,
@@ -26,6 +27,10 @@ pub const WITHOUT_WORLD: &[Canary] = &[
     Canary::LateAnswerConfirmsRound,
     Canary::InstallKeepsConflictingLog,
     Canary::BaseKeepsOtherTail,
+    Canary::RepairAwaitsUnreadableEntry,
+    Canary::RepairAwaitsCommit,
+    Canary::StopInterruptsRepair,
+    Canary::RepairsWithoutLimit,
 ];
 
 /// Canaries that need too many seeds for the quick form. It still runs their scenarios.
@@ -44,6 +49,7 @@ pub const SLOW: &[Canary] = &[
     Canary::RepairKeepsOtherTail,
     Canary::RepairGuessesVote,
     Canary::RefusalOvertakesReplies,
+    Canary::SmallFrameIsContact,
 ];
 
 /// Formats the result of one start.

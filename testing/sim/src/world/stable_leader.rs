@@ -51,7 +51,7 @@ impl World {
     }
 
     /// Returns the leader, its term and one follower, or `None` if a property broke.
-    fn current_leader(&self, core: &[usize]) -> Option<(NodeId, Term, usize)> {
+    pub(super) fn current_leader(&self, core: &[usize]) -> Option<(NodeId, Term, usize)> {
         let view = self.views(core).ok()?[0];
         let leader = view.leader.filter(|_| self.failure.is_none())?;
         let (_, conf) = self.shadow.conf_committed();
@@ -83,7 +83,7 @@ impl World {
     }
 
     /// Cuts all links of a node, or restores them.
-    fn cut_off(&mut self, node: usize, cut: bool) {
+    pub(super) fn cut_off(&mut self, node: usize, cut: bool) {
         for peer in (0..self.nodes.len()).filter(|&peer| peer != node) {
             for (from, to) in [(node, peer), (peer, node)] {
                 self.network.link(from, to).cuts = u32::from(cut);

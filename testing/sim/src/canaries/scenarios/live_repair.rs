@@ -5,19 +5,19 @@ use raft::{ClusterId, NodeId, Recovered};
 use replica::{Config, Now, Output, Replica};
 use wal::RepairState;
 
-pub fn unreadable_entry_is_awaited_for_ever() {
+pub(super) fn unreadable_entry_is_awaited_for_ever() {
     assert_eq!(Lone::cannot_read(1).stop, None);
 }
 
-pub fn stalled_node_takes_no_snapshot() {
+pub(super) fn stalled_node_takes_no_snapshot() {
     assert!(!Lone::needs(1).has_snapshot_begun);
 }
 
-pub fn node_stops_before_its_snapshot() {
+pub(super) fn node_stops_before_its_snapshot() {
     assert!(Lone::needs(0).may_stop());
 }
 
-pub fn fourth_repair_is_ignored() {
+pub(super) fn fourth_repair_is_ignored() {
     assert_eq!(Lone::repairs_every(1).stop, None);
 }
 

@@ -5,7 +5,7 @@
 mod cover;
 mod divergence;
 mod group;
-pub mod live_repair;
+mod live_repair;
 mod log;
 mod patience;
 mod rare_orders;
@@ -74,6 +74,10 @@ pub const ALL: &[Scenario] = scenarios! {
     PreVotesBackOff: patience::first_campaign_after_a_cut_waits_long;
     BackOffNeverEnds: patience::campaign_after_good_elections_waits_long;
     RepeatConfirmsRound: patience::repeated_answers_confirm_a_stale_read;
+    RepairAwaitsUnreadableEntry: live_repair::unreadable_entry_is_awaited_for_ever;
+    RepairAwaitsCommit: live_repair::stalled_node_takes_no_snapshot;
+    StopInterruptsRepair: live_repair::node_stops_before_its_snapshot;
+    RepairsWithoutLimit: live_repair::fourth_repair_is_ignored;
     EffectsSkipped: divergence::replicas_detect_it;
     DifferenceUnseen: divergence::only_the_judge_detects_it;
 };

@@ -27,7 +27,11 @@ impl NoLeaks {
 /// Describes any work still pending on a node. It must drain once the cluster is whole and idle: a
 /// gateway resends a batch after its timeout, even if the client is long gone.
 pub fn left_over(replica: &Replica, shadow: &Shadow) -> Option<String> {
-    let status = replica.raft().status();
+    let mut status = replica.raft().status();
+    // Probes go on for ever. One that got stuck would make its node unready.
+    status.reads_waiting = status
+        .reads_waiting
+        .saturating_sub(replica.group().is_probing().into());
     // The dropped waits of a member that is down stay until it returns or is removed. Those of a relay
     // that has restarted or stopped stay for a quarter of an hour.
     let may_stay = |node: NodeId| {
