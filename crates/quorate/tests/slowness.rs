@@ -139,3 +139,25 @@ fn slow_disks_keep_their_leader_and_elect_the_next() {
     let next = cluster.leader_among(&others);
     assert_eq!(text(&cluster.node(next).ask(&["GET", "key"])), "value");
 }
+
+#[test]
+fn a_transfer_allows_for_slow_disks() {
+    let cluster = Cluster::start(&Plan::of(3).on_bed().set("request-timeout", "20s"));
+    await_equal(&cluster);
+    let leader = cluster.leader();
+    for node in &cluster.nodes {
+        node.machine()
+            .set_disk(Disk::Slow(Duration::from_millis(1_000)));
+    }
+    for _ in 0..2 {
+        assert_eq!(
+            text(&cluster.node(leader).ask(&["SET", "key", "value"])),
+            "OK"
+        );
+    }
+    let target = cluster.others(leader)[0];
+    let reply = cluster
+        .node(leader)
+        .ask(&["QUORATE", "TRANSFER", &target.to_string()]);
+    assert_eq!((text(&reply).as_str(), cluster.leader()), ("OK", target));
+}

@@ -11,6 +11,9 @@ const TIMEOUTS_MAX: u32 = 8;
 /// The number of longest election timeouts after which a disk may hang.
 const DISK_PATIENCE_TIMEOUTS: u32 = 2;
 
+/// Slow disks prolong a transfer by at most this many longest timeouts, because writes wait meanwhile.
+const TRANSFER_TIMEOUTS_MAX: u32 = 3;
+
 impl Raft {
     /// The least size of a message whose parts count as contact. Smaller ones delay nothing, and a
     /// node also sends them after it has stopped leading or following.
@@ -71,6 +74,14 @@ impl Raft {
             let longer = self.election_timeout.saturating_add(2);
             self.election_timeout = longer.min(self.timeouts(TIMEOUTS_MAX));
         }
+    }
+
+    /// Returns the time for a leadership transfer. The target needs up to two syncs for the last
+    /// entries and one for its vote, and this node's disk shows how long a sync takes.
+    pub(crate) fn transfer_patience(&self) -> u32 {
+        let syncs = self.writes.recent_ticks().saturating_mul(3);
+        let extra = syncs.min(self.timeouts(TRANSFER_TIMEOUTS_MAX));
+        self.config.election_timeout_ticks_min.saturating_add(extra)
     }
 
     /// Returns true if the disk has stalled for so long that it may hang.

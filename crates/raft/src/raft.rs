@@ -565,10 +565,11 @@ impl Raft {
     fn tick_leader(&mut self) {
         let election_timeout_ticks_min = self.config.election_timeout_ticks_min;
         let must_give_way = self.must_give_way();
+        let transfer_patience = self.transfer_patience();
         let State::Leader(leader) = &mut self.state else {
             return;
         };
-        leader.tick_transfer(election_timeout_ticks_min);
+        leader.tick_transfer(transfer_patience);
         leader.tick_leaving(self.log.commit());
         for progress in leader.progress.values_mut() {
             progress.tick();

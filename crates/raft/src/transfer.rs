@@ -1,8 +1,8 @@
 //! Leadership transfer (thesis, section 3.10).
 //!
 //! The leader stops accepting proposals, brings the target up to date, and tells it to start an
-//! election. If the target has not won within an election timeout, the leader resumes. A transfer
-//! is part of the leader's role state, so it cannot outlive the role and block later writes
+//! election. If the target has not won within an election timeout and three syncs, the leader resumes.
+//! A transfer is part of the leader's role state, so it cannot outlive the role and block later writes
 //! (hashicorp raft issue 696).
 //!
 //! A stopping node is never the target. Otherwise nodes that stop together would pass leadership
@@ -57,7 +57,7 @@ impl Raft {
     /// Starts a leadership transfer and returns its target.
     ///
     /// Without `to`, the target is the most up-to-date voter that is reachable and not stopping.
-    /// Proposals are refused until the transfer succeeds or an election timeout passes. Success
+    /// Proposals are refused until the transfer succeeds or times out. Success
     /// shows in the soft state.
     pub fn transfer_leadership(&mut self, to: Option<NodeId>) -> Result<NodeId, TransferError> {
         let known_leader = self.leader();

@@ -1,7 +1,7 @@
 //! Leadership is handed over in order (thesis, section 3.10): the leader takes no more proposals, and
 //! tells the target to stand only when the target holds all of the leader's log. Otherwise the target
-//! cannot win, and the old leader is deposed for nothing. A transfer that has not succeeded after an
-//! election timeout is given up, or writes would be refused for ever (hashicorp raft issue 696).
+//! cannot win, and the old leader is deposed for nothing. A transfer that has not succeeded in
+//! time is given up, or writes would be refused for ever (hashicorp raft issue 696).
 
 use std::collections::BTreeMap;
 
@@ -96,7 +96,13 @@ impl Judge for Transfer {
             } => {
                 let raft = replica.raft();
                 let ticks = raft.transfer_ticks();
-                self.is_given_up(node, ticks, raft.config().election_timeout_ticks_min)?;
+                // Slow syncs add up to three of the longest timeouts.
+                let config = raft.config();
+                self.is_given_up(
+                    node,
+                    ticks,
+                    config.election_timeout_ticks_min + 3 * config.election_timeout_ticks_max,
+                )?;
                 self.stepped(node, &view, ticks)
             }
             Fact::Ended { node } => {
