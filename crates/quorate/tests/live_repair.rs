@@ -115,3 +115,18 @@ fn each_shard_repairs_its_own_log() {
         assert_eq!(text(&value), "damaged-value");
     }
 }
+
+#[test]
+fn a_deleted_segment_is_replaced() {
+    let mut cluster = Cluster::start(&small_files(1));
+    let node = cluster.node_mut(1);
+    node.ask(&["SET", "key", "value"]);
+    let files = node.data_dir().join("wal").read_dir().expect("a log");
+    let paths = files.map(|it| it.expect("a name").path());
+    let segments = paths.filter(|it| it.extension().is_some_and(|it| it == "wal"));
+    std::fs::remove_file(segments.min().expect("a segment")).expect("removed");
+    await_repairs(node, 1);
+    node.kill();
+    cluster.start_all();
+    assert_eq!(text(&cluster.ask_all(&["GET", "key"])), "value");
+}

@@ -94,7 +94,12 @@ impl Wal {
         if matches!(&result, Ok(step) if step.is_pass_complete) {
             // A log of one segment then needs no further file descriptor.
             let first = self.first_cursor();
-            let file = cursor.file.filter(|_| first.segment == cursor.segment);
+            // An open file would hide that somebody has deleted it.
+            let path = self.dir.join(segment_name(first.segment));
+            let is_there = || self.vfs.exists(&path).unwrap_or(false);
+            let file = cursor
+                .file
+                .filter(|_| first.segment == cursor.segment && is_there());
             cursor = Cursor { file, ..first };
         }
         self.scrub = Some(cursor);
