@@ -126,3 +126,38 @@ fn a_node_that_stays_cut_off_closes_waits_and_subscriptions_and_loses_no_job() {
     await_all(&mut world);
     assert_eq!(ask(&mut world, cut, "BLPOP jobs 5"), "[jobs one]");
 }
+
+#[test]
+fn a_stalled_node_returns_an_element_that_it_cannot_send() {
+    let (mut world, [leader, _, hung]) = started();
+    let worker = world.client(hung);
+    world.node(hung).full_sockets.insert(worker.id);
+    world.node(hung).disk_stalled = true;
+    assert_eq!(ask(&mut world, leader, "RPUSH jobs one"), "1");
+    world.send(worker, &[&["BLPOP", "jobs", "0"]]);
+    world.run_ms(100);
+    assert!(world.replica(hung).output_needs_receipt(worker.id));
+    assert_eq!(ask(&mut world, leader, "BLPOP jobs 15"), "[jobs one]");
+    assert!(world.node(hung).closed.contains(&worker.id));
+}
+
+#[test]
+fn a_client_of_a_stalled_node_learns_the_reason_and_then_loses_its_connection() {
+    let (mut world, [leader, _, cut]) = started();
+    let [client, patient] = [(); 2].map(|()| world.client(cut));
+    world.isolate(cut);
+    world.run_ms(15_000);
+    for client in [client, patient] {
+        assert!(
+            world
+                .show(client, &["GET", "count"])
+                .starts_with("-NOQUORUM")
+        );
+    }
+    world.send(client, &[&["INCR", "count"]]);
+    world.heal();
+    await_all(&mut world);
+    assert!(world.node(cut).closed.contains(&client.id));
+    assert_eq!(ask(&mut world, leader, "GET count"), "nil");
+    assert_eq!(world.show(patient, &["INCR", "count"]), "1");
+}

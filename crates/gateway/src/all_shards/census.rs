@@ -170,7 +170,7 @@ impl Census {
 
 /// Answers another node's census, unless this node is behind.
 pub(super) fn answer(group: &Group, post: &mut Post, address: &str, id: u64) {
-    if group.is_current() && group.store().shards().is_member() {
+    if group.is_current() && group.keeps_up() && group.store().shards().is_member() {
         let counts = Box::new(Counts::of(group.store()));
         post.send(address, id, Body::Counts(counts));
     }

@@ -27,6 +27,8 @@ pub(crate) struct Pops {
     receipt: Receipt,
     /// True if the shell must store the receipt before it sends anything.
     is_changed: bool,
+    /// True if that change counts a pop as sent.
+    has_newly_sent: bool,
     /// True if this turn has added a blocking command or a claim to a batch.
     is_expected: bool,
     /// The records of the pops whose replies wait in each client's output.
@@ -146,7 +148,7 @@ impl Pops {
 
     fn mark_sent(&mut self, pop: PopId) {
         self.receipt.mark_sent(pop);
-        self.is_changed = true;
+        (self.is_changed, self.has_newly_sent) = (true, true);
     }
 
     fn forget_earlier_incarnations(&mut self) {
@@ -159,7 +161,12 @@ impl Pops {
 
     /// Returns true if the receipt has changed since the last call.
     pub(super) fn take_change(&mut self) -> bool {
+        self.has_newly_sent = false;
         std::mem::take(&mut self.is_changed)
+    }
+
+    pub(crate) fn has_newly_sent(&self) -> bool {
+        self.has_newly_sent
     }
 
     pub(super) fn is_changed(&self) -> bool {

@@ -304,6 +304,15 @@ impl Sessions {
         evicted.into_iter().for_each(|client| self.close(client));
     }
 
+    /// Disconnects a client without its output.
+    pub(crate) fn abort(&mut self, client: ClientId) {
+        if let Some((session, account)) = self.find_with_account(client) {
+            session.output.drop_all();
+            session.output.recharge(account);
+        }
+        self.close(client);
+    }
+
     #[inline(never)]
     fn recharge(&mut self, client: ClientId) {
         if let Some((session, account)) = self.find_with_account(client) {

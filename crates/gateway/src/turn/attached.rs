@@ -35,7 +35,8 @@ impl Node<'_> {
 
     /// Passes the changes to the replicas that have room for them, and ends the WAITs that they satisfy.
     pub fn feed_attached(&mut self) {
-        let is_current = self.group.is_current();
+        let is_current =
+            self.group.is_current() && self.group.stall_us() < self.group.patience_us();
         let gateway = &mut *self.gateway;
         let wanted = gateway.blocked.copies.last_awaited(&gateway.sessions);
         gateway

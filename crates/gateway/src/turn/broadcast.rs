@@ -71,7 +71,11 @@ impl Node<'_> {
             broadcast(&mut gateway.sharding, sharded),
             gateway.now.mono_us,
         );
-        broadcast.serve(state, self.group.is_current(), now_us);
+        broadcast.serve(
+            state,
+            self.group.is_current() && self.group.keeps_up(),
+            now_us,
+        );
         let deliver = |channel: &[u8], message: &[u8]| {
             pubsub.pass_on(sessions, sharded, channel, message);
         };

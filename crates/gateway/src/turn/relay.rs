@@ -17,13 +17,11 @@ use crate::session::login::Round;
 use crate::session::tracker::{Mode, Tracker};
 use crate::sharding::place;
 use crate::stats::timing::RequestKind;
+use crate::turn::stalls::is_timeout;
 use crate::users::shards::lacks_users;
 
 /// A node that has this many committed entries left to apply gets no new inner connections.
 const LAG_ENTRIES_MAX: u64 = 1_000;
-
-/// Neither does a follower that has made no progress for this fraction of `request-timeout`.
-const STALLS_PER_TIMEOUT: u64 = 5;
 
 impl Gateway {
     /// Notes that the link to a peer address has broken. `is_gone` is true if no process listens there.
@@ -146,6 +144,9 @@ impl Clients<ClientId> for Gateway {
     #[inline]
     fn deliver(&mut self, client: ClientId, reply: &[u8]) {
         if let Some(session) = self.sessions.find_mut(client) {
+            if is_timeout(reply) {
+                session.timed_out_us = Some(self.now.mono_us);
+            }
             if let Some(start_us) = session.take_relayed_start_us() {
                 self.timing
                     .add(RequestKind::Relayed, 1, self.now.since_us(start_us));
@@ -410,13 +411,8 @@ impl Sessions for Node<'_> {
 
     fn is_fit(&self) -> bool {
         let (raft, applied) = (self.group.raft(), self.group.consensus().applied);
-        // A relay must leave a follower before its requests fail there. No node is quicker than the leader.
-        let stall_us_max = match raft.is_leader() {
-            true => self.group.patience_us(),
-            false => self.gateway.timeout_us() / STALLS_PER_TIMEOUT,
-        };
         raft.leader().is_some()
-            && self.group.stall_us() < stall_us_max
+            && self.group.keeps_up()
             && !self.group.is_emptied()
             && raft.commit().0 <= applied.0 + LAG_ENTRIES_MAX
             && !self.group.is_behind_on_full_disk()

@@ -211,7 +211,10 @@ impl Gateway {
                 .find(client)
                 .is_some_and(|it| it.may_have_pops)
         };
-        self.blocked.has_unsent_pops(client) || (self.blocked.has_new_receipt() && may_have_pops())
+        // An inner session counts its pop as sent before the relay gives it to a client of this node.
+        let has_pops = self.blocked.has_unsent_pops(client)
+            || (self.blocked.keys.pops.has_newly_sent() && may_have_pops());
+        has_pops && !self.sessions.is_output_dropped(client)
     }
 
     /// Returns true if batches and the relay's messages must stay in this turn.

@@ -27,6 +27,9 @@ const PROBE_INTERVAL_US: u64 = 250_000;
 /// However short `request-timeout` is, a node stays ready for this many election timeouts.
 const PATIENCE_TIMEOUTS_MIN: u64 = 10;
 
+/// A follower keeps up until it has made no progress for this fraction of `request-timeout`.
+const STALLS_PER_TIMEOUT: u64 = 5;
+
 #[derive(Debug)]
 pub(super) struct Health {
     probe: Probe,
@@ -118,6 +121,16 @@ impl Group {
         }
         let quiet_us = self.members.get(&id).map_or(0, |it| it.quiet_ms * 1_000);
         self.is_connected(id) && self.copy_delay_us(id).max(quiet_us) < self.patience_us()
+    }
+
+    /// Returns false if other shards should turn to another member. They must leave a follower before their requests
+    /// fail there. No member is quicker than the leader.
+    pub fn keeps_up(&self) -> bool {
+        self.stall_us()
+            < match self.raft.is_leader() {
+                true => self.patience_us(),
+                false => self.config.request_timeout_ms * 1_000 / STALLS_PER_TIMEOUT,
+            }
     }
 
     /// Returns the delay that still counts as "in time".

@@ -52,3 +52,19 @@ fn a_wait_in_a_shard_that_stays_cut_off_ends() {
         assert!(worker.reply(&mut shards).starts_with('-'));
     }
 }
+
+#[test]
+fn messages_come_from_another_node_while_a_disk_hangs() {
+    let mut shards = Shards::resting(2, 3);
+    let subscriber = Plain::new(&mut shards, 1);
+    assert_eq!(
+        subscriber.ask(&mut shards, "SUBSCRIBE news"),
+        "[subscribe news 1]"
+    );
+    let hung = shards.leader(2);
+    shards.group(2).node(hung).disk_stalled = true;
+    shards.show(2, "PUBLISH other first");
+    shards.run_until("another leader", |it| it.leader(2) != hung);
+    assert_eq!(shards.show(2, "PUBLISH news late"), "1");
+    assert_eq!(subscriber.reply(&mut shards), "[message news late]");
+}
