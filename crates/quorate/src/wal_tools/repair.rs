@@ -96,7 +96,7 @@ fn cover(
     let Some(found) = sufficient(other, needed)? else {
         return Ok(Cover::Lacking(format!(
             "it still lacks entries up to {}; repeat this with a third node's directory, or repair \
-             another node and start all",
+             another node and start all; if no node can be repaired, restore a backup",
             needed.index
         )));
     };

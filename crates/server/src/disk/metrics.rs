@@ -43,6 +43,10 @@ impl DiskMetrics {
         self.scrubbed.inc_by(bytes);
     }
 
+    pub(crate) fn damage_found(&self) -> u64 {
+        self.damage.get()
+    }
+
     pub(crate) fn count_damage(&self) {
         self.damage.inc();
     }

@@ -508,6 +508,11 @@ impl Peers {
         self.links.statistics()
     }
 
+    /// Returns true if the link to this peer address keeps failing.
+    pub(crate) fn is_link_down(&self, address: &str, now_us: u64) -> bool {
+        self.links.is_down(address, now_us)
+    }
+
     /// Tells the links if this node belongs to a shard.
     pub(crate) fn set_sharded(&mut self, is_sharded: bool) {
         self.links.set_sharded(&self.context, is_sharded);

@@ -410,8 +410,13 @@ impl Restored {
         let waker = Arc::new(waker.map_err(ServeError::system("create an event queue"))?);
         let registry = poll.registry().try_clone();
         let registry = registry.map_err(ServeError::system("share the event queue"))?;
-        let disk = Disk::start(self.log, waker.clone(), options.on_failure, figures.disk)
-            .map_err(ServeError::system("start the disk thread"))?;
+        let disk = Disk::start(
+            self.log,
+            waker.clone(),
+            options.on_failure,
+            figures.disk.clone(),
+        )
+        .map_err(ServeError::system("start the disk thread"))?;
         let (settings, syncs) = (snapshot_settings(config, self.peers.scope), disk.syncs());
         let snapshots =
             Snapshots::start(settings, self.snapshots, self.loaded, syncs, waker.clone())
@@ -427,7 +432,12 @@ impl Restored {
                 .map_err(ServeError::system("start the thread for settings"))?,
             user_files: UserFiles::start(config, &mut self.replica)
                 .map_err(ServeError::system("start the thread for users"))?,
-            observer: Observer::new(config, &addresses(&bound.admin)?, &figures.certificates),
+            observer: Observer::new(
+                config,
+                &addresses(&bound.admin)?,
+                &figures.certificates,
+                &figures.disk,
+            ),
             renewal: Renewal::start(config, figures.certificates)
                 .map_err(ServeError::system("start the thread for certificates"))?,
             client_listeners: bound.register_clients(&poll)?,

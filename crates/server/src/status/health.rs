@@ -6,7 +6,7 @@ use tracing::{info, warn};
 
 use super::problems::{Problem, Severity};
 use super::{NodeInfo, Status};
-use crate::peer::PeerStatistics;
+use crate::peer::{PeerStatistics, Peers};
 
 /// A link with this round trip is slow.
 const SLOW_ROUND_TRIP_US: u64 = 200_000;
@@ -25,6 +25,7 @@ pub(super) struct HealthWatch {
     /// The peers behind slow links, with the round trip in milliseconds.
     pub(super) slow_peers: Vec<(u64, u64)>,
     pub(super) lost_peers: Vec<u64>,
+    pub(super) lost_shards: Vec<u64>,
     /// The time and the severity of the last line about each subject.
     logged: BTreeMap<String, (u64, Severity)>,
 }
@@ -67,6 +68,17 @@ impl HealthWatch {
                 false => self.lost_peers.push(peer.node),
             }
         }
+    }
+
+    pub(super) fn observe_shards(&mut self, now_us: u64, state: &shards::State, peers: &Peers) {
+        let lost = state.roster().shards().filter(|(_, shard)| {
+            let members = &shard.contact.members;
+            !members.is_empty()
+                && members
+                    .iter()
+                    .all(|it| peers.is_link_down(&it.peer_address, now_us))
+        });
+        self.lost_shards = lost.map(|(number, _)| number.0.into()).collect();
     }
 
     /// Logs each trouble of this node when it begins, while it lasts, and when it ends.

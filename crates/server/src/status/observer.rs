@@ -26,6 +26,7 @@ use super::writes::Refusals;
 use super::{Absence, NodeInfo, Row, Status};
 use crate::config::{Address, Config};
 use crate::data_dir::free_space::FreeSpace;
+use crate::disk::DiskMetrics;
 use crate::peer::Peers;
 use crate::ports::tls::CertificateMetrics;
 use crate::status::Snapshot;
@@ -40,6 +41,7 @@ pub(crate) struct Observer {
     admin_address: Option<Address>,
     has_peer_tls: bool,
     certificates: CertificateMetrics,
+    disk: DiskMetrics,
     archive: Option<ArchiveSettings>,
     archive_reminder: Reminder,
     events: EventLog,
@@ -77,7 +79,7 @@ record! {
     "node_reload_failed_certificates" has_bad_certificates: bool = observer.certificates.has_renewal_failed();
     "node_reload_failed_users" has_bad_users: bool = snapshot.has_bad_users;
     "node_reload_failed_settings" has_bad_settings: bool = snapshot.has_bad_settings;
-    "node_damage_found" pub(super) damage_count: u64 = snapshot.snapshots.damage_found + replica.log_repair().damage_count;
+    "node_damage_found" pub(super) damage_count: u64 = snapshot.snapshots.damage_found + observer.disk.damage_found();
     /// `None` until the running node finds damage in its log.
     "node_log_repaired" pub(super) is_log_repaired: Option<bool> =
         Some(replica.log_repair()).filter(|it| it.damage_count > 0).map(|it| it.cause.is_none());
@@ -93,6 +95,8 @@ record! {
     /// The members behind slow links, with the round trip in milliseconds, and those without a connection.
     "peers_slow" pub(super) slow_peers: Vec<(u64, u64)> = observer.health.slow_peers.clone();
     "peers_lost" pub(super) lost_peers: Vec<u64> = observer.health.lost_peers.clone();
+    /// The shards of which this node reaches no member.
+    "shards_lost" pub(super) lost_shards: Vec<u64> = observer.health.lost_shards.clone();
     "node_peer_tls" pub(super) has_peer_tls: Option<bool> = Some(observer.has_peer_tls);
     "node_data_bytes" pub(super) data_bytes: Option<u64> = Some(snapshot.replica.data_bytes);
     "node_max_memory_bytes" max_memory_bytes: u64 = snapshot.replica.max_memory_bytes;
@@ -162,6 +166,7 @@ impl Observer {
         config: &Config,
         admin: &[SocketAddr],
         certificates: &CertificateMetrics,
+        disk: &DiskMetrics,
     ) -> Observer {
         let mut events = EventLog::default();
         if let Some(wall_ms) = restored_ms(&config.data_dir) {
@@ -175,6 +180,7 @@ impl Observer {
             admin_address: admin.first().and_then(|bound| page_address(config, *bound)),
             has_peer_tls: config.has_peer_tls(),
             certificates: certificates.clone(),
+            disk: disk.clone(),
             archive: ArchiveSettings::of(config),
             archive_reminder: Reminder::default(),
             events,
@@ -216,6 +222,8 @@ impl Observer {
         {
             self.clients = Some((now.mono_us, replica.clients_report()));
         }
+        self.health
+            .observe_shards(now.mono_us, replica.shards(), peers);
         self.health.observe_links(now.mono_us, &snapshot.peers);
         snapshot.own = self.report(now, snapshot, replica, peers);
         let Some(own) = &snapshot.own else { return };

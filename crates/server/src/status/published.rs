@@ -103,8 +103,17 @@ impl Published {
             .filter(|it| it.state() == Some("stalled"))
         {
             Some(format!(
-                "stalled: an entry has waited {} for a majority of the disks",
+                "stalled: an entry has waited {} for the links and disks of a majority",
                 time_text(own.status.request_delay_ms)
+            ))
+        } else if metrics.search_indexes_building > 0
+            && metrics.applied_index >= metrics.commit_index
+        {
+            Some("catching up: building the search indexes".into())
+        } else if metrics.applied_index >= metrics.commit_index {
+            Some(format!(
+                "catching up: applied {} entries, and waiting for the leader",
+                metrics.applied_index
             ))
         } else {
             Some(format!(

@@ -109,6 +109,11 @@ impl Dialled {
         ))
     }
 
+    /// Returns true if the link has failed for a while, and is still being tried.
+    pub(super) fn is_down(&self, now_us: u64) -> bool {
+        self.has_complained && now_us < self.used_us + 2 * COMPLAIN_US
+    }
+
     pub(super) fn queued_bytes(&self) -> usize {
         self.waiting_bytes + self.dialler.queued_bytes()
     }

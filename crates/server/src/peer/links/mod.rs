@@ -272,6 +272,14 @@ impl ShardLinks {
         !self.ready.is_empty()
     }
 
+    pub(super) fn is_down(&self, address: &str, now_us: u64) -> bool {
+        let link = self
+            .indexes
+            .get(address)
+            .and_then(|it| self.dialled[*it].as_ref());
+        link.is_some_and(|it| it.is_down(now_us))
+    }
+
     pub(super) fn statistics(&self) -> LinkStatistics {
         let mut sums = self.counted;
         sums.accepted = self.accepted.iter().flatten().count() as u64;

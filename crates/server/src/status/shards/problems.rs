@@ -20,6 +20,7 @@ impl Status {
                 // The rows of the status cover this shard's own nodes.
                 if self.membership().and_then(|it| it.number) != Some(shard.number) {
                     problems.extend(nodes_down(shard));
+                    problems.extend(self.nodes_cut_from(shard));
                 }
                 problems.extend(fullness(table, shard));
                 problems.extend(old_users(shard));
@@ -45,6 +46,19 @@ impl Status {
             )
         }));
         problems
+    }
+
+    /// Names the nodes that cannot reach a shard that the leader hears.
+    fn nodes_cut_from(&self, shard: &ShardInfo) -> Option<Problem> {
+        let cut = self
+            .nodes()
+            .filter(|it| it.shell.lost_shards.contains(&shard.number.0.into()));
+        let nodes = node_list(cut.map(|it| it.id)).filter(|_| !shard.is_silent())?;
+        Some(Severity::Alarm.problem(
+            format!("the links from {nodes} to shard {} are down", shard.number),
+            "Clients there lack its keys and messages. Check the network between the peer ports. On those machines",
+            "ss -ti",
+        ))
     }
 
     /// Names the settings in which a shard promises less than another.
@@ -217,7 +231,7 @@ fn clocks(table: &ShardTable) -> Option<Problem> {
                 "the clock of shard {ahead} is {:.1} s ahead of shard {behind}, so no slots move between them",
                 spread_ms as f64 / 1_000.0
             ),
-            "Set the clocks right. On the machines of both",
+            "Set the clocks right, unless a slow link between these shards only makes them seem apart. On the machines of both",
             "timedatectl set-ntp true",
         )
     })
