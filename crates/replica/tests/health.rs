@@ -161,3 +161,31 @@ fn a_client_of_a_stalled_node_learns_the_reason_and_then_loses_its_connection() 
     assert_eq!(ask(&mut world, leader, "GET count"), "nil");
     assert_eq!(world.show(patient, &["INCR", "count"]), "1");
 }
+
+#[test]
+fn a_new_node_votes_only_once_it_has_the_earlier_data() {
+    let mut world = World::ready_with(3, |config| config.batch_bytes_max = 1_000);
+    let leader = world.leader();
+    for _ in 0..20 {
+        assert_eq!(
+            ask(&mut world, leader, &format!("SET key {}", "x".repeat(900))),
+            "OK"
+        );
+    }
+    world.fate = Box::new(|_, to, message| match message {
+        PeerMessage::Raft(raft::Message::AppendEntries(it))
+            if to == 4 && (10..15).contains(&it.prev.index.0) =>
+        {
+            Fate::IsLost
+        }
+        _ => Fate::Arrives,
+    });
+    let reply = ask(&mut world, leader, "QUORATE ADD-NODE 127.0.0.1:8004");
+    assert!(!reply.starts_with('-'), "{reply}");
+    let new = world.join();
+    let votes = |world: &mut World| world.replica(leader).raft().conf().is_voter(NodeId(new));
+    world.run_ms(1_000);
+    assert!(world.replica(new).raft().durable().0 > 0 && !votes(&mut world));
+    world.fate = Box::new(|_, _, _| Fate::Arrives);
+    world.run_until("it votes", votes);
+}

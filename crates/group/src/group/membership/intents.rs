@@ -24,7 +24,7 @@ impl Group {
             return;
         }
         for (id, intent) in intents {
-            if matches!(intent, Intent::Vote | Intent::Replace(_)) && !self.was_heard(id) {
+            if matches!(intent, Intent::Vote | Intent::Replace(_)) && !self.holds_membership(id) {
                 continue;
             }
             let conf = self.raft.conf().clone();
@@ -59,6 +59,15 @@ impl Group {
         } else if self.propose_change(MembershipChange::Keep, &roster).is_ok() {
             tracing::info!("recording the new addresses of members");
         }
+    }
+
+    /// Returns true if a learner has the log up to the last change of members, and so all data from before it
+    /// joined. Raft's own limit counts entries, and a few of them can take a slow link minutes.
+    fn holds_membership(&self, id: NodeId) -> bool {
+        let (index, _) = self.raft.conf_committed();
+        self.members
+            .get(&id)
+            .is_some_and(|it| it.matched >= index.0.max(1))
     }
 
     /// Returns true if a learner holds any of the log. A new learner counts as alive at first and
