@@ -57,3 +57,18 @@ fn a_slow_link_and_a_silent_one_are_named() {
         await_status(&cluster, &problem);
     }
 }
+
+#[test]
+fn a_hung_disk_does_not_hold_up_a_stop() {
+    let mut cluster = Cluster::start(&Plan::of(1).on_bed().set("shutdown-timeout", "1s"));
+    cluster.node(1).machine().set_disk(Disk::Hung);
+    cluster.node(1).ask(&["INCR", "count"]);
+    await_log(&cluster, 1, "the disk of node 1 hangs");
+    cluster.node(1).terminate();
+    await_log(&cluster, 1, "stops without waiting");
+    cluster.node(1).machine().set_disk(Disk::Healthy);
+    assert_eq!(
+        poll("the exit", || cluster.node_mut(1).exit()).code,
+        Some(1)
+    );
+}

@@ -632,6 +632,16 @@ impl Reactor {
             .close_all(parts.poll.registry(), &mut parts.replica, now);
         parts.peers.close(now.mono_us);
         warn_of_tail(&parts.replica);
+        let has_hung_disk = !parts
+            .replica
+            .group()
+            .takes_part(parts.replica.config().node);
+        if has_hung_disk && matches!(parts.on_failure, OnFailure::Exit) {
+            error!(
+                "the disk hangs, so this node stops without waiting for it; no acknowledged write is lost"
+            );
+            stderr::flush_and_exit(EXIT_FAILURE);
+        }
         self.parts.snapshots.close();
         self.parts.disk.close();
         let _ = self.unlinking.map(JoinHandle::join);
