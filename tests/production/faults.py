@@ -16,8 +16,10 @@ LARGE_BYTES = 4_000_000
 class Harm:
     """The consequences that a fault permits. All others are findings."""
 
-    # These nodes cannot answer. Their clients may get errors or lose the connection, and the health signals must say so.
+    # These nodes cannot answer. Their clients may get errors, and the health signals must say so.
     down: list[Node] = dataclasses.field(default_factory=list)
+    # Their clients may also lose the connection.
+    closes_connections: bool = False
     # The clients of all nodes may get errors.
     is_outage: bool = False
     # The shards that may elect a leader.
@@ -59,10 +61,12 @@ class Scene:
 
     def cut_off(self, nodes: list[Node]) -> None:
         self.lose(nodes)
+        self.harm.closes_connections = True
         self.zones.cut_off(nodes)
 
     def kill(self, node: Node) -> None:
         self.lose([node])
+        self.harm.closes_connections = True
         node.kill()
 
     def vanish(self) -> None:

@@ -23,8 +23,9 @@ def calls(seen: list[Call], harm: Harm) -> Iterator[str]:
     for call in seen:
         is_hit = harm.is_outage or call.node in harm.down
         code = call.error.partition(" ")[0]
-        # A node that stays unready closes connections, so that their clients move.
-        if code and not (is_hit and code in UNAVAILABLE | {"CLOSED"}):
+        # A node that stays unready ends its waits, so that those clients move.
+        may_close = harm.closes_connections and call.node in harm.down or is_hit and call.command == "BRPOP"
+        if code and not (is_hit and code in UNAVAILABLE or may_close and code == "CLOSED"):
             wrong[f"error: {code}"].append(call)
         elif call.seconds > harm.pause_seconds + 2 * REQUEST_TIMEOUT_SECONDS * is_hit:
             wrong["pause: a late reply"].append(call)

@@ -100,7 +100,7 @@ impl Node<'_> {
     /// Starts the requests in a client's bytes. They are parsed in place; only incomplete or stalled ones are copied.
     #[inline]
     pub fn receive(&mut self, client: ClientId, bytes: &[u8]) {
-        if !self.gateway.is_stopping() && !self.dismiss_after_timeout(client) {
+        if !self.gateway.is_stopping() {
             self.advance(client, bytes);
         }
     }

@@ -37,7 +37,6 @@ pub use self::reporter::Reporter;
 impl Node<'_> {
     /// Answers the remaining steps of a plan whose batch or reads have failed.
     pub fn fail(&mut self, plan: &Plan, paused: Option<PausedPlan>, failure: Failure) {
-        self.note_timeout(plan, failure);
         Runner::new(self.gateway, plan, Point::Failed(failure), paused).run(self.group);
     }
 }

@@ -53,8 +53,6 @@ pub(crate) struct Session {
     pub(crate) connected_us: u64,
     /// The time of the client's last command, or of the last reply that it took.
     pub(crate) active_us: u64,
-    /// The time at which a request ran into its timeout, until the client sends more.
-    pub(crate) timed_out_us: Option<u64>,
     /// The time since which a long script holds the next request back.
     pub(crate) held_since_us: Option<u64>,
     /// The number of timed requests at the relay, and the sum of their starts.

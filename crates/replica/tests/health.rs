@@ -142,27 +142,6 @@ fn a_stalled_node_returns_an_element_that_it_cannot_send() {
 }
 
 #[test]
-fn a_client_of_a_stalled_node_learns_the_reason_and_then_loses_its_connection() {
-    let (mut world, [leader, _, cut]) = started();
-    let [client, patient] = [(); 2].map(|()| world.client(cut));
-    world.isolate(cut);
-    world.run_ms(15_000);
-    for client in [client, patient] {
-        assert!(
-            world
-                .show(client, &["GET", "count"])
-                .starts_with("-NOQUORUM")
-        );
-    }
-    world.send(client, &[&["INCR", "count"]]);
-    world.heal();
-    await_all(&mut world);
-    assert!(world.node(cut).closed.contains(&client.id));
-    assert_eq!(ask(&mut world, leader, "GET count"), "nil");
-    assert_eq!(world.show(patient, &["INCR", "count"]), "1");
-}
-
-#[test]
 fn a_new_node_votes_only_once_it_has_the_earlier_data() {
     let mut world = World::ready_with(3, |config| config.batch_bytes_max = 1_000);
     let leader = world.leader();

@@ -17,7 +17,6 @@ use crate::session::login::Round;
 use crate::session::tracker::{Mode, Tracker};
 use crate::sharding::place;
 use crate::stats::timing::RequestKind;
-use crate::turn::stalls::is_timeout;
 use crate::users::shards::lacks_users;
 
 /// A node that has this many committed entries left to apply gets no new inner connections.
@@ -144,9 +143,6 @@ impl Clients<ClientId> for Gateway {
     #[inline]
     fn deliver(&mut self, client: ClientId, reply: &[u8]) {
         if let Some(session) = self.sessions.find_mut(client) {
-            if is_timeout(reply) {
-                session.timed_out_us = Some(self.now.mono_us);
-            }
             if let Some(start_us) = session.take_relayed_start_us() {
                 self.timing
                     .add(RequestKind::Relayed, 1, self.now.since_us(start_us));
