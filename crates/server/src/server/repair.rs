@@ -20,7 +20,7 @@ use crate::error::ServeError;
 use crate::founding::connection::Connection;
 use crate::os::supervisor;
 use crate::peer::handshake::{Hello, Purpose, RefusalReason};
-use crate::snapshots::{FetchError, Supplier, fetch};
+use crate::snapshots::{FetchError, FetchStage, Supplier, fetch};
 use crate::status::Published;
 use crate::status::progress::LoadProgress;
 
@@ -166,7 +166,11 @@ impl Repair<'_> {
             tls: self.bound.tls.peers.as_ref().map(|tls| &tls.client),
         };
         let mut progress = LoadProgress::new(self.published);
-        let (state, found) = fetch(&supplier, self.needed, self.directory, &mut progress)?;
+        let report = |stage, done, total| match stage {
+            FetchStage::Receiving => progress.receiving_snapshot(node.0, done, total),
+            FetchStage::Loading => progress.loading_snapshot(done, total),
+        };
+        let (state, found) = fetch(&supplier, self.needed, self.directory, report)?;
         info!(
             peer = node.0,
             index = found.meta.index,

@@ -13,7 +13,6 @@ use crate::GROUP;
 use crate::peer::codec::Scope;
 use crate::peer::handshake::{Denial, Hello, MemberList, Refused, judge_welcome};
 use crate::peer::transfer::Transfer;
-use crate::status::progress::LoadProgress;
 
 /// A member to ask.
 pub(crate) struct Supplier<'a> {
@@ -21,6 +20,12 @@ pub(crate) struct Supplier<'a> {
     /// This node's greeting to it.
     pub(crate) hello: Hello,
     pub(crate) tls: Option<&'a Arc<rustls::ClientConfig>>,
+}
+
+/// The work whose bytes a report of progress counts.
+pub(crate) enum FetchStage {
+    Receiving,
+    Loading,
 }
 
 /// The reason why a member gave no snapshot.
@@ -46,7 +51,7 @@ pub(crate) fn fetch(
     supplier: &Supplier<'_>,
     needed: NeededSnapshot,
     directory: &Directory,
-    progress: &mut LoadProgress<'_>,
+    mut on_progress: impl FnMut(FetchStage, u64, u64),
 ) -> Result<(LoadedSnapshot, Found), FetchError> {
     let (ours, stop) = (&supplier.hello, Stop::default());
     let scope = Scope {
@@ -84,14 +89,14 @@ pub(crate) fn fetch(
     let (receiver, mut done) = begun.map_err(|error| file_error(&error))?;
     let received = receive_rest(&mut channel, receiver, |count| {
         done += count;
-        progress.receiving_snapshot(ours.target.0, done, id.bytes);
+        on_progress(FetchStage::Receiving, done, id.bytes);
     })?;
 
     // The whole file is here, so a broken connection no longer matters.
     let mut telling = ProgressReporter::new(&mut channel, &stop);
     let loaded = received.load::<ParallelLoader>(&mut |done, total| {
         telling.hear(done, total);
-        progress.loading_snapshot(done, total);
+        on_progress(FetchStage::Loading, done, total);
         true
     });
     let loaded = loaded.map_err(receive_error)?;

@@ -64,7 +64,7 @@ use self::write::{Job, Writing};
 use crate::peer::codec::Scope;
 use crate::peer::{Detached, SnapshotTarget};
 
-pub(crate) use self::fetch::{FetchError, Supplier, fetch};
+pub(crate) use self::fetch::{FetchError, FetchStage, Supplier, fetch};
 pub use self::load::ParallelLoader;
 pub(crate) use self::pace::Memory;
 pub use self::start::SnapshotStartError;
