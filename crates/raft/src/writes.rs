@@ -47,7 +47,7 @@ pub(crate) struct Writes {
     written_commit: LogIndex,
     /// Ticks since the disk last completed anything, while writes are under way.
     stalled_ticks: u32,
-    /// Those of them in which another voter's disk was ahead.
+    /// The stalled ticks in which another voter's disk was ahead.
     overtaken_ticks: u32,
     /// The longest recent stall that has ended. Each completion halves it.
     recent_ticks: u32,
