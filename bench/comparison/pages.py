@@ -132,6 +132,8 @@ def summary(results: Results) -> list[str]:
         )
     if results["failover"]:
         pause = statistics.median(trial["pause_ms"] for trial in results["failover"]["kill"]["quorate"])
+        if "failover_origin" in results:
+            sentences.append("The failovers come from a later run, with its own version and machine.")
         sentences.append(f"After `kill -9` of the leader, writes paused for a median of {figure(pause)} ms.")
     if vanished := results["failover"].get("vanish"):
         medians = {name: statistics.median(trial["pause_ms"] for trial in own) for name, own in vanished.items()}
