@@ -92,11 +92,18 @@ fn one_member_without_a_quorum_repairs_a_log_and_a_snapshot() {
     let mut cluster = filled(&Plan::of(3).set("log-tail-size", "0KiB"));
     damage_snapshot(cluster.node_mut(3));
     damage_entry(cluster.node_mut(2), 5);
-    for _ in 0..2 {
+    let address = format!("127.0.0.1:{}", cluster.node(1).port);
+    for is_first in [true, false] {
         for id in [2, 3] {
             cluster.node_mut(id).start();
         }
         assert_whole(&cluster);
+        if is_first {
+            wait_until("the status names the damage", || {
+                let status = output(quorate().args(["status", "--cluster", &address]));
+                status.stdout.contains("node 2 has found damaged files")
+            });
+        }
         cluster.node(2).connect().call(&["SET", "later", "1"]);
         for id in [2, 3] {
             assert_eq!(cluster.node(id).log().matches(REPAIRED).count(), 1);

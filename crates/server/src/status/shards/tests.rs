@@ -375,3 +375,10 @@ fn loans_are_added_up_by_shard_and_a_crowded_first_shard_is_a_problem() {
             .contains("across")
     );
 }
+
+#[test]
+fn a_node_that_is_cut_from_a_serving_shard_is_named() {
+    let problems = two("", "shards_lost:2").problems();
+    let texts = Vec::from_iter(problems.iter().map(|it| it.text.as_str()));
+    assert_eq!(texts, ["the links from node 1 to shard 2 are down"]);
+}
