@@ -9,7 +9,6 @@
 //! Nothing is written before the decision. A node that stops here leaves its data directory as it was.
 
 mod archived;
-pub(crate) mod connection;
 
 use std::collections::BTreeMap;
 use std::net::TcpListener;
@@ -26,7 +25,6 @@ use wal::{Charter, DataDirError};
 
 use self::archived::Archived;
 pub use self::archived::Waiting;
-use self::connection::Connection;
 use crate::config::{Config, logging};
 use crate::data_dir::identity::{draw_token, read_charter, write_charter};
 use crate::disk::DiskMetrics;
@@ -35,6 +33,7 @@ use crate::net::transport::PeerTls;
 use crate::os::signals::Signals;
 use crate::os::supervisor;
 use crate::peer::codec::Greeting;
+use crate::peer::question::Connection;
 use crate::ports::tls::{CertificateMetrics, Renewal};
 use crate::ports::{listener, tls};
 use crate::server::{bind_admin, check_ports, start_admin};

@@ -24,6 +24,7 @@
 pub mod codec;
 pub mod frame;
 pub mod handshake;
+pub(crate) mod question;
 pub mod transfer;
 
 mod compression;

@@ -29,7 +29,7 @@ pub(crate) struct Connection {
 
 impl Connection {
     /// Dials a peer address.
-    pub(super) fn dial(
+    pub(crate) fn dial(
         address: &str,
         tls: Option<&Arc<rustls::ClientConfig>>,
     ) -> io::Result<Connection> {
@@ -57,7 +57,7 @@ impl Connection {
     }
 
     /// Asks the other node, and returns its answer.
-    pub(super) fn ask(&mut self, question: Hello) -> io::Result<Answer> {
+    pub(crate) fn ask(&mut self, question: Hello) -> io::Result<Answer> {
         self.send(&Greeting::Hello(question))?;
         match self.receive() {
             Ok(Greeting::Answer(answer)) => Ok(answer),
@@ -78,7 +78,7 @@ impl Connection {
         }
     }
 
-    pub(super) fn send(&mut self, greeting: &Greeting) -> io::Result<()> {
+    pub(crate) fn send(&mut self, greeting: &Greeting) -> io::Result<()> {
         let mut out = Vec::new();
         codec::encode_greeting(greeting, true, &mut out);
         self.stream.send(&out)
