@@ -265,10 +265,12 @@ fn each_point_has_its_own_cluster_id_and_a_point_outside_is_refused() {
 
 #[test]
 fn a_damaged_or_missing_segment_is_named_with_the_last_point_before_it() {
-    let old = Archived::start();
+    let mut old = Archived::start();
     let kept = old.write("SET k kept");
     let lost = old.write("SET k lost");
     old.write("SET k later");
+    // A running node would upload a missing segment again.
+    old.cluster.node_mut(1).kill();
     let catalog = old.catalog();
     let timeline = catalog.timelines().next().expect("one");
     let segment = timeline.segments().iter().find(|it| it.name.last == lost);
