@@ -66,7 +66,7 @@ pub struct Packet {
     pub(crate) id: u64,
     /// 0 while the relay asks for one.
     pub(crate) token: u64,
-    /// True if the endpoint's node knows a leader, and is neither behind nor stopping.
+    /// True if the endpoint's node hears the relay, knows a leader, and is neither behind nor stopping.
     pub(crate) is_fit: bool,
     /// `None` if the sender does not know the channel any more.
     pub(crate) segment: Option<Segment>,

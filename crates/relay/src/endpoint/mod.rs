@@ -11,6 +11,7 @@ use resp::{Encoder, Protocol};
 use shards::{SLOT_COUNT, SlotRange, SlotSet, Standing, State};
 
 use crate::channel::{self, CREDIT_BYTES, Channel, Context, Control, Frame, Packet, Place};
+use crate::gateways::DOUBT_US;
 use crate::replies;
 use crate::tracking::{Changes, Tracking};
 use crate::wire::Offer;
@@ -346,9 +347,13 @@ impl<S: Copy + Ord> Endpoint<S> {
         place: &Place<'_>,
         node: &mut impl Sessions<Id = S>,
     ) -> Vec<(String, Packet)> {
-        self.end_channels(node, |it| {
-            it.channel.silent_us(place.now_us) > place.timeout_us
-        });
+        // A link may fail in one direction only. The relay then learns of it from these packets alone.
+        let is_silent = |it: &Inbound<S>| it.channel.silent_us(place.now_us) > place.timeout_us;
+        for (id, inbound) in self.channels.iter().filter(|(_, it)| is_silent(it)) {
+            let reset = Packet::reset(place, false, *id, inbound.token);
+            self.packets.push((inbound.address.clone(), reset));
+        }
+        self.end_channels(node, is_silent);
         let is_stopping = node.is_stopping();
         if is_stopping {
             self.touched.extend(self.guests.keys());
@@ -364,6 +369,7 @@ impl<S: Copy + Ord> Endpoint<S> {
                 inbound.channel.push(0, &Control::Bye);
                 inbound.has_said_bye = true;
             }
+            let is_fit = is_fit && inbound.channel.silent_us(place.now_us) <= DOUBT_US;
             while let Some(segment) = inbound.channel.next_segment(place.now_us) {
                 let mut packet = Packet::reset(place, false, *id, inbound.token);
                 (packet.is_fit, packet.segment) = (is_fit, Some(segment));

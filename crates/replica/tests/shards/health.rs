@@ -68,3 +68,18 @@ fn messages_come_from_another_node_while_a_disk_hangs() {
     assert_eq!(shards.show(2, "PUBLISH news late"), "1");
     assert_eq!(subscriber.reply(&mut shards), "[message news late]");
 }
+
+#[test]
+fn a_read_fails_as_soon_on_a_link_that_is_cut_in_one_direction_as_in_both() {
+    let waits_ms = [&[(1, 2)][..], &[(1, 2), (2, 1)]].map(|cut| {
+        let mut shards = Shards::resting(2, 1);
+        let read = format!("EXISTS {}", key_of(&mut shards, 2));
+        let reader = Plain::new(&mut shards, 1);
+        assert_eq!(reader.ask(&mut shards, &read), "0");
+        shards.cut.extend(cut);
+        let began_us = shards.group(1).local_now(1).mono_us;
+        assert!(reader.ask(&mut shards, &read).starts_with("-CLUSTERDOWN"));
+        (shards.group(1).local_now(1).mono_us - began_us) / 1_000
+    });
+    assert!(waits_ms[0] <= waits_ms[1] + 100, "{waits_ms:?}");
+}
