@@ -2,12 +2,13 @@
 
 import json
 import random
+import re
 import shutil
 import tempfile
 import unittest
 from pathlib import Path
 
-from comparison import clusters, memory, neighbours, pages, reader, threads
+from comparison import churn, clusters, memory, neighbours, pages, reader, threads
 from comparison.machine import ROOT
 
 PAGES = (pages.PAGE, pages.README)
@@ -45,7 +46,12 @@ def invented(seed):
         turns = {name: {command: rounds() for command in threads.COMMANDS} for name in ("main_us", "process_us", "io_us")}
         return {"system": system, "io_threads": count, "idle_ms": value(), **turns}
 
+    def outcome():
+        sizes = {name: 2**20 * value() for name in ("data_bytes", "empty_bytes", "end_bytes")}
+        return {"seconds": value(), "usual_ms": rounds()[:3], "meanwhile_ms": rounds()[:3], **sizes}
+
     return stored() | {
+        "churn": {event: {system: outcome() for system in SYSTEMS[:2]} for event in churn.EVENTS},
         "clusters": {work: {name: [turn() for _ in range(9)] for name in SYSTEMS + clusters.SLOW_STARTERS} for work in ("set-1", "get-50")},
         "cpu": {name: {system: rounds() for system in SYSTEMS} for name in ("set", "get", "incr")} | {"json-get": {"quorate": rounds()}},
         "memory": {name: {system: value() for system in SYSTEMS} for name in memory.ROWS},
@@ -74,8 +80,8 @@ class Pages(unittest.TestCase):
         for seed in range(20):
             page, readme = rendered(invented(seed))
             self.assertEqual(reader.mistakes(page) + reader.mistakes(readme), [], f"seed {seed}")
-            # Three nodes, processor time, memory, the peaks and threads.
-            self.assertEqual(len(list(reader.claims(page.partition("## Shards")[0]))), 16 + 8 + 11 + 4 + 24)
+            # Three nodes, processor time, memory, the peaks, compaction and expiry, and threads.
+            self.assertEqual(len(list(reader.claims(page.partition("## Shards")[0]))), 16 + 8 + 11 + 4 + 6 + 24)
             self.assertEqual(len(list(reader.claims(readme))), 8)
 
     def test_the_readme_repeats_the_means_of_the_page(self):
@@ -104,9 +110,15 @@ class Pages(unittest.TestCase):
             self.assertEqual(reader.mistakes(f"{head}\n|---|\n{rows.format('1.39')}\n"), [], head)
             self.assertEqual(reader.mistakes(f"{head}\n|---|\n{rows.format('1.40')}\n"), ["1.40 is 1.3922"], head)
 
+    def test_the_page_names_each_later_run_of_memory_once(self):
+        first, second = (stored()["machine"] | {"date": date} for date in ("2030-01-01", "2030-01-02"))
+        page, _ = rendered(invented(0) | {"memory_machines": {"deleted": first, "grown": second, "expiry": first}})
+        runs = re.findall(r"`bench/run memory ([a-z ]+)` measured .*? on (2030-01-0.)", page.replace("\n", " "))
+        self.assertEqual(runs, [("deleted expiry", "2030-01-01"), ("grown", "2030-01-02")])
+
     def test_a_run_whose_parts_failed_still_has_its_pages(self):
-        page, _ = rendered(stored() | {part: {} for part in ("clusters", "cpu", "memory", "peaks", "threads", "failover")})
-        self.assertEqual(page.count("The run has no figures for this part."), 6)
+        page, _ = rendered(stored() | {part: {} for part in ("clusters", "cpu", "memory", "peaks", "churn", "threads", "failover")})
+        self.assertEqual(page.count("The run has no figures for this part."), 7)
 
 
 if __name__ == "__main__":

@@ -1,9 +1,9 @@
 """Measures Quorate beside Redis, Valkey and etcd on this machine, in rounds.
 
-A complete run has the parts clusters, memory, peaks, threads, cpu and failover. It writes docs/reference/benchmarks.md, its plots and the
-README's table, also if some rows have failed. A run of named workloads or systems only prints the comparison of three nodes.
+A complete run has the parts clusters, memory, peaks, churn, threads, cpu and failover. It writes docs/reference/benchmarks.md, its plots
+and the README's table, also if some rows have failed. A run of named workloads or systems only prints the comparison of three nodes.
 
-  bench/run                    the complete run: about 18 minutes once all is built
+  bench/run                    the complete run: about 20 minutes once all is built
   bench/run --build            only installs and builds the programs
   bench/run --resume           measures the rows that the last complete run lacks; give it the same flags
   bench/run --again cpu/set    measures a part or one of its rows again, and keeps the rest of the last complete run
@@ -36,7 +36,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, cast
 
-from comparison import clusters, cpu, failover, machine, memory, pages, reader, threads, works
+from comparison import churn, clusters, cpu, failover, machine, memory, pages, reader, threads, works
 from comparison.commands import WORKLOADS
 from comparison.machine import ROOT, say
 from comparison.pages import Form, Results
@@ -52,6 +52,7 @@ PARTS = {
     "clusters": PAGE_WORKS,
     "memory": list(memory.ROWS),
     "peaks": [],
+    "churn": list(churn.EVENTS),
     "threads": list(threads.TRANSPORTS),
     "cpu": [workload.name for workload in WORKLOADS],
     "failover": [],
@@ -117,7 +118,7 @@ def first_results(options: argparse.Namespace, folder: str) -> Results:
     )  # fmt: skip
     described = machine.describe(folder, options.systems, Quorate.program)
     if not options.resume:
-        return Results(machine=described, form=form, clusters={}, cpu={}, memory={}, peaks={}, threads={}, failover={})
+        return Results(machine=described, form=form, clusters={}, cpu={}, memory={}, peaks={}, churn={}, threads={}, failover={})
     results = load(PROGRESS)
     form["command"] = results["form"]["command"]
     if results["form"] != form or results["machine"]["versions"] != described["versions"]:
@@ -157,7 +158,7 @@ class Run:
     def complete(self) -> None:
         """Runs every part, also after one has failed."""
         parts: dict[str, Callable[[], list[str]]] = {
-            "clusters": self.compare_clusters, "memory": self.compare_memory, "peaks": self.measure_peaks,
+            "clusters": self.compare_clusters, "memory": self.compare_memory, "peaks": self.measure_peaks, "churn": self.compare_churn,
             "threads": self.compare_threads, "cpu": self.compare_processor_time, "failover": self.compare_failover,
         }  # fmt: skip
         self.save()
@@ -206,6 +207,14 @@ class Run:
         keys = self.results["form"]["memory_keys"]
         self.results["peaks"] = self.results["peaks"] or memory.measure_peaks(self.plan.folder, keys)
         return memory.peak_lines(self.results["peaks"], keys)
+
+    def compare_churn(self) -> list[str]:
+        done, keys = self.results["churn"], self.results["form"]["memory_keys"]
+        for event in ["deleted"] if self.options.smoke else churn.EVENTS:
+            if event not in done:
+                with self.attempt(f"churn/{event}"):
+                    done[event] = churn.measure(event, SINGLE_SYSTEMS, self.plan.folder, keys)
+        return churn.lines(done, keys)
 
     def compare_threads(self) -> list[str]:
         rounds, seconds = min(self.plan.rounds, threads.Plan.rounds), threads.Plan.seconds * self.plan.seconds

@@ -18,19 +18,15 @@ from .report import number, table
 from .single import Connection, Server, template, text
 from .systems import SYSTEMS, Quorate
 
-KEYS = 2_000_000
+KEYS, SMOKE_KEYS = 2_000_000, 2_000
 # Resident bytes of one key or element, by row and system.
 Sizes = dict[str, dict[str, float]]
 # A node's `used_memory`, and its resident bytes at rest and at the peak, by event.
 Peaks = dict[str, list[int]]
-# The log's cache has four times this size. So it is full at both points of a measurement, and is no part of the growth.
-FLAGS_OF_QUORATE = ("--max-entry-size", "1MiB", "--max-batch-size", "256KiB")
 # Quorate returns free memory once a second.
 REST_SECONDS = 2.2
 # After a snapshot, each log entry merges the copies of more than this many keys.
 MERGED_KEYS = 1000
-# The first point of a measurement has this fraction of the keys. A resident set varies by some megabytes, so the growth must be large.
-FIRST_DIVISOR = 8
 KEY = ("key:%011d", 15)
 # With little data, a leader keeps at most 160 MiB of log for a follower that lags.
 PADDING_MIB = 192
@@ -39,7 +35,7 @@ PADDING_MIB = 192
 @dataclasses.dataclass(frozen=True)
 class Row:
     title: str
-    # The number of its keys or elements, as a share of `--keys`. A power of two leaves the peers' hash tables equally full.
+    # The number of its keys or elements, as a share of `--keys`.
     share: float
     template: bytes
     # Returns the values for the template from the number of a key or element.
@@ -58,16 +54,16 @@ def string(title: str, share: float, size: int, *options: str) -> Row:
 
 FIELDS: list[str | tuple[str, int]] = [word for field in range(10) for word in (f"field{field}", ("%b", 10))]
 ROWS = {
-    "counter": Row("counter", 2, template("INCRBY", KEY, "123456"), lambda n: (n,)),
-    "string-32": string("string of 32 bytes", 2, 32),
-    "string-128": string("string of 128 bytes", 1, 128),
-    "expiring": string("string of 128 bytes with an expiry", 1, 128, "EX", "86400"),
+    "counter": Row("counter", 1 / 2, template("INCRBY", KEY, "123456"), lambda n: (n,)),
+    "string-32": string("string of 32 bytes", 1 / 2, 32),
+    "string-128": string("string of 128 bytes", 1 / 2, 128),
+    "expiring": string("string of 128 bytes with an expiry", 1 / 2, 128, "EX", "86400"),
     "hash": Row("hash of 10 fields: names of 6 bytes, values of 10", 1 / 2, template("HSET", KEY, *FIELDS),
                 lambda n: (n, *[text(n, 10)] * 10)),
-    "set": Row("set of 5 members of 8 bytes", 1, template("SADD", KEY, *[(f"{member}%b", 8) for member in "abcde"]),
+    "set": Row("set of 5 members of 8 bytes", 1 / 2, template("SADD", KEY, *[(f"{member}%b", 8) for member in "abcde"]),
                lambda n: (n, *[text(n, 7)] * 5)),
     "string-1000": string("string of 1,000 bytes", 1 / 8, 1000),
-    "sorted-set": Row("member of 15 bytes in a large sorted set", 1, template("ZADD", "ranking", ("%d", 9), KEY),
+    "sorted-set": Row("member of 15 bytes in a large sorted set", 1 / 2, template("ZADD", "ranking", ("%d", 9), KEY),
                       lambda n: (10**8 + n * 2654435761 % (9 * 10**8), n)),
     "list": Row("element of 100 bytes in a large list", 1 / 2, template("RPUSH", "list", ("%b", 100)), lambda n: (text(n, 100),)),
     "stream": Row("entry of 10 bytes in a large stream", 2, template("XADD", "stream", "*", "field", ("%b", 10)), lambda n: (text(n, 10),)),
@@ -76,24 +72,20 @@ EVENTS = {"overwrite": "every key is overwritten during snapshots", "install": "
 
 
 def measure(names: Sequence[str], systems: Sequence[str], folder: str, keys: int) -> Sizes:
-    """Returns the growth for each key between the first keys and all. The rows run together, so that they share their rests."""
+    """Returns the growth of an empty server for each key. The rows run together, so that they share their rests."""
     with contextlib.ExitStack() as stack:
-        flags = {system: FLAGS_OF_QUORATE if single.quorate_program(system) else () for system in systems}
-        servers = {name: [Server(stack, system, folder, flags[system]) for system in systems] for name in names}
-        every = [server for own in servers.values() for server in own]
-        points = []
-        counts = {name: (0, ROWS[name].count(keys) // FIRST_DIVISOR, ROWS[name].count(keys)) for name in names}
-        for part in (0, 1):
-            for name, own in servers.items():
-                say(f"memory: {name}, part {part + 1} of 2")
-                single.feed([server.connection for server in own], ROWS[name].pipelines(counts[name][part], counts[name][part + 1]))
-            for server in every:
-                finish_background_work(server.connection, bool(single.quorate_program(server.system)), keys)
-            points.append(resting_bytes([server.process.pid for server in every]))
-    # A few keys may fit into memory that is resident already. A ratio needs a positive figure.
-    growth = {pid: max(points[1][pid] - before, 1) for pid, before in points[0].items()}
-    added = {name: last - first for name, (_, first, last) in counts.items()}
-    return {name: {server.system: growth[server.process.pid] / added[name] for server in own} for name, own in servers.items()}
+        servers = {name: [Server(stack, system, folder, ()) for system in systems] for name in names}
+        pids = [server.process.pid for own in servers.values() for server in own]
+        empty = resting_bytes(pids)
+        for name, own in servers.items():
+            say(f"memory: {name}")
+            single.feed([server.connection for server in own], ROWS[name].pipelines(0, ROWS[name].count(keys)))
+        for name, own in servers.items():
+            for server in own:
+                finish_background_work(server.connection, bool(single.quorate_program(server.system)), ROWS[name].count(keys))
+        # A few keys may fit into memory that is resident already. A ratio needs a positive figure.
+        growth = {pid: max(full - empty[pid], 1) for pid, full in resting_bytes(pids).items()}
+    return {name: {server.system: growth[server.process.pid] / ROWS[name].count(keys) for server in own} for name, own in servers.items()}
 
 
 def finish_background_work(connection: Connection, is_quorate: bool, keys: int) -> None:

@@ -8,7 +8,7 @@ from typing import Any, NotRequired, TypedDict
 
 from nodes import Failure
 
-from . import clusters, cpu, failover, memory, plots, report, threads, works
+from . import churn, clusters, cpu, failover, memory, plots, report, threads, works
 from .ratios import figure, printed, rate, ratio
 from .systems import SYSTEMS
 
@@ -37,10 +37,13 @@ class Results(TypedDict):
     cpu: cpu.Times
     memory: memory.Sizes
     peaks: memory.Peaks
+    churn: churn.Outcomes
     threads: threads.Times
     failover: failover.Trials
     # The paragraph that describes a later run of only that part.
     failover_origin: NotRequired[list[str]]
+    # The machines of later runs of `bench/run memory`, by its argument.
+    memory_machines: NotRequired[dict[str, dict[str, Any]]]
 
 
 def save(path: Path, results: Results) -> None:
@@ -62,12 +65,20 @@ def write(root: Path, results: Results) -> None:
         "run": run_paragraphs(results),
         "clusters": [*clusters.lines(results["clusters"]), *([""] + report.paragraph(faults)[:-1] if faults else [])],
         "cpu": cpu.lines(results["cpu"]),
-        "memory": memory.lines(results["memory"], keys),
-        "peaks": memory.peak_lines(results["peaks"], keys),
+        "memory": with_origins(results, ["fresh"], memory.lines(results["memory"], keys)),
+        "peaks": with_origins(results, ["peaks"], memory.peak_lines(results["peaks"], keys)),
+        "churn": with_origins(results, list(churn.EVENTS), churn.lines(results["churn"], keys)),
         "threads": threads.lines(results["threads"]),
         "failover": [*results.get("failover_origin", []), *failover.lines(results["failover"])] if results["failover"] else [],
     })  # fmt: skip
     replace_parts(root / README, {"speed": summary(results)})
+
+
+def with_origins(results: Results, names: list[str], lines: list[str]) -> list[str]:
+    """Puts a paragraph before the lines for each later run of `bench/run memory` that has measured some of them."""
+    machines = {name: own for name, own in results.get("memory_machines", {}).items() if name in names}
+    runs = {" ".join(name for name in machines if machines[name] == own): own for own in machines.values()}
+    return lines and [line for words, own in runs.items() for line in report.origin(own, f"bench/run memory {words}")] + lines
 
 
 def replace_parts(path: Path, parts: dict[str, list[str]]) -> None:
@@ -130,6 +141,8 @@ def summary(results: Results) -> list[str]:
             f"geometric mean of [{len(column)} kinds of data]({PAGE}#memory); the worst ratio is {figure(worst)} "
             f"({memory.ROWS[name].title})."
         )
+        if later := results.get("memory_machines", {}).get("fresh"):
+            sentences.append(f"Those sizes come from Quorate {later['versions']['Quorate']}.")
     if results["failover"]:
         pause = statistics.median(trial["pause_ms"] for trial in results["failover"]["kill"]["quorate"])
         if "failover_origin" in results:

@@ -17,7 +17,7 @@ from .systems import SYSTEMS, Quorate
 BATCH = 1000
 # Values are cut from this text. It is random, so that nothing can compress or share them.
 TEXT_STARTS = 1 << 20
-TEXT = random.Random(1).randbytes(TEXT_STARTS + 1000).translate(bytes(ord("a") + byte % 26 for byte in range(256)))
+TEXT = random.Random(1).randbytes(TEXT_STARTS + 2400).translate(bytes(ord("a") + byte % 26 for byte in range(256)))
 
 
 def text(number: int, size: int) -> bytes:
