@@ -34,7 +34,7 @@ use buggify::Point;
 use group::entry::batch::HEADER_LENGTH;
 use group::entry::command::{encoded_length, push_command};
 use kv::users::supplied;
-use kv::{CommandFlags, CommandSpec, error_text};
+use kv::{Bound, CommandFlags, CommandSpec, error_text};
 use limits::Partial;
 use multi::leaves_queue;
 use resp::{Limits, RequestParser};
@@ -475,6 +475,15 @@ impl Node<'_> {
         window.is_some_and(|bytes| self.gateway.outbox.unapplied_bytes() > bytes)
     }
 
+    /// Returns true if a write must wait while a member frees memory. `None` stands for several commands.
+    #[inline]
+    fn holds_back(&self, command: Option<&CommandSpec>) -> bool {
+        let can_grow = |it: &CommandSpec| {
+            it.flags.contains(CommandFlags::DENYOOM) || matches!(it.bound, Bound::Script)
+        };
+        self.group.holds_producers() && command.is_none_or(can_grow)
+    }
+
     /// Returns true if a request other than a write may join the run.
     fn may_join(&mut self, client: ClientId, run: &Run) -> bool {
         run.target != Target::Undecided || !self.session(client).has_run_in_flight()
@@ -550,7 +559,7 @@ impl Node<'_> {
         }
         let now_us = self.gateway.now.mono_us;
         let timeout_us = self.gateway.timeout_us();
-        if self.lacks_room_for(bytes) {
+        if self.lacks_room_for(bytes) || self.holds_back(command) {
             return Some(self.wait_for_room(client, run));
         }
         let gathered = self.gateway.outbox.gathering().bytes();

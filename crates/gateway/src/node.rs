@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use group::{Applied, Config, Group, MarkStep, MemberChange, MemorySample, Now, PeerMessage};
-use kv::{CommandFlags, CommandId, CommandTable, MemoryRoom, PausedCommand};
+use kv::{CommandFlags, CommandId, CommandTable, PausedCommand};
 use raft::{NodeId, Random};
 use resp::Encoder;
 
@@ -15,6 +15,7 @@ use crate::all_shards::AllShards;
 use crate::attached::AttachedReplicas;
 use crate::blocked::{BlockedClients, Blocking};
 use crate::client::{BackupRequest, ClientId, ClientPort, HostStats, Shutdown};
+use crate::defrag::Defragmenter;
 use crate::errors::{BUSY_FUNCTION, BUSY_SCRIPT};
 use crate::eviction::{VictimWriter, report_reads};
 use crate::migration::{MigrateRequest, Migrations};
@@ -26,7 +27,7 @@ use crate::session::blocked::{Deferred, Sequel};
 use crate::session::ids::UNNUMBERED;
 use crate::session::output_limits::{OutputLimits, OutputRoom};
 use crate::session::{Multi, Orders, Session, Sessions};
-use crate::settings::{ClusterSetting, QUORATE_SET, Settings};
+use crate::settings::{ClusterSetting, Settings};
 use crate::sharding::Sharding;
 use crate::stats::Stats;
 use crate::stats::slowlog::{Call, CommandLogs, shortened};
@@ -55,7 +56,7 @@ pub struct Gateway {
     /// The parameters that CONFIG SET changes on this node.
     pub(crate) settings: Settings,
     pub(crate) output_limits: OutputLimits,
-    output_room: OutputRoom,
+    pub(crate) output_room: OutputRoom,
     /// The size above which one reply is given up. It follows that room.
     reply_bytes_max: usize,
     /// The time of the input that is being handled.
@@ -98,8 +99,9 @@ pub struct Gateway {
     /// The sequels that have yet to begin, each with the reply of the relay.
     pub(crate) sequels: Vec<(ClientId, Sequel, Vec<u8>)>,
     /// The number of the last batch that carries the members' free memory.
-    room_sequence: u64,
+    pub(crate) room_sequence: u64,
     victim_writer: VictimWriter,
+    pub(crate) defrag: Defragmenter,
     /// True while the node stops: it takes no more input from clients.
     is_stopping: bool,
     /// The paused script, with the time at which it first paused.
@@ -197,6 +199,7 @@ impl Gateway {
             backups: Vec::new(),
             migrations: Migrations::default(),
             sharding: Sharding::new(&config),
+            defrag: Defragmenter::default(),
             relaying: None,
             reports: relay::Reports::new(group.consensus().applied.0),
             relayed_replies: RelayedReplies::default(),
@@ -329,15 +332,6 @@ impl Gateway {
     pub(crate) fn changed_settings(&self, group: &Group) -> impl Iterator<Item = &ClusterSetting> {
         let settings = self.cluster_settings.iter();
         settings.filter(|it| group.store().configured_setting(it.setting) != Some(it.value))
-    }
-
-    /// Writes the members' free memory into the log, unless the last such write is still on its way.
-    pub(crate) fn write_memory_room(&mut self, room: MemoryRoom) {
-        let outbox = &mut self.outbox;
-        if outbox.last_applied() >= self.room_sequence || outbox.unapplied_bytes() == 0 {
-            self.room_sequence = outbox.next_sequence();
-            outbox.push_own(QUORATE_SET, room.to_args().iter().map(Vec::as_slice));
-        }
     }
 
     /// Does the periodic work of an LRU, LFU or LRM policy. CLIENT PAUSE stops the writes, which could evict.

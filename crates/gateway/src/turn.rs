@@ -3,6 +3,8 @@
 mod attached;
 mod broadcast;
 mod common;
+mod defrag;
+mod pressure;
 mod queries;
 mod relay;
 mod sequels;
@@ -169,6 +171,7 @@ impl Node<'_> {
         let host = *gateway.host();
         gateway.stats.sample(gateway.now, &host);
         self.limit_output();
+        self.tick_accounts();
         self.end_overdue_waits();
         let gateway = &mut *self.gateway;
         match gateway.is_stopping() {
@@ -185,9 +188,7 @@ impl Node<'_> {
         }
         commands::note_master(self);
         self.write_configured_settings();
-        if let Some(room) = room.filter(|_| !self.group.consensus().disk_full) {
-            self.gateway.write_memory_room(room);
-        }
+        self.write_memory_orders(room);
         self.gateway.tick_eviction(self.group, may_write);
         self.recover_lanes();
         self.gateway.end_overdue_pause();

@@ -38,6 +38,7 @@ use crate::compaction::Compaction;
 use crate::config::{Config, Disconnect, Now, PeerInfo};
 use crate::consistency::Consistency;
 use crate::entry::batch::BatchReader;
+use crate::expiry::ExpiryPace;
 use crate::log_clock::LogClock;
 use crate::message::{Forward, ForwardRefused, PeerMessage, Refusal};
 use crate::state::Machine;
@@ -60,7 +61,7 @@ pub use self::install::KEYS_LOST;
 pub use self::marks::{MarkProgress, MarkStep};
 pub use self::members::{Consensus, Member};
 pub use self::membership::{Answer, Begun, Goal, MemberChange};
-pub use self::memory::MemorySample;
+pub use self::memory::{MemorySample, Pressure};
 pub use self::start::StartError;
 
 /// A forwarded batch may be twice this node's `max-entry-size`, but at most this much more: it must fit a frame.
@@ -111,6 +112,8 @@ pub struct Group {
     sending: BTreeMap<NodeId, LogIndex>,
     /// This leader's last time entry. No other is proposed before it is applied.
     time_entry: Option<LogIndex>,
+    /// Paces the removal of expired keys.
+    pub(crate) expiry: ExpiryPace,
     /// This leader's entry that raises the feature level, until it is applied.
     raise: Option<Raise>,
     /// Verdicts on long scripts that this node has asked for.
@@ -195,6 +198,7 @@ impl Group {
             held: VecDeque::new(),
             sending: BTreeMap::new(),
             time_entry: None,
+            expiry: ExpiryPace::default(),
             raise: None,
             verdicts: Verdicts::default(),
             mark: None,
@@ -223,6 +227,17 @@ impl Group {
     pub fn tick(&mut self) {
         self.raft.tick();
         self.tick_clocks();
+        self.tick_producers();
+    }
+
+    /// See [`kv::Store::defrag`].
+    pub fn defrag(
+        &mut self,
+        allocator: &dyn kv::Allocator,
+        pass: &mut kv::DefragPass,
+        work: usize,
+    ) -> bool {
+        self.machine.store.defrag(allocator, pass, work)
     }
 
     /// Does the periodic work that needs no gateway. `is_paused` is true during CLIENT PAUSE.
@@ -449,12 +464,15 @@ impl Group {
         })
     }
 
-    /// As the leader, proposes an entry that advances the log's time when a key or wait is due.
+    /// As the leader, proposes entries that advance the log's time when a key or wait is due.
     /// During CLIENT PAUSE, only waits count.
     fn propose_time(&mut self, is_paused: bool) {
         let applied = self.consensus.applied;
         let is_under_way = self.time_entry.is_some_and(|index| index > applied);
-        if is_under_way || self.consensus.disk_full || !self.raft.is_leader() {
+        if self.consensus.disk_full || !self.raft.is_leader() {
+            return self.expiry.begin_round(&self.machine.store);
+        }
+        if is_under_way {
             return;
         }
         self.time_entry = None;
@@ -462,14 +480,15 @@ impl Group {
             return;
         };
         let store = &self.machine.store;
-        let next_expiry = store.next_expiry().filter(|_| !is_paused);
-        let mut next = next_expiry.into_iter().chain(store.next_wait_end());
-        let is_due = next.any(|at| at <= time_ms.max(store.time_ms()));
+        let for_expiry = self.expiry.end_round(store, time_ms) * u64::from(!is_paused);
+        let is_due = (store.next_wait_end()).is_some_and(|at| at <= time_ms.max(store.time_ms()));
         let is_due = is_due || (!is_paused && store.needs_eviction());
         let is_due = is_due || self.archive_needs_time(time_ms);
         let is_due = is_due || buggify::point(Point::TimeEntryUnasked);
-        if is_due && let Ok(id) = self.raft.propose(EntryKind::Noop, Bytes::new(), time_ms) {
-            self.time_entry = Some(id.index);
+        for _ in 0..for_expiry.max(is_due.into()) {
+            if let Ok(id) = self.raft.propose(EntryKind::Noop, Bytes::new(), time_ms) {
+                self.time_entry = Some(id.index);
+            }
         }
     }
 

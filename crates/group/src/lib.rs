@@ -22,6 +22,7 @@
 //! | `compaction/` | decides when to take a snapshot, and how far to cut the log |
 //! | `consistency` | compares the members' state hashes |
 //! | `log_clock/` | the log's time, by which keys expire |
+//! | `expiry` | paces the removal of expired keys |
 //! | `config` | the settings, and the facts that come with each input |
 //! | [`entry`] | the payload of each kind of entry |
 //!
@@ -37,6 +38,7 @@ mod apply;
 mod compaction;
 mod config;
 mod consistency;
+mod expiry;
 mod group;
 mod log_clock;
 mod message;
@@ -51,7 +53,7 @@ pub use config::{Config, Disconnect, Membership, NodeInfo, Now, PeerInfo, Sentin
 pub use consistency::{Consistency, StateHash};
 pub use group::{
     Answer, Begun, Consensus, Goal, Group, KEYS_LOST, MarkProgress, MarkStep, Member, MemberChange,
-    MemorySample, Progress, StartError, Write,
+    MemorySample, Pressure, Progress, StartError, Write,
 };
 pub use log_clock::{ClockRequest, ClockResponse, LogClock};
 pub use message::{

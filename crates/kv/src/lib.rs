@@ -81,6 +81,7 @@ pub use commands::{
     DATA_COMMANDS, MIGRATE_DELETE, MIGRATE_READ, SHARD_STEP, by_id, lookup, lookup_request,
 };
 pub use commands::{SHARD_COMMON, SHARD_FEED, SHARD_LOAN, changes_common_state};
+pub use data::{Allocator, DefragPass};
 pub use data::{Key, KeyEvent, SLOT_COUNT, key_hash, key_slot};
 pub use data::{compression, tree};
 pub use runtime::indexes::{
@@ -98,9 +99,9 @@ pub use runtime::{
 pub use runtime::{ChangePart, Flush, LargeChange};
 pub use runtime::{error_text, routing, users};
 pub use store::{
-    BLOCK_BYTES_TARGET, Blocks, DecodedBlock, FeedFigures, Frozen, LoadError, LoanFigures, OldKeys,
-    PARTS_KEPT_MS, Prefetch, RangeCopy, ReadStamp, SnapshotLoader, Stats, Store, Suspended,
-    UnblockReply, WaitNote,
+    Allocations, BLOCK_BYTES_TARGET, Blocks, DecodedBlock, FeedFigures, Frozen, LoadError,
+    LoanFigures, OldKeys, PARTS_KEPT_MS, Prefetch, RangeCopy, ReadStamp, SnapshotLoader, Stats,
+    Store, Suspended, UnblockReply, WaitNote,
 };
 #[allow(deprecated)]
 pub use store::{BulkWrite, all, lookup_full_name, lookup_subcommand};
@@ -110,8 +111,9 @@ pub use system::scripts::{Digest as ScriptDigest, digest_of, digest_of_source};
 pub use system::{
     COMMAND_BYTES_MAX, COMMAND_STEPS_MAX, CONFIGURED_PREFIX, CONFIRM_BLOCKING_POPS, DATABASE_COUNT,
     HeatChange, LFU_DECAY_TIME, LFU_LOG_FACTOR, MAXMEMORY, MAXMEMORY_POLICY, MEMORY_ROOM_LEVEL,
-    MemoryRoom, NOTIFY_KEYSPACE_EVENTS, Notifications, REDIS_MODE, SCRIPT_STEPS_MAX, SETTINGS,
-    SPLIT_COMMANDS, Setting, VictimChange, Victims, WaitId, is_panic_caught,
+    MemoryRoom, NOTIFY_KEYSPACE_EVENTS, Notifications, REDIS_MODE, RELIEF_LEVEL, Relief,
+    SCRIPT_STEPS_MAX, SETTINGS, SPLIT_COMMANDS, Setting, VictimChange, Victims, WaitId,
+    is_panic_caught,
 };
 pub use system::{COUNTED_NAME_BYTES_MAX, SUBSCRIBERS_LEVEL, SubscriberCount, Topic};
 pub use system::{STREAM_IDMP_DURATION, STREAM_IDMP_MAXSIZE};

@@ -1,7 +1,7 @@
 //! The memory limit: the count, refusals and eviction.
 
 use crate::support::Replica;
-use kv::{EVICT_PER_ENTRY_MAX, KeyEvent, MemoryRoom};
+use kv::{EVICT_PER_ENTRY_MAX, KeyEvent, MemoryRoom, Relief};
 
 const OOM: &str = "-OOM command not allowed when used memory > 'maxmemory'.|";
 
@@ -252,6 +252,46 @@ fn a_store_without_room_refuses_growth_and_evicts_nothing() {
     assert!(!replica.store.needs_eviction() && evicted(&replica).is_empty());
     report_room(&mut replica, 1_000);
     replica.expect(&[("SET k v", "+OK|")]);
+}
+
+/// Writes a relief to the log as the leader does. Returns the reply.
+fn order_relief(replica: &mut Replica, limit_bytes: Option<u64>) -> String {
+    let args = Relief::new(limit_bytes, false).to_args();
+    let spec = crate::support::spec_of(&[b"QUORATE", b"SET"]);
+    replica.write_as(spec, &args.each_ref().map(Vec::as_slice))
+}
+
+#[test]
+fn a_relief_evicts_by_the_policy_and_refuses_nothing() {
+    for (policy, evicts) in [
+        ("allkeys-lru", true),
+        ("volatile-ttl", false),
+        ("noeviction", false),
+    ] {
+        let mut replica = Replica::new();
+        limit(&mut replica, 0, policy);
+        assert_eq!(order_relief(&mut replica, Some(5_000)), "+OK|");
+        let mut replica = replica.reloaded();
+        for number in 0..20 {
+            replica.expect(&[(&format!("SETRANGE {number} 999 x"), ":1000|")]);
+        }
+        assert_eq!(replica.run("DBSIZE"), if evicts { ":4|" } else { ":20|" });
+        order_relief(&mut replica, None);
+        assert_eq!(replica.reloaded().store.relief(), Relief::default());
+    }
+}
+
+#[test]
+fn neither_a_client_nor_an_older_level_orders_a_relief() {
+    let mut replica = Replica::new();
+    assert!(
+        replica
+            .run("QUORATE SET memory-relief 0/true")
+            .starts_with("-ERR Unknown option")
+    );
+    replica.store.set_feature_level(6);
+    assert!(order_relief(&mut replica, Some(0)).starts_with("-ERR Unknown option"));
+    assert_eq!(replica.store.relief(), Relief::default());
 }
 
 #[test]

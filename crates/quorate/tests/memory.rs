@@ -94,7 +94,6 @@ fn a_small_node_loads_the_copies_and_zeros_that_it_held() {
             .for_large_writes()
             .set("snapshot-bytes-per-second", "4GiB"),
     );
-    restart_limited(&mut cluster, 1);
     let node = cluster.node(1);
     let write = |request: &[&str]| {
         poll("the room is renewed", || node.ask(request).as_integer());
@@ -107,4 +106,13 @@ fn a_small_node_loads_the_copies_and_zeros_that_it_held() {
     assert_eq!(text(&node.ask(&["SAVE"])), "OK");
     restart_limited(&mut cluster, 1);
     assert_eq!(cluster.node(1).ask(&["DBSIZE"]), Value::Integer(152));
+    // Writes could fill more than the node has.
+    let node = cluster.node(1);
+    poll("growth is refused", || {
+        (text(&node.ask(&["SET", "k", "v"])) == kv::OUT_OF_ROOM).then_some(())
+    });
+    assert_eq!(text(&node.ask(&["FLUSHALL"])), "OK");
+    poll("writes resume", || {
+        (text(&node.ask(&["SET", "k", "v"])) == "OK").then_some(())
+    });
 }

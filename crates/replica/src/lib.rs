@@ -20,7 +20,7 @@
 //! | `replica/stage` | pauses and resumes a long command |
 //! | `replica/early_reads` | finds the reads that may pass a paused command |
 //! | `replica/attached` | passes copies and changes to Redis replicas |
-//! | `replica/{archiving,clients,shards,snapshots,sources,stop}` | the shell's other calls |
+//! | `replica/{archiving,clients,defrag,shards,snapshots,sources,stop}` | the shell's other calls |
 //! | `output`, `apply_position` | the shell's work, and its view of the entry that is being applied |
 //! | [`inspect`] | decodes batches for tools and checkers |
 //!
@@ -49,7 +49,7 @@ pub use gateway::{
     AttachedReport, ClientsReport, FeedReport, FlushReport, PauseReport, SourceReport,
 };
 pub use gateway::{
-    MemberReport, PrefixReport, RaftReport, ScriptReport, ServerReport, StatusReport,
+    MemberReport, MemoryReport, PrefixReport, RaftReport, ScriptReport, ServerReport, StatusReport,
 };
 pub use gateway::{MigrateAnswer, MigrateError, MigrateRequest};
 pub use gateway::{RequestTimes, Timing};
@@ -60,16 +60,16 @@ pub use group::storage::StorageError;
 pub use group::{
     Applied, AskCopies, AskSubscribers, ClockRequest, ClockResponse, Config, Copies, Disconnect,
     DiskState, Forward, ForwardRefused, HeadSummary, KEYS_LOST, LoadedSnapshot, Membership,
-    MemorySample, NodeInfo, Now, PeerInfo, PeerMessage, Refusal, Retired, SentinelConfig, Snapshot,
-    SnapshotError, SnapshotLoader, StartError, StateHash, Stopping, Subscribers, Write, admission,
-    adopt, founding, storage, summary,
+    MemorySample, NodeInfo, Now, PeerInfo, PeerMessage, Pressure, Refusal, Retired, SentinelConfig,
+    Snapshot, SnapshotError, SnapshotLoader, StartError, StateHash, Stopping, Subscribers, Write,
+    admission, adopt, founding, storage, summary,
 };
 pub use group::{CheckCounts, Replay, ReplayError, ReplayStep};
 pub use kv::export::Payload;
 pub use kv::users::UsersFile;
 pub use kv::{
-    DATABASE_COUNT, DecodedBlock, OldKeys, SHARD_STEP, SearchJob, compression, following,
-    is_panic_caught,
+    Allocator, DATABASE_COUNT, DecodedBlock, OldKeys, SHARD_STEP, SearchJob, compression,
+    following, is_panic_caught,
 };
 
 pub use apply_position::ApplyPosition;

@@ -3,8 +3,10 @@
 mod archiving;
 mod attached;
 mod clients;
+mod defrag;
 mod deprecated;
 mod early_reads;
+mod pressure;
 mod shards;
 mod snapshots;
 mod sources;
@@ -16,9 +18,7 @@ use std::collections::VecDeque;
 
 use buggify::Point;
 use gateway::{COMMANDS, ClusterSetting, Gateway, HostStats, Metrics, Node, Traffic, UserNews};
-use group::{
-    Config, Disconnect, Group, LoadedSnapshot, MemorySample, Now, PeerInfo, PeerMessage, StartError,
-};
+use group::{Config, Disconnect, Group, LoadedSnapshot, Now, PeerInfo, PeerMessage, StartError};
 use raft::{Entry, NodeId, Raft, ReadRequestId, Recovered, WriteId};
 
 use crate::apply_position::ApplyPosition;
@@ -96,6 +96,7 @@ impl Replica {
             self.gateway.receipt_wait_us(),
         );
         self.node().tick(is_busy, room);
+        self.gateway.tick_defrag();
         // Checks of all clients run once a second, however short the tick is.
         if now.mono_us.saturating_sub(self.clients_checked_us) >= 1_000_000 {
             self.clients_checked_us = now.mono_us;
@@ -188,20 +189,14 @@ impl Replica {
         self.group.set_disk_room(bytes);
     }
 
-    /// Calls `measure` if the last sample of the node's memory is outdated. Call it before each
-    /// [`tick`](Self::tick). A replica without samples sets no limit for the others.
-    pub fn sample_memory(&mut self, now: Now, measure: impl FnOnce() -> MemorySample) {
-        self.set_now(now);
-        if self.group.wants_memory_sample() {
-            let sample = measure();
-            self.group.on_memory_sample(sample);
-            self.node().set_memory_sample(sample);
-        }
-    }
-
     /// Returns true if a snapshot is asked for or being written.
     pub fn is_taking_snapshot(&self) -> bool {
         self.group.compaction().is_running()
+    }
+
+    /// Notes the bytes that wait to be sent to other shards.
+    pub fn set_link_queue(&mut self, bytes: u64) {
+        self.gateway.set_link_queue(bytes)
     }
 
     /// Notes the bytes that wait to be sent to a peer, for CLUSTER LINKS.

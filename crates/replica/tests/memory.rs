@@ -146,23 +146,97 @@ fn a_pipeline_cannot_outrun_the_reports() {
 }
 
 #[test]
-fn writes_are_paced_while_they_can_fill_more_zeros_than_there_is_room() {
+fn zeros_use_up_the_room_although_they_take_no_memory_yet() {
     let mut machines = Machines::new(World::ready(3));
     machines.resident_bytes = Some(MIB);
-    let leader = machines.world.leader();
-    let offsets = Vec::from_iter((0..4_000).map(|number| number.to_string()));
-    let writes = Vec::from_iter(offsets.iter().map(|offset| ["SETBIT", "k", offset, "1"]));
-    let requests = Vec::from_iter(writes.iter().map(|write| &write[..]));
-    let mut entry_counts = Vec::new();
-    for last_bit in ["8", "4294967295"] {
-        machines.ask(leader, &["SETBIT", "k", last_bit, "1"]);
+    let accepted = (0..20).take_while(|number| {
         machines.run_ms(100);
-        let (client, last_index) = (machines.world.client(leader), machines.last_index());
-        let replies = machines.world.pipeline(client, &requests);
-        assert!(replies.iter().all(|reply| reply.as_error().is_none()));
-        entry_counts.push(machines.last_index() - last_index);
+        machines.ask(1, &["SETRANGE", &number.to_string(), "10485759", "x"]) != no_room()
+    });
+    assert_eq!(accepted.count(), 10);
+    machines.ask(1, &["DEL", "0"]);
+    machines.run_ms(100);
+    assert_eq!(machines.ask(1, &["SETBIT", "1", "0", "1"]), "0");
+}
+
+/// Returns a cache without `maxmemory` that has filled the 5 MiB of one follower, and that follower.
+fn full_cache() -> (Machines, u64) {
+    let mut machines = Machines::new(World::ready(3));
+    let small = machines.world.follower();
+    machines.ask(1, &["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"]);
+    machines.resize(small, 5 * MIB);
+    for number in 0..400 {
+        let reply = machines.ask(1, &["SETRANGE", &number.to_string(), "19999", "x"]);
+        assert_eq!(reply, "20000", "write {number}");
+        machines.run_ms(TICK_MS);
     }
-    assert_eq!(entry_counts, [1, 9]);
+    (machines, small)
+}
+
+#[test]
+fn a_cache_takes_every_write_and_follows_the_memory_of_its_smallest_member() {
+    let (mut machines, small) = full_cache();
+    let assert_size = |machines: &mut Machines, kib: std::ops::Range<u64>| {
+        machines.run_ms(8_000);
+        let sizes = [1, 2, 3].map(|id| machines.world.replica(id).metrics().data_bytes >> 10);
+        assert!(
+            kib.contains(&sizes[0]) && sizes == [sizes[0]; 3],
+            "{sizes:?}"
+        );
+        let last_index = machines.last_index();
+        machines.run_ms(3_000);
+        assert_eq!(
+            machines.last_index(),
+            last_index,
+            "an idle cache writes nothing"
+        );
+    };
+    assert_size(&mut machines, 3_250..3_350);
+    machines.resize(small, 4 * MIB);
+    assert_size(&mut machines, 2_200..2_320);
+    assert_eq!(machines.ask(1, &["SET", "k", "v"]), "OK");
+    machines.world.kill(small);
+    machines.run_ms(3_000);
+    let leader = machines.world.leader();
+    assert!(
+        machines
+            .world
+            .replica(leader)
+            .group()
+            .store()
+            .relief()
+            .limit_bytes
+            > Some(30 * MIB)
+    );
+}
+
+#[test]
+fn producers_wait_while_a_member_frees_memory_and_deletions_do_not() {
+    let (mut machines, small) = full_cache();
+    machines.total_bytes[small as usize - 1] -= 600 << 10;
+    let leader = machines.world.leader();
+    let is_held = (0..200).any(|_| {
+        machines.run_ms(TICK_MS);
+        machines.world.replica(leader).group().holds_producers()
+    });
+    assert!(is_held);
+    let mut waited_ms = |request: &[&str], reply: &str| {
+        let began_us = machines.world.local_now(leader).mono_us;
+        assert_eq!(machines.ask(leader, request), reply);
+        (machines.world.local_now(leader).mono_us - began_us) / 1_000
+    };
+    assert_eq!(waited_ms(&["DEL", "none"], "0"), 0);
+    assert!((TICK_MS..=100).contains(&waited_ms(&["SET", "k", "v"], "OK")));
+    machines.run_ms(3_000);
+    assert!(
+        !machines
+            .world
+            .replica(leader)
+            .group()
+            .store()
+            .relief()
+            .holds_producers
+    );
 }
 
 #[test]

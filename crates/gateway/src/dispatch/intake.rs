@@ -23,7 +23,12 @@ impl Log for Node<'_> {
             });
         match refusal {
             Some(error) => Verdict::Refuse(error),
-            None if gateway.holds_requests() || self.lacks_room_for(bytes) => Verdict::Wait,
+            None if gateway.holds_requests()
+                || self.lacks_room_for(bytes)
+                || self.holds_back(None) =>
+            {
+                Verdict::Wait
+            }
             None => Verdict::Log,
         }
     }

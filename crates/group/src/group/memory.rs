@@ -1,22 +1,26 @@
 //! Keeps the data within the memory of the tightest member.
 //!
-//! Each member turns its free memory into a [room](kv::MemoryRoom) and reports it to the leader. The
-//! leader writes the smallest room to the log when it differs much from the one in force. Every
-//! replica then refuses the same writes.
+//! Each member finds its place on the [`ladder`], and reports a [room](kv::MemoryRoom) and a demand for
+//! [`relief`] to the leader. The leader writes the tightest of each to the log when it differs much from the
+//! one in force. Every replica then evicts the same keys and refuses the same writes.
 
 mod gauge;
+mod ladder;
+mod relief;
 
 use std::collections::BTreeMap;
 
-use kv::{MEMORY_ROOM_LEVEL, MemoryRoom};
+use kv::{MAXMEMORY, MEMORY_ROOM_LEVEL, MemoryRoom, RELIEF_LEVEL, Relief};
 use raft::{LogIndex, NodeId, Term};
 
 use crate::message::PeerMessage;
 
-use self::gauge::Gauge;
+use self::ladder::{Holdings, Ladder};
+use self::relief::{Demand, Demands};
 use super::Group;
 
 pub use self::gauge::MemorySample;
+pub use self::ladder::Pressure;
 
 /// The longest time between two samples.
 const SAMPLE_INTERVAL_US: u64 = 1_000_000;
@@ -30,24 +34,30 @@ const REPORT_KEPT_US: u64 = 10 * SAMPLE_INTERVAL_US;
 /// The time for which a new leader waits for missing reports before it enlarges the room.
 const REPORTS_AWAITED_US: u64 = 2 * SAMPLE_INTERVAL_US;
 
-/// The room that a byte of unapplied writes needs, and the bytes that a gateway may always have.
-const PLAIN_WINDOW: (u64, u64) = (2, 1 << 20);
+/// A member lags if entries take this long to reach it.
+const LAG_US_MAX: u64 = 1_000_000;
 
-/// The window while writes can fill copies or zeros. A SETBIT of 32 bytes then takes a chunk of 8 KiB,
-/// and several windows pass before a new room is in force.
-const FILLING_WINDOW: (u64, u64) = (1_024, 8 << 10);
+/// The bytes of unapplied writes that a gateway may always have.
+const WINDOW_BYTES_MIN: u64 = 1 << 20;
+
+/// Producers that are held back may write during one tick in this time.
+const HOLD_US: u64 = 100_000;
 
 /// This node's knowledge of the members' memory.
 #[derive(Debug, Default)]
 pub(crate) struct Memories {
-    gauge: Gauge,
+    ladder: Ladder,
     last: Option<LastSample>,
     /// On the leader, each member's room, with the time of its report.
     reports: BTreeMap<NodeId, (MemoryRoom, u64)>,
+    demands: Demands,
     /// The term that this node leads, and the time at which it began to collect reports.
     leading: Option<(Term, u64)>,
     /// A limit for the bytes of this node's unapplied writes. The count misses their memory.
     window_bytes: Option<usize>,
+    holds_producers: bool,
+    /// The last tick in which producers could write.
+    admitted_us: u64,
 }
 
 /// The circumstances of this node's last sample.
@@ -57,12 +67,43 @@ struct LastSample {
     applied: LogIndex,
     leader: (Term, Option<NodeId>),
     room: MemoryRoom,
+    sample: MemorySample,
+    promised_bytes: u64,
 }
 
 impl Group {
     /// Returns true if this node's own memory is nearly full.
     pub fn is_memory_full(&self) -> bool {
-        self.memories.gauge.is_full()
+        self.pressure() >= Pressure::Refuse
+    }
+
+    pub fn pressure(&self) -> Pressure {
+        self.memories.ladder.pressure()
+    }
+
+    /// Returns the last sample of this node's memory.
+    pub fn memory_sample(&self) -> Option<MemorySample> {
+        self.memories.last.map(|it| it.sample)
+    }
+
+    /// Returns the memory that zeros and copies will take when they are written. It counts as used.
+    pub fn promised_bytes(&self) -> u64 {
+        self.memories.last.map_or(0, |it| it.promised_bytes)
+    }
+
+    /// Returns true if writes that can add data must wait for a later tick.
+    #[inline]
+    pub fn holds_producers(&self) -> bool {
+        self.memories.holds_producers
+    }
+
+    pub(super) fn tick_producers(&mut self) {
+        let memories = &mut self.memories;
+        memories.holds_producers = self.machine.store.relief().holds_producers
+            && self.now.since_us(memories.admitted_us) < HOLD_US;
+        if !memories.holds_producers {
+            memories.admitted_us = self.now.mono_us;
+        }
     }
 
     /// Returns the bytes of unapplied writes above which the gateway must wait for a new sample.
@@ -92,47 +133,111 @@ impl Group {
             || (has_worked() && may_have_filled())
     }
 
+    /// Like [`Group::climb_ladder`], for a caller that knows only the size of the process.
     pub fn on_memory_sample(&mut self, sample: MemorySample) {
+        self.climb_ladder(sample, None, false);
+    }
+
+    /// Takes a sample, and the steps that it calls for from [`Pressure::Evict`] on. `held_bytes` is the most
+    /// memory that the data can be holding now.
+    pub fn climb_ladder(
+        &mut self,
+        sample: MemorySample,
+        held_bytes: Option<u64>,
+        is_compacting: bool,
+    ) {
         let (store, consensus) = (&self.machine.store, &self.consensus);
         let data_bytes = store.data_bytes();
-        let bytes = self.memories.gauge.room(sample, data_bytes);
-        store.fit_indexes(bytes);
+        let resident_bytes = Some(sample.resident_bytes).filter(|bytes| *bytes > 0);
+        let held_bytes = held_bytes.or(resident_bytes).unwrap_or(u64::MAX);
+        let holdings = Holdings {
+            data_bytes,
+            evictable_bytes: store.evictable_bytes().unwrap_or(0),
+            promised_bytes: store.filled_bytes_min().saturating_sub(held_bytes),
+            wanted_bytes: store.index_totals().wanted_bytes,
+            is_compacting,
+            writes_snapshot: self.compaction().is_running(),
+        };
+        let rung = self.memories.ladder.climb(sample, holdings);
+        let bytes = rung.room_bytes;
+        store.fit_indexes(match rung.pressure {
+            Pressure::Unload => 0,
+            _ => bytes.max(1),
+        });
         self.memories.last = Some(LastSample {
             at_us: self.now.mono_us,
             applied: consensus.applied,
             leader: (consensus.term, consensus.leader),
             room: MemoryRoom { bytes, data_bytes },
+            sample,
+            promised_bytes: holdings.promised_bytes,
         });
-        self.memories.window_bytes = store.memory_room().map(|room| {
-            // Copies and zeros count already, so the room does not shrink when writes fill them.
-            let room = room.min(bytes);
-            let can_fill = data_bytes.saturating_sub(sample.resident_bytes) > room;
-            let (cost, least) = if can_fill {
-                FILLING_WINDOW
-            } else {
-                PLAIN_WINDOW
-            };
-            (room / cost / self.members.len().max(1) as u64).max(least) as usize
-        });
+        // The log and the keyspace each hold a copy of a write.
+        let parts = 2 * self.members.len().max(1) as u64;
+        let window = |room: u64| (room.min(bytes) / parts).max(WINDOW_BYTES_MIN) as usize;
+        self.memories.window_bytes = store.memory_room().map(window);
         // A member that lags has not paid for the leader's data yet. Its last report stays in force.
-        let is_current =
-            bytes == 0 || (consensus.applied >= consensus.commit && !self.is_emptied());
-        match consensus.leader {
-            Some(leader) if leader == self.config.node => self.on_memory_report(leader, bytes),
-            // At this feature level every member knows the message.
-            Some(leader) if is_current => {
-                self.send(leader, PeerMessage::MemoryRoom(bytes));
+        let is_current = consensus.applied >= consensus.commit && !self.is_emptied();
+        let is_current = is_current || self.raft.is_leader();
+        if is_current || rung.pressure >= Pressure::Hold {
+            self.report_memory(bytes);
+            if self.machine.feature_level() >= RELIEF_LEVEL {
+                self.report_memory(rung.demand.unless_lagging(is_current).encode());
             }
-            _ => {}
         }
     }
 
-    pub fn on_memory_report(&mut self, from: NodeId, bytes: u64) {
-        if self.raft.is_leader() && self.members.contains_key(&from) {
-            let data_bytes = self.machine.store.data_bytes();
-            let report = (MemoryRoom { bytes, data_bytes }, self.now.mono_us);
-            self.memories.reports.insert(from, report);
+    fn report_memory(&mut self, number: u64) {
+        match self.consensus.leader {
+            Some(leader) if leader == self.config.node => self.on_memory_report(leader, number),
+            // At this feature level every member knows the message.
+            Some(leader) => self.send(leader, PeerMessage::MemoryRoom(number)),
+            None => {}
         }
+    }
+
+    /// Takes the number of a [`PeerMessage::MemoryRoom`].
+    pub fn on_memory_report(&mut self, from: NodeId, bytes: u64) {
+        if !self.raft.is_leader() || !self.members.contains_key(&from) {
+            return;
+        }
+        let (data_bytes, now_us) = (self.machine.store.data_bytes(), self.now.mono_us);
+        match Demand::decode(bytes) {
+            Some(demand) => {
+                let demand = demand.unless_lagging(self.copy_delay_us(from) < LAG_US_MAX);
+                self.memories.demands.note(from, demand, data_bytes, now_us);
+            }
+            None => {
+                let report = (MemoryRoom { bytes, data_bytes }, now_us);
+                self.memories.reports.insert(from, report);
+            }
+        }
+    }
+
+    /// As the leader, returns a relief that must replace the one in the log. Call it after [`Group::changed_room`].
+    pub fn changed_relief(&self) -> Option<Relief> {
+        if !self.raft.is_leader() || !self.raft.has_applied_current_term() {
+            return None;
+        }
+        let store = &self.machine.store;
+        let maxmemory = Some(store.setting(&MAXMEMORY))
+            .filter(|bytes| *bytes != 0)
+            .unwrap_or(u64::MAX);
+        let new = self
+            .memories
+            .demands
+            .relief(store.evictable_bytes().map_or(0, |_| maxmemory))?;
+        let sizes = (store.data_bytes(), maxmemory);
+        relief::replaces(new, store.relief(), sizes, self.has_all_reports()).then_some(new)
+    }
+
+    /// Returns true if this leader has each member's report, or has waited long enough.
+    fn has_all_reports(&self) -> bool {
+        let Memories {
+            leading, reports, ..
+        } = &self.memories;
+        leading.is_some_and(|(_, since_us)| self.now.since_us(since_us) >= REPORTS_AWAITED_US)
+            || self.members.keys().all(|id| reports.contains_key(id))
     }
 
     /// As the leader, returns a room that must replace the one in the log.
@@ -141,10 +246,11 @@ impl Group {
         let (memories, members) = (&mut self.memories, &self.members);
         if !self.raft.is_leader() {
             memories.reports.clear();
+            memories.demands = Demands::default();
             return None;
         }
         let leading = memories.leading.filter(|(led, _)| *led == term);
-        let (_, since_us) = *memories.leading.insert(leading.unwrap_or((term, now_us)));
+        memories.leading = leading.or(Some((term, now_us)));
         // A member that is dead or removed must not keep the others from growing.
         let is_there = |id: &NodeId| {
             let member = members.get(id);
@@ -152,17 +258,22 @@ impl Group {
         };
         let reports = &mut memories.reports;
         reports.retain(|id, (_, at_us)| is_there(id) && now_us < *at_us + REPORT_KEPT_US);
+        memories.demands.retain(|id| reports.contains_key(id));
         if self.machine.feature_level() < MEMORY_ROOM_LEVEL || !self.raft.has_applied_current_term()
         {
             return None;
         }
-        let has_all = now_us >= since_us + REPORTS_AWAITED_US
-            || members.keys().all(|id| reports.contains_key(id));
         let store = &self.machine.store;
         let data_bytes = store.data_bytes();
         let rooms = reports.values().map(|(room, _)| *room);
         let least = rooms.min_by_key(|room| (room.left(data_bytes), room.bytes))?;
-        replaces(least, store.measured_room(), data_bytes, has_all).then_some(least)
+        replaces(
+            least,
+            store.measured_room(),
+            data_bytes,
+            self.has_all_reports(),
+        )
+        .then_some(least)
     }
 }
 

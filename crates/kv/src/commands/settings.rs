@@ -13,7 +13,11 @@ use crate::system::{CONFIGURED_PREFIX, Decimal, Setting, tables};
 /// value. So an unchanged configuration file never undoes a CONFIG SET.
 pub(crate) fn set(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let state = context.state_mut();
-    if state.set_room(args) || state.change_victims(args) || state.change_heat(args) {
+    if state.set_room(args)
+        || state.set_relief(args)
+        || state.change_victims(args)
+        || state.change_heat(args)
+    {
         return out.ok();
     }
     let pairs = &args[2..];

@@ -12,7 +12,7 @@ use crate::runtime::{
     argument_steps, error_text,
 };
 use crate::syntax::errors;
-use crate::system::{DATABASE_COUNT, MAXMEMORY, MAXMEMORY_POLICY};
+use crate::system::{DATABASE_COUNT, MAXMEMORY_POLICY};
 use crate::work::{Meter, PausedTask, meter};
 
 /// A paused native command, set aside while independent reads run.
@@ -316,7 +316,7 @@ impl Store {
     pub fn changes_only_named_keys(&self) -> bool {
         const NO_EVICTION: u64 = 0;
         let may_evict =
-            self.setting(&MAXMEMORY) != 0 && self.setting(&MAXMEMORY_POLICY) != NO_EVICTION;
+            self.state.eviction_limit().is_some() && self.setting(&MAXMEMORY_POLICY) != NO_EVICTION;
         !may_evict
             && self.ending.is_none()
             && !self.state.paused_script.exists()

@@ -1,7 +1,7 @@
 //! The cluster's settings and its memory limit, as the store's caller reads them.
 
 use super::Store;
-use crate::system::{MemoryRoom, NOTIFY_KEYSPACE_EVENTS, Notifications, Setting, tables};
+use crate::system::{MemoryRoom, NOTIFY_KEYSPACE_EVENTS, Notifications, Relief, Setting, tables};
 
 impl Store {
     /// Returns the value of a setting at this position of the log.
@@ -60,6 +60,22 @@ impl Store {
     /// data may run.
     pub fn memory_room(&self) -> Option<u64> {
         self.state.memory_room()
+    }
+
+    /// Returns the measures that the log orders for members that are short of memory.
+    #[inline]
+    pub fn relief(&self) -> Relief {
+        self.state.relief()
+    }
+
+    /// Returns the size of the keys that the policy may evict, or `None` if this store never evicts.
+    pub fn evictable_bytes(&self) -> Option<u64> {
+        self.state.evictable_bytes()
+    }
+
+    /// Returns the least memory that the data takes once writes have filled its zeros and changed its copies.
+    pub fn filled_bytes_min(&self) -> u64 {
+        self.state.filled_bytes_min()
     }
 
     /// Returns the last measurement in the log.

@@ -15,6 +15,7 @@ pub(crate) fn counter_of(database: u8) -> Option<RecordCounter> {
 /// Returns true if a record holds the memory limit's own state, or counts subscribers. No count includes it.
 pub(crate) fn is_bookkeeping(name: &[u8]) -> bool {
     tables::MEMORY_ROOM.owns(name)
+        || tables::MEMORY_RELIEF.owns(name)
         || tables::MEMORY_CEILING.owns(name)
         || tables::VICTIMS.owns(name)
         || tables::NEXT_VICTIM.owns(name)

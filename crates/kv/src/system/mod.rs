@@ -11,6 +11,7 @@ mod heat;
 mod notifications;
 mod parcel;
 mod policy;
+mod relief;
 mod room;
 pub(crate) mod scripts;
 mod settings;
@@ -28,6 +29,7 @@ pub use self::heat::HeatChange;
 pub use self::notifications::Notifications;
 pub(crate) use self::parcel::{ELEMENT_BYTES, Moved, Parcel, Popped, PoppedMembers};
 pub(crate) use self::policy::{Order, Policy, USE_POLICY_LEVEL};
+pub use self::relief::{RELIEF_LEVEL, Relief};
 pub use self::room::{MEMORY_ROOM_LEVEL, MemoryRoom};
 pub use self::scripts::is_panic_caught;
 pub(crate) use self::scripts::{

@@ -3,6 +3,7 @@
 //! A table's first type is its *scope*: the part of the cluster to which its records belong.
 
 use super::feed::FeedDefinition;
+use super::relief::Relief;
 use super::room::MemoryRoom;
 use super::settings::CONFIGURED_PREFIX;
 use super::sources::Source;
@@ -26,6 +27,8 @@ pub(crate) const CONFIGURED: Table<Cluster, [u8], Decimal> = Table::new(CONFIGUR
 
 /// The last measurement of the members' free memory.
 pub(crate) const MEMORY_ROOM: Table<Cluster, (), MemoryRoom> = Table::new("memory:room");
+/// The measures that this memory calls for. It exists while there are any.
+pub(crate) const MEMORY_RELIEF: Table<Cluster, (), Relief> = Table::new("memory:relief");
 /// The size that scripts and consumer groups may reach. It exists while the store is full.
 pub(crate) const MEMORY_CEILING: Table<Cluster, (), u64> = Table::new("memory:ceiling");
 /// The keys that an LRU, LFU or LRM policy evicts next.

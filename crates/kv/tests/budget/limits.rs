@@ -185,17 +185,44 @@ fn old_and_new_values_together_must_fit_into_the_free_memory() {
     assert!(reply.contains("(the free memory of a node)"), "{reply}");
     for source in [
         rewrite.replace("'set', i", "'set', 1"),
-        rewrite.replace("'set', i, s", "'copy', i, -i"),
         rewrite.replace("'set', i, s", "'del', i"),
-        "redis.call('setbit', 'sparse', 4294967295, 1)".to_owned(),
     ] {
         set_room(&mut replica, 20_000_000);
         assert_eq!(eval(&mut replica, &source), "$-1|", "{source}");
     }
+    set_room(&mut replica, 1 << 30);
+    replica.expect(&[("SETBIT sparse 4294967295 1", ":0|")]);
     set_room(&mut replica, 20_000_000);
     let fill = "for i = 1, 60000 do redis.call('setbit', 'sparse', i * 70000, 1) end";
     let reply = eval(&mut replica, fill);
     assert!(reply.contains("(the free memory of a node)"), "{reply}");
+}
+
+#[test]
+fn zeros_and_copies_must_fit_into_the_free_memory_from_level_7() {
+    for line in [
+        "SETBIT new 4294967295 1",
+        "SETRANGE new 400000000 x",
+        "BITFIELD new SET u8 4000000000 1",
+        "BF.RESERVE new 0.001 260000000",
+        "BF.INSERT new CAPACITY 260000000 ITEMS a",
+        "COPY large new",
+        "EVAL redis.call('copy','large','new') 0",
+    ] {
+        for (level, exists) in [(6, ":1|"), (7, ":0|")] {
+            let mut replica = replica("command-bytes-max 1gb");
+            replica.store.set_feature_level(level);
+            replica.run("SETRANGE large 30000000 x");
+            set_room(&mut replica, 20_000_000);
+            let reply = replica.run(line);
+            assert_eq!(
+                reply.contains("(the free memory of a node)"),
+                level == 7,
+                "{line}: {reply}"
+            );
+            replica.expect(&[("EXISTS new", exists)]);
+        }
+    }
 }
 
 #[test]

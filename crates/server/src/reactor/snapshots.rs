@@ -147,6 +147,7 @@ impl Reactor {
         let memory = Memory {
             resident_bytes: self.host.rss_bytes,
             data_bytes: replica.metrics().data_bytes,
+            is_short: replica.group().pressure() >= replica::Pressure::Compact,
         };
         snapshots.judge_urgency(self.snapshot_state.is_disk_low, log_bytes, memory);
     }

@@ -364,7 +364,9 @@ impl Snapshots {
         let due = share.clamp(self.settings.log_bytes_min, self.settings.log_bytes_max);
         let bound = due.saturating_mul(URGENT_PARTS) + self.settings.log_bytes_spare;
         let holds_memory = self.statistics.is_writing
-            && (self.is_awaited || memory.has_many_copies(self.resident_bytes_before));
+            && (self.is_awaited
+                || memory.is_short
+                || memory.has_many_copies(self.resident_bytes_before));
         let is_urgent = is_disk_low || log_disk_bytes > bound || holds_memory;
         self.is_urgent.store(is_urgent, Ordering::Relaxed);
         self.is_disk_low.store(is_disk_low, Ordering::Relaxed);

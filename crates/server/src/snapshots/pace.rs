@@ -25,6 +25,8 @@ const BUFFER_BYTES: u64 = 64 << 20;
 pub(crate) struct Memory {
     pub(crate) resident_bytes: u64,
     pub(crate) data_bytes: u64,
+    /// True if the node has little memory left for copies.
+    pub(crate) is_short: bool,
 }
 
 impl Memory {
@@ -179,6 +181,7 @@ mod tests {
             let memory = Memory {
                 resident_bytes: resident * MIB,
                 data_bytes: data * MIB,
+                is_short: false,
             };
             assert_eq!(memory.has_many_copies(before * MIB), expected, "{memory:?}");
         }

@@ -46,9 +46,11 @@ impl World {
     /// Describes a node whose log does not say yet that all members have free memory again.
     pub(super) fn missing_memory(&self, core: &[usize]) -> Option<String> {
         core.iter().find_map(|&node| {
-            let metrics = self.nodes[node].process.as_ref()?.replica.metrics();
-            let room = metrics.memory_room_bytes?;
-            (room < SPARE_BYTES / 4).then(|| format!("n{} has a room of {room} bytes", node + 1))
+            let store = self.nodes[node].process.as_ref()?.replica.group().store();
+            let (room, relief) = (store.memory_room()?, store.relief());
+            let is_short = relief.holds_producers
+                || room.min(relief.limit_bytes.unwrap_or(room)) < SPARE_BYTES / 4;
+            is_short.then(|| format!("n{} has a room of {room} bytes, and {relief:?}", node + 1))
         })
     }
 }

@@ -9,7 +9,7 @@
 //! Between commands, a write holds its net growth of the data and its [journal](crate::runtime::journal).
 //! Within a command it also holds all that the command has allocated. It may hold
 //! `command-bytes-max` plus the size of the distinct keys that it reads. `maxmemory` lowers that limit.
-//! Its real memory must also fit into the members' room.
+//! Its real memory must also fit into the members' room, and so must the zeros and copies that it promises.
 
 mod estimate;
 
@@ -22,7 +22,7 @@ use super::journal::Journal;
 use super::state::State;
 use crate::data::{EntryRef, rolling};
 use crate::system::{
-    BUDGET_LEVEL, COMMAND_BYTES_MAX, COMMAND_STEPS_MAX, MAXMEMORY, SCRIPT_STEPS_MAX,
+    BUDGET_LEVEL, COMMAND_BYTES_MAX, COMMAND_STEPS_MAX, MAXMEMORY, RELIEF_LEVEL, SCRIPT_STEPS_MAX,
 };
 use crate::work::{Meter, Resource, meter};
 
@@ -50,6 +50,8 @@ pub(crate) struct Budget {
     bytes: Limit,
     /// The bytes with any credit, by the members' free memory.
     room_bytes: u64,
+    /// True if the growth of the count must fit into that room too.
+    counts_promises: bool,
     /// The size of the data at the start of a write.
     start_bytes: u64,
     /// The size that a write may give the data.
@@ -133,6 +135,7 @@ impl Budget {
         let start_bytes = state.data_bytes();
         let room = state.measured_room().map(|room| room.left(start_bytes));
         let budget = Budget {
+            counts_promises: state.feature_level() >= RELIEF_LEVEL,
             start_bytes,
             ceiling_bytes: match state.setting(&MAXMEMORY) {
                 0 => u64::MAX,
@@ -166,6 +169,7 @@ impl Budget {
                 false => Limit::CommandBytes(bytes),
             },
             room_bytes: room.map_or(u64::MAX, |bytes| bytes.max(SLACK_BYTES_MIN)),
+            counts_promises: false,
             start_bytes: 0,
             ceiling_bytes: u64::MAX,
             first_version: u64::MAX,
@@ -245,6 +249,8 @@ impl Budget {
         journal: &Journal,
         is_single: bool,
     ) -> Result<(), Limit> {
+        let promises_too_much =
+            self.counts_promises && data_bytes.saturating_sub(self.start_bytes) > self.room_bytes;
         let is_excused = feeds_give_way && data_bytes <= self.ceiling_bytes.max(self.start_bytes);
         let data_bytes = match is_single && data_bytes <= self.start_bytes {
             true => data_bytes,
@@ -266,7 +272,7 @@ impl Budget {
             Ok(())
         } else if counted_bytes > self.counted_limit().amount() {
             Err(self.counted_limit())
-        } else if resident_bytes > self.room_bytes {
+        } else if resident_bytes > self.room_bytes || promises_too_much {
             Err(Limit::Room(self.room_bytes))
         } else {
             Ok(())

@@ -26,7 +26,7 @@ const WITH_VALUES_BYTES_MIN: u64 = 2 << 20;
 const ALL_FEEDS_BYTES_MIN: u64 = 4 << 20;
 const FEED_BYTES_MIN: u64 = 1 << 20;
 
-/// Evicted values may fill the feeds up to this part of `maxmemory`.
+/// Evicted values may fill the feeds up to this part of the size at which eviction begins.
 const EVICTED_PARTS: u64 = 4;
 
 impl State {
@@ -45,7 +45,8 @@ impl State {
     /// Returns true if an evicted value must leave the store.
     pub(super) fn omits_evicted_value(&self) -> bool {
         self.is_short_of_evictions()
-            || self.feed_bytes(&self.feeds.list) > self.setting(&MAXMEMORY) / EVICTED_PARTS
+            || self.feed_bytes(&self.feeds.list)
+                > self.eviction_limit().unwrap_or(0) / EVICTED_PARTS
     }
 
     /// Returns true if a new entry must displace old ones.

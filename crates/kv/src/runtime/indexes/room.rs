@@ -40,6 +40,13 @@ struct Unloaded {
     data_bytes: u64,
 }
 
+impl Unloaded {
+    fn needed_bytes(&self, state: &State) -> u64 {
+        let share = state.data_bytes() as f64 / self.data_bytes.max(1) as f64;
+        (self.bytes as f64 * share) as u64
+    }
+}
+
 impl Room {
     /// Takes a sample. Returns true if an unloaded index should be built again.
     pub(super) fn measure(&mut self, state: &State, room_bytes: u64) -> bool {
@@ -58,8 +65,7 @@ impl Room {
             if defined.is_none_or(|(_, definition)| !Arc::ptr_eq(definition, &it.definition)) {
                 return false;
             }
-            let share = state.data_bytes() as f64 / it.data_bytes.max(1) as f64;
-            let needed = (it.bytes as f64 * share) as u64;
+            let needed = it.needed_bytes(state);
             if needed >= left {
                 return true;
             }
@@ -105,6 +111,15 @@ impl Room {
 
     pub(super) fn is_unloaded(&self, name: &IndexName, definition: &Arc<Definition>) -> bool {
         (self.unloaded.get(name)).is_some_and(|it| Arc::ptr_eq(&it.definition, definition))
+    }
+
+    /// Returns the free memory at which all unloaded indexes are built again.
+    pub(super) fn wanted_bytes(&self, state: &State) -> u64 {
+        let wanted = self
+            .unloaded
+            .values()
+            .map(|it| (it.needed_bytes(state) / 3).saturating_mul(4));
+        wanted.fold(0, u64::saturating_add)
     }
 
     pub(super) fn unloaded_count(&self) -> usize {

@@ -10,11 +10,14 @@ use resp::Encoder;
 use search::{Budget, Cursors, Definition, Figures, Index};
 
 use super::catalogue::IndexName;
+use super::changes::Changes;
 use super::document::covers;
+use super::grants::Grants;
 use super::job::{Answer, BROKEN, Build, Query, QueryTicket, SearchJob, Task, error_reply};
 use super::join::Join;
 use super::room::{Room, UNLOADED};
 use super::share::Extent;
+use super::tally::{Charge, Tally};
 use crate::data::Key;
 use crate::runtime::State;
 use crate::system::DATABASE_COUNT;
@@ -42,12 +45,15 @@ pub struct IndexStatus {
 #[non_exhaustive]
 pub struct IndexTotals {
     pub count: u64,
+    /// Their memory, with an estimate for the changes in their queues.
     pub bytes: u64,
     pub building_count: u64,
     /// The mean progress of those builds.
     pub built_percent: u64,
     /// The indexes for which the node lacks memory.
     pub unloaded_count: u64,
+    /// The free memory at which those are built again.
+    pub wanted_bytes: u64,
 }
 
 /// A query that a handler has accepted, and its index.
@@ -69,7 +75,10 @@ pub(crate) struct Workers {
     /// The keys that a relay wants of the next read.
     pub(crate) wanted: Option<Arc<Extent>>,
     /// The queries of this node's clients for which all shards have answered.
-    joins: Vec<Join>,
+    joins: Vec<Result<Join, (QueryTicket, &'static str)>>,
+    grants: Grants,
+    /// The changes in all queues.
+    changed: Tally,
     pub(crate) cursors: Cursors,
     room: Room,
     /// True if a job has ended since the last sample of the memory.
@@ -83,6 +92,10 @@ struct Worker {
     place: Place,
     /// Each task with the log's time at its place.
     queue: VecDeque<(u64, Task)>,
+    /// The jobs since the queue was last tidied.
+    untidy_count: usize,
+    /// The size of the recent documents.
+    usual_bytes: u64,
     is_retired: bool,
     /// The error that all its queries get.
     refusal: Option<&'static str>,
@@ -110,12 +123,16 @@ impl Workers {
             || state.indexes.catalogue.is_changed.get()
             || !self.cursors.is_empty()
             || !self.joins.is_empty()
+            || self.grants.has_work()
     }
 
     /// Returns true if [`Workers::take_jobs`] should be called again at once.
     pub(crate) fn has_work(&self, state: &State) -> bool {
         let has_noted = |number: &u8| state.database(*number).noted().len() > 0;
-        !self.woken.is_empty() || !self.joins.is_empty() || self.databases.iter().any(has_noted)
+        !self.woken.is_empty()
+            || !self.joins.is_empty()
+            || self.grants.has_work()
+            || self.databases.iter().any(has_noted)
     }
 
     /// Starts and retires workers, so that they match the definitions and the databases.
@@ -161,6 +178,8 @@ impl Workers {
             definition: Arc::clone(definition),
             place: Place::Here(Box::new(Index::new(Arc::clone(definition)))),
             queue: VecDeque::from([(state.time_ms(), build)]),
+            untidy_count: 0,
+            usual_bytes: 0,
             is_retired: false,
             refusal: None,
             needs_tending: false,
@@ -188,13 +207,33 @@ impl Workers {
                 let worker = self.all.get_mut(id).expect("a current worker exists");
                 if worker.definition.covers(&key) {
                     let entry = entry.filter(|it| covers(&worker.definition, *it));
-                    worker.change(key.clone(), entry.map(|it| it.to_entry()), state.time_ms());
+                    let entry = entry.map(|it| it.to_entry());
+                    worker.change(key.clone(), entry, state.time_ms(), &self.changed);
                     self.woken.insert(*id);
                 }
             }
             count += 1;
         }
         count
+    }
+
+    /// Takes the limit of the node's account, and the output of clients in it.
+    pub(crate) fn set_account(&mut self, limit_bytes: u64, output_bytes: u64) {
+        self.grants.set_account(limit_bytes, output_bytes);
+        self.cursors.set_room(self.grants.cursor_bytes_max());
+    }
+
+    /// Charges a new query that holds `extra_bytes` beside its request. The error is its reply.
+    pub(crate) fn admit(
+        &self,
+        args: &[impl AsRef<[u8]>],
+        extra_bytes: usize,
+    ) -> Result<Charge, &'static str> {
+        let args = args
+            .iter()
+            .map(|it| size_of::<Vec<u8>>() + it.as_ref().len());
+        let bytes = 2 * size_of::<Task>() + args.sum::<usize>() + extra_bytes;
+        self.grants.admit(bytes as u64)
     }
 
     /// Adds the query of the last read to its queue.
@@ -210,16 +249,21 @@ impl Workers {
         Some(ticket)
     }
 
-    /// Adds a query whose shares a relay has collected.
-    pub(crate) fn queue_join(&mut self, query: Query, shares: Vec<u8>) -> QueryTicket {
+    /// Adds a query whose shares a relay has collected, or its refusal.
+    pub(crate) fn queue_join(
+        &mut self,
+        query: Result<Query, &'static str>,
+        shares: Vec<u8>,
+    ) -> QueryTicket {
         self.count += 1;
         let (worker, number) = (NO_WORKER, self.count);
         let ticket = QueryTicket { worker, number };
-        self.joins.push(Join {
+        let join = query.map(|query| Join {
             ticket,
             query,
             shares,
         });
+        self.joins.push(join.map_err(|error| (ticket, error)));
         ticket
     }
 
@@ -230,10 +274,13 @@ impl Workers {
         is_wanted: &dyn Fn(QueryTicket) -> bool,
         (jobs, answers): (&mut Vec<SearchJob>, &mut Vec<(QueryTicket, Vec<u8>)>),
     ) {
-        for join in self.joins.drain(..).filter(|it| is_wanted(it.ticket)) {
-            match join.definition(state) {
-                Ok(definition) => jobs.push(join.into_job(definition)),
-                Err(error) => answers.push((join.ticket, error_reply(error))),
+        for join in self.joins.drain(..) {
+            match join.map(|it| (it.definition(state), it)) {
+                Ok((_, join)) if !is_wanted(join.ticket) => {}
+                Ok((Ok(definition), join)) => self.grants.push(join.into_job(definition)),
+                Ok((Err(error), Join { ticket, .. })) | Err((ticket, error)) => {
+                    answers.push((ticket, error_reply(error)))
+                }
             }
         }
         // A paused write may have changed a key in part.
@@ -245,7 +292,7 @@ impl Workers {
                 left -= self.take_noted(state, self.databases[at], left);
             }
         }
-        if self.woken.is_empty() {
+        if self.woken.is_empty() && !self.grants.has_work() {
             return;
         }
         let budget = self.room.budget(state);
@@ -257,12 +304,20 @@ impl Workers {
                 let tickets = worker.queue.drain(..).filter_map(|it| it.1.ticket());
                 answers.extend(tickets.map(|it| (it, error_reply(refusal))));
             }
-            jobs.extend(worker.take_job(id, budget, is_wanted));
+            worker.tidy(is_wanted, &self.changed);
+            match worker.take_job(id, budget, is_wanted) {
+                Some(job) if job.tasks.iter().any(|it| it.1.ticket().is_some()) => {
+                    self.grants.push(job)
+                }
+                job => jobs.extend(job),
+            }
             let has_ended = jobs.last().is_some_and(|it| it.worker == id && it.is_last);
             if has_ended || (worker.is_retired && matches!(worker.place, Place::Lost)) {
                 self.all.remove(&id);
             }
         }
+        let cursor_bytes = self.cursors.bytes() as u64;
+        jobs.extend(std::iter::from_fn(|| self.grants.pop(cursor_bytes)));
     }
 
     /// Takes a job back, and adds the replies that it has made.
@@ -285,6 +340,10 @@ impl Workers {
             };
             answers.push((ticket, reply));
         }
+        self.grants.give_back(&mut job);
+        if job.has_outgrown && (job.index.is_some() || job.join.is_some()) {
+            return self.grants.push(job);
+        }
         let Some(worker) = self.all.get_mut(&job.worker) else {
             return;
         };
@@ -297,6 +356,7 @@ impl Workers {
         worker.refusal = worker.refusal.or(job.index.is_none().then_some(BROKEN));
         worker.place = job.index.map_or(Place::Lost, Place::Here);
         (worker.figures, worker.needs_tending) = (job.figures, job.needs_tending);
+        worker.usual_bytes = job.usual_bytes;
         self.woken.insert(job.worker);
         if let Some(bytes) = job.exceeded_bytes {
             self.unload(state, job.worker, bytes.saturating_mul(2));
@@ -344,6 +404,10 @@ impl Workers {
         self.has_worked
     }
 
+    pub(crate) fn query_bytes(&self) -> u64 {
+        self.cursors.bytes() as u64 + self.grants.queued_bytes()
+    }
+
     /// Returns the limits of a query.
     pub(crate) fn budget(&self, state: &State) -> Budget {
         self.room.budget(state).0
@@ -363,10 +427,11 @@ impl Workers {
         let building_count = builds().count() as u64;
         IndexTotals {
             count: state.indexes.catalogue.definitions().len() as u64,
-            bytes: self.all.values().map(|it| it.figures.bytes).sum(),
+            bytes: self.changed.bytes() + self.all.values().map(|it| it.figures.bytes).sum::<u64>(),
             building_count,
             built_percent: (100.0 * builds().sum::<f64>()) as u64 / building_count.max(1),
             unloaded_count: self.room.unloaded_count() as u64,
+            wanted_bytes: self.room.wanted_bytes(state),
         }
     }
 
@@ -384,13 +449,33 @@ impl Workers {
 
 impl Worker {
     /// Queues the latest entry of a key. It replaces an earlier one that no query needs.
-    fn change(&mut self, key: Key, entry: Option<crate::data::Entry>, time_ms: u64) {
-        match self.queue.back_mut() {
-            Some((time, Task::Changes(changes))) => {
+    fn change(&mut self, key: Key, entry: Option<crate::data::Entry>, time_ms: u64, tally: &Tally) {
+        if !matches!(self.queue.back(), Some((_, Task::Changes(_)))) {
+            (self.queue).push_back((time_ms, Task::Changes(Changes::default())));
+        }
+        if let Some((time, Task::Changes(changes))) = self.queue.back_mut() {
+            *time = time_ms;
+            changes.insert(key, entry, &mut self.usual_bytes, tally);
+        }
+    }
+
+    /// Drops the queries that nobody waits for, and the entries that only they needed. A long queue is tidied rarely.
+    fn tidy(&mut self, is_wanted: &dyn Fn(QueryTicket) -> bool, tally: &Tally) {
+        let Place::Here(_) = self.place else { return };
+        self.untidy_count += 1;
+        if self.untidy_count < self.queue.len() / JOB_TASKS_MAX {
+            return;
+        }
+        self.untidy_count = 0;
+        for (time_ms, mut task) in std::mem::take(&mut self.queue) {
+            if let (Some((time, Task::Changes(earlier))), Task::Changes(later)) =
+                (self.queue.back_mut(), &mut task)
+                && earlier.merge(later, tally)
+            {
                 *time = time_ms;
-                changes.insert(key, entry);
+            } else if task.ticket().is_none_or(is_wanted) {
+                self.queue.push_back((time_ms, task));
             }
-            _ => (self.queue).push_back((time_ms, Task::Changes(BTreeMap::from([(key, entry)])))),
         }
     }
 
@@ -425,6 +510,9 @@ impl Worker {
             budget,
             is_short_of_memory,
             exceeded_bytes: None,
+            grant: None,
+            has_outgrown: false,
+            usual_bytes: self.usual_bytes,
             is_last,
             answers: Vec::new(),
             figures: Figures::default(),

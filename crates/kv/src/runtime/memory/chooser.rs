@@ -11,8 +11,7 @@ use super::usage::{Mark, Usage};
 use crate::data::{EntryRef, Random};
 use crate::runtime::State;
 use crate::system::{
-    DATABASE_COUNT, HEAT_LEVEL, HeatChange, MAXMEMORY, Policy, VICTIMS_MAX, Victim, VictimChange,
-    Victims,
+    DATABASE_COUNT, HEAT_LEVEL, HeatChange, Policy, VICTIMS_MAX, Victim, VictimChange, Victims,
 };
 
 /// The usual length of the list. Fast eviction raises it up to [`VICTIMS_MAX`].
@@ -161,7 +160,7 @@ impl<'a> Round<'a> {
     /// Returns the length for a new list. It leaves out at least half of the keys.
     fn wanted_count(&self, last: Option<&Chosen>) -> usize {
         let demand = match last.map(|last| self.since(last)) {
-            _ if self.state.exceeds_maxmemory() => VICTIMS_MAX,
+            _ if self.state.exceeds_eviction_limit() => VICTIMS_MAX,
             Some((elapsed_ms, evictions)) => {
                 (evictions * SUPPLY_MS / elapsed_ms.max(SUPPLY_MS / 4)) as usize
             }
@@ -243,8 +242,8 @@ impl<'a> Round<'a> {
 
 /// Returns the time between two comparisons of the log's state with the marks.
 pub(super) fn check_interval_ms(state: &State) -> u64 {
-    let limit = state.setting(&MAXMEMORY);
-    match limit != 0 && state.data_bytes() + NEAR_BYTES.max(limit / 4) >= limit {
+    let is_near = |limit| state.data_bytes() + NEAR_BYTES.max(limit / 4) >= limit;
+    match state.eviction_limit().is_some_and(is_near) {
         true => NEAR_CHECK_MS,
         false => FAR_CHECK_MS,
     }

@@ -1,7 +1,7 @@
 //! The memory limit: counts the data, refuses writes when the store is full, and evicts keys.
 //!
 //! The store is *full* while the data exceeds `maxmemory`, or has used up the room that the members'
-//! memory leaves. Only `maxmemory` evicts.
+//! memory leaves. A policy evicts above `maxmemory`, and above the limit of the [`relief`].
 //!
 //! Every replica must refuse the same writes and evict the same keys. So the count depends only on
 //! the data, never on allocations, and a replica that loads a snapshot arrives at the same number.
@@ -24,6 +24,7 @@ mod fallback;
 mod groups;
 mod heat;
 mod queue;
+mod relief;
 mod reserve;
 mod sample;
 mod survey;
@@ -45,7 +46,7 @@ use super::state::State;
 use crate::data::{Database, EntryRef, Key, KeyEvent, Keyspace, Position, Random, key_bytes_min};
 use crate::system::{
     DATABASE_COUNT, HEAT_LEVEL, MAXMEMORY, MAXMEMORY_POLICY, MEMORY_ROOM_LEVEL, MemoryRoom, Order,
-    Policy, System, tables,
+    Policy, Relief, System, tables,
 };
 
 pub use self::chooser::VictimChooser;
@@ -71,6 +72,8 @@ const SAMPLES_MAX: usize = 4;
 pub(crate) struct MemoryLimit {
     /// A copy of the room in the system database.
     room: Option<MemoryRoom>,
+    /// A copy of the relief in the system database.
+    relief: Relief,
     /// A copy of the ceiling in the system database: see [`reserve`].
     ceiling: Option<u64>,
     queue: Queue,
@@ -101,6 +104,7 @@ impl MemoryLimit {
     pub(crate) fn of(system: System<'_>) -> Self {
         MemoryLimit {
             room: tables::MEMORY_ROOM.get(system, &()),
+            relief: tables::MEMORY_RELIEF.get(system, &()).unwrap_or_default(),
             ceiling: tables::MEMORY_CEILING.get(system, &()),
             queue: Queue::of(system),
             heat: HeatMap::of(system),
@@ -115,6 +119,7 @@ impl State {
     /// has made them.
     pub(crate) fn bookkeeping_key_count(&self) -> usize {
         usize::from(self.memory.room.is_some())
+            + usize::from(self.memory.relief != Relief::default())
             + usize::from(self.memory.ceiling.is_some())
             + self.memory.queue.record_count()
             + self.memory.heat.record_count()
@@ -167,7 +172,7 @@ impl State {
     }
 
     pub(crate) fn needs_eviction(&self) -> bool {
-        self.exceeds_maxmemory()
+        self.exceeds_eviction_limit()
             && !self.follows()
             && (0..DATABASE_COUNT).any(|number| self.candidate_count(number) > 0)
     }
@@ -241,7 +246,7 @@ impl State {
     /// batch does not exhaust the entry's allowance.
     #[inline]
     pub(crate) fn allow_evictions(&mut self, args: &[&[u8]]) {
-        if self.setting(&MAXMEMORY) != 0 {
+        if self.eviction_limit().is_some() {
             let key_bytes = key_bytes_min(self.feature_level());
             let keys: usize = args.iter().map(|arg| 1 + arg.len() / key_bytes).sum();
             self.memory.evictions_left += keys.min(EVICT_PER_ENTRY_MAX);
@@ -251,7 +256,7 @@ impl State {
     /// Ends the unit that is under way, if there is one.
     #[inline]
     pub(crate) fn evict_after_unit(&mut self, effects: &mut dyn Effects) {
-        if std::mem::take(&mut self.memory.is_in_unit) && self.exceeds_maxmemory() {
+        if std::mem::take(&mut self.memory.is_in_unit) && self.exceeds_eviction_limit() {
             while self.evict_one(effects).is_some() {}
         }
     }
@@ -276,7 +281,7 @@ impl State {
 
     /// Returns `None` if no key was evicted.
     fn evict_one(&mut self, effects: &mut dyn Effects) -> Option<()> {
-        if self.memory.evictions_left == 0 || !self.exceeds_maxmemory() || self.follows() {
+        if self.memory.evictions_left == 0 || !self.exceeds_eviction_limit() || self.follows() {
             return None;
         }
         let (number, key) = self.choose_victim()?;

@@ -11,7 +11,8 @@ use super::kib_field;
 /// The files of one version of cgroups.
 struct Version {
     root: &'static str,
-    limit: &'static str,
+    /// The kernel kills or throttles a process above these.
+    limits: &'static [&'static str],
     usage: &'static str,
     /// The fields of `memory.stat` that the kernel reclaims before it kills a process. They exclude
     /// tmpfs and shared memory.
@@ -20,14 +21,14 @@ struct Version {
 
 const VERSION_1: Version = Version {
     root: "/sys/fs/cgroup/memory",
-    limit: "memory.limit_in_bytes",
+    limits: &["memory.limit_in_bytes"],
     usage: "memory.usage_in_bytes",
     reclaimable: &["total_active_file", "total_inactive_file"],
 };
 
 const VERSION_2: Version = Version {
     root: "/sys/fs/cgroup",
-    limit: "memory.max",
+    limits: &["memory.max", "memory.high"],
     usage: "memory.current",
     reclaimable: &["active_file", "inactive_file", "slab_reclaimable"],
 };
@@ -110,7 +111,8 @@ fn cgroups(bytes_max: u64, read: &impl Fn(&Path) -> Option<String>) -> Vec<Limit
         for group in Path::new(group).ancestors() {
             let file = |name: &str| read(&Path::new(version.root).join(group).join(name));
             let number = |name: &str| file(name)?.trim().parse::<u64>().ok();
-            let Some(total_bytes) = number(version.limit).filter(|it| *it < bytes_max) else {
+            let lowest = version.limits.iter().filter_map(|name| number(name)).min();
+            let Some(total_bytes) = lowest.filter(|it| *it < bytes_max) else {
                 continue;
             };
             let statistics = file("memory.stat").unwrap_or_default();
@@ -139,6 +141,8 @@ mod tests {
                 "/proc/self/cgroup" => groups,
                 "/sys/fs/cgroup/a/b/memory.max" => "max\n",
                 "/sys/fs/cgroup/a/memory.max" => "500\n",
+                "/sys/fs/cgroup/c/memory.max" => "900\n",
+                "/sys/fs/cgroup/c/memory.high" | "/sys/fs/cgroup/d/memory.high" => "600\n",
                 "/sys/fs/cgroup/a/memory.current" => "490\n",
                 "/sys/fs/cgroup/a/memory.stat" => {
                     "anon 300\nfile 180\nshmem 60\ninactive_file 100\nactive_file 20\nslab_reclaimable 5\n"
@@ -163,6 +167,12 @@ mod tests {
         assert_eq!(limits("3:cpu:/a\n2:memory:/x\n"), [(700, 80)]);
         assert_eq!(limits("2:cpu,memory:/x\n"), [(700, 80)]);
         assert_eq!(limits("0::/\n"), []);
+    }
+
+    #[test]
+    fn the_size_at_which_the_kernel_throttles_is_a_limit() {
+        assert_eq!(limits("0::/c\n"), [(600, 600)]);
+        assert_eq!(limits("0::/d\n"), [(600, 600)]);
     }
 
     #[test]

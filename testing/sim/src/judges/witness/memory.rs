@@ -36,6 +36,8 @@ const WAIT_BYTES_MAX: usize = 1 << 10;
 pub(super) struct Memory<'a> {
     /// `maxmemory`; `None` for no limit.
     limit: Option<u64>,
+    /// The size above which the members' memory calls for eviction.
+    relief_limit: Option<u64>,
     /// `maxmemory-policy`; `None` if it evicts nothing.
     policy: Option<&'a [u8]>,
     /// The room in the log, and the count from which growth uses it up.
@@ -47,7 +49,7 @@ pub(super) struct Memory<'a> {
 }
 
 impl<'a> Memory<'a> {
-    /// Takes a setting of CONFIG SET, or a room.
+    /// Takes a setting of CONFIG SET, a room or a relief.
     pub(super) fn set(&mut self, name: &[u8], value: &'a [u8]) {
         let number = |text: &[u8]| u64::try_from(integer(text)?).ok();
         match name {
@@ -56,6 +58,9 @@ impl<'a> Memory<'a> {
             b"memory-room" => {
                 let mut numbers = value.split(|byte| *byte == b'/').map_while(number);
                 self.room = numbers.next().zip(numbers.next());
+            }
+            b"memory-relief" => {
+                self.relief_limit = value.split(|byte| *byte == b'/').next().and_then(number)
             }
             _ => {}
         }
@@ -68,7 +73,9 @@ impl<'a> Memory<'a> {
     /// Returns bounds for the count, if there is a limit to compare it with.
     pub(super) fn size(&self, model: &Keyspace, waits: usize) -> Option<Size> {
         let others = Size::at_most(0, UNMODELLED_BYTES_MAX + waits * WAIT_BYTES_MAX);
-        self.limit.map(|_| model.size() + others)
+        self.limit
+            .or(self.relief_limit)
+            .map(|_| model.size() + others)
     }
 
     /// Notes the state within or after an entry, for [`Memory::refusals_at_gateways`].
@@ -106,7 +113,7 @@ impl<'a> Memory<'a> {
         size: Option<Size>,
         model: &Keyspace,
     ) -> Option<&'static str> {
-        if !size.is_some_and(|size| self.is_exceeded_by(size.most)) {
+        if !size.is_some_and(|size| self.evicts_at(size.most)) {
             return Some("the data is below maxmemory");
         }
         match self.policy {
@@ -123,7 +130,7 @@ impl<'a> Memory<'a> {
     pub(super) fn must_evict(&self, model: &Keyspace) -> bool {
         self.policy.is_some()
             && model.first_expiry_ms().is_some()
-            && self.is_exceeded_by(model.size().least)
+            && self.evicts_at(model.size().least)
     }
 
     /// Checks the writes that got OOM without reaching the log. Each must be able to add data, and
@@ -168,6 +175,10 @@ impl<'a> Memory<'a> {
             count += 1;
         }
         Ok(count)
+    }
+
+    fn evicts_at(&self, bytes: u64) -> bool {
+        self.is_exceeded_by(bytes) || self.relief_limit.is_some_and(|limit| bytes > limit)
     }
 
     fn is_exceeded_by(&self, bytes: u64) -> bool {

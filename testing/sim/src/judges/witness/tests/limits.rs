@@ -228,5 +228,8 @@ fn a_write_evicts_by_the_policy() {
     evicting(by_ttl, &["late"]).breaks("maxmemory", "another key");
     evicting(by_ttl, &["never"]).breaks("maxmemory", "no time to live");
     evicting("maxmemory 750", &["soon"]).breaks("maxmemory", "noeviction");
+    let short = "memory-relief 750/false maxmemory-policy volatile-ttl";
+    evicting(short, &["soon"]).passes();
+    evicting(short, &[]).breaks("maxmemory", "leaves a key to evict");
     evicting("maxmemory 90000", &["soon"]).breaks("maxmemory", "below maxmemory");
 }

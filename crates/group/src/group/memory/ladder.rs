@@ -1,0 +1,236 @@
+//! The ladder: the steps that a node takes, in order, as its memory runs short.
+//!
+//! Growth is refused a little above the reserve. The *margin* lies above that point: a cache evicts to keep
+//! it free, and producers are held back in its lower half. The steps that cost no data come earlier still.
+
+use kv::MemoryRoom;
+
+use super::gauge::{Gauge, MemorySample};
+use super::relief::Demand;
+
+/// The last step that a node's memory calls for. Each includes the earlier ones.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum Pressure {
+    #[default]
+    None,
+    /// The node returns free memory, compacts its data, and finishes its snapshot at full speed.
+    Compact,
+    /// It drops what is disposable, such as idle cursors.
+    Drop,
+    /// It has the leader evict, if the policy allows that.
+    Evict,
+    /// It has all gateways slow their producers, while an earlier step is freeing memory.
+    Hold,
+    /// It has the cluster refuse growth.
+    Refuse,
+    /// It unloads the indexes that still grow.
+    Unload,
+}
+
+impl Pressure {
+    pub fn name(self) -> &'static str {
+        match self {
+            Pressure::None => "none",
+            Pressure::Compact => "compact",
+            Pressure::Drop => "drop",
+            Pressure::Evict => "evict",
+            Pressure::Hold => "hold",
+            Pressure::Refuse => "refuse",
+            Pressure::Unload => "unload",
+        }
+    }
+}
+
+/// The node's state at the time of a sample.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Holdings {
+    pub(super) data_bytes: u64,
+    /// The part of the data that the policy may evict.
+    pub(super) evictable_bytes: u64,
+    /// The memory that zeros and copies will take when they are written.
+    pub(super) promised_bytes: u64,
+    /// The memory that unloaded indexes wait for.
+    pub(super) wanted_bytes: u64,
+    pub(super) is_compacting: bool,
+    pub(super) writes_snapshot: bool,
+}
+
+/// The outcome of a sample.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Rung {
+    pub(super) pressure: Pressure,
+    /// The bytes by which the count may grow. A counted byte takes up to two of memory.
+    pub(super) room_bytes: u64,
+    pub(super) demand: Demand,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Ladder {
+    gauge: Gauge,
+    pressure: Pressure,
+}
+
+impl Ladder {
+    pub(super) fn pressure(&self) -> Pressure {
+        self.pressure
+    }
+
+    pub(super) fn climb(&mut self, sample: MemorySample, holdings: Holdings) -> Rung {
+        let reserve = sample.reserve_bytes().min(u64::MAX / 8);
+        if reserve == 0 || sample.total_bytes == 0 {
+            self.pressure = Pressure::None;
+            return Rung {
+                pressure: Pressure::None,
+                room_bytes: MemoryRoom::UNLIMITED_BYTES,
+                demand: Demand::NONE,
+            };
+        }
+        let sample = sample.with_promised(holdings.promised_bytes);
+        let usable = self.gauge.usable_bytes(sample, holdings.data_bytes);
+        let was_full = self.pressure >= Pressure::Refuse;
+        let full_at = reserve + reserve / if was_full { 4 } else { 8 };
+        // A small cache on a busy machine must not vanish for the margin's sake.
+        let margin = (reserve / 8 * 5).min(holdings.data_bytes / 2);
+        let goal = (full_at + margin).saturating_add(holdings.wanted_bytes);
+        let steps = [
+            (Pressure::Unload, usable <= reserve / 4 * 3),
+            (Pressure::Refuse, usable <= full_at),
+            (Pressure::Hold, usable < full_at + margin / 2),
+            (Pressure::Evict, usable < goal),
+            (Pressure::Drop, sample.free_bytes < full_at + margin / 4 * 5),
+            (Pressure::Compact, sample.free_bytes < full_at + margin * 2),
+        ];
+        let step = steps.into_iter().find(|(_, is_due)| *is_due);
+        let pressure = step.map_or(Pressure::None, |(step, _)| step);
+        self.pressure = pressure;
+        let is_full = pressure >= Pressure::Refuse;
+        if is_full != was_full {
+            log_change(is_full, sample, holdings);
+        }
+        // Other processes may have taken more than all evictions could give back.
+        let can_evict = holdings.evictable_bytes > full_at.saturating_sub(usable);
+        // A snapshot keeps evicted keys alive, and compaction may make their eviction needless.
+        let waits =
+            holdings.writes_snapshot || (holdings.is_compacting && pressure < Pressure::Hold);
+        let growth_bytes = match usable.checked_sub(goal) {
+            Some(bytes) => i128::from(bytes / 2),
+            None if can_evict && !waits => -i128::from(goal - usable),
+            None => 0,
+        };
+        let is_freeing =
+            can_evict || (!is_full && (holdings.is_compacting || holdings.writes_snapshot));
+        Rung {
+            pressure,
+            room_bytes: if is_full { 0 } else { (usable - reserve) / 2 },
+            demand: Demand::new(growth_bytes, pressure >= Pressure::Hold && is_freeing),
+        }
+    }
+}
+
+fn log_change(is_full: bool, sample: MemorySample, holdings: Holdings) {
+    let free_mib = sample.free_bytes >> 20;
+    match is_full {
+        true => tracing::warn!(
+            free_mib,
+            reserve_mib = sample.reserve_bytes() >> 20,
+            promised_mib = holdings.promised_bytes >> 20,
+            "this node's memory is nearly full, so the cluster refuses new data: delete keys or add memory"
+        ),
+        false => tracing::info!(free_mib, "this node has free memory again"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the sample of a node with 640 MiB.
+    fn sample(resident_mib: u64) -> MemorySample {
+        MemorySample {
+            total_bytes: 640 << 20,
+            free_bytes: (640 - resident_mib) << 20,
+            resident_bytes: resident_mib << 20,
+            reserve_bytes: None,
+        }
+    }
+
+    fn cache(mib: u64) -> Holdings {
+        Holdings {
+            data_bytes: mib << 20,
+            evictable_bytes: mib << 20,
+            ..Holdings::default()
+        }
+    }
+
+    /// Returns the rooms for resident sizes and counts. All are in MiB.
+    fn rooms<const COUNT: usize>(history: [(u64, u64); COUNT]) -> [u64; COUNT] {
+        let mut ladder = Ladder::default();
+        history.map(|(resident, data)| ladder.climb(sample(resident), cache(data)).room_bytes >> 20)
+    }
+
+    #[test]
+    fn the_steps_come_in_their_order() {
+        let mut ladder = Ladder::default();
+        let mut steps = Vec::from_iter(
+            (400..=640).map(|mib| ladder.climb(sample(mib), cache(400)).pressure.name()),
+        );
+        steps.dedup();
+        assert_eq!(
+            steps.join(" "),
+            "none compact drop evict hold refuse unload"
+        );
+    }
+
+    #[test]
+    fn a_node_asks_for_evictions_and_delays_only_where_they_help() {
+        let changed = |change: fn(&mut Holdings)| {
+            let mut holdings = cache(400);
+            change(&mut holdings);
+            holdings
+        };
+        for (resident_mib, holdings, growth_mib, holds) in [
+            (508, cache(400), 10, false),
+            (538, cache(400), -10, false),
+            (558, cache(400), -30, true),
+            (558, cache(4), 4, false),
+            (600, cache(4), 0, false),
+            (538, changed(|it| it.is_compacting = true), 0, false),
+            (558, changed(|it| it.is_compacting = true), -30, true),
+            (558, changed(|it| it.writes_snapshot = true), 0, true),
+            (558, changed(|it| it.evictable_bytes = 0), 0, false),
+            (508, changed(|it| it.wanted_bytes = 90 << 20), -70, false),
+            (238, changed(|it| it.promised_bytes = 300 << 20), -10, false),
+        ] {
+            let rung = Ladder::default().climb(sample(resident_mib), holdings);
+            assert_eq!(
+                rung.demand,
+                Demand::new(growth_mib << 20, holds),
+                "{resident_mib} {holdings:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_full_node_needs_more_memory_to_resume_than_to_go_on() {
+        let history = [(76, 0), (564, 0), (570, 0), (564, 0), (556, 0), (564, 0)];
+        assert_eq!(rooms(history), [250, 6, 0, 0, 10, 6]);
+    }
+
+    #[test]
+    fn deletions_make_room_although_the_process_keeps_its_size() {
+        let history = [(570, 500), (570, 300), (570, 450), (570, 500)];
+        assert_eq!(rooms(history), [0, 19, 19, 0]);
+    }
+
+    #[test]
+    fn deleted_bytes_never_stand_for_the_last_half_of_the_reserve() {
+        let history = [(570, 9_000), (570, 400), (604, 430), (570, 430)];
+        assert_eq!(rooms(history), [0, 19, 0, 19]);
+    }
+
+    #[test]
+    fn memory_that_was_returned_counts_once() {
+        assert_eq!(rooms([(570, 500), (376, 310)]), [0, 100]);
+    }
+}

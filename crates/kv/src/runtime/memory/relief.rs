@@ -1,0 +1,52 @@
+//! Eviction for the members' real memory, which can run short before the count reaches `maxmemory`.
+
+use crate::runtime::State;
+use crate::system::{MAXMEMORY, RELIEF_LEVEL, Relief, tables};
+
+/// The count exceeds the real size of a key by at most this, unless its value has zeros or is a copy.
+const OVERCOUNT_BYTES_MAX: u64 = 24;
+
+impl State {
+    #[inline]
+    pub(crate) fn relief(&self) -> Relief {
+        self.memory.relief
+    }
+
+    /// Stores the relief of [`Relief::to_args`]. Returns false for any other QUORATE SET.
+    pub(crate) fn set_relief(&mut self, args: &[&[u8]]) -> bool {
+        let relief = Relief::of_args(args).filter(|_| self.feature_level() >= RELIEF_LEVEL);
+        let Some(relief) = relief else {
+            return false;
+        };
+        self.memory.relief = relief;
+        let record = (relief != Relief::default()).then_some(&relief);
+        self.set_record(&tables::MEMORY_RELIEF, &(), record);
+        true
+    }
+
+    /// Returns the size of the data above which a policy evicts.
+    #[inline]
+    pub(crate) fn eviction_limit(&self) -> Option<u64> {
+        match (self.setting(&MAXMEMORY), self.memory.relief.limit_bytes) {
+            (0, limit) => limit,
+            (maxmemory, limit) => Some(limit.map_or(maxmemory, |it| it.min(maxmemory))),
+        }
+    }
+
+    #[inline]
+    pub(super) fn exceeds_eviction_limit(&self) -> bool {
+        (self.eviction_limit()).is_some_and(|limit| self.data_bytes() > limit)
+    }
+
+    pub(crate) fn evictable_bytes(&self) -> Option<u64> {
+        (self.policy().is_some() && !self.follows()).then(|| self.space().evictable_bytes)
+    }
+
+    pub(crate) fn filled_bytes_min(&self) -> u64 {
+        let databases = self.databases().iter();
+        let count: usize = databases
+            .map(|it| it.keys().key_count() + it.volatile().len())
+            .sum();
+        (self.data_bytes()).saturating_sub(count as u64 * OVERCOUNT_BYTES_MAX)
+    }
+}

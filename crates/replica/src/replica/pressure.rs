@@ -1,0 +1,29 @@
+//! Samples the node's memory, and takes the steps that [`Pressure`] lists.
+
+use group::{MemorySample, Now, Pressure};
+
+use super::Replica;
+
+impl Replica {
+    /// Calls `measure` if the last sample of the node's memory is outdated. Call it before each
+    /// [`tick`](Self::tick). A replica without samples sets no limit for the others.
+    pub fn sample_memory(&mut self, now: Now, measure: impl FnOnce() -> MemorySample) {
+        self.set_now(now);
+        if !self.group.wants_memory_sample() {
+            return;
+        }
+        let sample = measure();
+        let held_bytes = self.gateway.live_bytes().map(|_| {
+            let report = self.node().memory_report();
+            report.data_bytes + report.other_bytes
+        });
+        (self.group).climb_ladder(sample, held_bytes, self.gateway.is_defragging());
+        self.node().set_memory_sample(sample);
+        if self.group.pressure() >= Pressure::Compact {
+            self.gateway.hurry_defrag();
+        }
+        if self.group.pressure() >= Pressure::Drop {
+            self.group.store().drop_disposable(self.group.due_ms());
+        }
+    }
+}
