@@ -107,7 +107,8 @@ impl BlockedClients {
             Blocked::Streams { wait, .. } => self.streams.remove(client, wait),
             Blocked::Copies(_) => self.copies.remove(client),
             Blocked::Queries(reply) => {
-                (reply.open_tickets()).for_each(|it| _ = self.queries.remove(&it))
+                (reply.open_tickets()).for_each(|it| _ = self.queries.remove(&it));
+                sessions.set_open_reply_bytes(client, 0);
             }
             Blocked::Deferred(..) => {
                 self.polled.remove(&client);

@@ -262,3 +262,60 @@ fn the_timeout_spares_a_client_that_reads_or_has_requests_held_back() {
         [false, true, false]
     );
 }
+
+/// Adds an index with four documents of 1 MiB.
+fn add_documents(world: &mut World, client: Client) {
+    world.show(client, &["FT.CREATE", "i", "SCHEMA", "n", "NUMERIC"]);
+    for key in ["a", "b", "c", "d"] {
+        world.show(client, &["HSET", key, "body", &key.repeat(MIB)]);
+    }
+}
+
+#[test]
+fn cursors_leave_room_for_replies_and_lose_no_page_to_a_short_account() {
+    let (mut world, client) = world_with("9mb");
+    add_documents(&mut world, client);
+    let open = Vec::from_iter("FT.AGGREGATE i * LOAD * WITHCURSOR COUNT 1".split(' '));
+    let page = world.show(client, &open);
+    let id = page
+        .rsplit(' ')
+        .next()
+        .expect("an id")
+        .trim_end_matches(']');
+    assert!(
+        world
+            .show(client, &open)
+            .starts_with("-ERR the cursors of this node")
+    );
+    assert_eq!(world.show(client, &["HGET", "a", "body"]).len(), MIB);
+
+    let slow = slow_client(&mut world, &[&["PING"]]);
+    world.send(slow, &[&["FT.SEARCH", "i", "*"]]);
+    world.settle();
+    assert!(counted_bytes(&mut world) > 3 * MIB);
+    let read = ["FT.CURSOR", "READ", "i", id];
+    assert!(world.show(client, &read).contains("bbb"));
+    let replies = world.pipeline(
+        client,
+        &[&["MULTI"], &read, &["HGET", "a", "body"], &["EXEC"]],
+    );
+    assert!(show(&replies[3]).contains("ccc"));
+    open_sockets(&mut world);
+}
+
+#[test]
+fn a_reply_counts_while_it_waits_for_searches() {
+    let (mut world, client) = world_with("64mb");
+    add_documents(&mut world, client);
+    world.node(1).search_jobs_left = 0;
+    let find = ["FT.SEARCH", "i", "*"];
+    world.send(
+        client,
+        &[&["MULTI"], &["HGET", "a", "body"], &find, &find, &["EXEC"]],
+    );
+    for expected in [1, 5, 0] {
+        world.settle();
+        assert_eq!(counted_bytes(&mut world).div_ceil(MIB), expected);
+        world.node(1).search_jobs_left = 1;
+    }
+}

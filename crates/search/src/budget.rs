@@ -65,3 +65,14 @@ impl Budget {
         self.bytes_max.saturating_sub(self.bytes)
     }
 }
+
+/// Returns the memory of an allocation. The allocator rounds it up to a size class.
+pub(crate) fn heap_bytes(size: usize) -> usize {
+    (size + size / 16).next_multiple_of(8)
+}
+
+/// Returns the memory of a row's names and values.
+pub(crate) fn fields_bytes(fields: &[(Vec<u8>, Vec<u8>)]) -> usize {
+    let texts = fields.iter().map(|it| it.0.capacity() + it.1.capacity());
+    size_of_val(fields) + texts.sum::<usize>()
+}

@@ -22,6 +22,16 @@ pub enum Part {
     Rows(Rows),
 }
 
+impl Part {
+    /// Returns the memory of its rows.
+    pub fn bytes(&self) -> usize {
+        match self {
+            Part::Hits(hits) => hits.bytes(),
+            Part::Rows(rows) => rows.bytes(),
+        }
+    }
+}
+
 impl Request {
     /// Parses a whole request, with its command's name.
     ///

@@ -27,6 +27,8 @@ impl BlockedClients {
         reply: Box<OpenReply>,
     ) {
         let deadline = Deadline::Local(now_us + BUILD_WAIT_US);
+        let bytes = reply.held_bytes();
         self.block(sessions, client, Blocked::Queries(reply), Some(deadline));
+        sessions.set_open_reply_bytes(client, bytes);
     }
 }

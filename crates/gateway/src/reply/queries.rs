@@ -2,7 +2,7 @@
 
 use group::Group;
 use group::entry::command::Command;
-use kv::{ReadOutcome, Store};
+use kv::{CommandSpec, ReadOutcome, ShardRule, Store};
 use raft::LogIndex;
 
 use crate::session::blocked::{Hole, OpenReply};
@@ -13,9 +13,19 @@ use super::{PartialReply, Point, Runner};
 impl Runner<'_> {
     /// Tells the store whether a relay wants a share of the next query. A transaction gets whole replies.
     #[cold]
-    pub(super) fn pass_wanted_share(&self, store: &Store) {
+    pub(super) fn prepare_query(&mut self, spec: &CommandSpec, store: &Store) {
+        if let Some(transaction) = &mut self.transaction {
+            transaction.has_read_cursor |= spec.shard_rule() == ShardRule::Cursor;
+        }
         let session = self.session().filter(|_| self.transaction.is_none());
         store.want_share(session.and_then(|it| it.wanted_share.clone()));
+    }
+
+    /// Returns false if a reply has a cursor's page, which a second attempt would skip.
+    #[cold]
+    pub(super) fn may_start_again(&self, spec: &CommandSpec) -> bool {
+        spec.shard_rule() != ShardRule::Cursor
+            && !self.transaction.is_some_and(|it| it.has_read_cursor)
     }
 
     /// Replaces the reply at `start` with a hole, if its read has left a query.

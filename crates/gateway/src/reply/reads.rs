@@ -133,9 +133,11 @@ impl<'a> Runner<'a> {
             seed: self.gateway.random.next_u64(),
         };
         if spec.is_query() {
-            self.pass_wanted_share(group.store());
+            self.prepare_query(spec, group.store());
         }
-        let small_bytes_max = self.small_bytes_max();
+        let small_bytes_max = self
+            .small_bytes_max()
+            .filter(|_| self.may_start_again(spec));
         let bytes_max = small_bytes_max.unwrap_or_else(|| self.out_bytes_max());
         let mut out = Encoder::limited(&mut self.out, self.protocol, bytes_max);
         let store = group.store();

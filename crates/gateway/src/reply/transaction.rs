@@ -17,6 +17,7 @@ pub(super) struct Transaction {
     pub(super) is_logged: bool,
     /// The steps of its reads so far. Only this node runs them, so they have a budget of their own.
     pub(super) read_steps: u64,
+    pub(super) has_read_cursor: bool,
     /// The client's database at its start.
     database: u8,
     /// False if it only sends a relay elsewhere, so that monitors must not see it.
@@ -105,6 +106,7 @@ impl Runner<'_> {
             steps_left: if runs { steps_left } else { 0 },
             is_logged: is_logged && runs,
             read_steps: 0,
+            has_read_cursor: false,
             is_shown,
             database: session.map_or(0, |session| session.db()),
         });

@@ -53,6 +53,10 @@ pub(crate) struct Hole {
 }
 
 impl OpenReply {
+    pub(crate) fn held_bytes(&self) -> usize {
+        self.bytes.len() + self.filled_bytes + size_of_val(&self.holes[..])
+    }
+
     pub(crate) fn open_tickets(&self) -> impl Iterator<Item = QueryTicket> {
         let open = self.holes.iter().filter(|it| it.answer.is_none());
         open.map(|it| it.ticket)

@@ -24,6 +24,8 @@ pub(crate) struct OutputBuffer {
     held_from: Option<u64>,
     /// The bytes that other parts of the node keep for this client.
     pub(super) elsewhere_bytes: usize,
+    /// The bytes of a reply that waits for searches.
+    pub(super) open_reply_bytes: usize,
     /// The bytes that the account has for this client, apart from the pieces.
     pub(super) charged_bytes: usize,
     /// True once bytes were dropped. The shell gets nothing after that gap.
@@ -97,7 +99,7 @@ impl OutputBuffer {
     pub(super) fn drop_all(&mut self) {
         (self.pieces, self.piece_bytes) = (VecDeque::new(), 0);
         (self.buffer, self.start) = (Vec::new(), 0);
-        (self.elsewhere_bytes, self.is_dropped) = (0, true);
+        (self.elsewhere_bytes, self.open_reply_bytes, self.is_dropped) = (0, 0, true);
     }
 
     /// Brings this client's charge up to date.
@@ -105,7 +107,8 @@ impl OutputBuffer {
         if self.is_dropped {
             self.drop_all();
         }
-        let bytes = (self.buffer.len() + self.elsewhere_bytes).saturating_sub(FREE_BYTES);
+        let bytes = (self.buffer.len() + self.elsewhere_bytes + self.open_reply_bytes)
+            .saturating_sub(FREE_BYTES);
         account.recharge(std::mem::replace(&mut self.charged_bytes, bytes), bytes);
     }
 
@@ -158,6 +161,12 @@ impl OutputBuffer {
     /// Returns the memory of the output. A shared piece counts for each of its readers.
     pub(crate) fn allocated_bytes(&self) -> usize {
         self.piece_bytes + self.buffer.capacity()
+    }
+
+    /// Returns the memory of the output that the account does not charge.
+    pub(super) fn uncharged_bytes(&self) -> usize {
+        (self.buffer.capacity() + self.elsewhere_bytes + self.open_reply_bytes)
+            .saturating_sub(self.charged_bytes)
     }
 
     /// Returns the most that the account regains if this client is disconnected.

@@ -12,6 +12,9 @@ use super::Session;
 use super::account::{Account, Message};
 use super::ids::Ids;
 
+/// The most sessions that one tick audits.
+const AUDITS_MAX: usize = 256;
+
 /// The sessions of this node, found by slot.
 #[derive(Debug, Default)]
 pub(crate) struct Sessions {
@@ -30,6 +33,8 @@ pub(crate) struct Sessions {
     /// The sessions of relays that have output or are closing. The shell knows nothing of them.
     inner_orders: Vec<ClientId>,
     inner_count: usize,
+    /// The slot that was audited last.
+    audited: usize,
     /// Counts the sessions' output. [`Sessions::flush`] keeps it up to date.
     pub(crate) account: Account,
 }
@@ -94,7 +99,8 @@ impl Sessions {
         if entry.generation != client.generation {
             return None;
         }
-        let session = entry.session.take()?;
+        let mut session = entry.session.take()?;
+        session.holdings.recharge(&mut self.account, 0, 0);
         self.account.recharge(session.output.charged_bytes, 0);
         self.account.read_ahead_bytes -= session.input.read_ahead_bytes;
         self.stalled.remove(&client);
@@ -266,6 +272,14 @@ impl Sessions {
         }
     }
 
+    /// Counts a client's reply that waits for searches.
+    pub(crate) fn set_open_reply_bytes(&mut self, client: ClientId, bytes: usize) {
+        if let Some(session) = self.find_mut(client) {
+            session.output.open_reply_bytes = bytes;
+            self.recharge(client);
+        }
+    }
+
     /// Counts the requests that the shell has read ahead for a client.
     pub(crate) fn set_read_ahead(&mut self, client: ClientId, bytes: usize) {
         if let Some((session, account)) = self.find_with_account(client) {
@@ -302,6 +316,61 @@ impl Sessions {
             }
         }
         evicted.into_iter().for_each(|client| self.close(client));
+    }
+
+    /// Counts a client's holdings. That can disconnect any client.
+    #[inline(never)]
+    pub(crate) fn audit(&mut self, client: ClientId) {
+        if let Some((session, account)) = self.find_with_account(client) {
+            session.audit(account);
+        }
+        self.evict_holders();
+    }
+
+    /// Does the same for the next few clients.
+    pub(crate) fn audit_next(&mut self) {
+        self.audit_slots(AUDITS_MAX);
+        self.evict_holders();
+    }
+
+    fn audit_slots(&mut self, count_max: usize) {
+        for _ in 0..count_max.min(self.slots.len()) {
+            self.audited = (self.audited + 1) % self.slots.len();
+            if let Some(session) = &mut self.slots[self.audited].session {
+                session.audit(&mut self.account);
+            }
+        }
+    }
+
+    /// Disconnects the clients with the largest holdings, while all together exceed their limit.
+    fn evict_holders(&mut self) {
+        if self.account.holding_bytes <= self.account.holding_bytes_max {
+            return;
+        }
+        // No client may go because of an old count.
+        self.audit_slots(usize::MAX);
+        let holders = self.iter().filter(|(_, it)| it.holdings.charged_bytes > 0);
+        let mut holders: Vec<_> = holders
+            .map(|(client, it)| (it.no_evict, Reverse(it.holdings.charged_bytes), client))
+            .collect();
+        holders.sort_unstable();
+        for (_, Reverse(bytes), client) in holders {
+            if let Some((session, account)) = self.find_with_account(client)
+                && account.holding_bytes > account.holding_bytes_max
+            {
+                tracing::warn!(
+                    client = session.info.peer_addr,
+                    bytes,
+                    limit = account.holding_bytes_max,
+                    "a client with large requests, watches or subscriptions is disconnected, because \
+                     those of all clients exceed maxmemory-clients"
+                );
+                session.output.drop_all();
+                session.audit(account);
+                account.evicted_count += 1;
+                self.abort(client);
+            }
+        }
     }
 
     /// Disconnects a client without its output.

@@ -17,6 +17,10 @@ impl Node<'_> {
     pub fn take_search_jobs(&mut self, jobs: &mut Vec<SearchJob>) {
         let store = self.group.store();
         if store.has_indexes() {
+            // Queries never get more than the free memory allows, whatever `maxmemory-clients` is.
+            let (account, room) = (&self.gateway.sessions.account, self.gateway.output_room);
+            let limit_bytes = account.bytes_max.min(room.account_bytes_max());
+            store.limit_queries(limit_bytes as u64, account.bytes() as u64);
             let (waits, mut answers) = (&self.gateway.blocked.queries, Vec::new());
             let is_wanted = |ticket| waits.contains_key(&ticket);
             store.take_search_jobs(self.group.due_ms(), &is_wanted, (jobs, &mut answers));
@@ -104,9 +108,11 @@ impl Node<'_> {
         (reply.filled_bytes, reply.filled_count) =
             (reply.filled_bytes + answer.len(), reply.filled_count + 1);
         reply.holes[at].answer = Some(answer);
-        if reply.filled_count == reply.holes.len()
-            && let Some(Blocked::Queries(reply)) =
-                gateway.blocked.release(&mut gateway.sessions, client)
+        if reply.filled_count < reply.holes.len() {
+            let bytes = reply.held_bytes();
+            gateway.sessions.set_open_reply_bytes(client, bytes);
+        } else if let Some(Blocked::Queries(reply)) =
+            gateway.blocked.release(&mut gateway.sessions, client)
         {
             self.send_filled(client, *reply);
         }

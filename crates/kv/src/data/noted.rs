@@ -57,7 +57,12 @@ impl NotedKeys {
 
     /// Takes one of the noted keys.
     pub(crate) fn pop(&self) -> Option<Key> {
-        self.0.borrow_mut().as_mut()?.keys.pop()
+        let mut watched = self.0.borrow_mut();
+        let keys = &mut watched.as_mut()?.keys;
+        if keys.len() == 1 {
+            keys.shrink_to(UNSORTED_KEYS_MAX);
+        }
+        keys.pop()
     }
 }
 

@@ -28,14 +28,15 @@ impl Store {
         shares: Vec<u8>,
     ) -> QueryTicket {
         let mut workers = self.state.indexes.workers.borrow_mut();
-        let query = Query {
+        let query = workers.admit(&args, shares.len()).map(|charge| Query {
             args,
             database,
             protocol,
             budget: workers.budget(&self.state),
             seed,
             portion: None,
-        };
+            _charge: charge,
+        });
         workers.queue_join(query, shares)
     }
 
@@ -86,6 +87,21 @@ impl Store {
     #[inline]
     pub fn has_search_work(&self) -> bool {
         self.state.indexes.workers.borrow().has_work(&self.state)
+    }
+
+    /// Takes the limit of the account from which queries get their memory, and the output of clients in it.
+    pub fn limit_queries(&self, limit_bytes: u64, output_bytes: u64) {
+        (self.state.indexes.workers.borrow_mut()).set_account(limit_bytes, output_bytes);
+    }
+
+    /// Returns the memory of cursors, and of the requests and shares of unanswered queries.
+    pub fn query_bytes(&self) -> u64 {
+        self.state.indexes.workers.borrow().query_bytes()
+    }
+
+    /// Drops idle cursors, for a node that is short of memory. `now_ms` is the time of [`Store::take_search_jobs`].
+    pub fn drop_disposable(&self, now_ms: u64) {
+        (self.state.indexes.workers.borrow_mut().cursors).drop_idle(now_ms);
     }
 
     pub fn index_totals(&self) -> IndexTotals {

@@ -1,15 +1,16 @@
 //! Keeps the finished rows of an aggregation, and hands them out in pages.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 
 use resp::{Encoder, Protocol};
 use xxhash_rust::xxh3::{xxh3_64_with_seed, xxh3_128};
 
 use super::reply::{Table, write_frame};
 use crate::arguments::{Arguments, integer, is};
+use crate::budget::heap_bytes;
 use crate::{Budget, Error};
 
-/// The memory of all cursors of a node.
+/// The most memory of all cursors of a node.
 const BYTES_MAX: usize = 256 << 20;
 
 /// The memory of a cursor beside its rows. It also bounds the number of cursors.
@@ -17,7 +18,11 @@ const CURSOR_BYTES: usize = 4_096;
 
 const IDLE_MS_MAX: u64 = 300_000;
 
-const ELSEWHERE: &str = "it has ended or was idle for too long, or another node has it; a cursor lives only on the node that opened it";
+/// A node that is short of memory drops the cursors that have been idle this long, until they have this size together.
+const DISPOSABLE_IDLE_MS: u64 = 1_000;
+const KEPT_BYTES: usize = 1 << 20;
+
+const ELSEWHERE: &str = "it has ended, was idle for too long or while this node was short of memory, or another node has it; a cursor lives only on the node that opened it";
 
 /// The options of WITHCURSOR.
 #[derive(Clone, Copy, Debug)]
@@ -62,11 +67,20 @@ impl Cursor {
     ) -> Result<Cursor, Error> {
         table.charge(budget)?;
         let encode = |protocol| {
-            let (mut bytes, mut offsets) = (Vec::new(), Vec::with_capacity(table.rows.len() + 1));
-            offsets.push(0);
+            // A first pass measures the rows, because a buffer that doubles keeps up to twice their size.
+            let (mut scratch, mut end) = (Vec::new(), 0);
+            let ends = table.rows.iter().map(|row| {
+                scratch.clear();
+                table.write_row(row, &mut Encoder::new(&mut scratch, protocol));
+                end += scratch.len();
+                end
+            });
+            let offsets = Vec::from_iter([0].into_iter().chain(ends));
+            let mut bytes = Vec::with_capacity(end);
             for row in table.rows {
-                table.write_row(row, &mut Encoder::new(&mut bytes, protocol));
-                offsets.push(bytes.len());
+                scratch.clear();
+                table.write_row(row, &mut Encoder::new(&mut scratch, protocol));
+                bytes.extend_from_slice(&scratch);
             }
             Encoded {
                 bytes: bytes.into(),
@@ -102,8 +116,9 @@ impl Cursor {
         self.resp2.offsets.len() - 1 - self.sent_count
     }
 
-    fn bytes(&self) -> usize {
-        let of = |rows: &Encoded| rows.bytes.len() + size_of_val(&rows.offsets[..]);
+    /// Returns its memory.
+    pub fn bytes(&self) -> usize {
+        let of = |rows: &Encoded| heap_bytes(rows.bytes.len() + size_of_val(&rows.offsets[..]));
         CURSOR_BYTES + of(&self.resp2) + of(&self.resp3)
     }
 }
@@ -123,6 +138,7 @@ struct Open {
     cursor: Cursor,
     /// The hash of the index's name.
     owner: u128,
+    read_ms: u64,
     deadline_ms: u64,
 }
 
@@ -140,6 +156,11 @@ impl Cursors {
             bytes: 0,
             bytes_max,
         }
+    }
+
+    /// Changes the limit for new cursors.
+    pub fn set_room(&mut self, bytes_max: usize) {
+        self.bytes_max = bytes_max.min(BYTES_MAX);
     }
 
     /// Writes the first page, and keeps the others. `index` tells the owners of cursors apart, and `seed` is random.
@@ -179,6 +200,26 @@ impl Cursors {
         while let Some(&(_, id)) = self.deadlines.first().filter(|it| it.0 <= now_ms) {
             self.remove(id);
         }
+    }
+
+    /// Drops idle cursors for a node that is short of memory. The largest go first.
+    pub fn drop_idle(&mut self, now_ms: u64) {
+        if self.bytes <= KEPT_BYTES {
+            return;
+        }
+        let is_idle = |it: &Open| now_ms.saturating_sub(it.read_ms) >= DISPOSABLE_IDLE_MS;
+        let idle = self.open.iter().filter(|(_, it)| is_idle(it));
+        let mut idle = BinaryHeap::from_iter(idle.map(|(id, it)| (it.cursor.bytes(), *id)));
+        while self.bytes > KEPT_BYTES
+            && let Some((_, id)) = idle.pop()
+        {
+            self.remove(id);
+        }
+    }
+
+    /// Returns the memory of all cursors.
+    pub fn bytes(&self) -> usize {
+        self.bytes
     }
 
     pub fn is_empty(&self) -> bool {
@@ -250,6 +291,7 @@ impl Cursors {
                 Open {
                     cursor,
                     owner,
+                    read_ms: now_ms,
                     deadline_ms,
                 },
             );

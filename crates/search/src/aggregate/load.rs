@@ -4,6 +4,7 @@ use borsh::{BorshDeserialize, BorshSerialize};
 
 use super::steps::{Fields, Row};
 use super::value::{Value, charge_copy, search_depth};
+use crate::budget::fields_bytes;
 use crate::{Budget, Document, Error, Item, Path};
 
 /// A document that the query matches.
@@ -91,6 +92,14 @@ impl Rows {
             fields,
         });
         Ok(())
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        let held = self.0.iter().map(|row| {
+            let values = row.values.iter().map(Value::bytes);
+            row.place.2.len() + values.sum::<usize>() + fields_bytes(&row.fields)
+        });
+        self.0.capacity() * size_of::<Loaded>() + held.sum::<usize>()
     }
 }
 

@@ -4,12 +4,27 @@ use std::cmp::Ordering;
 
 use borsh::{BorshDeserialize, BorshSerialize};
 
+use crate::budget::fields_bytes;
+
 #[derive(Clone, Debug, Default, PartialEq, BorshSerialize, BorshDeserialize)]
 pub struct Hits {
     /// The number of matching documents.
     pub total: u64,
     /// The first [`super::Search::rows_max`] of them, in any order. The offset is not yet applied.
     pub rows: Vec<Row>,
+}
+
+impl Hits {
+    pub(crate) fn bytes(&self) -> usize {
+        let held = self.rows.iter().map(|row| {
+            let sort_bytes = match &row.sort_value {
+                SortValue::Text(text) => text.len(),
+                _ => 0,
+            };
+            row.key.len() + sort_bytes + fields_bytes(&row.fields)
+        });
+        self.rows.capacity() * size_of::<Row>() + held.sum::<usize>()
+    }
 }
 
 /// One document of an answer. No number in it is NaN, which Borsh cannot encode.

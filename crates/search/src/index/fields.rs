@@ -116,6 +116,7 @@ impl Fields {
         for field in &mut self.0 {
             field.column.truncate(slot_count);
             if let Some(vectors) = &mut field.vectors {
+                vectors.truncate(slot_count);
                 has_work |= vectors.tend(steps.div_ceil(sharers));
             }
         }

@@ -55,11 +55,6 @@ impl Figures {
     }
 }
 
-/// Returns the memory of an allocation. The allocator rounds it up to a size class.
-pub(super) fn heap_bytes(size: usize) -> usize {
-    (size + size / 16).next_multiple_of(8)
-}
-
 /// Estimates the memory of a B-tree with entries of type `T`. Its nodes are little more than half full.
 pub(super) fn tree_bytes<T>(count: usize) -> usize {
     count * (size_of::<T>() + 2) * 7 / 4

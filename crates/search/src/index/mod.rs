@@ -45,9 +45,10 @@ use roaring::RoaringBitmap;
 
 use self::contents::Contents;
 use self::fields::{Fields, Lengths};
-use self::figures::{bitmap_bytes, grow, heap_bytes, shrink, tree_bytes};
+use self::figures::{bitmap_bytes, grow, shrink, tree_bytes};
 use self::matches::{Match, Matches};
 use self::terms::{Name, name_bytes};
+use crate::budget::heap_bytes;
 use crate::{Budget, Definition, Document, Error};
 
 pub use self::figures::{Failure, FieldFigures, Figures};

@@ -6,7 +6,8 @@ use std::ops::Bound;
 use roaring::RoaringBitmap;
 use smallvec::SmallVec;
 
-use super::figures::{bitmap_bytes, heap_bytes, tree_bytes};
+use super::figures::{bitmap_bytes, tree_bytes};
+use crate::budget::heap_bytes;
 
 /// A term of more documents has a bitmap.
 const FEW_MAX: usize = 64;

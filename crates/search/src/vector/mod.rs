@@ -143,6 +143,11 @@ impl VectorField {
         }
     }
 
+    /// Frees the room for numbers that no document has any more.
+    pub(crate) fn truncate(&mut self, slot_count: usize) {
+        self.store.truncate(slot_count);
+    }
+
     /// Does about `steps` of the work that only makes queries faster. Returns true if more remains.
     pub fn tend(&mut self, steps: u64) -> bool {
         let mut taken = 0;

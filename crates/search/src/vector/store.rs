@@ -122,6 +122,13 @@ impl Store {
         Some(slot)
     }
 
+    /// Frees the room for the documents from `end` on. They have no vectors.
+    pub(super) fn truncate(&mut self, end: usize) {
+        if end < self.heads.len() {
+            resize(&mut self.heads, end, NONE);
+        }
+    }
+
     pub(super) fn count(&self) -> usize {
         self.rows.len()
     }

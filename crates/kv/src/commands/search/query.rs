@@ -138,6 +138,8 @@ fn ask(
     if task.finish(context.work(), noted_count).is_none() {
         return;
     }
+    let portion_bytes = portion.as_ref().map_or(0, Portion::bytes);
+    let charge = or_reply!(out, workers.borrow().admit(args, portion_bytes));
     let query = Query {
         args: args.iter().map(|it| it.to_vec()).collect(),
         database: name.database(),
@@ -145,6 +147,7 @@ fn ask(
         budget: workers.borrow().budget(state),
         seed: context.seed(),
         portion: portion.map(Box::new),
+        _charge: charge,
     };
     workers.borrow_mut().asked = Some((name, query));
     out.error(UNANSWERED);

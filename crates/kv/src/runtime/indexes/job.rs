@@ -1,6 +1,6 @@
 //! The work on one index that runs on a thread.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use resp::{Encoder, Protocol};
@@ -8,10 +8,12 @@ use search::{
     Budget, Cursor, Definition, Document, Error, Figures, Index, Request, Scope, Visible,
 };
 
+use super::changes::{Changes, note_size};
 use super::document::covers;
 use super::join::Join;
 use super::share::Portion;
-use crate::data::{Entry, FrozenKeyspace, FrozenSegment, Key};
+use super::tally::Charge;
+use crate::data::{Entry, FrozenKeyspace, FrozenSegment};
 use crate::system::scripts::guard;
 
 /// A job begins no further work after this many steps, about 2 ms. So answers and progress do not wait long.
@@ -49,14 +51,21 @@ pub(crate) struct Query {
     pub(crate) seed: u64,
     /// Set if a relay wants this shard's share, and not the whole reply.
     pub(crate) portion: Option<Box<Portion>>,
+    pub(crate) _charge: Charge,
+}
+
+/// The memory that each query of a job may take from the node's account.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Grant {
+    pub(super) bytes: u64,
+    pub(super) is_large: bool,
 }
 
 /// An element of an index's queue.
 #[derive(Debug)]
 pub(super) enum Task {
     Build(Build),
-    /// The latest entry of some keys. `None` removes a key.
-    Changes(BTreeMap<Key, Option<Entry>>),
+    Changes(Changes),
     Query(QueryTicket, Query),
 }
 
@@ -126,6 +135,13 @@ impl Answer {
             None => Answer::Reply(error_reply(BROKEN)),
         }
     }
+
+    fn bytes(&self) -> u64 {
+        match self {
+            Answer::Reply(reply) => reply.capacity() as u64,
+            Answer::Cursor(cursor, _) => cursor.bytes() as u64,
+        }
+    }
 }
 
 /// An index with the front of its queue. Call [`SearchJob::run`] on any thread, and give the job back to its node.
@@ -143,6 +159,12 @@ pub struct SearchJob {
     pub(super) is_short_of_memory: bool,
     /// The bytes that such a document was allowed.
     pub(super) exceeded_bytes: Option<u64>,
+    /// Set while a job with queries runs.
+    pub(super) grant: Option<Grant>,
+    /// True if its next query needs the large grant.
+    pub(super) has_outgrown: bool,
+    /// The size of the recent documents.
+    pub(super) usual_bytes: u64,
     /// True if the job only frees the index.
     pub(super) is_last: bool,
     pub(super) answers: Vec<(QueryTicket, Answer)>,
@@ -157,8 +179,17 @@ impl SearchJob {
     /// Works for a few milliseconds, or until the end of one long query.
     pub fn run(&mut self) {
         if let Some(mut join) = self.join.take() {
-            let ran = guard::catch(|| join.run(&self.definition)).ok();
-            return (self.answers).push((join.ticket, Answer::of(ran, join.query)));
+            let (definition, may_repeat) = (
+                Arc::clone(&self.definition),
+                self.grant.is_some_and(|it| !it.is_large),
+            );
+            let (ran, _) = self.within_grant(join.query.budget, |it| {
+                join.run(&definition, may_repeat, it)
+            });
+            return match self.has_outgrown {
+                true => self.join = Some(join),
+                false => (self.answers).push((join.ticket, Answer::of(ran, join.query))),
+            };
         }
         let index = self.index.take().filter(|_| !self.is_last);
         let Some(mut index) = index else {
@@ -182,7 +213,10 @@ impl SearchJob {
     /// Returns the steps that it has taken.
     fn work(&mut self, index: &mut Index) -> u64 {
         let mut steps = 0;
+        // Finished answers count only once the job is back.
+        let mut answer_room = self.grant.map_or(u64::MAX, |it| it.bytes / 8);
         while steps < JOB_STEPS
+            && answer_room > 0
             && (steps == 0 || !buggify::point(buggify::Point::SearchJobEndsEarly))
             && let Some((time_ms, task)) = self.tasks.front_mut()
         {
@@ -194,7 +228,7 @@ impl SearchJob {
                     }
                     next => next.flatten().map(|it| (it.key.clone(), Some(it))),
                 },
-                Task::Changes(changes) => changes.pop_first(),
+                Task::Changes(changes) => changes.pop(),
                 Task::Query(..) => {
                     index.expire(*time_ms, self.budget);
                     None
@@ -202,6 +236,9 @@ impl SearchJob {
             };
             let has_changed = change.is_some();
             if let Some((key, entry)) = change {
+                entry
+                    .iter()
+                    .for_each(|it| _ = note_size(it, &mut self.usual_bytes));
                 let document = entry.map(|it| Box::new(it) as Box<dyn Document>);
                 let mut budget = self.budget;
                 index.put(&key, document, *time_ms, &mut budget);
@@ -215,14 +252,43 @@ impl SearchJob {
                 break;
             }
             if !has_changed
-                && let Some((time_ms, Task::Query(ticket, mut query))) = self.tasks.pop_front()
+                && let Some((time_ms, Task::Query(ticket, query))) = self.tasks.pop_front()
             {
-                let ran = guard::catch(|| run_query(index, &self.definition, time_ms, &mut query));
-                steps = steps.saturating_add(QUERY_STEPS.max(query.budget.steps_taken()));
-                self.answers.push((ticket, Answer::of(ran.ok(), query)));
+                let definition = Arc::clone(&self.definition);
+                let (ran, taken) = self.within_grant(query.budget, |it| {
+                    run_query(index, &definition, time_ms, &query, it)
+                });
+                if self.has_outgrown {
+                    self.tasks.push_front((time_ms, Task::Query(ticket, query)));
+                    break;
+                }
+                steps = steps.saturating_add(QUERY_STEPS.max(taken));
+                let answer = Answer::of(ran, query);
+                answer_room = answer_room.saturating_sub(answer.bytes());
+                self.answers.push((ticket, answer));
             }
         }
         steps
+    }
+
+    /// Runs a query within its own limits and the grant. Returns its outcome, unless it has panicked, and its steps.
+    fn within_grant(
+        &mut self,
+        own: Budget,
+        run: impl FnOnce(&mut Budget) -> Outcome,
+    ) -> (Option<Outcome>, u64) {
+        let grant = self.grant.filter(|it| it.bytes < own.bytes_left());
+        let mut budget = grant.map_or(own, |it| Budget::new(own.steps_left(), it.bytes));
+        let mut ran = guard::catch(|| run(&mut budget)).ok();
+        if let (Some(grant), Some(Err(error @ Error::Bytes(_)))) = (grant, &mut ran) {
+            self.has_outgrown = !grant.is_large;
+            *error = Error::invalid(format!(
+                "OOM the search needed more than the {} MiB that this node can spare (maxmemory-clients, or the free \
+                 memory), nothing was read; ask for less, or delete cursors",
+                grant.bytes >> 20
+            ));
+        }
+        (ran, budget.steps_taken())
     }
 }
 
@@ -230,9 +296,10 @@ fn run_query(
     index: &mut Index,
     definition: &Definition,
     time_ms: u64,
-    query: &mut Query,
+    query: &Query,
+    budget: &mut Budget,
 ) -> Outcome {
-    let (mut reply, budget) = (Vec::new(), &mut query.budget);
+    let mut reply = Vec::new();
     let out = &mut Encoder::new(&mut reply, query.protocol);
     if query.args.is_empty() {
         write_figures(
@@ -247,7 +314,9 @@ fn run_query(
     let request = Request::parse(definition, &args, budget)?;
     let mut run = |keys: Visible<'_>| index.run(&request, Scope { time_ms, keys }, budget);
     if let Some(portion) = &query.portion {
-        return Ok((portion.reply(&portion.with_keys(run)?), None));
+        let part = portion.with_keys(run)?;
+        budget.charge_bytes(borsh::object_length(&part).unwrap_or(0))?;
+        return Ok((portion.reply(&part), None));
     }
     let part = run(Visible::ALL)?;
     let cursor = request.finish(vec![part], budget, out)?;

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use resp::Encoder;
-use search::{Definition, Error, Figures, Request};
+use search::{Budget, Definition, Error, Figures, Part, Request};
 
 use super::catalogue::{IndexName, decode_definition};
 use super::job::{Outcome, Query, QueryTicket, SearchJob};
@@ -46,6 +46,9 @@ impl Join {
             budget: self.query.budget,
             is_short_of_memory: false,
             exceeded_bytes: None,
+            grant: None,
+            has_outgrown: false,
+            usual_bytes: 0,
             is_last: false,
             answers: Vec::new(),
             figures: Figures::default(),
@@ -54,32 +57,47 @@ impl Join {
         }
     }
 
-    pub(super) fn run(&mut self, definition: &Definition) -> Outcome {
-        let bytes = std::mem::take(&mut self.shares);
-        let (mut rest, mut shares) = (&bytes[..], Vec::new());
+    /// Frees the shares as early as it can, unless the query `may_repeat`.
+    pub(super) fn run(
+        &mut self,
+        definition: &Definition,
+        may_repeat: bool,
+        budget: &mut Budget,
+    ) -> Outcome {
+        let (mut rest, mut shares) = (&self.shares[..], Vec::new());
         while !rest.is_empty() {
             shares.push(Share::read(&mut rest).ok_or(Error::invalid(UNREADABLE))?);
         }
-        let (mut reply, budget) = (Vec::new(), &mut self.query.budget);
+        let mut reply = Vec::new();
         let out = &mut Encoder::new(&mut reply, self.query.protocol);
         if shares.iter().all(|it| it.describes_shard) {
-            write_info(definition, decode(&shares)?, out);
+            write_info(
+                definition,
+                shares.iter().map(decode).collect::<Result<_, _>>()?,
+                out,
+            );
             return Ok((reply, None));
         }
         let args = Vec::from_iter(self.query.args.iter().map(Vec::as_slice));
         let request = Request::parse(definition, &args, budget)?;
-        budget.charge_bytes(bytes.len())?;
-        let parts = decode(&shares)?;
-        drop(bytes);
+        let mut parts = Vec::new();
+        for share in &shares {
+            budget.charge_bytes(share.body.len())?;
+            let part: Part = decode(share)?;
+            // Short rows take several times their encoding.
+            budget.charge_bytes(part.bytes().saturating_sub(share.body.len()))?;
+            parts.push(part);
+        }
+        if !may_repeat {
+            self.shares = Vec::new();
+        }
         let cursor = request.finish(parts, budget, out)?;
         Ok((reply, cursor))
     }
 }
 
-fn decode<T: borsh::BorshDeserialize>(shares: &[Share<'_>]) -> Result<Vec<T>, Error> {
-    let bodies = shares.iter().map(|it| borsh::from_slice(it.body));
-    let bodies = bodies.collect::<Result<_, _>>();
-    bodies.map_err(|_| Error::invalid(UNREADABLE))
+fn decode<T: borsh::BorshDeserialize>(share: &Share<'_>) -> Result<T, Error> {
+    borsh::from_slice(share.body).map_err(|_| Error::invalid(UNREADABLE))
 }
 
 /// Adds the figures of all shards. The build lasts until each has ended its own.

@@ -9,16 +9,21 @@
 //! | `catalogue` | the definitions and aliases |
 //! | `workers` | the queue of each index |
 //! | `job` | the work on a thread |
+//! | `changes` | the changed keys in a queue |
+//! | `grants`, `tally` | divides the node's account among the queries; counts the bytes in the queues |
 //! | `room` | unloads an index that the node's memory cannot hold |
 //! | `share`, `join` | the part of one shard in an answer; the reply that the client's node makes of all |
 //! | `document` | reads an entry for an index |
 
 mod catalogue;
+mod changes;
 mod document;
+mod grants;
 mod job;
 mod join;
 mod room;
 mod share;
+mod tally;
 mod workers;
 
 use std::cell::RefCell;

@@ -14,6 +14,9 @@ use crate::runtime::State;
 /// The first byte of a share. It changes with the encoding of its body.
 const FORMAT: u8 = 1;
 
+/// The most bytes around a bulk string.
+const FRAME_BYTES_MAX: usize = 32;
+
 /// The reply to a query that its node has accepted before it knew of shards.
 pub const ONE_SHARD_ONLY: &str = "TRYAGAIN the cluster has just got its second shard, nothing was read; repeat \
     the command";
@@ -155,20 +158,30 @@ impl Portion {
         let mut share = borsh::to_vec(&head).expect("a vector takes all bytes");
         share.extend((self.definition.len() as u64).to_le_bytes());
         share.extend_from_slice(&self.definition);
-        let start = share.len() + size_of::<u64>();
-        share.resize(start, 0);
         let mut reply = Vec::new();
-        let out = &mut Encoder::new(&mut reply, Protocol::Resp2);
-        match body.serialize(&mut share) {
-            Ok(()) => {
-                let length = (share.len() - start) as u64;
-                share[start - size_of::<u64>()..start].copy_from_slice(&length.to_le_bytes());
-                out.bulk(&share);
+        match borsh::object_length(body) {
+            Ok(length) => {
+                share.extend((length as u64).to_le_bytes());
+                reply.reserve_exact(share.len() + length + FRAME_BYTES_MAX);
+                Encoder::new(&mut reply, Protocol::Resp2).begin_bulk(share.len() + length);
+                reply.append(&mut share);
+                body.serialize(&mut reply).expect("the body has a length");
+                Encoder::new(&mut reply, Protocol::Resp2).end_bulk();
             }
-            Err(error) => out.error(format!(
+            Err(error) => Encoder::new(&mut reply, Protocol::Resp2).error(format!(
                 "ERR a shard cannot send its rows ({error}), nothing was read"
             )),
         }
         reply
+    }
+
+    /// Returns the memory of its names and its definition.
+    pub(crate) fn bytes(&self) -> usize {
+        let wanted = match &self.covered {
+            Extent::Keys(keys) => &keys[..],
+            Extent::Slots(_) => &[],
+        };
+        let names = wanted.iter().chain(&self.lent).chain(&self.borrowed);
+        self.definition.len() + names.map(|it| size_of_val(it) + it.len()).sum::<usize>()
     }
 }

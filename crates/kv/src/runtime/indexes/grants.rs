@@ -1,0 +1,117 @@
+//! Divides the node's account among its queries.
+//!
+//! Cursors may hold a third of its limit, and so may the queries that wait. The rest, without the output of clients, is
+//! for the running ones. One job at a time gets the *large grant*, which is most of that rest, and the others get small
+//! ones. A query that outgrows a small grant runs again with the large one. So running queries never fail each other.
+
+use std::collections::VecDeque;
+
+use super::job::{Grant, SearchJob};
+use super::tally::{Charge, Tally};
+
+const CROWDED: &str = "OOM the searches that wait at this node would exceed a third of maxmemory-clients, nothing \
+    was read; ask for less, try again, or ask another node";
+
+/// A lower limit of the account concerns only the output of clients.
+const LIMIT_BYTES_MIN: u64 = 32 << 20;
+
+/// Ordinary queries run even if the account is empty.
+const LARGE_BYTES_MIN: u64 = 4 << 20;
+
+/// The small grants together have a quarter of the large one.
+const SMALL_COUNT_MAX: u64 = 32;
+
+/// A query of this size may wait while larger ones are refused.
+const ORDINARY_BYTES_MAX: u64 = 64 << 10;
+
+#[derive(Debug, Default)]
+pub(super) struct Grants {
+    /// The limit of the account, and the output of clients in it.
+    limit_bytes: Option<u64>,
+    output_bytes: u64,
+    /// The requests and shares of the unanswered queries.
+    queued: Tally,
+    is_large_taken: bool,
+    small_count: u64,
+    /// The jobs that wait for any grant, and those that wait for the large one.
+    fresh: VecDeque<SearchJob>,
+    outgrown: VecDeque<SearchJob>,
+}
+
+impl Grants {
+    pub(super) fn set_account(&mut self, limit_bytes: u64, output_bytes: u64) {
+        self.limit_bytes = Some(limit_bytes.max(LIMIT_BYTES_MIN));
+        self.output_bytes = output_bytes;
+    }
+
+    /// Lets a job with queries wait for a grant.
+    pub(super) fn push(&mut self, job: SearchJob) {
+        match job.has_outgrown {
+            true => self.outgrown.push_back(job),
+            false => self.fresh.push_back(job),
+        }
+    }
+
+    /// Returns the next job that gets a grant.
+    pub(super) fn pop(&mut self, cursor_bytes: u64) -> Option<SearchJob> {
+        let is_large = !self.is_large_taken;
+        let mut job = match is_large {
+            true => self
+                .outgrown
+                .pop_front()
+                .or_else(|| self.fresh.pop_front())?,
+            false if self.small_count < SMALL_COUNT_MAX => self.fresh.pop_front()?,
+            false => return None,
+        };
+        let used_bytes = self.output_bytes + cursor_bytes + self.queued_bytes();
+        // The last third is for the small grants, and for a reply's buffer while it grows.
+        let large_bytes =
+            (self.limit_bytes().saturating_sub(used_bytes) / 3 * 2).max(LARGE_BYTES_MIN);
+        let bytes = if is_large {
+            large_bytes
+        } else {
+            large_bytes / (4 * SMALL_COUNT_MAX)
+        };
+        self.is_large_taken = true;
+        self.small_count += u64::from(!is_large);
+        (job.grant, job.has_outgrown) = (Some(Grant { bytes, is_large }), false);
+        Some(job)
+    }
+
+    pub(super) fn give_back(&mut self, job: &mut SearchJob) {
+        match job.grant.take() {
+            Some(Grant { is_large: true, .. }) => self.is_large_taken = false,
+            Some(_) => self.small_count -= 1,
+            None => {}
+        }
+    }
+
+    /// Charges a new query. The error is its reply.
+    pub(super) fn admit(&self, bytes: u64) -> Result<Charge, &'static str> {
+        let divisor = if bytes <= ORDINARY_BYTES_MAX { 2 } else { 3 };
+        match self.queued_bytes() + bytes <= self.limit_bytes() / divisor {
+            true => Ok(self.queued.charge(bytes)),
+            false => Err(CROWDED),
+        }
+    }
+
+    /// Returns true if [`Grants::pop`] has a job.
+    pub(super) fn has_work(&self) -> bool {
+        match self.is_large_taken {
+            true => !self.fresh.is_empty() && self.small_count < SMALL_COUNT_MAX,
+            false => !self.fresh.is_empty() || !self.outgrown.is_empty(),
+        }
+    }
+
+    pub(super) fn cursor_bytes_max(&self) -> usize {
+        (self.limit_bytes() / 3) as usize
+    }
+
+    pub(super) fn queued_bytes(&self) -> u64 {
+        self.queued.bytes()
+    }
+
+    fn limit_bytes(&self) -> u64 {
+        self.limit_bytes.unwrap_or(u64::MAX)
+    }
+}
