@@ -27,6 +27,7 @@ mod generate;
 mod health;
 mod import;
 mod join;
+mod largest;
 mod local;
 mod login;
 mod members;
@@ -82,6 +83,8 @@ enum Command {
     Status(status::StatusArguments),
     /// Check that the local node is ready.
     Health(health::HealthArguments),
+    /// List the prefixes and keys that take the most memory.
+    Largest(largest::LargestArguments),
     /// Add a node, which becomes a voter once it has caught up.
     AddNode(members::AddArguments),
     /// Remove a node permanently.
@@ -141,13 +144,14 @@ fn main() -> ExitCode {
     };
     let outcome = match arguments.command {
         Command::Serve(arguments) => {
-            allocator::purge_in_background();
+            allocator::prepare_for_serving();
             serve::run(&arguments)
         }
         Command::Dev(arguments) => dev::run(&arguments),
         Command::Cli(arguments) => cli::run(&arguments),
         Command::Status(arguments) => status::run(&arguments),
         Command::Health(arguments) => health::run(&arguments),
+        Command::Largest(arguments) => largest::run(&arguments),
         Command::AddNode(arguments) => members::add(&arguments),
         Command::RemoveNode(arguments) => members::remove(&arguments),
         Command::ReplaceNode(arguments) => members::replace(&arguments),

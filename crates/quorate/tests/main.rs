@@ -1,5 +1,6 @@
 //! The crate's integration tests. They form one program, because each program costs a link.
 
+mod accounts;
 mod archive;
 mod backup;
 mod backup_addresses;
@@ -9,9 +10,11 @@ mod clients_fred;
 mod clients_redis;
 mod clocks;
 mod config;
+mod constants;
 mod convert_config;
 mod damage;
 mod damaged_start;
+mod defrag;
 mod dev;
 mod differential;
 mod docs;
@@ -24,6 +27,7 @@ mod health;
 mod import;
 mod io_threads;
 mod json_transfer;
+mod largest;
 mod latency;
 mod linearizable;
 mod live_repair;
