@@ -8,7 +8,7 @@ use server::config::Address;
 use super::ranking::Key;
 use crate::{client::ClientError, cluster::Cluster, failure::Failure, login::Login};
 
-/// The keys of one batch. A node measures them in well under a millisecond.
+/// The keys of one batch. Other clients wait for at most one batch.
 const PAGE_KEYS: &[u8] = b"250";
 
 /// The time for one reply. It exceeds a node's default `request-timeout`.
