@@ -84,7 +84,8 @@ impl Group {
         entry: &mut Entry,
         observer: &mut impl Observer,
     ) -> Option<(BatchHeader, Admission)> {
-        self.machine.begin_entry(entry.id.index, entry.time_ms);
+        let store = &mut self.machine.store;
+        (self.expiry).begin_entry(store, entry.kind, entry.id.index.0, entry.time_ms);
         observer.report(|| Applied::Entry(entry.id.index));
         self.expire(observer);
         self.compaction.note_applied(entry.id.index);

@@ -165,7 +165,7 @@ impl Machine {
         hasher.finish()
     }
 
-    /// Starts an entry: advances the log's time and expires the keys that are due.
+    /// Starts an entry that is no batch: advances the log's time and expires the keys that are due.
     pub fn begin_entry(&mut self, index: LogIndex, time_ms: u64) {
         self.store.begin_entry(index.0, time_ms);
     }

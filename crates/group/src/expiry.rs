@@ -1,0 +1,78 @@
+//! Paces the removal of expired keys, so that clients hardly wait for it.
+//!
+//! Every entry begins by removing expired keys. A batch removes few, because its clients wait
+//! meanwhile. That rule is part of the log's meaning. The keys that remain are the *backlog*.
+//!
+//! The leader adds *time entries*, which remove more, if the batches do too little. It counts the
+//! steps of all writes for that, so expiry also keeps up with large batches and with scripts.
+
+use kv::{EXPIRE_PER_ENTRY_MAX, Store};
+use raft::EntryKind;
+
+/// The feature level from which a batch removes fewer keys than other entries.
+const LEVEL: u32 = 7;
+
+/// The keys and fields that a batch removes if it advances the log's time. Further batches of that
+/// millisecond remove none.
+const BATCH_KEYS: usize = 100;
+
+/// The fewest keys that leave a backlog in one round.
+const ROUND_KEYS_MIN: u64 = 500;
+
+/// Fewer steps than any write takes to make one key or field that expires.
+const STEPS_PER_KEY: u64 = 16;
+
+/// The most time entries of one round. A node applies them without a pause.
+const ROUND_ENTRIES_MAX: u64 = 64;
+
+/// The work of one *round*, which ends at the first tick without unapplied time entries.
+#[derive(Debug, Default)]
+pub(crate) struct ExpiryPace {
+    /// The keys that the round's batches were allowed to remove.
+    batch_keys: u64,
+    /// The store's steps at the start of the round, plus those that removals have taken since.
+    other_steps: u64,
+}
+
+impl ExpiryPace {
+    /// Advances the log's time, and removes an entry's share of the expired keys.
+    pub(crate) fn begin_entry(
+        &mut self,
+        store: &mut Store,
+        kind: EntryKind,
+        index: u64,
+        time_ms: u64,
+    ) {
+        let mut keys = EXPIRE_PER_ENTRY_MAX;
+        if kind == EntryKind::Batch {
+            if store.feature_level() >= LEVEL {
+                keys = BATCH_KEYS * usize::from(time_ms > store.time_ms());
+            }
+            self.batch_keys += keys as u64;
+        }
+        let steps = store.applied_steps();
+        store.begin_entry_expiring(index, time_ms, keys);
+        // Feeds take steps for each removal. They must not ask for further removals.
+        self.other_steps += store.applied_steps().saturating_sub(steps);
+    }
+
+    /// Ends a round. Returns the number of time entries that expiry needs at the leader's time.
+    pub(crate) fn end_round(&mut self, store: &Store, time_ms: u64) -> u64 {
+        let steps = store.applied_steps().saturating_sub(self.other_steps);
+        let wanted = (steps / STEPS_PER_KEY).max(ROUND_KEYS_MIN);
+        let missing = wanted.saturating_sub(self.batch_keys);
+        self.begin_round(store);
+        match store.next_expiry() {
+            Some(at_ms) if at_ms <= store.time_ms() => missing
+                .div_ceil(EXPIRE_PER_ENTRY_MAX as u64)
+                .min(ROUND_ENTRIES_MAX),
+            Some(at_ms) => u64::from(at_ms <= time_ms),
+            None => 0,
+        }
+    }
+
+    /// Forgets the work so far.
+    pub(crate) fn begin_round(&mut self, store: &Store) {
+        (self.batch_keys, self.other_steps) = (0, store.applied_steps());
+    }
+}
