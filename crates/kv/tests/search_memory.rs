@@ -12,6 +12,8 @@ const LIMIT_BYTES: u64 = 32 * MIB;
 /// Returns a store with some indexes, `i0` and so on, over 120 documents of 100 KB.
 fn large(index_count: usize) -> Replica {
     let mut replica = Replica::new();
+    // Only database 0 needs slots for its shares.
+    replica.database = 1;
     replica.store.limit_queries(LIMIT_BYTES, 0);
     for number in 0..index_count {
         assert_eq!(
@@ -165,7 +167,7 @@ fn shares_count_until_they_are_joined() {
         let args = line.split(' ').map(Vec::from).collect();
         replica
             .store
-            .join_shares(args, (0, Protocol::Resp2, 0), share.clone());
+            .join_shares(args, (1, Protocol::Resp2, 0), share.clone());
     }
     assert_near(replica.store.query_bytes(), meter.bytes());
     let answers = Vec::from_iter(settle(replica).into_iter().map(|it| it.0));
