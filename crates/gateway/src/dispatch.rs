@@ -534,8 +534,9 @@ impl Node<'_> {
         self.gateway.name_caller(client);
         let gathering = self.gateway.outbox.gathering();
         gathering.plan.write(client);
-        // Reserve first, so that an option after a large value does not double the buffer.
-        gathering.records().reserve(bytes);
+        // Reserve first, so that an option after a large value does not double the buffer. The
+        // margin that `push_command` asks for would double it too.
+        gathering.records().reserve(bytes + bytes / 1024);
         push_command(gathering.records(), spec.id, db, args.iter().copied());
         Taken::Yes
     }

@@ -16,7 +16,9 @@
 //! | `reply/` | runs plans: executes reads, and makes the replies to applied writes |
 //! | `commands/` | session commands, which concern the connection, the node or the cluster |
 //! | `logins/` | logs clients in, and out again when the users change |
+//! | `accounts` | says where the node's memory is |
 //! | `node` | the gateway's state |
+//! | `defrag` | the schedule by which the node compacts its memory |
 //! | `eviction` | reports of reads, and the leader's victims, under an LRU, LFU or LRM policy |
 //! | `blocked/` | clients that wait for keys, streams, copies or a deferred command |
 //! | `attached/` | Redis replicas of this node: their copies, and the stream of changes |
@@ -42,11 +44,13 @@
 
 pub mod report;
 
+mod accounts;
 mod all_shards;
 mod attached;
 mod blocked;
 mod client;
 mod commands;
+mod defrag;
 mod dispatch;
 mod errors;
 mod eviction;
@@ -66,6 +70,7 @@ mod turn;
 mod users;
 mod watch;
 
+pub use accounts::MemoryReport;
 pub use attached::{FullCopy, Recording};
 pub use blocked::RECEIPT_BYTES_MAX;
 pub use client::{

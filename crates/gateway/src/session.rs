@@ -3,6 +3,7 @@
 pub(crate) mod account;
 pub(crate) mod blocked;
 mod capture;
+pub(crate) mod holdings;
 pub(crate) mod ids;
 mod input;
 pub(crate) mod login;
@@ -27,6 +28,7 @@ use crate::outbox::plan::Plan;
 
 use self::blocked::{Blocked, CopyWait, Deadline};
 use self::capture::Capture;
+use self::holdings::Holdings;
 use self::input::InputBuffer;
 use self::login::Login;
 use self::output::OutputBuffer;
@@ -84,6 +86,7 @@ pub(crate) struct Session {
     multi: Option<Multi>,
     /// The watched keys. EXEC, DISCARD and UNWATCH clear them.
     watches: Vec<Watch>,
+    pub(crate) holdings: Holdings,
     /// Channels of SUBSCRIBE.
     pub(crate) channels: BTreeSet<Bytes>,
     /// Patterns of PSUBSCRIBE.

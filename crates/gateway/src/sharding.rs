@@ -31,6 +31,10 @@ pub(crate) struct Sharding {
 }
 
 impl Sharding {
+    pub(crate) fn inbox_bytes(&self) -> usize {
+        self.inbox_bytes
+    }
+
     pub(crate) fn new(config: &Config) -> Self {
         let mut random = raft::Random::new(config.seed ^ config.cluster.0.rotate_left(32));
         let mut limits = config.shard_limits;

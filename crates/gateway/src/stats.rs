@@ -56,6 +56,13 @@ pub(crate) struct Stats {
     pub(crate) uncertain: u64,
     /// Error replies sent.
     pub(crate) error_replies: u64,
+    /// The copies that Redis replicas have asked for, and those of them that wanted to resume instead.
+    pub(crate) full_syncs: u64,
+    pub(crate) refused_resumptions: u64,
+    /// The allocated bytes that no holder had at the first tick.
+    pub(crate) startup_bytes: Option<u64>,
+    /// The bytes that wait to be sent to other shards, as of the last second.
+    pub(crate) link_queue_bytes: u64,
     /// Recent rates of commands and network bytes.
     pub(crate) rates: Rates,
     /// Commands that took long, by kind, for LATENCY.
@@ -214,6 +221,7 @@ impl Stats {
         self.commands_processed = 0;
         self.rejected_connections = 0;
         self.error_replies = 0;
+        (self.full_syncs, self.refused_resumptions) = (0, 0);
         self.rates = Rates::default();
         self.base = base;
         self.errors.clear();

@@ -19,6 +19,7 @@ use crate::client::{ClientId, NOBODY};
 use crate::outbox::reads::Reads;
 use crate::session::Sessions;
 use crate::session::blocked::Blocked;
+use crate::session::holdings::name_bytes;
 use crate::session::tracker::Tracker;
 
 use self::monitor::Source;
@@ -94,6 +95,7 @@ impl Watchers {
         }
         self.tracking.add_client(client, &tracker);
         if let Some(session) = sessions.find_mut(client) {
+            session.holdings.prefix_bytes = tracker.prefixes.iter().map(|it| name_bytes(it)).sum();
             session.tracker = Some(Box::new(tracker));
         }
     }

@@ -49,7 +49,7 @@ impl Fields {
 }
 
 /// As Redis prints a number of bytes for people.
-fn human_bytes(bytes: u64) -> String {
+pub(super) fn human_bytes(bytes: u64) -> String {
     const UNITS: [char; 5] = ['K', 'M', 'G', 'T', 'P'];
     if bytes < 1_024 {
         return format!("{bytes}B");

@@ -52,6 +52,13 @@ enum Stage {
 }
 
 impl Reads {
+    /// Returns the size of all plans.
+    pub(crate) fn memory(&self) -> usize {
+        let waiting = self.waiting.iter().map(|it| &it.plan);
+        let plans = waiting.chain(&self.begun).chain(&self.starved);
+        plans.map(Plan::memory).sum()
+    }
+
     /// The plan that reads of this turn are added to.
     pub(crate) fn gathering(&mut self) -> &mut Plan {
         &mut self.gathering

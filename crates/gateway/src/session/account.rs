@@ -4,7 +4,7 @@
 //! and the replies of the log cannot wait. If they exceed the limit, the largest consumers are disconnected.
 //!
 //! Requests that are read ahead have their own room beside that limit. They must not make the account short,
-//! because only reads that run can free them.
+//! because only reads that run can free them. The clients' [holdings](super::holdings) have their own room too.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -22,6 +22,9 @@ const SHARED_BYTES_MIN_IF_SHORT: usize = 1 << 10;
 /// The most that is read ahead for one client. Redis has the same `client-query-buffer-limit`.
 const READ_AHEAD_BYTES_MAX: usize = 1 << 30;
 
+/// The least room for holdings.
+const HOLDING_BYTES_MIN: usize = 32 << 20;
+
 /// The count of the waiting bytes, and its limit.
 #[derive(Debug)]
 pub(crate) struct Account {
@@ -36,6 +39,11 @@ pub(crate) struct Account {
     pub(crate) bytes_max: usize,
     /// The requests that the shell has read ahead for all clients.
     pub(super) read_ahead_bytes: usize,
+    /// The sessions' memory that the fields above lack, as of their last audits.
+    pub(super) session_bytes: usize,
+    /// The part of it that is charged as holdings, and its limit.
+    pub(super) holding_bytes: usize,
+    pub(super) holding_bytes_max: usize,
     /// The number of clients that were disconnected for their bytes.
     pub(crate) evicted_count: u64,
 }
@@ -49,6 +57,9 @@ impl Default for Account {
             report_bytes: 0,
             bytes_max: usize::MAX,
             read_ahead_bytes: 0,
+            session_bytes: 0,
+            holding_bytes: 0,
+            holding_bytes_max: usize::MAX,
             evicted_count: 0,
         }
     }
@@ -58,6 +69,20 @@ impl Account {
     /// Replaces one session's charge.
     pub(super) fn recharge(&mut self, old_bytes: usize, new_bytes: usize) {
         self.own_bytes = self.own_bytes - old_bytes + new_bytes;
+    }
+
+    /// Sets and returns the limit of the holdings. The largest transaction and one more request always fit.
+    pub(crate) fn limit_holdings(&mut self, entry_bytes_max: usize) -> usize {
+        self.holding_bytes_max = self
+            .bytes_max
+            .max(entry_bytes_max.saturating_mul(2))
+            .max(HOLDING_BYTES_MIN);
+        self.holding_bytes_max
+    }
+
+    /// Returns all memory of the sessions, charged or not.
+    pub(crate) fn allocated_bytes(&self) -> usize {
+        self.bytes() + self.read_ahead_bytes + self.session_bytes
     }
 
     /// Returns a piece that counts once, for as long as any clone of it lives.

@@ -116,6 +116,16 @@ impl InputBuffer {
         self.parser.is_discarding()
     }
 
+    pub(super) fn allocated_bytes(&self) -> usize {
+        self.buffer.capacity() + self.parser.args().len() * size_of::<[usize; 2]>()
+    }
+
+    /// Returns the pending bytes beyond those of a pipeline that the node holds back.
+    pub(super) fn excess_bytes(&self) -> usize {
+        let bytes = self.pending().len() + self.parser.args().len() * size_of::<[usize; 2]>();
+        bytes.saturating_sub(2 * STALLED_BYTES_MAX)
+    }
+
     pub(crate) fn pending(&self) -> &[u8] {
         &self.buffer[self.start..]
     }

@@ -22,6 +22,8 @@ pub(crate) struct Login {
     pub(crate) delay: Option<Delay>,
     /// The last request that may wait for a key. A change of rights checks it again.
     blocking_request: Vec<Vec<u8>>,
+    /// The memory of that request.
+    pub(super) request_bytes: usize,
     /// The command by which the client hears of other clients' requests: MONITOR or CLIENT TRACKING.
     feed: Option<&'static CommandSpec>,
 }
@@ -103,7 +105,11 @@ impl Login {
     pub(crate) fn note_lasting(&mut self, spec: &'static CommandSpec, args: &[&[u8]]) {
         match spec.name {
             _ if spec.flags.contains(CommandFlags::BLOCKING) => {
-                self.blocking_request = args.iter().map(|arg| arg.to_vec()).collect()
+                self.blocking_request = args.iter().map(|arg| arg.to_vec()).collect();
+                self.request_bytes = args
+                    .iter()
+                    .map(|arg| size_of::<Vec<u8>>() + arg.len())
+                    .sum();
             }
             "monitor" => self.feed = Some(spec),
             "tracking" => self.feed = self.feed.or(Some(spec)),

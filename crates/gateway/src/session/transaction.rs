@@ -71,10 +71,7 @@ impl Session {
 
     /// Ends the transaction, and returns its commands and the watched keys.
     pub(crate) fn end_transaction(&mut self) -> (Multi, Vec<Watch>) {
-        (
-            self.multi.take().unwrap_or_default(),
-            std::mem::take(&mut self.watches),
-        )
+        (self.multi.take().unwrap_or_default(), self.take_watches())
     }
 
     /// Adds watched keys. A key that is watched twice keeps its first version.
@@ -84,14 +81,16 @@ impl Session {
         // The sort is stable.
         watches.sort_by(|left, right| (left.db, &left.key).cmp(&(right.db, &right.key)));
         watches.dedup_by(|left, right| left.db == right.db && left.key == right.key);
+        self.holdings.watch_bytes = watches.iter().map(|it| it.key.len()).sum();
     }
 
     pub(crate) fn take_watches(&mut self) -> Vec<Watch> {
+        self.holdings.watch_bytes = 0;
         std::mem::take(&mut self.watches)
     }
 
     pub(crate) fn unwatch(&mut self) {
-        self.watches.clear();
+        self.take_watches();
     }
 
     /// Returns the open transaction.

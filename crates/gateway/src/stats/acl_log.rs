@@ -8,6 +8,9 @@ use bytes::Bytes;
 /// ACL_LOG_GROUPING_MAX_TIME_DELTA.
 const GROUPING_MS: u64 = 60_000;
 
+/// The most characters of a client's description, whose names may have any length.
+const CLIENT_LENGTH_MAX: usize = 4 << 10;
+
 /// The reasons of refusals, as ACL LOG names them.
 pub const ACL_REASONS: [&str; 4] = ["auth", "command", "key", "channel"];
 
@@ -62,6 +65,7 @@ impl AclLog {
             count,
             id,
             created_ms,
+            client: attempt.client.chars().take(CLIENT_LENGTH_MAX).collect(),
             ..attempt
         });
         self.entries.truncate(entries_max);

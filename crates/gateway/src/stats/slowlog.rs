@@ -18,6 +18,7 @@ pub(crate) const ARGUMENTS_MAX: usize = 32;
 
 /// The most bytes kept of an argument; Redis's SLOWLOG_ENTRY_MAX_STRING.
 const ARGUMENT_BYTES_MAX: usize = 128;
+const NAME_BYTES_MAX: usize = 1 << 10;
 
 /// The most bytes that RESP adds to an argument or to a request.
 const FRAME_BYTES_MAX: usize = 16;
@@ -183,9 +184,11 @@ impl Log {
     }
 }
 
-/// Returns the address and the name of a client.
+/// Returns the address and the name of a client. An entry outlives its client, so a long name is cut.
 pub(crate) fn client_of(session: &Session) -> (String, Bytes) {
-    (session.info.peer_addr.clone(), session.name.bytes().clone())
+    let name = session.name.bytes();
+    let name = Bytes::copy_from_slice(&name[..name.len().min(NAME_BYTES_MAX)]);
+    (session.info.peer_addr.clone(), name)
 }
 
 /// Returns the argument that stands for the last `count` of a long command.

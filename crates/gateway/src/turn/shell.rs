@@ -3,6 +3,7 @@
 use crate::client::{ClientId, ClientInfo, ClientState};
 use crate::node::{Gateway, Node};
 use crate::session::Session;
+use crate::session::account::FREE_BYTES;
 use crate::session::output_limits::OutputLimits;
 use crate::session::tracker::Mode;
 use crate::stats::{Latencies, Traffic};
@@ -79,7 +80,11 @@ impl Gateway {
         if is_stopping || session.is_closing() {
             return false;
         }
-        session.input.wants_more()
+        let wants_more = session.input.wants_more();
+        if session.input.buffer.len() + session.queued_bytes() > FREE_BYTES {
+            self.sessions.audit(client);
+        }
+        wants_more
     }
 
     /// Counts the requests that the shell has read ahead.
@@ -155,6 +160,11 @@ impl Gateway {
     #[inline]
     pub fn set_clients_possible(&mut self, count: usize) {
         self.settings.clients_possible = count;
+    }
+
+    /// Notes the bytes that wait to be sent to other shards.
+    pub fn set_link_queue(&mut self, bytes: u64) {
+        self.stats.link_queue_bytes = bytes;
     }
 
     /// Sets the fields of `INFO status` that only the shell knows.

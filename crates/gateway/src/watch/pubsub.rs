@@ -13,6 +13,7 @@ use shards::{Published, SlotSet};
 
 use crate::client::ClientId;
 use crate::session::account::Message;
+use crate::session::holdings::name_bytes;
 use crate::session::{Session, Sessions};
 
 use super::reported::Reported;
@@ -52,8 +53,10 @@ impl PubSub {
     ) -> usize {
         self.subscribing.note_run(client);
         let name = Bytes::copy_from_slice(name);
+        let is_new = names_of(session, topic).insert(name.clone());
+        session.holdings.subscription_bytes += usize::from(is_new) * name_bytes(&name);
         // A Sentinel client gets only the events of `super::sentinel`.
-        if names_of(session, topic).insert(name.clone()) && !session.is_sentinel_client() {
+        if is_new && !session.is_sentinel_client() {
             let clients = self.listeners_mut(topic).entry(name.clone()).or_default();
             clients.insert(client);
             let count = clients.len();
@@ -221,7 +224,8 @@ impl PubSub {
         self.listeners(topic).get(name).map_or(0, BTreeSet::len)
     }
 
-    fn forget(&mut self, topic: Topic, client: ClientId, session: &Session, name: &[u8]) {
+    fn forget(&mut self, topic: Topic, client: ClientId, session: &mut Session, name: &[u8]) {
+        session.holdings.subscription_bytes -= name_bytes(name);
         self.ordinary_shard_count -= usize::from(is_ordinary_shard(topic, session));
         let listeners = self.listeners_mut(topic);
         if let Some(clients) = listeners.get_mut(name) {

@@ -51,6 +51,11 @@ pub(crate) struct Reported {
 }
 
 impl Reported {
+    /// Returns the size of the names that are counted.
+    pub(crate) fn memory(&self) -> usize {
+        self.bytes.iter().sum()
+    }
+
     /// Takes the present number of subscribers to a name.
     pub(super) fn set(&mut self, topic: Topic, name: &[u8], count: usize) {
         if name.len() <= COUNTED_NAME_BYTES_MAX {

@@ -25,6 +25,12 @@ const HELD_US_MAX: u64 = 250_000;
 /// The bytes that a queued invalidation takes beyond its key, in the queue or in the output.
 const QUEUED_KEY_BYTES: usize = 64;
 
+/// The bytes that a tracked key takes beyond its name.
+const TRACKED_KEY_BYTES: usize = 112;
+
+/// The most keys that one call drops because of the table's bytes.
+const DROPPED_FOR_BYTES_MAX: usize = 1_000;
+
 /// The keys and prefixes that this node's clients track. As in Redis, a name stands for the keys of
 /// that name in all databases.
 #[derive(Debug, Default)]
@@ -35,6 +41,10 @@ pub(crate) struct Tracking {
     readers: BTreeMap<Bytes, SmallVec<[ClientId; 2]>>,
     /// The total length of those lists.
     reader_count: usize,
+    /// The total length of those keys.
+    key_bytes: usize,
+    /// The limit on the memory of `readers`.
+    pub(crate) bytes_max: Option<usize>,
     /// The last key that was dropped to keep `readers` small. The next one follows it.
     last_dropped: Bytes,
     prefixes: BTreeMap<Bytes, BTreeSet<ClientId>>,
@@ -91,6 +101,7 @@ impl Tracking {
         if readers.binary_search(&client).is_ok() {
             return;
         }
+        self.key_bytes += usize::from(readers.is_empty()) * key.len();
         self.reader_count -= readers.len();
         if readers.len() == readers.capacity() {
             readers.retain(|reader| self.clients.contains(reader));
@@ -191,12 +202,16 @@ impl Tracking {
     }
 
     /// Invalidates up to `count_max` keys while more than `keys_max` are tracked. A `keys_max` of 0
-    /// means no limit.
+    /// means no limit. Invalidates further keys while the table exceeds its bytes.
     pub(crate) fn shrink(&mut self, keys_max: usize, count_max: usize) {
-        if keys_max == 0 {
-            return;
-        }
-        for _ in 0..self.readers.len().saturating_sub(keys_max).min(count_max) {
+        let excess_count = match keys_max {
+            0 => 0,
+            _ => self.readers.len().saturating_sub(keys_max).min(count_max),
+        };
+        for count in 0..excess_count + DROPPED_FOR_BYTES_MAX {
+            if count >= excess_count && self.bytes_max.is_none_or(|it| self.table_bytes() <= it) {
+                return;
+            }
             let after = (Bound::Excluded(&self.last_dropped), Bound::Unbounded);
             let mut keys = self.readers.range::<Bytes, _>(after).chain(&self.readers);
             let Some(key) = keys.next().map(|(key, _)| key.clone()) else {
@@ -279,6 +294,17 @@ impl Tracking {
         ]
     }
 
+    /// Returns the size of the tracked and the queued keys. The sessions count their prefixes.
+    pub(crate) fn memory(&self) -> usize {
+        self.table_bytes() + self.queued_bytes
+    }
+
+    fn table_bytes(&self) -> usize {
+        self.key_bytes
+            + self.readers.len() * TRACKED_KEY_BYTES
+            + self.reader_count * size_of::<ClientId>()
+    }
+
     fn take_queued(&mut self, client: ClientId) -> Option<Queued> {
         let queued = self.queued.remove(&client)?;
         self.queued_bytes -= queued.bytes;
@@ -290,6 +316,7 @@ impl Tracking {
             return;
         };
         self.reader_count -= readers.len();
+        self.key_bytes -= key.len();
         for reader in readers {
             if Some(reader) != quiet && self.clients.contains(&reader) {
                 let queued = self.queued.entry(reader).or_default();
@@ -301,7 +328,7 @@ impl Tracking {
 
     fn forget_readers(&mut self) {
         self.readers.clear();
-        self.reader_count = 0;
+        (self.reader_count, self.key_bytes) = (0, 0);
     }
 }
 

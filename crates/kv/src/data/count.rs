@@ -48,6 +48,8 @@ pub(crate) struct Count {
     pub(crate) small_count: u64,
     /// The number of small keys with a time to live.
     pub(crate) small_volatile_count: u64,
+    /// The part of `bytes` that belongs to keys that are not small. No entry depends on it.
+    pub(crate) whole_bytes: u64,
 }
 
 impl Count {
@@ -96,6 +98,7 @@ impl Count {
             }
         };
         apply(&mut self.bytes, count.bytes);
+        apply(&mut self.whole_bytes, count.bytes);
         apply(&mut self.overhead_bytes, count.overhead_bytes);
         apply(&mut self.reserve_bytes, count.reserve_bytes);
         apply(&mut self.volatile_bytes, count.volatile_bytes);

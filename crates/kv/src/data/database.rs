@@ -4,6 +4,7 @@ use std::cell::Cell;
 use std::num::NonZeroU64;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
+use super::defrag::defrag_fields;
 use super::events::KeyEvent;
 use super::expiries::{Due, Expiries, Schedule};
 use super::garbage::GarbageQueue;
@@ -374,6 +375,16 @@ impl Database {
         &self.keys
     }
 
+    /// Estimates the allocations of the keys and of their index of expiries.
+    pub(crate) fn estimated_bytes(&self) -> u64 {
+        self.keys.estimated_bytes() + self.expiries.heap_bytes() as u64
+    }
+
+    /// Counts the removed values and segments that are not freed yet.
+    pub(crate) fn garbage_count(&self) -> usize {
+        self.garbage.part_count()
+    }
+
     pub(crate) fn recent(&self) -> &RecentKeys {
         &self.recent
     }
@@ -464,6 +475,8 @@ fn is_document(value: ValueRef<'_>) -> bool {
 fn is_new_document(entry: &NewEntry<'_>) -> bool {
     matches!(&entry.value, NewValue::Value(value) if is_document(ValueRef::Whole(value)))
 }
+
+defrag_fields!(Database: keys, expiries);
 
 #[cfg(test)]
 mod tests {

@@ -3,6 +3,7 @@
 use std::cmp::Ordering;
 use std::num::NonZeroU64;
 
+use super::defrag::defrag_fields;
 use super::keyspace::{EntryRef, Key, NewEntry};
 use super::tree::{Builder, ByKey, Garbage, Layout, Tree, Write};
 use super::values::NewValue;
@@ -99,6 +100,10 @@ impl Expiries {
         self.volatile.len() + self.persistent.len()
     }
 
+    pub(super) fn heap_bytes(&self) -> usize {
+        self.volatile.0.heap_bytes() + self.persistent.0.heap_bytes()
+    }
+
     pub(super) fn into_garbage(self) -> Garbage {
         let mut garbage = self.volatile.0.into_garbage();
         garbage.append(self.persistent.0.into_garbage());
@@ -181,3 +186,6 @@ impl Layout for Times {
         Times::read(record).cmp(&key)
     }
 }
+
+defrag_fields!(Expiries: volatile, persistent);
+defrag_fields!(Schedule: 0);

@@ -66,6 +66,10 @@ impl GarbageQueue {
         }
     }
 
+    pub(crate) fn part_count(&self) -> usize {
+        self.0.len()
+    }
+
     /// Does the work of freeing up to `nodes_max` tree nodes, and subtracts it from `nodes_max`.
     /// Returns true if garbage remains.
     pub(crate) fn free(&mut self, nodes_max: &mut usize) -> bool {

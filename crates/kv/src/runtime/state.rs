@@ -19,7 +19,10 @@ use super::trace::Trace;
 use super::unit::Unit;
 use super::users::{Acting, Users};
 use super::waits::Waits;
-use crate::data::{Database, Garbage, Key, KeyEvent, Keyspace, Placement, Position, entry_bytes};
+use crate::data::{
+    Allocator, Database, DefragPass, Garbage, Key, KeyEvent, Keyspace, Mover, Placement, Position,
+    entry_bytes,
+};
 use crate::system::{
     Catalogue, DATABASE_COUNT, SYSTEM_DATABASE, Scripts, Setting, SettingValues, Subscribers,
     System, TRANSIT_DATABASE, counter_of,
@@ -196,10 +199,10 @@ impl State {
         self.operation = self.operation.wrapping_add_signed(count);
     }
 
-    /// Removes up to [`EXPIRE_PER_ENTRY_MAX`] expired keys and fields, and reports their events.
-    pub(crate) fn expire_due(&mut self, expired: &mut Vec<(KeyEvent, u8, Key)>) {
+    /// Removes up to `count_max` expired keys and fields, and reports their events.
+    pub(crate) fn expire_due(&mut self, count_max: usize, expired: &mut Vec<(KeyEvent, u8, Key)>) {
         let version = self.current_version();
-        let (mut left, first) = (EXPIRE_PER_ENTRY_MAX, self.first_expiring_database());
+        let (mut left, first) = (count_max, self.first_expiring_database());
         while left > 0 {
             let due = |(_, database): &(u8, &Database)| database.next_expiry().unwrap_or(u64::MAX);
             // On a tie, the lower database number wins.
@@ -238,6 +241,19 @@ impl State {
         let mut databases = self.databases.iter_mut();
         let has_garbage = databases.any(|database| database.free_garbage(&mut nodes_max));
         self.scratch.get_mut().free(&mut nodes_max) || has_garbage || !is_settled
+    }
+
+    /// See [`Store::defrag`](crate::Store::defrag).
+    pub(crate) fn defrag(
+        &mut self,
+        allocator: &dyn Allocator,
+        pass: &mut DefragPass,
+        work: usize,
+    ) -> bool {
+        pass.has_met_snapshot |= Arc::strong_count(&self.views) > 1 || self.unsettled.is_some();
+        let mut mover = Mover::new(allocator, pass, work);
+        mover.each(&mut self.databases);
+        mover.has_stopped()
     }
 
     /// Merges some patches, starting at [`State::unsettled`]. Returns true if none remain.
@@ -364,6 +380,12 @@ impl State {
     /// Takes the script engine. Returns a new one if it is already taken.
     pub(crate) fn take_scripts(&self) -> Scripts {
         self.scripts.take()
+    }
+
+    /// Returns the bytes of the compiled and running scripts, and those of the idle libraries.
+    pub(crate) fn engine_bytes(&self) -> (usize, usize) {
+        let scripts = self.scripts.borrow().bytes() + self.paused_script.bytes();
+        (scripts, self.functions.borrow().engine_bytes())
     }
 
     pub(crate) fn put_scripts(&self, mut scripts: Scripts) {

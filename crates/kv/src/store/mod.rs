@@ -37,7 +37,7 @@ use self::shards::Transit;
 use self::unit::Ending;
 use self::waits::WaitIndex;
 use crate::commands::DATA_COMMANDS;
-use crate::data::{Database, Key, KeyEvent, rolling, state_hash};
+use crate::data::{Allocator, Database, DefragPass, Key, KeyEvent, rolling, state_hash};
 use crate::runtime::{CommandTable, State, empty_databases};
 use crate::system::TRANSIT_DATABASE;
 
@@ -48,7 +48,7 @@ pub use self::deprecated::{all, lookup_full_name, lookup_subcommand};
 pub use self::execute::Suspended;
 pub use self::export::{Affected, Contents, Export, Payload, Survey};
 pub use self::export::{CutError, InFlight, LentValues, LoanRecords};
-pub use self::monitoring::FeedFigures;
+pub use self::monitoring::{Allocations, FeedFigures};
 pub use self::old_keys::OldKeys;
 pub use self::parts::PARTS_KEPT_MS;
 pub use self::prefetch::Prefetch;
@@ -148,9 +148,15 @@ impl Store {
     /// # Panics
     /// Panics if `index` is not greater than the last applied index.
     pub fn begin_entry(&mut self, index: u64, time_ms: u64) {
+        self.begin_entry_expiring(index, time_ms, crate::runtime::EXPIRE_PER_ENTRY_MAX);
+    }
+
+    /// Like [`Store::begin_entry`], but removes at most `expired_max` keys and fields. All replicas
+    /// must pass the same number.
+    pub fn begin_entry_expiring(&mut self, index: u64, time_ms: u64, expired_max: usize) {
         self.state.advance(index, time_ms);
         self.expired.clear();
-        self.state.expire_due(&mut self.expired);
+        self.state.expire_due(expired_max, &mut self.expired);
         self.state.forget_expired(&self.expired);
         let evicted = self.state.evict_before_entry();
         self.expired.extend(evicted);
@@ -195,6 +201,17 @@ impl Store {
     pub fn tidy(&mut self) -> bool {
         self.empty_bin();
         self.state.tidy()
+    }
+
+    /// Continues to move data out of the allocator's sparse pages, for `work` units of about 20 ns.
+    /// Returns true if the pass has more to do. Call it between commands. It changes no state.
+    pub fn defrag(
+        &mut self,
+        allocator: &dyn Allocator,
+        pass: &mut DefragPass,
+        work: usize,
+    ) -> bool {
+        self.state.defrag(allocator, pass, work)
     }
 
     /// Returns the log position of the key's last change, or 0 if it is absent. WATCH compares

@@ -1,4 +1,4 @@
-//! Facts about flushes and feeds for the status. They name no key, and no entry depends on them.
+//! Facts about memory, flushes and feeds for the status. They name no key, and no entry depends on them.
 
 use crate::data::Stream;
 use crate::data::values::stream::{Progress, StreamId};
@@ -24,7 +24,46 @@ pub struct FeedFigures {
     pub pending_count: u64,
 }
 
+/// The number of keys from which the mean time to live is estimated.
+const TTL_SAMPLES_MAX: usize = 16;
+
+/// An estimate of a store's allocations, apart from search. It differs between replicas.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Allocations {
+    /// Keys, values, expiries, and the notes for eviction. Copies and zeros count in full.
+    pub data_bytes: u64,
+    pub script_bytes: u64,
+    pub function_bytes: u64,
+    /// The number of removed values and groups of keys that are not freed yet.
+    pub garbage_count: u64,
+}
+
 impl Store {
+    /// Estimates the allocations from a few hundred keys of each database.
+    pub fn allocations(&self) -> Allocations {
+        let databases = || self.databases().iter();
+        let key_bytes: u64 = meter::free(|| databases().map(|it| it.estimated_bytes()).sum());
+        let (script_bytes, function_bytes) = self.state.engine_bytes();
+        Allocations {
+            data_bytes: key_bytes + self.state.usage_bytes() as u64,
+            script_bytes: script_bytes as u64,
+            function_bytes: function_bytes as u64,
+            garbage_count: databases().map(|it| it.garbage_count() as u64).sum(),
+        }
+    }
+
+    /// Estimates the mean time to live of a database's expiring keys at `now_ms`; 0 without any.
+    pub fn mean_ttl_ms(&self, database: u8, now_ms: u64) -> u64 {
+        let keys = self.state.database(database).volatile();
+        let count = keys.len().min(TTL_SAMPLES_MAX);
+        let samples = (0..count).filter_map(|at| keys.at((2 * at + 1) * keys.len() / (2 * count)));
+        let sum: u128 = samples
+            .map(|it| u128::from(it.0.saturating_sub(now_ms)))
+            .sum();
+        (sum / count.max(1) as u128) as u64
+    }
+
     /// Returns the latest flushes that this store has applied, oldest first. It returns none during a long
     /// command, which may still be undone.
     pub fn flushes(&self) -> impl Iterator<Item = Flush> {

@@ -16,7 +16,7 @@ mod families;
 mod generator;
 mod matrix;
 mod pair;
-mod redis_replicas;
+pub(crate) mod redis_replicas;
 mod replicas;
 mod sharded;
 mod silence;

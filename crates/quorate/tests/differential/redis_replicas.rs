@@ -8,7 +8,7 @@ mod generator;
 #[path = "../../../kv/tests/changes/picture.rs"]
 pub(super) mod picture;
 #[path = "../../../kv/tests/budget/syntax.rs"]
-pub(super) mod syntax;
+pub(crate) mod syntax;
 
 use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -97,7 +97,8 @@ fn info_counts_the_keys_and_scripts_of_all_shards_or_says_why_not() {
     );
     for group in 1..=3 {
         let info = ask(&mut shards, group, "INFO");
-        assert_has(&info, "db0:keys=31,expires=30,avg_ttl=0\r\ndb2:keys=1,");
+        assert_has(&info, "db0:keys=31,expires=30,avg_ttl=");
+        assert_has(&info, "db2:keys=1,expires=0,avg_ttl=0\r");
         assert_has(&info, "number_of_cached_scripts:2\r");
         let own = shards.show(group, "DBSIZE");
         assert_has(

@@ -104,6 +104,20 @@ fn gauges(encoder: &mut DescriptorEncoder<'_>, snapshot: &Snapshot) -> fmt::Resu
         /// Peak of the resident memory
         Gauge resident_memory_peak_bytes: host.rss_peak_bytes,
     }
+    if let Some(memory) = snapshot
+        .own
+        .as_ref()
+        .and_then(|it| it.status.memory.as_ref())
+    {
+        families! { encoder,
+            /// Memory of this node: data, indexes, log, clients, scripts, other and waste
+            Gauge memory_account_bytes[account]: memory.accounts(),
+        }
+        figures! { encoder,
+            /// Number of the last step that this node takes against a lack of memory, 0 for none
+            Gauge memory_pressure: memory.pressure_step,
+        }
+    }
     if let Some(bytes) = replica.memory_room_bytes {
         figures! { encoder,
             /// Bytes by which the data may still grow on the member with the least free memory
@@ -145,6 +159,8 @@ fn counters(encoder: &mut DescriptorEncoder<'_>, snapshot: &Snapshot) -> fmt::Re
         Counter cpu_user_microseconds: host.cpu_user_us,
         /// Deprecated: use process_cpu_seconds_total
         Counter cpu_system_microseconds: host.cpu_sys_us,
+        /// Bytes of data that the compaction of memory has moved
+        Counter defrag_moved_bytes: snapshot.defrag_moved_bytes,
         /// Turns of the reactor
         Counter reactor_turns: snapshot.turns,
         /// Snapshots written

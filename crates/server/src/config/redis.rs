@@ -71,6 +71,10 @@ impl Config {
             ("io-threads", Some(self.io_thread_count().to_string())),
             ("loglevel", Some(level.into())),
             ("protected-mode", Some(protected.into())),
+            (
+                "supervised",
+                std::env::var_os("NOTIFY_SOCKET").map(|_| "systemd".into()),
+            ),
             ("tls-auth-clients", Some(client_auth.into())),
             ("tls-ca-cert-file", path(&self.tls_ca)),
             ("tls-cert-file", path(&self.tls_cert)),

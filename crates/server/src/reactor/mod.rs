@@ -176,6 +176,7 @@ impl Reactor {
             .replica
             .timing()
             .set_stopwatch(move || clock.mono_us());
+        crate::os::allocator::lend(&mut parts.replica);
         Reactor {
             parts,
             output: Output::default(),
@@ -228,6 +229,7 @@ impl Reactor {
         let until = listeners()
             .filter_map(Listener::resume_at_us)
             .chain(parts.replica.next_turn_us())
+            .chain(parts.replica.next_defrag_us())
             .fold(self.next_tick_us, u64::min);
         let timeout = match is_busy || !parts.disk.before_sleep(parts.replica.awaits_disk()) {
             true => Duration::ZERO,
@@ -255,6 +257,7 @@ impl Reactor {
         self.parts.links.send_steps(now, &mut self.parts.replica);
         self.carry_out(now)?;
         self.parts.links.supervise(now, &mut self.parts.replica);
+        self.parts.replica.defrag(now);
         self.parts.replica.timing().end_turn(now.mono_us);
         self.publish(now);
         Ok(self.poll_stop(now))
@@ -547,6 +550,8 @@ impl Reactor {
                 .replica
                 .set_clients_possible(descriptors::clients_possible());
             self.memory_warning.check(&metrics);
+            let links = self.parts.peers.link_statistics();
+            self.parts.replica.set_link_queue(links.queued_bytes);
             for peer in self.parts.peers.statistics() {
                 self.parts
                     .replica
@@ -560,6 +565,7 @@ impl Reactor {
             snapshots: self.parts.snapshots.statistics(),
             host: self.host,
             turns: self.turns,
+            defrag_moved_bytes: self.parts.replica.defrag_moved_bytes(),
             is_stopping: self.stop_by_us.is_some(),
             has_bad_users: self.parts.user_files.has_failed(),
             has_bad_settings: self.parts.reload.iter().any(Reload::has_failed),

@@ -28,6 +28,26 @@ fn every_face_shows_a_building_and_an_unloaded_index() {
 }
 
 #[test]
+fn every_face_shows_the_accounts_of_the_nodes_that_report_them() {
+    let status = three(
+        "memory_accounts:mem_data=3072,mem_waste=7,mem_pressure=evict",
+        "",
+    );
+    let [text, _, page] = faces(&status);
+    let table = "Memory:
+  NODE  DATA    INDEXES  LOG  CLIENTS  SCRIPTS  OTHER  WASTE  LIMIT  PRESSURE
+  1     3.0KiB  0B       0B   0B       0B       0B     7B     -      evict\n";
+    assert!(
+        text.contains(table) && status.memory_rows().len() == 1,
+        "{text}"
+    );
+    assert!(page.contains("<td data-label=\"Waste\">7B</td>"), "{page}");
+    let nodes = &status.to_json()["nodes"];
+    assert_eq!(nodes[0]["memory"]["data_bytes"], 3072);
+    assert!(nodes[1]["memory"].is_null());
+}
+
+#[test]
 fn no_face_says_serving_while_writes_wait_or_fail() {
     let silent_in_pause = Status::new(vec![node(1, "peers_paused:2"), down(2), node(3, "")]);
     for (status, sentence) in [

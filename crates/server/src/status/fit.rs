@@ -3,7 +3,7 @@
 use super::text::aligned;
 
 /// The columns that a narrow terminal loses first, in this order.
-const DETAILS: [&str; 4] = ["TERM", "COMMIT", "APPLIED", "LEVEL"];
+const DETAILS: [&str; 6] = ["TERM", "COMMIT", "APPLIED", "LEVEL", "SCRIPTS", "OTHER"];
 /// The columns that it loses if shorter addresses are not enough.
 const FIGURES: [&str; 5] = ["UPTIME", "VERSION", "DISK FREE", "MEMORY", "LAG"];
 

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::history::Range;
 use super::load::SAMPLE_SECONDS;
 use super::problems::{Problem, Severity};
-use super::{Absence, Row, Status};
+use super::{Absence, Row, Status, memory};
 
 impl Status {
     /// Returns the document of `quorate status --json` and `/status.json`.
@@ -48,6 +48,8 @@ impl Status {
         for (at, row) in self.rows.iter().enumerate() {
             if let Ok(node) = &row.node {
                 document["nodes"][at]["request_time"] = node.shell.times.splits.to_json();
+                document["nodes"][at]["memory"] =
+                    node.status.memory.as_ref().map(memory::to_json).into();
             }
         }
         for (name, list) in self.lists_json() {

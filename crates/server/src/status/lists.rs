@@ -3,7 +3,7 @@
 use replica::{AttachedReport, FeedReport, SourceReport};
 
 use super::text::{counted, duration_text, grouped, latency_text, size_text};
-use super::{NodeInfo, Status};
+use super::{NodeInfo, Status, memory};
 
 /// A table with a title.
 pub(super) struct List {
@@ -68,6 +68,17 @@ impl Status {
                     self.feeds().into_iter().map(feed_cells).collect(),
                 )
             },
+            list(
+                &match self.other_shards().next() {
+                    Some(_) => format!(
+                        "Memory{}, and of each other shard's fullest node",
+                        self.of_shard()
+                    ),
+                    None => "Memory".to_owned(),
+                },
+                &memory::COLUMNS,
+                self.memory_rows(),
+            ),
             self.splits_list(),
             list(
                 "Slowest commands of the last 5 minutes",

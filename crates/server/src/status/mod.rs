@@ -13,7 +13,7 @@
 //! | `load`, `slowest`, `history` | sample counters that exist anyway, so a command costs no more |
 //! | `events`, `journal` | find and keep the events |
 //! | `writes`, `health`, `problems`, `totals` | judge the rows, and add them up |
-//! | `text`, `json`, `page`, `lists` | show them |
+//! | `text`, `json`, `page`, `lists`, `memory` | show them |
 //! | `shards` | does all that for the other shards |
 
 mod archive_info;
@@ -27,6 +27,7 @@ mod journal;
 mod json;
 mod lists;
 mod load;
+mod memory;
 mod node_info;
 mod observer;
 pub(crate) mod page;

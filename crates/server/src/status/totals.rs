@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use replica::{AttachedReport, FeedReport, record};
+use replica::{AttachedReport, FeedReport, MemoryReport, record};
 
 use super::history::{Range, Sample};
 use super::journal::{Event, merged};
@@ -27,6 +27,7 @@ record! {
     "memory" memory_bytes: Option<u64> = status.nodes().filter_map(|it| it.shell.memory_bytes).max();
     "outbox" outbox_count: Option<u64> = status.newest().map(|it| it.shell.outbox_count);
     "backup" pub(super) backup_seconds: Option<u64> = status.nodes().filter_map(NodeInfo::backup_seconds).max();
+    "" pub(super) accounts: Option<MemoryReport> = status.fullest_memory().cloned();
     "" pub(super) loans: Option<LoanReport> = status.own_loans();
     "" pub(super) splits: Splits = Splits::sum(status.nodes().map(|it| it.shell.times.splits));
 }

@@ -208,6 +208,11 @@ impl<C: Default> Agent<C> {
         &mut self.shard_broadcast
     }
 
+    /// Returns the bytes of the published messages that are kept for other shards.
+    pub fn broadcast_bytes(&self) -> usize {
+        self.broadcast.backlog_bytes() + self.shard_broadcast.backlog_bytes()
+    }
+
     /// Takes the messages that each [`Broadcast`] sends, each with its peer address.
     pub fn take_broadcast(&mut self, host: &impl Host) -> impl Iterator<Item = (String, Vec<u8>)> {
         let plain = self.broadcast.take_packets().into_iter();

@@ -43,6 +43,10 @@ impl Entry {
 }
 
 impl Backlog {
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     /// Begins after an entry. `dropped_us` is `None` if no earlier message concerns other shards.
     pub(super) fn after(index: u64, dropped_us: Option<u64>) -> Backlog {
         Backlog {

@@ -55,6 +55,10 @@ pub struct Broadcast {
 }
 
 impl Broadcast {
+    pub(crate) fn backlog_bytes(&self) -> usize {
+        self.backlog.as_ref().map_or(0, Backlog::bytes)
+    }
+
     /// Takes the messages of an entry of a sharded cluster. `None` stands for the unknown messages of all
     /// entries up to this one: after a start, a snapshot, or the entry that shards the cluster.
     pub fn end_entry(

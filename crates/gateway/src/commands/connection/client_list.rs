@@ -119,11 +119,7 @@ pub(super) fn line(session: &Session, now: Now) -> String {
     let input =
         session.input.taken_bytes + session.input.pending().len() + session.input.read_ahead_bytes;
     let output = session.output.unwritten_bytes();
-    let total_bytes = size_of::<Session>()
-        + session.input.buffer.capacity()
-        + session.input.read_ahead_bytes
-        + session.output.allocated_bytes()
-        + multi_bytes;
+    let total_bytes = session.total_bytes();
     let user = String::from_utf8_lossy(session.login.name());
     let redirect = Tracker::redirect_id(session.tracker.as_deref());
     let last_command = session

@@ -1,7 +1,7 @@
 //! The INFO command, with Redis's fields and our own.
 //!
-//! Every value is real. Fields for missing features, such as forks and AOF rewrites, appear only if
-//! tools require them.
+//! Fields for missing features, such as forks and AOF rewrites, appear only if tools require them.
+//! The manual lists every constant, and `quorate/tests/constants.rs` keeps that list true.
 
 use kv::users::UserId;
 
@@ -10,10 +10,11 @@ use crate::commands::facts::{answers_for_cluster, is_standalone, peers};
 use crate::commands::modules;
 use crate::commands::prelude::*;
 use crate::commands::replication::{role, sentinel::reports};
+use crate::report::written;
 use crate::session::blocked::{Awaited, Blocked};
 use crate::watch::pubsub::Topic;
 
-use super::memory::{client_bytes, percentage};
+use super::memory::{Figures, percentage};
 use super::{persistence, status};
 
 pub(crate) static ROWS: &[CommandSpec] = &[command(408, "info", -1)
@@ -202,8 +203,7 @@ fn clients(node: &Node, fields: &mut Fields) {
 fn memory(node: &Node, fields: &mut Fields) {
     let store = node.group.store();
     let host = node.gateway.host();
-    let clients = client_bytes(node);
-    let overhead = clients + store.keyspace_bytes() as u64;
+    let figures = Figures::of(node);
     let dataset = store.data_bytes();
     // Alerts compare `used_memory` with `maxmemory`, so it is the count that the limit applies to.
     // Dashboards divide by it.
@@ -217,17 +217,17 @@ fn memory(node: &Node, fields: &mut Fields) {
         "used_memory_peak_perc",
         format_args!("{peak_percentage:.2}%"),
     );
-    fields.add("used_memory_overhead", overhead);
-    fields.add("used_memory_startup", 0);
+    fields.add("used_memory_overhead", figures.overhead_bytes);
+    fields.add("used_memory_startup", figures.startup_bytes);
     fields.add("used_memory_dataset", dataset);
-    let dataset_percentage = percentage(dataset, host.rss_bytes);
+    let dataset_percentage = figures.dataset_percentage;
     fields.add(
         "used_memory_dataset_perc",
         format_args!("{dataset_percentage:.2}%"),
     );
-    fields.add("mem_not_counted_for_evict", 0);
+    fields.add("mem_not_counted_for_evict", figures.overhead_bytes);
     fields.add_bytes("total_system_memory", host.system_memory_bytes);
-    fields.add_bytes("used_memory_lua", 0);
+    fields.add_bytes("used_memory_lua", figures.allocations.script_bytes);
     let script_count = match &fields.of_cluster {
         None => Some(store.script_count() as u64),
         Some(counts) => counts.as_ref().ok().map(|it| it.script_count),
@@ -246,14 +246,29 @@ fn memory(node: &Node, fields: &mut Fields) {
     if let Some(bytes) = store.memory_room() {
         fields.add_bytes("memory_room", bytes);
     }
-    fields.add("mem_fragmentation_ratio", "1.00");
-    fields.add("mem_fragmentation_bytes", 0);
-    fields.add("mem_clients_normal", clients);
-    fields.add("mem_clients_slaves", 0);
+    fields.add("allocator_allocated", figures.allocated_bytes);
+    fields.extend(&written(&figures.report));
+    fields.add("mem_promised", node.group.promised_bytes());
+    if let Some(bytes) = store.relief().limit_bytes {
+        fields.add("memory_eviction_limit", bytes);
+    }
+    fields.add(
+        "mem_fragmentation_ratio",
+        format_args!("{:.2}", figures.fragmentation),
+    );
+    fields.add("mem_fragmentation_bytes", figures.report.waste_bytes);
+    fields.add("mem_clients_normal", figures.normal_bytes);
+    fields.add("mem_clients_slaves", figures.replica_bytes);
     fields.add("mem_clients_output", node.gateway.sessions.account.bytes());
-    fields.add("mem_aof_buffer", 0);
-    fields.add("active_defrag_running", 0);
-    fields.add("lazyfree_pending_objects", 0);
+    fields.add("mem_aof_buffer", node.entry_bytes());
+    fields.add(
+        "active_defrag_running",
+        u8::from(node.gateway.is_defragging()),
+    );
+    fields.add(
+        "lazyfree_pending_objects",
+        figures.allocations.garbage_count,
+    );
 }
 
 fn stats(node: &Node, fields: &mut Fields) {
@@ -282,11 +297,13 @@ fn stats(node: &Node, fields: &mut Fields) {
         kilobytes(rates.output_bytes.per_second()),
     );
     fields.add("rejected_connections", stats.rejected_connections);
-    fields.add("sync_full", 0);
+    fields.add("sync_full", stats.full_syncs);
     fields.add("sync_partial_ok", 0);
-    fields.add("sync_partial_err", 0);
+    fields.add("sync_partial_err", stats.refused_resumptions);
     fields.add("expired_keys", store.expired_keys);
     fields.add("evicted_keys", store.evicted_keys);
+    fields.add("active_defrag_hits", node.gateway.defrag.moved_blocks);
+    fields.add("active_defrag_misses", node.gateway.defrag.kept_blocks);
     let evicted_count = gateway.sessions.account.evicted_count;
     fields.add("evicted_clients", evicted_count - base.evicted_clients);
     fields.add("keyspace_hits", store.keyspace_hits);
@@ -360,7 +377,7 @@ fn latencystats(node: &Node, fields: &mut Fields) {
     }
 }
 
-/// `avg_ttl` is 0: it is not kept.
+/// `avg_ttl` comes from a sample of this shard's keys.
 fn keyspace(node: &Node, fields: &mut Fields) {
     let databases = match &fields.of_cluster {
         None => Counts::of_databases(node.group.store()),
@@ -369,9 +386,13 @@ fn keyspace(node: &Node, fields: &mut Fields) {
     };
     for (db, (keys, expires)) in databases.into_iter().enumerate() {
         if keys > 0 {
+            let ttl_ms = node
+                .group
+                .store()
+                .mean_ttl_ms(db as u8, node.group.due_ms());
             fields.add(
                 format_args!("db{db}"),
-                format_args!("keys={keys},expires={expires},avg_ttl=0"),
+                format_args!("keys={keys},expires={expires},avg_ttl={ttl_ms}"),
             );
         }
     }

@@ -243,7 +243,21 @@ macro_rules! numeric {
 pub(super) static PARAMETERS: &[Parameter] = &[
     configured("aclfile", ""),
     numeric!("acllog-max-len", acl_log_entries_max, 0, i64::MAX),
-    hint("activedefrag", "no", YES_OR_NO),
+    settable(
+        "activedefrag",
+        |node| match node.gateway.settings.is_defrag_enabled {
+            true => "yes".into(),
+            false => "no".into(),
+        },
+        |settings, text| {
+            settings.is_defrag_enabled = match &text.to_ascii_lowercase()[..] {
+                b"yes" => true,
+                b"no" => false,
+                _ => return Err("argument must be 'yes' or 'no'".into()),
+            };
+            Ok(())
+        },
+    ),
     overruled(
         "appendfsync",
         Unit::Word(&["everysec", "always", "no"]),
@@ -454,7 +468,7 @@ pub(super) static PARAMETERS: &[Parameter] = &[
     shared(&kv::SPLIT_COMMANDS),
     shared(&kv::COMMAND_STEPS_MAX),
     shared(&kv::COMMAND_BYTES_MAX),
-    fixed("supervised", |_| b"no".to_vec()),
+    configured("supervised", "no"),
     numeric!("timeout", idle_seconds_max, 0, i32::MAX),
     configured("tls-auth-clients", "no"),
     configured("tls-ca-cert-file", ""),

@@ -11,6 +11,7 @@ use kv::following::Link;
 use raft::{NodeId, Role};
 
 use super::activity::{AttachedReport, FeedReport, FlushReport, PauseReport, SourceReport};
+use crate::accounts::MemoryReport;
 use crate::commands::facts::{client_addr, mode, redis_version, uptime_seconds};
 use crate::commands::reply::Fields;
 use crate::node::{Gateway, Node};
@@ -40,7 +41,7 @@ record! {
     "os" pub os: String = info.os.clone();
     "arch_bits" arch_bits: u64 = usize::BITS.into();
     "process_id" pub process_id: u64 = info.process_id.into();
-    "process_supervised" supervised: String = "no".into();
+    "process_supervised" supervised: String = info.parameters.get("supervised").map_or("no", String::as_str).into();
     /// A random name of the process.
     "run_id" pub run_id: String = info.run_id.clone();
     "tcp_port" pub tcp_port: u64 = info.tcp_port.into();
@@ -132,6 +133,8 @@ record! {
         numbered(node.group.store().feed_figures().iter().map(|it| FeedReport::of(node.group, it)));
     "search_indexes" pub indexes: Option<IndexesReport> =
         Some(node.group.store().index_totals()).filter(|it| it.count > 0).map(IndexesReport::of);
+    /// `None` before release 0.5.0.
+    "memory_accounts" pub memory: Option<MemoryReport> = Some(node.memory_report());
     /// The latest flushes, oldest first.
     "flush_" pub flushes: BTreeMap<u64, FlushReport> = numbered(node.group.store().flushes().map(FlushReport::of));
     /// The busiest prefixes of borrowed keys. Only a client that may list all keys gets them.

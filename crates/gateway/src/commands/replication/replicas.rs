@@ -69,6 +69,8 @@ fn sync(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>
         return out.error("ERR this replica supports PSYNC; connect again and send that");
     }
     (gateway.attached).attach(client, &address, is_psync, gateway.now);
+    gateway.stats.full_syncs += 1;
+    gateway.stats.refused_resumptions += u64::from(is_psync && args[1] != b"?");
     let session = gateway.session(client);
     session.is_attached = true;
     // A reply would become part of the stream.

@@ -4,9 +4,11 @@ use std::borrow::Borrow;
 use std::fmt;
 use std::ops::Deref;
 
+use crate::data::defrag::{Defrag, Mover};
+
 /// The longest key that needs no allocation. Chosen so that a [`Key`] is 24 bytes and an entry of
 /// the keyspace is 64: one line of the processor's cache.
-const INLINE_BYTES_MAX: usize = 22;
+pub(super) const INLINE_BYTES_MAX: usize = 22;
 
 /// The bytes of a key.
 #[derive(Clone)]
@@ -112,6 +114,16 @@ impl Ord for Key {
 impl fmt::Debug for Key {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "\"{}\"", self.as_bytes().escape_ascii())
+    }
+}
+
+impl Defrag for Key {
+    fn defrag(&mut self, mover: &mut Mover<'_>) {
+        if let Repr::Heap(bytes) = &mut self.0
+            && mover.takes_slice(bytes)
+        {
+            *bytes = Box::from(&**bytes);
+        }
     }
 }
 

@@ -21,6 +21,7 @@
 mod builder;
 mod directory;
 mod entry;
+mod estimate;
 mod heap;
 mod hints;
 mod key;
@@ -39,6 +40,7 @@ use super::count::{Count, RecordCounter};
 use super::garbage::GarbageQueue;
 use super::tree::Garbage;
 use super::values::{Buffer, Value, ValueRef};
+use crate::data::defrag::defrag_fields;
 use crate::work::meter;
 
 pub(crate) use builder::{Builder, PushError};
@@ -140,7 +142,7 @@ impl Keyspace {
         }
         self.totals.add(segment.entry(place.rank));
         self.key_count += 1;
-        let is_full = segment.len() > SEGMENT_KEYS_MAX;
+        let is_full = segment.len() >= SEGMENT_KEYS_MAX;
         if is_full || buggify::point(Point::KeySegmentCutEarly) {
             self.split(place.segment);
         }
@@ -442,6 +444,8 @@ impl Keyspace {
         directory.get_mut(lower).append(moved);
     }
 }
+
+defrag_fields!(Keyspace: directory);
 
 #[cfg(test)]
 impl Keyspace {

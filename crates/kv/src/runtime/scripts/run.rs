@@ -433,6 +433,17 @@ impl PausedScript {
         self.run.borrow().is_some()
     }
 
+    /// Returns the size of the engine that the paused run has taken.
+    pub(crate) fn bytes(&self) -> usize {
+        self.run
+            .borrow()
+            .as_ref()
+            .map_or(0, |run| match &run.runner {
+                Runner::Scripts(scripts) => scripts.bytes(),
+                Runner::Library(_, engine) => engine.base_bytes() + engine.bytes(),
+            })
+    }
+
     pub(crate) fn command(&self) -> Option<PausedCommand> {
         Some(PausedCommand {
             number: self.count.get(),

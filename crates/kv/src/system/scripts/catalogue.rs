@@ -56,6 +56,10 @@ impl Catalogue {
         libraries.map(|(name, functions)| (&name[..], &functions[..]))
     }
 
+    pub(crate) fn engine_bytes(&self) -> usize {
+        self.engine_bytes
+    }
+
     pub(crate) fn names(&self) -> Vec<Vec<u8>> {
         self.libraries.keys().cloned().collect()
     }

@@ -75,6 +75,12 @@ impl Scripts {
         }
     }
 
+    /// Estimates the engine and its programs, by the size of their sources.
+    pub(crate) fn bytes(&self) -> usize {
+        let engine = self.engine.as_ref();
+        self.compiled_bytes + engine.map_or(0, |it| it.base_bytes() + it.bytes())
+    }
+
     pub(crate) fn engine(&mut self) -> &mut Engine {
         self.engine.get_or_insert_default()
     }

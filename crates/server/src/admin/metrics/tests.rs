@@ -7,7 +7,7 @@ use crate::status::NodeInfo;
 /// that none is left out.
 fn scrape() -> String {
     let info = "raft_node_id:1\nraft_role:leader\nraft_term:1\nraft_commit_index:1\n\
-                raft_applied_index:1\nnode_disk_free_bytes:1\n\
+                raft_applied_index:1\nnode_disk_free_bytes:1\nmemory_accounts:mem_data=1\n\
                 shard_standing:open\nshard_number:1\nshard_1:nodes=1,keys=1\nshards_resting:1\n\
                 archive_address:a\narchive_state:running\narchive_restorable_ms:";
     let mut snapshot = Snapshot {

@@ -8,7 +8,7 @@ use super::{LoanReport, ShardInfo, ShardTable};
 use crate::status::page::{escape, link};
 use crate::status::text::{duration_text, size_text};
 use crate::status::totals::Vitals;
-use crate::status::{Status, fit, grouped};
+use crate::status::{Status, fit, grouped, memory};
 
 const COLUMNS: [&str; 7] = ["Shard", "Leader", "State", "Nodes", "Slots", "Keys", "Data"];
 
@@ -177,6 +177,7 @@ fn shard_json(shard: &ShardInfo) -> Value {
         "clients": shard.current_vitals().and_then(|it| it.client_count),
         "commands_per_second": shard.current_vitals().and_then(|it| it.command_rate),
         "loans": shard.current_vitals().and_then(|it| it.loans).map(LoanReport::to_json),
+        "memory": shard.current_vitals().and_then(|it| it.accounts.as_ref()).map(memory::to_json),
         "old_users": shard.has_old_users(),
         "feature_level": shard.figures.map(|it| it.level),
         "clock_off_ms": shard.figures.map(|it| it.clock_off_ms),

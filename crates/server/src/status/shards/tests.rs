@@ -32,6 +32,17 @@ fn an_unsharded_cluster_shows_nothing_of_shards() {
 }
 
 #[test]
+fn another_shard_shows_the_accounts_of_its_fullest_node() {
+    let status = two("mem_data=9,mem_pressure=hold", "");
+    assert_eq!(status.memory_rows()[0][..2], ["shard 2", "9B"]);
+    assert_eq!(
+        status.to_json()["sharding"]["shards"][1]["memory"]["pressure"],
+        "hold"
+    );
+    assert!(two("clients=4", "").memory_rows().is_empty());
+}
+
+#[test]
 fn each_shard_and_move_has_a_line() {
     let moving = "shards_resting:0\nshard_move_0:from=1,to=2,slots=8000-8191,departed=0";
     let status = two("", moving);

@@ -83,6 +83,12 @@ impl Usage {
 }
 
 impl State {
+    /// Returns the size of the notes about the use of keys.
+    pub(crate) fn usage_bytes(&self) -> usize {
+        let usage = self.memory.usage.as_ref();
+        usage.map_or(0, |it| it.borrow().table.allocated_bytes())
+    }
+
     /// Starts or stops noting use and the times of writes, as the policy requires.
     pub(crate) fn follow_policy(&mut self) {
         if self.policy().map(|it| it.order) != Some(Order::Modification) {

@@ -70,6 +70,10 @@ impl MarkTable {
         }
     }
 
+    pub(super) fn allocated_bytes(&self) -> usize {
+        self.shards.iter().map(|it| size_of_val(&**it)).sum()
+    }
+
     pub(super) fn set(&mut self, hash: KeyHash, mark: Mark, owner: &impl Owner) {
         self.set_count += 1;
         let shard = &mut self.shards[usize::from(hash.shard)];

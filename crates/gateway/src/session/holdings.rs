@@ -1,0 +1,95 @@
+//! A client's *holdings*: the memory that it takes apart from its output.
+//!
+//! An *audit* measures a session in constant time. Each tick audits some sessions, and a large request or
+//! transaction audits its own while it arrives. So an ordinary command causes no audit.
+
+use super::Session;
+use super::account::{Account, FREE_BYTES};
+use super::blocked::Blocked;
+
+/// The bytes of a name's places in the sets of its session and of the node.
+const NAME_BYTES: usize = 320;
+
+/// The counts of one session.
+#[derive(Debug, Default)]
+pub(crate) struct Holdings {
+    /// The sum of [`name_bytes`] over the subscriptions.
+    pub(crate) subscription_bytes: usize,
+    /// The same for the prefixes of the last CLIENT TRACKING.
+    pub(crate) prefix_bytes: usize,
+    /// The length of all watched keys.
+    pub(super) watch_bytes: usize,
+    /// The session's shares of the account's sums, as of its last audit.
+    allocated_bytes: usize,
+    pub(super) charged_bytes: usize,
+}
+
+/// Returns the memory of a channel, a pattern or a prefix.
+pub(crate) fn name_bytes(name: &[u8]) -> usize {
+    NAME_BYTES + name.len()
+}
+
+impl Holdings {
+    /// Replaces the session's shares of the account's sums.
+    pub(super) fn recharge(&mut self, account: &mut Account, allocated: usize, charged: usize) {
+        account.session_bytes = account.session_bytes - self.allocated_bytes + allocated;
+        account.holding_bytes = account.holding_bytes - self.charged_bytes + charged;
+        (self.allocated_bytes, self.charged_bytes) = (allocated, charged);
+    }
+}
+
+impl Session {
+    /// Brings the account up to date.
+    pub(super) fn audit(&mut self, account: &mut Account) {
+        let kept_bytes = self.kept_bytes();
+        let held_bytes = match self.output.is_dropped() {
+            // The client is being disconnected already.
+            true => 0,
+            false => kept_bytes + self.queued_bytes() + self.input.excess_bytes(),
+        };
+        let allocated_bytes = kept_bytes + self.buffer_bytes() + self.output.uncharged_bytes();
+        (self.holdings).recharge(
+            account,
+            allocated_bytes,
+            held_bytes.saturating_sub(FREE_BYTES),
+        );
+    }
+
+    /// Returns all memory of this client. A shared message counts for each of its readers.
+    pub(crate) fn total_bytes(&self) -> usize {
+        let output_bytes = self.output.allocated_bytes() + self.output.elsewhere_bytes;
+        self.kept_bytes() + self.buffer_bytes() + self.input.read_ahead_bytes + output_bytes
+    }
+
+    fn buffer_bytes(&self) -> usize {
+        size_of::<Session>()
+            + self.input.allocated_bytes()
+            + self.multi().map_or(0, |it| it.commands.capacity())
+            + self.put_aside.as_ref().map_or(0, |it| it.memory())
+    }
+
+    /// Returns the bytes that earlier commands have left.
+    fn kept_bytes(&self) -> usize {
+        let labels = [
+            &self.name,
+            &self.client_library_name,
+            &self.client_library_version,
+        ];
+        let wait_bytes = match &self.blocked {
+            // The wait and the index of its keys each have a copy.
+            Some(Blocked::Streams { wait, .. }) => {
+                2 * self.login.request_bytes + wait.keys().len() * NAME_BYTES / 2
+            }
+            _ => 0,
+        };
+        labels.iter().map(|it| it.bytes().len()).sum::<usize>()
+            + (self.login.request_bytes + wait_bytes)
+            + (self.holdings.watch_bytes + size_of_val(self.watches()))
+            + self.holdings.subscription_bytes
+            + self
+                .tracker
+                .as_ref()
+                .map_or(0, |_| self.holdings.prefix_bytes)
+            + self.relayed_exec.as_ref().map_or(0, |it| it.commands.len())
+    }
+}

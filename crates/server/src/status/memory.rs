@@ -1,0 +1,51 @@
+//! Shows where the memory of each node is. A node before release 0.5.0 reports no accounts.
+
+use replica::MemoryReport;
+use serde_json::{Value, json};
+
+use super::Status;
+use super::text::size_text;
+
+pub(super) const COLUMNS: [&str; 10] = [
+    "Node", "Data", "Indexes", "Log", "Clients", "Scripts", "Other", "Waste", "Limit", "Pressure",
+];
+
+impl Status {
+    /// Returns the accounts of the node under the most pressure, or else of the largest.
+    pub(super) fn fullest_memory(&self) -> Option<&MemoryReport> {
+        let reports = self.nodes().filter_map(|it| it.status.memory.as_ref());
+        reports.max_by_key(|it| (it.pressure_step, it.total_bytes()))
+    }
+
+    /// Returns a row for each of these nodes, and one for the fullest node of each other shard.
+    pub(super) fn memory_rows(&self) -> Vec<Vec<String>> {
+        let own = self
+            .nodes()
+            .filter_map(|it| Some(cells(it.id.to_string(), it.status.memory.as_ref()?)));
+        let others = self.other_shards().filter_map(|it| {
+            let report = it.current_vitals()?.accounts.as_ref()?;
+            Some(cells(format!("shard {}", it.number), report))
+        });
+        own.chain(others).collect()
+    }
+}
+
+fn cells(name: String, report: &MemoryReport) -> Vec<String> {
+    let mut cells = vec![name];
+    cells.extend(report.accounts().map(|(_, bytes)| size_text(bytes)));
+    cells.push(limit_bytes(report).map_or("-".to_owned(), size_text));
+    cells.push(report.pressure.clone());
+    cells
+}
+
+pub(super) fn to_json(report: &MemoryReport) -> Value {
+    let mut json = json!({"limit_bytes": limit_bytes(report), "pressure": report.pressure});
+    for (name, bytes) in report.accounts() {
+        json[format!("{name}_bytes")] = bytes.into();
+    }
+    json
+}
+
+fn limit_bytes(report: &MemoryReport) -> Option<u64> {
+    Some(report.limit_bytes).filter(|bytes| *bytes > 0)
+}
