@@ -1,11 +1,12 @@
 """Clients that stay with one node, never repeat a command, and report each error and pause."""
 
+import contextlib
 import dataclasses
 import queue
 import threading
 import time
 import traceback
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any
 
 import redis
@@ -49,18 +50,36 @@ class Client(redis.Redis):  # type: ignore[misc]
         self.node = node
 
     def execute_command(self, *words: Any, **options: Any) -> Any:
+        with self.reporting(words[0], words[-1] if words[0] == "BRPOP" else 0):
+            return super().execute_command(*words, **options)
+
+    def transact(self, requests: list[list[str]]) -> list[object]:
+        """Runs a transaction. Unlike redis-py's pipeline, it leaves the replies and the errors as they are."""
+        with self.reporting("EXEC"):
+            connection = self.connection_pool.get_connection()
+            try:
+                connection.send_packed_command(connection.pack_commands([["MULTI"], *requests, ["EXEC"]]))
+                return list([connection.read_response() for _ in range(len(requests) + 2)][-1])
+            except redis.RedisError:
+                connection.disconnect()
+                raise
+            finally:
+                self.connection_pool.release(connection)
+
+    @contextlib.contextmanager
+    def reporting(self, command: str, wait_seconds: float = 0) -> Iterator[None]:
         began, text = time.monotonic(), ""
         try:
-            return super().execute_command(*words, **options)
+            yield
         except redis.exceptions.NoScriptError:
             raise
         except redis.RedisError as error:
             text = f"{CODES.get(type(error).__name__, '')} {error}".strip()
             raise Failed(text) from None
         finally:
-            seconds = time.monotonic() - began - (words[-1] if words[0] == "BRPOP" else 0)
+            seconds = time.monotonic() - began - wait_seconds
             if text or seconds > PAUSE_SECONDS_MIN:
-                CALLS.put(Call(self.node, words[0], seconds, text))
+                CALLS.put(Call(self.node, command, seconds, text))
 
 
 class Worker(threading.Thread):

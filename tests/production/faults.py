@@ -7,6 +7,7 @@ from collections.abc import Callable
 from bed import Disk
 from clients import Client
 from nodes import Failure, request, wait_until
+from pressure import Pressure
 from zones import REQUEST_TIMEOUT_SECONDS, Node, Zones, leader_among
 
 LARGE_BYTES = 4_000_000
@@ -69,16 +70,26 @@ class Scene:
         self.harm.closes_connections = True
         node.kill()
 
+    def mortal_leader(self) -> Node:
+        """Returns the leader, after a spared one has handed over."""
+        if self.leader.is_spared:
+            self.harm.electing.add(self.leader.shard)
+            if (reply := request(self.leader.port, "QUORATE", "TRANSFER", str(self.followers[0].zone), seconds=30)) != "+OK":
+                raise Failure(f"{self.leader} did not hand over: {reply}")
+            self.leader = leader_among(self.followers)
+            self.followers = [node for node in self.members if node != self.leader]
+        return self.leader
+
     def vanish(self) -> None:
-        self.cut_off([self.leader])
+        self.cut_off([self.mortal_leader()])
         self.leader.kill()
 
     def elect_on_slow_disks(self) -> None:
         # This election takes longer than a request may wait.
         self.harm.is_outage = True
-        key = self.own_key()
+        key, leader = self.own_key(), self.mortal_leader()
         self.slow_disks(self.members, 700)
-        self.kill(self.leader)
+        self.kill(leader)
         wait_until("a write at each follower", lambda: {request(node.port, "SET", key, "1", seconds=30) for node in self.followers},
                    lambda replies: replies == {"+OK"}, seconds=30)
 
@@ -95,17 +106,22 @@ class Scene:
     def carried_bytes(self) -> int:
         return sum(self.zones.bed.carried_bytes(self.leader.proxy, node.proxy) for node in self.followers)
 
+    def strain(self, load: Callable[[Pressure], None]) -> None:
+        pressure = Pressure(self.zones, self.members[0])
+        with pressure.without_maxmemory():
+            load(pressure)
+
     def own_key(self) -> str:
         return next(key for key in (f"own:{number}" for number in range(1000)) if self.zones.serves(self.leader, key))
 
     def flip_while_running(self) -> None:
         # A node stops at its fourth repair in an hour.
-        node = min(self.members, key=lambda it: it.flip_count)
+        node = min(self.members, key=lambda it: (it.is_spared, it.flip_count))
         damaged = flip(node, self.write_marker(node))
         wait_until(f"{node} to replace its damaged log", lambda: not node.find_in_log(damaged), seconds=30, pause_seconds=1)
 
     def flip_while_stopped(self) -> None:
-        node = self.followers[0]
+        node = next(it for it in self.followers if not it.is_spared)
         marker = self.write_marker(node)
         self.kill(node)
         flip(node, marker)
@@ -145,8 +161,13 @@ FAULTS: dict[str, Callable[[Scene], None]] = {
     "large-value": Scene.send_large_value,
     "cut-leader": lambda it: it.cut_off([it.leader]),
     "cut-zone": lambda it: it.cut_off([node for node in it.zones.nodes if node.zone == it.followers[0].zone]),
-    "killed-leader": lambda it: it.kill(it.leader),
+    "killed-leader": lambda it: it.kill(it.mortal_leader()),
     "vanished-leader": Scene.vanish,
     "flip-running": Scene.flip_while_running,
     "flip-stopped": Scene.flip_while_stopped,
+    "growing-values": lambda it: it.strain(Pressure.grow_values),
+    "mass-deletion": lambda it: it.strain(Pressure.delete_most),
+    "full-cache": lambda it: it.strain(Pressure.overfill_cache),
+    "large-filter": lambda it: it.strain(Pressure.reserve_large_filter),
+    "abandoned-cursors": lambda it: it.strain(Pressure.abandon_cursors),
 }

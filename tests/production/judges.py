@@ -1,20 +1,14 @@
-"""The judges of errors, pauses, health signals and growth. Each yields its findings."""
+"""The judges of errors, pauses and health signals. Each yields its findings."""
 
 import collections
 import re
-import statistics
 from collections.abc import Iterator
 
 from clients import Call
 from faults import Harm
-from zones import DATA_BYTES, MIB, REQUEST_TIMEOUT_SECONDS, SEGMENT_BYTES, Node
+from zones import REQUEST_TIMEOUT_SECONDS, Node
 
 UNAVAILABLE = {"NOQUORUM", "UNCERTAIN", "LOADING", "CLUSTERDOWN"}
-# Two snapshots and one that is being written; the log since the older, its tail, and spare segments.
-DISK_BYTES_MAX = 3 * DATA_BYTES + 8 * SEGMENT_BYTES
-MEMORY_GROWTH_BYTES_MAX = 32 * MIB
-# With fewer samples, the middle of the run still meets each fault for the first time.
-GROWTH_SAMPLES_MIN = 50
 
 
 def calls(seen: list[Call], harm: Harm) -> Iterator[str]:
@@ -60,15 +54,3 @@ def signals(members: list[Node], harm: Harm) -> Iterator[str]:
     alarms = [text for text in status.get("alarms", []) if not any(it in text for it in explained)]
     if harm == Harm() and alarms:
         yield f"the status at {up[0]} has the alarms {alarms}"
-
-
-def growth(memory: list[int], disk: list[int]) -> Iterator[str]:
-    """Takes the largest node's bytes after each fault. The data has a constant size, so both must level off."""
-    if max(disk, default=0) > DISK_BYTES_MAX:
-        yield f"growth: a data directory took {max(disk) // MIB} MiB, and {DISK_BYTES_MAX // MIB} suffice"
-    if len(memory) >= GROWTH_SAMPLES_MIN:
-        third = len(memory) // 3
-        for name, samples, allowed in ("memory", memory, MEMORY_GROWTH_BYTES_MAX), ("disk", disk, 2 * SEGMENT_BYTES):
-            middle, last = statistics.median_low(samples[third:-third]), statistics.median_low(samples[-third:])
-            if last > middle + allowed:
-                yield f"growth: {name} rose from {middle // MIB} MiB in the run's middle third to {last // MIB} in its last"

@@ -5,6 +5,7 @@ import random
 import time
 from collections.abc import Callable, Iterable, Iterator
 
+import growth
 import judges
 import uses
 from clients import CALLS, Failed, Worker
@@ -17,6 +18,8 @@ SIGNAL_SECONDS = REQUEST_TIMEOUT_SECONDS + 4
 RECOVERY_SECONDS = 60
 # The rate of each step of an application, over all nodes.
 STEPS_PER_SECOND = 8
+# The faults between two lines about the trends.
+TREND_SAMPLES = 20
 
 
 class Trial:
@@ -25,8 +28,7 @@ class Trial:
         self.began, self.phase = time.monotonic(), "start"
         self.findings: list[str] = []
         self.workers: list[Worker] = []
-        self.memory: list[int] = []
-        self.disk: list[int] = []
+        self.samples: dict[Node, list[growth.Sample]] = {node: [] for node in zones.nodes if node.is_spared}
         # The shards that had no ready node at some moment of this fault.
         self.unready: set[int] = set()
 
@@ -48,7 +50,9 @@ class Trial:
             worker.join()
         if is_whole:
             self.judge_calls(Harm())
-        self.report(*judges.growth(self.memory, self.disk))
+        for node, samples in self.samples.items():
+            self.say_trends(node)
+            self.report(*(f"growth: in the run's last three quarters, {node} had {it}" for it in growth.findings(samples)))
         for application in applications:
             self.verify(application)
 
@@ -74,11 +78,27 @@ class Trial:
         if self.unready and not harm.is_outage:
             self.report(f"health: no node was ready in the shards {sorted(self.unready)}")
         self.unready.clear()
-        summary = self.judge_calls(harm)
-        self.memory.append(max(node.memory_bytes() for node in self.zones.nodes if node.process))
-        self.disk.append(max(node.disk_bytes() for node in self.zones.nodes))
-        self.say(f"{summary}; memory {self.memory[-1] // MIB} MiB, disk {self.disk[-1] // MIB} MiB")
+        memory = max(node.memory_bytes() for node in self.zones.nodes if node.process)
+        disk = max(node.disk_bytes() for node in self.zones.nodes)
+        self.say(f"{self.judge_calls(harm)}; memory {memory // MIB} MiB, disk {disk // MIB} MiB")
+        if disk > growth.DISK_BYTES_MAX:
+            self.report(f"growth: a data directory takes {disk // MIB} MiB, and {growth.DISK_BYTES_MAX // MIB} suffice")
+        for node in self.samples:
+            self.measure(node)
         return is_whole
+
+    def measure(self, node: Node) -> None:
+        try:
+            self.samples[node].append(growth.Sample.of(node))
+        except KeyError as field:
+            return self.report(f"health: {node} does not report {field}")
+        self.say(f"series of {node}: {self.samples[node][-1]}")
+        if len(self.samples[node]) % TREND_SAMPLES == 0:
+            self.say_trends(node)
+
+    def say_trends(self, node: Node) -> None:
+        if len(self.samples[node]) >= TREND_SAMPLES:
+            self.say(f"trends of {node}: " + "; ".join(text for text, _ in growth.trends(self.samples[node])))
 
     def recover(self) -> bool:
         """Waits until the signals are good and every client is served. So no call spans two faults."""

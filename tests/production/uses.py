@@ -13,6 +13,7 @@ from clients import Client, Failed
 from django.conf import settings
 from django_redis.cache import RedisCache
 from huey import RedisHuey
+from mix import Mix
 from nodes import Failure
 from redis.commands.search.field import NumericField, TagField, TextField
 from redis.commands.search.index_definition import IndexDefinition
@@ -244,4 +245,4 @@ class Catalogue:
 
 
 def prepare(nodes: list[Node]) -> list[Application]:
-    return [Jobs(nodes, "bulk", backlog=2000), Jobs(nodes, "urgent", backlog=0), Locks(nodes), Catalogue(nodes), Cache(nodes)]
+    return [Jobs(nodes, "bulk", backlog=2000), Jobs(nodes, "urgent", backlog=0), Locks(nodes), Catalogue(nodes), Mix(nodes), Cache(nodes)]

@@ -35,12 +35,13 @@ class Node:
         self.data = folder / f"node-{shard}-{zone}"
         self.port, self.peer_port, self.admin_port, self.direct_port = (bed.free_port() for _ in range(4))
         self.proxy, self.machine = bed.proxy(self.peer_port), bed.machine(self.data)
-        bed.limit_memory(self.machine, MEMORY_BYTES)
         self.command: list[object] = []
         self.process: Process | None = None
         # The bits that were flipped since its start.
         self.flip_count = 0
         self.was_damaged = False
+        # No fault ends this node, so that a leak adds up.
+        self.is_spared = False
 
     def __repr__(self) -> str:
         return f"node {self.shard}-{self.zone}"
@@ -124,11 +125,12 @@ class Zones:
                 raise Failure(f"quorate {words[0]} failed at {node}: {result.stderr.strip()}")
 
     def heal(self) -> None:
-        """Gives all links and disks their usual speed, and starts the nodes that were killed."""
+        """Gives all links and disks their usual speed and all machines their memory, and starts the nodes that were killed."""
         for one, other in itertools.combinations(self.nodes, 2):
             self.bed.link([one.proxy], [other.proxy], round_trip_ms=0 if one.zone == other.zone else ROUND_TRIP_MS)
         for node in self.nodes:
             self.bed.set_disk(node.machine, SYNC_MS)
+            self.bed.limit_memory(node.machine, MEMORY_BYTES)
             if not node.process:
                 node.start()
 
