@@ -3,28 +3,9 @@
 use bytes::Bytes;
 
 use crate::WalError;
-use crate::format::{BASE_EMPTIES, DiskKind, RecordHeader, record_bytes};
+use crate::format::{BASE_EMPTIES, DiskKind, RecordHeader};
 use crate::order::{OutOfOrder, check_order};
-
-/// The place of one entry within its segment.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Spot {
-    pub(crate) offset: u32,
-    pub(crate) body_bytes: u32,
-    /// The entry's stamp, which is needed if a truncation makes this the last entry.
-    pub(crate) stamp: u64,
-}
-
-impl Spot {
-    fn body_len(&self) -> u64 {
-        u64::from(self.body_bytes)
-    }
-
-    /// Returns the offset after the record.
-    pub(crate) fn end(&self) -> u64 {
-        u64::from(self.offset) + record_bytes(u64::from(self.body_bytes))
-    }
-}
+use crate::spots::{Spot, Spots};
 
 /// An entry's index and location.
 #[derive(Clone, Copy, Debug)]
@@ -39,7 +20,7 @@ pub(crate) struct Wanted {
 struct Run {
     segment: u64,
     first: u64,
-    spots: Vec<Spot>,
+    spots: Spots,
 }
 
 /// The id of an entry, in the order of Raft's "more up to date".
@@ -65,7 +46,7 @@ struct Absent {
     known: Option<(u64, u64)>,
 }
 
-/// The index of one group. It takes 16 bytes per entry and two numbers per term.
+/// The index of one group. It takes about 4 bytes per entry and two numbers per term.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct GroupIndex {
     /// The entry before the first one held, or `None` if the group never had an entry or base.
@@ -119,10 +100,7 @@ impl GroupIndex {
     }
 
     pub(crate) fn last_stamp(&self) -> u64 {
-        match (
-            self.runs.last().and_then(|run| run.spots.last()),
-            self.absent,
-        ) {
+        match (self.runs.last().map(|run| run.spots.last()), self.absent) {
             (Some(spot), _) => spot.stamp,
             (None, Some(absent)) => absent.known.map_or(0, |(_, stamp)| stamp),
             (None, None) => self.base().stamp,
@@ -233,7 +211,10 @@ impl GroupIndex {
                 let run = self.runs.first()?;
                 (
                     run.first,
-                    (self.term_at(run.first)?, run.spots.first()?.stamp),
+                    (
+                        self.term_at(run.first)?,
+                        run.spots.iter_from(0).next()?.stamp,
+                    ),
                 )
             }
         };
@@ -321,13 +302,12 @@ impl GroupIndex {
                 let skipped =
                     usize::try_from(first.saturating_sub(run.first)).unwrap_or(usize::MAX);
                 run.spots
-                    .iter()
+                    .iter_from(skipped)
                     .enumerate()
-                    .skip(skipped)
-                    .map(|(position, spot)| Wanted {
-                        index: run.first + position as u64,
+                    .map(move |(position, spot)| Wanted {
+                        index: run.first + (skipped + position) as u64,
                         segment: run.segment,
-                        spot: *spot,
+                        spot,
                     })
             })
     }
@@ -352,7 +332,7 @@ impl GroupIndex {
             _ => self.runs.push(Run {
                 segment,
                 first: index,
-                spots: vec![spot],
+                spots: Spots::new(spot),
             }),
         }
         if self
@@ -372,13 +352,11 @@ impl GroupIndex {
             if kept >= run.spots.len() {
                 break;
             }
-            self.bytes -= run
-                .spots
-                .drain(kept..)
-                .map(|spot| u64::from(spot.body_bytes))
-                .sum::<u64>();
-            if run.spots.is_empty() {
+            self.bytes -= body_bytes(run.spots.iter_from(kept));
+            if kept == 0 {
                 self.runs.pop();
+            } else {
+                run.spots.truncate(kept);
             }
         }
         let kept = self
@@ -413,15 +391,12 @@ impl GroupIndex {
             .partition_point(|run| run.first + run.spots.len() as u64 <= first);
         let mut freed = 0;
         for run in self.runs.drain(..whole) {
-            freed += run.spots.iter().map(Spot::body_len).sum::<u64>();
+            freed += body_bytes(run.spots.iter_from(0));
         }
         if let Some(run) = self.runs.first_mut().filter(|run| run.first < first) {
             let dropped = (first - run.first) as usize;
-            freed += run
-                .spots
-                .drain(..dropped)
-                .map(|spot| spot.body_len())
-                .sum::<u64>();
+            freed += body_bytes(run.spots.iter_from(0).take(dropped));
+            run.spots.drop_front(dropped);
             run.first = first;
         }
         self.bytes -= freed;
@@ -435,6 +410,10 @@ impl GroupIndex {
             *run = first.max(*run);
         }
     }
+}
+
+fn body_bytes(spots: impl Iterator<Item = Spot>) -> u64 {
+    spots.map(|spot| u64::from(spot.body_bytes)).sum()
 }
 
 /// The content of a carry record.

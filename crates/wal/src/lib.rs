@@ -84,6 +84,7 @@ mod live_repair;
 mod located;
 mod log;
 mod order;
+mod spots;
 
 mod read_only;
 mod readback;

@@ -9,8 +9,9 @@ use bytes::Bytes;
 use vfs::{File, Vfs};
 
 use crate::format::{DiskKind, RECORD_HEADER_BYTES, RecordHeader, segment_name, segment_seed};
-use crate::index::{GroupIndex, Spot, Wanted};
+use crate::index::{GroupIndex, Wanted};
 use crate::segment::writer::Writer;
+use crate::spots::Spot;
 use crate::{Damage, Identity, Record, RecordKind, WalError, Why};
 
 /// Files of older segments kept open.

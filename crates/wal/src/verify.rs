@@ -107,7 +107,7 @@ impl Report {
 /// Checks every byte of a log as startup does, without changing it.
 ///
 /// `path` is a data directory or its `wal` directory. On a running node, a write in progress looks
-/// torn. The check needs 16 bytes of memory per entry.
+/// torn. The check needs about 4 bytes of memory per entry.
 pub fn verify(vfs: &dyn Vfs, path: &Path) -> Result<Report, OfflineError> {
     verify_with(vfs, path, None)
 }
