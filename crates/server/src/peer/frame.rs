@@ -10,10 +10,10 @@
 //! damage would be replicated. Each frame therefore has its own checksum. A mismatch ends the
 //! connection, because the frame boundaries can no longer be trusted.
 //!
-//! Bodies are [`Bytes`] that share the receive buffer. Payloads reach the log cache, the disk
-//! thread and the state machine without further copies.
+//! Bodies are [`Bytes`], and long ones share the receive buffer. Payloads reach the log cache, the
+//! disk thread and the state machine without further copies.
 
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf as _, Bytes, BytesMut};
 use thiserror::Error;
 
 /// The maximum size of a frame body. An append carries about 1 MiB of entries or one larger entry,
@@ -28,6 +28,10 @@ pub(super) const LARGE_BYTES: usize = 4 << 20;
 
 /// The least that the buffer grows at a time.
 const GROW_BYTES: usize = 64 * 1024;
+
+/// A shorter body is a copy. Otherwise a small entry in the log cache would keep the whole buffer
+/// alive, with all the heartbeats and read indexes that arrived around it.
+const SHARED_BYTES_MIN: usize = GROW_BYTES / 2;
 
 /// An invalid frame. Always the fault of the sender or the network.
 #[derive(Debug, Error, Clone, Copy, PartialEq, Eq)]
@@ -137,6 +141,11 @@ impl FrameReader {
                 computed,
             });
         }
+        if bytes < SHARED_BYTES_MIN {
+            let body = Bytes::copy_from_slice(body);
+            self.buffer.advance(FRAME_HEADER_BYTES + bytes);
+            return Ok(Some(body));
+        }
         let mut frame = self.buffer.split_to(FRAME_HEADER_BYTES + bytes).freeze();
         if bytes >= LARGE_BYTES {
             // Otherwise the connection would keep the large allocation for ever.
@@ -209,6 +218,18 @@ mod tests {
             }
             assert_eq!(bodies, [&b"first"[..], &[], &[7; 300]], "split at {split}");
             assert_eq!(reader.buffered(), 0);
+        }
+    }
+
+    #[test]
+    fn only_a_long_body_keeps_the_receive_buffer_alive() {
+        for (bytes, is_shared) in [(100, false), (GROW_BYTES, true)] {
+            let mut reader = FrameReader::new(FRAME_BYTES_MAX);
+            reader.extend(&[frame(&vec![7; bytes]), frame(b"heartbeat")].concat());
+            let buffer = reader.buffer.as_ptr_range();
+            let body = reader.next_body().expect("a frame").expect("all of it");
+            assert_eq!(buffer.contains(&body.as_ptr()), is_shared, "{bytes}");
+            assert_eq!(reader.next_body(), Ok(Some("heartbeat".into())));
         }
     }
 
