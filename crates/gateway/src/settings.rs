@@ -43,6 +43,8 @@ pub(crate) struct Settings {
     pub(crate) account_limit: AccountLimit,
     /// `rdb-target`: the format of the copies for Redis replicas. With `None`, each client's word decides.
     pub(crate) rdb_target: Option<Target>,
+    /// `activedefrag`: the node compacts its memory by itself.
+    pub(crate) is_defrag_enabled: bool,
     /// Hints that were set, by name. They have no effect.
     pub(crate) hints: BTreeMap<&'static str, String>,
     /// `feature-level-max`: the highest feature level to which this node raises the cluster while it
@@ -79,6 +81,7 @@ impl Default for Settings {
             class_limits: ClassLimits::new(OutputLimits::new(usize::MAX)),
             account_limit: AccountLimit::Bytes(0),
             rdb_target: None,
+            is_defrag_enabled: true,
             hints: BTreeMap::new(),
             feature_level_max: 0,
         }

@@ -5,6 +5,7 @@ use std::cell::Cell;
 
 thread_local! {
     static BYTES: Cell<isize> = const { Cell::new(0) };
+    static BLOCK_COUNT: Cell<isize> = const { Cell::new(0) };
     static PEAK_BYTES: Cell<isize> = const { Cell::new(0) };
     static ALLOCATION_COUNT: Cell<usize> = const { Cell::new(0) };
 }
@@ -19,6 +20,7 @@ unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         BYTES.set(BYTES.get() + block_bytes(layout.size()));
         PEAK_BYTES.set(PEAK_BYTES.get().max(BYTES.get()));
+        BLOCK_COUNT.set(BLOCK_COUNT.get() + 1);
         ALLOCATION_COUNT.set(ALLOCATION_COUNT.get() + 1);
         // SAFETY: The caller's promises are those that `System` needs.
         unsafe { System.alloc(layout) }
@@ -26,6 +28,7 @@ unsafe impl GlobalAlloc for Counting {
 
     unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
         BYTES.set(BYTES.get() - block_bytes(layout.size()));
+        BLOCK_COUNT.set(BLOCK_COUNT.get() - 1);
         // SAFETY: `System` made this allocation.
         unsafe { System.dealloc(pointer, layout) }
     }
@@ -38,6 +41,11 @@ fn block_bytes(size: usize) -> isize {
         _ => (size.next_power_of_two() / 8).min(64 << 10),
     };
     size.next_multiple_of(step).cast_signed()
+}
+
+/// Counts the live blocks of this thread.
+pub(crate) fn block_count() -> isize {
+    BLOCK_COUNT.get()
 }
 
 /// Measures the allocations of this thread since its creation.

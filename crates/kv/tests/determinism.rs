@@ -80,7 +80,9 @@ proptest! {
         for replica in [&mut first, &mut second, &mut elsewhere] {
             replica.protocol = Protocol::Resp3;
         }
+        let mut pass = kv::DefragPass::default();
         for entry in &entries {
+            second.store.defrag(&crate::defrag::Sparse, &mut pass, 300);
             let replies = apply(&mut first, entry);
             prop_assert_eq!(&replies, &apply(&mut second, entry));
             prop_assert_eq!(&replies, &apply(&mut elsewhere, entry));

@@ -1,18 +1,24 @@
-//! The allocator, and a thread that returns its free memory to the system.
+//! The allocator: mimalloc, with a count of its live bytes and the answers that compaction needs.
+
+#[cfg(target_os = "linux")]
+mod huge_pages;
+mod live;
+mod purge;
+mod sparse;
 
 use std::alloc::{GlobalAlloc, Layout};
-use std::ffi::c_long;
-use std::hint::black_box;
-use std::thread;
-use std::time::Duration;
+use std::any::Any;
+use std::ffi::c_void;
 
-use libmimalloc_sys::{
-    mi_collect, mi_malloc, mi_option_get, mi_option_set, mi_option_t, mi_realloc, mi_zalloc,
-};
+use libmimalloc_sys::{mi_collect, mi_realloc, mi_usable_size, mi_zalloc};
 use mimalloc::MiMalloc;
 
-/// mimalloc requests huge pages, which avoid TLB misses on keys scattered across memory. Redis
-/// suffers from huge pages because it forks. Quorate does not fork.
+// The bindings lack these forms, which also report the size of the block.
+unsafe extern "C" {
+    fn mi_umalloc(size: usize, block_size: *mut usize) -> *mut c_void;
+    fn mi_ufree(block: *mut c_void, block_size: *mut usize);
+}
+
 #[global_allocator]
 static ALLOCATOR: Allocator = Allocator;
 
@@ -21,6 +27,7 @@ const BLOCK_ALIGNMENT: usize = 8;
 
 /// mimalloc, which is asked for an alignment only if its blocks lack it. Such a request adds bytes to
 /// the size, so a leaf or chunk that fills its block exactly would take the next larger one.
+#[derive(Debug)]
 struct Allocator;
 
 // SAFETY: Each call goes to mimalloc, whose blocks have the alignment that the layout asks for. Its
@@ -28,78 +35,94 @@ struct Allocator;
 unsafe impl GlobalAlloc for Allocator {
     #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        // SAFETY: The caller passes a valid layout.
-        match layout.align() {
-            ..=BLOCK_ALIGNMENT => unsafe { mi_malloc(layout.size()).cast() },
-            _ => unsafe { MiMalloc.alloc(layout) },
+        if layout.align() > BLOCK_ALIGNMENT {
+            // SAFETY: The caller passes a valid layout.
+            return unsafe { counted(MiMalloc.alloc(layout), 0) };
         }
+        let mut bytes = 0;
+        // SAFETY: mimalloc accepts any size.
+        let block = unsafe { mi_umalloc(layout.size(), &mut bytes) };
+        live::add(bytes as isize);
+        block.cast()
     }
 
     #[inline]
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
         // SAFETY: The caller passes a valid layout.
         match layout.align() {
-            ..=BLOCK_ALIGNMENT => unsafe { mi_zalloc(layout.size()).cast() },
-            _ => unsafe { MiMalloc.alloc_zeroed(layout) },
+            ..=BLOCK_ALIGNMENT => unsafe { counted(mi_zalloc(layout.size()).cast(), 0) },
+            _ => unsafe { counted(MiMalloc.alloc_zeroed(layout), 0) },
         }
     }
 
     #[inline]
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
         // SAFETY: The caller passes a live block of this allocator, with its layout.
-        match layout.align() {
-            ..=BLOCK_ALIGNMENT => unsafe { mi_realloc(block.cast(), size).cast() },
-            _ => unsafe { MiMalloc.realloc(block, layout, size) },
+        unsafe {
+            let old_bytes = mi_usable_size(block.cast());
+            match layout.align() {
+                ..=BLOCK_ALIGNMENT => counted(mi_realloc(block.cast(), size).cast(), old_bytes),
+                _ => counted(MiMalloc.realloc(block, layout, size), old_bytes),
+            }
         }
     }
 
     #[inline]
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
+        let mut bytes = 0;
         // SAFETY: The caller passes a live block of this allocator, with its layout.
-        unsafe { MiMalloc.dealloc(block, layout) }
-    }
-}
-
-/// `mi_option_purge_delay`, which the bindings lack: the milliseconds for which free memory is kept.
-const PURGE_DELAY: mi_option_t = 15;
-
-/// A delay that never runs out between two rounds of the thread.
-const HOUR_MS: c_long = 3_600_000;
-
-/// Leaves the return of free memory to a thread of its own. Call this before any other thread starts.
-///
-/// mimalloc otherwise returns it within some allocation, usually on the reactor. After a write of
-/// 100,000 keys, that stopped the node for 6 to 11 ms. The bindings have no safe form of these calls.
-pub(crate) fn purge_in_background() {
-    let delay_ms = purge_delay_ms();
-    // `MIMALLOC_PURGE_DELAY` can ask for no delay, or for no purging.
-    if !(1..HOUR_MS).contains(&delay_ms) {
-        return;
-    }
-    // SAFETY: The option exists, and no other thread reads the options yet.
-    let set_delay = |delay_ms| unsafe { mi_option_set(PURGE_DELAY, delay_ms) };
-    set_delay(HOUR_MS);
-    let purge = move || {
-        // mimalloc ignores a thread that has never allocated.
-        black_box(Box::new(0_u8));
-        loop {
-            thread::sleep(Duration::from_millis(delay_ms as u64));
-            // SAFETY: Any thread may call this at any time.
-            unsafe { mi_collect(true) };
+        match layout.align() {
+            ..=BLOCK_ALIGNMENT => unsafe { mi_ufree(block.cast(), &mut bytes) },
+            _ => unsafe {
+                bytes = mi_usable_size(block.cast());
+                MiMalloc.dealloc(block, layout);
+            },
         }
-    };
-    if thread::Builder::new()
-        .name("purge".into())
-        .spawn(purge)
-        .is_err()
-    {
-        set_delay(delay_ms);
+        live::add(-(bytes as isize));
     }
 }
 
-fn purge_delay_ms() -> c_long {
-    // SAFETY: The option exists, and no other thread changes it.
-    unsafe { mi_option_get(PURGE_DELAY) }
+/// Counts a new block that replaces one of `old_bytes`.
+///
+/// # Safety
+/// `block` is null, or a live block of mimalloc.
+#[inline]
+unsafe fn counted(block: *mut u8, old_bytes: usize) -> *mut u8 {
+    if !block.is_null() {
+        // SAFETY: The block is live.
+        live::add(unsafe { mi_usable_size(block.cast()) } as isize - old_bytes as isize);
+    }
+    block
+}
+
+impl kv::Allocator for Allocator {
+    fn live_bytes(&self) -> u64 {
+        live::bytes()
+    }
+
+    fn waste_bytes(&self) -> i64 {
+        purge::waste_bytes()
+    }
+
+    fn is_sparse(&self, part: &dyn Any) -> bool {
+        sparse::is_sparse(part)
+    }
+
+    fn collect(&self) {
+        // SAFETY: Any thread may call this at any time.
+        unsafe { mi_collect(false) };
+    }
+
+    fn purge(&self) {
+        purge::hurry();
+    }
+}
+
+/// Starts the return of free memory, and lends the allocator to the node. Call this before any other
+/// thread starts.
+pub(crate) fn prepare_for_serving() {
+    purge::start();
+    server::set_allocator(&ALLOCATOR);
 }
 
 #[cfg(test)]
@@ -115,9 +138,28 @@ mod tests {
         }
     }
 
-    /// Another release of mimalloc could give the number to another option.
     #[test]
-    fn the_option_has_the_default_of_the_purge_delay() {
-        assert_eq!(super::purge_delay_ms(), 1_000);
+    fn every_kind_of_block_counts_until_it_is_freed() {
+        use std::alloc::{Layout, alloc, alloc_zeroed, dealloc, realloc};
+        use std::hint::black_box;
+
+        for bytes in [1, 100, 5_000, 70_000, 3 << 20] {
+            for alignment in [1, 8, 16, 64, 4_096] {
+                for allocate in [alloc, alloc_zeroed] {
+                    let layout = |bytes| Layout::from_size_align(bytes, alignment).unwrap();
+                    let before = super::live::of_this_thread();
+                    let added = || super::live::of_this_thread() - before;
+                    // SAFETY: No size is 0, and each block is passed with its layout.
+                    unsafe {
+                        let block = black_box(allocate(layout(bytes)));
+                        assert!(added() >= bytes as isize);
+                        let block = black_box(realloc(block, layout(bytes), bytes * 3));
+                        assert!(added() >= bytes as isize * 3);
+                        dealloc(block, layout(bytes * 3));
+                    }
+                    assert_eq!(added(), 0, "{:?}", layout(bytes));
+                }
+            }
+        }
     }
 }

@@ -9,6 +9,7 @@ mod cache;
 pub mod compression;
 mod count;
 mod database;
+mod defrag;
 mod digest;
 mod events;
 mod expiries;
@@ -27,6 +28,8 @@ pub(crate) use self::count::{
     Count, RecordCounter, entry_bytes, entry_bytes_at_level, key_bytes_min,
 };
 pub(crate) use self::database::{Database, Expiry, Updated};
+pub(crate) use self::defrag::Mover;
+pub use self::defrag::{Allocator, DefragPass};
 pub(crate) use self::digest::{Digest, state_hash};
 pub use self::events::KeyEvent;
 pub(crate) use self::expiries::Due;

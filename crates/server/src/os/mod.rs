@@ -1,5 +1,6 @@
 //! The process and its machine: clocks, descriptors, memory, signals and the service manager.
 
+pub(crate) mod allocator;
 pub(crate) mod clock;
 pub(crate) mod descriptors;
 pub(crate) mod host;

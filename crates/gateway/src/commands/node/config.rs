@@ -217,6 +217,7 @@ fn resetstat(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Enco
         threaded_reads: node.gateway.host().threaded_reads,
         threaded_writes: node.gateway.host().threaded_writes,
     });
+    node.gateway.defrag.reset_stats();
     node.group.store().reset_stats();
     out.ok();
 }

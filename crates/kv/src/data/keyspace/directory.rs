@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use super::position::Position;
 use super::segment::Segment;
+use crate::data::defrag::{Defrag, Mover, defrag_fields};
 
 /// A shelf is cut in two when it would exceed this many segments.
 pub(super) const SHELF_SEGMENTS_MAX: usize = 128;
@@ -264,6 +265,15 @@ fn last_at_or_before(starts: &[u64], position: Position) -> usize {
     starts
         .partition_point(|start| *start <= position.0)
         .saturating_sub(1)
+}
+
+defrag_fields!(Directory: shelves);
+
+impl Defrag for Shelf {
+    fn defrag(&mut self, mover: &mut Mover<'_>) {
+        mover.vector(&mut self.starts);
+        self.segments.defrag(mover);
+    }
 }
 
 #[cfg(test)]

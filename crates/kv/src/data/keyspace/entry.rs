@@ -5,6 +5,7 @@ use std::num::NonZeroU64;
 use super::key::Key;
 use super::record::Record;
 use crate::data::count::SMALL_KEY_BYTES_MAX;
+use crate::data::defrag::{Defrag, Mover};
 use crate::data::rolling::{SEEDS, mix, of_bytes};
 use crate::data::values::{Buffer, NewValue, Packed, Value, ValueRef};
 
@@ -135,6 +136,14 @@ impl NewEntry<'_> {
             version: self.version,
             expire_at: self.expire_at,
         }
+    }
+}
+
+impl Defrag for Entry {
+    fn defrag(&mut self, mover: &mut Mover<'_>) {
+        // A key has no parts, so only the value descends.
+        self.key.defrag(mover);
+        self.value.defrag(mover);
     }
 }
 

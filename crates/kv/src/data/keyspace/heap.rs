@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use super::record::Record;
 use crate::data::cache::{prefetch, prefetch_counts};
+use crate::data::defrag::defrag_fields;
 
 const OFFSET_BITS: u32 = 12;
 
@@ -178,6 +179,8 @@ impl Address {
         (bits >> OFFSET_BITS, bits % (1 << OFFSET_BITS))
     }
 }
+
+defrag_fields!(Heap: pages);
 
 #[cfg(test)]
 impl Heap {

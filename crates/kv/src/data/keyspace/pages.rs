@@ -14,6 +14,7 @@ use std::sync::Arc;
 
 use super::entry::Entry;
 use crate::data::cache::{prefetch, prefetch_counts};
+use crate::data::defrag::defrag_fields;
 use crate::data::{Garbage, Value};
 
 /// Entries per page. With its reference counts, a page is 48 bytes short of the 2 KiB size class.
@@ -257,6 +258,9 @@ fn merge(old: &mut Entry, mut new: Entry, garbage: &mut Vec<Garbage>) {
         garbage.push(replaced);
     }
 }
+
+defrag_fields!(Pages: pages);
+defrag_fields!(Page: entries);
 
 #[cfg(test)]
 impl Pages {

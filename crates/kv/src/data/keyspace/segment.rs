@@ -17,9 +17,11 @@ use super::pages::Pages;
 use super::position::{Placement, Position};
 use super::record::Record;
 use crate::data::cache::prefetch;
+use crate::data::defrag::{Defrag, Mover};
+use crate::data::tree::size_class;
 use crate::data::{Garbage, Value};
 
-/// A segment is split when it would exceed this many keys.
+/// A segment is split when it reaches this many keys. Their places fill a size class.
 pub(super) const SEGMENT_KEYS_MAX: usize = 1_024;
 
 /// The most keys that a snapshot may put into one segment. A segment exceeds [`SEGMENT_KEYS_MAX`] only
@@ -350,7 +352,7 @@ impl Segment {
 
     /// Creates an empty segment with capacity for `key_count` keys plus a margin.
     fn with_room_for(key_count: usize) -> Segment {
-        Segment::with_capacity(key_count + key_count / 8)
+        Segment::with_capacity(capacity_above(key_count))
     }
 
     pub(super) fn with_capacity(capacity: usize) -> Segment {
@@ -376,12 +378,11 @@ impl Segment {
         self.insert(self.len(), position, entry);
     }
 
-    /// Makes room for one more key. Grows by an eighth, because doubling would waste too much
-    /// memory.
+    /// Makes room for one more key.
     fn reserve_one(&mut self) {
         let length = self.places.len();
         if length == self.places.capacity() {
-            self.places.reserve_exact((length / 8).max(4));
+            self.places.reserve_exact(capacity_above(length) - length);
         }
     }
 
@@ -424,9 +425,21 @@ impl Segment {
     }
 }
 
+/// Returns the number of places in the smallest block that has room for more than `key_count`.
+fn capacity_above(key_count: usize) -> usize {
+    size_class((key_count + 1) * size_of::<Place>()) / size_of::<Place>()
+}
+
 /// The number of places before a position.
 fn before(places: &[Place], position: Position) -> usize {
     places.partition_point(|place| place.position < position.0)
+}
+
+impl Defrag for Segment {
+    fn defrag(&mut self, mover: &mut Mover<'_>) {
+        mover.vector(&mut self.places);
+        mover.parts(&mut [&mut self.records, &mut self.entries]);
+    }
 }
 
 #[cfg(test)]

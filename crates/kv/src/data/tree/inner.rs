@@ -2,6 +2,7 @@
 
 use super::layout::Layout;
 use super::node::{Child, End};
+use crate::data::defrag::{Defrag, Mover};
 
 /// An inner node has at most this many children. Tests have smaller nodes, so that few elements make a high tree.
 pub(super) const CHILDREN_MAX: usize = if cfg!(test) { 8 } else { 31 };
@@ -137,6 +138,12 @@ impl<L: Layout> Clone for Inner<L> {
             marks: self.marks,
             children: self.children.clone(),
         }
+    }
+}
+
+impl<L: Layout> Defrag for Inner<L> {
+    fn defrag(&mut self, mover: &mut Mover<'_>) {
+        self.children.defrag(mover);
     }
 }
 

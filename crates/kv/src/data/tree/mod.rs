@@ -93,6 +93,7 @@ mod weight;
 use std::fmt;
 use std::ops::Range;
 
+use crate::data::defrag::{Defrag, Mover};
 use crate::work::meter;
 
 pub use builder::{Builder, OutOfOrder};
@@ -103,6 +104,7 @@ use inner::Inner;
 pub use iter::{StripIter, StripRange, TreeIter};
 pub use layout::{Fields, Ids, Items, Layout, MemberScores, Members, Pairs, Scores, Write};
 use node::{Child, End, Node, Path};
+pub(crate) use strip::size_class;
 pub use strip::{Spot, Strip};
 pub use sum::{ByKey, ByPlace, Order};
 
@@ -564,5 +566,11 @@ impl<'a, L: Layout> IntoIterator for &'a Tree<L> {
 
     fn into_iter(self) -> TreeIter<'a, L> {
         self.iter()
+    }
+}
+
+impl<L: Layout> Defrag for Tree<L> {
+    fn defrag(&mut self, mover: &mut Mover<'_>) {
+        self.root.defrag(mover);
     }
 }

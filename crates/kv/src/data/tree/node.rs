@@ -12,6 +12,7 @@ use super::record;
 use super::strip::{Spot, Strip};
 use super::sum::{Change, Order, Sum};
 use super::weight::min_after;
+use crate::data::defrag::{Defrag, Mover};
 
 /// A tree with this many levels of inner nodes allocates a whole leaf when it grows at an end. In a
 /// smaller tree that room would be much of its memory.
@@ -424,4 +425,13 @@ fn tidy<L: Layout>(inner: &mut Inner<L>, range: Range<usize>) -> bool {
         }
     }
     inner.children().len() < count
+}
+
+impl<L: Layout> Defrag for Child<L> {
+    fn defrag(&mut self, mover: &mut Mover<'_>) {
+        match &mut self.node {
+            Node::Leaf(leaf) => leaf.defrag(mover),
+            Node::Inner(inner) => inner.defrag(mover),
+        }
+    }
 }

@@ -12,6 +12,7 @@ use super::record;
 use super::sum::{ByKey, Change, Sum};
 use crate::data::Pool;
 use crate::data::cache::{prefetch, prefetch_shared};
+use crate::data::defrag::{Defrag, Mover};
 use crate::data::pool::{self, SHARED_BYTES_MIN};
 use crate::work::meter;
 
@@ -581,7 +582,7 @@ fn allocate(record_bytes: usize) -> Arc<[u8]> {
 
 /// Rounds up to the allocator's block size. There are four sizes for each power of two, and the
 /// slack is room to grow.
-fn size_class(bytes: usize) -> usize {
+pub(crate) fn size_class(bytes: usize) -> usize {
     const EXACT_FROM: usize = 1 << 14;
     let step = match bytes {
         0..=64 => 16,
@@ -589,6 +590,12 @@ fn size_class(bytes: usize) -> usize {
         _ => bytes.next_power_of_two() / 8,
     };
     bytes.next_multiple_of(step)
+}
+
+impl<L: Layout> Defrag for Strip<L> {
+    fn defrag(&mut self, mover: &mut Mover<'_>) {
+        self.bytes.defrag(mover);
+    }
 }
 
 #[cfg(test)]

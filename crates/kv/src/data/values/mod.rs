@@ -1,7 +1,7 @@
 //! The values of keys. Each type is one folder; its commands are in [`crate::types`].
 //!
 //! # A new type
-//! 1. Copy the shape of [`list`]: `value.rs` implements [`DataType`], and `encoding.rs` its [`Decoder`].
+//! 1. Copy the shape of [`list`]: `value.rs` implements [`DataType`] and [`Defrag`], and `encoding.rs` its [`Decoder`].
 //! 2. Add a `mod` and a variant of [`Value`] below. A value has 16 bytes: an `Arc`, or an enum of them.
 //! 3. Add its commands to [`crate::types`].
 //! 4. Name it in `edits.rs`. Without edits of its own, a move of slots sends its values whole.
@@ -26,6 +26,7 @@ pub(crate) mod zset;
 use self::data_type::{Decoder, FORM_BITS};
 use super::pool::Pool;
 use super::tree::Garbage;
+use crate::data::defrag::{Defrag, Mover};
 use crate::work::{Task, Work};
 
 pub(crate) use self::bloom::BloomValue;
@@ -161,3 +162,9 @@ impl Value {
 /// A keyspace entry must fit one cache line. That leaves a type room for a pointer and eight more
 /// bytes.
 const _: () = assert!(size_of::<Value>() == 24);
+
+impl Defrag for Value {
+    fn defrag(&mut self, mover: &mut Mover<'_>) {
+        each_type!(self, it => it.defrag(mover))
+    }
+}

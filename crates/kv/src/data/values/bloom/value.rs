@@ -9,6 +9,7 @@ use rdb::{Element, Writer};
 
 use super::encoding::{self, BloomDecoder};
 use super::sizes::{self, BYTES_MAX, Unmade};
+use crate::data::defrag::{Defrag, Mover, defrag_fields};
 use crate::data::values::{DataType, StringValue};
 use crate::data::{Garbage, Pool, rolling};
 use crate::work::{Task, meter};
@@ -292,3 +293,12 @@ impl DataType for BloomValue {
 
 /// A valid header has no NaN.
 impl Eq for BloomValue {}
+
+defrag_fields!(BloomValue: 0);
+
+impl Defrag for Filter {
+    fn defrag(&mut self, mover: &mut Mover<'_>) {
+        mover.vector(&mut self.header.layers);
+        self.bits.defrag(mover);
+    }
+}

@@ -2,6 +2,7 @@
 //!
 //! A snapshot does not record whether they are in a strip or in trees. So they make their own charges.
 
+use crate::data::defrag::defrag_fields;
 use crate::data::tree::{MemberScores, Tree};
 use crate::data::values::member::member_hash;
 use crate::data::values::{DataType, ZSetValue};
@@ -128,3 +129,5 @@ impl Times {
 fn hash(field: &[u8], time: u64) -> u64 {
     rolling::of_bytes(rolling::SEEDS[2] ^ time, field)
 }
+
+defrag_fields!(Times: fields);

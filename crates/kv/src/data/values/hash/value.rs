@@ -10,6 +10,7 @@ use super::encoding::{self, HashDecoder};
 use super::expiry::Expiring;
 use crate::data::cache::prefetch_shared;
 use crate::data::count::COLLECTION_BYTES;
+use crate::data::defrag::{Defrag, Mover};
 use crate::data::tree::{Fields, Pairs, Spot, Strip, StripRange, Tree, TreeIter};
 use crate::data::values::DataType;
 use crate::data::values::member::{charge_hash, is_same_member, member_hash};
@@ -399,6 +400,24 @@ impl<'a> Iterator for HashIter<'a> {
         match self {
             HashIter::Small(pairs) => pairs.next(),
             HashIter::Large(fields) => fields.next().map(|((_, field), value)| (field, value)),
+        }
+    }
+}
+
+impl Defrag for HashValue {
+    fn defrag(&mut self, mover: &mut Mover<'_>) {
+        match &mut self.0 {
+            Repr::Small(strip) => strip.defrag(mover),
+            Repr::Large(large) => large.defrag(mover),
+        }
+    }
+}
+
+impl Defrag for Large {
+    fn defrag(&mut self, mover: &mut Mover<'_>) {
+        match self {
+            Large::Fields(tree) => tree.defrag(mover),
+            Large::Expiring(Expiring { fields, times }) => mover.parts(&mut [fields, times]),
         }
     }
 }

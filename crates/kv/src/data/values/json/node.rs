@@ -8,6 +8,7 @@ use super::object::{MEMBER_BYTES, Object};
 use super::sequence::{Element, Sequence, Sum, WIDTH_MAX};
 use super::sharing::{KnownParts, Table};
 use super::text::Text;
+use crate::data::defrag::{Defrag, Mover};
 use crate::data::rolling::{SEEDS, mix};
 use crate::work::meter;
 
@@ -316,3 +317,14 @@ impl PartialEq for Json {
 }
 
 impl Eq for Json {}
+
+impl Defrag for Json {
+    fn defrag(&mut self, mover: &mut Mover<'_>) {
+        match self {
+            Json::String(text) => text.defrag(mover),
+            Json::Array(array) => array.defrag(mover),
+            Json::Object(object) => object.defrag(mover),
+            Json::Null | Json::Bool(_) | Json::Integer(_) | Json::Unsigned(_) | Json::Float(_) => {}
+        }
+    }
+}

@@ -7,6 +7,7 @@ use super::node::Json;
 use super::sequence::{Element, Sequence, Sum};
 use super::sharing::{KnownParts, Table};
 use super::text::Text;
+use crate::data::defrag::defrag_fields;
 use crate::data::pool::hash_of_parts;
 use crate::data::rolling::{SEEDS, mix};
 use crate::work::meter;
@@ -260,3 +261,8 @@ impl ObjectBuilder {
         Object(Arc::new(Parts { members, index }))
     }
 }
+
+defrag_fields!(Object: 0);
+defrag_fields!(Parts: members, index);
+defrag_fields!(Member: name, value);
+defrag_fields!(IndexEntry: name);

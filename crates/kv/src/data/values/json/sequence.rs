@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::sharing::{KnownParts, Table};
+use crate::data::defrag::{Defrag, Mover};
 use crate::data::pool::hash_of_parts;
 use crate::data::tree::{ByPlace, Order};
 use crate::data::values::capacity;
@@ -473,5 +474,20 @@ impl<T: Element> Cursor<T> {
 
     pub(super) fn is_done(&self) -> bool {
         self.index >= self.all.len()
+    }
+}
+
+impl<T: Element + Defrag> Defrag for Sequence<T> {
+    fn defrag(&mut self, mover: &mut Mover<'_>) {
+        self.0.defrag(mover);
+    }
+}
+
+impl<T: Element + Defrag> Defrag for Chunk<T> {
+    fn defrag(&mut self, mover: &mut Mover<'_>) {
+        match &mut self.items {
+            Items::Leaf(elements) => elements.defrag(mover),
+            Items::Inner(children) => children.defrag(mover),
+        }
     }
 }

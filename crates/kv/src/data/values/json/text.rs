@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 use super::sharing::KnownParts;
+use crate::data::defrag::{Defrag, Mover};
 use crate::data::pool::hash_of;
 use crate::data::rolling::padded_words;
 
@@ -120,5 +121,21 @@ impl Ord for Text {
 impl PartialOrd for Text {
     fn partial_cmp(&self, other: &Text) -> Option<Ordering> {
         Some(self.cmp(other))
+    }
+}
+
+impl Defrag for Text {
+    fn defrag(&mut self, mover: &mut Mover<'_>) {
+        if let Form::Long(long) = &mut self.0 {
+            long.defrag(mover);
+        }
+    }
+}
+
+impl Defrag for Long {
+    fn defrag(&mut self, mover: &mut Mover<'_>) {
+        if mover.takes_slice(self.text.as_bytes()) {
+            self.text = Box::from(&*self.text);
+        }
     }
 }

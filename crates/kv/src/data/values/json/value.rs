@@ -10,6 +10,7 @@ use super::node::Json;
 use super::print::{Format, print};
 use super::sequence::Element;
 use super::walk::{Event, Walk};
+use crate::data::defrag::defrag_fields;
 use crate::data::values::{DataType, piece};
 use crate::data::{Garbage, Pool};
 use crate::work::{Task, meter, steps};
@@ -153,3 +154,5 @@ impl PartialEq for JsonValue {
 }
 
 impl Eq for JsonValue {}
+
+defrag_fields!(JsonValue: 0);

@@ -13,6 +13,7 @@ use rdb::{Element, Kind, Writer};
 use super::encoding::{self, ListDecoder};
 use crate::data::cache::prefetch_shared;
 use crate::data::count::COLLECTION_BYTES;
+use crate::data::defrag::{Defrag, Mover};
 use crate::data::tree::{Builder, Items, Strip, StripRange, Tree, TreeIter};
 use crate::data::values::DataType;
 use crate::data::{Garbage, KeyEvent, Pool};
@@ -408,6 +409,15 @@ impl ExactSizeIterator for Elements<'_> {}
 #[inline]
 fn charge_as_tree(element: &&[u8]) {
     meter::charge_read(element.len());
+}
+
+impl Defrag for List {
+    fn defrag(&mut self, mover: &mut Mover<'_>) {
+        match self {
+            List::Small(strip) => strip.defrag(mover),
+            List::Large(tree) => tree.defrag(mover),
+        }
+    }
 }
 
 #[cfg(test)]

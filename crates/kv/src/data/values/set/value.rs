@@ -9,6 +9,7 @@ use rdb::{Element, Kind, Writer};
 use super::encoding::{self, SetDecoder};
 use crate::data::cache::prefetch_shared;
 use crate::data::count::COLLECTION_BYTES;
+use crate::data::defrag::{Defrag, Mover};
 use crate::data::pool::SHARED_BYTES_MIN;
 use crate::data::tree::{Items, Members, Strip, Tree};
 use crate::data::values::member::{is_same_member, member_hash};
@@ -411,5 +412,23 @@ impl DataType for SetValue {
 
     fn restore(&mut self, element: Element<'_>) -> bool {
         matches!(element, Element::Member(member) if self.insert(member))
+    }
+}
+
+impl Defrag for SetValue {
+    fn defrag(&mut self, mover: &mut Mover<'_>) {
+        match &mut self.0 {
+            Repr::Small(strip) => strip.defrag(mover),
+            Repr::Shared(shared) => shared.defrag(mover),
+        }
+    }
+}
+
+impl Defrag for Shared {
+    fn defrag(&mut self, mover: &mut Mover<'_>) {
+        match self {
+            Shared::Large(tree) => tree.defrag(mover),
+            Shared::Integers(integers, _) => mover.vector(integers),
+        }
     }
 }

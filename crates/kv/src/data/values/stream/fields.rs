@@ -9,6 +9,7 @@ use std::sync::Arc;
 use resp::Encoder;
 
 use super::id::StreamId;
+use crate::data::defrag::defrag_fields;
 use crate::data::values::{MalformedPiece, piece};
 use crate::data::{Pool, rolling};
 use crate::work::meter;
@@ -171,6 +172,8 @@ pub(crate) fn reply_entry_with(
         out.integer(*number as i64);
     }
 }
+
+defrag_fields!(NameLists: lists);
 
 #[cfg(test)]
 mod tests {

@@ -10,6 +10,7 @@ use std::ops::Range;
 
 use super::id::StreamId;
 use super::layouts::{Named, Numbered, Pending};
+use crate::data::defrag::defrag_fields;
 use crate::data::tree::{Builder, Ids, Tree};
 use crate::data::values::MalformedPiece;
 use crate::data::{Garbage, Pool, rolling};
@@ -562,3 +563,5 @@ impl GroupsBuilder {
 fn check(is_valid: bool) -> Result<(), MalformedPiece> {
     is_valid.then_some(()).ok_or(MalformedPiece)
 }
+
+defrag_fields!(Groups: groups, consumers, names, pending, owned);

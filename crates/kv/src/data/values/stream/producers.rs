@@ -11,6 +11,7 @@ use std::ops::{Range, RangeInclusive};
 use super::id::StreamId;
 use super::layouts::Named;
 use crate::data::count::COLLECTION_BYTES;
+use crate::data::defrag::defrag_fields;
 use crate::data::tree::Tree;
 use crate::data::{Garbage, Pool, rolling};
 
@@ -287,3 +288,5 @@ impl PartialEq for Producers {
 fn borrowed((number, bytes): &(u64, Vec<u8>)) -> (u64, &[u8]) {
     (*number, bytes)
 }
+
+defrag_fields!(Producers: by_name, by_producer, by_age);

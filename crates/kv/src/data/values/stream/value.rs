@@ -13,6 +13,7 @@ use super::layouts::Entries;
 use super::producers::{Limits, Producers};
 use crate::data::cache::prefetch_shared;
 use crate::data::count::COLLECTION_BYTES;
+use crate::data::defrag::defrag_fields;
 use crate::data::tree::{Tree, TreeIter};
 use crate::data::values::DataType;
 use crate::data::{Garbage, Pool, rolling};
@@ -407,3 +408,6 @@ impl DoubleEndedIterator for EntryIter<'_> {
 }
 
 impl ExactSizeIterator for EntryIter<'_> {}
+
+defrag_fields!(Stream: 0);
+defrag_fields!(Parts: entries, names, groups, producers);

@@ -10,6 +10,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use crate::data::defrag::defrag_fields;
 use crate::data::tree::Nodes;
 use crate::data::{Garbage, Pool, pool};
 
@@ -203,6 +204,8 @@ fn spans(range: Range<usize>) -> impl Iterator<Item = (usize, Range<usize>)> {
         )
     })
 }
+
+defrag_fields!(Rope: shelves);
 
 #[cfg(test)]
 mod tests {

@@ -18,6 +18,7 @@ use resp::Encoder;
 use super::encoding::{self, StringDecoder};
 use super::rope::{CHUNK_BYTES, Rope};
 use crate::data::cache::prefetch_shared;
+use crate::data::defrag::{Defrag, Mover};
 use crate::data::pool::SHARED_BYTES_MIN;
 use crate::data::values::{Buffer, DataType, Packing, capacity};
 use crate::data::{Garbage, Pool, rolling};
@@ -541,6 +542,17 @@ impl PartialEq for StringValue {
 }
 
 impl Eq for StringValue {}
+
+impl Defrag for StringValue {
+    fn defrag(&mut self, mover: &mut Mover<'_>) {
+        match &mut self.0 {
+            Repr::Shared(bytes) => bytes.defrag(mover),
+            Repr::Growing(bytes) => bytes.defrag(mover),
+            Repr::Rope(rope) => rope.defrag(mover),
+            Repr::Integer(_) | Repr::Inline { .. } => {}
+        }
+    }
+}
 
 #[cfg(test)]
 mod tests {

@@ -9,6 +9,7 @@ use rdb::{Element, Kind, Writer};
 use super::encoding::{self, ZSetDecoder};
 use crate::data::cache::prefetch_shared;
 use crate::data::count::COLLECTION_BYTES;
+use crate::data::defrag::{Defrag, Mover, defrag_fields};
 use crate::data::tree::{
     Builder, MemberScores, OutOfOrder, Scores, Spot, Strip, StripRange, Tree, TreeIter,
 };
@@ -548,3 +549,14 @@ impl DoubleEndedIterator for ZSetIter<'_> {
 }
 
 impl ExactSizeIterator for ZSetIter<'_> {}
+
+impl Defrag for ZSetValue {
+    fn defrag(&mut self, mover: &mut Mover<'_>) {
+        match &mut self.0 {
+            Repr::Small(strip) => strip.defrag(mover),
+            Repr::Large(trees) => trees.defrag(mover),
+        }
+    }
+}
+
+defrag_fields!(Trees: by_score, by_member);

@@ -1,0 +1,78 @@
+//! Finds the blocks that keep a sparse page of mimalloc alive.
+//!
+//! mimalloc answers that only for pages that a thread owns. A thread *abandons* a page when it fills it, and
+//! takes it back only by freeing a block there itself. So all data that was loaded from a snapshot lies in abandoned
+//! pages. For those we read the page's header, which is no public interface. A test checks its layout.
+
+use std::any::Any;
+use std::ffi::c_void;
+use std::ptr;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU16, AtomicUsize};
+
+/// A page is sparse if at most this percentage of its blocks is used.
+const USED_PERCENT_MAX: usize = 90;
+
+/// Lower values of [`Page::owner`] mark an abandoned page.
+const OWNER_MIN: usize = 8;
+
+/// The start of `mi_page_t` in mimalloc 3.3. Other threads may change it, so it gives only a hint.
+#[repr(C)]
+struct Page {
+    owner: AtomicUsize,
+    _free_list: AtomicUsize,
+    used: AtomicU16,
+    capacity: AtomicU16,
+    _rest: [AtomicU16; 2],
+}
+
+unsafe extern "C" {
+    fn _mi_safe_ptr_page(address: *const c_void) -> *const Page;
+    fn mi_unsafe_heap_page_is_under_utilized(
+        heap: *mut c_void,
+        address: *const c_void,
+        percent: usize,
+    ) -> bool;
+}
+
+pub(super) fn is_sparse(part: &dyn Any) -> bool {
+    // An empty part may point anywhere.
+    if size_of_val(part) == 0 {
+        return false;
+    }
+    let address = ptr::from_ref(part).cast();
+    // SAFETY: The result is null for foreign memory. Otherwise the borrow of `part` keeps the page alive.
+    let Some(page) = (unsafe { _mi_safe_ptr_page(address).as_ref() }) else {
+        return false;
+    };
+    if page.owner.load(Relaxed) < OWNER_MIN {
+        let (used, capacity) = (page.used.load(Relaxed), page.capacity.load(Relaxed));
+        return usize::from(used) * 100 <= usize::from(capacity) * USED_PERCENT_MAX;
+    }
+    // SAFETY: The page is alive, and the call only compares fields of its header.
+    // It excludes the page that takes the next block, so moves come to an end.
+    unsafe { mi_unsafe_heap_page_is_under_utilized(ptr::null_mut(), address, USED_PERCENT_MAX) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_sparse;
+
+    #[test]
+    fn moving_sparse_blocks_fills_owned_and_abandoned_pages() {
+        let fill = || vec![vec![1_u8; 900]; 20_000];
+        let sparse_percent = |blocks: &[Vec<u8>]| {
+            blocks.iter().filter(|it| is_sparse(&it[16])).count() * 100 / blocks.len()
+        };
+        for blocks in [fill(), std::thread::spawn(fill).join().unwrap()] {
+            assert!(sparse_percent(&blocks) < 10);
+            let mut blocks = Vec::from_iter(blocks.into_iter().step_by(4));
+            assert!(sparse_percent(&blocks) > 90);
+            for block in blocks.iter_mut().filter(|it| is_sparse(&it[16])) {
+                *block = block.to_vec();
+            }
+            assert!(sparse_percent(&blocks) < 10);
+        }
+        assert!(!is_sparse(&1_u8) && !is_sparse(&()));
+    }
+}

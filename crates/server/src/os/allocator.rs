@@ -1,0 +1,18 @@
+//! The allocator of the process, which only the program knows.
+
+use std::sync::OnceLock;
+
+use replica::{Allocator, Replica};
+
+static ALLOCATOR: OnceLock<&'static dyn Allocator> = OnceLock::new();
+
+/// Names the global allocator. Nodes that start afterwards measure and compact their memory with it.
+pub fn set_allocator(allocator: &'static dyn Allocator) {
+    ALLOCATOR.get_or_init(|| allocator);
+}
+
+pub(crate) fn lend(replica: &mut Replica) {
+    if let Some(allocator) = ALLOCATOR.get() {
+        replica.set_allocator(*allocator);
+    }
+}
