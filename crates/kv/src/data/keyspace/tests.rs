@@ -532,6 +532,21 @@ fn records_that_change_their_size_take_little_more_than_their_bytes() {
 }
 
 #[test]
+fn a_nearly_full_segment_has_no_spare_places() {
+    let mut keyspace = keyspace();
+    for number in 1..SEGMENT_KEYS_MAX {
+        let key = format!("key:{number:011}");
+        set(&mut keyspace, key.as_bytes(), b"12345", 1, None);
+    }
+    let sizes = keyspace.directory.segments().map(Segment::allocated_bytes);
+    // The places take 12 KiB, and the records take eight pages.
+    let page_bytes = 4_096 + size_of::<usize>();
+    assert_eq!(Vec::from_iter(sizes), [12 * 1_024 + 8 * page_bytes]);
+    set(&mut keyspace, b"last", b"12345", 1, None);
+    assert_eq!(keyspace.directory.len(), 2);
+}
+
+#[test]
 fn a_built_keyspace_is_as_one_that_was_filled() {
     for key_count in [0, 1, 767, 768, 769, 5_000] {
         let mut filled = keyspace();
