@@ -34,9 +34,9 @@ const KINDS: [&[&str]; 14] = [
     &["SET @# #"],
     &["SET @~# ~~~~~~~~~~ EX 1000"],
     &["APPEND @ ~~~~"],
-    &["SETRANGE @ #000 x"],
+    &["SETRANGE @ 1#00 x"],
     &["RPUSH @ ~#"],
-    &["SADD @ #000000"],
+    &["SADD @ 1#000000000000"],
     &["SADD @ ~#"],
     &["HSET @ # ~"],
     &["HSETEX @ EX 900# FIELDS 1 ~# v"],
@@ -80,6 +80,7 @@ fn compact(replica: &mut Replica) -> isize {
 
 #[test]
 fn every_block_moves_once_and_the_state_stays() {
+    let mut misses = Vec::new();
     for lines in KINDS {
         for (key_count, count) in [(10, 20), (6, 150), (1, 1_200)] {
             let mut replica = Replica::new();
@@ -101,15 +102,15 @@ fn every_block_moves_once_and_the_state_stays() {
             let (before, meter) = (state(&mut replica), Meter::start());
             let moved = compact(&mut replica);
             let (missed, name) = (blocks - unmoved - moved, lines[0]);
-            assert!(
-                missed.abs() < 5,
-                "{name} x {count}: {missed} beside {moved}"
-            );
+            if missed.abs() >= 5 {
+                misses.push((name, count, missed, moved));
+            }
             assert!(meter.allocation_count() as isize >= moved, "{name}");
             assert_eq!(meter.bytes(), 0, "{name}");
             assert!(state(&mut replica) == before, "{name} x {count}");
         }
     }
+    assert_eq!(misses, []);
 }
 
 #[test]
