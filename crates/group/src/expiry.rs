@@ -16,8 +16,9 @@ const LEVEL: u32 = 7;
 /// millisecond remove none.
 const BATCH_KEYS: usize = 100;
 
-/// The fewest keys that leave a backlog in one round.
-const ROUND_KEYS_MIN: u64 = 500;
+/// The fewest keys that leave a backlog in one round. One batch is enough. Otherwise a busy machine
+/// would get a time entry in every round, because each one delays the batches.
+const ROUND_KEYS_MIN: u64 = BATCH_KEYS as u64;
 
 /// Fewer steps than any write takes to make one key or field that expires.
 const STEPS_PER_KEY: u64 = 16;

@@ -58,7 +58,7 @@ fn a_batch_removes_few_keys_from_level_7_on() {
 #[test]
 fn the_leader_adds_a_time_entry_only_if_batches_remove_too_few_keys() {
     let mut world = with_backlog(7);
-    for (batches, left) in [(5, 2_500), (4, 1_100), (0, 100)] {
+    for (batches, left) in [(5, 2_500), (0, 1_500), (1, 1_400)] {
         for _ in 0..batches {
             assert_eq!(removed_by_set(&mut world, 2), 100);
         }
