@@ -51,12 +51,17 @@ class Trial:
         self.empty_bytes = machine.resident_bytes(self.pid)
         # A smoke test waits less.
         self.time_share = 1 if keys > memory.SMOKE_KEYS else 0.05
+        # A server that has just got its keys is still busy, so the usual latency is that of the empty one, after a warm-up.
+        self.probe(self.time_share)
+        self.usual = self.probe(USUAL_SECONDS * self.time_share)
 
     def delete(self) -> Outcome:
-        self.feed(memory.ROWS["string-128"].pipelines(0, self.keys))
-        usual = self.usual()
-        self.feed(template("DEL", *(memory.KEY[0] % n for n in batch if n % 10 != 9)) for batch in single.batches(0, self.keys))
-        return self.watch_compaction(usual)
+        """Uses values with allocations of their own. Smaller ones are the easier case, because their segments compact them."""
+        count = self.keys // 5
+        self.feed(memory.string("", 1, 900).pipelines(0, count))
+        self.wait_for_snapshot()
+        self.feed(template("DEL", *(memory.KEY[0] % n for n in batch if n % 10 != 9)) for batch in single.batches(0, count))
+        return self.watch_compaction()
 
     def grow(self) -> Outcome:
         """Fills a cache, and then writes larger values. A tenth of the old keys stay in use, so few old pages become free."""
@@ -64,16 +69,15 @@ class Trial:
         self.connection.ask("CONFIG", "SET", "maxmemory", str(limit), "maxmemory-policy", "allkeys-lru")
         old, new = limit // 1000, limit // 2000
         self.feed(memory.string("", 1, 900).pipelines(0, old))
-        usual = self.usual()
         touch = template("TOUCH", *(memory.KEY[0] % n for n in range(0, old, 10)))
         pipelines = memory.string("", 1, 2400).pipelines(old, old + new)
         self.feed(touch * (count % 5 == 0) + pipeline for count, pipeline in enumerate(pipelines))
-        return self.watch_compaction(usual)
+        return self.watch_compaction()
 
     def expire(self) -> Outcome:
-        usual, count = self.usual(), self.keys // 2
+        count = self.keys // 2
         request = template("SET", memory.KEY, ("%b", 128), "PXAT", ("%d", 13))
-        lead_seconds = 0.5 + count / 100_000
+        lead_seconds = 0.5 + count / 60_000
         while True:
             began = time.time()
             due_ms = int((began + lead_seconds) * 1000)
@@ -89,9 +93,9 @@ class Trial:
             if time.monotonic() > began + EXPIRY_SECONDS_MAX:
                 raise Failure(f"{self.connection.label} still has expired keys after {EXPIRY_SECONDS_MAX} s")
             meanwhile += self.probe(LOOK_SECONDS)
-        return self.outcome(time.monotonic() - began, usual, meanwhile)
+        return self.outcome(time.monotonic() - began, meanwhile)
 
-    def watch_compaction(self, usual: list[float]) -> Outcome:
+    def watch_compaction(self) -> Outcome:
         """Keeps only the latencies of the times in which the server compacts or shrinks. Quiet times would dilute them."""
         began = active_at = time.monotonic()
         smallest = machine.resident_bytes(self.pid)
@@ -105,18 +109,13 @@ class Trial:
                 meanwhile += latencies
                 active_at, smallest = time.monotonic(), min(smallest, resident)
             was_running = is_running
-        return self.outcome(active_at - began, usual, meanwhile)
+        return self.outcome(active_at - began, meanwhile)
 
     def feed(self, pipelines: Iterator[bytes]) -> None:
         single.feed([self.connection], pipelines)
 
     def wait_for_snapshot(self) -> None:
         wait_until("a snapshot to end", lambda: not single.is_saving(self.connection))
-
-    def usual(self) -> list[float]:
-        self.wait_for_snapshot()
-        self.probe(memory.REST_SECONDS * self.time_share)
-        return self.probe(USUAL_SECONDS * self.time_share)
 
     def probe(self, seconds: float) -> list[float]:
         """Returns the milliseconds of each SET."""
@@ -129,13 +128,13 @@ class Trial:
             time.sleep(PAUSE_SECONDS)
         return latencies
 
-    def outcome(self, seconds: float, usual: list[float], meanwhile: list[float]) -> Outcome:
+    def outcome(self, seconds: float, meanwhile: list[float]) -> Outcome:
         return Outcome(
             data_bytes=int(self.connection.info("memory")["used_memory"]),
             empty_bytes=self.empty_bytes,
             end_bytes=machine.resident_bytes(self.pid),
             seconds=round(seconds, 2),
-            usual_ms=percentiles(usual),
+            usual_ms=percentiles(self.usual),
             meanwhile_ms=percentiles(meanwhile),
         )
 
@@ -159,15 +158,15 @@ def measure(event: str, systems: Sequence[str], folder: str, keys: int) -> dict[
         say(f"memory: {event}, {system}")
         # A container's /dev/shm may be too small for the smoke test.
         with disks.prepared("tmpfs" if keys > memory.SMOKE_KEYS else "disk", folder) as (own, _), contextlib.ExitStack() as stack:
-            # A Redis whose allocator cannot compact refuses this flag.
-            flags = ["--activedefrag", "yes"] if system == "redis" else []
+            # A Redis whose allocator cannot compact refuses these flags. By default, it would ignore 100 MiB of waste.
+            flags = ["--activedefrag", "yes", "--active-defrag-ignore-bytes", "8mb"] if system == "redis" else []
             outcomes[system] = EVENTS[event](Trial(Server(stack, system, own, flags), keys))
     return outcomes
 
 
 def lines(outcomes: Outcomes, keys: int) -> list[str]:
     titles = {
-        "deleted": f"90 % of {keys:,} keys are deleted",
+        "deleted": f"90 % of {keys // 5:,} values of 900 bytes are deleted",
         "grown": f"values grow from 900 to 2,400 bytes in a cache of {cache_bytes(keys) >> 20} MiB",
         "expiry": f"{keys // 2:,} keys expire at once",
     }
