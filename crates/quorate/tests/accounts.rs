@@ -199,7 +199,7 @@ fn no_session_command_keeps_an_argument_outside_the_accounts() {
     };
     let mut count = 0;
     for spec in rows().filter(|it| matches!(it.handler, Handler::Session)) {
-        for form in forms(&syntax::parse(spec.arguments)) {
+        for form in forms(&syntax::parse(format!("<{}>", spec.arguments).leak())) {
             if !form.iter().any(is_variable) || form.iter().any(is_address) {
                 continue;
             }

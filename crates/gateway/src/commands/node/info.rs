@@ -225,7 +225,7 @@ fn memory(node: &Node, fields: &mut Fields) {
         "used_memory_dataset_perc",
         format_args!("{dataset_percentage:.2}%"),
     );
-    fields.add("mem_not_counted_for_evict", figures.overhead_bytes);
+    fields.add("mem_not_counted_for_evict", 0);
     fields.add_bytes("total_system_memory", host.system_memory_bytes);
     fields.add_bytes("used_memory_lua", figures.allocations.script_bytes);
     let script_count = match &fields.of_cluster {

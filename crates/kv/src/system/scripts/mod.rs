@@ -75,10 +75,10 @@ impl Scripts {
         }
     }
 
-    /// Estimates the engine and its programs, by the size of their sources.
+    /// Estimates the engine and its programs, which take about twice the size of their sources.
     pub(crate) fn bytes(&self) -> usize {
         let engine = self.engine.as_ref();
-        self.compiled_bytes + engine.map_or(0, |it| it.base_bytes() + it.bytes())
+        2 * self.compiled_bytes + engine.map_or(0, |it| it.base_bytes() + it.bytes())
     }
 
     pub(crate) fn engine(&mut self) -> &mut Engine {
