@@ -16,9 +16,12 @@ const LEVEL: u32 = 7;
 /// millisecond remove none.
 const BATCH_KEYS: usize = 100;
 
-/// The fewest keys that leave a backlog in one round. One batch is enough. Otherwise a busy machine
-/// would get a time entry in every round, because each one delays the batches.
+/// The fewest keys that leave a backlog in an average round.
 const ROUND_KEYS_MIN: u64 = BATCH_KEYS as u64;
+
+/// The rounds after the last batch from which each round gets a time entry. One round would not
+/// do: on a busy machine, a time entry itself keeps the batches out of its round.
+const IDLE_ROUNDS: u64 = 4;
 
 /// Fewer steps than any write takes to make one key or field that expires.
 const STEPS_PER_KEY: u64 = 16;
@@ -33,6 +36,9 @@ pub(crate) struct ExpiryPace {
     batch_keys: u64,
     /// The store's steps at the start of the round, plus those that removals have taken since.
     other_steps: u64,
+    /// The keys that earlier rounds have missed. They are too few for a time entry.
+    owed_keys: u64,
+    rounds_since_batch: u64,
 }
 
 impl ExpiryPace {
@@ -50,6 +56,7 @@ impl ExpiryPace {
                 keys = BATCH_KEYS * usize::from(time_ms > store.time_ms());
             }
             self.batch_keys += keys as u64;
+            self.rounds_since_batch = 0;
         }
         let steps = store.applied_steps();
         store.begin_entry_expiring(index, time_ms, keys);
@@ -61,12 +68,18 @@ impl ExpiryPace {
     pub(crate) fn end_round(&mut self, store: &Store, time_ms: u64) -> u64 {
         let steps = store.applied_steps().saturating_sub(self.other_steps);
         let wanted = (steps / STEPS_PER_KEY).max(ROUND_KEYS_MIN);
-        let missing = wanted.saturating_sub(self.batch_keys);
+        let missing = (wanted + self.owed_keys).saturating_sub(self.batch_keys);
+        self.rounds_since_batch += 1;
         self.begin_round(store);
         match store.next_expiry() {
-            Some(at_ms) if at_ms <= store.time_ms() => missing
-                .div_ceil(EXPIRE_PER_ENTRY_MAX as u64)
-                .min(ROUND_ENTRIES_MAX),
+            Some(at_ms) if at_ms <= store.time_ms() => {
+                let is_idle = self.rounds_since_batch >= IDLE_ROUNDS;
+                let count = missing / EXPIRE_PER_ENTRY_MAX as u64;
+                if !is_idle {
+                    self.owed_keys = missing % EXPIRE_PER_ENTRY_MAX as u64;
+                }
+                count.clamp(is_idle.into(), ROUND_ENTRIES_MAX)
+            }
             Some(at_ms) => u64::from(at_ms <= time_ms),
             None => 0,
         }
@@ -74,6 +87,7 @@ impl ExpiryPace {
 
     /// Forgets the work so far.
     pub(crate) fn begin_round(&mut self, store: &Store) {
-        (self.batch_keys, self.other_steps) = (0, store.applied_steps());
+        (self.batch_keys, self.owed_keys) = (0, 0);
+        self.other_steps = store.applied_steps();
     }
 }

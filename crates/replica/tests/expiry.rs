@@ -56,9 +56,11 @@ fn a_batch_removes_few_keys_from_level_7_on() {
 }
 
 #[test]
-fn the_leader_adds_a_time_entry_only_if_batches_remove_too_few_keys() {
+fn the_leader_adds_no_time_entry_between_small_batches() {
     let mut world = with_backlog(7);
-    for (batches, left) in [(5, 2_500), (0, 1_500), (1, 1_400)] {
+    // This batch has the time of the last time entry, as it often has on a busy machine.
+    assert_eq!(removed_by_set(&mut world, 0), 0);
+    for (batches, left) in [(0, 3_000), (1, 2_900), (0, 2_900), (0, 2_900), (0, 1_900)] {
         for _ in 0..batches {
             assert_eq!(removed_by_set(&mut world, 2), 100);
         }
