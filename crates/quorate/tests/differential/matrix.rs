@@ -12,6 +12,7 @@ mod fixture;
 mod plan;
 #[path = "../../../kv/tests/budget/requests.rs"]
 mod requests;
+mod small_node;
 #[path = "../../../kv/tests/matrix/values.rs"]
 mod values;
 #[path = "../../../kv/tests/budget/world.rs"]
