@@ -20,6 +20,9 @@ use crate::support::commands_in;
 
 const MEMORY_BYTES: u64 = 192 << 20;
 
+/// The requests of each client in the first wave at a Bloom filter, where each item touches several pages.
+const BURST_REPEATS: usize = 128;
+
 /// The reply that ends a client's part of a wave. Some rows have no reply, or several.
 const END: &str = "the end of the wave";
 
@@ -112,9 +115,19 @@ impl Trial<'_> {
 
     /// Sends growing waves. All clients stay until the end, with whatever they hold.
     fn repeat(&mut self, load: &Load) -> Result<(), String> {
-        let (mut repeats, repeats_max) = self.form.repeats;
+        let (mut repeats, mut repeats_max) = self.form.repeats;
         let (mut clients, mut replies) = (Vec::new(), Replies::default());
         self.exchange(&load.preparation(self.form.steps_max))?;
+        if load.variants == [Variant::OnPromise] && load.spec.is_write() {
+            // A promise can use up the room until its renewal.
+            wait_until("the node takes writes beside its promise", || {
+                self.run(&encode(&["SET", "other", "1"])).is_ok()
+            });
+            // One burst must be able to fill it, before the node measures again.
+            if load.spec.group == Group::Bloom {
+                (repeats, repeats_max) = (BURST_REPEATS, repeats_max.max(8 * BURST_REPEATS));
+            }
+        }
         let mut before = self.held_bytes()?;
         while repeats <= repeats_max {
             let count = self.form.client_count * repeats;

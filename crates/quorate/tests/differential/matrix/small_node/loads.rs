@@ -15,6 +15,8 @@ type Words = Vec<Vec<u8>>;
 /// The length of a name that a session or a definition keeps.
 const NAME_BYTES: usize = 60_000;
 
+const STEPS_DEFAULT: &str = "300000000";
+
 const LEFT_OUT: [&str; 3] = [
     // These stop the node, or lock the other clients out.
     "shutdown client|pause debug|sleep quorate|drain",
@@ -232,7 +234,7 @@ impl Variant {
 /// Returns a small request that creates the key `vast`, with about this many bytes.
 fn promise(group: Group, bytes: u64) -> Option<String> {
     match group {
-        Group::Bloom => Some(format!("BF.RESERVE vast 0.02 {bytes}")),
+        Group::Bloom => Some(format!("BF.RESERVE vast 0.000001 {}", bytes / 4)),
         Group::String | Group::Bitmap | Group::Generic => Some(format!("SETRANGE vast {bytes} x")),
         _ => None,
     }
@@ -256,15 +258,17 @@ impl Load {
     /// Returns the requests that precede the load. They leave the largest promise that the node gives.
     pub(super) fn preparation(&self, steps_max: &str) -> Vec<u8> {
         let has_counts = matches!(self.source, Source::Generated(_)) && self.spec.arity != 1;
-        let steps_max = if has_counts { steps_max } else { "300000000" };
-        let mut requests = encode(&["CONFIG", "SET", "command-steps-max", steps_max]);
+        let steps_max = if has_counts { steps_max } else { STEPS_DEFAULT };
+        let limit = |steps| encode(&["CONFIG", "SET", "command-steps-max", steps]);
+        let mut requests = Vec::new();
         if self.variants == [Variant::OnPromise] {
+            requests = limit(STEPS_DEFAULT);
             for bytes in [2 * MEMORY_BYTES, MEMORY_BYTES / 64] {
                 let text = promise(self.spec.group, bytes).expect("the group has one");
                 requests.extend(requests_in(&text, 0));
             }
         }
-        requests
+        [requests, limit(steps_max)].concat()
     }
 
     /// Returns the deletions for the requests below a number, if they have created something other than keys.
