@@ -10,6 +10,10 @@ use super::context::Effects;
 use crate::data::{Database, Entry, EntryRef, Key, KeyEvent};
 use crate::system::SYSTEM_DATABASE;
 
+/// The nodes of old values that one step of a commit frees at once: about a millisecond of work. A write copies the
+/// nodes that it changes. If it adds no data, nothing else would free the old ones before the next tick.
+const FREED_NODES_MAX: usize = 10_000;
+
 const DATABASES: usize = SYSTEM_DATABASE as usize + 1;
 
 /// The bytes counted for a key's old entry, apart from its name.
@@ -120,6 +124,7 @@ impl Journal {
         effects: &mut dyn Effects,
         count: usize,
     ) -> bool {
+        let mut nodes_left = FREED_NODES_MAX;
         for _ in 0..count {
             match self.held.pop_front() {
                 Some(Held::Event(event, database, key)) => effects.key_event(event, database, &key),
@@ -135,7 +140,11 @@ impl Journal {
                         databases[0].discard_database(*flushed);
                     }
                     match old.keys.pop_first() {
-                        Some((_, Some(entry))) => databases[0].discard_value(entry.value),
+                        Some((_, Some(entry))) => {
+                            let mut garbage = entry.value.into_garbage();
+                            garbage.free(&mut nodes_left);
+                            databases[0].discard(garbage);
+                        }
                         Some((_, None)) => {}
                         None => drop(self.old.pop()),
                     }
