@@ -240,6 +240,23 @@ fn producers_wait_while_a_member_frees_memory_and_deletions_do_not() {
 }
 
 #[test]
+fn the_writes_of_a_cache_without_room_wait_for_eviction() {
+    let (mut machines, small) = full_cache();
+    machines.total_bytes[small as usize - 1] -= 800 << 10;
+    let is_full = (0..200).any(|_| {
+        machines.run_ms(TICK_MS);
+        machines.room() == Some(0)
+    });
+    assert!(is_full);
+    machines.run_ms(TICK_MS);
+    let client = machines.world.client(small);
+    machines.world.send(client, &[&["SET", "k", "v"]]);
+    machines.run_ms(3_000);
+    let reply = machines.world.reply(client).expect("a reply");
+    assert_eq!(crate::common::show(&reply), "OK");
+}
+
+#[test]
 fn a_full_member_that_dies_does_not_lock_the_cluster() {
     for is_reachable in [true, false] {
         let mut machines = Machines::new(World::ready(3));

@@ -26,8 +26,11 @@ impl Node<'_> {
         args: &[&[u8]],
     ) -> ControlFlow<Taken, Option<String>> {
         self.route(client, run, spec, args)?;
-        let lacks_memory =
-            || spec.flags.contains(CommandFlags::DENYOOM) && self.group.store().stays_full();
+        let lacks_memory = || {
+            spec.flags.contains(CommandFlags::DENYOOM)
+                && self.group.store().stays_full()
+                && !self.group.holds_producers()
+        };
         match self.lacks_level(spec, args) || lacks_memory() {
             false => ControlFlow::Continue(None),
             true => self

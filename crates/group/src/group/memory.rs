@@ -43,6 +43,9 @@ const WINDOW_BYTES_MIN: u64 = 1 << 20;
 /// Producers that are held back may write during one tick in this time.
 const HOLD_US: u64 = 100_000;
 
+/// In a full cache, producers wait this long for eviction, or half of `request-timeout`. Then they are refused.
+const FULL_HOLD_US_MAX: u64 = 2_500_000;
+
 /// This node's knowledge of the members' memory.
 #[derive(Debug, Default)]
 pub(crate) struct Memories {
@@ -58,6 +61,8 @@ pub(crate) struct Memories {
     holds_producers: bool,
     /// The last tick in which producers could write.
     admitted_us: u64,
+    /// The last tick in which the log had room.
+    had_room_us: u64,
 }
 
 /// The circumstances of this node's last sample.
@@ -98,9 +103,15 @@ impl Group {
     }
 
     pub(super) fn tick_producers(&mut self) {
-        let memories = &mut self.memories;
-        memories.holds_producers = self.machine.store.relief().holds_producers
-            && self.now.since_us(memories.admitted_us) < HOLD_US;
+        let (memories, store) = (&mut self.memories, &self.machine.store);
+        let is_closed = if store.measured_room().is_some_and(|room| room.bytes == 0) {
+            let patience_us = FULL_HOLD_US_MAX.min(self.config.request_timeout_ms * 500);
+            self.now.since_us(memories.had_room_us) < patience_us
+        } else {
+            memories.had_room_us = self.now.mono_us;
+            self.now.since_us(memories.admitted_us) < HOLD_US
+        };
+        memories.holds_producers = is_closed && store.relief().holds_producers;
         if !memories.holds_producers {
             memories.admitted_us = self.now.mono_us;
         }
@@ -129,6 +140,7 @@ impl Group {
         let has_worked =
             || last.applied != self.consensus.applied || self.machine.store.have_indexes_worked();
         elapsed_us >= SAMPLE_INTERVAL_US
+            || (elapsed_us >= HOLD_US && self.machine.store.relief().holds_producers)
             || last.leader != (self.consensus.term, self.consensus.leader)
             || (has_worked() && may_have_filled())
     }
@@ -150,11 +162,13 @@ impl Group {
         let data_bytes = store.data_bytes();
         let resident_bytes = Some(sample.resident_bytes).filter(|bytes| *bytes > 0);
         let held_bytes = held_bytes.or(resident_bytes).unwrap_or(u64::MAX);
+        let indexes = store.index_totals();
         let holdings = Holdings {
             data_bytes,
             evictable_bytes: store.evictable_bytes().unwrap_or(0),
             promised_bytes: store.filled_bytes_min().saturating_sub(held_bytes),
-            wanted_bytes: store.index_totals().wanted_bytes,
+            wanted_bytes: indexes.wanted_bytes,
+            queued_bytes: indexes.queued_bytes,
             is_compacting,
             writes_snapshot: self.compaction().is_running(),
         };

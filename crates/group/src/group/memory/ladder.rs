@@ -52,6 +52,8 @@ pub(super) struct Holdings {
     pub(super) promised_bytes: u64,
     /// The memory that unloaded indexes wait for.
     pub(super) wanted_bytes: u64,
+    /// The changes that wait for indexes. They keep evicted documents alive.
+    pub(super) queued_bytes: u64,
     pub(super) is_compacting: bool,
     pub(super) writes_snapshot: bool,
 }
@@ -69,6 +71,8 @@ pub(super) struct Rung {
 pub(super) struct Ladder {
     gauge: Gauge,
     pressure: Pressure,
+    /// The size of the data when evictions last freed their memory at once.
+    settled_bytes: u64,
 }
 
 impl Ladder {
@@ -110,20 +114,32 @@ impl Ladder {
         }
         // Other processes may have taken more than all evictions could give back.
         let can_evict = holdings.evictable_bytes > full_at.saturating_sub(usable);
-        // A snapshot keeps evicted keys alive, and compaction may make their eviction needless.
-        let waits =
-            holdings.writes_snapshot || (holdings.is_compacting && pressure < Pressure::Hold);
+        // A snapshot or a lagging index keeps evicted keys alive, so their effect shows only later.
+        let has_backlog = holdings.queued_bytes > margin / 4;
+        let is_deferred = holdings.writes_snapshot || has_backlog;
+        self.settled_bytes = match is_deferred {
+            true => self.settled_bytes.max(holdings.data_bytes),
+            false => holdings.data_bytes,
+        };
+        let frees_soon = is_deferred || holdings.is_compacting;
+        let waits = (frees_soon && pressure < Pressure::Hold)
+            || holdings.data_bytes < self.settled_bytes / 4 * 3;
         let growth_bytes = match usable.checked_sub(goal) {
             Some(bytes) => i128::from(bytes / 2),
             None if can_evict && !waits => -i128::from(goal - usable),
             None => 0,
         };
-        let is_freeing =
-            can_evict || (!is_full && (holdings.is_compacting || holdings.writes_snapshot));
+        // A backlog turns into more of its index, so it must not grow until the last moment.
+        let held_from = if has_backlog {
+            Pressure::Evict
+        } else {
+            Pressure::Hold
+        };
+        let is_freeing = can_evict || (frees_soon && !is_full);
         Rung {
             pressure,
             room_bytes: if is_full { 0 } else { (usable - reserve) / 2 },
-            demand: Demand::new(growth_bytes, pressure >= Pressure::Hold && is_freeing),
+            demand: Demand::new(growth_bytes, pressure >= held_from && is_freeing),
         }
     }
 }
@@ -197,7 +213,8 @@ mod tests {
             (600, cache(4), 0, false),
             (538, changed(|it| it.is_compacting = true), 0, false),
             (558, changed(|it| it.is_compacting = true), -30, true),
-            (558, changed(|it| it.writes_snapshot = true), 0, true),
+            (538, changed(|it| it.writes_snapshot = true), 0, false),
+            (538, changed(|it| it.queued_bytes = 20 << 20), 0, true),
             (558, changed(|it| it.evictable_bytes = 0), 0, false),
             (508, changed(|it| it.wanted_bytes = 90 << 20), -70, false),
             (238, changed(|it| it.promised_bytes = 300 << 20), -10, false),
@@ -209,6 +226,20 @@ mod tests {
                 "{resident_mib} {holdings:?}"
             );
         }
+    }
+
+    #[test]
+    fn one_snapshot_costs_a_cache_at_most_a_quarter() {
+        let mut ladder = Ladder::default();
+        let evicts =
+            [(400, true), (310, true), (290, true), (290, false)].map(|(mib, writes_snapshot)| {
+                let holdings = Holdings {
+                    writes_snapshot,
+                    ..cache(mib)
+                };
+                ladder.climb(sample(590), holdings).demand != Demand::new(0, true)
+            });
+        assert_eq!(evicts, [true, true, false, true]);
     }
 
     #[test]

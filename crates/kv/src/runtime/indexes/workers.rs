@@ -47,6 +47,8 @@ pub struct IndexTotals {
     pub count: u64,
     /// Their memory, with an estimate for the changes in their queues.
     pub bytes: u64,
+    /// That estimate. It is too high for new documents.
+    pub queued_bytes: u64,
     pub building_count: u64,
     /// The mean progress of those builds.
     pub built_percent: u64,
@@ -428,6 +430,7 @@ impl Workers {
         IndexTotals {
             count: state.indexes.catalogue.definitions().len() as u64,
             bytes: self.changed.bytes() + self.all.values().map(|it| it.figures.bytes).sum::<u64>(),
+            queued_bytes: self.changed.bytes(),
             building_count,
             built_percent: (100.0 * builds().sum::<f64>()) as u64 / building_count.max(1),
             unloaded_count: self.room.unloaded_count() as u64,
