@@ -207,6 +207,23 @@ fn an_entry_evicts_a_bounded_number_of_keys_and_writes_are_refused_meanwhile() {
 }
 
 #[test]
+fn a_write_that_displaces_thousands_of_keys_refuses_no_later_one_from_level_7() {
+    for (level, reply) in [(6, OOM), (7, "+OK|")] {
+        let mut replica = Replica::new();
+        replica.store.set_feature_level(level);
+        replica.run_args(&[
+            b"EVAL",
+            b"for n = 1, 5000 do redis.call('setex', n, 999, 'v') end",
+            b"0",
+        ]);
+        let bytes = replica.store.data_bytes();
+        limit(&mut replica, bytes, "volatile-ttl");
+        replica.run(&format!("SETRANGE large {} x", bytes / 10 * 9));
+        replica.expect(&[("SET k v", reply)]);
+    }
+}
+
+#[test]
 fn growth_uses_up_the_room_and_deletions_do_not_enlarge_it() {
     let mut replica = Replica::new();
     replica.run("SETRANGE old 4999 x");

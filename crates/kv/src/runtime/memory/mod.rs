@@ -46,7 +46,7 @@ use super::state::State;
 use crate::data::{Database, EntryRef, Key, KeyEvent, Keyspace, Position, Random, key_bytes_min};
 use crate::system::{
     DATABASE_COUNT, HEAT_LEVEL, MAXMEMORY, MAXMEMORY_POLICY, MEMORY_ROOM_LEVEL, MemoryRoom, Order,
-    Policy, Relief, System, tables,
+    Policy, RELIEF_LEVEL, Relief, System, tables,
 };
 
 pub use self::chooser::VictimChooser;
@@ -63,6 +63,9 @@ const SET: CommandId = CommandId(101);
 
 /// Keys that an entry may evict, beyond those that make room for its own arguments.
 pub const EVICT_PER_ENTRY_MAX: usize = 1_000;
+
+/// Further keys that an entry may evict for the data that its own writes have added.
+const EVICT_FOR_GROWTH_MAX: usize = 32_768;
 
 /// Random keys that `volatile-random` tries before it uses the index of expiries.
 const SAMPLES_MAX: usize = 4;
@@ -96,6 +99,10 @@ pub(crate) struct MemoryLimit {
     script_allows_oom: Cell<bool>,
     /// Keys that the current entry may still evict.
     evictions_left: usize,
+    /// The part of [`EVICT_FOR_GROWTH_MAX`] that the current entry has used.
+    growth_evictions: usize,
+    /// `maxmemory` at the start of that entry.
+    entry_maxmemory: u64,
     /// Keys evicted by this process. Only a statistic.
     evicted_count: Cell<u64>,
 }
@@ -258,13 +265,32 @@ impl State {
     pub(crate) fn evict_after_unit(&mut self, effects: &mut dyn Effects) {
         if std::mem::take(&mut self.memory.is_in_unit) && self.exceeds_eviction_limit() {
             while self.evict_one(effects).is_some() {}
+            if self.memory.evictions_left == 0 {
+                self.evict_for_growth(effects);
+            }
         }
+    }
+
+    /// Goes on evicting if the unit's own data has passed `maxmemory`. A script or a large value can displace
+    /// thousands of small keys, and the next write would be refused.
+    #[cold]
+    fn evict_for_growth(&mut self, effects: &mut dyn Effects) {
+        let has_grown =
+            !self.memory.was_full && self.memory.entry_maxmemory == self.setting(&MAXMEMORY);
+        if !has_grown || self.feature_level() < RELIEF_LEVEL {
+            return;
+        }
+        self.memory.evictions_left = EVICT_FOR_GROWTH_MAX - self.memory.growth_evictions;
+        self.memory.growth_evictions = EVICT_FOR_GROWTH_MAX;
+        while self.exceeds_maxmemory() && self.evict_one(effects).is_some() {}
+        self.memory.growth_evictions -= std::mem::take(&mut self.memory.evictions_left);
     }
 
     /// Begins an entry by evicting keys that earlier entries had to leave. Returns their events.
     pub(crate) fn evict_before_entry(&mut self) -> Vec<(KeyEvent, u8, Key)> {
         (self.memory.is_in_unit, self.memory.has_room) = (false, false);
         self.memory.evictions_left = EVICT_PER_ENTRY_MAX;
+        (self.memory.growth_evictions, self.memory.entry_maxmemory) = (0, self.setting(&MAXMEMORY));
         let (index, time_ms) = (self.applied(), self.time_ms());
         if let Some(times) = &mut self.memory.write_times {
             times.begin_entry(index, time_ms);
@@ -276,7 +302,7 @@ impl State {
 
     /// Returns true if this entry has used up half of its evictions. The others must free memory.
     pub(super) fn is_short_of_evictions(&self) -> bool {
-        self.memory.evictions_left <= EVICT_PER_ENTRY_MAX / 2
+        self.memory.evictions_left <= EVICT_PER_ENTRY_MAX / 2 || self.memory.growth_evictions > 0
     }
 
     /// Returns `None` if no key was evicted.
