@@ -82,6 +82,18 @@ impl Node<'_> {
         self.memory_report_with(self.group.store().allocations())
     }
 
+    /// Returns the most memory that the data can be holding, if the allocator counts. This samples no keys.
+    pub fn data_bytes_max(&self) -> Option<u64> {
+        let (live_bytes, indexes) = (
+            self.gateway.live_bytes()?,
+            self.group.store().index_totals(),
+        );
+        // The data may share all that waits for an index, and the queues to peers share the log's entries.
+        let others =
+            indexes.bytes - indexes.queued_bytes + self.entry_bytes() + self.client_bytes();
+        Some(live_bytes.saturating_sub(others))
+    }
+
     pub(crate) fn memory_report_with(&self, allocations: kv::Allocations) -> MemoryReport {
         let (live_bytes, host) = (self.gateway.live_bytes(), self.gateway.host());
         MemoryReport::of(self, allocations).balance(live_bytes, host.rss_bytes)

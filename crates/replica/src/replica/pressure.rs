@@ -13,13 +13,7 @@ impl Replica {
             return;
         }
         let sample = measure();
-        let held_bytes = self.gateway.live_bytes().map(|live_bytes| {
-            let it = self.node().memory_report();
-            // The data may share all that waits for an index.
-            let index_bytes = it.index_bytes - self.group.store().index_totals().queued_bytes;
-            live_bytes
-                .saturating_sub(index_bytes + it.log_bytes + it.client_bytes + it.script_bytes)
-        });
+        let held_bytes = self.node().data_bytes_max();
         (self.group).climb_ladder(sample, held_bytes, self.gateway.is_defragging());
         self.node().set_memory_sample(sample);
         if self.group.pressure() >= Pressure::Compact {
