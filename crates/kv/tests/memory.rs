@@ -326,6 +326,32 @@ fn the_writes_of_one_entry_stop_when_they_have_used_up_the_room() {
     assert_eq!(accepted, 6);
 }
 
+#[test]
+fn times_to_live_and_names_stop_growing_far_beyond_the_room() {
+    let no_room = &format!("-{}|", kv::OUT_OF_ROOM);
+    let mut replica = Replica::new();
+    for line in ["MSET a 1 b 2 c 3", "HSET h f v", "SADD s m"] {
+        replica.run(line);
+    }
+    report_room(&mut replica, 0);
+    replica.expect(&[("EXPIRE a 999", ":1|")]);
+    let name = vec![b'n'; 9 << 20];
+    assert_eq!(replica.run_args(&[b"RENAME", b"c", &name]), "+OK|");
+    replica.expect(&[
+        ("EXPIRE b 999", no_room),
+        ("GETEX b EX 999", no_room),
+        ("HEXPIRE h 999 FIELDS 1 f", no_room),
+        ("HGETEX h EX 999 FIELDS 1 f", no_room),
+        ("RENAME b longer", no_room),
+        ("SMOVE s new m", no_room),
+        ("EXPIRE a 9999", ":1|"),
+        ("RENAME b d", "+OK|"),
+        ("EXPIRE d 0", ":1|"),
+    ]);
+    assert_eq!(replica.run_args(&[b"DEL", &name]), ":1|");
+    replica.expect(&[("EXPIRE h 999", ":1|")]);
+}
+
 /// Returns a store that is full for either reason, with a stream of 5,000 entries and its group.
 fn full_stores() -> [Replica; 2] {
     [true, false].map(|has_maxmemory| {

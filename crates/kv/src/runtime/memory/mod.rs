@@ -23,6 +23,7 @@ mod chooser;
 mod fallback;
 mod groups;
 mod heat;
+mod keys;
 mod queue;
 mod relief;
 mod reserve;
@@ -199,7 +200,7 @@ impl State {
             }
         }
         // A paused command was checked when it began.
-        if self.is_rationed() && !self.is_paused() && self.refuses_consumer(spec, number, args) {
+        if self.is_rationed() && !self.is_paused() && self.exceeds_ration(spec, number, args) {
             return false;
         }
         self.memory.is_in_unit = true;
@@ -245,8 +246,7 @@ impl State {
         self.memory.was_full
             && !self.memory.script_allows_oom.get()
             && !self.has_changes()
-            && (spec.needs_memory(self.feature_level())
-                || self.refuses_consumer(spec, number, args))
+            && (spec.needs_memory(self.feature_level()) || self.exceeds_ration(spec, number, args))
     }
 
     /// Ends a write. The write pays for the evictions that its arguments can cause, so that a large

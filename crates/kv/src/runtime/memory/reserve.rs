@@ -5,13 +5,17 @@
 //! store became full. An acknowledgement gives its bytes back.
 
 use super::groups::enlarges_group;
+use super::keys::enlarges_key;
 use crate::runtime::{CommandSpec, State};
-use crate::system::tables;
+use crate::system::{RELIEF_LEVEL, tables};
 
 const RESERVE_LEVEL: u32 = 5;
 
 /// Room for about 25,000 pending entries.
 const RESERVE_BYTES: u64 = 1 << 20;
+
+/// The bytes by which times to live and longer names may exceed the room: enough for about 100,000 keys.
+const OVERDRAFT_BYTES_MAX: u64 = 8 << 20;
 
 /// The most entries of one stream that one XREADGROUP makes pending in a full store.
 const DELIVERIES_MAX: usize = 1_000;
@@ -46,9 +50,22 @@ impl State {
         (self.is_rationed() && !fits).then(|| self.memory_error())
     }
 
-    /// Returns true if the reserve is used up, and the command would add consumers or pending entries.
-    pub(super) fn refuses_consumer(&self, spec: &CommandSpec, number: u8, args: &[&[u8]]) -> bool {
-        enlarges_group(spec, args, self.database(number), self.time_ms()) && self.exceeds_reserve(0)
+    /// Returns true if a command without the flag `denyoom` would add more than a full store allows.
+    pub(super) fn exceeds_ration(&self, spec: &CommandSpec, number: u8, args: &[&[u8]]) -> bool {
+        let database = self.database(number);
+        (enlarges_group(spec, args, database, self.time_ms()) && self.exceeds_reserve(0))
+            || (self.is_overdrawn() && enlarges_key(spec, args, database))
+    }
+
+    /// Returns true if the data has grown far beyond the room. `maxmemory` alone never refuses a time to live.
+    fn is_overdrawn(&self) -> bool {
+        let room = self
+            .measured_room()
+            .filter(|_| self.feature_level() >= RELIEF_LEVEL);
+        room.is_some_and(|it| {
+            self.data_bytes().saturating_sub(it.data_bytes)
+                > it.bytes.saturating_add(OVERDRAFT_BYTES_MAX)
+        })
     }
 
     /// Sets the ceiling when the store has become full, and removes it when that is over.
