@@ -484,6 +484,12 @@ impl Node<'_> {
         self.group.holds_producers() && command.is_none_or(can_grow)
     }
 
+    /// Returns true if holding a write back any longer could make it time out.
+    fn has_waited_long(&mut self, client: ClientId) -> bool {
+        let since_us = self.session(client).input.waiting_since_us;
+        since_us.is_some_and(|it| self.gateway.now.since_us(it) >= self.gateway.timeout_us() / 2)
+    }
+
     /// Returns true if a request other than a write may join the run.
     fn may_join(&mut self, client: ClientId, run: &Run) -> bool {
         run.target != Target::Undecided || !self.session(client).has_run_in_flight()
@@ -560,7 +566,8 @@ impl Node<'_> {
         }
         let now_us = self.gateway.now.mono_us;
         let timeout_us = self.gateway.timeout_us();
-        if self.lacks_room_for(bytes) || self.holds_back(command) {
+        if self.lacks_room_for(bytes) || (self.holds_back(command) && !self.has_waited_long(client))
+        {
             return Some(self.wait_for_room(client, run));
         }
         let gathered = self.gateway.outbox.gathering().bytes();

@@ -447,9 +447,14 @@ impl Sessions {
         self.stalled.insert(client);
     }
 
-    /// Lets dispatch try the stalled requests again.
+    /// Lets dispatch try the stalled requests again. The write that has waited longest for room comes first.
     pub(crate) fn wake_stalled(&mut self) {
-        for client in std::mem::take(&mut self.stalled) {
+        if self.stalled.is_empty() {
+            return;
+        }
+        let mut clients = Vec::from_iter(std::mem::take(&mut self.stalled));
+        clients.sort_by_key(|client| self.find(*client).and_then(|it| it.input.waiting_since_us));
+        for client in clients {
             self.wake(client);
         }
     }
