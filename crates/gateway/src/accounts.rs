@@ -102,7 +102,11 @@ impl Node<'_> {
     /// Counts the next sessions, and keeps their holdings within the limit. Call it at each tick.
     pub(crate) fn tick_accounts(&mut self) {
         let gateway = &mut *self.gateway;
-        let bytes_max = (gateway.sessions.account).limit_holdings(gateway.config.entry_bytes_max);
+        let maxmemory = self.group.store().setting(&kv::MAXMEMORY);
+        let spare_bytes = (gateway.settings.account_limit.bytes(maxmemory))
+            .unwrap_or(gateway.output_room.holding_bytes_max());
+        let bytes_max =
+            (gateway.sessions.account).limit_holdings(gateway.config.entry_bytes_max, spare_bytes);
         gateway.watchers.tracking.bytes_max = Some(bytes_max);
         gateway.sessions.audit_next();
         if gateway.stats.startup_bytes.is_none() {

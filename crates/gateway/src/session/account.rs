@@ -71,13 +71,14 @@ impl Account {
         self.own_bytes = self.own_bytes - old_bytes + new_bytes;
     }
 
-    /// Sets and returns the limit of the holdings. The largest transaction and one more request always fit.
-    pub(crate) fn limit_holdings(&mut self, entry_bytes_max: usize) -> usize {
-        self.holding_bytes_max = self
+    /// Sets the limit of the holdings, and returns it without `spare_bytes`. The largest transaction and one more request always fit.
+    pub(crate) fn limit_holdings(&mut self, entry_bytes_max: usize, spare_bytes: usize) -> usize {
+        let bytes = self
             .bytes_max
             .max(entry_bytes_max.saturating_mul(2))
             .max(HOLDING_BYTES_MIN);
-        self.holding_bytes_max
+        self.holding_bytes_max = bytes.max(spare_bytes);
+        bytes
     }
 
     /// Returns all memory of the sessions, charged or not.

@@ -62,6 +62,11 @@ impl OutputRoom {
         (self.bytes() / 8 * 3).max(ACCOUNT_BYTES_MIN) as usize
     }
 
+    /// Returns the limit of the clients' holdings without `maxmemory-clients`. They have lowered this room already.
+    pub(crate) fn holding_bytes_max(self) -> usize {
+        (self.bytes() / 4 * 3) as usize
+    }
+
     fn bytes(self) -> u64 {
         let known = self.by_host.into_iter().chain(self.by_sample);
         known.min().unwrap_or(u64::MAX)
