@@ -157,6 +157,11 @@ impl Raft {
         self.log.shrink_cache(replicated);
     }
 
+    /// Frees the cached entries that only a slow follower needs. It then gets them from the disk.
+    pub fn release_cache(&mut self) {
+        self.log.shrink_cache(self.log.last().index);
+    }
+
     /// Takes the next committed entries to apply, or requests them from disk.
     pub(crate) fn take_apply(&mut self) -> Vec<Entry> {
         if !self.read_back.to_apply.is_empty() {

@@ -150,7 +150,7 @@ impl Group {
         self.climb_ladder(sample, None, false);
     }
 
-    /// Takes a sample, and the steps that it calls for from [`Pressure::Evict`] on. `held_bytes` is the most
+    /// Takes a sample, and the steps that it calls for from [`Pressure::Drop`] on. `held_bytes` is the most
     /// memory that the data can be holding now.
     pub fn climb_ladder(
         &mut self,
@@ -173,6 +173,10 @@ impl Group {
             writes_snapshot: self.compaction().is_running(),
         };
         let rung = self.memories.ladder.climb(sample, holdings);
+        if rung.pressure >= Pressure::Drop {
+            store.drop_disposable(self.due_ms());
+            self.raft.release_cache();
+        }
         let bytes = rung.room_bytes;
         store.fit_indexes(match rung.pressure {
             Pressure::Unload => 0,

@@ -19,8 +19,5 @@ impl Replica {
         if self.group.pressure() >= Pressure::Compact {
             self.gateway.hurry_defrag();
         }
-        if self.group.pressure() >= Pressure::Drop {
-            self.group.store().drop_disposable(self.group.due_ms());
-        }
     }
 }
