@@ -128,7 +128,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: The memory of node {{ $labels.node }} of {{ $labels.cluster }} is nearly full, so new data is refused.
-          first_command: quorate cli --bigkeys
+          first_command: quorate largest
 
       # A cache that evicts stays near maxmemory by design.
       - alert: QuorateMemoryHigh
@@ -141,7 +141,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The memory of node {{ $labels.node }} of {{ $labels.cluster }} is nearly used up.
-          first_command: quorate cli --bigkeys
+          first_command: quorate largest
 
       - alert: QuorateCertificateExpires
         expr: |

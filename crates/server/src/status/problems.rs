@@ -256,7 +256,7 @@ fn full_memory(node: &NodeInfo) -> Option<Problem> {
         Severity::Alarm.problem(
             format!("the memory of node {} is nearly full, so the cluster refuses new data", node.id),
             "Delete keys, or give the node more memory. Writes resume by themselves. To find large keys",
-            "quorate cli --bigkeys",
+            "quorate largest",
         )
     })
 }

@@ -78,8 +78,8 @@ fn findings(report: &MemoryReport, maxmemory: u64) -> Vec<String> {
     let (mut lines, limit) = (Vec::new(), human_bytes(report.limit_bytes));
     if report.pressure_step > 0 {
         lines.push(format!(
-            "Little of this node's memory ({limit}) is free, so it has reached the step \"{}\". Give it \
-             more memory, or keep less.",
+            "Little of this node's memory ({limit}) is free, so it has reached the step \"{}\". That is \
+             usual for a full cache. Otherwise give it more memory, or keep less.",
             report.pressure
         ));
     }
