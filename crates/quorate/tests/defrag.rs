@@ -3,6 +3,7 @@
 use std::fs;
 
 use harness::{Cluster, Node, Plan, poll, text};
+use resp::Value;
 
 /// Writes a thousand keys of 4 kB. Their values differ, so a snapshot does not share them.
 const FILL: &str = "for n = ARGV[1], ARGV[1] + 999 do redis.call('set', n, n .. ARGV[2]) end";
@@ -80,4 +81,26 @@ fn memory_purge_compacts_without_activedefrag() {
     assert_shrinks(node, || {
         assert_eq!(text(&node.ask(&["MEMORY", "PURGE"])), "OK")
     });
+}
+
+#[test]
+fn documents_move_although_their_index_shares_them() {
+    let cluster = Cluster::start(&Plan::of(1));
+    let node = cluster.node(cluster.leader());
+    node.ask(&["FT.CREATE", "i", "SCHEMA", "n", "NUMERIC"]);
+    let fill = FILL.replace("'set', n,", "'hset', n, 'n', n, 'body',");
+    let assert_count = |count: usize| {
+        let reply = node.ask(&["FT.SEARCH", "i", "@n:[0 inf]", "LIMIT", "0", "0"]);
+        assert_eq!(reply, Value::Array(vec![Value::Integer(count as i64)]));
+    };
+    for first in (0..20_000).step_by(1_000) {
+        node.ask(&["EVAL", &fill, "0", &first.to_string(), &"x".repeat(4_000)]);
+        assert_count(first + 1_000);
+    }
+    let full_kib = status(node, "RssAnon:");
+    node.ask(&["EVAL", THIN, "0"]);
+    poll("the process shrinks", || {
+        (status(node, "RssAnon:") + 60_000 < full_kib).then_some(())
+    });
+    assert_count(2_000);
 }

@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::num::NonZeroU64;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
-use super::defrag::defrag_fields;
+use super::defrag::{Defrag, Mover};
 use super::events::KeyEvent;
 use super::expiries::{Due, Expiries, Schedule};
 use super::garbage::GarbageQueue;
@@ -476,7 +476,13 @@ fn is_new_document(entry: &NewEntry<'_>) -> bool {
     matches!(&entry.value, NewValue::Value(value) if is_document(ValueRef::Whole(value)))
 }
 
-defrag_fields!(Database: keys, expiries);
+impl Defrag for Database {
+    fn defrag(&mut self, mover: &mut Mover<'_>) {
+        mover.noted = std::mem::take(&mut self.noted);
+        mover.parts(&mut [&mut self.keys, &mut self.expiries]);
+        self.noted = std::mem::take(&mut mover.noted);
+    }
+}
 
 #[cfg(test)]
 mod tests {

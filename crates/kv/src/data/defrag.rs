@@ -1,6 +1,7 @@
 //! Moves data out of the allocator's sparse pages, so that those become free.
 //!
-//! Only addresses change. Parts that a snapshot or a copy shares stay where they are.
+//! Only addresses change. Parts that a snapshot or a copy shares stay where they are. A document that an
+//! index shares moves, and counts as changed, so that the index lets go of the old one.
 //!
 //! A walk can stop anywhere, also within a value. Its cursor is the index of a child at each depth.
 //! Writes between two steps can shift the children. The walk then misses or repeats some, which is harmless.
@@ -9,6 +10,9 @@ use std::any::Any;
 use std::fmt::Debug;
 use std::panic::RefUnwindSafe;
 use std::sync::Arc;
+
+use super::noted::NotedKeys;
+use super::values::Value;
 
 /// The work of checking a block, which misses the cache. Visiting a part costs one unit, or about 20 ns.
 const CHECK_WORK: usize = 3;
@@ -21,6 +25,9 @@ const BYTES_PER_WORK: usize = 64;
 
 /// Larger blocks stay, because copying them would be a pause.
 const BLOCK_BYTES_MAX: usize = 256 << 10;
+
+/// A document has its key and a few indexes as owners. More owners are likely to be copies.
+const DOCUMENT_OWNERS_MAX: usize = 4;
 
 /// The allocator of the process. Nothing replicated may depend on its answers.
 pub trait Allocator: Debug + Sync + RefUnwindSafe {
@@ -69,6 +76,10 @@ pub(crate) struct Mover<'a> {
     work_left: usize,
     /// True once the step returns, and each depth adds its index to the cursor.
     has_stopped: bool,
+    /// The noted keys of the database that the walk is in.
+    pub(super) noted: NotedKeys,
+    /// The most owners that a part may have if it is to move.
+    owners_max: usize,
 }
 
 impl<'a> Mover<'a> {
@@ -78,6 +89,8 @@ impl<'a> Mover<'a> {
             pass,
             work_left: work.max(1),
             has_stopped: false,
+            noted: NotedKeys::default(),
+            owners_max: 1,
         }
     }
 
@@ -89,6 +102,22 @@ impl<'a> Mover<'a> {
     /// Like [`Mover::each`], for fields of different types.
     pub(crate) fn parts(&mut self, parts: &mut [&mut dyn Defrag]) {
         self.descend(parts.len(), &mut |index, mover| parts[index].defrag(mover));
+    }
+
+    /// Descends into a hash or JSON value, which an index may share.
+    pub(crate) fn document(&mut self, key: &[u8], value: &mut Value) {
+        if self.pass.has_met_snapshot
+            || !self.noted.covers(key)
+            || value.data_bytes() > BLOCK_BYTES_MAX
+        {
+            return value.defrag(self);
+        }
+        let moved_blocks = self.pass.moved_blocks;
+        self.owners_max = DOCUMENT_OWNERS_MAX;
+        value.defrag(self);
+        self.owners_max = 1;
+        self.noted
+            .note(key, || self.pass.moved_blocks > moved_blocks);
     }
 
     /// Moves the block of a vector, and keeps its capacity.
@@ -152,20 +181,20 @@ impl<'a> Mover<'a> {
 
 impl<T: Defrag + Clone + Any> Defrag for Arc<T> {
     fn defrag(&mut self, mover: &mut Mover<'_>) {
-        if Arc::strong_count(self) > 1 {
+        let owners = Arc::strong_count(self);
+        let moves = owners <= mover.owners_max && mover.takes(&**self, size_of::<T>());
+        if owners > 1 && !moves {
             return;
         }
         // With a weak reference, `make_mut` moves the contents to a new block without cloning them.
-        let _old = mover
-            .takes(&**self, size_of::<T>())
-            .then(|| Arc::downgrade(self));
+        let _old = moves.then(|| Arc::downgrade(self));
         Arc::make_mut(self).defrag(mover);
     }
 }
 
 impl Defrag for Arc<[u8]> {
     fn defrag(&mut self, mover: &mut Mover<'_>) {
-        if Arc::strong_count(self) == 1 && mover.takes_slice(self) {
+        if Arc::strong_count(self) <= mover.owners_max && mover.takes_slice(self) {
             *self = Arc::from(&**self);
         }
     }

@@ -47,6 +47,11 @@ impl NotedKeys {
         }
     }
 
+    /// Returns true if a document of this name would be noted.
+    pub(crate) fn covers(&self, key: &[u8]) -> bool {
+        self.0.borrow().as_ref().is_some_and(|it| it.covers(key))
+    }
+
     pub(crate) fn is_watching(&self) -> bool {
         self.0.borrow().is_some()
     }
@@ -67,12 +72,15 @@ impl NotedKeys {
 }
 
 impl Watched {
+    fn covers(&self, key: &[u8]) -> bool {
+        let before = self.prefixes.partition_point(|it| it[..] <= *key);
+        (self.prefixes[..before].last()).is_some_and(|it| key.starts_with(it))
+    }
+
     #[inline(never)]
     fn note(&mut self, key: &[u8]) {
-        let before = self.prefixes.partition_point(|it| it[..] <= *key);
-        let prefix = self.prefixes[..before].last();
         let is_last = self.keys.last().is_some_and(|it| it[..] == *key);
-        if is_last || !prefix.is_some_and(|it| key.starts_with(it)) {
+        if is_last || !self.covers(key) {
             return;
         }
         self.keys.push(Key::new(key));

@@ -143,7 +143,10 @@ impl Defrag for Entry {
     fn defrag(&mut self, mover: &mut Mover<'_>) {
         // A key has no parts, so only the value descends.
         self.key.defrag(mover);
-        self.value.defrag(mover);
+        match self.value {
+            Value::Hash(_) | Value::Json(_) => mover.document(&self.key, &mut self.value),
+            _ => self.value.defrag(mover),
+        }
     }
 }
 
