@@ -14,6 +14,9 @@ use crate::system::SYSTEM_DATABASE;
 /// nodes that it changes. If it adds no data, nothing else would free the old ones before the next tick.
 const FREED_NODES_MAX: usize = 10_000;
 
+/// A commit frees nothing while less garbage waits, so a single deletion stays quick.
+const WAITING_PARTS_MAX: usize = 2;
+
 const DATABASES: usize = SYSTEM_DATABASE as usize + 1;
 
 /// The bytes counted for a key's old entry, apart from its name.
@@ -142,7 +145,9 @@ impl Journal {
                     match old.keys.pop_first() {
                         Some((_, Some(entry))) => {
                             let mut garbage = entry.value.into_garbage();
-                            garbage.free(&mut nodes_left);
+                            if databases[0].garbage_count() >= WAITING_PARTS_MAX {
+                                garbage.free(&mut nodes_left);
+                            }
                             databases[0].discard(garbage);
                         }
                         Some((_, None)) => {}
