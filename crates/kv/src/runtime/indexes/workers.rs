@@ -47,7 +47,7 @@ pub struct IndexTotals {
     pub count: u64,
     /// Their memory, with an estimate for the changes in their queues.
     pub bytes: u64,
-    /// That estimate. It is too high for new documents.
+    /// The estimate for the queued changes alone. It is too high for new documents.
     pub queued_bytes: u64,
     pub building_count: u64,
     /// The mean progress of those builds.
