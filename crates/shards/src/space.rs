@@ -1,7 +1,7 @@
 //! Decides whether the keys of leaving shards fit into the shards that stay.
 //!
 //! A cache may lose keys, so only the keys that no policy evicts must fit below `maxmemory`. The machines'
-//! memory evicts nothing, so it must hold all keys that `maxmemory` lets in.
+//! memory must hold all keys that `maxmemory` lets in: this check does not rely on eviction under pressure.
 
 use borsh::{BorshDeserialize, BorshSerialize};
 
