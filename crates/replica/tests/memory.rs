@@ -195,18 +195,60 @@ fn a_cache_takes_every_write_and_follows_the_memory_of_its_smallest_member() {
     machines.resize(small, 4 * MIB);
     assert_size(&mut machines, 2_200..2_320);
     assert_eq!(machines.ask(1, &["SET", "k", "v"]), "OK");
-    machines.world.kill(small);
-    machines.run_ms(3_000);
+}
+
+#[test]
+fn a_cache_stays_small_enough_for_a_member_that_is_down() {
+    let (mut machines, small) = full_cache();
     let leader = machines.world.leader();
+    let other = 6 - leader - small;
+    let fill_kib = |machines: &mut Machines| {
+        machines.run_ms(3_000);
+        for number in 400..800 {
+            let request = ["SETRANGE", &number.to_string(), "19999", "x"];
+            assert_eq!(machines.ask(other, &request), "20000");
+            machines.run_ms(TICK_MS);
+        }
+        machines.world.replica(other).metrics().data_bytes >> 10
+    };
+    machines.world.kill(small);
+    let before = fill_kib(&mut machines);
+    assert_eq!(
+        machines.ask(leader, &["QUORATE", "TRANSFER", &other.to_string()]),
+        "OK"
+    );
+    let sizes = [before, fill_kib(&mut machines)];
     assert!(
+        sizes.iter().all(|it| (3_200..3_400).contains(it)),
+        "{sizes:?}"
+    );
+    machines.world.start(small);
+    machines.resize(small, 100 * MIB);
+    assert!(fill_kib(&mut machines) > 7_500);
+}
+
+#[test]
+fn a_leader_under_pressure_keeps_no_entries_for_a_slow_follower() {
+    let mut machines = Machines::new(World::ready_for_large_entries(3));
+    let (leader, slow) = (machines.world.leader(), machines.world.follower());
+    machines.world.isolate(slow);
+    let cached_bytes = [100 * MIB, MIB].map(|total_bytes| {
+        assert_eq!(
+            machines.ask(leader, &["SET", "k", &"v".repeat(3 << 20)]),
+            "OK"
+        );
+        machines.total_bytes[leader as usize - 1] = total_bytes;
+        machines.run_ms(50);
         machines
             .world
             .replica(leader)
-            .group()
-            .store()
-            .relief()
-            .limit_bytes
-            > Some(30 * MIB)
+            .raft()
+            .status()
+            .log_cache_bytes
+    });
+    assert!(
+        cached_bytes[0] > 3 << 20 && cached_bytes[1] < 1 << 20,
+        "{cached_bytes:?}"
     );
 }
 

@@ -7,6 +7,7 @@
 mod gauge;
 mod ladder;
 mod relief;
+mod sizes;
 
 use std::collections::BTreeMap;
 
@@ -17,6 +18,7 @@ use crate::message::PeerMessage;
 
 use self::ladder::{Holdings, Ladder};
 use self::relief::{Demand, Demands};
+use self::sizes::Sizes;
 use super::Group;
 
 pub use self::gauge::MemorySample;
@@ -54,6 +56,7 @@ pub(crate) struct Memories {
     /// On the leader, each member's room, with the time of its report.
     reports: BTreeMap<NodeId, (MemoryRoom, u64)>,
     demands: Demands,
+    sizes: Sizes,
     /// The term that this node leads, and the time at which it began to collect reports.
     leading: Option<(Term, u64)>,
     /// A limit for the bytes of this node's unapplied writes. The count misses their memory.
@@ -200,8 +203,39 @@ impl Group {
         if is_current || rung.pressure >= Pressure::Hold {
             self.report_memory(bytes);
             if self.machine.feature_level() >= RELIEF_LEVEL {
-                self.report_memory(rung.demand.unless_lagging(is_current).encode());
+                let demand = self.fit_smallest_member(rung.demand, sample, holdings);
+                self.report_memory(demand.unless_lagging(is_current).encode());
+                self.announce_size(sample);
             }
+        }
+    }
+
+    /// As the leader, limits a demand to the growth that the smallest member's memory would allow.
+    fn fit_smallest_member(
+        &mut self,
+        demand: Demand,
+        sample: MemorySample,
+        holdings: Holdings,
+    ) -> Demand {
+        match (self.memories.sizes).smallest(|id| self.members.contains_key(id)) {
+            Some(bytes)
+                if self.raft.is_leader() && sample.is_in_force() && bytes < sample.total_bytes =>
+            {
+                demand.at_most(ladder::growth_bytes_max(sample.within(bytes), holdings))
+            }
+            _ => demand,
+        }
+    }
+
+    /// In a cache, tells the other members the size of this node's memory.
+    fn announce_size(&mut self, sample: MemorySample) {
+        let bytes = sample.is_in_force().then_some(sample.total_bytes);
+        if self.machine.store.evictable_bytes().is_some()
+            && let Some(number) = self.memories.sizes.announce(bytes, self.now.mono_us)
+        {
+            let peers =
+                (self.members.iter()).filter(|(id, it)| **id != self.config.node && it.connected);
+            (self.messages).extend(peers.map(|(id, _)| (*id, PeerMessage::MemoryRoom(number))));
         }
     }
 
@@ -216,7 +250,10 @@ impl Group {
 
     /// Takes the number of a [`PeerMessage::MemoryRoom`].
     pub fn on_memory_report(&mut self, from: NodeId, bytes: u64) {
-        if !self.raft.is_leader() || !self.members.contains_key(&from) {
+        if !self.members.contains_key(&from)
+            || self.memories.sizes.note(from, bytes)
+            || !self.raft.is_leader()
+        {
             return;
         }
         let (data_bytes, now_us) = (self.machine.store.data_bytes(), self.now.mono_us);

@@ -81,8 +81,8 @@ impl Ladder {
     }
 
     pub(super) fn climb(&mut self, sample: MemorySample, holdings: Holdings) -> Rung {
-        let reserve = sample.reserve_bytes().min(u64::MAX / 8);
-        if reserve == 0 || sample.total_bytes == 0 {
+        let reserve = sample.reserve_bytes();
+        if !sample.is_in_force() {
             self.pressure = Pressure::None;
             return Rung {
                 pressure: Pressure::None,
@@ -93,9 +93,7 @@ impl Ladder {
         let sample = sample.with_promised(holdings.promised_bytes);
         let usable = self.gauge.usable_bytes(sample, holdings.data_bytes);
         let was_full = self.pressure >= Pressure::Refuse;
-        let full_at = reserve + reserve / if was_full { 4 } else { 8 };
-        // A small cache on a busy machine must not vanish for the margin's sake.
-        let margin = (reserve / 8 * 5).min(holdings.data_bytes / 2);
+        let (full_at, margin) = thresholds(reserve, was_full, holdings);
         let goal = (full_at + margin).saturating_add(holdings.wanted_bytes);
         let steps = [
             (Pressure::Unload, usable <= reserve / 4 * 3),
@@ -142,6 +140,20 @@ impl Ladder {
             demand: Demand::new(growth_bytes, pressure >= held_from && is_freeing),
         }
     }
+}
+
+/// Returns the growth that a cache with this sample would be allowed.
+pub(super) fn growth_bytes_max(sample: MemorySample, holdings: Holdings) -> u64 {
+    let (full_at, margin) = thresholds(sample.reserve_bytes(), false, holdings);
+    let free_bytes = sample.with_promised(holdings.promised_bytes).free_bytes;
+    free_bytes.saturating_sub(full_at + margin) / 2
+}
+
+/// Returns the free memory at which growth is refused, and the margin.
+fn thresholds(reserve: u64, was_full: bool, holdings: Holdings) -> (u64, u64) {
+    let full_at = reserve + reserve / if was_full { 4 } else { 8 };
+    // A small cache on a busy machine must not vanish for the margin's sake.
+    (full_at, (reserve / 8 * 5).min(holdings.data_bytes / 2))
 }
 
 fn log_change(is_full: bool, sample: MemorySample, holdings: Holdings) {

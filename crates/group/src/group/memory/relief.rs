@@ -55,6 +55,11 @@ impl Demand {
         self
     }
 
+    pub(super) fn at_most(self, growth_bytes: u64) -> Demand {
+        let growth_bytes = i128::from(self.growth_bytes).min(growth_bytes.into());
+        Demand::new(growth_bytes, self.holds_producers)
+    }
+
     pub(super) fn encode(self) -> u64 {
         let hold = if self.holds_producers { HOLD_BIT } else { 0 };
         TAG << 62 | hold | (self.growth_bytes + GROWTH_BYTES_MAX).cast_unsigned()
