@@ -109,6 +109,10 @@ impl Node<'_> {
             (gateway.sessions.account).limit_holdings(gateway.config.entry_bytes_max, spare_bytes);
         gateway.watchers.tracking.bytes_max = Some(bytes_max);
         gateway.sessions.audit_next();
+        let timeout_us = gateway.timeout_us();
+        gateway
+            .sessions
+            .tick_uploads(gateway.now.mono_us, timeout_us);
         if gateway.stats.startup_bytes.is_none() {
             self.gateway.stats.startup_bytes = Some(self.memory_report().other_bytes);
         }

@@ -160,8 +160,12 @@ impl Node<'_> {
         };
         session.held_since_us = session.held_since_us.filter(|_| stalled);
         session.input.put_back(parser, input, start, stalled);
+        let has_ended_upload = session.has_ended_upload();
         if session.input.resume() {
             self.gateway.sessions.resume(client);
+        }
+        if has_ended_upload {
+            self.gateway.sessions.end_upload(client);
         }
     }
 
@@ -589,10 +593,13 @@ impl Node<'_> {
             self.gateway.sessions.stall(client);
             return Taken::No;
         }
-        let failure = Failure::NeverHanded {
-            waited_ms: waited_us / 1000,
+        let waited_ms = waited_us / 1000;
+        let failure = Failure::NeverHanded { waited_ms };
+        let text = match self.group.consensus().leader {
+            Some(_) => errors::backlog(waited_ms),
+            None => failure.of_write(),
         };
-        let taken = self.reply_error(client, run, failure.of_write().as_bytes());
+        let taken = self.reply_error(client, run, text.as_bytes());
         if taken == Taken::Yes {
             self.gateway.stats.count_failure(failure);
         }

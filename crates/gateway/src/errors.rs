@@ -107,6 +107,14 @@ pub(crate) const BUSY_SCRIPT: &str =
 pub(crate) const BUSY_FUNCTION: &str =
     "BUSY Redis is busy running a script. You can only call FUNCTION KILL or SHUTDOWN NOSAVE.";
 
+/// The reply to a write that has found no room behind earlier ones, although a leader is known.
+pub(crate) fn backlog(waited_ms: u64) -> String {
+    format!(
+        "NOQUORUM this node's earlier writes left no room within {waited_ms} ms, nothing was written; \
+         send less at a time, and see `quorate status`"
+    )
+}
+
 /// The reply to a write that is refused for lack of space.
 pub(crate) fn disk_full() -> &'static str {
     "DISKFULL the disk of the leader, of this node or of a majority is full, nothing was written; free \

@@ -12,6 +12,7 @@ pub(crate) mod output_limits;
 mod table;
 pub(crate) mod tracker;
 mod transaction;
+mod uploads;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,6 +1,6 @@
 //! The memory that clients take apart from their output has a limit, and INFO measures it.
 
-use crate::common::{Client, World};
+use crate::common::{Client, TICK_MS, World};
 
 const MIB: usize = 1 << 20;
 
@@ -44,6 +44,42 @@ fn the_largest_holder_is_disconnected_when_all_exceed_their_room() {
         assert_eq!(field(&mut world, observer, "evicted_clients:"), 1);
         let advice = world.show(observer, &["MEMORY", "DOCTOR"]);
         assert!(advice.contains("disconnected 1 of its clients"), "{advice}");
+    }
+}
+
+#[test]
+fn large_requests_take_turns_and_a_silent_client_loses_its_own() {
+    let value = "v".repeat(MIB);
+    let set = &["MSET", "a", &value, "b", &value][..];
+    let exists = &["EXISTS", &value][..];
+    for requests in [&[set][..], &[&["MULTI"], exists, exists, &["EXEC"]]] {
+        let (mut world, observer, room) = tight_world();
+        let mut bytes = Vec::new();
+        requests
+            .iter()
+            .for_each(|it| resp::encode_request(&mut bytes, it));
+        let is_silent = |at: usize| at.is_multiple_of(4);
+        let mut senders = Vec::from_iter((0..2 * room).map(|at| {
+            let length = if is_silent(at) { MIB / 2 } else { bytes.len() };
+            (world.client(1), bytes[..length].chunks(MIB / 4), true)
+        }));
+        for _ in 0..5_000 {
+            for (client, pieces, is_read) in &mut senders {
+                if pieces.len() > 0 && (*is_read || world.node(1).resumed.contains(&client.id)) {
+                    *is_read = world.wants_input(*client);
+                    if *is_read {
+                        world.receive(*client, pieces.next().expect("a piece"));
+                    }
+                }
+            }
+            world.run_ms(TICK_MS);
+        }
+        assert_eq!(field(&mut world, observer, "evicted_clients:"), 0);
+        for (_, (client, ..)) in senders.iter().enumerate().filter(|it| !is_silent(it.0)) {
+            let replies = world.replies(*client);
+            assert_eq!(replies.len(), requests.len());
+            assert!(!replies.concat().contains('-'), "{replies:?}");
+        }
     }
 }
 

@@ -213,6 +213,33 @@ fn full_queues_without_a_quorum_are_answered_by_the_deadline() {
 }
 
 #[test]
+fn writes_without_room_run_in_their_order_and_the_last_ones_blame_the_backlog() {
+    let mut world = World::ready_with(1, |config| {
+        config.unapplied_bytes_max = 1_000;
+        config.batch_bytes_max = 300;
+        config.request_timeout_ms = 50 * TICK_MS;
+    });
+    let clients = Vec::from_iter((0..400).map(|_| world.client(1)));
+    let (late, early) = clients.split_at(380);
+    for wave in [early, late] {
+        for &client in wave {
+            world.send(client, &[&["RPUSH", "list", &"v".repeat(600)]]);
+        }
+        world.run_ms(TICK_MS);
+    }
+    world.run_ms(60 * TICK_MS);
+    for &client in early {
+        let reply = world.replies(client).concat();
+        assert!(reply.parse().is_ok_and(|place: u32| place <= 24), "{reply}");
+    }
+    let reply = world.replies(late[379]).concat();
+    assert!(
+        reply.starts_with("-NOQUORUM this node's earlier writes left no room"),
+        "{reply}"
+    );
+}
+
+#[test]
 fn a_client_held_by_pause_or_sleep_goes_on() {
     let mut world = World::ready(1);
     let (client, other) = (world.client(1), world.client(1));

@@ -44,6 +44,8 @@ pub(crate) struct Account {
     /// The part of it that is charged as holdings, and its limit.
     pub(super) holding_bytes: usize,
     pub(super) holding_bytes_max: usize,
+    /// The bytes of all [uploads](super::uploads).
+    pub(super) upload_bytes: usize,
     /// The number of clients that were disconnected for their bytes.
     pub(crate) evicted_count: u64,
 }
@@ -60,6 +62,7 @@ impl Default for Account {
             session_bytes: 0,
             holding_bytes: 0,
             holding_bytes_max: usize::MAX,
+            upload_bytes: 0,
             evicted_count: 0,
         }
     }
@@ -79,6 +82,11 @@ impl Account {
             .max(HOLDING_BYTES_MIN);
         self.holding_bytes_max = bytes.max(spare_bytes);
         bytes
+    }
+
+    /// Returns true if uploads must take turns. Each is copied twice when it runs, and its buffer may be half empty.
+    pub(super) fn has_many_uploads(&self) -> bool {
+        self.upload_bytes > self.holding_bytes_max / 8
     }
 
     /// Returns all memory of the sessions, charged or not.

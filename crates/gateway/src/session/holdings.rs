@@ -10,6 +10,9 @@ use super::blocked::Blocked;
 /// The bytes of a name's places in the sets of its session and of the node.
 const NAME_BYTES: usize = 320;
 
+/// The size from which a request or transaction is an [upload](super::uploads).
+const UPLOAD_BYTES_MIN: usize = 64 << 10;
+
 /// The counts of one session.
 #[derive(Debug, Default)]
 pub(crate) struct Holdings {
@@ -22,6 +25,9 @@ pub(crate) struct Holdings {
     /// The session's shares of the account's sums, as of its last audit.
     allocated_bytes: usize,
     pub(super) charged_bytes: usize,
+    upload_bytes: usize,
+    /// True while the client is among those whose uploads take turns.
+    pub(super) is_queued: bool,
 }
 
 /// Returns the memory of a channel, a pattern or a prefix.
@@ -31,10 +37,18 @@ pub(crate) fn name_bytes(name: &[u8]) -> usize {
 
 impl Holdings {
     /// Replaces the session's shares of the account's sums.
-    pub(super) fn recharge(&mut self, account: &mut Account, allocated: usize, charged: usize) {
+    pub(super) fn recharge(
+        &mut self,
+        account: &mut Account,
+        allocated: usize,
+        charged: usize,
+        upload: usize,
+    ) {
         account.session_bytes = account.session_bytes - self.allocated_bytes + allocated;
         account.holding_bytes = account.holding_bytes - self.charged_bytes + charged;
-        (self.allocated_bytes, self.charged_bytes) = (allocated, charged);
+        account.upload_bytes = account.upload_bytes - self.upload_bytes + upload;
+        (self.allocated_bytes, self.charged_bytes, self.upload_bytes) =
+            (allocated, charged, upload);
     }
 }
 
@@ -48,11 +62,21 @@ impl Session {
             false => kept_bytes + self.queued_bytes() + self.input.excess_bytes(),
         };
         let allocated_bytes = kept_bytes + self.buffer_bytes() + self.output.uncharged_bytes();
-        (self.holdings).recharge(
-            account,
-            allocated_bytes,
-            held_bytes.saturating_sub(FREE_BYTES),
-        );
+        let (charged_bytes, upload_bytes) =
+            (held_bytes.saturating_sub(FREE_BYTES), self.upload_bytes());
+        (self.holdings).recharge(account, allocated_bytes, charged_bytes, upload_bytes);
+    }
+
+    /// Returns the bytes of the client's upload, or 0 if it has none.
+    pub(super) fn upload_bytes(&self) -> usize {
+        let bytes = self.input.pending().len() + self.queued_bytes();
+        if bytes < UPLOAD_BYTES_MIN { 0 } else { bytes }
+    }
+
+    /// Returns true if the upload of the last audit has left the session.
+    #[inline]
+    pub(crate) fn has_ended_upload(&self) -> bool {
+        self.holdings.upload_bytes > 0 && self.upload_bytes() < self.holdings.upload_bytes / 2
     }
 
     /// Returns all memory of this client. A shared message counts for each of its readers.

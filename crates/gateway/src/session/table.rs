@@ -33,6 +33,9 @@ pub(crate) struct Sessions {
     /// The sessions of relays that have output or are closing. The shell knows nothing of them.
     inner_orders: Vec<ClientId>,
     inner_count: usize,
+    /// The clients whose uploads take turns, and the first tick of the front one's turn. Some may have left.
+    pub(super) uploaders: VecDeque<ClientId>,
+    pub(super) upload_turn_us: Option<u64>,
     /// The slot that was audited last.
     audited: usize,
     /// Counts the sessions' output. [`Sessions::flush`] keeps it up to date.
@@ -100,7 +103,7 @@ impl Sessions {
             return None;
         }
         let mut session = entry.session.take()?;
-        session.holdings.recharge(&mut self.account, 0, 0);
+        session.holdings.recharge(&mut self.account, 0, 0, 0);
         self.account.recharge(session.output.charged_bytes, 0);
         self.account.read_ahead_bytes -= session.input.read_ahead_bytes;
         self.stalled.remove(&client);

@@ -83,6 +83,7 @@ impl Gateway {
         let wants_more = session.input.wants_more();
         if session.input.buffer.len() + session.queued_bytes() > FREE_BYTES {
             self.sessions.audit(client);
+            return wants_more && self.sessions.may_upload(client);
         }
         wants_more
     }
