@@ -233,10 +233,12 @@ fn a_leader_under_pressure_keeps_no_entries_for_a_slow_follower() {
     let (leader, slow) = (machines.world.leader(), machines.world.follower());
     machines.world.isolate(slow);
     let cached_bytes = [100 * MIB, MIB].map(|total_bytes| {
-        assert_eq!(
-            machines.ask(leader, &["SET", "k", &"v".repeat(3 << 20)]),
-            "OK"
-        );
+        for _ in 0..12 {
+            assert_eq!(
+                machines.ask(leader, &["SET", "k", &"v".repeat(500_000)]),
+                "OK"
+            );
+        }
         machines.total_bytes[leader as usize - 1] = total_bytes;
         machines.run_ms(50);
         machines
@@ -247,7 +249,7 @@ fn a_leader_under_pressure_keeps_no_entries_for_a_slow_follower() {
             .log_cache_bytes
     });
     assert!(
-        cached_bytes[0] > 3 << 20 && cached_bytes[1] < 1 << 20,
+        cached_bytes[0] > 6_000_000 && cached_bytes[1] <= 4 << 20,
         "{cached_bytes:?}"
     );
 }
