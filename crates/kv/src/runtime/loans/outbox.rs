@@ -14,6 +14,9 @@ use crate::system::{System, tables};
 pub(crate) const COUNT_GRACE_MS: u64 = 50;
 pub(crate) const LONG_GRACE_MS: u64 = 1_000;
 
+/// The feature level from which a departure ends its long grace.
+const SHORT_RECALL_LEVEL: u32 = 7;
+
 /// While counts follow each other, the log's time alternates between turns of this length for loans and for counts.
 const TURN_MS: u64 = 250;
 
@@ -160,6 +163,15 @@ impl State {
         let follows_another = self.time_ms().saturating_sub(ended_ms) < TURN_MS;
         if !(follows_another && (self.time_ms() / TURN_MS).is_multiple_of(2)) {
             self.recall(slots, COUNT_GRACE_MS);
+        }
+    }
+
+    /// Ends the long grace of a range that has departed. A count would otherwise extend it to all slots.
+    pub(crate) fn shorten_recall(&mut self) {
+        if self.feature_level() >= SHORT_RECALL_LEVEL && self.recalled_slots().is_some() {
+            self.change_pair(ShardId::FIRST, |pair, _| {
+                pair.recall.grace_ms = COUNT_GRACE_MS
+            });
         }
     }
 

@@ -172,7 +172,10 @@ impl Store {
             }
             Effect::Discard | Effect::Retire => chores.push(Chore::Discard),
             Effect::Patch(bytes) => self.apply_patch(&bytes),
-            Effect::Depart(range) => chores.push(Chore::Hide(range)),
+            Effect::Depart(range) => {
+                self.state.shorten_recall();
+                chores.push(Chore::Hide(range));
+            }
             Effect::Open(range) => {
                 chores.extend([Chore::Show(range), Chore::Feed(range), Chore::Discard])
             }
