@@ -245,6 +245,8 @@ fn apply_records(
             Some(_) => batch.next_command()?,
             None => {
                 let Some(record) = batch.next_record()? else {
+                    // A session's read must not use the listing or the draws of the last record.
+                    group.machine.store.begin_chain(0, &[]);
                     return Ok(None);
                 };
                 let store = &mut group.machine.store;

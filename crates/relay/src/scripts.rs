@@ -9,7 +9,7 @@ use kv::ScriptDigest;
 use shards::ShardId;
 
 /// As in a shard, the least recently used script makes room.
-const SCRIPTS_MAX: usize = 500;
+pub(crate) const SCRIPTS_MAX: usize = 500;
 const SOURCE_BYTES_MAX: usize = 32 << 20;
 
 #[derive(Debug)]

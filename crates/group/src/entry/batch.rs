@@ -10,6 +10,7 @@
 //!
 //! In a relayed batch, `u16 0xFFFA | u64 chain` may come before that: see [`Store::begin_chain`](kv::Store::begin_chain).
 //! Behind a chain, `u16 0xFFF9 | u32 length | patterns and keys` may name the patterns whose keys the relay has gathered, and those keys.
+//! From feature level 7, the [draws](kv::routing::Draws) of its scripts may follow within that length.
 //!
 //! A member's batch contains only writes. The reads between them run only at the gateway (see
 //! the gateway's plans), so they cost the other replicas nothing. A [relayed](super::relayed) batch has both.

@@ -14,7 +14,7 @@ use crate::data::key_slot;
 use crate::syntax::{KeyFlags, StreamRequest, parse_integer};
 use crate::system::DATABASE_COUNT;
 
-pub use super::loans::{Listing, Misses, key_prefix};
+pub use super::loans::{Draws, Listing, Misses, key_prefix};
 
 /// The data that an operation uses.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

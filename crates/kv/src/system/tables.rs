@@ -46,6 +46,8 @@ pub(crate) const SCRIPTS: Table<Cluster, [u8], [u8]> = Table::new("script:");
 pub(crate) const EVALUATED: Table<Cluster, (), [u8]> = Table::new("evaluated");
 /// The last time that a script has seen, in microseconds.
 pub(crate) const SCRIPT_TIME: Table<Cluster, (), i64> = Table::new("script-time");
+/// The last time that the first shard has reserved for the next attempts of a script.
+pub(crate) const RESERVED_TIME: Table<Cluster, (), u64> = Table::new("reserved-time");
 /// The functions and the source of each library, by name.
 pub(crate) const LIBRARIES: Table<Cluster, [u8], [u8]> = Table::new("library:");
 

@@ -6,7 +6,7 @@ use std::ops::Range;
 use resp::Encoder;
 
 use crate::data::Random;
-use crate::runtime::ReadContext;
+use crate::runtime::{ReadContext, State};
 use crate::syntax::{errors, glob, parse_integer};
 use crate::work::{Task, meter, steps};
 
@@ -28,13 +28,20 @@ impl Picks {
     }
 
     /// Picks distinct places below `length`, in ascending order. A negative count picks any, in any order.
-    pub(crate) fn draw(&mut self, task: &mut Task, seed: u64, count: i64, length: usize) {
+    pub(crate) fn pick(&mut self, task: &mut Task, picker: Picker<'_>, count: i64, length: usize) {
+        self.draw(task, || picker.seed(), count, length);
+        if !usize::try_from(count).is_ok_and(|it| it >= length) {
+            task.once(|| picker.repeat_earlier(&mut self.places, count >= 0));
+        }
+    }
+
+    fn draw(&mut self, task: &mut Task, seed: impl FnOnce() -> u64, count: i64, length: usize) {
         task.once(|| {
             let picked =
                 usize::try_from(count).map_or(count.unsigned_abs() as usize, |it| it.min(length));
             // A pick is in `distinct` and in `places`.
             meter::charge_bytes(picked * 3 * size_of::<usize>());
-            self.random = Random(seed);
+            self.random = Random(seed());
         });
         match usize::try_from(count) {
             Ok(count) if count >= length => {
@@ -59,6 +66,82 @@ impl Picks {
             }),
         }
     }
+}
+
+/// A collection whose members have places.
+pub(crate) trait Pickable {
+    fn member_at(&self, place: usize) -> Option<Vec<u8>>;
+
+    fn place_of(&self, member: &[u8]) -> Option<usize>;
+}
+
+/// The inputs of a command's picks. In a relayed script, it prefers the members of the last attempt.
+#[derive(Clone, Copy)]
+pub(crate) struct Picker<'a> {
+    state: &'a State,
+    seed: u64,
+    key: &'a [u8],
+    collection: &'a dyn Pickable,
+}
+
+impl<'a> Picker<'a> {
+    pub(crate) fn new(
+        state: &'a State,
+        seed: u64,
+        key: &'a [u8],
+        collection: &'a dyn Pickable,
+    ) -> Self {
+        Picker {
+            state,
+            seed,
+            key,
+            collection,
+        }
+    }
+
+    /// Picks one place below `length`.
+    pub(crate) fn pick_one(self, length: usize) -> usize {
+        let mut places = [Random(self.seed()).below(length)];
+        self.repeat_earlier(&mut places, false);
+        places[0]
+    }
+
+    fn seed(self) -> u64 {
+        let mut attempt = self.state.loans.attempts.calling.borrow_mut();
+        attempt.as_mut().map_or(self.seed, |it| it.next_seed())
+    }
+
+    /// Replaces fresh picks by those of the last attempt that still exist, and notes the result for the next one.
+    fn repeat_earlier(self, places: &mut [usize], is_distinct: bool) {
+        let Some(attempt) = &mut *self.state.loans.attempts.calling.borrow_mut() else {
+            return;
+        };
+        let earlier = attempt.take_earlier(self.key, places.len());
+        let earlier = Vec::from_iter(earlier.iter().map(|it| self.collection.place_of(it)));
+        if !is_distinct {
+            (places.iter_mut().zip(earlier)).for_each(|(place, it)| *place = it.unwrap_or(*place));
+        } else if !earlier.is_empty() {
+            meter::charge(places.len());
+            prefer(places, &earlier);
+        }
+        let members = places
+            .iter()
+            .filter_map(|it| self.collection.member_at(*it));
+        attempt.note_picks(self.key, members);
+    }
+}
+
+/// Puts the `earlier` places among as many or more distinct ones, which stay distinct and ascending.
+fn prefer(places: &mut [usize], earlier: &[Option<usize>]) {
+    let mut chosen = BTreeSet::from_iter(earlier.iter().flatten().copied());
+    // The substitutes begin near the first lost member. Otherwise all scripts would compete for the lowest places.
+    places.rotate_left(earlier.iter().position(Option::is_none).unwrap_or(0));
+    for place in places.iter() {
+        if chosen.len() < places.len() {
+            chosen.insert(*place);
+        }
+    }
+    (places.iter_mut().zip(chosen)).for_each(|(place, it)| *place = it);
 }
 
 /// The options of HSCAN, SSCAN and ZSCAN.
@@ -175,7 +258,7 @@ mod tests {
     fn distinct_numbers_are_distinct_and_may_be_any() {
         let distinct = |seed, count| {
             let (mut task, mut picks) = Task::resume::<Picks>(&Default::default(), false);
-            picks.draw(&mut task, seed, count, 10);
+            picks.draw(&mut task, || seed, count, 10);
             picks.places
         };
         let mut seen = [0; 10];

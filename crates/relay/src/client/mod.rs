@@ -398,6 +398,15 @@ impl<K: Copy + Ord> Client<K> {
                         return self.begin_round(job);
                     }
                 },
+                (Join::Exists(exists), _) => {
+                    match exists.end_round(&job.parts, &mut shared.scripts) {
+                        Some(reply) => deliver(&reply),
+                        None => {
+                            job.parts = exists.next_round();
+                            return self.begin_round(job);
+                        }
+                    }
+                }
                 (Join::Joint(_), _) => match self.end_joint_round((shared, place), job) {
                     Some(reply) => deliver(&reply),
                     None => return,

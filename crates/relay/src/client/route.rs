@@ -180,7 +180,7 @@ impl<K: Copy + Ord> Client<K> {
                 Ok(Aim {
                     shard,
                     has_span: true,
-                    needs_log: renews || span.has_patterns(),
+                    needs_log: renews || span.needs_log(),
                 })
             }
             Err(homes) => {

@@ -7,7 +7,7 @@ use resp::{Encoder, Protocol, Value};
 
 use crate::replies::{self, is_error, is_uncertain};
 
-use super::{Cover, Gather, JointRead, Part};
+use super::{Cover, Exists, Gather, JointRead, Part};
 
 #[derive(Debug)]
 pub(crate) enum Join {
@@ -30,6 +30,7 @@ pub(crate) enum Join {
     /// Answers OK, unless a shard was not reached.
     Reached,
     Cover(Box<Cover>),
+    Exists(Box<Exists>),
     Gather(Box<Gather>),
     Joint(Box<JointRead>),
 }

@@ -3,8 +3,10 @@
 //! `join` makes one reply of the parts' replies, `cover` runs the commands on all of database 0, and `rewrite`
 //! adapts a request before it is sent. `span` has the keys of a part that needs loans. `items` divides an operation by
 //! its keys, and `joint` reads those of several shards at one moment. `gather` collects the shards' shares of a search.
+//! `exists` finds scripts in any shard.
 
 mod cover;
+mod exists;
 mod gather;
 mod items;
 mod join;
@@ -26,6 +28,7 @@ use crate::scripts::Scripts;
 use self::items::Items;
 
 pub(crate) use self::cover::Cover;
+pub(crate) use self::exists::Exists;
 pub(crate) use self::gather::Gather;
 pub(crate) use self::join::Join;
 pub(crate) use self::joint::{JointRead, Next};
@@ -362,13 +365,15 @@ fn spread(
     args: &[&[u8]],
     setting: &mut Setting<'_>,
 ) -> (Join, SmallVec<[Part; 1]>) {
-    let Some(join) = Join::of_shards(spec) else {
+    let Some(mut join) = Join::of_shards(spec) else {
         let cover = Box::new(Cover::new(spec, args, setting.now_us));
         let parts = cover.next_round(setting.routes);
         return (Join::Cover(cover), parts);
     };
     if spec.shard_rule() == Rule::FlushScripts {
         *setting.scripts = Scripts::default();
+    } else if (spec.container, spec.name) == ("script", "exists") {
+        join = Join::Exists(Box::new(Exists::new(&args[2..])));
     }
     let all = setting.state.roster().shards();
     let shards = match spec.shard_rule() {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use group::entry::batch::Watch;
 use kv::key_slot;
-use kv::routing::{Misses, Reach};
+use kv::routing::{Draws, Misses, Reach};
 use shards::loans::LARGE_KEY_COUNT;
 use shards::{ShardId, SlotRange, SlotSet};
 
@@ -22,6 +22,8 @@ pub(crate) struct Span {
     needs_first: bool,
     /// The patterns of its KEYS and SCAN, each with the slots whose matching keys it does not know yet.
     patterns: BTreeMap<Vec<u8>, SlotSet>,
+    /// The random choices that its scripts must repeat.
+    draws: Draws,
     /// True if the part may use more than one slot.
     pub(crate) crosses: bool,
     /// The shard that it has turned to last. A script without keys begins there.
@@ -63,6 +65,7 @@ impl Span {
             patterns: (reach.patterns().iter())
                 .map(|it| (it.to_vec(), SlotRange::ALL.into()))
                 .collect(),
+            draws: Draws::default(),
             crosses: reach.crosses(),
             shard,
             is_informed: false,
@@ -107,13 +110,20 @@ impl Span {
         !self.patterns.is_empty()
     }
 
-    /// Returns the patterns and the keys for the part's record, if it has a pattern.
+    /// Returns true if even a read needs a record, because only that can carry its listing or its draws.
+    pub(crate) fn needs_log(&self) -> bool {
+        self.has_patterns() || self.draws.may_choose_keys()
+    }
+
+    /// Returns the patterns, their keys and the draws for the part's record, if it has any.
     pub(crate) fn encoded_listing(&self) -> Option<Vec<u8>> {
-        let encode = || {
-            let patterns = Vec::from_iter(self.patterns.keys());
-            borsh::to_vec(&(patterns, Vec::from_iter(self.keys.keys()))).ok()
-        };
-        self.has_patterns().then(encode)?
+        let patterns = Vec::from_iter(self.patterns.keys());
+        let keys = Vec::from_iter(self.keys.keys().take_while(|_| self.has_patterns()));
+        match (self.has_patterns(), self.draws.is_empty()) {
+            (false, true) => None,
+            (true, true) => borsh::to_vec(&(patterns, keys)).ok(),
+            (_, false) => borsh::to_vec(&(patterns, keys, &self.draws)).ok(),
+        }
     }
 
     /// Returns a pattern, and the slots in which its keys must still be listed.
@@ -193,10 +203,12 @@ impl Span {
     pub(crate) fn learn(
         &mut self,
         shard: ShardId,
-        misses: Misses,
+        mut misses: Misses,
         lent: &mut LentKeys,
         now_us: u64,
     ) {
+        let has_new_key = misses.keys.keys().any(|key| !self.has_key(key));
+        self.draws.learn(&mut misses, has_new_key);
         self.crosses |= misses.needs_first && !self.keys.is_empty();
         (self.is_informed, self.needs_first) = (true, self.needs_first || misses.needs_first);
         for pattern in misses.patterns {

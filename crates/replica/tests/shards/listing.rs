@@ -105,3 +105,44 @@ fn a_list_has_all_keys_while_slots_leave_and_reach_the_first_shard() {
     shards.show(1, "QUORATE SHARD REMOVE 2");
     list_until(&mut shards, |count| count == 0);
 }
+
+#[test]
+fn a_list_needs_only_the_right_to_the_command_that_uses_it() {
+    let mut shards = Shards::resting(3, 1);
+    let ([_, b, _], plain) = (keys(&mut shards, "job"), Plain::new(&mut shards, 3));
+    plain.ask(&mut shards, &format!("SET {b} 1"));
+    let scan = (
+        "EVAL return(redis.call('scan',0)) 0",
+        "SCAN 0",
+        format!("[0 [{b}]]"),
+    );
+    let list = (
+        "EVAL return(redis.call('keys','*')) 0",
+        "KEYS *",
+        format!("[{b}]"),
+    );
+    for (rule, (script, command, reply), refused) in
+        [("-keys", &scan, &list), ("-scan", &list, &scan)]
+    {
+        let login = format!("ACL SETUSER app on nopass ~* +@all {rule};AUTH app any");
+        assert_eq!(plain.ask(&mut shards, &login), "OK;OK");
+        assert_eq!(
+            plain.ask(&mut shards, &format!("{script};MULTI;{command};EXEC")),
+            format!("{reply};OK;QUEUED;[{reply}]")
+        );
+        for request in [refused.0, refused.1] {
+            let error = plain.ask(&mut shards, request);
+            assert!(error.contains("no permissions"), "{error}");
+        }
+    }
+}
+
+#[test]
+fn a_read_does_not_use_the_list_of_the_last_record() {
+    let mut shards = Shards::resting(2, 1);
+    let ([_, b], plain) = (keys(&mut shards, "job"), Plain::new(&mut shards, 1));
+    let count = "EVAL_RO return#redis.call('keys','job*') 0";
+    for (request, reply) in [(count, "0"), (&format!("SET {b} 1"), "OK"), (count, "1")] {
+        assert_eq!(plain.ask(&mut shards, request), reply);
+    }
+}

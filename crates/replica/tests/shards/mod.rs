@@ -28,6 +28,7 @@ mod receivers;
 mod relay;
 mod removal;
 mod routing;
+mod scripts;
 mod search;
 mod topology;
 mod unnoticed;

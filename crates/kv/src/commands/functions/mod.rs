@@ -237,6 +237,7 @@ fn prepare(
         (database, args),
         source.map_or(0, |it| it.value.data_bytes()),
     );
+    let (seed, attempt) = state.begin_attempt(only_reads, seed);
     let mut engine = catalogue.engine(&found.library, system)?;
     set_level(&mut engine, state.feature_level());
     engine.start_function(
@@ -254,5 +255,6 @@ fn prepare(
         is_read_only,
         database,
         limits,
+        attempt,
     ))
 }

@@ -152,6 +152,7 @@ fn prepare(
             return None;
         }
     };
+    let (seed, attempt) = state.begin_attempt(call.only_reads, call.seed);
     // Only the turn counts the compiling, because other nodes may have the program already.
     let source = || {
         let source = source();
@@ -171,7 +172,7 @@ fn prepare(
                 &program,
                 keys,
                 arguments,
-                call.seed as u32,
+                seed as u32,
                 call.limits.heap_bytes(),
             );
             let is_read_only = flags.is_some_and(|flags| flags.contains(Flags::NO_WRITES));
@@ -182,6 +183,7 @@ fn prepare(
                 is_read_only,
                 call.database,
                 call.limits,
+                attempt,
             ))
         }
         Err(error) => {

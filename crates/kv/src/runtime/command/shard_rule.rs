@@ -100,7 +100,7 @@ shard_rules! {
     // The relay runs these once in each shard.
     /// Its reply has the sums of the shards' numbers, or their common answer.
     EachSum,
-    /// Its reply has the least of the shards' numbers.
+    /// Its reply has the least of the shards' numbers. SCRIPT EXISTS also counts a script that the relay can supply.
     EachLeast,
     /// Its reply lists each of the shards' elements once.
     EachUnion,

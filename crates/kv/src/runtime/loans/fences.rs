@@ -44,6 +44,7 @@ impl State {
     #[inline]
     pub(crate) fn begin_chain(&mut self, chain: u64, listed: &[u8]) -> bool {
         self.loans.fences.current = chain;
+        self.loans.attempts.begin_record();
         if chain == 0 {
             return false;
         }

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use borsh::{BorshDeserialize, BorshSerialize};
 use shards::{SLOT_COUNT, SlotSet, Standing};
 
-use super::Misses;
+use super::{DRAWS_LEVEL, Misses};
 use crate::runtime::State;
 use crate::syntax::glob;
 
@@ -43,14 +43,25 @@ impl State {
         }
     }
 
-    /// Takes the listed patterns of the next record and their keys, in Borsh.
+    /// Returns true if a KEYS in the log is a relay's listing. A client's own has a chain or a transaction.
+    pub(crate) fn is_listing(&self) -> bool {
+        self.waits.relayed.is_some() && !self.is_in_chain() && !self.is_in_transaction()
+    }
+
+    /// Takes the listed patterns of the next record and their keys, in Borsh. Its draws may follow them.
     #[inline]
     pub(super) fn set_listed(&mut self, encoded: &[u8]) {
         if encoded.is_empty() && self.loans.listed.patterns.is_empty() {
             return;
         }
-        let (patterns, keys): (Vec<Vec<u8>>, Vec<Vec<u8>>) =
-            borsh::from_slice(encoded).unwrap_or_default();
+        let (mut rest, has_draws) = (encoded, self.feature_level() >= DRAWS_LEVEL);
+        let lists = <(Vec<Vec<u8>>, Vec<Vec<u8>>)>::deserialize(&mut rest).ok();
+        let (patterns, keys) = lists
+            .filter(|_| has_draws || rest.is_empty())
+            .unwrap_or_default();
+        if has_draws {
+            self.loans.attempts.given = borsh::from_slice(rest).unwrap_or_default();
+        }
         let mut misses = Misses::default();
         (keys.iter()).for_each(|key| self.find_miss(key, true, &mut misses));
         let patterns = patterns.into_iter().collect();

@@ -2,13 +2,15 @@
 //!
 //! A miss is an error. Behind its text and a `|`, it has one word for each key: the shard to ask, a colon, and the
 //! key in hex. Shard 0 stands for a loan. The word `*` says that the operation needs databases 1 to 15. A `?` in place of
-//! the shard marks a pattern whose keys must be listed.
+//! the shard marks a pattern whose keys must be listed. A word that begins with `~` has a script's [`Draws`]. Release
+//! 0.4.0 takes it for `*`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use shards::{Route, SLOT_COUNT, ShardId, Standing};
 
+use super::Draws;
 use crate::data::{Value, key_slot};
 use crate::runtime::routing::{Need, Reach, Refusal, sort_options};
 use crate::runtime::{CommandSpec, ShardRule, State};
@@ -36,6 +38,7 @@ pub struct Misses {
     /// True if this shard is closed, or knows no owner of a slot.
     is_down: bool,
     named_bytes: usize,
+    pub(super) draws: Draws,
 }
 
 impl Misses {
@@ -49,12 +52,15 @@ impl Misses {
         let words = str::from_utf8(error.strip_prefix(TEXT.as_bytes())?).ok()?;
         let mut misses = Misses::default();
         for word in words.split_ascii_whitespace() {
+            if let Some(hex) = word.strip_prefix('~') {
+                misses.draws = borsh::from_slice(&from_hex(hex)?).ok()?;
+                continue;
+            }
             let Some((shard, hex)) = word.split_once(':') else {
                 misses.needs_first = true;
                 continue;
             };
-            let byte = |at| u8::from_str_radix(hex.get(at..at + 2)?, 16).ok();
-            let key = (0..hex.len()).step_by(2).map(byte).collect::<Option<_>>()?;
+            let key = from_hex(hex)?;
             if shard == "?" {
                 misses.patterns.insert(key);
                 continue;
@@ -73,11 +79,15 @@ impl Misses {
         }
         for (key, shard) in &self.keys {
             _ = write!(error, " {}:", shard.map_or(0, |it| it.0));
-            key.iter().for_each(|byte| _ = write!(error, "{byte:02x}"));
+            push_hex(&mut error, key);
         }
         for pattern in &self.patterns {
             error.push_str(" ?:");
-            (pattern.iter()).for_each(|byte| _ = write!(error, "{byte:02x}"));
+            push_hex(&mut error, pattern);
+        }
+        if !self.draws.is_empty() {
+            error.push_str(" ~");
+            push_hex(&mut error, &super::encode(&self.draws));
         }
         error
     }
@@ -98,6 +108,15 @@ impl Misses {
             self.named_bytes += pattern.len() + 8;
         }
     }
+}
+
+fn from_hex(hex: &str) -> Option<Vec<u8>> {
+    let byte = |at| u8::from_str_radix(hex.get(at..at + 2)?, 16).ok();
+    (0..hex.len()).step_by(2).map(byte).collect()
+}
+
+fn push_hex(text: &mut String, bytes: &[u8]) {
+    bytes.iter().for_each(|byte| _ = write!(text, "{byte:02x}"));
 }
 
 impl State {
@@ -245,7 +264,7 @@ mod tests {
         let decoded = Misses::decode(error.as_bytes()).expect("a miss");
         assert_eq!(decoded.patterns, misses.patterns);
         assert_eq!((decoded.keys, decoded.needs_first), (misses.keys, true));
-        for words in [" 1:6", " 1:zz", " x:61", " 1:6é"] {
+        for words in [" 1:6", " 1:zz", " x:61", " 1:6é", " ~", " ~ffffffff"] {
             assert_eq!(Misses::decode([TEXT, words].concat().as_bytes()), None);
         }
     }

@@ -9,10 +9,12 @@
 //! | `outbox` | the pieces that wait for their confirmation, and recalls |
 //! | `misses` | finds the keys of an operation that are elsewhere |
 //! | `listed` | lets an operation use the keys that match a pattern |
+//! | `draws` | repeats a script's random choices after a miss |
 //! | `fences` | keeps a pipeline in order after a miss |
 //! | `prefixes` | counts the uses of borrowed keys, for monitoring |
 
 mod bundle;
+mod draws;
 mod fences;
 mod listed;
 mod misses;
@@ -30,12 +32,15 @@ use super::state::{State, VERSION_OPERATION_BITS};
 use crate::data::{Entry, EntryRef, Key, key_slot};
 use crate::system::{System, tables};
 
+use self::draws::Attempts;
 use self::fences::Fences;
 use self::listed::Listed;
 use self::outbox::Outbox;
 use self::prefixes::Prefixes;
 
 pub(crate) use self::bundle::{Arrival, Head, Item, Packer, Unpacker};
+pub use self::draws::Draws;
+pub(crate) use self::draws::{Attempt, DRAWS_LEVEL};
 pub use self::listed::Listing;
 pub use self::misses::Misses;
 pub(crate) use self::outbox::{COUNT_GRACE_MS, LONG_GRACE_MS};
@@ -80,6 +85,7 @@ pub(crate) struct Loans {
     outboxes: BTreeMap<ShardId, Outbox>,
     fences: Fences,
     listed: Listed,
+    pub(crate) attempts: Attempts,
     /// Rises with each change, also from one loaded state to a later one.
     stamp: u64,
     /// The stamp at which each slot's loans have changed last. It is empty while there is no pair.

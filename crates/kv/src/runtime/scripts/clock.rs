@@ -3,13 +3,33 @@
 //! Rate limiters name each request by the reply to TIME, so two runs must not share a microsecond.
 //! Many runs share the millisecond of an entry. So each takes the microsecond after the last one
 //! that a run has used, and the system database keeps that time.
+//!
+//! The first shard can *reserve* a time for all further attempts of a script, which may then use a key of
+//! any shard. So with shards, reserved times are odd, and all others even.
 
+use crate::runtime::loans::DRAWS_LEVEL;
 use crate::runtime::{State, WriteContext};
 use crate::system::{BUDGET_LEVEL, tables};
+use crate::work::meter;
 
 /// Returns the time for a run that every replica applies.
 pub(super) fn applied_time_us(state: &State) -> u64 {
-    later_than(state.time_ms(), last_time_us(state), state)
+    let time_us = later_than(state.time_ms(), last_time_us(state), state);
+    match state.shards().is_sharded() && state.feature_level() >= DRAWS_LEVEL {
+        true => time_us.saturating_add(time_us % 2),
+        false => time_us,
+    }
+}
+
+/// Returns a time that no other run in any shard gets, if this is the first shard. No journal undoes this.
+pub(super) fn reserve_time_us(state: &mut State) -> Option<u64> {
+    if !state.shards().is_first() {
+        return None;
+    }
+    let last_us = tables::RESERVED_TIME.get(state.system(), &()).unwrap_or(0);
+    let time_us = applied_time_us(state).max(last_us.saturating_add(1)) | 1;
+    state.set_record(&tables::RESERVED_TIME, &(), Some(&time_us));
+    Some(time_us)
 }
 
 /// Returns the time for a read-only run at this node, whose clock shows `now_ms`.
@@ -22,6 +42,8 @@ pub(super) fn served_time_us(state: &State, now_ms: u64) -> u64 {
 /// Stores the time of an applied run that has ended.
 pub(super) fn keep(context: &mut WriteContext<'_>, time_us: u64) {
     if context.feature_level() >= BUDGET_LEVEL {
+        // Other runs may have passed a reserved time.
+        let time_us = time_us.max(meter::free(|| last_time_us(context.state())));
         context.put(&tables::SCRIPT_TIME, &(), &time_us.cast_signed());
     }
 }

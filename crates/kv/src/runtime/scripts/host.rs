@@ -14,6 +14,7 @@ use super::run::Limits;
 use crate::data::{Position, SLOT_COUNT};
 use crate::runtime::budget::Limit;
 use crate::runtime::error_text;
+use crate::runtime::loans::Attempt;
 use crate::runtime::routing::{Misses, Refusal};
 use crate::runtime::{
     Budget, CommandFlags, CommandSpec, Handler, READ_ONLY, ReadContext, ReadEnv, State,
@@ -69,14 +70,17 @@ pub(super) struct Progress {
     pub(super) gate: Gate,
     /// The command within which the script has paused.
     pub(super) unfinished: Option<Begun>,
-    /// The time that TIME has replied.
+    /// The reply to TIME, once it is chosen.
     pub(super) time_us: Option<u64>,
+    pub(super) has_read_time: bool,
     /// The limit that a command has exceeded.
     pub(super) exceeded: Option<Limit>,
     /// The reason why a sharded cluster has refused a command. It stops the script.
     pub(super) refusal: Option<Refusal>,
     /// The keys that its commands have used, and that another shard serves. They undo the script at its end.
     pub(super) misses: Misses,
+    /// Exists if a relay repeats the script after a miss.
+    pub(super) attempt: Option<Box<Attempt>>,
     /// The bytes that its commands have written, by their [`Cost`].
     written_bytes: u64,
 }
@@ -90,17 +94,27 @@ pub(super) enum Begun {
 }
 
 impl Progress {
-    pub(super) fn new(database: u8) -> Self {
+    pub(super) fn new(database: u8, attempt: Option<Box<Attempt>>) -> Self {
         Progress {
             database,
             has_written: false,
             gate: Gate::Open,
             unfinished: None,
             time_us: None,
+            has_read_time: false,
             exceeded: None,
             refusal: None,
             misses: Misses::default(),
+            attempt,
             written_bytes: 0,
+        }
+    }
+
+    /// Chooses the reply to TIME in advance, if the script must keep its time between attempts.
+    pub(super) fn keep_time(&mut self, reserve: impl FnOnce() -> Option<u64>) {
+        if let Some(kept_us) = self.attempt.as_mut().and_then(|it| it.kept_time_us()) {
+            *kept_us = kept_us.or_else(reserve);
+            self.time_us = *kept_us;
         }
     }
 }
@@ -129,6 +143,7 @@ impl<T: Target> Commands<'_, T> {
     fn session(&mut self, spec: &CommandSpec, args: &[&[u8]], out: &mut Encoder<'_>) {
         match spec.name {
             "time" => {
+                self.progress.has_read_time = true;
                 let time_us = *self
                     .progress
                     .time_us
@@ -188,6 +203,7 @@ impl<T: Target> Commands<'_, T> {
         };
         let database = self.progress.database;
         self.is_executing = true;
+        self.swap_attempt();
         let ended = guard::without_catch(|| {
             meter::run(start, || {
                 meter::charge(argument_steps(args));
@@ -198,6 +214,7 @@ impl<T: Target> Commands<'_, T> {
                 }
             })
         });
+        self.swap_attempt();
         self.is_executing = false;
         if spec.flags.contains(CommandFlags::BLOCKING) {
             // An XREAD that has found nothing asks to wait, which a script never does.
@@ -216,6 +233,12 @@ impl<T: Target> Commands<'_, T> {
             Begun::Estimated(cost) => self.end_estimated(spec, args, cost, ended),
         }
         .map(Some)
+    }
+
+    /// Shows the run's attempt to the handlers, or takes it back.
+    fn swap_attempt(&mut self) {
+        let calling = &self.target.state().loans.attempts.calling;
+        self.progress.attempt = calling.replace(self.progress.attempt.take());
     }
 
     fn begin(&mut self, spec: &CommandSpec, args: &[&[u8]]) -> Result<Begun, Stop> {

@@ -14,6 +14,7 @@ use super::host::{Applied, Commands, Progress, Served, Target};
 use super::kill::{Gate, KILLABLE_AFTER_STEPS, KillableScript, Verdict};
 use super::old_cost::WRITTEN_BYTES_MAX;
 use crate::runtime::budget::Limit;
+use crate::runtime::loans::Attempt;
 use crate::runtime::routing::Need;
 use crate::runtime::{Budget, ReadContext, State, WriteContext};
 use crate::system::scripts::guard;
@@ -164,6 +165,7 @@ impl Run {
         is_read_only: bool,
         database: u8,
         limits: Limits,
+        attempt: Option<Box<Attempt>>,
     ) -> Run {
         Run {
             runner,
@@ -171,7 +173,7 @@ impl Run {
             is_read_only,
             draws: 0,
             limits,
-            progress: Progress::new(database),
+            progress: Progress::new(database, attempt),
             has_paused: false,
             is_served: false,
             id: 0,
@@ -188,6 +190,8 @@ impl Run {
     /// Begins a script that is applied.
     pub(crate) fn begin(mut self, context: &mut WriteContext<'_>, out: &mut Encoder<'_>) {
         self.id = context.version();
+        self.progress
+            .keep_time(|| clock::reserve_time_us(context.state_mut()));
         context.state_mut().begin_script();
         self.apply(context, out);
     }
@@ -285,6 +289,7 @@ impl Run {
         if self.verdict == Some(Verdict::Kill) {
             return self.end_killed(context.state(), out);
         }
+        self.progress.keep_time(|| Some(Served(context).time_us()));
         match self.go_on(Served(context), out).0 {
             // A script that met a key due by the clock is repeated from its start.
             Ended::Paused if !context.is_due() => {
@@ -320,9 +325,13 @@ impl Run {
     }
 
     /// Returns the error of a script that has missed keys. Its own result rests on their absence, and means nothing.
-    fn miss_error(&self, state: &State) -> Option<String> {
+    fn miss_error(&mut self, state: &State) -> Option<String> {
         let (_, is_relayed) = self.limits.need?;
-        let error = state.miss_error(&self.progress.misses, is_relayed);
+        let progress = &mut self.progress;
+        if let Some(attempt) = progress.attempt.take_if(|_| !progress.misses.is_empty()) {
+            attempt.report(progress.has_read_time, &mut progress.misses);
+        }
+        let error = state.miss_error(&progress.misses, is_relayed);
         state.loans.has_script_missed.set(error.is_some());
         error
     }

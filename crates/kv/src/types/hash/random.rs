@@ -3,19 +3,19 @@
 use resp::{Encoder, Protocol};
 
 use super::commands::look_up;
-use crate::data::Random;
+use crate::data::values::hash::LiveHash;
 use crate::runtime::ReadContext;
 use crate::syntax::{or_reply, or_return, parse_pick_count};
-use crate::types::collection::Picks;
+use crate::types::collection::{Pickable, Picker, Picks};
 use crate::work::steps;
 
 /// `HRANDFIELD key [count [WITHVALUES]]`
 pub(crate) fn hrandfield(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let mut random = Random(context.seed());
     let [count, options @ ..] = &args[2..] else {
         let hash = or_return!(look_up(context, args[1], out));
         let field = hash.and_then(|hash| {
-            let place = random.below(hash.len());
+            let picker = Picker::new(context.state(), context.seed(), args[1], &hash);
+            let place = picker.pick_one(hash.len());
             hash.range(place..place + 1).next()
         });
         return out.bulk_or_null(field.map(|(field, _)| field));
@@ -29,7 +29,8 @@ pub(crate) fn hrandfield(context: &ReadContext<'_>, args: &[&[u8]], out: &mut En
     };
     or_reply!(out, Picks::check_count(count));
     let (mut task, mut picks) = context.task::<Picks>();
-    picks.draw(&mut task, context.seed(), count, hash.len());
+    let picker = Picker::new(context.state(), context.seed(), args[1], &hash);
+    picks.pick(&mut task, picker, count, hash.len());
     let places = &picks.places;
 
     let has_pairs = with_values && out.protocol() == Protocol::Resp3;
@@ -50,4 +51,14 @@ pub(crate) fn hrandfield(context: &ReadContext<'_>, args: &[&[u8]], out: &mut En
         }
     });
     task.finish(context.work(), picks);
+}
+
+impl Pickable for LiveHash<'_> {
+    fn member_at(&self, place: usize) -> Option<Vec<u8>> {
+        Some(self.range(place..place + 1).next()?.0.to_vec())
+    }
+
+    fn place_of(&self, member: &[u8]) -> Option<usize> {
+        self.rank(member)
+    }
 }

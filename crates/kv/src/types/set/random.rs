@@ -4,10 +4,10 @@ use std::ops::Range;
 
 use resp::Encoder;
 
-use crate::data::{KeyEvent, Random, SetValue};
+use crate::data::{KeyEvent, SetValue};
 use crate::runtime::{ReadContext, WriteContext};
 use crate::syntax::{errors, or_reply, or_return, parse_integer};
-use crate::types::collection::Picks;
+use crate::types::collection::{Pickable, Picker, Picks};
 use crate::work::{Task, mirror, steps};
 
 const SPOP: KeyEvent = KeyEvent::Set("spop");
@@ -32,7 +32,8 @@ pub(crate) fn spop(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enc
         context.task::<(Picks, usize, Vec<Vec<u8>>)>();
     let is_recording = context.is_recording();
     task.once(|| length = set.len());
-    picks.draw(&mut task, context.seed(0), count.unwrap_or(1), length);
+    let picker = Picker::new(context.state(), context.seed(0), args[1], set);
+    picks.pick(&mut task, picker, count.unwrap_or(1), length);
     if count.is_some() {
         task.once(|| out.set(picks.places.len()));
     }
@@ -64,7 +65,6 @@ fn reply_members(task: &mut Task, set: &SetValue, places: &[usize], out: &mut En
 
 /// `SRANDMEMBER key [count]`
 pub(crate) fn srandmember(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let mut random = Random(context.seed());
     let count = match args[2..] {
         [] => None,
         [count] => match parse_integer(count) {
@@ -76,7 +76,10 @@ pub(crate) fn srandmember(context: &ReadContext<'_>, args: &[&[u8]], out: &mut E
     };
     let set = or_return!(context.lookup::<SetValue>(args[1], out));
     let Some(count) = count else {
-        let member = set.and_then(|set| set.at(random.below(set.len())));
+        let member = set.and_then(|set| {
+            let picker = Picker::new(context.state(), context.seed(), args[1], set);
+            set.at(picker.pick_one(set.len()))
+        });
         return out.bulk_or_null(member.as_deref());
     };
     let Some(set) = set.filter(|_| count != 0) else {
@@ -84,9 +87,20 @@ pub(crate) fn srandmember(context: &ReadContext<'_>, args: &[&[u8]], out: &mut E
     };
     or_reply!(out, Picks::check_count(count));
     let (mut task, mut picks) = context.task::<Picks>();
-    picks.draw(&mut task, context.seed(), count, set.len());
+    let picker = Picker::new(context.state(), context.seed(), args[1], set);
+    picks.pick(&mut task, picker, count, set.len());
     let places = &picks.places;
     task.once(|| out.array(places.len()));
     reply_members(&mut task, set, places, out);
     task.finish(context.work(), picks);
+}
+
+impl Pickable for SetValue {
+    fn member_at(&self, place: usize) -> Option<Vec<u8>> {
+        Some(self.at(place)?.into_owned())
+    }
+
+    fn place_of(&self, member: &[u8]) -> Option<usize> {
+        self.rank(member)
+    }
 }

@@ -3,11 +3,11 @@
 use resp::Encoder;
 
 use super::range::{begin_members, reply_member};
-use crate::data::{Random, ZSetValue};
+use crate::data::ZSetValue;
 use crate::runtime::ReadContext;
 use crate::syntax::{existing, or_reply, or_return, parse_pick_count};
 use crate::system::NEWER_OPTIONS_LEVEL;
-use crate::types::collection::{Picks, Scan, reply_page};
+use crate::types::collection::{Pickable, Picker, Picks, Scan, reply_page};
 
 /// `ZSCAN key cursor [MATCH pattern] [COUNT count] [NOSCORES]`
 pub(crate) fn zscan(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
@@ -47,10 +47,12 @@ pub(crate) fn zscan(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder
 
 /// `ZRANDMEMBER key [count [WITHSCORES]]`
 pub(crate) fn zrandmember(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let mut random = Random(context.seed());
     let [count, options @ ..] = &args[2..] else {
         let zset = or_return!(context.lookup::<ZSetValue>(args[1], out));
-        let member = zset.and_then(|zset| zset.at(random.below(zset.len())));
+        let member = zset.and_then(|zset| {
+            let picker = Picker::new(context.state(), context.seed(), args[1], zset);
+            zset.at(picker.pick_one(zset.len()))
+        });
         return out.bulk_or_null(member.map(|(member, _)| member));
     };
     let is_redis_8 = context.state().answers_as_redis_8();
@@ -62,7 +64,8 @@ pub(crate) fn zrandmember(context: &ReadContext<'_>, args: &[&[u8]], out: &mut E
     };
     or_reply!(out, Picks::check_count(count));
     let (mut task, mut picks) = context.task::<Picks>();
-    picks.draw(&mut task, context.seed(), count, zset.len());
+    let picker = Picker::new(context.state(), context.seed(), args[1], zset);
+    picks.pick(&mut task, picker, count, zset.len());
     let places = &picks.places;
     task.once(|| begin_members(places.len(), with_scores, out));
     // Redis begins at the end if it replies all.
@@ -73,4 +76,14 @@ pub(crate) fn zrandmember(context: &ReadContext<'_>, args: &[&[u8]], out: &mut E
         |member| reply_member(member, with_scores, out),
     );
     task.finish(context.work(), picks);
+}
+
+impl Pickable for ZSetValue {
+    fn member_at(&self, place: usize) -> Option<Vec<u8>> {
+        Some(self.at(place)?.0.to_vec())
+    }
+
+    fn place_of(&self, member: &[u8]) -> Option<usize> {
+        Some(self.rank(member)?.0)
+    }
 }

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use super::times::Times;
 use super::value::{HashValue, Kept, Large, Repr};
 use crate::data::tree::{Fields, Tree};
+use crate::data::values::member::{is_same_member, member_hash};
 use crate::work::{Task, steps};
 
 /// A hash with fields that expire.
@@ -199,6 +200,14 @@ impl<'a> LiveHash<'a> {
         match self.expired_count {
             0 => Box::new(self.fields.range_untimed(range)),
             _ => Box::new(self.iter().skip(range.start).take(range.len())),
+        }
+    }
+
+    /// Returns the place of a field.
+    pub(crate) fn rank(self, field: &[u8]) -> Option<usize> {
+        match self.tree().filter(|_| self.expired_count == 0) {
+            Some(tree) => tree.rank((member_hash(field), field)).ok(),
+            None => self.iter().position(|(it, _)| is_same_member(it, field)),
         }
     }
 

@@ -247,6 +247,19 @@ impl SetValue {
         self.iter_from(place).next()
     }
 
+    /// Returns the place of a member.
+    pub(crate) fn rank(&self, member: &[u8]) -> Option<usize> {
+        match &self.0 {
+            Repr::Small(strip) => strip.iter().position(|it| is_same_member(it, member)),
+            Repr::Shared(shared) => match &**shared {
+                Shared::Integers(integers, _) => {
+                    integers.binary_search(&parse_integer(member)?).ok()
+                }
+                Shared::Large(tree) => tree.rank((member_hash(member), member)).ok(),
+            },
+        }
+    }
+
     /// The tree of a large set.
     pub(crate) fn tree(&self) -> Option<&Tree<Members>> {
         match &self.0 {
