@@ -15,6 +15,7 @@ use crate::state::{Catalog, Step};
 
 use super::Turn;
 use super::host::Host;
+use super::resend::Resend;
 use super::search::{self, SEARCH_US};
 
 /// The wait before the first farewell. Meanwhile, the shards that stay learn of the removal.
@@ -77,8 +78,8 @@ fn may_dismiss(turn: &Turn<'_, impl Host>) -> bool {
 /// The side of the removed shard's leader.
 #[derive(Debug, Default)]
 pub(super) struct Inquiries {
-    /// The hash of the roster at the last search, and the time of that.
-    sent: Option<(u64, u64)>,
+    /// Its subject is the hash of the roster.
+    resend: Resend<u64>,
     count: usize,
 }
 
@@ -86,11 +87,9 @@ impl Inquiries {
     /// Asks the first shard, the node of the setting `shard-of`, and the other shards in turn.
     pub(super) fn poll(&mut self, turn: &mut Turn<'_, impl Host>, shard_of: Option<&str>) {
         let (state, now_us) = (turn.state, turn.now_us);
-        let is_recent = |(hash, at_us)| hash == state.roster_hash() && now_us < at_us + SEARCH_US;
-        if !is_following(turn) || self.sent.is_some_and(is_recent) {
+        if !is_following(turn) || !self.resend.take_due(state.roster_hash(), SEARCH_US, now_us) {
             return;
         }
-        self.sent = Some((state.roster_hash(), now_us));
         self.count += 1;
         let shards = Vec::from_iter(state.roster().shards().map(|(_, it)| it));
         let Some((first, others)) = shards.split_first() else {

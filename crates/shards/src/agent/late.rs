@@ -6,13 +6,14 @@ use crate::state::{Partner, Posting, Step};
 
 use super::host::Host;
 use super::leader::NOTICE_US;
+use super::resend::Resend;
 use super::{Turn, farewell};
 
 /// The removed shard's side.
 #[derive(Debug, Default)]
 pub(super) struct LateNotices {
-    /// The number of the notice that was sent last, and the time of that.
-    sent: Option<(u64, u64)>,
+    /// Its subject is the number of the notice.
+    resend: Resend<u64>,
 }
 
 impl LateNotices {
@@ -26,10 +27,7 @@ impl LateNotices {
             let number = state.last_notice() + 1;
             return turn.propose(&Step::Post { number });
         };
-        let is_recent =
-            |(number, at_us)| number == posting.number && turn.now_us < at_us + NOTICE_US;
-        if !self.sent.is_some_and(is_recent) {
-            self.sent = Some((posting.number, turn.now_us));
+        if self.resend.take_due(posting.number, NOTICE_US, turn.now_us) {
             let members = to.contact.members.iter();
             let addresses = members.map(|it| it.peer_address.as_str());
             // Another shard may have these addresses by now, and must not take the notice too.

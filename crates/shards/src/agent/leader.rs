@@ -13,6 +13,7 @@ use super::first::{self, First};
 use super::host::{Host, Limits};
 use super::peers::Peers;
 use super::range;
+use super::resend::Resend;
 use super::source::{Source, can_take};
 
 /// The time for which the balancer takes it as given that no slot meets an order.
@@ -33,8 +34,8 @@ pub(super) struct Leader<C> {
     /// A [`Content::Open`] that waits for the log's time.
     early: Option<Piece>,
     declined: Option<Declined>,
-    /// The time of the next attempt to post or send a notice.
-    notice_us: u64,
+    /// Its subject is true once the notice is taken, so that the next one is due at once.
+    notice: Resend<bool>,
 }
 
 /// An order that no slot could meet, and its circumstances.
@@ -59,7 +60,7 @@ impl<C: Default> Leader<C> {
             attempt_count: 0,
             early: None,
             declined: None,
-            notice_us: 0,
+            notice: Resend::default(),
         }
     }
 
@@ -240,7 +241,7 @@ impl<C: Default> Leader<C> {
             return self.resume_notices(turn, life);
         }
         let (state, number) = (turn.state, turn.state.last_notice());
-        let is_due = turn.now_us >= self.notice_us;
+        let is_due = self.notice.is_due(false, NOTICE_US, turn.now_us);
         let Some(to) = state.posted_to() else {
             if state.notice_count() > 0 && is_due {
                 turn.propose(&Step::Post { number: number + 1 });
@@ -252,10 +253,10 @@ impl<C: Default> Leader<C> {
             let is_taken = answer.is_taken;
             turn.propose(&Step::Settle { number, is_taken });
             // After a refusal, the map needs some time to learn the owner.
-            self.notice_us = turn.now_us + NOTICE_US * u64::from(!is_taken);
+            self.notice.restart(is_taken, turn.now_us);
         } else if is_due && let Some(posting) = state.posting() {
             self.peers.send(turn, to, Body::Notice(posting));
-            self.notice_us = turn.now_us + NOTICE_US;
+            self.notice.restart(false, turn.now_us);
         }
     }
 }

@@ -10,6 +10,7 @@ use crate::state::Standing;
 use super::host::Host;
 use super::peers::Peers;
 use super::resend::Resend;
+use super::window::Window;
 use super::{Agent, Turn};
 
 /// The time without progress after which shipments and entries of the log count as lost.
@@ -18,9 +19,8 @@ const REPEAT_US: u64 = 200_000;
 /// The least interval between two entries that drop confirmed pieces, and between two searches for idle keys.
 const REST_US: u64 = 20_000;
 
-/// The most unconfirmed shipments, and the number of full ones that their bytes may fill.
+/// The most unconfirmed shipments.
 const WINDOW: usize = 256;
-const WINDOW_FULL: usize = 4;
 
 /// The bytes that a piece takes beside its contents.
 const PIECE_HEAD_BYTES: usize = 32;
@@ -32,25 +32,21 @@ pub(super) struct Loans {
     /// The term to which the other fields belong.
     term: Option<u64>,
     exchanges: BTreeMap<ShardId, Exchange>,
-    /// The time of the next search for idle keys, and that of the next entry about feature levels.
-    search_us: u64,
-    level_us: u64,
-    /// The count of returns before the last one was proposed, and the time of that.
-    returning: Option<(u64, u64)>,
+    search: Resend,
+    levels: Resend,
+    /// Its subject is the count of returns before the proposed one.
+    returning: Resend<u64>,
 }
 
 /// The traffic with one life of another shard.
 #[derive(Debug, Default)]
 struct Exchange {
     life: u64,
-    /// Its last receipt, and the last one that was proposed.
-    confirmed: Receipt,
-    trimmed: (u64, u64),
-    /// The last number and the size of each unconfirmed shipment.
-    in_flight: VecDeque<(u64, usize)>,
-    /// The time of the last confirmation, or of the first shipment after a rest.
-    progress_us: u64,
-    resend: Resend,
+    window: Window,
+    /// The log time of its last receipt.
+    confirmed_ms: u64,
+    /// Its subject is the confirmed number.
+    trim: Resend<u64>,
     /// Its shipments that wait for the log's time, or for room.
     arrived: VecDeque<Shipment>,
     /// The last number that it was told of. `None` if it has sent something again.
@@ -143,19 +139,18 @@ impl Loans {
         if duty.turn.state.is_first() {
             self.return_idle_keys(duty);
         }
-        if duty.turn.now_us >= self.level_us
-            && let Some(entry) = duty.entry_about_levels()
+        if let Some(entry) = duty.entry_about_levels()
+            && self.levels.take_due((), REPEAT_US, duty.turn.now_us)
         {
-            self.level_us = duty.turn.now_us + REPEAT_US;
             duty.entries.push(entry.encode());
         }
     }
 
     fn return_idle_keys(&mut self, duty: &mut Duty<'_, '_, impl Host>) {
         let (now_us, count) = (duty.turn.now_us, duty.stored.return_count());
-        self.returning
-            .take_if(|(before, at_us)| *before != count || now_us >= *at_us + REPEAT_US);
-        if self.returning.is_some() || now_us < self.search_us {
+        if !self.returning.is_due(count, REPEAT_US, now_us)
+            || !self.search.take_due((), REST_US, now_us)
+        {
             return;
         }
         let time_ms = duty.turn.local.figures.time_ms;
@@ -167,9 +162,8 @@ impl Loans {
                 && !duty.stored.is_congested(*home)
         });
         let keys = duty.stored.idle_keys(&homes, time_ms, duty.shipment_bytes);
-        self.search_us = now_us + REST_US;
         if !keys.is_empty() {
-            self.returning = Some((count, now_us));
+            self.returning.restart(count, now_us);
             duty.entries.push(Entry::Return(keys).encode());
         }
     }
@@ -193,12 +187,11 @@ impl Exchange {
     fn hear(&mut self, duty: &Duty<'_, '_, impl Host>, sender: Sender, note: Note) {
         match note {
             _ if sender.life != self.life => {}
-            Note::Receipt(receipt) if receipt.number > self.confirmed.number => {
-                (self.confirmed, self.progress_us) = (receipt, duty.turn.now_us);
-                self.in_flight.retain(|(last, _)| *last > receipt.number);
-                self.resend.note_progress();
+            Note::Receipt(receipt) => {
+                if self.window.confirm(receipt.number, duty.turn.now_us) {
+                    self.confirmed_ms = receipt.time_ms;
+                }
             }
-            Note::Receipt(_) => {}
             Note::Shipment(shipment)
                 if (shipment.from, shipment.life) != (sender.number, self.life) => {}
             Note::Shipment(shipment) => {
@@ -241,18 +234,14 @@ impl Exchange {
     }
 
     fn trim(&mut self, duty: &mut Duty<'_, '_, impl Host>, peer: ShardId) {
-        let (now_us, (number, at_us)) = (duty.turn.now_us, self.trimmed);
-        let interval_us = match number == self.confirmed.number {
-            true => REPEAT_US,
-            false => REST_US,
-        };
-        let oldest = duty.stored.oldest(peer);
-        if oldest.is_some_and(|it| it <= self.confirmed.number)
-            && now_us >= at_us + interval_us
-            && duty.turn.local.figures.time_ms >= self.confirmed.time_ms
+        let (now_us, number, time_ms) =
+            (duty.turn.now_us, self.window.confirmed(), self.confirmed_ms);
+        if duty.stored.oldest(peer).is_some_and(|it| it <= number)
+            && duty.turn.local.figures.time_ms >= time_ms
+            && now_us >= self.trim.since_us() + REST_US
+            && self.trim.take_due(number, REPEAT_US, now_us)
         {
-            self.trimmed = (self.confirmed.number, now_us);
-            let entry = Entry::Confirm(peer, self.confirmed);
+            let entry = Entry::Confirm(peer, Receipt { number, time_ms });
             duty.entries.push(entry.encode());
         }
     }
@@ -260,20 +249,13 @@ impl Exchange {
     fn send(&mut self, duty: &mut Duty<'_, '_, impl Host>, peer: ShardId) {
         let (state, now_us) = (duty.turn.state, duty.turn.now_us);
         let (Some(oldest), Some(from)) = (duty.stored.oldest(peer), state.number()) else {
-            return self.in_flight.clear();
+            return;
         };
-        let (bytes, heard) = (self.bytes_in_flight(), duty.peers.get(state, peer));
-        let wait = (self.progress_us, REPEAT_US);
-        if self.resend.take_due(bytes, heard, wait, now_us) {
-            self.in_flight.clear();
-        }
-        while self.has_room(duty.shipment_bytes) {
-            let sent = self.in_flight.back().map(|(last, _)| *last);
+        let heard = duty.peers.get(state, peer);
+        self.window.take_lost(heard, REPEAT_US, now_us);
+        while self.window.has_room(WINDOW, duty.shipment_bytes) {
             let (mut pieces, mut bytes) = (Vec::new(), 0);
-            for piece in duty
-                .stored
-                .pieces(peer, sent.unwrap_or(self.confirmed.number))
-            {
+            for piece in duty.stored.pieces(peer, self.window.sent()) {
                 let piece_bytes = PIECE_HEAD_BYTES + piece.bytes.len();
                 if bytes > 0 && bytes + piece_bytes > duty.shipment_bytes {
                     break;
@@ -282,10 +264,7 @@ impl Exchange {
                 pieces.push(piece);
             }
             let Some(last) = pieces.last() else { return };
-            if sent.is_none() {
-                self.progress_us = now_us;
-            }
-            self.in_flight.push_back((last.number, bytes));
+            self.window.push(last.number, bytes, now_us);
             let shipment = Shipment {
                 from,
                 life: state.life(),
@@ -295,14 +274,5 @@ impl Exchange {
             let note = Body::Loan(Note::Shipment(shipment));
             duty.peers.send(duty.turn, peer, note);
         }
-    }
-
-    fn bytes_in_flight(&self) -> usize {
-        self.in_flight.iter().map(|(_, bytes)| bytes).sum()
-    }
-
-    fn has_room(&self, shipment_bytes: usize) -> bool {
-        let bytes = self.bytes_in_flight();
-        self.in_flight.len() < WINDOW && bytes < WINDOW_FULL * shipment_bytes.max(1)
     }
 }

@@ -14,6 +14,7 @@
 //! | `source`, `range` | copy a range to another shard, and choose it |
 //! | `search`, `comparison` | find shards at new addresses, and compare their settings |
 //! | `peers` | exchanges reports |
+//! | `window`, `resend` | the acknowledged queue to another shard, and the timer of all repetitions |
 //! | `outbox`, `host` | the work for the node, and the view of it |
 
 mod common;
@@ -35,6 +36,7 @@ mod search;
 mod source;
 mod strangers;
 mod vetting;
+mod window;
 
 use std::collections::BTreeMap;
 

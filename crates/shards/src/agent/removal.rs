@@ -13,6 +13,7 @@ use crate::state::{State, Step};
 
 use super::Turn;
 use super::host::Host;
+use super::resend::Resend;
 
 const ASK_US: u64 = 200_000;
 
@@ -24,7 +25,7 @@ const PATIENCE_US: u64 = 2_000_000;
 pub(super) struct Survey {
     spaces: BTreeMap<ShardId, Space>,
     began_us: Option<u64>,
-    ask_us: u64,
+    ask: Resend,
 }
 
 impl Survey {
@@ -47,8 +48,7 @@ impl Survey {
         let missing = roster.shards();
         let missing = Vec::from_iter(missing.filter(|(it, _)| !self.spaces.contains_key(it)));
         if !missing.is_empty() && (!is_late || overview.is_none()) {
-            if turn.now_us >= self.ask_us {
-                self.ask_us = turn.now_us + ASK_US;
+            if self.ask.take_due((), ASK_US, turn.now_us) {
                 let members = missing.iter().flat_map(|(_, it)| &it.contact.members);
                 let own_address = turn.host.address();
                 let addresses = members.map(|it| it.peer_address.as_str());

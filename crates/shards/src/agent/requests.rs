@@ -11,6 +11,7 @@ use crate::terms::Terms;
 use super::host::Host;
 use super::outbox::Output;
 use super::removal::{self, Survey};
+use super::resend::Resend;
 use super::vetting::Vetting;
 use super::{Turn, farewell};
 
@@ -38,7 +39,7 @@ struct Open {
     token: u64,
     request: Request,
     deadline_us: u64,
-    ask_us: u64,
+    ask: Resend,
     /// The last answer of the group that should be added.
     candidate: Option<(Sender, Introduction)>,
     vetting: Vetting,
@@ -62,7 +63,7 @@ impl Requests {
             token,
             request,
             deadline_us: now_us + TIMEOUT_US,
-            ask_us: now_us,
+            ask: Resend::default(),
             candidate: None,
             vetting: Vetting::new(token, terms),
             survey: Survey::default(),
@@ -183,8 +184,7 @@ impl Open {
         };
         let (state, own_contact) = (turn.state, turn.contact());
         check_own(state, &own_contact, turn.local.figures.level, replaces)?;
-        if turn.now_us >= self.ask_us {
-            self.ask_us = turn.now_us + ASK_US;
+        if self.ask.take_due((), ASK_US, turn.now_us) {
             let token = self.token;
             self.vetting.ask(turn, address);
             turn.send([address.as_str()], Body::Ask { token });

@@ -1,66 +1,34 @@
-//! Decides when the unconfirmed data for another shard counts as lost.
+//! The timer of a message or an entry that may be lost, and is repeated until it has its effect.
 
-use super::peers::Heard;
+/// The subject that was sent last, and the time of that. Another subject is due at once.
+#[derive(Debug)]
+pub(super) struct Resend<S = ()>(Option<(S, u64)>);
 
-/// The time in which a byte crosses a slow link and reaches the other log.
-const US_PER_BYTE: u64 = 1;
-
-const DOUBLINGS_MAX: u32 = 3;
-
-/// The time that data gets for its size. It doubles with each resend, so that copies cannot fill a link.
-#[derive(Debug, Default)]
-pub(super) struct Resend {
-    doublings: u32,
-}
-
-impl Resend {
-    /// Returns true if `bytes` must be sent again. A small message would be due at `since_us + least_us`.
-    pub(super) fn take_due(
-        &mut self,
-        bytes: usize,
-        receiver: Option<&Heard>,
-        (since_us, least_us): (u64, u64),
-        now_us: u64,
-    ) -> bool {
-        let has_new_leader = receiver.is_some_and(|it| it.leads_since_us > since_us);
-        let extra_us = match has_new_leader {
-            true => 0,
-            false => self.travel_us(bytes),
-        };
-        let is_due = now_us >= since_us + least_us + extra_us;
-        self.doublings = DOUBLINGS_MAX.min(self.doublings + u32::from(is_due && extra_us > 0));
+impl<S: Copy + PartialEq> Resend<S> {
+    /// Returns true if the subject is due, and then counts it as sent.
+    pub(super) fn take_due(&mut self, subject: S, wait_us: u64, now_us: u64) -> bool {
+        let is_due = self.is_due(subject, wait_us, now_us);
+        if is_due {
+            self.restart(subject, now_us);
+        }
         is_due
     }
 
-    pub(super) fn note_progress(&mut self) {
-        self.doublings = 0;
+    pub(super) fn restart(&mut self, subject: S, now_us: u64) {
+        self.0 = Some((subject, now_us));
     }
 
-    /// Returns the time that `bytes` may take before they count as lost.
-    fn travel_us(&self, bytes: usize) -> u64 {
-        first_travel_us(bytes) << self.doublings
+    pub(super) fn is_due(&self, subject: S, wait_us: u64, now_us: u64) -> bool {
+        (self.0).is_none_or(|(sent, at_us)| sent != subject || now_us >= at_us + wait_us)
+    }
+
+    pub(super) fn since_us(&self) -> u64 {
+        self.0.map_or(0, |(_, at_us)| at_us)
     }
 }
 
-/// Returns the time that the first copy of `bytes` may take.
-pub(super) fn first_travel_us(bytes: usize) -> u64 {
-    bytes as u64 * US_PER_BYTE
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_wait_grows_with_the_size_and_with_each_resend() {
-        let wait_ms = |resend: &mut Resend, bytes| {
-            (0..10_000).find(|ms| resend.take_due(bytes, None, (0, 200_000), ms * 1_000))
-        };
-        let mut resend = Resend::default();
-        let waits = [(); 5].map(|()| wait_ms(&mut resend, 1_000_000));
-        assert_eq!(waits, [1_200, 2_200, 4_200, 8_200, 8_200].map(Some));
-        assert_eq!(wait_ms(&mut resend, 100), Some(201));
-        resend.note_progress();
-        assert_eq!(wait_ms(&mut resend, 1_000_000), Some(1_200));
+impl<S> Default for Resend<S> {
+    fn default() -> Self {
+        Resend(None)
     }
 }

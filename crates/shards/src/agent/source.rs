@@ -9,10 +9,7 @@ use crate::state::{Attempt, Content, Digest, Outgoing, Piece, Step, Transfer};
 use super::Turn;
 use super::host::{Host, Limits};
 use super::peers::{Heard, Peers};
-use super::resend::{Resend, first_travel_us};
-
-/// The most pieces that the target has not applied yet.
-const WINDOW: usize = 4;
+use super::window::{FULL_COUNT_MAX, Window};
 
 /// From this round on, the range departs after any round that has not shrunk. It departs after
 /// [`ROUNDS_MAX`] in any case, so a move ends under any load.
@@ -54,11 +51,10 @@ pub(super) struct Source<C> {
     /// The start of the current round, and the size of the one before it.
     round_us: u64,
     previous_bytes: usize,
-    next_piece: u64,
-    unapplied: VecDeque<Piece>,
+    unapplied: VecDeque<Content>,
     progress_us: u64,
-    sent_us: u64,
-    resend: Resend,
+    /// Counts the pieces from 1, although their own numbers begin at 0.
+    window: Window,
     /// True if the range had lent keys when it should depart.
     has_lent: bool,
 }
@@ -72,11 +68,9 @@ impl<C: Default> Source<C> {
             round_count: 0,
             round_us: turn.now_us,
             previous_bytes: usize::MAX,
-            next_piece: 0,
             unapplied: VecDeque::new(),
             progress_us: turn.now_us,
-            sent_us: turn.now_us,
-            resend: Resend::default(),
+            window: Window::default(),
             has_lent: false,
         };
         if let Some(outgoing) = turn.state.outgoing() {
@@ -91,7 +85,7 @@ impl<C: Default> Source<C> {
 
     /// Returns true if the next poll can continue a round.
     pub(super) fn has_work(&self) -> bool {
-        matches!(self.phase, Phase::Round { .. }) && self.unapplied.len() < WINDOW
+        matches!(self.phase, Phase::Round { .. }) && self.unapplied.len() < FULL_COUNT_MAX
     }
 
     /// Continues the move. Returns false if it needs a new attempt.
@@ -117,10 +111,16 @@ impl<C: Default> Source<C> {
             if incoming.is_spoiled {
                 return false;
             }
-            self.note_applied(incoming.next_piece, turn.now_us);
+            let (before, applied) = (
+                self.window.confirmed(),
+                incoming.next_piece.min(self.window.sent()),
+            );
+            if self.window.confirm(applied, turn.now_us) {
+                self.unapplied.drain(..(applied - before) as usize);
+                self.progress_us = turn.now_us;
+            }
         }
-        let bytes = self.unapplied_bytes();
-        let is_stuck = turn.now_us >= self.progress_us + ABORT_US + first_travel_us(bytes);
+        let is_stuck = turn.now_us >= self.progress_us + ABORT_US + self.window.travel_us();
         // A leaving target refuses the first piece. The timeout alone would not do: each new leader restarts it.
         let is_unfit = heard.is_some_and(|it| !can_take(it, &turn.local.figures))
             || turn.state.roster().status(outgoing.to) != Some(Status::Active);
@@ -129,35 +129,13 @@ impl<C: Default> Source<C> {
             // The copy goes on until the log has decided between this step and an earlier `Depart`.
             turn.propose(&Step::Abort { id });
         }
-        let wait = (self.sent_us, RESEND_US);
-        if !self.unapplied.is_empty() && self.resend.take_due(bytes, heard, wait, turn.now_us) {
-            self.sent_us = turn.now_us;
-            for piece in &self.unapplied {
-                peers.send(turn, outgoing.to, Body::Piece(piece.clone()));
+        if self.window.take_lost(heard, RESEND_US, turn.now_us) {
+            for content in std::mem::take(&mut self.unapplied) {
+                self.push(turn, peers, content);
             }
         }
         self.advance(turn, peers, outgoing, limits);
         true
-    }
-
-    fn unapplied_bytes(&self) -> usize {
-        let sizes = self.unapplied.iter().map(|it| match &it.content {
-            Content::Keys(bytes) => bytes.len(),
-            _ => 0,
-        });
-        sizes.sum()
-    }
-
-    fn note_applied(&mut self, next_piece: u64, now_us: u64) {
-        while self
-            .unapplied
-            .front()
-            .is_some_and(|it| it.number < next_piece)
-        {
-            self.unapplied.pop_front();
-            self.resend.note_progress();
-            (self.progress_us, self.sent_us) = (now_us, now_us);
-        }
     }
 
     fn advance<H: Host<Copy = C>>(
@@ -244,19 +222,20 @@ impl<C: Default> Source<C> {
     }
 
     fn push<H: Host>(&mut self, turn: &mut Turn<'_, H>, peers: &Peers, content: Content) {
+        let bytes = match &content {
+            Content::Keys(bytes) => bytes.len(),
+            _ => 0,
+        };
         let piece = Piece {
             attempt: self.attempt,
-            number: self.next_piece,
-            content,
+            number: self.window.sent(),
+            content: content.clone(),
         };
+        self.window.push(piece.number + 1, bytes, turn.now_us);
+        self.unapplied.push_back(content);
         if let Some(outgoing) = turn.state.outgoing() {
-            peers.send(turn, outgoing.to, Body::Piece(piece.clone()));
+            peers.send(turn, outgoing.to, Body::Piece(piece));
         }
-        if self.unapplied.is_empty() {
-            self.sent_us = turn.now_us;
-        }
-        self.next_piece += 1;
-        self.unapplied.push_back(piece);
     }
 }
 

@@ -5,6 +5,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::agent::Turn;
 use crate::agent::host::{Host, Limits};
 use crate::agent::peers::Peers;
+use crate::agent::resend::Resend;
 use crate::common::{Entry, Note, Piece, Stored as _};
 use crate::message::Body;
 
@@ -32,8 +33,8 @@ pub(super) struct Copies {
     encoded: Vec<Encoded>,
     /// The hash of the copy that this shard is making.
     hash: u64,
-    /// This shard's version and copied bytes at its last request, and the time of that.
-    fetched: Option<((u64, u64), u64)>,
+    /// Its subject is this shard's version, and the copied bytes.
+    fetch: Resend<(u64, u64)>,
     /// This shard's version at the last poll.
     version: u64,
 }
@@ -64,9 +65,7 @@ impl Copies {
         } else if lags && newest.level <= own.level {
             let (hash, offset) = (self.hash, turn.host.common().copied_bytes(self.hash));
             let progress = (own.common_version, offset);
-            let is_recent = |(asked, at_us)| asked == progress && now_us < at_us + FETCH_US;
-            if !self.fetched.is_some_and(is_recent) {
-                self.fetched = Some((progress, now_us));
+            if self.fetch.take_due(progress, FETCH_US, now_us) {
                 peers.send(turn, from, Body::Common(Note::Fetch { hash, offset }));
             }
         }
