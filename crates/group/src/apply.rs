@@ -10,7 +10,6 @@
 mod routing;
 mod sink;
 
-use kv::routing::Misses;
 use kv::users::{CHANGE, NodeChange};
 use kv::{CommandSpec, Effects, Estimate, Handler, Store, WAIT_NOTE, WaitNote, WriteOutcome};
 use raft::{Entry, EntryKind, LogIndex, NodeId};
@@ -258,8 +257,8 @@ fn apply_records(
                 let is_fenced =
                     !store.is_paused() && store.begin_chain(batch.chain(), batch.listed());
                 match record {
-                    Record::Command(_) if is_fenced => {
-                        sink.begin_transaction(Start::Refused(Misses::default().encode()));
+                    Record::Command(command) if is_fenced => {
+                        sink.begin_transaction(routing::fenced(store, &command));
                         continue;
                     }
                     Record::Command(command) => command,

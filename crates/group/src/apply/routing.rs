@@ -2,7 +2,7 @@
 
 use std::borrow::Borrow;
 
-use kv::routing::{Need, Reach, Refusal};
+use kv::routing::{Misses, Need, Reach, Refusal};
 use kv::{CommandSpec, Store};
 
 use super::Start;
@@ -29,6 +29,16 @@ pub(super) fn misrouted_in_log<'a>(
 ) -> Option<Start> {
     let is_relayed = store.is_batch_relayed();
     judge(store, (is_relayed, is_relayed), watches, commands)
+}
+
+/// Returns the end of a command whose chain is fenced. It names the command's own missing keys, or else a relay
+/// would need one round for each such command of a pipeline.
+#[cold]
+pub(super) fn fenced(store: &Store, command: &Command<'_>) -> Start {
+    let error = spec_of(store, command)
+        .and_then(|spec| store.route_error_for(true, spec, command.db, &command.args))
+        .filter(|it| Misses::is_miss(it.as_bytes()) || it.starts_with("MOVED "));
+    Start::Refused(error.unwrap_or_else(|| Misses::default().encode()))
 }
 
 fn judge<'a>(
