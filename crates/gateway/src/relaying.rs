@@ -27,7 +27,9 @@ impl Relaying {
     pub(crate) fn new(config: &Config) -> Box<Self> {
         let mut random = raft::Random::new(!config.seed ^ config.cluster.0.rotate_left(32));
         Box::new(Relaying {
-            relay: Relay::new(random.next_u64()).with_lanes(config.node.0, config.incarnation),
+            relay: Relay::new(random.next_u64())
+                .with_lanes(config.node.0, config.incarnation)
+                .with_checks(buggify::ENABLED),
             endpoint: Endpoint::new(random.next_u64()),
             inbox: Vec::new(),
             broken: Vec::new(),

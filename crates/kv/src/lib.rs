@@ -111,8 +111,8 @@ pub use system::scripts::{Digest as ScriptDigest, digest_of, digest_of_source};
 pub use system::{
     COMMAND_BYTES_MAX, COMMAND_STEPS_MAX, CONFIGURED_PREFIX, CONFIRM_BLOCKING_POPS, DATABASE_COUNT,
     HeatChange, LFU_DECAY_TIME, LFU_LOG_FACTOR, MAXMEMORY, MAXMEMORY_POLICY, MEMORY_ROOM_LEVEL,
-    MemoryRoom, NOTIFY_KEYSPACE_EVENTS, Notifications, REDIS_MODE, RELIEF_LEVEL, Relief,
-    SCRIPT_STEPS_MAX, SETTINGS, SPLIT_COMMANDS, Setting, VictimChange, Victims, WaitId,
+    MemoryRoom, NOTIFY_KEYSPACE_EVENTS, Notifications, PIPELINE_ORDER, REDIS_MODE, RELIEF_LEVEL,
+    Relief, SCRIPT_STEPS_MAX, SETTINGS, SPLIT_COMMANDS, Setting, VictimChange, Victims, WaitId,
     is_panic_caught,
 };
 pub use system::{COUNTED_NAME_BYTES_MAX, SUBSCRIBERS_LEVEL, SubscriberCount, Topic};

@@ -1,8 +1,11 @@
-//! The keys that the first shard has probably borrowed. A wrong guess costs one round.
+//! The keys that are probably lent. A wrong guess costs one round.
 
 use kv::key_slot;
-use shards::SLOT_COUNT;
+use shards::{SLOT_COUNT, ShardId};
 use xxhash_rust::xxh3::xxh3_64;
+
+/// The shard that serves all lent keys, and runs the operations that need them.
+pub(crate) const BORROWER: ShardId = ShardId::FIRST;
 
 /// The time for which a key is remembered after its last use. It is a little shorter than a loan.
 const KEPT_US: u64 = 900_000;

@@ -10,9 +10,8 @@
 //!
 //! # Promises
 //!
-//! - **Order.** Replies keep the order of the requests, and effects keep it within a slot. A command without
-//!   keys waits for all earlier ones, and holds the later ones. So does one over several slots, unless the others
-//!   take the same way.
+//! - **Order.** Replies keep the order of the requests, and effects keep it as the [`PipelineOrder`] says. A command
+//!   without keys, a transaction and a blocking command wait for all earlier requests, and hold the later ones.
 //! - **Any keys.** An operation whose keys are in several shards [borrows](shards::loans) them, and runs on the first.
 //!   A read that treats each key separately asks their shards instead, and then has them confirm their replies.
 //! - **Exactly once.** A lane sends a batch again through another node, and the log applies it once. Waits and
@@ -62,7 +61,7 @@ mod wire;
 
 pub use channel::{Context, Packet, Place};
 pub use endpoint::{Activity, Endpoint, Log, Sessions, Verdict, cover_note, listing_note};
-pub use job::{Operation, is_split, spans_shards};
+pub use job::{Operation, PipelineOrder, is_split, spans_shards};
 pub use lane::PopEvent;
 pub use relay::{Clients, Counts, Relay};
 pub use replies::{SCRIPT_ERROR, split_array};

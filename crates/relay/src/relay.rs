@@ -9,10 +9,10 @@ use shards::{Overview, ShardId, ShardView};
 use crate::channel::{self, Context, Control, Frame, Packet, Place};
 use crate::client::{Client, Shared};
 use crate::gateways::{Ended, Gateways};
-use crate::job::{Job, Operation};
+use crate::job::{Job, Operation, PipelineOrder};
 use crate::lane::PopEvent;
 use crate::lanes::{Lanes, Way};
-use crate::lent::LentKeys;
+use crate::lent::{BORROWER, LentKeys};
 use crate::request::Request;
 use crate::routes::Routes;
 use crate::scripts::Scripts;
@@ -95,6 +95,10 @@ pub struct Relay<K> {
     checked_us: u64,
     /// True if a stopping node should stay for the last notes of its lanes.
     has_notes: bool,
+    /// True if each step of a client checks all its invariants.
+    is_checked: bool,
+    /// The clients that have started requests since their last check.
+    unchecked: BTreeSet<K>,
     tick_us: u64,
     packets: Vec<(String, Packet)>,
 }
@@ -126,6 +130,8 @@ impl<K: Copy + Ord> Relay<K> {
             listeners: BTreeSet::new(),
             checked_us: 0,
             has_notes: false,
+            is_checked: false,
+            unchecked: BTreeSet::new(),
             tick_us: 0,
             packets: Vec::new(),
         }
@@ -139,12 +145,19 @@ impl<K: Copy + Ord> Relay<K> {
         self
     }
 
-    /// Takes the shards' clocks. No home is asked for a loan while the first shard is far behind it.
+    /// Makes the relay check all invariants of a client after each step. That is too slow outside of tests.
+    #[must_use]
+    pub fn with_checks(mut self, is_checked: bool) -> Self {
+        self.is_checked = is_checked;
+        self
+    }
+
+    /// Takes the shards' clocks. No home is asked for a loan while the borrower is far behind it.
     pub fn follow_clocks(&mut self, overview: Option<&Overview>) {
         let shards = overview.map_or(&[][..], |it| &it.shards);
-        let first = shards.iter().find(|it| it.number == ShardId::FIRST);
+        let borrower = shards.iter().find(|it| it.number == BORROWER);
         let is_early = |home: &&ShardView| {
-            first
+            borrower
                 .is_some_and(|it| home.clock_off_ms.saturating_sub(it.clock_off_ms) > BEHIND_MS_MAX)
         };
         self.shared.early_homes = shards.iter().filter(is_early).map(|it| it.number).collect();
@@ -188,7 +201,18 @@ impl<K: Copy + Ord> Relay<K> {
     }
 
     /// Starts a request. Returns false if it must wait for [`Clients::resume`].
-    pub fn start(&mut self, place: &Place<'_>, key: K, mut request: Request<'_>) -> bool {
+    pub fn start(&mut self, place: &Place<'_>, key: K, request: Request<'_>) -> bool {
+        self.start_in_order(place, key, request, PipelineOrder::default())
+    }
+
+    /// Does the same with a choice of the requests that it keeps its place among.
+    pub fn start_in_order(
+        &mut self,
+        place: &Place<'_>,
+        key: K,
+        mut request: Request<'_>,
+        order: PipelineOrder,
+    ) -> bool {
         let shared = &mut self.shared;
         shared.routes.follow(place.state);
         let client = self.clients.entry(key).or_insert_with(|| Client::new(key));
@@ -205,7 +229,11 @@ impl<K: Copy + Ord> Relay<K> {
             // The request may end at once.
             self.touched.insert(key);
         }
-        client.start((shared, place), &request);
+        client.start((shared, place), &request, order);
+        if self.is_checked {
+            // The next poll checks all new requests together.
+            self.unchecked.insert(key);
+        }
         true
     }
 
@@ -424,6 +452,11 @@ impl<K: Copy + Ord> Relay<K> {
         for key in self.shared.lanes.out.blocked.drain(..) {
             sessions.note_blocked(key);
         }
+        while let Some(key) = self.unchecked.pop_first() {
+            if let Some(client) = self.clients.get(&key) {
+                client.check_invariants(&self.shared);
+            }
+        }
         let mut due = Vec::new();
         for key in std::mem::take(&mut self.touched) {
             due.extend(self.advance(place, key, sessions).map(|turn| (turn, key)));
@@ -432,7 +465,7 @@ impl<K: Copy + Ord> Relay<K> {
         due.sort_unstable();
         for (_, key) in due {
             if let Some(client) = self.clients.get_mut(&key) {
-                client.retry(&mut self.shared, place);
+                client.run_round(&mut self.shared, place);
             }
             self.advance(place, key, sessions);
         }
@@ -446,7 +479,7 @@ impl<K: Copy + Ord> Relay<K> {
         self.shared.routes.follow(place.state);
         let client = self.clients.entry(key).or_insert_with(|| Client::new(key));
         client.follow_session(&mut self.shared, session.0, session.1);
-        client.add_job(&mut self.shared, place, job);
+        client.add_job((&mut self.shared, place), job, false);
         self.busy_count += 1;
         self.touched.insert(key);
     }
@@ -482,10 +515,10 @@ impl<K: Copy + Ord> Relay<K> {
         let mut answers = std::mem::take(&mut self.shared.lanes.out.answers);
         let mut last = None;
         for (shard, ticket, answer) in answers.drain(..) {
-            if let Some(client) = self.clients.get_mut(&ticket.client) {
+            if let Some(client) = self.clients.get_mut(&ticket.client()) {
                 client.take_answer((&mut self.shared, place), shard, ticket, answer);
-                if last.replace(ticket.client) != Some(ticket.client) {
-                    self.touched.insert(ticket.client);
+                if last.replace(ticket.client()) != Some(ticket.client()) {
+                    self.touched.insert(ticket.client());
                 }
             }
         }
@@ -522,7 +555,7 @@ impl<K: Copy + Ord> Relay<K> {
         found.map(|(id, (key, _))| (*id, *key)).collect()
     }
 
-    /// Delivers a client's finished replies. Returns its turn if its bounced parts must be sent again now.
+    /// Delivers a client's finished replies. Returns its turn if it needs a round now.
     fn advance(
         &mut self,
         place: &Place<'_>,
@@ -535,6 +568,9 @@ impl<K: Copy + Ord> Relay<K> {
             sessions.deliver(key, reply);
             has_delivered = true;
         });
+        if self.is_checked {
+            client.check_invariants(&self.shared);
+        }
         sessions.note_held(key, client.held_bytes());
         if let Some(changes) = client.take_changes() {
             sessions.invalidate(key, changes);
@@ -563,7 +599,7 @@ impl<K: Copy + Ord> Relay<K> {
         if client.needs_tick() {
             self.waiting.insert(key);
         }
-        client.must_retry(place.now_us).then_some(client.turn)
+        client.needs_round(place.now_us).then_some(client.turn)
     }
 
     fn end_channel(&mut self, ended: Ended, now_us: u64) {

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use group::entry::batch::Watch;
 use group::entry::command::Reader;
 use kv::routing::{Need, Reach, Refusal, deletes_documents, names_channels};
-use kv::{Bound, CommandFlags, CommandSpec, SPLIT_COMMANDS, ShardRule, Store};
-use relay::{Context, Operation, Request};
+use kv::{Bound, CommandFlags, CommandSpec, PIPELINE_ORDER, SPLIT_COMMANDS, ShardRule, Store};
+use relay::{Context, Operation, PipelineOrder, Request};
 use resp::Protocol;
 use shards::{Route, Standing};
 
@@ -247,7 +247,8 @@ impl Node<'_> {
         let relaying = gateway
             .relaying
             .get_or_insert_with(|| Relaying::new(&gateway.config));
-        if !relaying.relay.start(&place, client, request) {
+        let order = pipeline_order(session.info.port, store);
+        if !(relaying.relay).start_in_order(&place, client, request, order) {
             return Taken::No;
         }
         let may_wait = spec.flags.contains(CommandFlags::BLOCKING);
@@ -294,6 +295,16 @@ impl Node<'_> {
             no_touch: session.no_touch,
             address: session.info.peer_addr.clone(),
         })
+    }
+}
+
+#[inline]
+fn pipeline_order(port: ClientPort, store: &Store) -> PipelineOrder {
+    match (port, store.setting(&PIPELINE_ORDER)) {
+        // A node of a Redis Cluster runs a connection's commands in order.
+        (ClientPort::Direct, _) | (_, 2) => PipelineOrder::Full,
+        (_, 0) => PipelineOrder::Slots,
+        _ => PipelineOrder::Wakes,
     }
 }
 

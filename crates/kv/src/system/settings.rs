@@ -208,6 +208,18 @@ pub const SPLIT_COMMANDS: Setting = Setting {
 const SPLIT_OUTSIDE_MULTI: u64 = 2;
 const OUTSIDE_MULTI_LEVEL: u32 = 7;
 
+/// The requests of a pipeline whose effects relays keep in order. The value 0 names the fewest, and 2 names all.
+pub const PIPELINE_ORDER: Setting = Setting {
+    name: "pipeline-order",
+    default: 1,
+    feature_level: 7,
+    index: 14,
+    syntax: Syntax::Choice {
+        words: &["slots", "wakes", "full"],
+        note: "",
+    },
+};
+
 /// All settings.
 pub const SETTINGS: &[Setting] = &[
     SCRIPT_STEPS_MAX,
@@ -224,6 +236,7 @@ pub const SETTINGS: &[Setting] = &[
     STREAM_IDMP_MAXSIZE,
     FOLLOW_ALLOW_SKIPPED,
     SPLIT_COMMANDS,
+    PIPELINE_ORDER,
 ];
 
 impl Setting {

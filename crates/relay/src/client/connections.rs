@@ -6,9 +6,11 @@ use bytes::BytesMut;
 use shards::ShardId;
 
 use crate::channel::{CREDIT_BYTES, Control, Place};
-use crate::job::{Join, Kind, Stage};
+use crate::job::{Attempt, Join, Kind, Path};
+use crate::lane::PartId;
 use crate::replies::Walk;
 
+use super::pipeline::At;
 use super::{Client, Shared};
 
 /// While a client's finished replies exceed this, only those of its oldest job may come.
@@ -28,8 +30,8 @@ pub(super) struct Connection {
     pub(super) id: u64,
     pub(super) shard: ShardId,
     pub(super) channel: u64,
-    /// The job's number and the index of each part in flight, the oldest first.
-    pub(super) sent: VecDeque<(u64, usize)>,
+    /// The parts in flight, the oldest first.
+    pub(super) sent: VecDeque<PartId>,
     /// The time at which the last part was sent.
     pub(super) sent_us: u64,
     pub(super) inbox: Inbox,
@@ -67,16 +69,15 @@ impl<K: Copy + Ord> Client<K> {
         &mut self,
         (shared, place): (&mut Shared<K>, &Place<'_>),
         (index, takes_watches): (usize, bool),
-        (job, part): (usize, usize),
+        at: At,
         adapted: Option<Vec<u8>>,
     ) {
         self.open(shared, place, index);
         let connection = &mut self.connections[index];
         let Some(outbound) = shared.gateways.get(connection.channel) else {
-            self.bounced_count += 1;
             return;
         };
-        let (number, job) = (self.first_job + job as u64, &mut self.jobs[job]);
+        let (job, part) = (&self.jobs[at.0], at.1);
         let (kind, is_reversed) = (job.kind, job.is_reversed);
         if let Join::Joint(read) = &job.join
             && let Some(control) = read.control(part, job.parts.len())
@@ -88,11 +89,10 @@ impl<K: Copy + Ord> Client<K> {
             outbound.channel.push(connection.id, &gather.control(part));
             gathers = true;
         }
-        let (channel, sent) = (&mut outbound.channel, &mut job.parts[part]);
-        sent.has_watches = takes_watches;
+        let (channel, sent) = (&mut outbound.channel, &job.parts[part]);
         if let Some(wanted) = &sent.wanted {
             channel.push(connection.id, &Control::Cover((**wanted).clone()));
-        } else if sent.has_watches {
+        } else if takes_watches {
             channel.push(connection.id, &Control::Watches);
         } else if matches!(kind, Kind::Copies)
             && let Some((_, index)) = self.written.iter().find(|it| it.0 == connection.shard)
@@ -100,7 +100,7 @@ impl<K: Copy + Ord> Client<K> {
             channel.push(connection.id, &Control::Written(*index));
         }
         // A note follows the first reply. A confirmation has no request, and only its note.
-        let has_note = sent.wanted.is_some() || sent.has_watches || sent.request.is_empty();
+        let has_note = sent.wanted.is_some() || takes_watches || sent.request.is_empty();
         let reversed = self
             .tracking
             .as_ref()
@@ -109,14 +109,18 @@ impl<K: Copy + Ord> Client<K> {
             channel.push_data(connection.id, tracking.reversal());
         }
         channel.push_data(connection.id, adapted.as_ref().unwrap_or(&sent.request));
-        (sent.is_adapted, sent.has_reversal) = (adapted.is_some(), reversed.is_some());
-        connection.sent.push_back((number, part));
-        (sent.stage, connection.sent_us) = (Stage::Sent, place.now_us);
-        self.sent_count += 1;
+        connection.sent.push_back(self.jobs.id(at));
+        connection.sent_us = place.now_us;
         if matches!(kind, Kind::Blocking(..)) && job.is_write {
             // A shard without lanes does not report that a pop waits.
             shared.lanes.out.blocked.push(self.key);
         }
+        let attempt = Attempt {
+            is_adapted: adapted.is_some(),
+            has_reversal: reversed.is_some(),
+            has_watches: takes_watches,
+        };
+        self.jobs.send(at, Path::Session(connection.shard), attempt);
     }
 
     /// Gives a connection's session the client's context, unless it has that already.
@@ -178,8 +182,7 @@ impl<K: Copy + Ord> Client<K> {
     /// Returns the shard of a connection that waits only for reads, which any node there could answer.
     pub(crate) fn shard_of_reads(&self, id: u64) -> Option<ShardId> {
         let connection = self.connections.iter().find(|it| it.id == id)?;
-        let reads =
-            |(number, _): &(u64, usize)| !self.jobs[(number - self.first_job) as usize].is_write;
+        let reads = |id: &PartId| !self.jobs[self.jobs.at(*id).0].is_write;
         let is_free =
             !connection.is_watching && !connection.is_pinned && connection.partial_bytes() == 0;
         (is_free && !connection.sent.is_empty() && connection.sent.iter().all(reads))
@@ -192,10 +195,11 @@ impl<K: Copy + Ord> Client<K> {
             let is_awaited = connection
                 .sent
                 .front()
-                .is_none_or(|it| it.0 == self.first_job);
-            // Bounced parts are sent again only when all others are answered.
-            let may_come =
-                is_awaited || self.bounced_count > 0 || self.reply_bytes < WAITING_BYTES_MAX;
+                .is_none_or(|it| self.jobs.at(*it).0 == 0);
+            // A round sends nothing to a shard before that has answered all parts.
+            let may_come = is_awaited
+                || self.jobs.counts().reply_bytes < WAITING_BYTES_MAX
+                || self.jobs.is_stalled();
             if may_come && let Some(outbound) = shared.gateways.get(connection.channel) {
                 let bytes = std::mem::take(&mut connection.inbox.uncredited);
                 outbound

@@ -3,13 +3,13 @@
 //! It runs alone, so it is the client's only job. Its parts take every reply as it is, also a miss.
 
 use kv::routing::Misses;
-use shards::ShardId;
 
 use crate::channel::Place;
 use crate::job::{Job, Join, JointRead, Next, Part, Target};
+use crate::lent::BORROWER;
 
-use super::loans::{HURRIED_MISSES_MAX, follow_owners, misses_of};
-use super::outcomes::redirect;
+use super::detour::Detour;
+use super::loans::{HURRIED_MISSES_MAX, follow_owners};
 use super::{Client, Shared};
 
 impl<K: Copy + Ord> Client<K> {
@@ -38,11 +38,11 @@ impl<K: Copy + Ord> Client<K> {
         }
         match next {
             Next::Reply(reply) => return Some(reply),
-            Next::Round(parts) => self.begin_round(Job { parts, ..job }),
+            Next::Round(parts) => self.jobs.put_back(Job { parts, ..job }),
             Next::Borrow(mut whole) => {
                 whole.is_reversed = job.is_reversed;
-                self.begin_round(whole);
-                self.span_of(ShardId::FIRST, (0, 0)).crosses = true;
+                self.jobs.put_back(whole);
+                self.span_of(BORROWER, (0, 0)).crosses = true;
             }
         }
         None
@@ -60,18 +60,18 @@ fn take_misses<K>(
     };
     // Each command of a transaction has its own miss.
     let (mut all, mut has_missed) = (Misses::default(), false);
-    for error in read.errors(part) {
-        if let Some(misses) = misses_of(error) {
-            all.keys.extend(misses.keys);
-            has_missed = true;
-        } else if let Some((slot, address)) = redirect(error) {
-            if shared.routes.owner(slot) == shard {
-                shared.routes.redirect(place.state, slot, address);
+    for detour in read.errors(part).filter_map(Detour::decode) {
+        has_missed = true;
+        match detour {
+            Detour::Missing(misses) => all.keys.extend(misses.keys),
+            Detour::Moved { slot, address } => {
+                if shared.routes.owner(slot) == shard {
+                    shared.routes.redirect(place.state, slot, address);
+                }
+                if shard == BORROWER {
+                    read.forget(slot, &mut shared.lent);
+                }
             }
-            if shard == ShardId::FIRST {
-                read.forget(slot, &mut shared.lent);
-            }
-            has_missed = true;
         }
     }
     if has_missed {

@@ -10,9 +10,11 @@ use shards::{ShardId, SlotSet};
 use crate::channel::Place;
 use crate::lane::Ticket;
 use crate::lanes::Way;
+use crate::lent::BORROWER;
 use crate::replies::{self, contents};
 
-use super::loans::{KEYS_MAX, LOAN_TICKET, too_many_keys_error};
+use super::loans::{KEYS_MAX, too_many_keys_error};
+use super::pipeline::At;
 use super::{Client, Shared};
 
 impl<K: Copy + Ord> Client<K> {
@@ -20,19 +22,16 @@ impl<K: Copy + Ord> Client<K> {
     pub(super) fn list(
         &mut self,
         (shared, place): (&mut Shared<K>, &Place<'_>),
-        (job, part): (usize, usize),
+        at: At,
         (pattern, slots): (Vec<u8>, SlotSet),
     ) {
-        self.failing_since_us.get_or_insert(place.now_us);
         // The list must have the keys that the client's earlier requests create.
-        if self.jobs.range(..job).any(|it| it.open_count > 0) {
+        if self.jobs.iter().take(at.0).any(|it| it.open_count > 0) {
             return;
         }
-        let ticket = Ticket {
-            client: self.key,
-            job: self.first_job + job as u64,
-            part: part | LOAN_TICKET,
-        };
+        self.span_of(BORROWER, at).is_loan_optional = false;
+        self.pace.note_attempt(place.now_us);
+        let ticket = Ticket::Listing(self.key, self.jobs.id(at));
         let (args, spec) = ([&b"KEYS"[..], &pattern], kv::lookup(b"keys"));
         let id = spec.expect("KEYS has a row").id;
         for (shard, _) in shared.routes.divide(&slots) {
@@ -44,13 +43,12 @@ impl<K: Copy + Ord> Client<K> {
             let records = lane.add(ticket, (Style::default(), false), bytes, place.now_us);
             records.extend_from_slice(&self.caller);
             push_command(records, id, 0, args.into_iter());
-            (self.sent_count, self.logged_count) = (self.sent_count + 1, self.logged_count + 1);
+            self.jobs.ask(at);
         }
-        self.only_way = None;
     }
 
     /// Takes a shard's reply to KEYS, and the [note](kv::routing::Listing) behind it.
-    pub(super) fn take_listing(&mut self, shard: ShardId, at: (usize, usize), reply: &[u8]) {
+    pub(super) fn take_listing(&mut self, shard: ShardId, at: At, reply: &[u8]) {
         let mut both = replies::split(reply);
         let (Some(list), Some(note)) = (both.next(), both.next()) else {
             return;

@@ -1,6 +1,6 @@
 //! Gathers the keys of a part in one shard: see [`shards::loans`].
 //!
-//! The part asks the homes to lend its keys, and then runs on the first shard. A shard that lacks a key answers with
+//! The part asks the homes to lend its keys, and then runs on the borrower. A shard that lacks a key answers with
 //! a miss, and the part tries again. Nothing here decides who serves a key, so a wrong guess only costs a round.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,24 +13,25 @@ use shards::ShardId;
 use shards::loans::Entry;
 
 use crate::channel::Place;
-use crate::job::{Kind, Span, Target};
+use crate::job::{Kind, Rank, Span, Target};
 use crate::lane::{Answer, Failure, Ticket};
 use crate::lanes::Way;
+use crate::lent::BORROWER;
 use crate::replies;
 
+use super::detour::Detour;
+use super::pipeline::At;
+use super::rounds::unsent_error;
 use super::{Client, Shared};
-
-/// Marks the part of a ticket as a request for loans.
-pub(super) const LOAN_TICKET: usize = 1 << (usize::BITS - 1);
-
-/// The job in the ticket of a request whose answer concerns none.
-const NO_JOB: u64 = u64::MAX;
 
 /// The size of the names in one request for loans. It is half of the lowest `max-entry-size`.
 const REQUEST_BYTES_MAX: usize = 8 << 10;
 
 /// The most keys of an operation that needs loans. More would not meet within the time of a request.
 pub(super) const KEYS_MAX: usize = 100_000;
+
+/// A pipeline of this length saves more rounds by optional loans than they cost.
+const LONG_PIPELINE_JOBS: usize = 8;
 
 /// A part takes no more guesses once it has this many.
 const SUCCESSORS_MAX: usize = 1_024;
@@ -43,52 +44,71 @@ const WAITED_US: u64 = 100_000;
 
 impl<K: Copy + Ord> Client<K> {
     /// Gives a part its span.
-    pub(super) fn span_of(&mut self, shard: ShardId, (job, part): (usize, usize)) -> &mut Span {
-        let (watches, job) = (&self.watches, &mut self.jobs[job]);
-        let (kind, part) = (job.kind, &mut job.parts[part]);
-        part.span.get_or_insert_with(|| {
+    pub(super) fn span_of(&mut self, shard: ShardId, at: At) -> &mut Span {
+        let (kind, part) = (self.jobs[at.0].kind, self.jobs.part(at));
+        if part.span.is_none() {
             let commands = kind.commands(&part.request, self.context.database);
             let commands = commands.map(|(db, it)| (db, replies::arguments(it).collect()));
             let has_watches = kind == Kind::Transaction { has_watches: true };
-            Span::new(commands, if has_watches { watches } else { &[] }, shard)
-        })
+            let watches = if has_watches { &self.watches[..] } else { &[] };
+            let span = Span::new(commands, watches, shard);
+            self.jobs.set_span(at, Some(span));
+        }
+        self.jobs.span_mut(at).expect("the part has a span")
     }
 
     /// Gives a part its span if one of its keys is probably lent, and updates the guesses of an existing one.
     #[inline]
-    pub(super) fn guess_loans(
-        &mut self,
-        shared: &Shared<K>,
-        now_us: u64,
-        (job, part): (usize, usize),
-    ) {
-        let known = &mut self.jobs[job].parts[part];
-        match (&mut known.span, known.target) {
-            (Some(span), _) => span.guess(&shared.lent, now_us),
-            (None, Target::Slot(slot)) if shared.lent.may_have_slot(slot, now_us) => {
-                let span = self.span_of(shared.routes.owner(slot), (job, part));
+    pub(super) fn guess_loans(&mut self, shared: &Shared<K>, now_us: u64, at: At) {
+        let target = self.jobs.part(at).target;
+        match (self.jobs.span_mut(at), target) {
+            (Some(span), _) => {
                 span.guess(&shared.lent, now_us);
-                self.jobs[job].parts[part]
-                    .span
-                    .take_if(|it| !it.has_loans());
+                // Earlier parts may have borrowed its keys. No guess of another client must mislead the oldest job.
+                if at.0 > 0 {
+                    span.add_guesses(&shared.lent, now_us);
+                }
+            }
+            (None, Target::Slot(slot)) if shared.lent.may_have_slot(slot, now_us) => {
+                let span = self.span_of(shared.routes.owner(slot), at);
+                span.guess(&shared.lent, now_us);
+                if !span.has_loans() {
+                    self.jobs.set_span(at, None);
+                }
             }
             (None, _) => {}
         }
+    }
+
+    /// Returns true if a command over several slots should borrow its keys even if they share a home. It then
+    /// stays on the path of the one before it, and a long pipeline need not stop before and after it.
+    pub(super) fn prefers_borrower(&self, at: At) -> bool {
+        let crossing = |job: usize| {
+            let span = self.jobs[job].parts.first()?.span.as_deref();
+            span.filter(|it| it.crosses && self.jobs[job].rank == Rank::Barrier)
+        };
+        at.0 > 0
+            && self.jobs.len() >= LONG_PIPELINE_JOBS
+            && crossing(at.0)
+                .is_some_and(|it| it.key_count() > 1 && !it.is_large() && !it.stays_home)
+            && crossing(at.0 - 1).is_some_and(|it| it.shard == BORROWER)
     }
 
     /// Asks homes for the keys of a part, which stays unsent. Returns its reply if they cannot lend.
     pub(super) fn borrow(
         &mut self,
         (shared, place): (&mut Shared<K>, &Place<'_>),
-        (job, part): (usize, usize),
+        at: At,
         homes: BTreeSet<ShardId>,
     ) -> Option<Vec<u8>> {
-        let span = self.jobs[job].parts[part].span.as_mut()?;
+        let span = self.jobs.span_mut(at)?;
         if span.key_count() > KEYS_MAX {
             return Some(too_many_keys_error());
         }
-        self.failing_since_us.get_or_insert(place.now_us);
-        for shard in homes.iter().copied().chain([ShardId::FIRST]) {
+        if at.0 == 0 {
+            self.pace.note_attempt(place.now_us);
+        }
+        for shard in homes.iter().copied().chain([BORROWER]) {
             span.shard = shard;
             match shared.lanes.way(place, &mut shared.gateways, shard) {
                 Way::Lane if shared.early_homes.contains(&shard) => return None,
@@ -97,18 +117,13 @@ impl<K: Copy + Ord> Client<K> {
                 Way::Sessions => return Some(replies::error(Refusal::CrossSlot)),
             }
         }
-        let ticket = Ticket {
-            client: self.key,
-            job: self.first_job + job as u64,
-            part: part | LOAN_TICKET,
-        };
         let needed_count = span.key_count() as u64;
         let needed = homes
             .into_iter()
             .map(|home| (home, span.ask(&shared.routes, home)));
         let (needed, successors) = (Vec::from_iter(needed), std::mem::take(&mut span.successors));
         for (home, keys) in needed {
-            self.ask_home(shared, (home, ticket), (keys, needed_count), place.now_us);
+            self.ask_home(shared, (home, Some(at)), (keys, needed_count), place.now_us);
         }
         let mut guessed = BTreeMap::<ShardId, Vec<Vec<u8>>>::new();
         for key in successors {
@@ -117,74 +132,72 @@ impl<K: Copy + Ord> Client<K> {
                 .or_default()
                 .push(key);
         }
-        guessed.retain(|home, _| *home != ShardId::FIRST && !shared.early_homes.contains(home));
+        guessed.retain(|home, _| *home != BORROWER && !shared.early_homes.contains(home));
         for (home, keys) in guessed {
             if shared.lanes.way(place, &mut shared.gateways, home) == Way::Lane {
-                let ticket = Ticket {
-                    job: NO_JOB,
-                    ..ticket
-                };
-                self.ask_home(shared, (home, ticket), (keys, 0), place.now_us);
+                self.ask_home(shared, (home, None), (keys, 0), place.now_us);
             }
         }
         None
     }
 
-    /// Adds requests for loans to the open lane of a home.
+    /// Adds requests for loans to the open lane of a home. The part `at` waits for their answers.
     fn ask_home(
         &mut self,
         shared: &mut Shared<K>,
-        (home, ticket): (ShardId, Ticket<K>),
+        (home, at): (ShardId, Option<At>),
         (keys, needed_count): (Vec<Vec<u8>>, u64),
         now_us: u64,
     ) {
         let lane = shared.lanes.open.get_mut(&home).expect("the lane is open");
+        let ticket = match at {
+            Some(at) => Ticket::Loan(self.key, self.jobs.id(at)),
+            None => Ticket::Guess(self.key),
+        };
         for keys in in_requests(keys) {
             let entry = Entry::Lend { keys, needed_count }.encode();
             let records = lane.add(ticket, (Style::default(), false), entry.len() + 32, now_us);
             push_command(records, SHARD_LOAN.id, 0, [&[][..], &entry].into_iter());
-            (self.sent_count, self.logged_count) = (self.sent_count + 1, self.logged_count + 1);
+            at.into_iter().for_each(|at| self.jobs.ask(at));
         }
-        self.only_way = None;
     }
 
-    /// Takes a home's answer to a request for loans, or for a list of keys.
+    /// Takes a home's answer to a request for loans, or its refusal to list keys.
     pub(super) fn take_loan_answer(
         &mut self,
         shared: &mut Shared<K>,
         home: ShardId,
-        ticket: Ticket<K>,
+        at: At,
         answer: Answer,
     ) {
-        // CLIENT UNBLOCK may have ended the job.
-        let job =
-            (ticket.job.checked_sub(self.first_job)).and_then(|it| self.jobs.get_mut(it as usize));
-        let Some(span) = job.and_then(|it| it.parts[ticket.part & !LOAN_TICKET].span.as_mut())
-        else {
-            return self.hurry();
-        };
         let misses = match answer {
-            Answer::Reply(reply, _) if reply.starts_with(b"*") => {
-                let job = (ticket.job - self.first_job) as usize;
-                return self.take_listing(home, (job, ticket.part & !LOAN_TICKET), &reply);
+            Answer::Reply(reply, _) if !replies::is_error(&reply) => {
+                return self.pace.hurry_for(at);
             }
-            Answer::Reply(reply, _) if !replies::is_error(&reply) => return self.hurry(),
-            Answer::Reply(reply, _) => misses_of(&reply).ok_or_else(|| reply.to_vec()),
+            Answer::Reply(reply, _) => match Detour::decode(&reply) {
+                Some(Detour::Missing(misses)) => Ok(misses),
+                _ => Err(reply.to_vec()),
+            },
             Answer::Bounced | Answer::Failed(Failure::Lost) => Ok(Misses::default()),
             Answer::Failed(Failure::Unsent { waited_ms } | Failure::Unconfirmed { waited_ms }) => {
-                Err(super::unsent_error(home, waited_ms))
+                Err(unsent_error(home, waited_ms))
             }
             Answer::Failed(Failure::Refused(error)) => Err(replies::error(error)),
         };
+        let span = self.span_of(home, at);
         match misses {
             Ok(misses) => {
                 span.forget_home(&mut shared.lent, &shared.routes, home);
-                span.miss_count += 1;
+                span.miss_count += u32::from(!span.is_loan_optional);
                 follow_owners(shared, home, &misses);
+            }
+            Err(_) if span.is_loan_optional => {
+                span.forget_home(&mut shared.lent, &shared.routes, home);
+                span.stays_home = true;
             }
             Err(error) => {
                 span.refusal = Some(error);
-                self.hurry();
+                self.pace.hurry_for(at);
             }
         }
     }
@@ -194,7 +207,7 @@ impl<K: Copy + Ord> Client<K> {
         &mut self,
         (shared, place): (&mut Shared<K>, &Place<'_>),
         (shard, waited_us): (ShardId, u64),
-        at: (usize, usize),
+        at: At,
         misses: Misses,
     ) {
         if !misses.is_empty() {
@@ -213,7 +226,7 @@ impl<K: Copy + Ord> Client<K> {
             span.learn(shard, misses, &mut shared.lent, place.now_us);
             self.count_miss(shared, at, waited_us);
         }
-        self.bounce(at, None, waited_us);
+        self.bounce(at, waited_us);
     }
 
     /// Takes the `MOVED` of a part that has a span. The shard has no key of that slot.
@@ -221,63 +234,52 @@ impl<K: Copy + Ord> Client<K> {
         &mut self,
         (shared, place): (&mut Shared<K>, &Place<'_>),
         (shard, waited_us): (ShardId, u64),
-        at: (usize, usize),
+        at: At,
         (slot, address): (u16, &str),
     ) {
         if shared.routes.owner(slot) == shard {
             shared.routes.redirect(place.state, slot, address);
         }
-        if shard == ShardId::FIRST {
+        if shard == BORROWER {
             self.span_of(shard, at)
                 .forget(&mut shared.lent, |it| it == slot);
         }
         self.count_miss(shared, at, waited_us);
-        self.bounce(at, None, waited_us);
+        self.bounce(at, waited_us);
     }
 
     /// Counts a part that has its reply, if it has needed keys of several shards.
     #[inline]
-    pub(super) fn count_crossing(&self, shared: &mut Shared<K>, (job, part): (usize, usize)) {
-        let job = &self.jobs[job];
-        if let Some(span) = &job.parts[part].span {
+    pub(super) fn count_crossing(&self, shared: &mut Shared<K>, at: At) {
+        let job = &self.jobs[at.0];
+        if let Some(span) = &job.parts[at.1].span {
             // Only its shard sees the other keys of a script.
             let crosses = span.crosses || matches!(job.kind, Kind::Script { .. });
             shared.crossing_count += u64::from(crosses && span.has_loans());
         }
     }
 
-    fn count_miss(&mut self, shared: &mut Shared<K>, (job, part): (usize, usize), waited_us: u64) {
+    fn count_miss(&mut self, shared: &mut Shared<K>, at: At, waited_us: u64) {
         shared.miss_count += 1;
-        let job = &mut self.jobs[job];
-        let Some(span) = &mut job.parts[part].span else {
+        let is_blocking = matches!(self.jobs[at.0].kind, Kind::Blocking(..));
+        let Some(span) = self.jobs.span_mut(at) else {
             return;
         };
-        if matches!(job.kind, Kind::Blocking(..)) && waited_us >= WAITED_US {
-            (span.miss_count, self.failing_since_us) = (0, None);
+        if is_blocking && waited_us >= WAITED_US {
+            span.miss_count = 0;
+            self.pace.renew_deadline();
         }
         span.miss_count += 1;
         if span.miss_count <= HURRIED_MISSES_MAX {
-            self.hurry();
+            self.pace.hurry_for(at);
         }
     }
-}
-
-/// Returns the miss that a reply is, if it is one.
-pub(super) fn misses_of(reply: &[u8]) -> Option<Misses> {
-    Misses::decode(reply.strip_prefix(b"-")?)
 }
 
 pub(super) fn too_many_keys_error() -> Vec<u8> {
     replies::error(format_args!(
         "CROSSSLOT an operation may use {KEYS_MAX} keys of several shards, nothing was read or written; \
          use fewer at a time, or set split-commands"
-    ))
-}
-
-pub(super) fn scattered_error(waited_ms: u64) -> Vec<u8> {
-    replies::error(format_args!(
-        "TRYAGAIN the command's keys did not meet in one shard within {waited_ms} ms, nothing was read or written; \
-         try again, or give large keys the same hash tag"
     ))
 }
 

@@ -9,11 +9,12 @@ use shards::ShardId;
 use smallvec::SmallVec;
 
 use crate::channel::Place;
-use crate::job::{Kind, Stage};
+use crate::job::{Attempt, Kind, Path};
 use crate::lane::{Answer, Failure, Ticket};
 use crate::replies::{self, SCRIPT_ERROR, contents, elements};
 
-use super::loans::LOAN_TICKET;
+use super::pipeline::At;
+use super::rounds::{Obstacle, unsent_error};
 use super::{Client, Shared};
 
 /// The bytes that a record, and each of its watches, may have beyond those of its request.
@@ -25,16 +26,12 @@ impl<K: Copy + Ord> Client<K> {
         &mut self,
         (shared, place): (&mut Shared<K>, &Place<'_>),
         shard: ShardId,
-        (job, part): (usize, usize),
+        at: At,
         adapted: Option<Vec<u8>>,
     ) {
-        let (kind, style) = (self.jobs[job].kind, self.style());
-        let ticket = Ticket {
-            client: self.key,
-            job: self.first_job + job as u64,
-            part,
-        };
-        let span = self.jobs[job].parts[part].span.as_ref();
+        let (kind, style) = (self.jobs[at.0].kind, self.style());
+        let ticket = Ticket::Part(self.key, self.jobs.id(at));
+        let span = self.jobs.part(at).span.as_ref();
         let listed = span.and_then(|it| it.encoded_listing());
         // The other kinds run alone.
         let has_chain = matches!(kind, Kind::Plain | Kind::Script { .. }) || listed.is_some();
@@ -43,11 +40,11 @@ impl<K: Copy + Ord> Client<K> {
             Kind::Transaction { has_watches: true } => &self.watches[..],
             _ => &[],
         };
-        let job = &mut self.jobs[job];
+        let job = &self.jobs[at.0];
         // No session tracks the keys of a read in the log.
         self.changes.is_everything |=
             self.tracking.is_some() && !job.is_write && !matches!(kind, Kind::Transaction { .. });
-        let sent = &mut job.parts[part];
+        let sent = &job.parts[at.1];
         let request = adapted.as_ref().unwrap_or(&sent.request);
         let watch_bytes = watches.iter().map(|it| HEAD_BYTES + it.key.len());
         let bytes = HEAD_BYTES + self.caller.len() + request.len() + watch_bytes.sum::<usize>();
@@ -72,12 +69,15 @@ impl<K: Copy + Ord> Client<K> {
             }
             _ => push_request(records, request, database),
         }
-        (sent.stage, sent.is_adapted) = (Stage::Sent, adapted.is_some());
-        (self.logged_us, self.logged_count) = (place.now_us, self.logged_count + 1);
-        self.sent_count += 1;
+        let attempt = Attempt {
+            is_adapted: adapted.is_some(),
+            ..Attempt::default()
+        };
+        self.jobs.send(at, Path::Lane(shard), attempt);
+        self.logged_us = place.now_us;
     }
 
-    /// Takes the end of a part that a lane has had.
+    /// Takes a lane's answer to a record.
     pub(crate) fn take_answer(
         &mut self,
         (shared, place): (&mut Shared<K>, &Place<'_>),
@@ -85,20 +85,47 @@ impl<K: Copy + Ord> Client<K> {
         ticket: Ticket<K>,
         answer: Answer,
     ) {
-        (self.sent_count, self.logged_count) = (self.sent_count - 1, self.logged_count - 1);
-        if ticket.part & LOAN_TICKET != 0 {
-            return self.take_loan_answer(shared, shard, ticket, answer);
+        let is_late = matches!(
+            answer,
+            Answer::Failed(Failure::Unsent { .. } | Failure::Unconfirmed { .. })
+        );
+        let at = match ticket {
+            Ticket::Part(_, id) => Some(self.jobs.at(id)),
+            // CLIENT UNBLOCK may have ended the job.
+            Ticket::Loan(_, id) | Ticket::Listing(_, id) => self.jobs.answer(id),
+            Ticket::Guess(_) => None,
+        };
+        let Some(at) = at else { return };
+        match (ticket, answer) {
+            (Ticket::Part(..), answer) => self.take_part_answer((shared, place), shard, at, answer),
+            (Ticket::Listing(..), Answer::Reply(reply, _)) if !replies::is_error(&reply) => {
+                self.take_listing(shard, at, &reply);
+            }
+            (_, answer) => self.take_loan_answer(shared, shard, at, answer),
         }
-        let (job, part) = ((ticket.job - self.first_job) as usize, ticket.part);
-        let is_write = self.jobs[job].is_write;
+        if is_late && at.0 == 0 && self.jobs.has_unsent() {
+            self.fail_overdue((shared, place), Obstacle::Shard(shard));
+        }
+    }
+
+    #[inline]
+    fn take_part_answer(
+        &mut self,
+        (shared, place): (&mut Shared<K>, &Place<'_>),
+        shard: ShardId,
+        at: At,
+        answer: Answer,
+    ) {
+        assert_eq!(self.jobs.path(at), Path::Lane(shard));
+        let is_write = self.jobs[at.0].is_write;
         match answer {
             Answer::Reply(reply, index) => {
                 if is_write {
                     self.note_written(shard, index);
                 }
-                let sent = &mut self.jobs[job].parts[part];
-                if sent.wanted.is_some() {
-                    sent.note_at = replies::split(&reply).next().map_or(0, <[u8]>::len);
+                if self.jobs.part(at).wanted.is_some() {
+                    let length = replies::split(&reply).next().map_or(0, <[u8]>::len);
+                    self.jobs.set_note_at(at, length);
                 }
                 let is_of_script = reply[0] == SCRIPT_ERROR;
                 let reply = if is_of_script {
@@ -107,14 +134,14 @@ impl<K: Copy + Ord> Client<K> {
                     reply
                 };
                 let source = (shard, self.logged_us);
-                self.take_reply((shared, place), source, (job, part), (reply, is_of_script));
+                self.take_reply((shared, place), source, at, (reply, is_of_script));
             }
             Answer::Bounced => {
                 // The lane knows the new epoch, and a pause would let it change again.
-                self.hurry();
-                self.bounce((job, part), None, place.now_us - self.logged_us);
+                self.pace.hurry_for(at);
+                self.bounce(at, place.now_us - self.logged_us);
             }
-            Answer::Failed(failure) => self.finish((job, part), error(&failure, shard, is_write)),
+            Answer::Failed(failure) => self.jobs.finish(at, error(&failure, shard, is_write)),
         }
     }
 
@@ -191,7 +218,7 @@ fn error(failure: &Failure, shard: ShardId, is_write: bool) -> Vec<u8> {
         false => ("CLUSTERDOWN", "nothing was read"),
     };
     match failure {
-        Failure::Unsent { waited_ms } => super::unsent_error(shard, *waited_ms),
+        Failure::Unsent { waited_ms } => unsent_error(shard, *waited_ms),
         Failure::Unconfirmed { waited_ms } => replies::error(format_args!(
             "{code} shard {shard} did not confirm the request within {waited_ms} ms, {outcome}; see \"quorate status\""
         )),

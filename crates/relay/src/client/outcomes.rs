@@ -2,13 +2,14 @@
 
 use bytes::{Buf, Bytes, BytesMut};
 use kv::ShardRule;
-use shards::{SLOT_COUNT, ShardId};
+use shards::ShardId;
 
 use crate::channel::Place;
-use crate::job::{Join, Kind, Part, Stage, Target, rewrite};
+use crate::job::{Job, Kind, Path, Rank, Stage, Target, rewrite};
 use crate::replies::{self, SCRIPT_ERROR, Walk};
 
-use super::loans::misses_of;
+use super::detour::Detour;
+use super::pipeline::At;
 use super::{Client, Shared};
 
 const OVERTAKEN: &str = "TRYAGAIN the key has moved away and back during this pipeline, nothing was read \
@@ -32,19 +33,19 @@ impl<K: Copy + Ord> Client<K> {
         let mut inbox = std::mem::take(&mut self.connections[index].inbox);
         inbox.uncredited += bytes.len() as u64;
         inbox.bytes.extend_from_slice(bytes);
-        while let Some(&(number, part)) = self.connections[index].sent.front() {
-            let job = (number - self.first_job) as usize;
-            let sent = &self.jobs[job].parts[part];
-            let added_count = u32::from(sent.has_reversal) + u32::from(sent.has_watches);
+        while let Some(&id) = self.connections[index].sent.front() {
+            let at = self.jobs.at(id);
+            let (sent, attempt) = (self.jobs.part(at), self.jobs.part(at).attempt);
+            let added_count = u32::from(attempt.has_reversal) + u32::from(attempt.has_watches);
             let walk = Walk::over(sent.reply_count + added_count);
             let Some(length) = inbox.walk.get_or_insert(walk).end(&inbox.bytes) else {
                 break;
             };
             let reply = inbox.bytes.split_to(length);
-            self.jobs[job].parts[part].note_at = inbox.walk.take().map_or(0, |it| it.last_at);
+            let note_at = inbox.walk.take().map_or(0, |it| it.last_at);
+            self.jobs.set_note_at(at, note_at);
             self.connections[index].sent.pop_front();
-            self.sent_count -= 1;
-            self.take_session_reply((shared, place), index, (job, part), reply);
+            self.take_session_reply((shared, place), index, at, reply);
         }
         if inbox.bytes.is_empty() {
             // The replies share this buffer, and an idle connection must not keep it.
@@ -56,15 +57,14 @@ impl<K: Copy + Ord> Client<K> {
     /// Lets the read that waits on a connection keep its place in its streams, wherever it is sent next.
     pub(crate) fn resolve(&mut self, id: u64, args: &[Vec<u8>]) {
         let connection = self.connections.iter().find(|it| it.id == id);
-        let Some(&(number, part)) = connection.and_then(|it| it.sent.front()) else {
+        let Some(&id) = connection.and_then(|it| it.sent.front()) else {
             return;
         };
-        let job = &mut self.jobs[(number - self.first_job) as usize];
-        if let Kind::Blocking(_, ShardRule::StreamRead) = job.kind
-            && let Some(request) = rewrite::with_ids(&job.parts[part].request, args)
+        let at = self.jobs.at(id);
+        if let Kind::Blocking(_, ShardRule::StreamRead) = self.jobs[at.0].kind
+            && let Some(request) = rewrite::with_ids(&self.jobs.part(at).request, args)
         {
-            self.request_bytes += request.len();
-            self.request_bytes -= std::mem::replace(&mut job.parts[part].request, request).len();
+            self.jobs.set_request(at, request);
         }
     }
 
@@ -78,14 +78,13 @@ impl<K: Copy + Ord> Client<K> {
             return false;
         };
         match job.parts[0].stage {
-            Stage::Unsent(_) => self.bounced_count -= 1,
-            Stage::Sent if !job.is_write => {
-                self.sent_count -= 1;
+            Stage::Waiting | Stage::Asking(_) | Stage::Bounced(..) => {}
+            Stage::Sent(Path::Session(_)) if !job.is_write => {
                 self.close_where(shared, |it| !it.sent.is_empty());
             }
-            Stage::Sent | Stage::Done(_) => return false,
+            Stage::Sent(_) | Stage::Done(_) => return false,
         }
-        self.finish((0, 0), reply);
+        self.jobs.finish((0, 0), reply);
         true
     }
 
@@ -93,13 +92,13 @@ impl<K: Copy + Ord> Client<K> {
         &mut self,
         (shared, place): (&mut Shared<K>, &Place<'_>),
         index: usize,
-        (job, part): (usize, usize),
+        at: At,
         mut reply: BytesMut,
     ) {
-        let (kind, sent) = (self.jobs[job].kind, &self.jobs[job].parts[part]);
-        let (shard, has_watches) = (self.connections[index].shard, sent.has_watches);
+        let (kind, sent) = (self.jobs[at.0].kind, self.jobs.part(at));
+        let (shard, has_watches) = (self.connections[index].shard, sent.attempt.has_watches);
         let note = has_watches.then(|| reply.split_off(sent.note_at));
-        if sent.has_reversal {
+        if sent.attempt.has_reversal {
             let length = replies::split(&reply).next().map_or(0, <[u8]>::len);
             reply.advance(length);
         }
@@ -118,7 +117,7 @@ impl<K: Copy + Ord> Client<K> {
             Some(note) => self.take_watches(&note),
             None => connection.is_watching = true,
         }
-        self.take_reply((shared, place), source, (job, part), (reply, is_of_script));
+        self.take_reply((shared, place), source, at, (reply, is_of_script));
     }
 
     /// Takes the reply that a shard has made to a part that was sent at `sent_us`.
@@ -126,30 +125,25 @@ impl<K: Copy + Ord> Client<K> {
         &mut self,
         (shared, place): (&mut Shared<K>, &Place<'_>),
         (shard, sent_us): (ShardId, u64),
-        (job, part): (usize, usize),
+        at: At,
         (reply, is_of_script): (Bytes, bool),
     ) {
-        let (whole, sent) = (&self.jobs[job], &self.jobs[job].parts[part]);
+        let (whole, sent) = (&self.jobs[at.0], self.jobs.part(at));
         let (kind, is_write) = (whole.kind, whole.is_write);
         let (target, has_span) = (sent.target, sent.span.is_some());
         if !is_of_script
-            && (matches!(kind, Kind::Transaction { .. }) || replies::is_error(&reply))
-            && self.take_refusal(
-                (shared, place),
-                (shard, place.now_us - sent_us),
-                (job, part),
-                &reply,
-            )
+            && let Some(detour) = Detour::of_part(whole, &reply)
+            && self.take_detour((shared, place), (shard, place.now_us - sent_us), at, detour)
         {
             return;
         }
         match kind {
             Kind::Script { digest, has_source } => {
-                let had_source = has_source || self.jobs[job].parts[part].is_adapted;
+                let had_source = has_source || self.jobs.part(at).attempt.is_adapted;
                 if !had_source && !is_of_script && reply.starts_with(b"-NOSCRIPT") {
                     shared.scripts.set_loaded(&digest, shard, false);
                     if shared.scripts.source(&digest).is_some() {
-                        return self.bounce((job, part), Some(reply), 0);
+                        return self.jobs.bounce(at, Some(reply));
                     }
                 }
                 // A shard stores no script that only reads.
@@ -160,101 +154,77 @@ impl<K: Copy + Ord> Client<K> {
             Kind::Watch if replies::is_error(&reply) => self.has_lost_watch = true,
             _ => {}
         }
-        if self.bounced_count > 0 {
-            if !is_write && self.has_overtaken((job, part)) {
-                return self.bounce((job, part), None, 0);
-            }
-            self.fail_overtaken(job, target);
-            if matches!(target, Target::Slot(_)) && self.jobs[job].parts.len() > 1 {
-                // Lent keys make the parts of a split job take turns, and each turn is progress.
-                (self.failing_since_us, self.retry_us) = (None, 0);
-            }
+        if self.jobs.counts().bounced > 0 && !self.settle_overtaken(at) {
+            return self.jobs.bounce(at, None);
+        }
+        if at.0 == 0 && matches!(target, Target::Slot(_)) {
+            // A split job may need many rounds, and each part is progress.
+            self.pace.note_progress();
         }
         if has_span {
-            self.count_crossing(shared, (job, part));
+            self.count_crossing(shared, at);
         }
-        self.finish((job, part), reply);
+        self.jobs.finish(at, reply);
     }
 
-    /// Bounces a part if its reply says that another shard has its keys. Returns false for any other reply.
-    fn take_refusal(
+    /// Bounces a part that must go elsewhere. Returns false if the detour does not concern its keys.
+    fn take_detour(
         &mut self,
         (shared, place): (&mut Shared<K>, &Place<'_>),
         source: (ShardId, u64),
-        (job, part): (usize, usize),
-        reply: &[u8],
+        at: At,
+        detour: Detour<'_>,
     ) -> bool {
-        if let Join::Joint(_) | Join::Gather(_) = self.jobs[job].join {
-            return false;
-        }
-        let (sent, is_write) = (&self.jobs[job].parts[part], self.jobs[job].is_write);
-        let last = replies::split(reply).last().unwrap_or_default();
-        // A read can miss in the middle of a transaction. One without writes may simply run again.
-        let is_repeatable = matches!(self.jobs[job].kind, Kind::Transaction { .. }) && !is_write;
-        let inner = replies::split_array(last).filter(|_| is_repeatable);
-        let mut all = replies::split(reply).chain(inner.into_iter().flatten());
-        if let Some(misses) = all.find_map(misses_of) {
-            self.take_miss((shared, place), source, (job, part), misses);
-            return true;
-        }
-        match (replies::split(reply).find_map(redirect), sent.target) {
-            (Some(moved), _) if sent.span.is_some() => {
-                self.take_redirect((shared, place), source, (job, part), moved);
+        let sent = self.jobs.part(at);
+        match detour {
+            Detour::Missing(misses) => self.take_miss((shared, place), source, at, misses),
+            Detour::Moved { slot, address } if sent.span.is_some() => {
+                self.take_redirect((shared, place), source, at, (slot, address));
             }
-            (Some((slot, address)), target) if target == Target::Slot(slot) => {
+            Detour::Moved { slot, address } if sent.target == Target::Slot(slot) => {
                 shared.routes.redirect(place.state, slot, address);
                 shared.redirect_count += 1;
-                self.bounce(
-                    (job, part),
-                    Some(replies::error(OVERTAKEN).into()),
-                    source.1,
-                );
+                self.bounce(at, source.1);
             }
-            _ => return false,
+            Detour::Moved { .. } => return false,
         }
         true
     }
 
-    /// Returns true if an earlier part that may use the same keys has bounced.
-    fn has_overtaken(&self, (job, part): (usize, usize)) -> bool {
-        let crosses = |part: &Part| part.span.as_ref().is_some_and(|it| it.crosses);
-        let later = &self.jobs[job].parts[part];
-        let mut earlier = self.jobs.range(..job).flat_map(|it| &it.parts);
-        earlier.any(|it| {
-            matches!(it.stage, Stage::Unsent(_))
-                && (it.target == later.target || crosses(it) || crosses(later))
-        })
-    }
-
     /// Notes that a part has not run. `waited_us` is the time since it was sent.
-    pub(super) fn bounce(
-        &mut self,
-        (job, part): (usize, usize),
-        error: Option<Bytes>,
-        waited_us: u64,
-    ) {
-        if matches!(self.jobs[job].kind, Kind::Blocking(..)) && waited_us >= SETTLED_US {
-            self.failing_since_us = None;
+    pub(super) fn bounce(&mut self, at: At, waited_us: u64) {
+        if matches!(self.jobs[at.0].kind, Kind::Blocking(..)) && waited_us >= SETTLED_US {
+            self.pace.renew_deadline();
         }
-        self.jobs[job].parts[part].stage = Stage::Unsent(error);
-        self.bounced_count += 1;
+        self.jobs.bounce(at, None);
     }
 
-    /// Fails the bounced parts for a target in the jobs before `later`, which has run there.
-    fn fail_overtaken(&mut self, later: usize, target: Target) {
-        for job in 0..later {
-            for part in 0..self.jobs[job].parts.len() {
-                let earlier = &mut self.jobs[job].parts[part];
-                if let (true, Stage::Unsent(error)) = (earlier.target == target, &mut earlier.stage)
-                {
-                    let error = error
-                        .take()
-                        .unwrap_or_else(|| replies::error(OVERTAKEN).into());
-                    self.bounced_count -= 1;
-                    self.finish((job, part), error);
+    /// Ends the bounced parts that a `later` one has passed on their path, although it may follow them. Returns false
+    /// if that one is a read, and must run again instead.
+    fn settle_overtaken(&mut self, later: At) -> bool {
+        let (path, target) = (self.jobs.path(later), self.jobs.part(later).target);
+        let is_wide = |job: &Job| job.rank != Rank::InSlots || !job.slots.is_empty();
+        let (is_write, follows_any) = (self.jobs[later.0].is_write, is_wide(&self.jobs[later.0]));
+        for job in 0..later.0 {
+            for at in self.jobs.parts_of(job) {
+                let earlier = self.jobs.part(at);
+                let Stage::Bounced(left, reply) = &earlier.stage else {
+                    continue;
+                };
+                let shares_target = earlier.target == target;
+                if *left != path || !(shares_target || follows_any || is_wide(&self.jobs[job])) {
+                    continue;
+                }
+                match reply.clone() {
+                    Some(reply) => self.jobs.finish(at, reply),
+                    None if !is_write => return false,
+                    None if shares_target => self.jobs.finish(at, replies::error(OVERTAKEN)),
+                    // Only a shard without lanes gets here. It keeps the order within each slot.
+                    None => {}
                 }
             }
         }
+        true
     }
 
     /// Takes the end of a connection. If it `is_clean`, none of its unanswered requests has run.
@@ -271,34 +241,24 @@ impl<K: Copy + Ord> Client<K> {
         };
         let shard = connection.shard;
         let waited_us = open_until_us.map_or(0, |it| it - connection.sent_us);
-        let sent = connection.sent.drain(..);
-        let sent = sent.map(|(number, part)| ((number - self.first_job) as usize, part));
-        let sent: Vec<(usize, usize)> = sent.collect();
+        let sent = Vec::from_iter(connection.sent.drain(..).map(|id| self.jobs.at(id)));
         self.has_lost_watch |= connection.is_watching;
-        self.sent_count -= sent.len();
         self.close_where(shared, |it| it.id == id);
         let may_repeat = is_clean || sent.iter().all(|(job, _)| !self.jobs[*job].is_write);
         self.is_doomed |= !may_repeat;
-        for (job, part) in sent {
+        for at in sent {
             if may_repeat {
-                self.bounce((job, part), None, waited_us);
+                self.bounce(at, waited_us);
                 continue;
             }
-            let (code, outcome) = match self.jobs[job].is_write {
+            let (code, outcome) = match self.jobs[at.0].is_write {
                 true => ("UNCERTAIN", "the command may or may not take effect"),
                 false => ("CLUSTERDOWN", "nothing was read"),
             };
             let error = replies::error(format_args!(
                 "{code} the node that served this request in shard {shard} is gone, and {outcome}; connect again"
             ));
-            self.finish((job, part), error);
+            self.jobs.finish(at, error);
         }
     }
-}
-
-/// Returns the slot and the address of a `MOVED`.
-pub(super) fn redirect(reply: &[u8]) -> Option<(u16, &str)> {
-    let text = str::from_utf8(reply.strip_prefix(b"-MOVED ")?).ok()?;
-    let (number, address) = text.trim_end().split_once(' ')?;
-    Some((number.parse().ok().filter(|it| *it < SLOT_COUNT)?, address))
 }

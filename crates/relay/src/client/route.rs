@@ -1,18 +1,21 @@
 //! Decides for each part between the lane of its shard and an inner connection.
 //!
-//! Writes take the lane. Reads take a connection, unless they follow parts in a lane: only the log keeps them in
-//! that order. For the same reason, a write waits for the reads before it.
+//! Writes take the lane. Reads take a connection, unless the client has an unanswered write: only the log keeps them
+//! in order with that. For the same reason, a write waits for the reads before it.
 
 use kv::routing::Refusal;
 use resp::Encoder;
 use shards::{ShardId, Status};
 
 use crate::channel::Place;
-use crate::job::{Kind, Target, rewrite};
+use crate::job::{Kind, Path, Target, rewrite};
 use crate::lanes::Way;
+use crate::lent::BORROWER;
 use crate::replies;
 use crate::routes::Routes;
 
+use super::order::Paths;
+use super::pipeline::At;
 use super::{Client, Shared};
 
 /// The next step with a part.
@@ -20,8 +23,8 @@ enum Choice {
     Lane(ShardId),
     /// The client's connection with this index. With true, the session hands the versions of its watches over.
     Connection(usize, bool),
-    /// The way to its shard is not known yet, or its keys are on their way.
-    Bounce,
+    /// It needs a further round: for the way to its shard, for its keys, or for earlier parts.
+    Wait,
     Reply(Vec<u8>),
 }
 
@@ -29,7 +32,6 @@ enum Choice {
 #[derive(Clone, Copy)]
 struct Aim {
     shard: ShardId,
-    has_span: bool,
     /// True if even a read must take the lane.
     needs_log: bool,
 }
@@ -38,14 +40,13 @@ impl Aim {
     fn at(shard: ShardId) -> Aim {
         Aim {
             shard,
-            has_span: false,
             needs_log: false,
         }
     }
 }
 
 impl<K: Copy + Ord> Client<K> {
-    pub(super) fn shard_of(&self, routes: &Routes, (job, part): (usize, usize)) -> ShardId {
+    pub(super) fn shard_of(&self, routes: &Routes, (job, part): At) -> ShardId {
         let part = &self.jobs[job].parts[part];
         match (&part.span, part.target) {
             (Some(span), _) => span.shard,
@@ -63,21 +64,25 @@ impl<K: Copy + Ord> Client<K> {
         is_write: bool,
     ) -> bool {
         if !is_write {
-            return self.logged_count == 0 || self.tracking.is_none();
+            // No session tracks the keys of a read in the log.
+            let has_logged = || self.jobs.has_sent(|path| matches!(path, Path::Lane(_)));
+            return self.tracking.is_none() || !(self.jobs.has_unsent() || has_logged());
+        }
+        if self.tracking.is_some() && self.jobs.has_unsent() {
+            return false;
         }
         let (lanes, far) = (&mut shared.lanes, &mut shared.gateways);
         let mut busy = self.connections.iter().filter(|it| !it.sent.is_empty());
-        self.sent_count == self.logged_count
-            || busy.all(|it| lanes.way(place, far, it.shard) == Way::Sessions)
+        busy.all(|it| lanes.way(place, far, it.shard) == Way::Sessions)
     }
 
-    /// Sends a part. With `joins_writes`, a read takes the lane although no part is in one.
+    /// Sends a waiting part if the order allows it, and its shard is not `busy` with an earlier round.
     pub(super) fn send(
         &mut self,
         (shared, place): (&mut Shared<K>, &Place<'_>),
-        at: (usize, usize),
+        at: At,
+        busy: &[ShardId],
         is_repeated: bool,
-        joins_writes: bool,
     ) {
         let job = &self.jobs[at.0];
         let (part, is_plain) = (&job.parts[at.1], matches!(job.kind, Kind::Plain));
@@ -85,30 +90,36 @@ impl<K: Copy + Ord> Client<K> {
             (Target::Slot(slot), None) if !shared.lent.may_have_slot(slot, place.now_us) => {
                 Ok(Aim::at(shared.routes.owner(slot)))
             }
-            _ => self.aim((shared, place), at, is_repeated),
+            _ => self.aim((shared, place), at),
         };
+        let paths = self.order.paths(&self.jobs[at.0], self.jobs.part(at));
         let choice = match aim {
-            Ok(aim) => {
-                let choice = self.choose((shared, place), at.0, aim, joins_writes);
-                self.keep_order(at.0, aim.has_span, choice)
-            }
+            Ok(aim) if paths == Paths::None || busy.contains(&aim.shard) => Choice::Wait,
+            Ok(aim) => self.choose((shared, place), at.0, aim),
             Err(choice) => choice,
         };
-        let adapt = |client: &Self, shared: &Shared<K>, shard| match is_plain {
-            true => None,
-            false => client.adapt((shared, place), at, shard, is_repeated),
+        let (path, connection) = match choice {
+            Choice::Lane(shard) => (Path::Lane(shard), None),
+            Choice::Connection(index, takes_watches) => (
+                Path::Session(self.connections[index].shard),
+                Some((index, takes_watches)),
+            ),
+            Choice::Wait => return,
+            Choice::Reply(reply) => return self.jobs.finish(at, reply),
         };
-        match choice {
-            Choice::Lane(shard) => {
-                let adapted = adapt(self, shared, shard);
-                self.log((shared, place), shard, at, adapted);
-            }
-            Choice::Connection(index, takes_watches) => {
-                let adapted = adapt(self, shared, self.connections[index].shard);
-                self.transmit((shared, place), (index, takes_watches), at, adapted);
-            }
-            Choice::Bounce => self.bounced_count += 1,
-            Choice::Reply(reply) => self.finish(at, reply),
+        if !paths.contains(path) {
+            return;
+        }
+        if let Some(span) = &self.jobs.part(at).span {
+            span.remember(&mut shared.lent, place.now_us);
+        }
+        let adapted = match is_plain {
+            true => None,
+            false => self.adapt((shared, place), at, path.shard(), is_repeated),
+        };
+        match connection {
+            None => self.log((shared, place), path.shard(), at, adapted),
+            Some(connection) => self.transmit((shared, place), connection, at, adapted),
         }
     }
 
@@ -117,7 +128,7 @@ impl<K: Copy + Ord> Client<K> {
     fn adapt(
         &self,
         (shared, place): (&Shared<K>, &Place<'_>),
-        (job, part): (usize, usize),
+        (job, part): At,
         shard: ShardId,
         is_repeated: bool,
     ) -> Option<Vec<u8>> {
@@ -140,16 +151,14 @@ impl<K: Copy + Ord> Client<K> {
     fn aim(
         &mut self,
         (shared, place): (&mut Shared<K>, &Place<'_>),
-        at: (usize, usize),
-        is_repeated: bool,
+        at: At,
     ) -> Result<Aim, Choice> {
-        if !is_repeated {
-            self.guess_loans(shared, place.now_us, at);
-        }
-        let (shard, job) = (self.shard_of(&shared.routes, at), &mut self.jobs[at.0]);
-        let (kind, part) = (job.kind, &mut job.parts[at.1]);
-        let Some(span) = &mut part.span else {
-            let has_left = matches!(part.target, Target::Shard(_))
+        self.guess_loans(shared, place.now_us, at);
+        let shard = self.shard_of(&shared.routes, at);
+        let (kind, target) = (self.jobs[at.0].kind, self.jobs.part(at).target);
+        let prefers_borrower = self.prefers_borrower(at);
+        let Some(span) = self.jobs.span_mut(at) else {
+            let has_left = matches!(target, Target::Shard(_))
                 && place.state.roster().status(shard) == Some(Status::Removed);
             // A shard that has left since the job began adds nothing to the reply.
             return match kind {
@@ -162,59 +171,38 @@ impl<K: Copy + Ord> Client<K> {
             return Err(Choice::Reply(error));
         }
         if place.now_us < span.paused_until_us {
-            return Err(Choice::Bounce);
+            return Err(Choice::Wait);
         }
         if let Some(unlisted) = span.unlisted() {
             self.list((shared, place), at, unlisted);
-            return Err(Choice::Bounce);
+            return Err(Choice::Wait);
         }
         match span.place(&shared.routes) {
+            Ok(home) if prefers_borrower && home != BORROWER => {
+                span.is_loan_optional = true;
+                // Without these loans, it runs at home once it is the oldest job.
+                _ = self.borrow((shared, place), at, [home].into());
+                Err(Choice::Wait)
+            }
             Ok(shard) => {
                 span.shard = shard;
-                span.remember(&mut shared.lent, place.now_us);
-                // Only the log tells the first shard's leader that its borrowed keys are in use.
+                // Only the log tells the borrower's leader that its keys are in use.
                 let renews = span.crosses
                     && span.has_loans()
                     && self.tracking.is_none()
                     && !matches!(kind, Kind::Blocking(..));
                 Ok(Aim {
                     shard,
-                    has_span: true,
                     needs_log: renews || span.needs_log(),
                 })
             }
             Err(homes) => {
+                span.is_loan_optional = false;
                 span.pause_if_large(place.now_us);
                 let error = self.borrow((shared, place), at, homes);
-                Err(error.map_or(Choice::Bounce, Choice::Reply))
+                Err(error.map_or(Choice::Wait, Choice::Reply))
             }
         }
-    }
-
-    /// Holds a part back if it or one in flight has a span, and they take different ways. Also holds a write
-    /// behind an unfenced script.
-    #[inline]
-    fn keep_order(&mut self, job: usize, has_span: bool, choice: Choice) -> Choice {
-        let way = match choice {
-            Choice::Lane(shard) => Some((shard, true)),
-            Choice::Connection(index, _) => Some((self.connections[index].shard, false)),
-            Choice::Bounce | Choice::Reply(_) => return choice,
-        };
-        if self.sent_count == 0 {
-            (self.only_way, self.has_sent_span, self.has_sent_unfenced) = (way, false, false);
-        }
-        let job = &self.jobs[job];
-        if self.has_sent_unfenced && job.is_write {
-            // No later part may pass it either.
-            (self.only_way, self.has_sent_span) = (None, true);
-        }
-        self.has_sent_unfenced |= job.is_unfenced;
-        let has_span = self.has_sent_span || has_span;
-        if has_span && self.only_way != way {
-            return Choice::Bounce;
-        }
-        (self.only_way, self.has_sent_span) = (way.filter(|_| self.only_way == way), has_span);
-        choice
     }
 
     #[inline]
@@ -222,10 +210,7 @@ impl<K: Copy + Ord> Client<K> {
         &mut self,
         (shared, place): (&mut Shared<K>, &Place<'_>),
         job_at: usize,
-        Aim {
-            shard, needs_log, ..
-        }: Aim,
-        joins_writes: bool,
+        Aim { shard, needs_log }: Aim,
     ) -> Choice {
         let job = &self.jobs[job_at];
         if matches!(job.kind, Kind::Transaction { has_watches: true }) {
@@ -233,8 +218,9 @@ impl<K: Copy + Ord> Client<K> {
         }
         let is_bound = (self.connections.iter()).any(|it| it.shard == shard && it.is_bound());
         let is_watch = matches!(job.kind, Kind::Watch);
-        let wants_lane = job.is_data
-            && (job.is_write || job.selects || needs_log || joins_writes || self.logged_count > 0);
+        let is_logging =
+            self.jobs.counts().open_writes > 0 || self.jobs.has_sent(|it| it == Path::Lane(shard));
+        let wants_lane = job.is_data && (is_logging || job.selects || needs_log);
         let way = match (wants_lane || is_watch) && !is_bound {
             true => shared.lanes.way(place, &mut shared.gateways, shard),
             false => Way::Sessions,
@@ -242,14 +228,14 @@ impl<K: Copy + Ord> Client<K> {
         match way {
             Way::Lane if !is_watch => Choice::Lane(shard),
             _ if matches!(job.kind, Kind::Unblock) => Choice::Reply(b":0\r\n".to_vec()),
-            Way::Unknown => Choice::Bounce,
+            Way::Unknown => Choice::Wait,
             _ if job.selects => Choice::Reply(replies::error(Refusal::TwoDatabases)),
             _ => match self.connect(shared, place, shard) {
-                None => Choice::Bounce,
+                None => Choice::Wait,
                 Some(index) => match self.tracking_refusal(shared, index, job_at) {
                     Some(None) => Choice::Connection(index, way == Way::Lane),
                     Some(Some(error)) => Choice::Reply(error),
-                    None => Choice::Bounce,
+                    None => Choice::Wait,
                 },
             },
         }
@@ -269,7 +255,7 @@ impl<K: Copy + Ord> Client<K> {
             (true, Some(index), None) => return Choice::Connection(index, false),
             (false, None, _) => match shared.lanes.way(place, &mut shared.gateways, shard) {
                 Way::Lane => return Choice::Lane(shard),
-                Way::Unknown => return Choice::Bounce,
+                Way::Unknown => return Choice::Wait,
                 Way::Sessions => {}
             },
             _ => {}

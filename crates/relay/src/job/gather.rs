@@ -13,6 +13,7 @@ use shards::{ShardId, SlotRange, SlotSet};
 use smallvec::SmallVec;
 
 use crate::channel::Control;
+use crate::lent::BORROWER;
 use crate::replies::{self, contents};
 use crate::routes::Routes;
 
@@ -82,7 +83,7 @@ impl Gather {
         for key in &self.lent {
             let shard = match self.asks_homes() {
                 true => routes.owner(kv::key_slot(key)),
-                false => ShardId::FIRST,
+                false => BORROWER,
             };
             wishes.entry(shard).or_default().push(key.clone());
         }

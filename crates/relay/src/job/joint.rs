@@ -10,11 +10,10 @@
 use kv::key_hash;
 use kv::routing::Misses;
 use resp::Protocol;
-use shards::ShardId;
 use smallvec::SmallVec;
 
 use crate::channel::Control;
-use crate::lent::LentKeys;
+use crate::lent::{BORROWER, LentKeys};
 use crate::replies;
 use crate::routes::Routes;
 
@@ -134,10 +133,7 @@ impl JointRead {
         }
         match self.failure_count < FAILURES_MAX && self.miss_count < MISSES_MAX {
             true => Next::Round(self.first_round(places, now_us)),
-            false => Next::Borrow(
-                self.items
-                    .job(std::iter::repeat(Target::Shard(ShardId::FIRST))),
-            ),
+            false => Next::Borrow(self.items.job(std::iter::repeat(Target::Shard(BORROWER)))),
         }
     }
 
@@ -155,7 +151,7 @@ impl JointRead {
                     return routes.owner(slot);
                 }
                 lent.insert(key, now_us);
-                ShardId::FIRST
+                BORROWER
             });
         let parts;
         (self.order, parts) = self.items.divide(shards.map(Target::Shard));

@@ -4,6 +4,7 @@
 //! adapts a request before it is sent. `span` has the keys of a part that needs loans. `items` divides an operation by
 //! its keys, and `joint` reads those of several shards at one moment. `gather` collects the shards' shares of a search.
 //! `exists` finds scripts in any shard.
+//! `rank` gives a job its place in the order of its pipeline.
 
 mod cover;
 mod exists;
@@ -11,6 +12,7 @@ mod gather;
 mod items;
 mod join;
 mod joint;
+mod rank;
 pub(crate) mod rewrite;
 mod span;
 
@@ -32,6 +34,8 @@ pub(crate) use self::exists::Exists;
 pub(crate) use self::gather::Gather;
 pub(crate) use self::join::Join;
 pub(crate) use self::joint::{JointRead, Next};
+pub use self::rank::PipelineOrder;
+pub(crate) use self::rank::{Rank, slots_of};
 pub(crate) use self::span::Span;
 
 /// The start of the request by which a transaction changes its database.
@@ -65,12 +69,52 @@ pub(crate) enum Target {
     Shard(ShardId),
 }
 
-#[derive(Debug)]
+/// The lane to a shard, or a client's inner connection to it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Path {
+    Lane(ShardId),
+    Session(ShardId),
+}
+
+impl Path {
+    pub(crate) fn shard(self) -> ShardId {
+        let (Path::Lane(shard) | Path::Session(shard)) = self;
+        shard
+    }
+}
+
 pub(crate) enum Stage {
-    /// The part has not run. It holds the reply for the case that a later request on its slot has.
-    Unsent(Option<Bytes>),
-    Sent,
+    Waiting,
+    /// The part expects this many answers about loans or lists of keys.
+    Asking(usize),
+    Sent(Path),
+    /// The part has not run. It may hold a reply for the case that a later part on that path has.
+    Bounced(Path, Option<Bytes>),
     Done(Bytes),
+}
+
+/// Omits the replies, because a failed assertion must not write a client's data to the node's log.
+impl std::fmt::Debug for Stage {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Stage::Waiting => write!(out, "Waiting"),
+            Stage::Asking(count) => write!(out, "Asking({count})"),
+            Stage::Sent(path) => write!(out, "Sent({path:?})"),
+            Stage::Bounced(path, _) => write!(out, "Bounced({path:?})"),
+            Stage::Done(_) => write!(out, "Done"),
+        }
+    }
+}
+
+/// The form in which a part was last sent.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Attempt {
+    /// True if its request was rewritten.
+    pub(crate) is_adapted: bool,
+    /// True if CLIENT CACHING went before it.
+    pub(crate) has_reversal: bool,
+    /// True if the session hands its watches over after it.
+    pub(crate) has_watches: bool,
 }
 
 #[derive(Debug)]
@@ -83,11 +127,7 @@ pub(crate) struct Part {
     pub(crate) wanted: Option<Box<SlotSet>>,
     /// The offset in the reply of the note that tells which of them it has covered.
     pub(crate) note_at: usize,
-    /// True if the last attempt has sent the request in another form.
-    pub(crate) is_adapted: bool,
-    /// True if that attempt has sent CLIENT CACHING before it, and true if it has asked for the watches after it.
-    pub(crate) has_reversal: bool,
-    pub(crate) has_watches: bool,
+    pub(crate) attempt: Attempt,
     /// With a span, the keys decide the shard, and not the target.
     pub(crate) span: Option<Box<Span>>,
     pub(crate) stage: Stage,
@@ -110,11 +150,9 @@ impl Part {
             reply_count: 1,
             wanted: None,
             note_at: 0,
-            is_adapted: false,
-            has_reversal: false,
-            has_watches: false,
+            attempt: Attempt::default(),
             span: None,
-            stage: Stage::Unsent(None),
+            stage: Stage::Waiting,
         }
     }
 
@@ -122,7 +160,7 @@ impl Part {
     fn reply(&self) -> &[u8] {
         match &self.stage {
             Stage::Done(reply) => reply,
-            Stage::Unsent(_) | Stage::Sent => &[],
+            _ => &[],
         }
     }
 }
@@ -183,6 +221,10 @@ pub(crate) struct Job {
     pub(crate) selects: bool,
     /// True if CLIENT CACHING came before it.
     pub(crate) is_reversed: bool,
+    pub(crate) rank: Rank,
+    /// The slots of a command that crosses, unless it is a barrier.
+    pub(crate) slots: Box<[u16]>,
+    pub(crate) started_us: u64,
     pub(crate) join: Join,
     pub(crate) parts: SmallVec<[Part; 1]>,
     /// The parts that are not done.
@@ -279,6 +321,14 @@ impl Job {
         Job::of_parts(Join::Reached, parts.collect())
     }
 
+    /// Returns the slots in which a part keeps its order.
+    pub(crate) fn slots_of<'a>(&'a self, part: &'a Part) -> &'a [u16] {
+        match &part.target {
+            Target::Slot(slot) => std::slice::from_ref(slot),
+            Target::Shard(_) => &self.slots,
+        }
+    }
+
     #[inline]
     fn of_parts(join: Join, parts: SmallVec<[Part; 1]>) -> Job {
         Job {
@@ -288,6 +338,9 @@ impl Job {
             is_unfenced: false,
             selects: false,
             is_reversed: false,
+            rank: Rank::Barrier,
+            slots: Box::default(),
+            started_us: 0,
             join,
             open_count: parts.len(),
             parts,

@@ -8,7 +8,7 @@ use kv::routing::{Draws, Misses, Reach};
 use shards::loans::LARGE_KEY_COUNT;
 use shards::{ShardId, SlotRange, SlotSet};
 
-use crate::lent::LentKeys;
+use crate::lent::{BORROWER, LentKeys};
 use crate::routes::Routes;
 
 /// A large operation pauses this long for each of its keys after it has asked for loans. An attempt costs time for
@@ -38,6 +38,9 @@ pub(crate) struct Span {
     pub(crate) miss_count: u32,
     /// The keys that later scripts will probably need. They go with its next request for loans.
     pub(crate) successors: Vec<Vec<u8>>,
+    /// True if it has last asked for loans that it can do without, and true once a home has refused such a loan.
+    pub(crate) is_loan_optional: bool,
+    pub(crate) stays_home: bool,
     /// The error with which a home has refused a key for good.
     pub(crate) refusal: Option<Vec<u8>>,
 }
@@ -73,6 +76,8 @@ impl Span {
             paused_until_us: 0,
             miss_count: 0,
             successors: Vec::new(),
+            is_loan_optional: false,
+            stays_home: false,
             refusal: None,
         })
     }
@@ -81,6 +86,13 @@ impl Span {
     pub(crate) fn guess(&mut self, lent: &LentKeys, now_us: u64) {
         for (key, is_lent) in self.keys.iter_mut().take_while(|_| !self.is_informed) {
             *is_lent = lent.contains(key, now_us);
+        }
+    }
+
+    /// Takes the loans that the relay has learned of since the span was told otherwise.
+    pub(crate) fn add_guesses(&mut self, lent: &LentKeys, now_us: u64) {
+        for (key, is_lent) in self.keys.iter_mut().take_while(|_| self.is_informed) {
+            *is_lent = *is_lent || lent.contains(key, now_us);
         }
     }
 
@@ -152,7 +164,7 @@ impl Span {
     /// Returns the shard that should have all the data. Otherwise returns the homes that must lend keys first.
     pub(crate) fn place(&self, routes: &Routes) -> Result<ShardId, BTreeSet<ShardId>> {
         let shards = self.keys.iter().map(|(key, is_lent)| match is_lent {
-            true => ShardId::FIRST,
+            true => BORROWER,
             false => routes.owner(key_slot(key)),
         });
         let mut shards =
@@ -160,7 +172,7 @@ impl Span {
         if shards.len() <= 1 {
             return Ok(shards.pop_first().unwrap_or(self.shard));
         }
-        shards.remove(&ShardId::FIRST);
+        shards.remove(&BORROWER);
         Err(shards)
     }
 
@@ -220,7 +232,7 @@ impl Span {
             // Only its home and the first shard know whether a key is lent.
             let is_lent = match owner {
                 None => true,
-                Some(_) if shard == ShardId::FIRST => false,
+                Some(_) if shard == BORROWER => false,
                 Some(_) => known.unwrap_or_else(|| lent.contains(&key, now_us)),
             };
             match is_lent {

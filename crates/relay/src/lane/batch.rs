@@ -92,7 +92,7 @@ impl<K: Copy> Batch<K> {
     pub(super) fn withdraw_pops(&mut self, is_gone: impl Fn(K) -> bool) {
         let tickets = self.tickets.iter();
         let is_abandoned =
-            Vec::from_iter(tickets.map(|it| it.is_some_and(|it| is_gone(it.client))));
+            Vec::from_iter(tickets.map(|it| it.is_some_and(|it| is_gone(it.client()))));
         if let Some(payload) = without_abandoned_pops(&self.payload, &is_abandoned) {
             self.payload = payload;
         }

@@ -41,12 +41,35 @@ const ALIVE_US: u64 = 1_000_000;
 /// A stopping node waits this long for progress with its last notes.
 const PARTING_US: u64 = 1_000_000;
 
-/// Names the part that a record stands for.
+/// Names a part among all that its client has had: by the number of its job, and its index there.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Ticket<K> {
-    pub(crate) client: K,
+pub(crate) struct PartId {
     pub(crate) job: u64,
     pub(crate) part: usize,
+}
+
+/// The client and the purpose of a record.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Ticket<K> {
+    /// It runs a part.
+    Part(K, PartId),
+    /// It asks a home for keys that a part needs.
+    Loan(K, PartId),
+    /// It lists the keys that match a pattern of a part.
+    Listing(K, PartId),
+    /// It asks for keys that later scripts will probably need. Nothing waits for the answer.
+    Guess(K),
+}
+
+impl<K> Ticket<K> {
+    pub(crate) fn client(self) -> K {
+        match self {
+            Ticket::Part(client, _)
+            | Ticket::Loan(client, _)
+            | Ticket::Listing(client, _)
+            | Ticket::Guess(client) => client,
+        }
+    }
 }
 
 /// The end of a part.

@@ -55,14 +55,14 @@ impl<K: Copy + Ord> Lane<K> {
                 until_ms,
             } => {
                 let ticket = tickets.get_mut(record as usize).and_then(Option::take);
-                let Some(ticket) = ticket.filter(|it| has_client(it.client)) else {
+                let Some(ticket) = ticket.filter(|it| has_client(it.client())) else {
                     return self.notes.push(WaitNote::Forget(WaitId(wait)));
                 };
                 let left_us = until_ms.saturating_sub(time_ms).saturating_mul(1_000);
                 let until_us = (until_ms > 0).then(|| now_us.saturating_add(left_us));
                 self.waits.insert(WaitId(wait), Wait { ticket, until_us });
-                self.wait_of.insert(ticket.client, WaitId(wait));
-                out.blocked.push(ticket.client);
+                self.wait_of.insert(ticket.client(), WaitId(wait));
+                out.blocked.push(ticket.client());
             }
             Event::SetAside { wait } => self.claim(WaitId(wait)),
             Event::Dropped { wait, renewal } => self.renew(WaitId(wait), renewal),
@@ -83,7 +83,7 @@ impl<K: Copy + Ord> Lane<K> {
                     Some(wait) => self.waits.get(&WaitId(wait)).map(|it| it.ticket),
                     None => tickets.get(record as usize).copied().flatten(),
                 };
-                let client = ticket.map(|it| it.client).filter(|it| has_client(*it));
+                let client = ticket.map(|it| it.client()).filter(|it| has_client(*it));
                 self.note_pop(PopEvent::Popped(client, PopId(pop), elements), out);
             }
             Event::Batch { .. } | Event::Returned { .. } => {}
@@ -173,7 +173,7 @@ impl<K: Copy + Ord> Lane<K> {
 
     fn remove_wait(&mut self, wait: WaitId) -> Option<Ticket<K>> {
         let ticket = self.waits.remove(&wait)?.ticket;
-        self.wait_of.remove(&ticket.client);
+        self.wait_of.remove(&ticket.client());
         Some(ticket)
     }
 }

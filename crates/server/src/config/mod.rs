@@ -44,7 +44,7 @@ pub use self::{
     archive::Keep,
     cluster::{
         Confirmation, DecayTime, EventClasses, EvictionPolicy, IdmpDuration, IdmpSize, LogFactor,
-        MemoryLimit, RedisMode, Splitting,
+        MemoryLimit, PipelineOrder, RedisMode, Splitting,
     },
     error::{ConfigError, Problem},
     home::expand_home,
@@ -198,6 +198,9 @@ settings! {
     /// With shards, runs MSET, DEL, MGET and the like once for each slot (no unless set). They then scale,
     /// but are not atomic.
     "split-commands" split_commands: Option<Splitting>, "yes|no|outside-multi", "";
+
+    /// With shards, the commands of a pipeline whose effects keep their order (wakes unless set).
+    "pipeline-order" pipeline_order: Option<PipelineOrder>, "slots|wakes|full", "";
 
     /// Maximum number of client connections.
     "max-clients" max_clients: u32, "COUNT", "10000";

@@ -414,6 +414,7 @@ pub(super) static PARAMETERS: &[Parameter] = &[
     }),
     fixed("node-id", |node| number(node.gateway.config.node.0)),
     shared(&kv::NOTIFY_KEYSPACE_EVENTS),
+    shared(&kv::PIPELINE_ORDER),
     fixed("port", |node| number(node.gateway.config.info.tcp_port)),
     overruled("proto-max-bulk-len", Unit::Bytes, |_| {
         number(resp::Limits::AUTHENTICATED.bulk_bytes_max)

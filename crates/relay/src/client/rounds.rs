@@ -1,0 +1,228 @@
+//! Decides when a client's parts leave, and when it gives them up.
+//!
+//! A new job leaves at once, unless an earlier part is unsent. It then waits for the next *round*, which sends all
+//! that the [order](super::order) allows. The other parts ask for their loans meanwhile, so a pipeline shares those
+//! entries too. The oldest job sets the pace and the deadline, because all replies wait for it.
+
+use shards::ShardId;
+use shards::loans::LARGE_KEY_COUNT;
+
+use crate::channel::Place;
+use crate::job::Stage;
+use crate::lent::BORROWER;
+use crate::replies;
+use crate::routes::Routes;
+
+use super::order::Order;
+use super::pipeline::At;
+use super::{Client, Shared};
+
+/// The pause before each further round that follows one without progress.
+const RETRY_US: u64 = 20_000;
+
+/// A round waits this long for the answers to the last one. It then begins without the shards that are still busy.
+const PATIENCE_US: u64 = 100_000;
+
+/// A round ends after this many jobs in a row that must wait. So its cost follows the number of those that go.
+const HELD_JOBS_MAX: usize = 32;
+
+/// The most keys in the spans of one round, beside the oldest job's. Further loans could end before their use.
+const SPAN_KEYS_MAX: usize = LARGE_KEY_COUNT as usize;
+
+/// After this many rounds without progress, only the oldest job is tried. Its misses would bounce the others again.
+const FULL_ROUNDS_MAX: u32 = 8;
+
+/// The times of a client's rounds.
+#[derive(Debug, Default)]
+pub(super) struct Pace {
+    /// The time of the first attempt since the last progress, and the number of rounds since then.
+    failing_since_us: Option<u64>,
+    round_count: u32,
+    /// The time of the last round, and the earliest for the next.
+    last_us: u64,
+    next_us: u64,
+}
+
+impl Pace {
+    #[inline]
+    pub(super) fn note_progress(&mut self) {
+        (self.failing_since_us, self.round_count, self.next_us) = (None, 0, 0);
+    }
+
+    /// Returns the time since the first attempt after the last progress.
+    pub(super) fn note_attempt(&mut self, now_us: u64) -> u64 {
+        now_us - *self.failing_since_us.get_or_insert(now_us)
+    }
+
+    pub(super) fn renew_deadline(&mut self) {
+        self.failing_since_us = None;
+    }
+
+    /// Ends the pause, if the oldest job has the part that may go on.
+    pub(super) fn hurry_for(&mut self, (job, _): At) {
+        if job == 0 {
+            self.next_us = 0;
+        }
+    }
+}
+
+/// The reason why a part has not run in time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Obstacle {
+    /// This shard has not taken it.
+    Shard(ShardId),
+    /// Its keys have not met.
+    Scattered,
+}
+
+impl<K: Copy + Ord> Client<K> {
+    /// Ends the pause before the next round.
+    pub(crate) fn hurry(&mut self) {
+        self.pace.next_us = 0;
+    }
+
+    /// Sends a new job. No earlier part may be unsent.
+    #[inline]
+    pub(super) fn send_new(&mut self, shared: &mut Shared<K>, place: &Place<'_>, job: usize) {
+        if self.jobs.is_quiet() {
+            (self.order, self.pace.last_us) = (Order::default(), place.now_us);
+            self.routes_version = shared.routes.version();
+        }
+        if self.routes_version != shared.routes.version() {
+            return;
+        }
+        for at in self.jobs.parts_of(job) {
+            self.send((shared, place), at, &[], false);
+        }
+        self.order.add(&self.jobs[job], |_| true);
+    }
+
+    pub(crate) fn needs_round(&self, now_us: u64) -> bool {
+        now_us >= self.pace.next_us
+            && (self.jobs.is_quiet() || now_us >= self.pace.last_us + PATIENCE_US)
+            && self.jobs.is_stalled()
+    }
+
+    /// Sends the unsent parts, or gives those of the oldest job up.
+    pub(crate) fn run_round(&mut self, shared: &mut Shared<K>, place: &Place<'_>) {
+        let waited_us = self.pace.note_attempt(place.now_us);
+        if self.is_doomed || waited_us >= place.timeout_us {
+            return self.give_up((shared, place), waited_us);
+        }
+        (self.pace.last_us, self.pace.next_us) = (place.now_us, place.now_us + RETRY_US);
+        self.pace.round_count = self.pace.round_count.saturating_add(1);
+        (self.order, self.routes_version) = (Order::with_slots(), shared.routes.version());
+        self.restart_chain();
+        self.jobs.release_bounced();
+        // The parts in flight have an earlier chain, and perhaps earlier routes.
+        let busy = Vec::from_iter(self.jobs.in_flight().iter().map(|it| it.0.shard()));
+        let (mut held_count, mut key_count) = (0, 0);
+        for job in 0..self.jobs.len() {
+            if self.jobs[job].open_count == 0 {
+                continue;
+            }
+            if job > 0 {
+                let spans = self.jobs[job].parts.iter().flat_map(|it| &it.span);
+                key_count += spans.map(|it| it.key_count()).sum::<usize>();
+                let is_stuck = self.pace.round_count > FULL_ROUNDS_MAX;
+                if is_stuck || key_count > SPAN_KEYS_MAX || held_count == HELD_JOBS_MAX {
+                    break;
+                }
+            }
+            held_count += 1;
+            for at in self.jobs.parts_of(job) {
+                if matches!(self.jobs.part(at).stage, Stage::Waiting) {
+                    self.send((shared, place), at, &busy, true);
+                }
+                if !self.is_held(at) {
+                    held_count = 0;
+                }
+            }
+            (self.order).add(&self.jobs[job], |path| !busy.contains(&path.shard()));
+        }
+        self.order.forget_slots();
+        if !busy.is_empty() {
+            self.order.close();
+        }
+    }
+
+    fn give_up(&mut self, (shared, place): (&mut Shared<K>, &Place<'_>), waited_us: u64) {
+        let mut obstacles = Vec::new();
+        for at in self.jobs.parts_of(0) {
+            if self.is_held(at) {
+                let obstacle = match self.meets(&shared.routes, at, Obstacle::Scattered) {
+                    true => Obstacle::Scattered,
+                    false => Obstacle::Shard(self.shard_of(&shared.routes, at)),
+                };
+                self.fail(shared, at, obstacle, waited_us);
+                if !obstacles.contains(&obstacle) {
+                    obstacles.push(obstacle);
+                }
+            }
+        }
+        for obstacle in obstacles {
+            self.fail_overdue((shared, place), obstacle);
+        }
+    }
+
+    /// Fails the old unsent parts that would meet an obstacle too. Otherwise each would wait for its own timeout.
+    pub(super) fn fail_overdue(
+        &mut self,
+        (shared, place): (&mut Shared<K>, &Place<'_>),
+        obstacle: Obstacle,
+    ) {
+        for job in 1..self.jobs.len() {
+            let waited_us = place.now_us - self.jobs[job].started_us;
+            for at in self.jobs.parts_of(job) {
+                let is_overdue = waited_us >= place.timeout_us || self.is_doomed;
+                if is_overdue && self.is_held(at) && self.meets(&shared.routes, at, obstacle) {
+                    self.fail(shared, at, obstacle, waited_us);
+                }
+            }
+        }
+    }
+
+    fn fail(&mut self, shared: &mut Shared<K>, at: At, obstacle: Obstacle, waited_us: u64) {
+        let waited_ms = waited_us / 1_000;
+        shared.loan_timeout_count += u64::from(obstacle == Obstacle::Scattered);
+        let error = match obstacle {
+            Obstacle::Shard(shard) => unsent_error(shard, waited_ms),
+            Obstacle::Scattered => scattered_error(waited_ms),
+        };
+        self.jobs.finish(at, error);
+    }
+
+    fn is_held(&self, at: At) -> bool {
+        matches!(
+            self.jobs.part(at).stage,
+            Stage::Waiting | Stage::Bounced(..)
+        )
+    }
+
+    fn meets(&self, routes: &Routes, at: At, obstacle: Obstacle) -> bool {
+        match (&self.jobs.part(at).span, obstacle) {
+            (None, _) => obstacle == Obstacle::Shard(self.shard_of(routes, at)),
+            (Some(span), Obstacle::Scattered) => {
+                span.miss_count > 0 || (span.is_large() && span.has_loans())
+            }
+            (Some(span), Obstacle::Shard(shard)) => match span.place(routes) {
+                Ok(only) => shard == only,
+                Err(homes) => shard == BORROWER || homes.contains(&shard),
+            },
+        }
+    }
+}
+
+pub(super) fn unsent_error(shard: ShardId, waited_ms: u64) -> Vec<u8> {
+    replies::error(format_args!(
+        "CLUSTERDOWN shard {shard} did not take the request within {waited_ms} ms, nothing was read or \
+         written; try again, or see \"quorate status\""
+    ))
+}
+
+fn scattered_error(waited_ms: u64) -> Vec<u8> {
+    replies::error(format_args!(
+        "TRYAGAIN the command's keys did not meet in one shard within {waited_ms} ms, nothing was read or written; \
+         try again, or give large keys the same hash tag"
+    ))
+}
