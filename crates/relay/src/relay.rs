@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kv::{PopId, UnblockReply, WaitNote};
-use shards::loans::BEHIND_MS_MAX;
+use shards::loans::{BEHIND_MS_MAX, Credit};
 use shards::{Overview, ShardId, ShardView};
 
 use crate::channel::{self, Context, Control, Frame, Packet, Place};
@@ -114,6 +114,7 @@ impl<K: Copy + Ord> Relay<K> {
                 lent: LentKeys::default(),
                 successors: Successors::default(),
                 early_homes: Vec::new(),
+                is_borrower_refused: false,
                 chain_count: 0,
                 scripts: Scripts::default(),
                 connections: BTreeMap::new(),
@@ -152,14 +153,19 @@ impl<K: Copy + Ord> Relay<K> {
         self
     }
 
-    /// Takes the shards' clocks. No home is asked for a loan while the borrower is far behind it.
+    /// Takes the shards' clocks. A home without a [`Credit`] is asked for no loan while the borrower is far behind it.
     pub fn follow_clocks(&mut self, overview: Option<&Overview>) {
         let shards = overview.map_or(&[][..], |it| &it.shards);
         let borrower = shards.iter().find(|it| it.number == BORROWER);
         let is_early = |home: &&ShardView| {
-            borrower
-                .is_some_and(|it| home.clock_off_ms.saturating_sub(it.clock_off_ms) > BEHIND_MS_MAX)
+            home.level < Credit::LEVEL
+                && borrower.is_some_and(|it| {
+                    home.clock_off_ms.saturating_sub(it.clock_off_ms) > BEHIND_MS_MAX
+                })
         };
+        self.shared.is_borrower_refused = overview.is_some()
+            && !first.is_some_and(ShardView::is_heard)
+            && shards.iter().all(|it| it.level >= Credit::LEVEL);
         self.shared.early_homes = shards.iter().filter(is_early).map(|it| it.number).collect();
     }
 

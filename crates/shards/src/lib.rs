@@ -44,6 +44,7 @@
 //! | [`common`] | the rules for the users, functions and settings that all shards share |
 //! | [`feeds`] | the rules by which one stream gets the changes of all shards |
 //! | [`loans`] | the rules by which the first shard borrows the keys of an operation across shards |
+//! | `credit` | the loans that a home may give a borrower now |
 //! | `broadcast/` | carries the messages of PUBLISH to the subscribers of other shards |
 //! | `state/` | the replicated state, and the steps that change it |
 //! | `roster`, `map` | the shards, and the last known owner of each slot |
@@ -58,6 +59,7 @@ mod agent;
 mod balancer;
 mod broadcast;
 pub mod common;
+mod credit;
 mod cut;
 pub mod feeds;
 pub mod loans;

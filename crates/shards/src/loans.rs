@@ -17,6 +17,8 @@
 //! Marks never travel. A home *recalls* the loans of a range before that departs, and before it counts or empties
 //! it. So a key always returns to the shard that has lent it.
 //!
+//! A home lends only within the borrower's [`Credit`].
+//!
 //! Each shard raises its feature level alone, and an older node cannot follow a lent key. So a shard that was upgraded
 //! asks for no loan before [`Entry::Begin`].
 //!
@@ -34,6 +36,8 @@ use borsh::{BorshDeserialize, BorshSerialize};
 use crate::roster::{ShardId, Status};
 use crate::slots::SlotSet;
 use crate::state::{Standing, State};
+
+pub use crate::credit::Credit;
 
 /// The feature level that loans need.
 pub const LEVEL: u32 = 6;
@@ -74,6 +78,15 @@ pub trait Stored {
 
     /// Counts the [`Entry::Return`]s that this node has applied.
     fn return_count(&self) -> u64;
+
+    fn credit(&self, borrower: ShardId) -> Credit {
+        Credit::unlimited(borrower)
+    }
+
+    /// Returns the size with which the borrowed keys have arrived.
+    fn borrowed_bytes(&self) -> u64 {
+        0
+    }
 }
 
 /// An entry of a shard's log that concerns loans. A repeated or outdated one is harmless.
@@ -259,4 +272,6 @@ pub fn takes_return(state: &State, slot: u16, is_in_doubt: bool, is_marked: bool
 pub(crate) enum Note {
     Shipment(Shipment),
     Receipt(Receipt),
+    /// A borrower states its [`Credit::bytes_max`], to a home that has [`Credit::LEVEL`].
+    Room(u64),
 }

@@ -44,6 +44,8 @@ pub(crate) struct Count {
     pub(crate) reserve_bytes: u64,
     /// The part of `bytes` and `overhead_bytes` that belongs to keys with a time to live.
     pub(crate) volatile_bytes: u64,
+    /// The part of `bytes` that belongs to the records of loans.
+    pub(crate) loan_bytes: u64,
     /// The number of small keys.
     pub(crate) small_count: u64,
     /// The number of small keys with a time to live.
@@ -100,6 +102,7 @@ impl Count {
         apply(&mut self.bytes, count.bytes);
         apply(&mut self.whole_bytes, count.bytes);
         apply(&mut self.overhead_bytes, count.overhead_bytes);
+        apply(&mut self.loan_bytes, count.loan_bytes);
         apply(&mut self.reserve_bytes, count.reserve_bytes);
         apply(&mut self.volatile_bytes, count.volatile_bytes);
     }

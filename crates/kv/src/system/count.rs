@@ -37,6 +37,7 @@ fn count(entry: EntryRef<'_>, record: &StringValue) -> Count {
         } else {
             0
         },
+        loan_bytes: bytes * u64::from(tables::is_of_loans(entry.key)),
         ..Count::default()
     }
 }

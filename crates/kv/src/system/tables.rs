@@ -95,6 +95,8 @@ pub(crate) const LOANS: Table<Slot, [u8], [u8]> = Table::new("loan:key:");
 pub(crate) const LOAN_PAIRS: Table<Slot, [u8], [u8]> = Table::new("loan:pair:");
 pub(crate) const LOAN_PIECES: Table<Slot, [u8], [u8]> = Table::new("loan:piece:");
 pub(crate) const LOAN_ARRIVING: Table<Slot, [u8], [u8]> = Table::new("loan:arriving:");
+/// The [`Credit`](shards::loans::Credit) of each borrower.
+pub(crate) const LOAN_CREDITS: Table<Slot, [u8], [u8]> = Table::new("loan:credit:");
 /// Exists once all shards have the feature level of loans.
 pub(crate) const LOANS_BEGUN: Table<Slot, (), [u8]> = Table::new("loan:begun");
 /// The last refused chain of each relayed connection.
@@ -128,6 +130,12 @@ pub(crate) fn is_common(name: &[u8]) -> bool {
         || LAST_USER_ID.owns(name)
         || MERGED_FEEDS.owns(name)
         || is_of_index(name)
+}
+
+/// Returns true for a record that loans need.
+pub(crate) fn is_of_loans(name: &[u8]) -> bool {
+    let tables = [LOANS, LOAN_PAIRS, LOAN_PIECES, LOAN_ARRIVING, LOAN_CREDITS];
+    tables.iter().any(|table| table.owns(name)) || FENCES.owns(name)
 }
 
 /// Returns true for the record of a search index or of an alias.

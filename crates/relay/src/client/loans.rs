@@ -113,6 +113,7 @@ impl<K: Copy + Ord> Client<K> {
             match shared.lanes.way(place, &mut shared.gateways, shard) {
                 Way::Lane if shared.early_homes.contains(&shard) => return None,
                 Way::Lane => {}
+                Way::Unknown if shard == BORROWER && shared.is_borrower_refused => {}
                 Way::Unknown => return None,
                 Way::Sessions => return Some(replies::error(Refusal::CrossSlot)),
             }

@@ -68,6 +68,8 @@ pub(crate) struct Shared<K> {
     pub(crate) successors: Successors,
     /// The homes whose log's time is so far ahead that their lent keys would be down for long.
     pub(crate) early_homes: Vec<ShardId>,
+    /// True if the borrower is silent, and all homes would tell a client so.
+    pub(crate) is_borrower_refused: bool,
     /// The number of clients that have got a chain.
     pub(crate) chain_count: u32,
     pub(crate) scripts: Scripts,

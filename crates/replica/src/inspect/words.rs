@@ -8,7 +8,7 @@ use gateway::COMMANDS;
 use kv::users::CHANGE;
 use kv::{CommandId, SHARD_COMMON, SHARD_LOAN, WAIT_NOTE, WaitNote};
 use shards::common::Entry;
-use shards::loans::Entry as LoanEntry;
+use shards::loans::{Credit, Entry as LoanEntry};
 
 use super::{BatchRecord, LoggedCommand, Remark};
 
@@ -56,9 +56,11 @@ impl<'a> LoggedCommand<'a> {
         }
         if self.id == SHARD_LOAN.id {
             let entry = self.args.last().and_then(|bytes| LoanEntry::decode(bytes));
+            let credit = self.args.last().and_then(|bytes| Credit::decode(bytes));
             return entry
                 .into_iter()
                 .flat_map(loan_words)
+                .chain(credit.into_iter().flat_map(credit_words))
                 .map(Cow::Owned)
                 .collect();
         }
@@ -120,6 +122,14 @@ fn loan_words(entry: LoanEntry) -> Vec<Vec<u8>> {
         LoanEntry::Begin => ("begin".to_owned(), Vec::new()),
     };
     text.split(' ').map(Vec::from).chain(keys).collect()
+}
+
+fn credit_words(credit: Credit) -> Vec<Vec<u8>> {
+    let text = match credit.is_suspended() {
+        true => format!("suspend shard {}", credit.borrower),
+        false => format!("allow shard {} {} bytes", credit.borrower, credit.bytes_max),
+    };
+    text.split(' ').map(Vec::from).collect()
 }
 
 fn note_text(note: WaitNote) -> String {

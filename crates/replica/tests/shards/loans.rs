@@ -580,9 +580,11 @@ fn nothing_is_lent_before_all_shards_have_the_level() {
 }
 
 #[test]
-fn no_key_goes_to_a_shard_whose_time_is_far_behind() {
+fn at_level_6_no_key_goes_to_a_shard_whose_time_is_far_behind() {
     for early in [1, 2] {
-        let mut shards = Shards::resting(2, 1);
+        let mut shards = Shards::new(1, |config| config.feature_level_max = 6);
+        shards.add();
+        shards.rest();
         let [a, b] = keys(&mut shards, "k");
         let world = shards.group(early);
         world.crash(1);

@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::loans::{BEHIND_MS_MAX, Entry, LEVEL, Note, Receipt, Shipment, Stored};
+use crate::loans::{BEHIND_MS_MAX, Credit, Entry, LEVEL, Note, Receipt, Shipment, Stored};
 use crate::message::{Body, Sender};
 use crate::roster::ShardId;
 use crate::state::Standing;
 
+use super::credit::{Rating, RoomNotes};
 use super::host::Host;
 use super::peers::Peers;
 use super::resend::Resend;
@@ -32,6 +33,7 @@ pub(super) struct Loans {
     /// The term to which the other fields belong.
     term: Option<u64>,
     exchanges: BTreeMap<ShardId, Exchange>,
+    room_notes: RoomNotes,
     search: Resend,
     levels: Resend,
     /// Its subject is the count of returns before the proposed one.
@@ -42,6 +44,7 @@ pub(super) struct Loans {
 #[derive(Debug, Default)]
 struct Exchange {
     life: u64,
+    rating: Rating,
     window: Window,
     /// The log time of its last receipt.
     confirmed_ms: u64,
@@ -63,7 +66,7 @@ struct Duty<'a, 'b, H> {
 }
 
 impl<C: Default> Agent<C> {
-    /// Returns encoded [`Entry`]s for the log. Call it after each [`Agent::poll`], and when the loans have changed.
+    /// Returns encoded [`Entry`]s and [`Credit`]s for the log. Call it after each [`Agent::poll`], and when the loans have changed.
     pub fn poll_loans<H: Host<Copy = C>>(
         &mut self,
         host: &H,
@@ -72,7 +75,7 @@ impl<C: Default> Agent<C> {
     ) -> Vec<Vec<u8>> {
         let (loans, peers) = (&mut self.loans, stored.peers());
         let is_unused = peers.is_empty() && loans.inbox.is_empty() && loans.exchanges.is_empty();
-        if is_unused && (stored.has_begun() || self.leader.is_none()) {
+        if is_unused && self.leader.is_none() {
             return Vec::new();
         }
         let turn = &mut Turn::new(host, now_us, &mut self.outbox);
@@ -118,7 +121,9 @@ impl Loans {
         self.exchanges
             .retain(|peer, it| roster.is_current(*peer, it.life));
         let senders = inbox.iter().map(|(sender, _)| sender.number);
-        for peer in peers.into_iter().chain(senders) {
+        let has_credits = duty.turn.local.figures.level >= Credit::LEVEL;
+        let borrower = (has_credits && !duty.turn.state.is_first()).then_some(ShardId::FIRST);
+        for peer in peers.into_iter().chain(senders).chain(borrower) {
             if let Some(life) = roster.get(peer).map(|it| it.life) {
                 self.exchanges.entry(peer).or_insert_with(|| Exchange {
                     life,
@@ -135,9 +140,16 @@ impl Loans {
             exchange.take(duty, *peer);
             exchange.trim(duty, *peer);
             exchange.send(duty, *peer);
+            if borrower == Some(*peer) {
+                let logged = duty.stored.credit(*peer);
+                let credit = exchange.rating.poll(duty.turn, duty.peers, logged);
+                duty.entries.extend(credit.map(|it| it.encode()));
+            }
         }
         if duty.turn.state.is_first() {
             self.return_idle_keys(duty);
+            let borrowed_bytes = duty.stored.borrowed_bytes();
+            self.room_notes.poll(duty.turn, duty.peers, borrowed_bytes);
         }
         if let Some(entry) = duty.entry_about_levels()
             && self.levels.take_due((), REPEAT_US, duty.turn.now_us)
@@ -187,6 +199,7 @@ impl Exchange {
     fn hear(&mut self, duty: &Duty<'_, '_, impl Host>, sender: Sender, note: Note) {
         match note {
             _ if sender.life != self.life => {}
+            Note::Room(bytes) => self.rating.room_bytes = Some(bytes),
             Note::Receipt(receipt) => {
                 if self.window.confirm(receipt.number, duty.turn.now_us) {
                     self.confirmed_ms = receipt.time_ms;

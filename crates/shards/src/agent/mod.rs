@@ -8,7 +8,7 @@
 //! | `farewell` | tells a removed shard of its removal, and of later changes |
 //! | `common/` | passes changes of users, functions and settings on, and copies their state |
 //! | `feeds/` | sends and collects the entries of merged feeds |
-//! | `loans` | carries lent keys to the first shard and back |
+//! | `loans`, `credit` | carry lent keys to the first shard and back, and decide if it may have them |
 //! | `leader` | the duties of any shard's leader |
 //! | `first` | the further duties of the first shard's leader |
 //! | `source`, `range` | copy a range to another shard, and choose it |
@@ -19,6 +19,7 @@
 
 mod common;
 mod comparison;
+mod credit;
 mod farewell;
 mod feeds;
 mod first;

@@ -24,7 +24,7 @@ const NEWS_US: u64 = 250_000;
 const LEARN_US: u64 = 50_000;
 
 /// After this silence, messages for a shard go to all its nodes instead of its last leader.
-const LEADER_SILENT_US: u64 = 1_500_000;
+pub(super) const LEADER_SILENT_US: u64 = 1_500_000;
 
 /// The last report of a shard.
 #[derive(Debug)]

@@ -137,7 +137,7 @@ impl Budget {
         let budget = Budget {
             counts_promises: state.feature_level() >= RELIEF_LEVEL,
             start_bytes,
-            ceiling_bytes: match state.setting(&MAXMEMORY) {
+            ceiling_bytes: match state.data_limit() {
                 0 => u64::MAX,
                 limit => limit.saturating_add(slack_bytes(limit)),
             },

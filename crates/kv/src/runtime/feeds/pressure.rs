@@ -10,7 +10,6 @@ use super::Feed;
 use crate::data::{DataType as _, Stream};
 use crate::runtime::State;
 use crate::runtime::budget::slack_bytes;
-use crate::system::MAXMEMORY;
 use crate::work::meter;
 
 const PRESSURE_LEVEL: u32 = 6;
@@ -59,7 +58,7 @@ impl State {
         if !self.feeds_give_way() {
             return false;
         }
-        let (bytes, limit) = (self.data_bytes() + added_bytes, self.setting(&MAXMEMORY));
+        let (bytes, limit) = (self.data_bytes() + added_bytes, self.data_limit());
         self.measured_room().is_some_and(|it| it.left(bytes) == 0)
             || (limit != 0 && bytes.saturating_sub(limit) > slack_bytes(limit) / slack_parts)
     }

@@ -11,6 +11,7 @@
 //! | `listed` | lets an operation use the keys that match a pattern |
 //! | `draws` | repeats a script's random choices after a miss |
 //! | `fences` | keeps a pipeline in order after a miss |
+//! | `sizes` | the borrower's credit, and the bytes that `maxmemory` omits |
 //! | `prefixes` | counts the uses of borrowed keys, for monitoring |
 
 mod bundle;
@@ -20,6 +21,7 @@ mod listed;
 mod misses;
 mod outbox;
 mod prefixes;
+mod sizes;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -37,6 +39,7 @@ use self::fences::Fences;
 use self::listed::Listed;
 use self::outbox::Outbox;
 use self::prefixes::Prefixes;
+use self::sizes::Sizes;
 
 pub(crate) use self::bundle::{Arrival, Head, Item, Packer, Unpacker};
 pub use self::draws::Draws;
@@ -75,7 +78,7 @@ pub(crate) struct Loans {
     /// The loans of each slot that has any, each with the log time of its last use.
     slots: BTreeMap<u16, BTreeMap<Key, (Loan, Cell<u64>)>>,
     key_count: u64,
-    bytes: u64,
+    sizes: Sizes,
     /// The loans for large operations.
     large_count: u64,
     pub(crate) has_begun: bool,
@@ -177,7 +180,7 @@ impl Loans {
 
     /// Returns the number of loans, and the size with which their keys were lent.
     pub(crate) fn size(&self) -> (u64, u64) {
-        (self.key_count, self.bytes)
+        (self.key_count, self.sizes.total())
     }
 
     /// Counts the loans for large operations if this one is large, and otherwise all others.
@@ -206,7 +209,8 @@ impl Loans {
     }
 
     fn insert(&mut self, key: &[u8], loan: Loan, time_ms: u64) {
-        (self.key_count, self.bytes) = (self.key_count + 1, self.bytes + loan.bytes);
+        self.key_count += 1;
+        self.sizes.change(&loan, |sum, bytes| *sum += bytes);
         self.large_count += u64::from(loan.is_of_large());
         let loans = self.slots.entry(key_slot(key)).or_default();
         loans.insert(Key::new(key), (loan, Cell::new(time_ms)));
@@ -219,7 +223,8 @@ impl Loans {
         if loans.is_empty() {
             self.slots.remove(&slot);
         }
-        (self.key_count, self.bytes) = (self.key_count - 1, self.bytes - loan.bytes);
+        self.key_count -= 1;
+        self.sizes.change(&loan, |sum, bytes| *sum -= bytes);
         self.large_count -= u64::from(loan.is_of_large());
         Some(loan)
     }

@@ -35,6 +35,11 @@ impl State {
         }
     }
 
+    /// Returns the part of the data that `maxmemory` limits.
+    pub(crate) fn limited_bytes(&self) -> u64 {
+        self.data_bytes().saturating_sub(self.exempt_bytes())
+    }
+
     /// Evicts one key if the data exceeds both `maxmemory` and `bytes_max`, without using up the entry's
     /// allowance. `number` counts the calls of one step. Returns false if no key was evicted.
     pub(crate) fn evict_for_arrivals(
@@ -45,7 +50,7 @@ impl State {
     ) -> bool {
         // The allowance also seeds the random choice, which must differ between calls.
         let allowance = std::mem::replace(&mut self.memory.evictions_left, number + 1);
-        let has_evicted = self.data_bytes() > bytes_max && self.evict_one(effects).is_some();
+        let has_evicted = self.limited_bytes() > bytes_max && self.evict_one(effects).is_some();
         self.memory.evictions_left = allowance;
         has_evicted
     }

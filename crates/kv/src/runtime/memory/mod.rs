@@ -171,8 +171,17 @@ impl State {
         bytes - self.system().expiring_bytes()
     }
 
+    /// Returns the size that `maxmemory` allows the data together with the loans, or 0 for any size.
+    #[inline]
+    pub(crate) fn data_limit(&self) -> u64 {
+        match self.setting(&MAXMEMORY) {
+            0 => 0,
+            limit => limit.saturating_add(self.exempt_bytes()),
+        }
+    }
+
     pub(crate) fn memory_error(&self) -> &'static str {
-        let limit = self.setting(&MAXMEMORY);
+        let limit = self.data_limit();
         match limit == 0 || (self.memory_room() == Some(0) && self.data_bytes() <= limit) {
             true => OUT_OF_ROOM,
             false => OUT_OF_MEMORY,
@@ -222,7 +231,7 @@ impl State {
 
     #[inline]
     pub(crate) fn exceeds_maxmemory(&self) -> bool {
-        let limit = self.setting(&MAXMEMORY);
+        let limit = self.data_limit();
         limit != 0 && self.data_bytes() > limit
     }
 
@@ -388,6 +397,7 @@ impl State {
     fn may_evict(&self, policy: Policy, number: u8, entry: EntryRef<'_>) -> bool {
         (entry.expire_at.is_some() || !policy.is_volatile)
             && !self.feeds.is_stream(number, entry.key)
+            && !self.spares_borrowed(number, entry.key)
     }
 
     /// Returns `None` for `noeviction`.

@@ -1,7 +1,7 @@
 //! Eviction for the members' real memory, which can run short before the count reaches `maxmemory`.
 
 use crate::runtime::State;
-use crate::system::{MAXMEMORY, RELIEF_LEVEL, Relief, tables};
+use crate::system::{RELIEF_LEVEL, Relief, tables};
 
 /// The count exceeds the real size of a key by at most this, unless its value has zeros or is a copy.
 const OVERCOUNT_BYTES_MAX: u64 = 24;
@@ -27,7 +27,7 @@ impl State {
     /// Returns the size of the data above which a policy evicts.
     #[inline]
     pub(crate) fn eviction_limit(&self) -> Option<u64> {
-        match (self.setting(&MAXMEMORY), self.memory.relief.limit_bytes) {
+        match (self.data_limit(), self.memory.relief.limit_bytes) {
             (0, limit) => limit,
             (maxmemory, limit) => Some(limit.map_or(maxmemory, |it| it.min(maxmemory))),
         }

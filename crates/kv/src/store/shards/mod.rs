@@ -87,16 +87,21 @@ impl Store {
         self.state.change_shards(|state| state.close_at(level));
     }
 
-    /// Returns the count and the size of the keys that clients can reach.
+    /// Returns the count and the size of the keys that clients can reach. The size with which a key was lent counts
+    /// at its home, so that a loan moves no slot.
     pub fn client_data(&self) -> (u64, u64) {
         let databases = self.state.numbered().iter();
-        databases.fold((0, 0), |(key_count, bytes), database| {
-            let keys = database.keys();
-            (
-                key_count + keys.key_count() as u64,
-                bytes + keys.count().at_level(self.feature_level()),
-            )
-        })
+        let (key_count, bytes) = databases.fold(
+            (0, self.state.lent_bytes()),
+            |(key_count, bytes), database| {
+                let keys = database.keys();
+                (
+                    key_count + keys.key_count() as u64,
+                    bytes + keys.count().at_level(self.feature_level()),
+                )
+            },
+        );
+        (key_count, bytes.saturating_sub(self.state.borrowed_bytes()))
     }
 
     /// Returns the digest of the keys that are arriving or have departed.
@@ -122,6 +127,9 @@ impl Store {
     pub fn measure_slot(&self, slot: u16, bytes_max: u64) -> SlotSize {
         let mut size = SlotSize::default();
         let range = SlotRange::new(slot, slot);
+        for (_, loan, _) in self.state.loans.within(&[range]) {
+            size.bytes += loan.bytes * u64::from(Some(loan.home) == self.shards().number());
+        }
         for (_, entry) in entries_of(self.state.database(0).keys(), range, Position::FIRST) {
             size.key_count += 1;
             size.bytes += entry_bytes_at_level(entry, self.feature_level());

@@ -29,7 +29,9 @@ impl Store {
     /// Returns the bytes that can arrive before writes are refused. Keys that the policy may evict count as room.
     pub fn room_for_slots(&self) -> u64 {
         let space = self.space_for_slots();
-        space.lasting_room_bytes().min(space.memory_room_bytes)
+        // Loans take none of the room below `maxmemory`.
+        let free_bytes = self.state.data_limit().saturating_sub(self.data_bytes());
+        (space.lasting_room_bytes().max(free_bytes)).min(space.memory_room_bytes)
     }
 
     /// Returns true while a step has paused, and will evict before it ends.
@@ -40,7 +42,7 @@ impl Store {
     /// Notes the size of the data before a step changes it.
     pub(super) fn plan_eviction(&mut self) {
         self.transit.eviction = (self.feature_level() >= EVICTION_LEVEL).then(|| Eviction {
-            bytes_max: self.data_bytes(),
+            bytes_max: self.state.limited_bytes(),
             evicted_count: 0,
         });
     }

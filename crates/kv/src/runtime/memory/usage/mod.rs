@@ -174,6 +174,15 @@ impl State {
         }
     }
 
+    /// Notes that a lent key is back. It was in use meanwhile, so its counter has not decayed.
+    pub(crate) fn note_return(&self, key: &[u8]) {
+        if let Some(mut usage) = self.memory.usage.as_deref().map(RefCell::borrow_mut) {
+            let (hash, time) = (usage.hash(0, key), Stamp::of_ms(self.time_ms()));
+            let mark = usage.table.get(hash).unwrap_or(Mark::of_new_key(time));
+            usage.set(self, hash, Mark { time, ..mark });
+        }
+    }
+
     /// Takes RESTORE's option IDLETIME or FREQ. As in Redis, the other policy's option is ignored.
     pub(crate) fn note_stated_use(&self, database: u8, key: &[u8], stated: StatedUse) {
         let (Some(usage), Some(policy)) = (self.memory.usage.as_deref(), self.policy()) else {
@@ -288,7 +297,9 @@ impl State {
 impl Owner for State {
     fn key_count(&self) -> usize {
         let databases = self.numbered().iter();
-        databases.map(|it| it.keys().key_count()).sum()
+        let count: usize = databases.map(|it| it.keys().key_count()).sum();
+        // A lent key keeps its mark.
+        count + self.loans.size().0 as usize
     }
 
     fn rank(&self, mark: Mark) -> Rank {

@@ -25,6 +25,11 @@ const CROWDED_LEASE_MS_MAX: u64 = 2_000;
 /// first keys of a large operation would leave before its last ones arrive.
 const KEYS_PER_MS: u64 = 20;
 
+/// A key that was lent with this size is *drained* once it has shrunk by this factor. It goes home even while it is in
+/// use, because the credit and the balancer count its old size.
+const DRAINED_BYTES_MIN: u64 = 1 << 20;
+const DRAINED_FACTOR: u64 = 64;
+
 /// The most keys that one entry sends home, and the size after which it takes no more.
 const RETURNED_KEYS_MAX: usize = 4_096;
 const RETURNED_BYTES_MAX: u64 = 4 << 20;
@@ -65,11 +70,12 @@ impl Store {
             version: entry.as_ref().map_or(0, |_| version),
             watched: head.watched,
             absent: head.absent,
-            bytes: (entry.as_ref()).map_or(key.len() as u64, |it| entry_bytes(it.view())),
+            bytes: self.state.loan_bytes(key, entry.as_ref().map(Entry::view)),
             needed_count: head.needed_count,
         };
         let entry = entry.map(|entry| Entry { version, ..entry });
         self.state.database_mut(0).restore(key, entry);
+        self.state.note_write(0, key, loan.version != 0);
         self.state.record_loan(key);
         self.state.set_loan(key, Some(loan));
     }
@@ -93,6 +99,7 @@ impl Store {
             if let Some(loan) = self.state.set_loan(key, None) {
                 let head = Head::of(key, &loan, self.version(0, key) == loan.version);
                 let entry = self.take_away(key, effects);
+                self.state.forget_use(0, key);
                 self.packer(loan.home).push_key(head, entry);
             }
         }
@@ -112,23 +119,23 @@ impl Store {
     ) -> Vec<Vec<u8>> {
         let is_crowded = self.is_crowded();
         let (mut keys, mut name_bytes, mut bytes) = (Vec::new(), 0, 0);
-        for (key, loan, used_ms) in self.state.loans.all() {
+        let loans = self.state.loans.all();
+        for (key, loan, used_ms) in loans.filter(|it| homes.contains(&it.1.home)) {
             let gathering_ms = u64::from(loan.needed_count) / KEYS_PER_MS;
             let idle_ms = match buggify::point(buggify::Point::LoanEndsEarly) {
                 true => LEASE_MS_MAX,
                 false => time_ms.saturating_sub(used_ms + gathering_ms),
             };
-            if idle_ms < lease_ms(0, is_crowded)
-                || !homes.contains(&loan.home)
-                || self.is_awaited(key)
-            {
+            let key_bytes = || self.state.database(0).raw(key).map_or(0, entry_bytes);
+            let is_idle = idle_ms >= lease_ms(0, is_crowded)
+                && !self.is_awaited(key)
+                && idle_ms >= lease_ms(key_bytes(), is_crowded);
+            let is_drained =
+                loan.bytes >= DRAINED_BYTES_MIN && key_bytes() < loan.bytes / DRAINED_FACTOR;
+            if !(is_idle || is_drained) {
                 continue;
             }
-            let key_bytes = self.state.database(0).raw(key).map_or(0, entry_bytes);
-            if idle_ms < lease_ms(key_bytes, is_crowded) {
-                continue;
-            }
-            (name_bytes, bytes) = (name_bytes + key.len() + 4, bytes + key_bytes);
+            (name_bytes, bytes) = (name_bytes + key.len() + 4, bytes + key_bytes());
             if name_bytes > name_bytes_max && !keys.is_empty() {
                 break;
             }

@@ -47,11 +47,20 @@ impl Store {
                 pair.recall.slots = SlotSet::default()
             });
         }
-        if !own.is_empty() && !self.may_lend(&own, needed_count) {
-            return Some(misses.encode());
-        }
         own.sort_unstable();
         own.dedup();
+        if !own.is_empty() {
+            let database = self.state.database(0);
+            let sizes = own
+                .iter()
+                .map(|it| self.state.loan_bytes(it, database.raw(it)));
+            let verdict = self.state.check_credit(ShardId::FIRST, sizes.sum());
+            match verdict {
+                Ok(true) if self.may_lend(&own, needed_count) => {}
+                Ok(_) => return Some(misses.encode()),
+                Err(error) => return Some(error),
+            }
+        }
         self.drop_waits_for(&own, effects);
         let needed_count = u32::try_from(needed_count).unwrap_or(u32::MAX);
         (own.iter()).for_each(|key| self.lend_key(key, needed_count, effects));
@@ -89,9 +98,10 @@ impl Store {
             version: entry.map_or(0, |it| it.version),
             watched: self.watched_version(0, key),
             absent: self.absent_version(),
-            bytes: entry.map_or(key.len() as u64, entry_bytes),
+            bytes: self.state.loan_bytes(key, entry),
             needed_count,
         };
+        self.state.note_write(0, key, false);
         self.state.set_loan(key, Some(loan));
         let entry = self.take_away(key, effects);
         self.packer(ShardId::FIRST)
@@ -123,6 +133,10 @@ impl Store {
         let kept = loan.filter(|it| head.is_unchanged && it.version != 0);
         let version = kept.map_or(self.state.current_version(), |it| it.version);
         let entry = entry.map(|entry| Entry { version, ..entry });
+        match entry {
+            Some(_) => self.state.note_return(key),
+            None => self.state.forget_use(0, key),
+        }
         self.state.database_mut(0).restore(key, entry);
         self.state.record_loan(key);
         if (self.state.recalled_slots()).is_some_and(|slots| slots.contains(slot)) {

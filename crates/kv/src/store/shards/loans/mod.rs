@@ -13,7 +13,7 @@ mod view;
 use std::collections::{BTreeMap, VecDeque};
 
 use resp::Encoder;
-use shards::loans::{self, Entry as LoanEntry, LEVEL, Lives, Shipment};
+use shards::loans::{self, Credit, Entry as LoanEntry, LEVEL, Lives, Shipment};
 use shards::{ShardId, Standing};
 
 use super::Chore;
@@ -48,6 +48,13 @@ impl Store {
     ) -> WriteOutcome {
         let entry = args.last().and_then(|bytes| LoanEntry::decode(bytes));
         let is_able = self.feature_level() >= LEVEL && self.shards().is_sharded();
+        let credit = args.last().and_then(|bytes| Credit::decode(bytes));
+        if let Some(credit) = credit.filter(|_| is_able && self.feature_level() >= Credit::LEVEL) {
+            self.state.count_operations(1);
+            self.state.set_credit(credit);
+            out.ok();
+            return WriteOutcome::Done;
+        }
         let Some(entry) = entry.filter(|_| is_able) else {
             out.error("ERR this shard lends no keys, nothing was read or written");
             return WriteOutcome::Done;
@@ -55,6 +62,10 @@ impl Store {
         self.state.count_operations(1);
         let is_first = self.shards().is_first();
         let is_home = !is_first && self.shards().standing() == Standing::Open;
+        // A key that has shrunk takes more exempt bytes away than it has, so that must count as growth too.
+        if self.feature_level() >= Credit::LEVEL {
+            self.plan_eviction();
+        }
         let mut error = None;
         match entry {
             LoanEntry::Lend { keys, needed_count } => {
@@ -79,7 +90,9 @@ impl Store {
             Some(error) => out.error(error),
             None => out.ok(),
         }
-        self.plan_eviction();
+        if self.feature_level() < Credit::LEVEL {
+            self.plan_eviction();
+        }
         self.transit.chores = vec![Chore::Bundles];
         self.continue_shard_step(effects)
     }
@@ -198,7 +211,6 @@ impl Store {
     /// Removes a key that another shard serves from now on. An expired one leaves too, and expires there.
     fn take_away(&mut self, key: &[u8], effects: &mut dyn Effects) -> Option<Entry> {
         effects.key_left(key);
-        self.state.forget_use(0, key);
         let entry = self.state.database_mut(0).take(key, 0);
         entry.inspect(|_| self.state.record_loan(key))
     }

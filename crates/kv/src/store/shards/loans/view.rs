@@ -1,6 +1,6 @@
 //! The loans of a store, as its agent, its relay and monitoring see them.
 
-use shards::loans::{Pair, Piece, Stored};
+use shards::loans::{Credit, Pair, Piece, Stored};
 use shards::{ShardId, SlotSet};
 
 use super::home::UNCONFIRMED_BYTES_MAX;
@@ -123,5 +123,13 @@ impl Stored for Store {
 
     fn return_count(&self) -> u64 {
         self.state.loans.counts.return_entries
+    }
+
+    fn credit(&self, borrower: ShardId) -> Credit {
+        self.state.credit(borrower)
+    }
+
+    fn borrowed_bytes(&self) -> u64 {
+        self.state.borrowed_bytes()
     }
 }

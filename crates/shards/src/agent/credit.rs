@@ -1,0 +1,102 @@
+//! Keeps each [`Credit`] up to date: a borrower tells the homes of its room, and each home rates it.
+
+use crate::credit::{Credit, Trouble};
+use crate::loans::{BEHIND_MS_MAX, Note};
+use crate::message::Body;
+
+use super::Turn;
+use super::host::Host;
+use super::peers::{LEADER_SILENT_US, Peers};
+use super::resend::Resend;
+
+/// The interval at which a borrower repeats its room, and a home an entry that has not arrived.
+const REPEAT_US: u64 = 1_000_000;
+
+/// The time after which trouble is lasting. A borrower also seems behind while a slow link delays its reports.
+const PATIENCE_US: u64 = 3_000_000;
+const BEHIND_PATIENCE_US: u64 = 10_000_000;
+
+/// The borrower's side.
+#[derive(Debug, Default)]
+pub(super) struct RoomNotes {
+    /// Its subject is the magnitude of the room.
+    resend: Resend<Option<u32>>,
+}
+
+impl RoomNotes {
+    pub(super) fn poll(
+        &mut self,
+        turn: &mut Turn<'_, impl Host>,
+        peers: &Peers,
+        borrowed_bytes: u64,
+    ) {
+        let (state, space) = (turn.state, turn.host.space());
+        let homes = || {
+            let shards = state.roster().shards().map(|(number, _)| number);
+            shards.filter(|it| Some(*it) != state.number())
+        };
+        // `maxmemory` does not count, or nobody could delete from a full cluster.
+        let has_full_disk = turn.local.figures.room_bytes == 0 && space.lasting_room_bytes() > 0;
+        let bytes = match space.memory_room_bytes {
+            _ if has_full_disk => 0,
+            bytes @ (0 | u64::MAX) => bytes,
+            // All homes may lend at once. None gets over half, because an arriving bundle is copied.
+            bytes => bytes.saturating_add(borrowed_bytes) / homes().count().max(2) as u64,
+        };
+        if self
+            .resend
+            .take_due(bytes.checked_ilog2(), REPEAT_US, turn.now_us)
+        {
+            let level = |home| peers.report(state, home).map(|it| it.figures.level);
+            for home in homes().filter(|it| level(*it) >= Some(Credit::LEVEL)) {
+                peers.send(turn, home, Body::Loan(Note::Room(bytes)));
+            }
+        }
+    }
+}
+
+/// A home's view of one borrower, in one term.
+#[derive(Debug, Default)]
+pub(super) struct Rating {
+    /// The borrower's last [`Note::Room`].
+    pub(super) room_bytes: Option<u64>,
+    began_us: Option<u64>,
+    /// The trouble at the last poll, and the time of its start.
+    trouble: (Option<Trouble>, u64),
+    resend: Resend<Credit>,
+}
+
+impl Rating {
+    /// Returns a credit that must replace the logged one.
+    pub(super) fn poll(
+        &mut self,
+        turn: &Turn<'_, impl Host>,
+        peers: &Peers,
+        logged: Credit,
+    ) -> Option<Credit> {
+        let (now_us, heard) = (turn.now_us, peers.get(turn.state, logged.borrower));
+        let heard_us = heard.map_or(*self.began_us.get_or_insert(now_us), |it| it.at_us);
+        let trouble = match heard.map(|it| it.clock_off_ms) {
+            _ if now_us >= heard_us + LEADER_SILENT_US => Some(Trouble::Silent),
+            None => logged.trouble,
+            Some(off_ms) if off_ms > BEHIND_MS_MAX => Some(Trouble::Ahead),
+            Some(off_ms) if off_ms < -BEHIND_MS_MAX => Some(Trouble::Behind),
+            Some(_) => None,
+        };
+        if self.trouble.0 != trouble {
+            self.trouble = (trouble, now_us);
+        }
+        let patience_us = match trouble {
+            Some(Trouble::Behind) => BEHIND_PATIENCE_US,
+            _ => PATIENCE_US,
+        };
+        let is_worth_entry = |bytes: &u64| bytes.abs_diff(logged.bytes_max) > bytes / 4;
+        let credit = Credit {
+            bytes_max: (self.room_bytes.filter(is_worth_entry)).unwrap_or(logged.bytes_max),
+            trouble,
+            is_lasting: trouble.is_some() && now_us >= self.trouble.1 + patience_us,
+            ..logged
+        };
+        (credit != logged && self.resend.take_due(credit, REPEAT_US, now_us)).then_some(credit)
+    }
+}
