@@ -164,7 +164,7 @@ impl<K: Copy + Ord> Relay<K> {
                 })
         };
         self.shared.is_borrower_refused = overview.is_some()
-            && !first.is_some_and(ShardView::is_heard)
+            && !borrower.is_some_and(ShardView::is_heard)
             && shards.iter().all(|it| it.level >= Credit::LEVEL);
         self.shared.early_homes = shards.iter().filter(is_early).map(|it| it.number).collect();
     }
