@@ -40,7 +40,7 @@ const SUCCESSORS_MAX: usize = 1_024;
 pub(super) const HURRIED_MISSES_MAX: u32 = 8;
 
 /// A blocking command that misses after this time has waited, and its keys have left since.
-const WAITED_US: u64 = 100_000;
+pub(super) const WAITED_US: u64 = 100_000;
 
 impl<K: Copy + Ord> Client<K> {
     /// Gives a part its span.

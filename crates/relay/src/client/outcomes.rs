@@ -9,6 +9,7 @@ use crate::job::{Job, Kind, Path, Rank, Stage, Target, rewrite};
 use crate::replies::{self, SCRIPT_ERROR, Walk};
 
 use super::detour::Detour;
+use super::loans::WAITED_US;
 use super::pipeline::At;
 use super::{Client, Shared};
 
@@ -184,6 +185,10 @@ impl<K: Copy + Ord> Client<K> {
             Detour::Moved { slot, address } if sent.target == Target::Slot(slot) => {
                 shared.routes.redirect(place.state, slot, address);
                 shared.redirect_count += 1;
+                // The time of its wait does not count as that of a failure.
+                if matches!(self.jobs[at.0].kind, Kind::Blocking(..)) && source.1 >= WAITED_US {
+                    self.pace.renew_deadline();
+                }
                 self.bounce(at, source.1);
             }
             Detour::Moved { .. } => return false,
