@@ -8,6 +8,14 @@ use super::plain::{Plain, lines};
 
 const REFUSAL: &str = "shard 1 cannot borrow the command's keys, because";
 
+/// Returns two shards whose shipments fit into the segments of the tests' logs.
+fn shards_for_large_keys() -> Shards {
+    let mut shards = Shards::new(1, |config| config.shard_limits.piece_bytes = 32 << 10);
+    shards.add();
+    shards.rest();
+    shards
+}
+
 fn fill(shards: &mut Shards, plain: Plain, key: &str, bytes: usize) {
     let reply = plain.ask(shards, &format!("SETRANGE {key} {} x", bytes - 1));
     assert_eq!(reply, bytes.to_string());
@@ -44,15 +52,20 @@ fn evicted_by_loan(mut shards: Shards, policy: &str, fuller: usize) -> usize {
             &lines(50, |at| format!("SET {{{tag}}}{at} v EX 3600")),
         );
     }
-    fill(&mut shards, plain, &a, [60_000, 40_000][fuller - 1]);
-    fill(&mut shards, plain, &b, 50_000);
+    fill(&mut shards, plain, &a, 10_000);
+    fill(&mut shards, plain, &b, 10_000);
     let (stream, small) = (format!("{{{b}}}stream"), format!("{{{b}}}0"));
-    let settings = format!("CONFIG SET maxmemory 99999 maxmemory-policy {policy}");
-    let text = format!("XGROUP CREATE {stream} g $ MKSTREAM;{settings};{settings}");
-    assert_eq!(plain.ask(&mut shards, &text), "OK;OK;OK");
-    // The change itself leaves a short record.
-    let limit = store(&mut shards, fuller).data_bytes() + 64;
-    plain.ask(&mut shards, &format!("CONFIG SET maxmemory {limit}"));
+    let settings = format!("CONFIG SET maxmemory 25000 maxmemory-policy {policy}");
+    let text = format!("XGROUP CREATE {stream} g $ MKSTREAM;{settings}");
+    assert_eq!(plain.ask(&mut shards, &text), "OK;OK");
+    let spare_bytes = 25_000 - store(&mut shards, fuller).data_bytes() as usize;
+    fill(
+        &mut shards,
+        plain,
+        [&a, &b][fuller - 1],
+        10_000 + spare_bytes,
+    );
+    assert_eq!(store(&mut shards, fuller).data_bytes(), 25_000);
     let text = format!("MULTI;EXISTS {a} {b} {stream} {small};PERSIST {a};EXEC");
     plain.ask(&mut shards, &text);
     assert_eq!(loan_count(&mut shards, 2), 3);
@@ -92,7 +105,7 @@ fn repeated_loans_do_not_escape_maxmemory_and_a_full_cluster_can_delete() {
 
 #[test]
 fn a_loan_moves_no_slot_and_a_drained_key_goes_home() {
-    let mut shards = Shards::resting(2, 1);
+    let mut shards = shards_for_large_keys();
     let ([a, b], plain) = (keys(&mut shards, "k"), Plain::new(&mut shards, 1));
     for bytes in [400_000, 800_000, 1_200_000] {
         fill(&mut shards, plain, &a, bytes);
@@ -210,7 +223,7 @@ fn set_free_mib(shards: &mut Shards, mib: u64) {
 
 #[test]
 fn a_borrower_gets_no_more_than_its_memory_holds() {
-    let mut shards = Shards::resting(2, 1);
+    let mut shards = shards_for_large_keys();
     let ([a, b], plain) = (keys(&mut shards, "k"), Plain::new(&mut shards, 2));
     let [x, y] = ["x", "y"].map(|it| format!("{{{b}}}{it}"));
     let lacks_room = ("OOM", "it has room for");
