@@ -115,3 +115,23 @@ fn a_write_stays_behind_a_read_only_script_that_misses() {
     let text = format!("INCR {a};{script};INCR {a};GET {a}");
     assert_eq!(plain.ask(&mut shards, &text), "1;[1 7];2;2");
 }
+
+#[test]
+fn a_count_after_a_move_stops_loans_only_briefly() {
+    let mut shards = Shards::resting(2, 1);
+    let plain = Plain::new(&mut shards, 1);
+    let pairs = String::from_iter((0..20).map(|number| format!(" k{number} 1")));
+    let write = format!("MSET{pairs}");
+    assert_eq!(plain.ask(&mut shards, &write), "OK");
+    shards.add();
+    let count = shards.state(2).slots().count();
+    shards.run_until("a range has left the home", |shards| {
+        assert_eq!(plain.ask(shards, &write), "OK");
+        shards.state(2).slots().count() < count
+    });
+    assert_eq!(plain.ask(&mut shards, "DBSIZE"), "20");
+    // A move recalls its own slots for a second.
+    plain.send(&mut shards, &write);
+    shards.run_ms(700);
+    assert_eq!(shards.group(1).replies(plain.1), ["OK"]);
+}

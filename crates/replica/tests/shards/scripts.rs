@@ -143,7 +143,7 @@ fn each_function_of_a_transaction_has_its_own_choices() {
 fn members_that_are_too_long_for_a_miss_follow_the_seed() {
     let mut shards = Shards::resting(3, 1);
     let plain = Plain::new(&mut shards, 2);
-    let fill = "for i = 1, 100 do redis.call('SADD', KEYS[1], i .. string.rep(' ', 4000)) end";
+    let fill = "for i = 1, 50 do redis.call('SADD', KEYS[1], i .. string.rep(' ', 4000)) end";
     eval(&mut shards, plain, fill, "1 {a}set");
     let choice = format!("{POP} for i = 1, 20 do ids[i] = tonumber(ids[i]) end");
     let reply = eval(&mut shards, plain, &script(&choice, "INCR"), "1 {a}set");

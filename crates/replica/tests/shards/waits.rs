@@ -3,6 +3,7 @@
 use replica::{ClientPort, PeerMessage};
 
 use super::Shards;
+use super::plain::Plain;
 use crate::common::{Client, Fate};
 
 /// The slot of the tag `{a}` goes to the second shard. That of `{b}` stays on the first.
@@ -220,4 +221,18 @@ fn a_departure_empties_caches_and_keeps_the_shard_channels_of_the_ordinary_port(
     assert!(replies(&mut shards, reader).starts_with("[invalidate nil]"));
     assert_eq!(shards.show(1, "SPUBLISH {b} hello"), "1");
     assert_eq!(replies(&mut shards, subscriber), "[smessage {b} hello]");
+}
+
+#[test]
+fn a_relayed_wait_outlasts_its_request_timeout_between_two_moves() {
+    let mut shards = Shards::new(1, |config| config.request_timeout_ms = 400);
+    let [waiting, pushing] = [(); 2].map(|()| Plain::new(&mut shards, 1));
+    shards.add();
+    waiting.send(&mut shards, "BLPOP {a}q 0");
+    shards.run_until("the slot has left", |it| it.owner("{a}q") == 2);
+    shards.run_ms(400);
+    shards.show(1, "QUORATE SHARD REMOVE 2");
+    shards.run_until("the slot is back", |it| it.owner("{a}q") == 1);
+    assert_eq!(pushing.ask(&mut shards, "RPUSH {a}q x"), "1");
+    assert_eq!(waiting.reply(&mut shards), "[{a}q x]");
 }
