@@ -1,5 +1,7 @@
 //! Pipelines over several slots share entries of the logs, and keep the order that they promise.
 
+use std::collections::VecDeque;
+
 use raft::Random;
 
 use super::Shards;
@@ -50,8 +52,32 @@ fn one_round_corrects_all_wrong_guesses_of_a_pipeline() {
     }
 }
 
+#[test]
+fn a_command_runs_at_home_if_its_optional_loan_is_refused() {
+    let mut shards = Shards::resting(2, 1);
+    let ([a, b], [_, feed]) = (keys(&mut shards, "k"), keys(&mut shards, "feed"));
+    let ([_, copy], plain) = (keys(&mut shards, "copy"), Plain::new(&mut shards, 1));
+    let create = format!("QUORATE FEED CREATE {feed} MATCH nothing");
+    assert_eq!(plain.ask(&mut shards, &create), "OK");
+    let text = lines(10, |_| {
+        format!("MSET {a} 1 {b} 1;COPY {feed} {copy} REPLACE")
+    });
+    let replies = plain.ask(&mut shards, &text);
+    assert!(!replies.contains('-'), "{replies}");
+    assert_eq!(
+        Vec::from_iter(store(&mut shards, 1).loaned_keys()),
+        [b.as_bytes()]
+    );
+}
+
 /// Returns true if a request takes effect in shard 3 while an earlier write cannot reach shard 2.
 fn passes(shards: &mut Shards, plain: Plain, request: &str) -> bool {
+    // Behind a read-only script in a lane, both leave in a round instead of at once.
+    let mut starts = ["", "DEL KEY;EVAL_RO return(1) 1 KEY;"].into_iter();
+    starts.any(|start| passes_after(shards, plain, start, request))
+}
+
+fn passes_after(shards: &mut Shards, plain: Plain, start: &str, request: &str) -> bool {
     let [_, slow, key] = keys(shards, "k");
     let prepare = "DEL KEY {KEY}list;RPUSH {KEY}list 1".replace("KEY", &key);
     plain.ask(shards, &format!("{prepare};SET {slow} 0"));
@@ -62,12 +88,15 @@ fn passes(shards: &mut Shards, plain: Plain, request: &str) -> bool {
             || shards.group(3).reply(listener.1).is_some()
     };
     shards.cut.insert((plain.0, 2));
-    let text = format!("SET {slow} 1;{}", request.replace("KEY", &key));
+    let text = format!("{start}SET {slow} 1;{request}").replace("KEY", &key);
     plain.send(shards, &text);
     shards.run_ms(200);
     let has_passed = has_effect(shards);
     shards.cut.clear();
-    assert!(text.split(';').all(|_| !plain.reply(shards).contains('-')));
+    assert!(
+        text.split(';')
+            .all(|_| !plain.reply(shards).starts_with('-'))
+    );
     shards.run_until(request, |it| has_passed || has_effect(it));
     has_passed
 }
@@ -235,7 +264,7 @@ fn compare_with_model(seed: u64) {
         [format!("LLEN {queue}"), format!("STRLEN {state}")],
     );
     watcher.send(&mut shards, &looks[0]);
-    let (mut expected, mut sent_count) = (std::collections::VecDeque::new(), 0);
+    let (mut expected, mut sent_count) = (VecDeque::new(), 0);
     while sent_count < 300 || !expected.is_empty() {
         for _ in 0..below(random, 30).min(60_usize.saturating_sub(expected.len())) {
             let template = match below(random, 20) {
