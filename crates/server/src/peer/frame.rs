@@ -16,6 +16,8 @@
 use bytes::{Buf as _, Bytes, BytesMut};
 use thiserror::Error;
 
+use super::burst::Burst;
+
 /// The maximum size of a frame body. An append carries about 1 MiB of entries or one larger entry,
 /// and `max-entry-size` is at most 512 MiB.
 pub const FRAME_BYTES_MAX: usize = 576 * 1024 * 1024;
@@ -86,6 +88,7 @@ pub(super) fn frame_header(body: &[u8]) -> [u8; FRAME_HEADER_BYTES] {
 #[derive(Debug)]
 pub struct FrameReader {
     buffer: BytesMut,
+    burst: Burst,
     body_bytes_max: usize,
     is_prefix_taken: bool,
 }
@@ -94,6 +97,7 @@ impl FrameReader {
     pub fn new(body_bytes_max: usize) -> FrameReader {
         FrameReader {
             buffer: BytesMut::new(),
+            burst: Burst::default(),
             body_bytes_max: body_bytes_max.min(FRAME_BYTES_MAX),
             is_prefix_taken: false,
         }
@@ -106,6 +110,9 @@ impl FrameReader {
 
     /// Adds bytes from the socket.
     pub fn extend(&mut self, bytes: &[u8]) {
+        if self.burst.ends_with(self.buffer.len() + bytes.len()) {
+            self.buffer = BytesMut::from(&self.buffer[..]);
+        }
         if self.buffer.capacity() - self.buffer.len() < bytes.len() {
             self.buffer.reserve(bytes.len().max(GROW_BYTES));
         }
@@ -185,6 +192,7 @@ fn read_u32(header: &[u8; FRAME_HEADER_BYTES], at: usize) -> u32 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::peer::burst::CALM_USE_COUNT;
 
     fn frame(body: &[u8]) -> Vec<u8> {
         let mut out = Vec::new();
@@ -231,6 +239,19 @@ mod tests {
             assert_eq!(buffer.contains(&body.as_ptr()), is_shared, "{bytes}");
             assert_eq!(reader.next_body(), Ok(Some("heartbeat".into())));
         }
+    }
+
+    #[test]
+    fn the_buffer_of_a_burst_goes_after_some_small_reads() {
+        let mut reader = FrameReader::new(FRAME_BYTES_MAX);
+        reader.extend(&frame(&[7; 1_000]).repeat(2_000));
+        while reader.next_body().expect("whole frames").is_some() {}
+        for _ in 0..CALM_USE_COUNT {
+            assert!(reader.buffer.try_reclaim(1 << 20));
+            reader.extend(&frame(b"heartbeat"));
+            assert_eq!(reader.next_body(), Ok(Some("heartbeat".into())));
+        }
+        assert!(!reader.buffer.try_reclaim(2 * GROW_BYTES));
     }
 
     #[test]

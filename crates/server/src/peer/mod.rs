@@ -27,6 +27,7 @@ pub mod handshake;
 pub(crate) mod question;
 pub mod transfer;
 
+mod burst;
 mod compression;
 mod dialler;
 mod history;

@@ -8,6 +8,7 @@ use mio::Registry;
 
 use crate::net::transport::Transport;
 
+use super::burst::{Burst, CALM_BYTES};
 use super::codec::{self, Greeting};
 use super::frame::FrameReader;
 use super::handshake::{HANDSHAKE_BYTES_MAX, MAGIC};
@@ -28,6 +29,7 @@ pub(super) struct Stream {
     /// Frames in the order they will be sent: from `sent` on.
     out: Vec<u8>,
     sent: usize,
+    burst: Burst,
     is_readable: bool,
     is_writable: bool,
     /// The peer has closed its half. Reading continues to the end of the stream.
@@ -65,6 +67,7 @@ impl Stream {
             shared: VecDeque::new(),
             out: Vec::new(),
             sent: 0,
+            burst: Burst::default(),
             is_readable: false,
             is_writable: false,
             is_read_closed: false,
@@ -168,6 +171,9 @@ impl Stream {
             if piece.is_empty() {
                 self.shared.pop_front();
             }
+        }
+        if self.burst.ends_with(self.out.len()) {
+            self.out.shrink_to(CALM_BYTES);
         }
         while self.sent < self.out.len() {
             let count = self.transport.write(&self.out[self.sent..])?;
