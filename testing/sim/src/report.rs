@@ -218,6 +218,8 @@ pub struct ShardCounts {
     pub crossings: u64,
     /// Cuts of all logs at which the bank's total was checked.
     pub cuts: u64,
+    /// Runs in which clients have competed for keys without any fault.
+    pub contests: u64,
 }
 
 impl ShardCounts {
@@ -234,6 +236,7 @@ impl ShardCounts {
         self.loans += other.loans;
         self.crossings += other.crossings;
         self.cuts += other.cuts;
+        self.contests += other.contests;
     }
 }
 

@@ -25,7 +25,7 @@ fn ranges_move_and_keys_are_lent_while_clients_follow() {
         counts.merge(report.shards);
         let has_moved = counts.moves >= 20 && counts.items >= 200 && counts.redirects >= 20;
         let has_lent = counts.loans >= 50 && counts.crossings >= 50 && counts.cuts >= 50;
-        if has_moved && has_lent && counts.fed >= 20 {
+        if has_moved && has_lent && counts.fed >= 20 && counts.contests > 0 {
             return;
         }
     }

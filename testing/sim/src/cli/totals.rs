@@ -114,7 +114,7 @@ fn restores(counts: &ArchiveCounts) -> String {
 fn shards(counts: &ShardCounts) -> String {
     format!(
         "{} moves, {} aborted, {} resumed; {} items compared, {} notices, {} redirects, {} relayed, {} fed; \
-         {} loans, {} crossings, {} cuts",
+         {} loans, {} crossings, {} cuts, {} contests",
         count(counts.moves),
         count(counts.aborted),
         count(counts.resumed),
@@ -125,7 +125,8 @@ fn shards(counts: &ShardCounts) -> String {
         count(counts.fed),
         count(counts.loans),
         count(counts.crossings),
-        count(counts.cuts)
+        count(counts.cuts),
+        count(counts.contests)
     )
 }
 

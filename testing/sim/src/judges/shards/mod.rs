@@ -7,6 +7,7 @@
 //! | module | property | when |
 //! |---|---|---|
 //! | `owners` | one owner of a slot, one server of a key, hand-over | every committed entry |
+//! | `pauses` | a fault explains each error | every relayed reply |
 //! | `keyspace` | whole keyspace, watch | end of the run |
 //! | `queues`, `deliveries`, `users`, `feed`, `bank`, `replacement`, `searches` | the same names | end of the run |
 //! | `follower`, `contents` | none: they replay a shard's committed log, and read its keys | |
@@ -18,6 +19,7 @@ pub mod feed;
 mod follower;
 pub mod keyspace;
 mod owners;
+pub mod pauses;
 pub mod queues;
 pub mod replacement;
 pub mod searches;

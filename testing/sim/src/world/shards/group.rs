@@ -29,6 +29,8 @@ pub(super) struct Group {
     pub(super) stage: Stage,
     /// The time at which the operator first saw that it may stop.
     pub(super) done_us: Option<u64>,
+    /// The last time at which it was no full member of a sharded cluster.
+    pub(super) outside_us: u64,
 }
 
 /// The operator's view of a group.
@@ -182,6 +184,7 @@ impl Cluster {
         };
         self.groups.push(Group {
             done_us: None,
+            outside_us: self.now_us,
             world,
             stage,
         });
@@ -236,6 +239,7 @@ impl Cluster {
     /// Shows the judges the newly committed entries of a group.
     fn follow(&mut self, group: usize) {
         loop {
+            self.note_outsider(group);
             let state = self.owners.state(group);
             let (version, transfer) = (state.version(), state.transfer().copied());
             let ledger = self.groups[group].world.shadow.ledger();

@@ -10,7 +10,7 @@
 //! | `faults` | the faults of a single cluster in a shard |
 //! | `workload`, `requests`, `clients` | what clients do, send and hear |
 //! | `loans` | requests on several slots, the acts that follow the steps of loans, and their end |
-//! | `pauses` | the errors that a relayed client must not get |
+//! | `pauses` | the causes of a relayed client's errors, and a contest for keys without any |
 //! | `feed` | a change feed across the shards |
 //! | `searches` | documents, and queries over all shards |
 //! | `slowness` | large values on links that stay narrow |
@@ -76,6 +76,8 @@ struct Cluster {
     lost_us: Option<u64>,
     /// Set once faults, the operator and the clients begin nothing new.
     is_healing: bool,
+    /// True while clients compete in a cluster that has recovered.
+    is_in_contest: bool,
 }
 
 /// An event outside of all groups.
@@ -148,6 +150,7 @@ pub(super) fn run(options: &RunOptions) -> RunReport {
         wanted_count: None,
         lost_us: None,
         is_healing: false,
+        is_in_contest: false,
     };
     let (outcome, decisions) = armed(options, &points, |silence| {
         if options.profile == Profile::SlowShards {

@@ -17,7 +17,7 @@ use crate::world::shards::group::Stage;
 
 /// The time in which an awaited condition must come about. The balancer takes a declined order as given
 /// for 30 seconds.
-const PATIENCE_US: u64 = 60_000_000;
+pub(super) const PATIENCE_US: u64 = 60_000_000;
 
 const LOOK_US: u64 = 5_000;
 
@@ -58,11 +58,13 @@ impl Cluster {
     /// Everything after the safety phase.
     pub(super) fn end_safely(&mut self) {
         self.heal();
+        let healed_us = self.now_us;
         self.demand(Cluster::missing_rest);
         self.release_consumers();
         self.demand(Cluster::missing_answers);
         self.demand(Cluster::missing_messages);
         self.demand_travelling_waits();
+        self.hold_contest(healed_us);
         self.demand_loans();
         self.demand(Cluster::missing_quiet);
         self.demand(Cluster::missing_rest);

@@ -170,6 +170,12 @@ impl Request {
         if let Some(text) = texts().find(|text| has_failed && is_elsewhere(text)) {
             return Ok(Outcome::Failed(text.into_owned()));
         }
+        // The error of a queued command tells why its transaction was discarded.
+        if texts().any(|it| it.starts_with("EXECABORT "))
+            && let Some(text) = texts().next()
+        {
+            return Ok(Outcome::Failed(text.into_owned()));
+        }
         if self.form == Form::Watch && !replies[0].is_ok() {
             replies.truncate(1);
         }
