@@ -127,7 +127,7 @@ impl<K: Copy + Ord> Client<K> {
             context: Context::default(),
             jobs: Pipeline::default(),
             order: Order::default(),
-            pace: Pace::default(),
+            pace: Pace::new(),
             turn: 0,
             connections: Vec::new(),
             recent_bytes: 0,

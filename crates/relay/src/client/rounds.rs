@@ -26,14 +26,20 @@ const PATIENCE_US: u64 = 100_000;
 /// A round ends after this many jobs in a row that must wait. So its cost follows the number of those that go.
 const HELD_JOBS_MAX: usize = 32;
 
-/// The most keys in the spans of one round, beside the oldest job's. Further loans could end before their use.
-const SPAN_KEYS_MAX: usize = LARGE_KEY_COUNT as usize;
+/// The least, the first and the largest *window*: the keys in the spans of one round, beside the oldest job's.
+const WINDOW_KEYS_MIN: usize = 16;
+const WINDOW_KEYS_FIRST: usize = 256;
+const WINDOW_KEYS_MAX: usize = LARGE_KEY_COUNT as usize;
+
+/// A full window doubles if it brings progress within half this time, and each round after this time halves it.
+/// Busy shards would otherwise get so many loans that these end before their use.
+const SLOW_US: u64 = 600_000;
 
 /// After this many rounds without progress, only the oldest job is tried. Its misses would bounce the others again.
 const FULL_ROUNDS_MAX: u32 = 8;
 
-/// The times of a client's rounds.
-#[derive(Debug, Default)]
+/// The times and the size of a client's rounds.
+#[derive(Debug)]
 pub(super) struct Pace {
     /// The time of the first attempt since the last progress, and the number of rounds since then.
     failing_since_us: Option<u64>,
@@ -41,9 +47,23 @@ pub(super) struct Pace {
     /// The time of the last round, and the earliest for the next.
     last_us: u64,
     next_us: u64,
+    window_keys: usize,
+    /// The time of the first attempt, if the last round has filled its window.
+    full_since_us: Option<u64>,
 }
 
 impl Pace {
+    pub(super) fn new() -> Pace {
+        Pace {
+            failing_since_us: None,
+            round_count: 0,
+            last_us: 0,
+            next_us: 0,
+            window_keys: WINDOW_KEYS_FIRST,
+            full_since_us: None,
+        }
+    }
+
     #[inline]
     pub(super) fn note_progress(&mut self) {
         (self.failing_since_us, self.round_count, self.next_us) = (None, 0, 0);
@@ -63,6 +83,17 @@ impl Pace {
         if job == 0 {
             self.next_us = 0;
         }
+    }
+
+    fn begin_round(&mut self, now_us: u64) {
+        let is_quick = (self.full_since_us.take()).is_some_and(|it| now_us < it + SLOW_US / 2);
+        if self.note_attempt(now_us) >= SLOW_US {
+            self.window_keys = WINDOW_KEYS_MIN.max(self.window_keys / 2);
+        } else if is_quick && self.round_count == 0 {
+            self.window_keys = WINDOW_KEYS_MAX.min(self.window_keys * 2);
+        }
+        (self.last_us, self.next_us) = (now_us, now_us + RETRY_US);
+        self.round_count = self.round_count.saturating_add(1);
     }
 }
 
@@ -109,8 +140,7 @@ impl<K: Copy + Ord> Client<K> {
         if self.is_doomed || waited_us >= place.timeout_us {
             return self.give_up((shared, place), waited_us);
         }
-        (self.pace.last_us, self.pace.next_us) = (place.now_us, place.now_us + RETRY_US);
-        self.pace.round_count = self.pace.round_count.saturating_add(1);
+        self.pace.begin_round(place.now_us);
         (self.order, self.routes_version) = (Order::with_slots(), shared.routes.version());
         self.restart_chain();
         self.jobs.release_bounced();
@@ -124,8 +154,11 @@ impl<K: Copy + Ord> Client<K> {
             if job > 0 {
                 let spans = self.jobs[job].parts.iter().flat_map(|it| &it.span);
                 key_count += spans.map(|it| it.key_count()).sum::<usize>();
-                let is_stuck = self.pace.round_count > FULL_ROUNDS_MAX;
-                if is_stuck || key_count > SPAN_KEYS_MAX || held_count == HELD_JOBS_MAX {
+                if key_count > self.pace.window_keys {
+                    self.pace.full_since_us = self.pace.failing_since_us;
+                    break;
+                }
+                if self.pace.round_count > FULL_ROUNDS_MAX || held_count == HELD_JOBS_MAX {
                     break;
                 }
             }

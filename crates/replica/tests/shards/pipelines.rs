@@ -53,6 +53,23 @@ fn one_round_corrects_all_wrong_guesses_of_a_pipeline() {
 }
 
 #[test]
+fn a_pipeline_borrows_few_keys_ahead_until_it_makes_progress() {
+    let mut shards = Shards::resting(3, 1);
+    let ([a, b, c], plain) = (keys(&mut shards, "k"), Plain::new(&mut shards, 3));
+    plain.ask(&mut shards, &format!("MSET {a} 1 {b} 1 {c} 1"));
+    shards.cut.insert((2, 1));
+    plain.send(
+        &mut shards,
+        &lines(600, |at| format!("DEL {{{b}}}{at} {{{c}}}{at}")),
+    );
+    shards.run_ms(500);
+    let count = store(&mut shards, 2).loan_figures().key_count;
+    assert!((100..150).contains(&count), "{count} keys");
+    shards.cut.clear();
+    assert!((0..600).all(|_| plain.reply(&mut shards) == "0"));
+}
+
+#[test]
 fn a_command_runs_at_home_if_its_optional_loan_is_refused() {
     let mut shards = Shards::resting(2, 1);
     let ([a, b], [_, feed]) = (keys(&mut shards, "k"), keys(&mut shards, "feed"));
