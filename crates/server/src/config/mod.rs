@@ -165,8 +165,8 @@ settings! {
     /// is a tenth of the memory, from 64MiB to 1GiB; 0 turns the check off.
     "memory-reserve" memory_reserve: Option<ByteSize>, "SIZE", "";
 
-    /// Limit for the data of the cluster; 0 for none. Use about 60 % of a node's memory. Like the next
-    /// six settings, it takes effect when it has changed and this node leads.
+    /// Limit for the data of the cluster; 0 for none. Use about 60 % of a node's memory. Like all
+    /// settings of the cluster, it takes effect when it has changed and this node leads.
     "maxmemory" maxmemory: Option<MemoryLimit>, "SIZE", "";
 
     /// Keys to evict above `maxmemory`: noeviction, allkeys-lru, allkeys-lfu, allkeys-lrm, allkeys-random,
