@@ -88,6 +88,23 @@ fn the_cluster_refuses_the_data_that_its_smallest_node_cannot_hold() {
 }
 
 #[test]
+fn the_threads_of_a_node_reserve_no_arenas_of_libc() {
+    let cluster = Cluster::start(&Plan::of(1));
+    let info = text(&cluster.node(1).ask(&["INFO", "server"]));
+    let pid = info
+        .lines()
+        .find_map(|it| it.strip_prefix("process_id:"))
+        .expect("a process");
+    let maps = fs::read_to_string(format!("/proc/{pid}/maps")).expect("its mappings");
+    for line in maps.lines().filter(|it| it.contains(" ---p ")) {
+        let mut words = line.split(['-', ' ']);
+        let [start, end] = [(); 2]
+            .map(|()| u64::from_str_radix(words.next().expect("an address"), 16).expect("hex"));
+        assert!(!(60 << 20..=64 << 20).contains(&(end - start)), "{line}");
+    }
+}
+
+#[test]
 fn a_small_node_loads_the_copies_and_zeros_that_it_held() {
     let mut cluster = Cluster::start(
         &Plan::of(1)
