@@ -284,6 +284,25 @@ fn producers_wait_while_a_member_frees_memory_and_deletions_do_not() {
 }
 
 #[test]
+fn held_producers_get_a_small_part_of_the_room() {
+    let mut machines = Machines::new(World::ready(3));
+    machines.ask(1, &["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"]);
+    for number in 0..20 {
+        machines.ask(1, &["SETRANGE", &number.to_string(), "1048575", "x"]);
+    }
+    (machines.total_bytes, machines.reserve_bytes) = (vec![247 * MIB; 3], 200 * MIB);
+    let window_bytes =
+        |machines: &mut Machines| machines.world.replica(1).group().write_window_bytes();
+    let is_narrowed = (0..200).any(|_| {
+        machines.run_ms(TICK_MS);
+        window_bytes(&mut machines) == Some(1 << 20)
+    });
+    assert!(is_narrowed && machines.room() > Some(12 * MIB));
+    machines.run_ms(8_000);
+    assert!(window_bytes(&mut machines) > Some(2 << 20));
+}
+
+#[test]
 fn the_writes_of_a_cache_without_room_wait_for_eviction() {
     let (mut machines, small) = full_cache();
     machines.total_bytes[small as usize - 1] -= 800 << 10;

@@ -45,6 +45,9 @@ const WINDOW_BYTES_MIN: u64 = 1 << 20;
 /// Producers that are held back may write during one tick in this time.
 const HOLD_US: u64 = 100_000;
 
+/// They then get this part of their window, so that the room outlasts a snapshot.
+const HELD_WINDOW_PARTS: u64 = 16;
+
 /// In a full cache, producers wait this long for eviction, or half of `request-timeout`. Then they are refused.
 const FULL_HOLD_US_MAX: u64 = 2_500_000;
 
@@ -194,7 +197,10 @@ impl Group {
             promised_bytes: holdings.promised_bytes,
         });
         // The log and the keyspace each hold a copy of a write.
-        let parts = 2 * self.members.len().max(1) as u64;
+        let mut parts = 2 * self.members.len().max(1) as u64;
+        if store.relief().holds_producers {
+            parts *= HELD_WINDOW_PARTS;
+        }
         let window = |room: u64| (room.min(bytes) / parts).max(WINDOW_BYTES_MIN) as usize;
         self.memories.window_bytes = store.memory_room().map(window);
         // A member that lags has not paid for the leader's data yet. Its last report stays in force.
