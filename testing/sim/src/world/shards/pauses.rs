@@ -127,9 +127,7 @@ impl Cluster {
         let all = [
             (
                 Cause::Outage,
-                FaultClass::ALL.iter().any(is_harmful)
-                    || !self.plan.points.is_empty()
-                    || self.may_have_reordered_move(invoked_us),
+                FaultClass::ALL.iter().any(is_harmful) || !self.plan.points.is_empty(),
             ),
             (Cause::LongWait, has_waited),
             (
@@ -152,19 +150,6 @@ impl Cluster {
             (Cause::ShortLoans, self.plan.has_short_loans),
         ];
         all.into_iter().filter(|it| it.1).map(|it| it.0).collect()
-    }
-
-    /// Returns true if a range was on its way while copies of messages could overtake its pieces.
-    fn may_have_reordered_move(&self, since_us: u64) -> bool {
-        let served = (0..self.groups.len()).map(|group| {
-            let sets = self.owners.served_between(group, (since_us, self.now_us));
-            sets.iter()
-                .map(|it| u32::from(it.count()))
-                .min()
-                .unwrap_or(0)
-        });
-        self.has_struck(FaultClass::ShardMessageDoubled)
-            && served.sum::<u32>() < kv::SLOT_COUNT.into()
     }
 
     fn has_struck(&self, class: FaultClass) -> bool {
