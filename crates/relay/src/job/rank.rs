@@ -7,9 +7,9 @@ use kv::{AclCategories, Bound, CommandFlags, CommandSpec, KeyFlags, ShardRule, k
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum PipelineOrder {
-    /// Those whose declared keys share a slot.
+    /// Requests keep their order if their declared keys share a slot.
     Slots,
-    /// Those too. Commands over several slots, and scripts that may write, keep their place among all. Other
+    /// Commands over several slots, and scripts that may write, also keep their place among all. Other
     /// scripts, and writes that can wake another client, follow all earlier writes.
     #[default]
     Wakes,
@@ -20,9 +20,9 @@ pub enum PipelineOrder {
 /// The earlier requests that a job *follows*: it takes effect after them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Rank {
-    /// Those that share a slot with it.
+    /// The requests that share a slot with it.
     InSlots,
-    /// Those, and all writes.
+    /// The requests of its slots, and all writes.
     AfterWrites,
     /// All. Every later request follows it too.
     Barrier,
