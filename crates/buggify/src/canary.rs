@@ -363,7 +363,7 @@ canaries! {
     LendKeepsParcel = 90;
     /// Clients go on waiting at the home of a lent key.
     LendKeepsWaits = 90;
-    /// Clients go on waiting at the first shard for a key that has gone home.
+    /// Clients go on waiting at a borrower for a key that has gone home.
     ReturnKeepsWaits = 90;
     /// A flush does not wait for lent keys.
     FlushMissesLoans = 90;
@@ -371,7 +371,7 @@ canaries! {
     RelaySkipsLentKeys = 90;
     /// A feed takes a lent key's new changes before those of its home.
     LoanOvertakesFeed = 90;
-    /// The first shard keeps idle keys for ever.
+    /// A borrower keeps idle keys for ever.
     IdleLoansStay = 90;
     /// A replaced home serves its slots before the first shard has returned their keys.
     NewHomeIgnoresLoans = 90;
@@ -385,7 +385,7 @@ canaries! {
     ListedKeysNotChecked = 90;
     /// A key that arrives with its slot is not noted for the search indexes.
     ArrivalNotIndexed = 91;
-    /// The first shard shows a borrowed key in the share of its own slots.
+    /// A shard shows a borrowed key in the share of its own slots.
     BorrowedKeySearched = 91;
     /// A home does not name the lent keys that its share of a query lacks.
     LentKeyNotSearched = 91;

@@ -90,13 +90,13 @@ metrics! {
         "keys_with_expiry" keys_with_expiry: u64 = keys_with_expiry(group);
         /// Changes of this shard that wait for the stream of their feed
         "feed_outbox_entries" feed_outbox_entries: u64 = store.feed_outbox_count();
-        /// Keys that the first shard has borrowed, or that another shard has lent
+        /// Keys that this shard has lent or borrowed
         "loan_keys" loan_keys: u64 = loans.key_count;
         /// Size of the lent or borrowed keys at the start of their loans
         "loan_bytes" loan_bytes: u64 = loans.bytes;
         /// Bytes of lent or returned keys that another shard has not confirmed yet
         "loan_unconfirmed_bytes" loan_unconfirmed_bytes: u64 = loans.unconfirmed_bytes;
-        /// 1 while the first shard has so many loans that it shortens them
+        /// 1 while this shard has borrowed so many keys that it returns them sooner
         "loans_crowded" loans_crowded: bool = loans.is_crowded;
         /// Search indexes that are defined
         "search_indexes" search_indexes: u64 = indexes.count;
@@ -148,7 +148,7 @@ metrics! {
         "relay_misses" relay_misses: u64 = relay.misses;
         /// Operations answered with TRYAGAIN because their keys did not meet in time
         "relay_loan_timeouts" relay_loan_timeouts: u64 = relay.loan_timeouts;
-        /// Loans of single keys that this shard has given or, as the first, taken
+        /// Loans of single keys that this shard has given or taken
         "loans_begun" loans_begun: u64 = loans.begun_count;
         /// Groups of reads that a quorum confirmed
         "read_rounds" read_rounds: u64 = stats.read_rounds;

@@ -205,8 +205,9 @@ impl Host for GroupHost<'_> {
     }
 
     fn has_unsent_changes(&self) -> bool {
-        let feeds = self.0.store().merged_feeds();
+        let (feeds, loans) = (self.0.store().merged_feeds(), self.0.store().loan_figures());
         (feeds.progress().outboxes.keys()).any(|feed| !feeds.numbers(*feed).is_empty())
+            || loans.key_count + loans.unconfirmed_bytes > 0
     }
 
     fn has_lent(&self, range: SlotRange) -> bool {

@@ -196,20 +196,16 @@ impl Snapshots {
 pub(crate) fn mention_lone_shard(survey: &Survey) {
     if let count @ 1.. = survey.missing_loan_count() {
         eprintln!(
-            "quorate: warning: up to {} keys of this shard are missing, because it had lent them to the first \
-             shard; take all shards to get them",
+            "quorate: warning: up to {} keys of this shard are missing, because it had lent them to other \
+             shards; take all shards to get them",
             grouped(count as u64)
         );
     }
     let Some((number, state)) = survey.lone_shard().and_then(|it| Some((it.number()?, it))) else {
         return;
     };
-    let exception = match state.is_first() {
-        true => ", except those that it had borrowed",
-        false => "",
-    };
     eprintln!(
-        "note: the source is shard {number} of a cluster, so it has no keys of other shards{exception}"
+        "note: the source is shard {number} of a cluster, so it has no keys of other shards, except those that it had borrowed"
     );
     if let Some(range) = state.transfer().and_then(|it| it.departed()) {
         eprintln!(

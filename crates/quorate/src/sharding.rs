@@ -38,7 +38,7 @@ pub(crate) struct AddArguments {
     /// Put a recovered, restored or empty shard in the place of this lost one.
     #[arg(long, value_name = "SHARD", value_parser = value_parser!(u32).range(1..))]
     replace: Option<u32>,
-    /// Let that shard serve, without their keys, the slots whose data no shard has.
+    /// Open that shard although data is lost: the keys of some slots, or the last changes of keys that it had borrowed.
     #[arg(long, requires = "replace")]
     accept_loss: bool,
     /// Switch sharding on even if clients send commands that shards refuse. It cannot be switched off.
@@ -124,8 +124,8 @@ fn opening(control: &Control, view: &View, number: u32, accepts_loss: bool) -> S
     }
     if !view.lacking.is_empty() && !accepts_loss {
         return Stage::Failed(format!(
-            "no shard has the data of slots {}, so shard {number} stays closed: replace it with \
-             newer data, or repeat the command with --accept-loss to serve these slots empty",
+            "no shard has the data of slots {}, or the last changes of their lent keys, so shard {number} stays \
+             closed: replace it with newer data, or repeat the command with --accept-loss to serve what is left",
             view.lacking
         ));
     }

@@ -1,11 +1,8 @@
-//! The keys that are probably lent. A wrong guess costs one round.
+//! The keys that are probably lent, and their borrowers. A wrong guess costs one round.
 
 use kv::key_slot;
 use shards::{SLOT_COUNT, ShardId};
 use xxhash_rust::xxh3::xxh3_64;
-
-/// The shard that serves all lent keys, and runs the operations that need them.
-pub(crate) const BORROWER: ShardId = ShardId::FIRST;
 
 /// The time for which a key is remembered after its last use. It is a little shorter than a loan.
 const KEPT_US: u64 = 900_000;
@@ -16,19 +13,22 @@ const PLACE_COUNT: usize = 1 << 16;
 /// Both tables stay empty until the first loan.
 #[derive(Debug, Default)]
 pub(crate) struct LentKeys {
-    /// The hash of a key, and the time until which it counts.
-    places: Vec<(u64, u64)>,
+    /// The hash of a key, the time until which it counts, and its borrower.
+    places: Vec<(u64, u64, ShardId)>,
     /// The latest such time in each slot.
     slots: Vec<u64>,
 }
 
 impl LentKeys {
-    pub(crate) fn insert(&mut self, key: &[u8], now_us: u64) {
+    pub(crate) fn insert(&mut self, key: &[u8], borrower: ShardId, now_us: u64) {
         if self.places.is_empty() {
-            (self.places, self.slots) = (vec![(0, 0); PLACE_COUNT], vec![0; SLOT_COUNT.into()]);
+            (self.places, self.slots) = (
+                vec![(0, 0, borrower); PLACE_COUNT],
+                vec![0; SLOT_COUNT.into()],
+            );
         }
         let (hash, until_us) = (xxh3_64(key), now_us + KEPT_US);
-        self.places[hash as usize % PLACE_COUNT] = (hash, until_us);
+        self.places[hash as usize % PLACE_COUNT] = (hash, until_us, borrower);
         self.slots[usize::from(key_slot(key))] = until_us;
     }
 
@@ -36,14 +36,16 @@ impl LentKeys {
         let hash = xxh3_64(key);
         let place = self.places.get_mut(hash as usize % PLACE_COUNT);
         if let Some(place) = place.filter(|it| it.0 == hash) {
-            *place = (0, 0);
+            place.1 = 0;
         }
     }
 
-    pub(crate) fn contains(&self, key: &[u8], now_us: u64) -> bool {
+    pub(crate) fn borrower(&self, key: &[u8], now_us: u64) -> Option<ShardId> {
         let hash = xxh3_64(key);
         let place = self.places.get(hash as usize % PLACE_COUNT);
-        place.is_some_and(|it| it.0 == hash && now_us < it.1)
+        place
+            .filter(|it| it.0 == hash && now_us < it.1)
+            .map(|it| it.2)
     }
 
     /// Returns false if the table has no key of this slot.

@@ -12,7 +12,7 @@ use crate::gateways::{Ended, Gateways};
 use crate::job::{Job, Operation, PipelineOrder};
 use crate::lane::PopEvent;
 use crate::lanes::{Lanes, Way};
-use crate::lent::{BORROWER, LentKeys};
+use crate::lent::LentKeys;
 use crate::request::Request;
 use crate::routes::Routes;
 use crate::scripts::Scripts;
@@ -114,7 +114,8 @@ impl<K: Copy + Ord> Relay<K> {
                 lent: LentKeys::default(),
                 successors: Successors::default(),
                 early_homes: Vec::new(),
-                is_borrower_refused: false,
+                silent: Vec::new(),
+                may_any_borrow: false,
                 chain_count: 0,
                 scripts: Scripts::default(),
                 connections: BTreeMap::new(),
@@ -156,17 +157,27 @@ impl<K: Copy + Ord> Relay<K> {
     /// Takes the shards' clocks. A home without a [`Credit`] is asked for no loan while the borrower is far behind it.
     pub fn follow_clocks(&mut self, overview: Option<&Overview>) {
         let shards = overview.map_or(&[][..], |it| &it.shards);
-        let borrower = shards.iter().find(|it| it.number == BORROWER);
+        let borrower = shards.iter().find(|it| it.number == ShardId::FIRST);
         let is_early = |home: &&ShardView| {
             home.level < Credit::LEVEL
                 && borrower.is_some_and(|it| {
                     home.clock_off_ms.saturating_sub(it.clock_off_ms) > BEHIND_MS_MAX
                 })
         };
-        self.shared.is_borrower_refused = overview.is_some()
-            && !borrower.is_some_and(ShardView::is_heard)
-            && shards.iter().all(|it| it.level >= Credit::LEVEL);
+        let has_credits = overview.is_some() && shards.iter().all(|it| it.level >= Credit::LEVEL);
+        let silent = shards
+            .iter()
+            .filter(|it| !it.is_heard())
+            .map(|it| it.number);
+        let unknown = borrower.is_none().then_some(ShardId::FIRST);
+        self.shared.silent = silent.chain(unknown).filter(|_| has_credits).collect();
         self.shared.early_homes = shards.iter().filter(is_early).map(|it| it.number).collect();
+    }
+
+    /// Says whether all shards can borrow. Until then, only the first one does.
+    #[inline]
+    pub fn let_any_borrow(&mut self, may_any_borrow: bool) {
+        self.shared.may_any_borrow = may_any_borrow;
     }
 
     /// Returns true if any client has a request in flight, or if notes about waits may soon arrive.

@@ -43,8 +43,8 @@
 //! | `message` | the messages between shards |
 //! | [`common`] | the rules for the users, functions and settings that all shards share |
 //! | [`feeds`] | the rules by which one stream gets the changes of all shards |
-//! | [`loans`] | the rules by which the first shard borrows the keys of an operation across shards |
-//! | `credit` | the loans that a home may give a borrower now |
+//! | [`loans`] | the rules by which one shard borrows the keys of an operation across shards |
+//! | `directive`, `credit` | the request for a loan, and the choice of its borrower; the loans that a home may give now |
 //! | `broadcast/` | carries the messages of PUBLISH to the subscribers of other shards |
 //! | `state/` | the replicated state, and the steps that change it |
 //! | `roster`, `map` | the shards, and the last known owner of each slot |
@@ -61,6 +61,7 @@ mod broadcast;
 pub mod common;
 mod credit;
 mod cut;
+mod directive;
 pub mod feeds;
 pub mod loans;
 mod map;

@@ -1,35 +1,39 @@
-//! *Loans*: a key's *home*, the owner of its slot, lends it to the first shard.
+//! *Loans*: a key's *home*, the owner of its slot, lends it to another shard, the *borrower*.
 //!
-//! An operation whose keys lie in several shards runs there, as one entry. One shard serves a key at a time, so
-//! there is no commit protocol and no lock. An absent key is lent too.
+//! An operation whose keys lie in several shards runs in one of them, as one entry. One shard serves a key at a time,
+//! so there is no commit protocol and no lock. An absent key is lent too.
 //!
 //! | | log | effect |
 //! |---|---|---|
-//! | [`Entry::Lend`] | home | Marks the key, and moves it into the outbox. Nobody serves it. |
-//! | [`Entry::Take`] | first | Serves the key. |
-//! | [`Entry::Return`] | first | Moves the idle key into the outbox. |
+//! | [`Directive::Gather`] | home | Marks the key, keeps a hidden copy, and puts the key into the outbox. Nobody serves it. |
+//! | [`Entry::Take`] | borrower | Serves the key. |
+//! | [`Entry::Return`] | borrower | Moves the idle key into the outbox. An unchanged one goes without its value. |
 //! | [`Entry::Take`] | home | Removes the mark, and serves the key. |
 //!
 //! Each direction of a [`Pair`] is a queue of numbered [`Piece`]s. The receiver's log takes each number once and in
 //! order, and the sender keeps it until [`Entry::Confirm`]. Both wait until their log's time has reached that of
 //! their cause. So logs that are cut at one time hold each key exactly once.
 //!
-//! Marks never travel. A home *recalls* the loans of a range before that departs, and before it counts or empties
-//! it. So a key always returns to the shard that has lent it.
+//! A loan allows only the [`Access`] that was asked for, and its home *widens* it on request. The [`Anchor`] decides
+//! which shard borrows. A home lends only within the borrower's [`Credit`].
 //!
-//! A home lends only within the borrower's [`Credit`].
+//! Marks never travel, and a borrower lends nothing on. A home *recalls* the loans of a range before that departs or is
+//! flushed. So a key always returns to the shard that has lent it.
 //!
-//! Each shard raises its feature level alone, and an older node cannot follow a lent key. So a shard that was upgraded
-//! asks for no loan before [`Entry::Begin`].
+//! # Feature levels
+//!
+//! Each shard raises its level alone, and an older node cannot follow a lent key. So a shard that was upgraded asks
+//! for no loan before [`Entry::Begin`]. Until [`Directive::Begin`], it asks with [`Entry::Lend`]. Such a loan goes to the
+//! first shard, allows everything, and leaves no copy.
 //!
 //! # A lost shard
 //!
 //! A restored shard has forgotten a part of the exchange, so a new life of either shard ends all loans of their pair:
 //!
-//! - The first shard returns all keys of that home, and sends back those that still arrive.
-//! - The home lends nothing, and asks for the end of these returns. It then drops its other marks, whose keys are lost.
-//! - A home that was itself restored serves nothing until then, and takes returns without a mark too. They are
-//!   newer than its own copies. No range moves to it meanwhile, because that would bring still newer ones.
+//! - The borrower returns all keys of that home, and sends back those that still arrive.
+//! - The home lends nothing, and asks for the end of these returns. It then serves its copies of the other keys.
+//! - A home that was itself restored serves nothing until all shards have answered, and takes returns without a mark
+//!   too. They are newer than its own copies. No range moves to it meanwhile, because that would bring still newer ones.
 
 use borsh::{BorshDeserialize, BorshSerialize};
 
@@ -38,6 +42,7 @@ use crate::slots::SlotSet;
 use crate::state::{Standing, State};
 
 pub use crate::credit::Credit;
+pub use crate::directive::{Access, Anchor, Directive, Request};
 
 /// The feature level that loans need.
 pub const LEVEL: u32 = 6;
@@ -87,19 +92,29 @@ pub trait Stored {
     fn borrowed_bytes(&self) -> u64 {
         0
     }
+
+    /// Returns true after [`Directive::Begin`].
+    fn may_any_borrow(&self) -> bool {
+        false
+    }
+
+    /// Returns the slots of the keys that a borrower may have changed, in the loans whose numbers are above `after`.
+    fn slots_at_risk(&self, _borrower: ShardId, _after: u64) -> SlotSet {
+        SlotSet::default()
+    }
 }
 
 /// An entry of a shard's log that concerns loans. A repeated or outdated one is harmless.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub enum Entry {
-    /// A relay asks a home for keys. Their operation needs `needed_count` keys in all.
+    /// A relay asks a home to lend keys to the first shard. Their operation needs `needed_count` keys in all.
     Lend {
         keys: Vec<Vec<u8>>,
         needed_count: u64,
     },
     /// A home asks for the lent keys of some slots, and lends none of them for a moment.
     Recall(SlotSet),
-    /// The first shard sends keys home.
+    /// A borrower sends keys home.
     Return(Vec<Vec<u8>>),
     Take(Shipment),
     /// Drops the pieces that a shard has taken.
@@ -144,11 +159,18 @@ pub struct Shipment {
 }
 
 impl Shipment {
-    /// Returns true if the sender is the current life of a shard that deals with this one.
+    /// Returns true if the sender is the current life of a shard that deals with this one at [`LEVEL`].
     pub fn is_for(&self, state: &State) -> bool {
+        self.is_taken_at(LEVEL, state)
+    }
+
+    /// Does the same for any feature level.
+    pub fn is_taken_at(&self, level: u32, state: &State) -> bool {
+        let has_first = state.is_first() || self.from == ShardId::FIRST;
         state.standing() == Standing::Open
             && state.roster().is_current(self.from, self.life)
-            && state.is_first() != (self.from == ShardId::FIRST)
+            && state.number() != Some(self.from)
+            && (has_first || level >= Directive::LEVEL)
     }
 }
 
@@ -159,11 +181,11 @@ pub struct Receipt {
     pub time_ms: u64,
 }
 
-/// The lives of a home and of the first shard.
+/// The lives of the two shards of a pair.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Lives {
-    home: u64,
-    first: u64,
+    higher: u64,
+    lower: u64,
 }
 
 impl Lives {
@@ -171,32 +193,37 @@ impl Lives {
     pub fn of(state: &State, peer: ShardId) -> Option<Lives> {
         let listed = state.roster().get(peer);
         let other = listed.filter(|it| it.status != Status::Removed)?.life;
-        let (home, first) = match state.is_first() {
+        let (higher, lower) = match state.number() < Some(peer) {
             true => (other, state.life()),
             false => (state.life(), other),
         };
-        Some(Lives { home, first })
+        Some(Lives { higher, lower })
     }
 }
 
 impl Default for Lives {
     fn default() -> Self {
-        Lives { home: 1, first: 1 }
+        Lives {
+            higher: 1,
+            lower: 1,
+        }
     }
 }
 
-/// One side's state of the exchange between a home and the first shard.
+/// One side's state of the exchange between two shards.
 #[derive(Clone, Debug, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Pair {
     /// The number of the last piece that this side has made.
     pub last_number: u64,
     pub taken: Receipt,
-    /// The lives for which both sides agree on the loans.
+    /// The lives for which both sides agree on this shard's loans as a home. The first shard keeps those as a
+    /// borrower here. The other role has its own record.
     pub agreed: Lives,
     /// The lives for which the home has asked last.
     pub asked: Lives,
-    /// True while a restored home does not know which of its keys are lent.
+    /// True while a restored home does not know which of its keys the other shard has.
     pub is_in_doubt: bool,
+    /// A shard has one recall for all borrowers, in its pair with the first shard. That one pairs with itself.
     pub recall: Recall,
 }
 
@@ -253,11 +280,9 @@ impl Pair {
     }
 }
 
-/// Returns true if a step has opened a home that was restored or replaced. It had the standing `before`.
+/// Returns true if a step has opened a shard that was restored or replaced. It had the standing `before`.
 pub fn has_reopened(before: Standing, state: &State) -> bool {
-    (before, state.standing()) == (Standing::Closed, Standing::Open)
-        && state.life() > 1
-        && !state.is_first()
+    (before, state.standing()) == (Standing::Closed, Standing::Open) && state.life() > 1
 }
 
 /// Returns true if a home takes a returned key of a slot. With `is_marked`, it has the mark of that loan.
@@ -274,4 +299,8 @@ pub(crate) enum Note {
     Receipt(Receipt),
     /// A borrower states its [`Credit::bytes_max`], to a home that has [`Credit::LEVEL`].
     Room(u64),
+    /// A closed shard names the last piece that its data has.
+    Remembered(Receipt),
+    /// A home names the slots in which replaced shards have lost changes, for the roster with this hash.
+    Lost(u64, SlotSet),
 }

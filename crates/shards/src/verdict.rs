@@ -1,5 +1,6 @@
 //! Decides which shard gets each slot after a lost shard was replaced.
 
+use crate::loans::Directive;
 use crate::message::Report;
 use crate::roster::{ShardId, Status};
 use crate::slots::{SlotRange, SlotSet};
@@ -7,7 +8,7 @@ use crate::state::{Standing, State, Step, Transfer};
 
 #[derive(Debug)]
 pub(crate) enum Verdict {
-    /// No shard has the data of these slots, and the operator has not accepted that.
+    /// No shard has the data of these slots or the last changes of their lent keys, and the operator has not accepted that.
     Lacking(SlotSet),
     Grant(Step),
 }
@@ -16,9 +17,11 @@ pub(crate) enum Verdict {
 ///
 /// A slot stays with the shard that serves it. Any other slot goes to the holder with the highest epoch, which
 /// has the newest data. A holder is a closed shard, or a source whose range departed to a lost shard.
+/// `lost_by` returns the slots in which a home has lost changes of lent keys, once that is known.
 pub(crate) fn decide<'a>(
     state: &State,
     report_of: impl Fn(ShardId) -> Option<&'a Report>,
+    lost_by: impl Fn(ShardId) -> Option<&'a SlotSet>,
 ) -> Option<Verdict> {
     let roster = state.roster();
     if roster.is_settled() {
@@ -44,15 +47,22 @@ pub(crate) fn decide<'a>(
         granted.extend(held.within(&free).ranges().iter().copied());
         free = free.without(&held);
     }
-    if !free.is_empty() {
-        let mut pending = roster
-            .shards()
-            .filter(|(_, it)| it.status == Status::Pending);
-        let Some((heir, _)) = pending.find(|(_, shard)| shard.accepts_loss) else {
-            return Some(Verdict::Lacking(free));
-        };
+    let mut shards = roster.shards();
+    if let Some((heir, _)) = shards.find(|(_, it)| it.status == Status::Pending && it.accepts_loss)
+    {
         let (_, granted) = grants.iter_mut().find(|(number, _)| *number == heir)?;
         granted.extend(free.ranges().iter().copied());
+    } else {
+        let has_level = |it: &Report| it.figures.level >= Directive::LEVEL;
+        let is_told = state.number().and_then(&report_of).is_some_and(has_level);
+        for (home, report) in &reports {
+            if is_told && has_level(report) && report.standing == Standing::Open {
+                free.extend(lost_by(*home)?.ranges().iter().copied());
+            }
+        }
+        if !free.is_empty() {
+            return Some(Verdict::Lacking(free));
+        }
     }
     // A replaced shard must not serve by old users, and a replaced first shard must not order changes of them.
     let mut versions = reports.iter().map(|(_, it)| it.figures.common_version);

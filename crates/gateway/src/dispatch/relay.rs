@@ -12,6 +12,7 @@ use kv::routing::{Need, Reach, Refusal, deletes_documents, names_channels};
 use kv::{Bound, CommandFlags, CommandSpec, PIPELINE_ORDER, SPLIT_COMMANDS, ShardRule, Store};
 use relay::{Context, Operation, PipelineOrder, Request};
 use resp::Protocol;
+use shards::loans::Stored as _;
 use shards::{Route, Standing};
 
 use crate::client::{ClientId, ClientPort};
@@ -247,6 +248,7 @@ impl Node<'_> {
         let relaying = gateway
             .relaying
             .get_or_insert_with(|| Relaying::new(&gateway.config));
+        relaying.relay.let_any_borrow(store.may_any_borrow());
         let order = pipeline_order(session.info.port, store);
         if !(relaying.relay).start_in_order(&place, client, request, order) {
             return Taken::No;

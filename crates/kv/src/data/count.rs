@@ -4,7 +4,7 @@
 //! value stay below twice its count: `tests/resident.rs` checks that.
 
 use super::keyspace::EntryRef;
-use super::values::{StringValue, Value, ValueRef};
+use super::values::{Value, ValueRef};
 
 /// The lowest feature level at which [`Count::overhead_bytes`] counts.
 const OVERHEAD_LEVEL: u32 = 5;
@@ -30,8 +30,8 @@ const EXPIRY_BYTES: usize = 48;
 /// Bytes counted for the head of a collection.
 pub(crate) const COLLECTION_BYTES: usize = 32;
 
-/// Counts a record of the system database, whose size depends on its table.
-pub(crate) type RecordCounter = fn(EntryRef<'_>, &StringValue) -> Count;
+/// Counts a record of the system database, whose size depends on its table. Returns `None` if it counts as a key.
+pub(crate) type RecordCounter = fn(EntryRef<'_>) -> Option<Count>;
 
 /// The size of some entries.
 #[derive(Clone, Copy, Default, Debug)]
@@ -86,8 +86,8 @@ impl Count {
         counter: Option<RecordCounter>,
         apply: impl Fn(&mut u64, u64),
     ) {
-        let count = match (entry.value, counter) {
-            (ValueRef::Whole(Value::String(record)), Some(count)) => count(entry, record),
+        let count = match (entry.value, counter.and_then(|count| count(entry))) {
+            (_, Some(count)) => count,
             (ValueRef::Whole(value), _) if !entry.is_small() => Count::of_whole(entry, value),
             _ => {
                 let bytes = entry_bytes(entry);

@@ -391,7 +391,7 @@ impl<'a> WriteContext<'a> {
         let Some(old) = database.live(key, self.expired_by_ms()) else {
             return;
         };
-        let is_same_type = new.has_type_of(old.value);
+        let is_same_type = new.type_name() == old.true_type_name();
         self.raise(KeyEvent::Overwritten, key);
         if !is_same_type {
             self.raise(KeyEvent::TypeChanged, key);

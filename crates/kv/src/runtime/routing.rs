@@ -6,10 +6,14 @@
 //! A [`Need`] describes an operation within one slot, as the direct port demands it. Any other one *crosses*: it has
 //! a [`Reach`], and the ordinary port gathers its keys in one shard.
 
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use shards::loans::Access;
 use smallvec::SmallVec;
 use thiserror::Error;
 
-use super::command::{CommandSpec, ShardRule as Rule};
+use super::command::{CommandSpec, ShardRule as Rule, actual_flags};
 use crate::data::key_slot;
 use crate::syntax::{KeyFlags, StreamRequest, parse_integer};
 use crate::system::DATABASE_COUNT;
@@ -181,6 +185,10 @@ impl Need {
 #[derive(Debug, Default)]
 pub struct Reach<'a> {
     keys: SmallVec<[&'a [u8]; 4]>,
+    /// The access of each of those.
+    accesses: SmallVec<[Access; 4]>,
+    /// The keys that earlier commands delete. Those of the last command are still only a range of `keys`.
+    deleted: (BTreeSet<&'a [u8]>, Range<usize>),
     /// The patterns of KEYS and SCAN in database 0.
     patterns: Vec<&'a [u8]>,
     needs_first: bool,
@@ -208,12 +216,13 @@ impl<'a> Reach<'a> {
             (Ok(Need::Slot(_)) | Err(Refusal::CrossSlot | Refusal::SortPattern), _)
                 if !names_channels(spec) =>
             {
-                self.keys.extend(keys_of(spec, args));
+                self.add_keys(spec, args);
             }
             (Err(Refusal::TwoDatabases), rule @ (Rule::MoveToDatabase | Rule::CopyToDatabase)) => {
                 // The last option DB decides, so either key of COPY may be in database 0.
                 self.keys
                     .extend_from_slice(&args[1..2 + usize::from(rule == Rule::CopyToDatabase)]);
+                self.accesses.resize(self.keys.len(), Access::WRITE);
                 self.needs_first = true;
             }
             (Ok(Need::Slot(_)), _) => {}
@@ -228,6 +237,12 @@ impl<'a> Reach<'a> {
             0 => self.keys.push(key),
             _ => self.needs_first = true,
         }
+        self.accesses.resize(self.keys.len(), Access::default());
+    }
+
+    /// Returns those keys, each with one access of the operation.
+    pub fn uses(&self) -> impl Iterator<Item = (&'a [u8], Access)> {
+        self.keys.iter().copied().zip(self.accesses.iter().copied())
     }
 
     /// Returns the keys in database 0. They may repeat.
@@ -249,6 +264,51 @@ impl<'a> Reach<'a> {
         let mut slots = self.keys.iter().map(|key| key_slot(key));
         (slots.next()).is_some_and(|first| self.needs_first || slots.any(|slot| slot != first))
     }
+
+    fn add_keys(&mut self, spec: &CommandSpec, args: &[&'a [u8]]) {
+        let (first, (deleted, last)) = (self.keys.len(), &mut self.deleted);
+        deleted.extend(&self.keys[std::mem::take(last)]);
+        match spec.shard_rule() {
+            Rule::Sort | Rule::LastStore => {
+                self.keys.extend(keys_of(spec, args));
+                self.accesses.push(Access::READ);
+                self.accesses.resize(self.keys.len(), Access::REPLACE);
+            }
+            Rule::GroupRead => {
+                self.keys.extend(keys_of(spec, args));
+                self.accesses.resize(self.keys.len(), Access::WRITE);
+            }
+            _ => {
+                for (key, flags) in specified_keys(spec, args) {
+                    self.keys.push(key);
+                    self.accesses.push(access_of(spec, flags));
+                }
+            }
+        }
+        // A deleted key has no old value for the later commands of its transaction.
+        for (key, access) in self.keys.iter().zip(&mut self.accesses).skip(first) {
+            access.needs_value &= !deleted.contains(key);
+        }
+        if is_deletion(spec) {
+            *last = first..self.keys.len();
+        }
+    }
+}
+
+/// Returns the access that a command needs to a key with these flags.
+fn access_of(spec: &CommandSpec, flags: KeyFlags) -> Access {
+    match () {
+        () if !spec.is_write() && spec.shard_rule() == Rule::SplitSum => Access::default(),
+        () if !spec.is_write() || flags.contains(KeyFlags::RO) => Access::READ,
+        // Other commands with the flag RM compare the value first.
+        () if flags.contains(KeyFlags::OW) || is_deletion(spec) => Access::REPLACE,
+        () => Access::WRITE,
+    }
+}
+
+/// Returns true for DEL and UNLINK.
+fn is_deletion(spec: &CommandSpec) -> bool {
+    spec.shard_rule() == Rule::SplitSum && spec.key_specs[0].flags.contains(KeyFlags::RM)
 }
 
 /// Returns true for FT.DROPINDEX with DD, and for FT.DROP without KEEPDOCS.
@@ -288,7 +348,7 @@ fn slot_of_keys(spec: &CommandSpec, args: &[&[u8]]) -> Result<Need, Refusal> {
     match spec.shard_rule() {
         Rule::Sort => slot_of_sort(args),
         Rule::LastStore | Rule::GroupRead => one_slot(keys_of(spec, args).into_iter()),
-        _ => one_slot(specified_keys(spec, args)),
+        _ => one_slot(specified_keys(spec, args).map(|(key, _)| key)),
     }
 }
 
@@ -314,15 +374,20 @@ fn keys_of<'a>(spec: &CommandSpec, args: &[&'a [u8]]) -> SmallVec<[&'a [u8]; 4]>
             let first = args.len() - 2 * keys.len();
             SmallVec::from_slice(&args[first..first + keys.len()])
         }
-        _ => specified_keys(spec, args).collect(),
+        _ => specified_keys(spec, args).map(|(key, _)| key).collect(),
     }
 }
 
-fn specified_keys<'a>(spec: &CommandSpec, args: &[&'a [u8]]) -> impl Iterator<Item = &'a [u8]> {
+fn specified_keys<'a>(
+    spec: &CommandSpec,
+    args: &[&'a [u8]],
+) -> impl Iterator<Item = (&'a [u8], KeyFlags)> {
     let skipped = usize::from(spec.shard_rule() == Rule::Migrate && args[3].is_empty());
-    let places = spec.key_specs[skipped..].iter();
-    let places = places.filter_map(|it| it.places(args)).flatten();
-    places.map(|place| args[place])
+    spec.key_specs[skipped..].iter().flat_map(move |it| {
+        let flags = actual_flags(spec, it.flags, args);
+        let places = it.places(args).into_iter().flatten();
+        places.map(move |place| (args[place], flags))
+    })
 }
 
 /// Returns the pattern of KEYS or SCAN.

@@ -52,7 +52,7 @@ pub use self::monitoring::{Allocations, FeedFigures};
 pub use self::old_keys::OldKeys;
 pub use self::parts::PARTS_KEPT_MS;
 pub use self::prefetch::Prefetch;
-pub use self::shards::{LoanFigures, RangeCopy};
+pub use self::shards::{LoanFigures, LoanView, RangeCopy};
 pub use self::snapshot::{
     BLOCK_BYTES_TARGET, BlockKeys, Blocks, DecodedBlock, Frozen, KeyReader, LoadError,
     SnapshotLoader,

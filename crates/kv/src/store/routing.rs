@@ -138,8 +138,8 @@ impl Store {
         if !self.shards().is_sharded() {
             return version;
         }
-        let is_borrower = database == 0 && self.shards().is_first();
-        match (self.state.loans.get(key).filter(|_| is_borrower), version) {
+        let loan = self.state.loans.borrowed.get(key);
+        match (loan.filter(|_| database == 0), version) {
             (Some(loan), 0) => loan.absent,
             (Some(loan), _) if version == loan.version => loan.watched,
             (None, 0) if database == 0 => self.absent_version(),

@@ -24,12 +24,20 @@ pub(crate) fn is_bookkeeping(name: &[u8]) -> bool {
         || tables::SUBSCRIBERS.owns(name)
 }
 
-fn count(entry: EntryRef<'_>, record: &StringValue) -> Count {
-    if is_bookkeeping(entry.key) {
-        return Count::default();
-    }
+fn count(entry: EntryRef<'_>) -> Option<Count> {
     let bytes = entry_bytes(entry);
-    Count {
+    if tables::LOAN_COPIES.owns(entry.key) {
+        return Some(Count {
+            bytes,
+            loan_bytes: bytes,
+            ..Count::default()
+        });
+    }
+    let record = entry.value.whole::<StringValue>()?;
+    if is_bookkeeping(entry.key) {
+        return Some(Count::default());
+    }
+    Some(Count {
         bytes,
         overhead_bytes: meter::free(|| index_bytes(entry.key, record)) as u64,
         reserve_bytes: if tables::SCRIPTS.owns(entry.key) {
@@ -39,7 +47,7 @@ fn count(entry: EntryRef<'_>, record: &StringValue) -> Count {
         },
         loan_bytes: bytes * u64::from(tables::is_of_loans(entry.key)),
         ..Count::default()
-    }
+    })
 }
 
 /// Estimates the parsed form that a store keeps beside a record of the system database.

@@ -54,8 +54,12 @@ impl<S, K: TableKey + ?Sized, V: TableValue + ?Sized> Table<S, K, V> {
 
     /// Returns the encoded key and the value of an entry, if it belongs to this table.
     pub(crate) fn record<'a>(&self, entry: EntryRef<'a>) -> Option<(&'a [u8], V::Owned)> {
-        let key = entry.key.strip_prefix(self.prefix.as_bytes())?;
-        Some((key, self.decode(entry)?))
+        Some((self.key_of(entry)?, self.decode(entry)?))
+    }
+
+    /// Returns the encoded key of an entry, if it belongs to this table.
+    pub(crate) fn key_of<'a>(&self, entry: EntryRef<'a>) -> Option<&'a [u8]> {
+        entry.key.strip_prefix(self.prefix.as_bytes())
     }
 
     pub(crate) fn name(&self, key: &K) -> Name {

@@ -95,10 +95,16 @@ pub(crate) const LOANS: Table<Slot, [u8], [u8]> = Table::new("loan:key:");
 pub(crate) const LOAN_PAIRS: Table<Slot, [u8], [u8]> = Table::new("loan:pair:");
 pub(crate) const LOAN_PIECES: Table<Slot, [u8], [u8]> = Table::new("loan:piece:");
 pub(crate) const LOAN_ARRIVING: Table<Slot, [u8], [u8]> = Table::new("loan:arriving:");
+/// The copy of each lent key. These records have any type.
+pub(crate) const LOAN_COPIES: Table<Slot, [u8], [u8]> = Table::new("loan:copy:");
+/// The agreed [`Lives`](shards::loans::Lives) of the direction that a pair's record lacks.
+pub(crate) const LOAN_LIVES: Table<Slot, [u8], [u8]> = Table::new("loan:lives:");
 /// The [`Credit`](shards::loans::Credit) of each borrower.
 pub(crate) const LOAN_CREDITS: Table<Slot, [u8], [u8]> = Table::new("loan:credit:");
 /// Exists once all shards have the feature level of loans.
 pub(crate) const LOANS_BEGUN: Table<Slot, (), [u8]> = Table::new("loan:begun");
+/// Exists once all shards have the feature level at which any of them borrows.
+pub(crate) const LOANS_ANYWHERE: Table<Slot, (), [u8]> = Table::new("loan:anywhere");
 /// The last refused chain of each relayed connection.
 pub(crate) const FENCES: Table<Gateway, [u8], [u8]> = Table::new("fence:");
 
@@ -134,7 +140,14 @@ pub(crate) fn is_common(name: &[u8]) -> bool {
 
 /// Returns true for a record that loans need.
 pub(crate) fn is_of_loans(name: &[u8]) -> bool {
-    let tables = [LOANS, LOAN_PAIRS, LOAN_PIECES, LOAN_ARRIVING, LOAN_CREDITS];
+    let tables = [
+        LOANS,
+        LOAN_PAIRS,
+        LOAN_PIECES,
+        LOAN_ARRIVING,
+        LOAN_CREDITS,
+        LOAN_LIVES,
+    ];
     tables.iter().any(|table| table.owns(name)) || FENCES.owns(name)
 }
 

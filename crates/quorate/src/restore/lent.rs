@@ -1,11 +1,10 @@
-//! Adds to a shard's state the keys that it had lent, from the first shard's backup or archive.
+//! Adds to a shard's state the keys that it had lent, from its borrowers' backups or archives.
 
 use std::ops::ControlFlow;
 
 use archive::{Point, TimelineId};
 use kv::export::{BlockKeys, LentValues};
 use replica::LoadedSnapshot;
-use shards::ShardId;
 
 use crate::{
     archived::{Archive, Replayed},
@@ -15,7 +14,7 @@ use crate::{
     saved::Backup,
 };
 
-/// Reads the first shard's file if this shard had lent keys. Returns true if it has added them.
+/// Reads the borrowers' files if this shard had lent keys. Returns true if it has added them.
 pub(super) fn add_from_backup(
     set: Option<&Set>,
     state: &mut LoadedSnapshot,
@@ -31,23 +30,28 @@ pub(super) fn add_from_backup(
         );
         return Ok(false);
     };
-    let add = |keys: &BlockKeys| {
-        values.add_block(keys);
-        ControlFlow::Continue(())
-    };
-    let first = Backup::of_part(set, set.part(Some(ShardId::FIRST))?);
-    let read = first.and_then(|it| it.each_block(add, &mut reading("finding lent keys")));
-    let _ = read.map_err(|failure| {
-        Failure::running(format!(
-            "{}; this shard had lent {} keys to that one: name its own file to restore it without them",
-            failure.into_line(),
-            grouped(count as u64)
-        ))
-    })?;
-    add_values(state, values, "that shard's file lacks them").map(|()| true)
+    for borrower in values.borrowers() {
+        values.begin_borrower();
+        let add = |keys: &BlockKeys| {
+            values.add_block(keys);
+            ControlFlow::Continue(())
+        };
+        let file = set
+            .part(Some(borrower))
+            .and_then(|it| Backup::of_part(set, it));
+        let read = file.and_then(|it| it.each_block(add, &mut reading("finding lent keys")));
+        let _ = read.map_err(|failure| {
+            Failure::running(format!(
+                "{}; this shard had lent {} keys to other shards: name its own file to restore it without their changes",
+                failure.into_line(),
+                grouped(count as u64)
+            ))
+        })?;
+    }
+    add_values(state, values, "their files lack them").map(|()| true)
 }
 
-/// Replays the first shard if this shard had lent keys, and then this one again. So only one is in memory at a time.
+/// Replays the borrowers if this shard had lent keys, and then this one again. So only one is in memory at a time.
 pub(super) fn add_from_archive(
     archive: &Archive,
     timeline: TimelineId,
@@ -58,16 +62,18 @@ pub(super) fn add_from_archive(
     };
     let position = replayed.position;
     drop(replayed);
-    eprintln!("note: replaying the first shard too, because this shard had lent keys to it");
-    // The time of the last entry gives the same result for --time and for --before.
-    let first = Archive::open(archive.address())?.of_shard(ShardId::FIRST);
-    let reason = match first.state_in(None, Point::TimeMs(position.time_ms + 1)) {
-        Ok((_, first)) => {
-            values.add_store(first.state.store());
-            "that shard's archive ends earlier; a --time that both have reached has them".to_owned()
+    let all = Archive::open(archive.address())?;
+    let mut reason = "an archive ends earlier; a --time that all have reached has them".to_owned();
+    for borrower in values.borrowers() {
+        eprintln!("note: replaying shard {borrower} too, because this shard had lent keys to it");
+        // The time of the last entry gives the same result for --time and for --before.
+        match (all.of_shard(borrower)).state_in(None, Point::TimeMs(position.time_ms + 1)) {
+            Ok((_, other)) => values.add_store(other.state.store()),
+            Err(failure) => {
+                reason = format!("shard {borrower} cannot be read: {}", failure.into_line())
+            }
         }
-        Err(failure) => format!("that shard cannot be read: {}", failure.into_line()),
-    };
+    }
     let point = Point::Before(position.index().next());
     let (_, mut replayed) = archive.state_in(Some(timeline.number), point)?;
     add_values(&mut replayed.state, values, &reason).map(|()| replayed)
@@ -83,7 +89,7 @@ fn add_values(state: &mut LoadedSnapshot, values: LentValues, reason: &str) -> R
 
 fn warn(count: usize, reason: &str) {
     eprintln!(
-        "quorate: warning: {} keys were lent to the first shard, and are lost unless it still has them: {reason}",
+        "quorate: warning: {} keys were lent to other shards, and lose their last changes unless those still have them: {reason}",
         grouped(count as u64)
     );
 }

@@ -3,10 +3,10 @@
 //! It runs alone, so it is the client's only job. Its parts take every reply as it is, also a miss.
 
 use kv::routing::Misses;
+use shards::ShardId;
 
 use crate::channel::Place;
-use crate::job::{Job, Join, JointRead, Next, Part, Target};
-use crate::lent::BORROWER;
+use crate::job::{Job, Join, JointRead, Next, Part, Stage, Target};
 
 use super::detour::Detour;
 use super::loans::{HURRIED_MISSES_MAX, follow_owners};
@@ -42,7 +42,7 @@ impl<K: Copy + Ord> Client<K> {
             Next::Borrow(mut whole) => {
                 whole.is_reversed = job.is_reversed;
                 self.jobs.put_back(whole);
-                self.span_of(BORROWER, (0, 0)).crosses = true;
+                self.span_of(ShardId::FIRST, (0, 0)).crosses = true;
             }
         }
         None
@@ -58,19 +58,21 @@ fn take_misses<K>(
     let Target::Shard(shard) = part.target else {
         return false;
     };
+    if matches!(&part.stage, Stage::Done(reply) if reply.is_empty()) {
+        // The shard has left.
+        read.forget(shard, |_| true, &mut shared.lent);
+    }
     // Each command of a transaction has its own miss.
     let (mut all, mut has_missed) = (Misses::default(), false);
     for detour in read.errors(part).filter_map(Detour::decode) {
         has_missed = true;
         match detour {
-            Detour::Missing(misses) => all.keys.extend(misses.keys),
+            Detour::Missing(misses) => all.append(misses),
             Detour::Moved { slot, address } => {
                 if shared.routes.owner(slot) == shard {
                     shared.routes.redirect(place.state, slot, address);
                 }
-                if shard == BORROWER {
-                    read.forget(slot, &mut shared.lent);
-                }
+                read.forget(shard, |it| it == slot, &mut shared.lent);
             }
         }
     }

@@ -10,7 +10,6 @@ use shards::{ShardId, SlotSet};
 use crate::channel::Place;
 use crate::lane::Ticket;
 use crate::lanes::Way;
-use crate::lent::BORROWER;
 use crate::replies::{self, contents};
 
 use super::loans::{KEYS_MAX, too_many_keys_error};
@@ -29,7 +28,7 @@ impl<K: Copy + Ord> Client<K> {
         if self.jobs.iter().take(at.0).any(|it| it.open_count > 0) {
             return;
         }
-        self.span_of(BORROWER, at).is_loan_optional = false;
+        self.span_of(ShardId::FIRST, at).is_loan_optional = false;
         self.pace.note_attempt(place.now_us);
         let ticket = Ticket::Listing(self.key, self.jobs.id(at));
         let (args, spec) = ([&b"KEYS"[..], &pattern], kv::lookup(b"keys"));

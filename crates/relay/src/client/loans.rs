@@ -1,22 +1,21 @@
 //! Gathers the keys of a part in one shard: see [`shards::loans`].
 //!
-//! The part asks the homes to lend its keys, and then runs on the borrower. A shard that lacks a key answers with
+//! The part chooses an anchor, asks the shards that have its other keys to pass them on, and then runs there. A shard that lacks a key answers with
 //! a miss, and the part tries again. Nothing here decides who serves a key, so a wrong guess only costs a round.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use group::entry::command::push_command;
 use group::entry::relayed::Style;
 use kv::routing::{Misses, Refusal};
 use kv::{SHARD_LOAN, key_slot};
 use shards::ShardId;
-use shards::loans::Entry;
+use shards::loans::{Access, Anchor, Directive, Entry, Request};
 
 use crate::channel::Place;
-use crate::job::{Kind, Rank, Span, Target};
+use crate::job::{FIRST_ANCHOR, Kind, Rank, Span, Target};
 use crate::lane::{Answer, Failure, Ticket};
 use crate::lanes::Way;
-use crate::lent::BORROWER;
 use crate::replies;
 
 use super::detour::Detour;
@@ -27,7 +26,7 @@ use super::{Client, Shared};
 /// The size of the names in one request for loans. It is half of the lowest `max-entry-size`.
 const REQUEST_BYTES_MAX: usize = 8 << 10;
 
-/// The most keys of an operation that needs loans. More would not meet within the time of a request.
+/// The most keys of a listing, and of any operation until any shard may borrow.
 pub(super) const KEYS_MAX: usize = 100_000;
 
 /// A pipeline of this length saves more rounds by optional loans than they cost.
@@ -51,7 +50,7 @@ impl<K: Copy + Ord> Client<K> {
             let commands = commands.map(|(db, it)| (db, replies::arguments(it).collect()));
             let has_watches = kind == Kind::Transaction { has_watches: true };
             let watches = if has_watches { &self.watches[..] } else { &[] };
-            let span = Span::new(commands, watches, shard);
+            let span = Span::new(commands, watches, (shard, self.jobs[at.0].is_write));
             self.jobs.set_span(at, Some(span));
         }
         self.jobs.span_mut(at).expect("the part has a span")
@@ -80,8 +79,31 @@ impl<K: Copy + Ord> Client<K> {
         }
     }
 
-    /// Returns true if a command over several slots should borrow its keys even if they share a home. It then
-    /// stays on the path of the one before it, and a long pipeline need not stop before and after it.
+    /// Returns the anchor of a part that has a span, and true if only its pipeline has chosen that.
+    pub(super) fn anchor_of(
+        &self,
+        (shared, place): (&Shared<K>, &Place<'_>),
+        at: At,
+    ) -> (Anchor, bool) {
+        let span = self.jobs.part(at).span.as_deref();
+        let Some(span) = span.filter(|_| shared.may_any_borrow) else {
+            return (FIRST_ANCHOR, false);
+        };
+        let own = span.anchor(&shared.routes, place.state, None);
+        let is_free = |it: &ShardId| {
+            at.0 > 0 && span.crosses && !span.stays_home && !shared.silent.contains(it)
+        };
+        match self.borrower.filter(is_free) {
+            None => (own, false),
+            preferred => {
+                let shared = span.anchor(&shared.routes, place.state, preferred);
+                (shared, shared != own)
+            }
+        }
+    }
+
+    /// Returns true if a command over several slots should go to the last borrower even if its keys share a shard. It
+    /// then stays on the path of the one before it, and a long pipeline need not stop before and after it.
     pub(super) fn prefers_borrower(&self, at: At) -> bool {
         let crossing = |job: usize| {
             let span = self.jobs[job].parts.first()?.span.as_deref();
@@ -91,83 +113,104 @@ impl<K: Copy + Ord> Client<K> {
             && self.jobs.len() >= LONG_PIPELINE_JOBS
             && crossing(at.0)
                 .is_some_and(|it| it.key_count() > 1 && !it.is_large() && !it.stays_home)
-            && crossing(at.0 - 1).is_some_and(|it| it.shard == BORROWER)
+            && crossing(at.0 - 1).is_some_and(|it| Some(it.shard) == self.borrower)
     }
 
-    /// Asks homes for the keys of a part, which stays unsent. Returns its reply if they cannot lend.
+    /// Asks for the keys of a part, which stays unsent. Returns its reply if the shards cannot lend.
     pub(super) fn borrow(
         &mut self,
         (shared, place): (&mut Shared<K>, &Place<'_>),
         at: At,
-        homes: BTreeSet<ShardId>,
+        anchor: Anchor,
     ) -> Option<Vec<u8>> {
-        let span = self.jobs.span_mut(at)?;
-        if span.key_count() > KEYS_MAX {
+        let (span, borrower) = (self.jobs.span_mut(at)?, anchor.shard);
+        if span.key_count() > KEYS_MAX && !shared.may_any_borrow {
             return Some(too_many_keys_error());
         }
         if at.0 == 0 {
             self.pace.note_attempt(place.now_us);
         }
-        for shard in homes.iter().copied().chain([BORROWER]) {
+        let sources = span.sources(&shared.routes, borrower);
+        for shard in sources.iter().copied().chain([borrower]) {
             span.shard = shard;
             match shared.lanes.way(place, &mut shared.gateways, shard) {
                 Way::Lane if shared.early_homes.contains(&shard) => return None,
                 Way::Lane => {}
-                Way::Unknown if shard == BORROWER && shared.is_borrower_refused => {}
+                // The homes tell the client that they lend nothing to it.
+                Way::Unknown if shard == borrower && shared.silent.contains(&shard) => {}
                 Way::Unknown => return None,
                 Way::Sessions => return Some(replies::error(Refusal::CrossSlot)),
             }
         }
+        self.borrower = Some(borrower);
+        let request = |keys, needed_count| Request {
+            anchor,
+            keys,
+            needed_count,
+        };
         let needed_count = span.key_count() as u64;
-        let needed = homes
-            .into_iter()
-            .map(|home| (home, span.ask(&shared.routes, home)));
+        let needed = (sources.into_iter()).map(|it| (it, span.ask(&shared.routes, it, borrower)));
         let (needed, successors) = (Vec::from_iter(needed), std::mem::take(&mut span.successors));
-        for (home, keys) in needed {
-            self.ask_home(shared, (home, Some(at)), (keys, needed_count), place.now_us);
+        let access = span.found_access;
+        for (source, keys) in needed {
+            self.ask(
+                shared,
+                (source, Some(at)),
+                request(keys, needed_count),
+                place.now_us,
+            );
         }
-        let mut guessed = BTreeMap::<ShardId, Vec<Vec<u8>>>::new();
+        let mut guessed = BTreeMap::<ShardId, Vec<_>>::new();
         for key in successors {
-            guessed
-                .entry(shared.routes.owner(key_slot(&key)))
-                .or_default()
-                .push(key);
+            let home = shared.routes.owner(key_slot(&key));
+            guessed.entry(home).or_default().push((key, access));
         }
-        guessed.retain(|home, _| *home != BORROWER && !shared.early_homes.contains(home));
+        guessed.retain(|home, _| *home != borrower && !shared.early_homes.contains(home));
         for (home, keys) in guessed {
             if shared.lanes.way(place, &mut shared.gateways, home) == Way::Lane {
-                self.ask_home(shared, (home, None), (keys, 0), place.now_us);
+                self.ask(shared, (home, None), request(keys, 0), place.now_us);
             }
         }
         None
     }
 
-    /// Adds requests for loans to the open lane of a home. The part `at` waits for their answers.
-    fn ask_home(
+    /// Adds a request for keys to the open lane of their source. The part `at` waits for the answers.
+    fn ask(
         &mut self,
         shared: &mut Shared<K>,
-        (home, at): (ShardId, Option<At>),
-        (keys, needed_count): (Vec<Vec<u8>>, u64),
+        (source, at): (ShardId, Option<At>),
+        request: Request,
         now_us: u64,
     ) {
-        let lane = shared.lanes.open.get_mut(&home).expect("the lane is open");
+        let lane = shared
+            .lanes
+            .open
+            .get_mut(&source)
+            .expect("the lane is open");
         let ticket = match at {
             Some(at) => Ticket::Loan(self.key, self.jobs.id(at)),
             None => Ticket::Guess(self.key),
         };
-        for keys in in_requests(keys) {
-            let entry = Entry::Lend { keys, needed_count }.encode();
+        let needed_count = request.needed_count;
+        for keys in in_requests(request.keys) {
+            let entry = match shared.may_any_borrow {
+                true => Directive::Gather(Request { keys, ..request }).encode(),
+                false => {
+                    let keys = keys.into_iter().map(|(key, _)| key).collect();
+                    Entry::Lend { keys, needed_count }.encode()
+                }
+            };
             let records = lane.add(ticket, (Style::default(), false), entry.len() + 32, now_us);
             push_command(records, SHARD_LOAN.id, 0, [&[][..], &entry].into_iter());
             at.into_iter().for_each(|at| self.jobs.ask(at));
         }
     }
 
-    /// Takes a home's answer to a request for loans, or its refusal to list keys.
+    /// Takes a source's answer to a request for keys, or its refusal to list keys.
     pub(super) fn take_loan_answer(
         &mut self,
-        shared: &mut Shared<K>,
-        home: ShardId,
+        (shared, place): (&mut Shared<K>, &Place<'_>),
+        source: ShardId,
         at: At,
         answer: Answer,
     ) {
@@ -181,19 +224,22 @@ impl<K: Copy + Ord> Client<K> {
             },
             Answer::Bounced | Answer::Failed(Failure::Lost) => Ok(Misses::default()),
             Answer::Failed(Failure::Unsent { waited_ms } | Failure::Unconfirmed { waited_ms }) => {
-                Err(unsent_error(home, waited_ms))
+                Err(unsent_error(source, waited_ms))
             }
             Answer::Failed(Failure::Refused(error)) => Err(replies::error(error)),
         };
-        let span = self.span_of(home, at);
+        let span = self.span_of(source, at);
         match misses {
             Ok(misses) => {
-                span.forget_home(&mut shared.lent, &shared.routes, home);
+                span.learn_refusal(source, &misses, &mut shared.lent, place.now_us);
                 span.miss_count += u32::from(!span.is_loan_optional);
-                follow_owners(shared, home, &misses);
+                if !misses.is_empty() && span.miss_count <= HURRIED_MISSES_MAX {
+                    self.pace.hurry_for(at);
+                }
+                follow_owners(shared, source, &misses);
             }
             Err(_) if span.is_loan_optional => {
-                span.forget_home(&mut shared.lent, &shared.routes, home);
+                span.forget_source(&mut shared.lent, source);
                 span.stays_home = true;
             }
             Err(error) => {
@@ -241,10 +287,7 @@ impl<K: Copy + Ord> Client<K> {
         if shared.routes.owner(slot) == shard {
             shared.routes.redirect(place.state, slot, address);
         }
-        if shard == BORROWER {
-            self.span_of(shard, at)
-                .forget(&mut shared.lent, |it| it == slot);
-        }
+        (self.span_of(shard, at)).forget_slot(&mut shared.lent, shard, slot);
         self.count_miss(shared, at, waited_us);
         self.bounce(at, waited_us);
     }
@@ -268,6 +311,7 @@ impl<K: Copy + Ord> Client<K> {
         };
         if is_blocking && waited_us >= WAITED_US {
             span.miss_count = 0;
+            span.forget_weights();
             self.pace.renew_deadline();
         }
         span.miss_count += 1;
@@ -295,14 +339,15 @@ pub(super) fn follow_owners<K>(shared: &mut Shared<K>, shard: ShardId, misses: &
 }
 
 /// Divides keys among requests that fit into any entry.
-fn in_requests(keys: Vec<Vec<u8>>) -> Vec<Vec<Vec<u8>>> {
-    let (mut requests, mut bytes) = (Vec::<Vec<Vec<u8>>>::new(), 0);
+fn in_requests(keys: Vec<(Vec<u8>, Access)>) -> Vec<Vec<(Vec<u8>, Access)>> {
+    let (mut requests, mut bytes) = (Vec::<Vec<_>>::new(), 0);
     for key in keys {
-        bytes += key.len() + 4;
+        let key_bytes = key.0.len() + 6;
+        bytes += key_bytes;
         match requests.last_mut().filter(|_| bytes <= REQUEST_BYTES_MAX) {
             Some(request) => request.push(key),
             None => {
-                bytes = key.len() + 4;
+                bytes = key_bytes;
                 requests.push(vec![key]);
             }
         }

@@ -101,7 +101,7 @@ impl<K: Copy + Ord> Client<K> {
             (Ticket::Listing(..), Answer::Reply(reply, _)) if !replies::is_error(&reply) => {
                 self.take_listing(shard, at, &reply);
             }
-            (_, answer) => self.take_loan_answer(shared, shard, at, answer),
+            (_, answer) => self.take_loan_answer((shared, place), shard, at, answer),
         }
         if is_late && at.0 == 0 && self.jobs.has_unsent() {
             self.fail_overdue((shared, place), Obstacle::Shard(shard));

@@ -39,7 +39,7 @@ use crate::job::{
     Job, Join, JointRead, Operation, Path, PipelineOrder, Rank, Setting, Stage, slots_of,
 };
 use crate::lanes::Lanes;
-use crate::lent::{BORROWER, LentKeys};
+use crate::lent::LentKeys;
 use crate::request::Request;
 use crate::routes::Routes;
 use crate::scripts::Scripts;
@@ -68,8 +68,10 @@ pub(crate) struct Shared<K> {
     pub(crate) successors: Successors,
     /// The homes whose log's time is so far ahead that their lent keys would be down for long.
     pub(crate) early_homes: Vec<ShardId>,
-    /// True if the borrower is silent, and all homes would tell a client so.
-    pub(crate) is_borrower_refused: bool,
+    /// The shards that are silent, if all homes would tell a client so.
+    pub(crate) silent: Vec<ShardId>,
+    /// False while only the first shard borrows.
+    pub(crate) may_any_borrow: bool,
     /// The number of clients that have got a chain.
     pub(crate) chain_count: u32,
     pub(crate) scripts: Scripts,
@@ -105,6 +107,8 @@ pub(crate) struct Client<K> {
     routes_version: u64,
     /// The chain of its records in lanes, or 0 before the first.
     chain: u64,
+    /// The shard in which its last operation over several slots has run, or will.
+    borrower: Option<ShardId>,
     /// The keys that it watches in shards that have lanes. A version is valid in all shards.
     watches: Vec<Watch>,
     /// True if a watch of this client is not in force.
@@ -138,6 +142,7 @@ impl<K: Copy + Ord> Client<K> {
             logged_us: 0,
             written: Vec::new(),
             chain: 0,
+            borrower: None,
             watches: Vec::new(),
             tracking: None,
             is_listening: false,
@@ -280,7 +285,8 @@ impl<K: Copy + Ord> Client<K> {
         if crosses {
             let is_open = place.state.standing() == Standing::Open;
             let own = place.state.number().filter(|_| is_open);
-            self.span_of(own.unwrap_or(BORROWER), (job, 0)).crosses = true;
+            self.span_of(own.unwrap_or(ShardId::FIRST), (job, 0))
+                .crosses = true;
         }
         if !must_wait {
             self.send_new(shared, place, job);

@@ -9,7 +9,6 @@ use shards::loans::LARGE_KEY_COUNT;
 
 use crate::channel::Place;
 use crate::job::Stage;
-use crate::lent::BORROWER;
 use crate::replies;
 use crate::routes::Routes;
 
@@ -37,6 +36,9 @@ const SLOW_US: u64 = 600_000;
 
 /// After this many rounds without progress, only the oldest job is tried. Its misses would bounce the others again.
 const FULL_ROUNDS_MAX: u32 = 8;
+
+/// A large operation may take this long for each of its keys, beyond the timeout.
+const GATHERING_US_PER_KEY: u64 = 50;
 
 /// The times and the size of a client's rounds.
 #[derive(Debug)]
@@ -137,7 +139,7 @@ impl<K: Copy + Ord> Client<K> {
     /// Sends the unsent parts, or gives those of the oldest job up.
     pub(crate) fn run_round(&mut self, shared: &mut Shared<K>, place: &Place<'_>) {
         let waited_us = self.pace.note_attempt(place.now_us);
-        if self.is_doomed || waited_us >= place.timeout_us {
+        if self.is_doomed || waited_us >= place.timeout_us + self.gathering_us() {
             return self.give_up((shared, place), waited_us);
         }
         self.pace.begin_round(place.now_us);
@@ -177,6 +179,13 @@ impl<K: Copy + Ord> Client<K> {
         if !busy.is_empty() {
             self.order.close();
         }
+    }
+
+    /// Returns the further time that the oldest job gets for the number of its keys.
+    fn gathering_us(&self) -> u64 {
+        let parts = self.jobs.front().into_iter().flat_map(|it| &it.parts);
+        let spans = parts.flat_map(|it| &it.span).filter(|it| it.is_large());
+        spans.map(|it| it.key_count() as u64).sum::<u64>() * GATHERING_US_PER_KEY
     }
 
     fn give_up(&mut self, (shared, place): (&mut Shared<K>, &Place<'_>), waited_us: u64) {
@@ -238,9 +247,9 @@ impl<K: Copy + Ord> Client<K> {
             (Some(span), Obstacle::Scattered) => {
                 span.miss_count > 0 || (span.is_large() && span.has_loans())
             }
-            (Some(span), Obstacle::Shard(shard)) => match span.place(routes) {
-                Ok(only) => shard == only,
-                Err(homes) => shard == BORROWER || homes.contains(&shard),
+            (Some(span), Obstacle::Shard(shard)) => match span.only_shard(routes) {
+                Some(only) => shard == only,
+                None => shard == span.shard || span.sources(routes, span.shard).contains(&shard),
             },
         }
     }

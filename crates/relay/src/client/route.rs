@@ -10,7 +10,6 @@ use shards::{ShardId, Status};
 use crate::channel::Place;
 use crate::job::{Kind, Path, Target, rewrite};
 use crate::lanes::Way;
-use crate::lent::BORROWER;
 use crate::replies;
 use crate::routes::Routes;
 
@@ -177,32 +176,38 @@ impl<K: Copy + Ord> Client<K> {
             self.list((shared, place), at, unlisted);
             return Err(Choice::Wait);
         }
-        match span.place(&shared.routes) {
-            Ok(home) if prefers_borrower && home != BORROWER => {
-                span.is_loan_optional = true;
-                // Without these loans, it runs at home once it is the oldest job.
-                _ = self.borrow((shared, place), at, [home].into());
-                Err(Choice::Wait)
-            }
-            Ok(shard) => {
-                span.shard = shard;
-                // Only the log tells the borrower's leader that its keys are in use.
-                let renews = span.crosses
-                    && span.has_loans()
-                    && self.tracking.is_none()
-                    && !matches!(kind, Kind::Blocking(..));
-                Ok(Aim {
-                    shard,
-                    needs_log: renews || span.needs_log(),
-                })
-            }
-            Err(homes) => {
-                span.is_loan_optional = false;
+        span.forget_removed(&mut shared.lent, place.state);
+        let only = span.only_shard(&shared.routes);
+        if only.is_none() || prefers_borrower {
+            let (anchor, is_optional) = self.anchor_of((shared, place), at);
+            let span = self.jobs.span_mut(at).expect("the part has a span");
+            if only.is_none() {
+                span.is_loan_optional = is_optional;
                 span.pause_if_large(place.now_us);
-                let error = self.borrow((shared, place), at, homes);
-                Err(error.map_or(Choice::Wait, Choice::Reply))
+                let error = self.borrow((shared, place), at, anchor);
+                return Err(error.map_or(Choice::Wait, Choice::Reply));
+            }
+            if only != Some(anchor.shard) && self.borrower == Some(anchor.shard) {
+                span.is_loan_optional = true;
+                // Without these loans, it runs where its keys are once it is the oldest job.
+                _ = self.borrow((shared, place), at, anchor);
+                return Err(Choice::Wait);
             }
         }
+        let span = self.jobs.span_mut(at).expect("the part has a span");
+        span.shard = only.unwrap_or(span.shard);
+        // Only the log tells the borrower's leader that its keys are in use.
+        let renews = span.crosses
+            && span.has_loans()
+            && self.tracking.is_none()
+            && !matches!(kind, Kind::Blocking(..));
+        if span.crosses && (span.has_loans() || at.0 == 0) {
+            self.borrower = Some(span.shard);
+        }
+        Ok(Aim {
+            shard: span.shard,
+            needs_log: renews || span.needs_log(),
+        })
     }
 
     #[inline]

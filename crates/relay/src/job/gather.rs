@@ -5,7 +5,7 @@
 //! the homes in turn, until each of those is covered once too. Its reply is the shares, one after the other, and the
 //! client's node joins them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use kv::{Extent, Share};
@@ -13,7 +13,6 @@ use shards::{ShardId, SlotRange, SlotSet};
 use smallvec::SmallVec;
 
 use crate::channel::Control;
-use crate::lent::BORROWER;
 use crate::replies::{self, contents};
 use crate::routes::Routes;
 
@@ -79,15 +78,13 @@ impl Gather {
 
     fn wish_keys(&mut self, routes: &Routes) -> Vec<(ShardId, Extent)> {
         self.key_round_count += 1;
-        let mut wishes = BTreeMap::<ShardId, Vec<Vec<u8>>>::new();
-        for key in &self.lent {
-            let shard = match self.asks_homes() {
-                true => routes.owner(kv::key_slot(key)),
-                false => BORROWER,
-            };
-            wishes.entry(shard).or_default().push(key.clone());
-        }
-        Vec::from_iter((wishes.into_iter()).map(|(shard, keys)| (shard, Extent::Keys(keys))))
+        let wanted = Extent::Keys(self.lent.iter().cloned().collect());
+        let shards = routes
+            .divide(&SlotRange::ALL.into())
+            .into_iter()
+            .map(|it| it.0);
+        let shards = BTreeSet::from_iter(shards.chain([ShardId::FIRST]));
+        Vec::from_iter(shards.into_iter().map(|it| (it, wanted.clone())))
     }
 
     /// Returns true if this round seeks keys that the first shard has just lacked. It should not pause, so that it
@@ -135,6 +132,7 @@ impl Gather {
         match &share.covered {
             Extent::Slots(slots) => self.uncovered = self.uncovered.without(slots),
             // The query has begun again, so the shares of the slots will have these keys.
+            Extent::Keys(keys) if !keys.iter().all(|it| self.lent.contains(it)) => return,
             Extent::Keys(_) if !self.uncovered.is_empty() => return,
             Extent::Keys(keys) => keys.iter().for_each(|key| _ = self.lent.remove(key)),
         }

@@ -10,10 +10,11 @@
 use kv::key_hash;
 use kv::routing::Misses;
 use resp::Protocol;
+use shards::ShardId;
 use smallvec::SmallVec;
 
 use crate::channel::Control;
-use crate::lent::{BORROWER, LentKeys};
+use crate::lent::LentKeys;
 use crate::replies;
 use crate::routes::Routes;
 
@@ -27,8 +28,8 @@ const MISSES_MAX: u32 = 16;
 #[derive(Debug)]
 pub(crate) struct JointRead {
     items: Items,
-    /// True for each item that the first shard has probably borrowed.
-    is_lent: Vec<bool>,
+    /// The probable borrower of each item.
+    borrowers: Vec<Option<ShardId>>,
     /// The part of each item in the first round.
     order: Vec<usize>,
     /// In the second round, the reply of the first, and the hashes of each part's keys.
@@ -53,11 +54,14 @@ impl JointRead {
         now_us: u64,
     ) -> Job {
         let items = Items::new(operation);
-        let guess = |(key, slot)| lent.may_have_slot(slot, now_us) && lent.contains(key, now_us);
-        let is_lent = items.keys().map(guess).collect();
+        let guess = |(key, slot)| {
+            lent.may_have_slot(slot, now_us)
+                .then(|| lent.borrower(key, now_us))?
+        };
+        let borrowers = items.keys().map(guess).collect();
         let mut read = Box::new(JointRead {
             items,
-            is_lent,
+            borrowers,
             order: Vec::new(),
             unconfirmed: None,
             failure_count: 0,
@@ -88,13 +92,13 @@ impl JointRead {
         all.filter(|reply| replies::is_error(reply))
     }
 
-    /// Takes the miss of a shard. The first shard names an owner for each key that it has not borrowed.
+    /// Takes the miss of a shard. It names an owner for each key that it has neither lent nor borrowed.
     pub(crate) fn learn(&mut self, misses: &Misses, lent: &mut LentKeys) {
-        for ((key, _), is_lent) in self.items.keys().zip(&mut self.is_lent) {
+        for ((key, _), borrower) in self.items.keys().zip(&mut self.borrowers) {
             match misses.keys.get(key) {
-                Some(None) => *is_lent = true,
+                Some(None) => *borrower = Some(misses.loan(key).0),
                 Some(Some(_)) => {
-                    *is_lent = false;
+                    *borrower = None;
                     lent.remove(key);
                 }
                 None => {}
@@ -102,12 +106,20 @@ impl JointRead {
         }
     }
 
-    /// Counts the keys of a slot as not lent.
-    pub(crate) fn forget(&mut self, slot: u16, lent: &mut LentKeys) {
-        let keys = self.items.keys().zip(&mut self.is_lent);
-        for ((key, _), is_lent) in keys.filter(|((_, it), _)| *it == slot) {
-            *is_lent = false;
-            lent.remove(key);
+    /// Counts the keys of some slots as not lent to a shard.
+    pub(crate) fn forget(
+        &mut self,
+        shard: ShardId,
+        selects: impl Fn(u16) -> bool,
+        lent: &mut LentKeys,
+    ) {
+        for ((key, slot), borrower) in self.items.keys().zip(&mut self.borrowers) {
+            if borrower
+                .take_if(|it| *it == shard && selects(slot))
+                .is_some()
+            {
+                lent.remove(key);
+            }
         }
     }
 
@@ -133,7 +145,10 @@ impl JointRead {
         }
         match self.failure_count < FAILURES_MAX && self.miss_count < MISSES_MAX {
             true => Next::Round(self.first_round(places, now_us)),
-            false => Next::Borrow(self.items.job(std::iter::repeat(Target::Shard(BORROWER)))),
+            false => Next::Borrow(
+                self.items
+                    .job(std::iter::repeat(Target::Shard(ShardId::FIRST))),
+            ),
         }
     }
 
@@ -142,17 +157,11 @@ impl JointRead {
         (routes, lent): (&Routes, &mut LentKeys),
         now_us: u64,
     ) -> SmallVec<[Part; 1]> {
-        let shards = self
-            .items
-            .keys()
-            .zip(&self.is_lent)
-            .map(|((key, slot), is_lent)| {
-                if !is_lent {
-                    return routes.owner(slot);
-                }
-                lent.insert(key, now_us);
-                BORROWER
-            });
+        let keys = self.items.keys().zip(&self.borrowers);
+        let shards = keys.map(|((key, slot), borrower)| {
+            let borrower = borrower.inspect(|it| lent.insert(key, *it, now_us));
+            borrower.unwrap_or_else(|| routes.owner(slot))
+        });
         let parts;
         (self.order, parts) = self.items.divide(shards.map(Target::Shard));
         parts

@@ -36,7 +36,7 @@ pub(crate) use self::join::Join;
 pub(crate) use self::joint::{JointRead, Next};
 pub use self::rank::PipelineOrder;
 pub(crate) use self::rank::{Rank, slots_of};
-pub(crate) use self::span::Span;
+pub(crate) use self::span::{FIRST_ANCHOR, Span};
 
 /// The start of the request by which a transaction changes its database.
 const SELECT: &[u8] = b"*2\r\n$6\r\nSELECT\r\n";

@@ -3,22 +3,46 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use group::entry::batch::Watch;
-use kv::key_slot;
 use kv::routing::{Draws, Misses, Reach};
-use shards::loans::LARGE_KEY_COUNT;
-use shards::{ShardId, SlotRange, SlotSet};
+use kv::{key_hash, key_slot};
+use shards::loans::{Access, Anchor, LARGE_KEY_COUNT};
+use shards::{ShardId, SlotRange, SlotSet, State, Status};
 
-use crate::lent::{BORROWER, LentKeys};
+use crate::lent::LentKeys;
 use crate::routes::Routes;
 
 /// A large operation pauses this long for each of its keys after it has asked for loans. An attempt costs time for
 /// each key too, so it would otherwise delay the keys that it waits for.
 const PAUSE_US_PER_KEY: u64 = 4;
 
+/// The anchor of an operation that needs databases 1 to 15, and of all operations until any shard may borrow.
+pub(crate) const FIRST_ANCHOR: Anchor = Anchor {
+    shard: ShardId::FIRST,
+    weight: Anchor::FIXED,
+};
+
+/// One key of a span, and the place in which it should be.
+#[derive(Debug, Default)]
+struct Use {
+    access: Access,
+    /// `None` if it is at home.
+    borrower: Option<ShardId>,
+    /// True if its loan does not allow the access.
+    is_narrow: bool,
+    /// The shard that was asked to pass it on, until a shard names the key again.
+    asked: Option<ShardId>,
+}
+
 #[derive(Debug)]
 pub(crate) struct Span {
-    /// The known keys in database 0, each with true if the first shard should have it.
-    keys: BTreeMap<Vec<u8>, bool>,
+    /// The known keys in database 0.
+    keys: BTreeMap<Vec<u8>, Use>,
+    /// The access that a key gets if only a shard has found it.
+    pub(crate) found_access: Access,
+    /// The shard with the heaviest key, once one has refused to pass that on.
+    heaviest: Option<Anchor>,
+    /// The anchor that it has replaced, until that is asked too.
+    unweighed: Option<ShardId>,
     needs_first: bool,
     /// The patterns of its KEYS and SCAN, each with the slots whose matching keys it does not know yet.
     patterns: BTreeMap<Vec<u8>, SlotSet>,
@@ -30,7 +54,7 @@ pub(crate) struct Span {
     pub(crate) shard: ShardId,
     /// True once shards have told it about its keys. It then trusts them, and not the relay's memory.
     is_informed: bool,
-    /// The homes that were asked, and have refused none of those requests.
+    /// The sources that were asked, and have refused none of those requests.
     asked: BTreeSet<ShardId>,
     /// The end of the pause of a large operation.
     pub(crate) paused_until_us: u64,
@@ -50,7 +74,7 @@ impl Span {
     pub(crate) fn new<'a>(
         commands: impl Iterator<Item = (u8, Vec<&'a [u8]>)>,
         watches: &'a [Watch],
-        shard: ShardId,
+        (shard, is_write): (ShardId, bool),
     ) -> Box<Span> {
         let mut reach = Reach::default();
         watches.iter().for_each(|it| reach.add_key(it.db, &it.key));
@@ -58,12 +82,22 @@ impl Span {
             // The shard words a refusal.
             _ = kv::lookup_request(&args).map(|spec| reach.add(spec, database, &args));
         }
+        let mut keys = BTreeMap::<_, Use>::new();
+        for (key, access) in reach.uses() {
+            let it = keys.entry(key.to_vec()).or_default();
+            it.access = it.access.with(access);
+        }
+        // A stub delays the reads of other clients, so only a key that is about to be replaced becomes one.
+        (keys.values_mut()).for_each(|it| it.access.needs_value |= !it.access.changes);
         Box::new(Span {
-            keys: reach
-                .keys()
-                .iter()
-                .map(|key| (key.to_vec(), false))
-                .collect(),
+            keys,
+            found_access: if is_write {
+                Access::WRITE
+            } else {
+                Access::READ
+            },
+            heaviest: None,
+            unweighed: None,
             needs_first: reach.needs_first(),
             patterns: (reach.patterns().iter())
                 .map(|it| (it.to_vec(), SlotRange::ALL.into()))
@@ -84,20 +118,20 @@ impl Span {
 
     /// Takes the relay's guesses, unless the span knows better.
     pub(crate) fn guess(&mut self, lent: &LentKeys, now_us: u64) {
-        for (key, is_lent) in self.keys.iter_mut().take_while(|_| !self.is_informed) {
-            *is_lent = lent.contains(key, now_us);
+        for (key, it) in self.keys.iter_mut().take_while(|_| !self.is_informed) {
+            it.borrower = lent.borrower(key, now_us);
         }
     }
 
     /// Takes the loans that the relay has learned of since the span was told otherwise.
     pub(crate) fn add_guesses(&mut self, lent: &LentKeys, now_us: u64) {
-        for (key, is_lent) in self.keys.iter_mut().take_while(|_| self.is_informed) {
-            *is_lent = *is_lent || lent.contains(key, now_us);
+        for (key, it) in self.keys.iter_mut().take_while(|_| self.is_informed) {
+            it.borrower = it.borrower.or_else(|| lent.borrower(key, now_us));
         }
     }
 
     pub(crate) fn has_loans(&self) -> bool {
-        self.keys.values().any(|is_lent| *is_lent)
+        self.keys.values().any(|it| it.borrower.is_some())
     }
 
     pub(crate) fn has_key(&self, key: &[u8]) -> bool {
@@ -157,57 +191,154 @@ impl Span {
     ) {
         if let Some(unlisted) = self.patterns.get_mut(pattern) {
             *unlisted = unlisted.without(slots);
-            keys.for_each(|key| _ = self.keys.entry(key).or_insert(false));
+            keys.for_each(|key| _ = self.keys.entry(key).or_insert(Use::of(self.found_access)));
         }
     }
 
-    /// Returns the shard that should have all the data. Otherwise returns the homes that must lend keys first.
-    pub(crate) fn place(&self, routes: &Routes) -> Result<ShardId, BTreeSet<ShardId>> {
-        let shards = self.keys.iter().map(|(key, is_lent)| match is_lent {
-            true => BORROWER,
-            false => routes.owner(key_slot(key)),
-        });
-        let mut shards =
-            BTreeSet::from_iter(shards.chain(self.needs_first.then_some(ShardId::FIRST)));
-        if shards.len() <= 1 {
-            return Ok(shards.pop_first().unwrap_or(self.shard));
-        }
-        shards.remove(&BORROWER);
-        Err(shards)
+    /// Returns the shard that should have all the data, if there is one.
+    pub(crate) fn only_shard(&self, routes: &Routes) -> Option<ShardId> {
+        let places = self
+            .keys
+            .iter()
+            .map(|(key, it)| (!it.is_narrow).then(|| it.shard(key, routes)));
+        let mut places = places.chain(self.needs_first.then_some(Some(ShardId::FIRST)));
+        let first = places.next().unwrap_or(Some(self.shard));
+        first.filter(|_| places.all(|it| it == first))
     }
 
-    /// Returns the keys for which a home must be asked, and counts them as lent.
-    pub(crate) fn ask(&mut self, routes: &Routes, home: ShardId) -> Vec<Vec<u8>> {
+    /// Chooses the shard in which the keys should meet. `preferred` is the choice of earlier jobs.
+    ///
+    /// Without a heavy key, it is the lowest shard that has borrowed one already. So operations with a common key end
+    /// in the same shard. Without a loan, a hash picks one of the homes, which spreads the others evenly.
+    pub(crate) fn anchor(
+        &self,
+        routes: &Routes,
+        state: &State,
+        preferred: Option<ShardId>,
+    ) -> Anchor {
+        if self.needs_first {
+            return FIRST_ANCHOR;
+        }
+        let stays = |shard: &ShardId| state.roster().status(*shard) == Some(Status::Active);
+        let light = || {
+            let borrowers = self
+                .keys
+                .values()
+                .filter_map(|it| it.borrower)
+                .chain(preferred);
+            let homes = self
+                .keys
+                .keys()
+                .map(|key| (routes.owner(key_slot(key)), key));
+            let home = || homes.min_by_key(|(home, key)| (!stays(home), key_hash(key)));
+            let shard = borrowers.filter(stays).min().or_else(|| Some(home()?.0));
+            shard.unwrap_or(self.shard)
+        };
+        self.heaviest.unwrap_or_else(|| Anchor {
+            shard: light(),
+            weight: 0,
+        })
+    }
+
+    /// Returns the shards that must pass keys on to an anchor.
+    pub(crate) fn sources(&self, routes: &Routes, anchor: ShardId) -> BTreeSet<ShardId> {
+        let keys = self.keys.iter();
+        let sources =
+            BTreeSet::from_iter(keys.filter_map(|(key, it)| it.source(key, routes, anchor)));
+        // The earlier anchor has not told its weight yet. If it is the heaviest, the others must send nothing here.
+        let unweighed = self.unweighed.filter(|it| sources.contains(it));
+        unweighed.map_or(sources, |it| [it].into())
+    }
+
+    /// Returns the keys for which a source must be asked, and counts them as being at the anchor.
+    pub(crate) fn ask(
+        &mut self,
+        routes: &Routes,
+        source: ShardId,
+        anchor: ShardId,
+    ) -> Vec<(Vec<u8>, Access)> {
         self.is_informed = true;
-        self.asked.insert(home);
+        self.asked.insert(source);
+        self.unweighed.take_if(|it| *it == source);
         let keys = self.keys.iter_mut();
-        let asked = keys.filter(|(key, is_lent)| !**is_lent && routes.owner(key_slot(key)) == home);
-        let asked = asked.map(|(key, is_lent)| {
-            *is_lent = true;
-            key.clone()
+        let asked = keys.filter(|(key, it)| it.source(key, routes, anchor) == Some(source));
+        let asked = asked.map(|(key, it)| {
+            let borrower = (routes.owner(key_slot(key)) != anchor).then_some(anchor);
+            (it.borrower, it.is_narrow, it.asked) = (borrower, false, Some(source));
+            (key.clone(), it.access)
         });
         asked.collect()
     }
 
     /// Tells the relay's memory of the lent keys, which are about to be used.
     pub(crate) fn remember(&self, lent: &mut LentKeys, now_us: u64) {
-        let keys = self.keys.iter().filter(|(_, is_lent)| **is_lent);
-        keys.for_each(|(key, _)| lent.insert(key, now_us));
-    }
-
-    /// Counts the keys of some slots as not lent.
-    pub(crate) fn forget(&mut self, lent: &mut LentKeys, selects: impl Fn(u16) -> bool) {
-        self.is_informed = true;
-        for (key, is_lent) in self.keys.iter_mut().filter(|it| selects(key_slot(it.0))) {
-            *is_lent = false;
-            lent.remove(key);
+        for (key, it) in &self.keys {
+            it.borrower
+                .inspect(|borrower| lent.insert(key, *borrower, now_us));
         }
     }
 
-    /// Counts the keys of a home as not lent, because it has refused a request. It may refuse many in a row.
-    pub(crate) fn forget_home(&mut self, lent: &mut LentKeys, routes: &Routes, home: ShardId) {
-        if self.asked.remove(&home) {
-            self.forget(lent, |slot| routes.owner(slot) == home);
+    /// Counts the keys of a slot as not lent to a shard that has none of them.
+    pub(crate) fn forget_slot(&mut self, lent: &mut LentKeys, shard: ShardId, slot: u16) {
+        let is_there = |key: &[u8], it: &Use| key_slot(key) == slot && it.asked.is_none();
+        if self.keys.iter().any(|(key, it)| is_there(key, it)) {
+            self.heaviest.take_if(|it| it.shard == shard);
+        }
+        self.forget(lent, |key, it| {
+            it.borrower == Some(shard) && key_slot(key) == slot
+        });
+    }
+
+    /// Counts the keys that a source was asked for as being at home. It may refuse many requests in a row.
+    pub(crate) fn forget_source(&mut self, lent: &mut LentKeys, source: ShardId) {
+        if self.asked.remove(&source) {
+            self.forget(lent, |_, it| it.asked == Some(source));
+        }
+    }
+
+    /// Forgets all that the span knows of shards that have left.
+    pub(crate) fn forget_removed(&mut self, lent: &mut LentKeys, state: &State) {
+        let has_left = |shard| state.roster().status(shard) == Some(Status::Removed);
+        self.heaviest.take_if(|it| has_left(it.shard));
+        if state.roster().removed().next().is_some()
+            && self
+                .keys
+                .values()
+                .any(|it| it.borrower.is_some_and(has_left))
+        {
+            self.forget(lent, |_, it| it.borrower.is_some_and(has_left));
+        }
+    }
+
+    /// Forgets the weights, because the part has waited since it has heard them.
+    pub(crate) fn forget_weights(&mut self) {
+        (self.heaviest, self.unweighed) = (None, None);
+    }
+
+    /// Takes a source's answer to a request for keys.
+    pub(crate) fn learn_refusal(
+        &mut self,
+        shard: ShardId,
+        misses: &Misses,
+        lent: &mut LentKeys,
+        now_us: u64,
+    ) {
+        let (anchor, known) = (
+            Anchor {
+                shard,
+                weight: misses.weight,
+            },
+            self.heaviest,
+        );
+        if anchor.weight > 0
+            && known.is_none_or(|it| anchor.outweighs(it) || anchor.weight == Anchor::FIXED)
+        {
+            self.unweighed = self.unweighed.or(known.is_none().then_some(self.shard));
+            self.heaviest = Some(anchor);
+        }
+        match misses.keys.is_empty() {
+            true => self.forget_source(lent, shard),
+            false => self.learn_places(shard, misses, lent, now_us),
         }
     }
 
@@ -221,26 +352,69 @@ impl Span {
     ) {
         let has_new_key = misses.keys.keys().any(|key| !self.has_key(key));
         self.draws.learn(&mut misses, has_new_key);
-        self.crosses |= misses.needs_first && !self.keys.is_empty();
-        (self.is_informed, self.needs_first) = (true, self.needs_first || misses.needs_first);
-        for pattern in misses.patterns {
+        self.crosses |= has_new_key || (misses.needs_first && !self.keys.is_empty());
+        self.needs_first |= misses.needs_first;
+        for pattern in std::mem::take(&mut misses.patterns) {
             (self.needs_first, self.crosses) = (true, true);
             (self.patterns.entry(pattern)).or_insert(SlotRange::ALL.into());
         }
-        for (key, owner) in misses.keys {
-            let known = self.keys.get(&key).copied();
-            // Only its home and the first shard know whether a key is lent.
-            let is_lent = match owner {
-                None => true,
-                Some(_) if shard == BORROWER => false,
-                Some(_) => known.unwrap_or_else(|| lent.contains(&key, now_us)),
+        // The key that has made this shard the anchor may be gone.
+        let mut known = misses.keys.keys().filter_map(|key| self.keys.get(key));
+        if known.any(|it| it.asked.is_none()) {
+            self.heaviest.take_if(|it| it.shard == shard);
+        }
+        self.learn_places(shard, &misses, lent, now_us);
+    }
+
+    fn learn_places(&mut self, shard: ShardId, misses: &Misses, lent: &mut LentKeys, now_us: u64) {
+        self.is_informed = true;
+        for (key, owner) in &misses.keys {
+            let it = self.keys.entry(key.clone()).or_insert_with(|| Use {
+                borrower: lent.borrower(key, now_us),
+                ..Use::of(self.found_access)
+            });
+            let (borrower, lacking) = misses.loan(key);
+            // Only its home and its borrower know whether a key is lent.
+            let has_denied = it.borrower == Some(shard) || it.asked == Some(shard);
+            it.borrower = match owner {
+                None => Some(borrower),
+                Some(_) => it.borrower.filter(|_| !has_denied),
             };
-            match is_lent {
-                true => lent.insert(&key, now_us),
-                false => lent.remove(&key),
+            (it.is_narrow, it.access) = (lacking != Access::default(), it.access.with(lacking));
+            it.asked = None;
+            match it.borrower {
+                Some(borrower) => lent.insert(key, borrower, now_us),
+                None => lent.remove(key),
             }
-            self.crosses |= known.is_none();
-            self.keys.insert(key, is_lent);
+        }
+    }
+
+    fn forget(&mut self, lent: &mut LentKeys, selects: impl Fn(&[u8], &Use) -> bool) {
+        self.is_informed = true;
+        for (key, it) in self.keys.iter_mut().filter(|(key, it)| selects(key, it)) {
+            *it = Use::of(it.access);
+            lent.remove(key);
+        }
+    }
+}
+
+impl Use {
+    fn of(access: Access) -> Use {
+        Use {
+            access,
+            ..Use::default()
+        }
+    }
+
+    fn shard(&self, key: &[u8], routes: &Routes) -> ShardId {
+        self.borrower.unwrap_or_else(|| routes.owner(key_slot(key)))
+    }
+
+    /// Returns the shard that must act before an anchor can use the key. Only its home widens a loan.
+    fn source(&self, key: &[u8], routes: &Routes, anchor: ShardId) -> Option<ShardId> {
+        match self.shard(key, routes) {
+            shard if shard != anchor => Some(shard),
+            _ => self.is_narrow.then(|| routes.owner(key_slot(key))),
         }
     }
 }

@@ -8,7 +8,7 @@ use gateway::COMMANDS;
 use kv::users::CHANGE;
 use kv::{CommandId, SHARD_COMMON, SHARD_LOAN, WAIT_NOTE, WaitNote};
 use shards::common::Entry;
-use shards::loans::{Credit, Entry as LoanEntry};
+use shards::loans::{Credit, Directive, Entry as LoanEntry};
 
 use super::{BatchRecord, LoggedCommand, Remark};
 
@@ -57,10 +57,12 @@ impl<'a> LoggedCommand<'a> {
         if self.id == SHARD_LOAN.id {
             let entry = self.args.last().and_then(|bytes| LoanEntry::decode(bytes));
             let credit = self.args.last().and_then(|bytes| Credit::decode(bytes));
+            let directive = self.args.last().and_then(|bytes| Directive::decode(bytes));
             return entry
                 .into_iter()
                 .flat_map(loan_words)
                 .chain(credit.into_iter().flat_map(credit_words))
+                .chain(directive.into_iter().flat_map(directive_words))
                 .map(Cow::Owned)
                 .collect();
         }
@@ -121,6 +123,16 @@ fn loan_words(entry: LoanEntry) -> Vec<Vec<u8>> {
         LoanEntry::Trust => ("trust the restored keys".to_owned(), Vec::new()),
         LoanEntry::Begin => ("begin".to_owned(), Vec::new()),
     };
+    text.split(' ').map(Vec::from).chain(keys).collect()
+}
+
+fn directive_words(directive: Directive) -> Vec<Vec<u8>> {
+    let (text, keys) = match directive {
+        Directive::Gather(it) => (format!("lend to shard {}", it.anchor.shard), it.keys),
+        Directive::Trust(shard) => (format!("trust that shard {shard} has no keys"), Vec::new()),
+        _ => ("let any shard borrow".to_owned(), Vec::new()),
+    };
+    let keys = keys.into_iter().map(|(key, _)| key);
     text.split(' ').map(Vec::from).chain(keys).collect()
 }
 

@@ -140,6 +140,28 @@ fn an_export_has_each_key_once_at_every_step_of_a_loan_and_of_its_return() {
 }
 
 #[test]
+fn an_export_and_a_restore_have_the_values_that_have_stayed_at_home() {
+    let mut shards = resting(2);
+    let [a, b] = [1, 2].map(|group| key_of(&mut shards, group));
+    let (plain, whole) = (Plain::new(&mut shards, 1), keys([(&b, &["1", "2"])]));
+    plain.ask(&mut shards, &format!("RPUSH {b} 1 2"));
+    for line in [format!("MSETNX {a} 1 {b} 1"), format!("LCS {a} {b}")] {
+        plain.send(&mut shards, &line);
+        shards.run_until("the key leaves", |it| !is_at_rest(it, &[2]));
+        shards.run_until("it is back", |shards| {
+            assert_eq!(export_now(shards, &[1, 2]), whole);
+            let mut home = back_up(shards, 2).load();
+            if let Some(mut values) = LentValues::of(home.store()) {
+                values.add_store(store(shards, 1));
+                assert_eq!(home.add_lent_values(values), Ok(0));
+                assert_eq!(export([home.store().freeze()]), Ok(whole.clone()));
+            }
+            is_at_rest(shards, &[1, 2])
+        });
+    }
+}
+
+#[test]
 fn states_of_different_moments_are_refused_unless_they_are_a_cut() {
     let mut shards = resting(2);
     let [a, b] = [1, 2].map(|group| key_of(&mut shards, group));

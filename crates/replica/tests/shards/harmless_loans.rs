@@ -96,7 +96,7 @@ fn repeated_loans_do_not_escape_maxmemory_and_a_full_cluster_can_delete() {
         "x".repeat(20_000)
     );
     let count = (0..10).position(|_| plain.ask(&mut shards, &text).contains("OOM"));
-    assert_eq!(count, Some(5));
+    assert_eq!(count, Some(4));
     fill(&mut shards, plain, &a, 50_000);
     shards.run_ms(2_000);
     assert!(store(&mut shards, 1).is_full() && store(&mut shards, 2).is_full());
@@ -154,9 +154,9 @@ fn a_key_keeps_its_use_through_a_loan() {
 #[test]
 fn a_silent_borrower_gets_no_key_and_clients_wait_only_for_a_short_outage() {
     let mut shards = Shards::resting(3, 1);
-    let [_, b, c] = keys(&mut shards, "k");
+    let [a, b, c] = keys(&mut shards, "k");
     let [plain, reader] = [3, 2].map(|group| Plain::new(&mut shards, group));
-    let write = |value| format!("MSET {b} {value} {c} {value}");
+    let write = |value| format!("MSET {a} {value} {b} {value} {c} {value}");
     assert_eq!(plain.ask(&mut shards, &write(1)), "OK");
     await_returns(&mut shards, &[1, 2, 3]);
     shards.group(1).crash(1);
@@ -231,16 +231,18 @@ fn a_borrower_gets_no_more_than_its_memory_holds() {
     fill(&mut shards, plain, &x, 1_200_000);
     fill(&mut shards, plain, &y, 1_200_000);
     set_free_mib(&mut shards, 0);
-    assert_refused(&mut shards, plain, &format!("DEL {a} {x}"), lacks_room);
-    assert_eq!(plain.ask(&mut shards, &format!("DEL {{{a}}}z {b}")), "0");
+    assert_refused(&mut shards, plain, &borrowing(&[&a, &x]), lacks_room);
 
     set_free_mib(&mut shards, 8);
     assert_refused(&mut shards, plain, &borrowing(&[&a, &x, &y]), lacks_room);
     assert_eq!(plain.ask(&mut shards, &borrowing(&[&a, &x])), "1");
     plain.send(&mut shards, &borrowing(&[&a, &y]));
     shards.run_ms(500);
-    assert_eq!(loan_count(&mut shards, 2), 2);
-    let other = Plain::new(&mut shards, 2);
-    assert_eq!(other.ask(&mut shards, &format!("DEL {x}")), "1");
+    assert_eq!(loan_count(&mut shards, 2), 1);
+    // The other key makes room long before its lease has ended.
     assert_eq!(plain.reply(&mut shards), "1");
+    assert!(store(&mut shards, 1).loaned_keys().eq([y.as_bytes()]));
+
+    set_free_mib(&mut shards, 0);
+    assert_eq!(plain.ask(&mut shards, &format!("DEL {a} {x} {y}")), "3");
 }

@@ -17,11 +17,13 @@ fn figures(shards: &mut Shards, group: usize) -> kv::LoanFigures {
 }
 
 /// These keys are more than a home lends to small operations, and they crowd the first shard. Its short leases
-/// end before the last key has come through this narrow link.
+/// end before the last key has come through this narrow link. Database 1 makes the operation run there.
 #[test]
 fn each_key_travels_once_in_few_attempts_and_small_operations_go_on() {
     const KEY_COUNT: u64 = 34_000;
-    let mut shards = Shards::new(1, |config| config.shard_limits.piece_bytes = 16 << 10);
+    let mut shards = Shards::new(1, |config| {
+        (config.shard_limits.piece_bytes, config.entry_bytes_max) = (16 << 10, 240 << 10);
+    });
     shards.add();
     shards.rest();
     let (large, small) = (Plain::new(&mut shards, 2), Plain::new(&mut shards, 1));
@@ -32,8 +34,11 @@ fn each_key_travels_once_in_few_attempts_and_small_operations_go_on() {
     let applied = |shards: &mut Shards| shards.group(2).replica(1).store().applied();
     let before = applied(&mut shards);
 
-    large.send(&mut shards, &format!("DEL {own} {keys}"));
-    assert_eq!(large.reply(&mut shards), "1");
+    large.send(
+        &mut shards,
+        &format!("MULTI;DEL {own} {keys};COPY {own} {own} DB 1;EXEC"),
+    );
+    assert_eq!([(); 4].map(|()| large.reply(&mut shards))[3], "[1 0]");
     assert_eq!(figures(&mut shards, 2).begun_count, KEY_COUNT);
     let miss_count = shards.group(2).replica(1).metrics().relay_misses;
     let entry_count = applied(&mut shards) - before;

@@ -210,21 +210,25 @@ fn the_count_of_loans_outlasts_the_installation_of_a_snapshot() {
 }
 
 #[test]
-fn only_the_first_shard_is_crowded_and_only_until_its_loans_end() {
+fn only_the_borrower_is_crowded_and_only_until_its_loans_end() {
     let mut shards = Shards::new(1, |config| config.shard_limits.piece_bytes = 32 << 10);
     shards.add();
     shards.rest();
     let [a, b] = [1, 2].map(|group| key_of(&mut shards, group));
     let crowded = |shards: &mut Shards| [1, 2].map(|group| metrics(shards, group).loans_crowded);
-    // A wait keeps its keys.
+    // A wait keeps its keys, and the later ones follow its loan.
+    Plain::new(&mut shards, 1).send(&mut shards, &format!("BLPOP {a} {b} 0"));
+    shards.run_ms(200);
     for round in 1..=5 {
         assert_eq!(crowded(&mut shards), [false, false]);
         let keys = String::from_iter((0..3_300).map(|number| format!(" {{{b}}}{round}:{number}")));
-        Plain::new(&mut shards, 1).send(&mut shards, &format!("BLPOP {a}{keys} 0"));
-        shards.run_until("it borrows", |it| metrics(it, 1).loan_keys == round * 3_300);
+        Plain::new(&mut shards, 1).send(&mut shards, &format!("BLPOP {a} {b}{keys} 0"));
+        shards.run_until("it borrows", |it| {
+            metrics(it, 1).loan_keys == 1 + round * 3_300
+        });
     }
     assert_eq!(crowded(&mut shards), [true, false]);
-    Plain::new(&mut shards, 1).ask(&mut shards, &format!("RPUSH {a} 1 2 3 4 5"));
+    Plain::new(&mut shards, 1).ask(&mut shards, &format!("RPUSH {a} 1 2 3 4 5 6"));
     await_returns(&mut shards);
     assert_eq!(crowded(&mut shards), [false, false]);
 }

@@ -5,15 +5,12 @@ use resp::Value;
 
 use super::Shards;
 use super::common::{await_open, back_up, restore};
-use super::plain::{Plain, lines};
+use super::plain::{Plain, lines, named_key_of};
 use crate::common::{TICK_MS, show};
 
 /// Returns a key of each group, in their order. Their names begin with `prefix`.
 pub(super) fn keys<const N: usize>(shards: &mut Shards, prefix: &str) -> [String; N] {
-    std::array::from_fn(|at| {
-        let mut keys = (0..).map(|number| format!("{prefix}{number}"));
-        keys.find(|key| shards.owner(key) == at + 1).expect("one")
-    })
+    std::array::from_fn(|at| named_key_of(shards, at + 1, prefix))
 }
 
 pub(super) fn store(shards: &mut Shards, group: usize) -> &Store {
@@ -41,9 +38,8 @@ fn a_command_borrows_its_keys_and_they_return_whole() {
     let ([a, b, c], plain) = (keys(&mut shards, "k"), Plain::new(&mut shards, 3));
     let text = format!("SADD {b} x y;EXPIRE {b} 100;RENAME {b} {c};SUNIONSTORE {a} {b} {c}");
     assert_eq!(plain.ask(&mut shards, &text), "2;1;OK;2");
-    let mut borrowed = Vec::from_iter(store(&mut shards, 1).loaned_keys().map(<[u8]>::to_vec));
-    borrowed.sort_by_key(|key| *key != b.as_bytes());
-    assert_eq!(borrowed, [b.as_bytes(), c.as_bytes()]);
+    // The second operation has followed the loan of the first.
+    assert!(store(&mut shards, 1).loaned_keys().eq([a.as_bytes()]));
     let other = Plain::new(&mut shards, 2);
     assert_eq!(
         other.ask(&mut shards, &format!("SADD {c} z;EXISTS {b}")),
@@ -410,9 +406,12 @@ fn a_large_value_travels_in_pieces_and_stays_longer() {
         lines(500, |at| format!("{at:0200}")).replace(';', " ")
     );
     (0..12).for_each(|_| _ = plain.ask(&mut shards, &push));
-    assert_eq!(
-        plain.ask(&mut shards, &format!("LMOVE {b} {a} RIGHT LEFT")),
-        format!("{:0200}", 499)
+    // Only the first shard has database 1.
+    let text = format!("MULTI;LMOVE {b} {a} RIGHT LEFT;SELECT 1;GET {a};EXEC");
+    assert!(
+        plain
+            .ask(&mut shards, &text)
+            .ends_with(&format!("[{:0200} OK nil]", 499))
     );
     shards.run_ms(5_000);
     assert_eq!(store(&mut shards, 1).loan_figures().key_count, 1);
@@ -467,7 +466,16 @@ fn a_feed_keeps_the_order_of_a_key_through_its_loans() {
     let entries = plain.ask(&mut shards, &format!("XRANGE {feed} - +"));
     let values = entries.split("value ").skip(1).map(|rest| &rest[..1]);
     assert_eq!(Vec::from_iter(values), ["1", "2", "3", "4"]);
-    let refusal = plain.ask(&mut shards, &format!("RENAMENX {a} {feed}"));
+    assert_eq!(
+        plain.ask(
+            &mut shards,
+            &format!("RENAME {b} {a};XREAD STREAMS {b} {feed} $ $")
+        ),
+        "OK;nil"
+    );
+    let text = format!("MULTI;XLEN {feed};INCR {a};EXEC");
+    assert!(plain.ask(&mut shards, &text).ends_with(" 5]"));
+    let refusal = plain.ask(&mut shards, &format!("COPY {feed} copy DB 1"));
     assert!(
         refusal.starts_with("-CROSSSLOT the stream of a change feed"),
         "{refusal}"
@@ -517,7 +525,7 @@ fn a_restored_first_shard_brings_no_old_loan_back() {
     shards.group(1).crash(1);
     let new = restore(&mut shards, &backup, true);
     assert_eq!(
-        shards.show(2, "QUORATE SHARD ADD 127.0.0.3:8001 REPLACE 1"),
+        shards.show(2, "QUORATE SHARD ADD 127.0.0.3:8001 REPLACE 1 ACCEPT-LOSS"),
         "1"
     );
     await_open(&mut shards, new);
@@ -623,8 +631,10 @@ fn scripts_that_number_their_keys_seldom_miss() {
 }
 
 #[test]
-fn an_operation_with_too_many_keys_borrows_none() {
-    let mut shards = Shards::resting(2, 1);
+fn at_level_6_an_operation_with_too_many_keys_borrows_none() {
+    let mut shards = Shards::new(1, |config| config.feature_level_max = 6);
+    shards.add();
+    shards.rest();
     let keys = lines(100_001, |at| at.to_string()).replace(';', " ");
     let reply = Plain::new(&mut shards, 1).ask(&mut shards, &format!("DEL {keys}"));
     assert!(

@@ -2,6 +2,7 @@
 
 #![allow(unreachable_pub, reason = "nothing of a test is public")]
 
+mod anchors;
 mod backup;
 mod caching;
 mod clients;
@@ -21,6 +22,7 @@ mod listing;
 mod loan_figures;
 mod loan_races;
 mod loans;
+mod lost_borrower;
 mod merged_feeds;
 mod moves;
 mod pipelines;

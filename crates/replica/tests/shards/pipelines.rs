@@ -60,13 +60,13 @@ fn a_pipeline_borrows_few_keys_ahead_until_it_makes_progress() {
     shards.cut.insert((2, 1));
     plain.send(
         &mut shards,
-        &lines(600, |at| format!("DEL {{{b}}}{at} {{{c}}}{at}")),
+        &lines(600, |at| format!("DEL {a} {{{b}}}{at}")),
     );
     shards.run_ms(500);
     let count = store(&mut shards, 2).loan_figures().key_count;
     assert!((100..150).contains(&count), "{count} keys");
     shards.cut.clear();
-    assert!((0..600).all(|_| plain.reply(&mut shards) == "0"));
+    assert!((0..600).all(|at| plain.reply(&mut shards) == ["0", "1"][usize::from(at == 0)]));
 }
 
 #[test]

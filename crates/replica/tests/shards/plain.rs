@@ -42,7 +42,13 @@ impl Plain {
 }
 
 pub fn key_of(shards: &mut Shards, group: usize) -> String {
-    let mut keys = (0..).map(|number| format!("key{number}"));
+    named_key_of(shards, group, "key")
+}
+
+/// Returns a key of a group. That of group 1 has a low hash, so it draws operations on few small keys there.
+pub fn named_key_of(shards: &mut Shards, group: usize, prefix: &str) -> String {
+    let keys = (0..).map(|number| format!("{prefix}{number}"));
+    let mut keys = keys.filter(|key| (kv::key_hash(key.as_bytes()) >> 22 == 0) == (group == 1));
     keys.find(|key| shards.owner(key) == group).expect("one")
 }
 

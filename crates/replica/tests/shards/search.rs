@@ -91,10 +91,11 @@ fn info(shards: &mut Shards, plain: Plain, field: &str) -> String {
 
 /// Lends a document of the second shard and one of the third.
 fn lend(shards: &mut Shards, plain: Plain) {
-    let [_, b, c] = keys(shards, "doc:");
-    let text =
-        format!("MULTI;HSET {b} other 1;HSET {c} other 1;HDEL {b} other;HDEL {c} other;EXEC");
-    assert!(plain.ask(shards, &text).ends_with("[1 1 1 1]"));
+    let [a, b, c] = keys(shards, "doc:");
+    let text = format!(
+        "MULTI;HSET {b} other 1;HSET {c} other 1;HDEL {b} other;HDEL {c} other;TOUCH {a};EXEC"
+    );
+    assert!(plain.ask(shards, &text).ends_with("[1 1 1 1 0]"));
     assert!(store(shards, 1).loaned_keys().any(|it| it == c.as_bytes()));
 }
 
@@ -153,8 +154,8 @@ fn no_document_is_missed_or_doubled_while_slots_move() {
 fn a_lent_document_is_found_once_and_is_not_recalled() {
     let (mut shards, expected) = sharded(3, 1);
     let (plain, other) = (Plain::new(&mut shards, 2), Plain::new(&mut shards, 3));
-    let [_, x, y] = keys(&mut shards, "queue");
-    other.send(&mut shards, &format!("BLPOP {x} {y} 0"));
+    let [w, x, y] = keys(&mut shards, "queue");
+    other.send(&mut shards, &format!("BLPOP {w} {x} {y} 0"));
     shards.run_until("the queues are lent", |it| {
         store(it, 1).loaned_keys().count() == 2
     });

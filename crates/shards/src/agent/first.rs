@@ -13,6 +13,7 @@ use crate::verdict::{self, Verdict};
 
 use super::Turn;
 use super::host::Host;
+use super::losses::Losses;
 use super::peers::Peers;
 
 /// The time after which an order that has shown no effect counts as lost.
@@ -41,9 +42,10 @@ impl First {
         &mut self,
         turn: &mut Turn<'_, impl Host>,
         peers: &Peers,
+        losses: &Losses,
     ) -> Vec<(ShardId, Order)> {
         let (state, now_us) = (turn.state, turn.now_us);
-        if let Some(Verdict::Grant(step)) = verdict::decide(state, |it| peers.report(state, it)) {
+        if let Some(Verdict::Grant(step)) = decide(state, peers, losses) {
             turn.propose(&step);
         }
         self.given.retain(|given| {
@@ -118,6 +120,14 @@ impl First {
     }
 }
 
+fn decide(state: &State, peers: &Peers, losses: &Losses) -> Option<Verdict> {
+    verdict::decide(
+        state,
+        |it| peers.report(state, it),
+        |it| losses.of(state, it),
+    )
+}
+
 /// Returns the reports of all shards, if all are recent and show this settled roster.
 ///
 /// A shard therefore gets slots only once all others know it, so no replaced shard can overlook it.
@@ -157,7 +167,7 @@ fn loads(state: &State, reports: &[(ShardId, &Report)]) -> Vec<Load> {
     reports.iter().map(load).collect()
 }
 
-pub(super) fn overview(state: &State, peers: &Peers, now_us: u64) -> Overview {
+pub(super) fn overview(state: &State, peers: &Peers, losses: &Losses, now_us: u64) -> Overview {
     let mut overview = Overview::default();
     // A leaving shard declines an order only if even the roomiest shard lacks the room for a slot.
     let is_removal_stuck = state.roster().shards().any(|(number, shard)| {
@@ -189,7 +199,7 @@ pub(super) fn overview(state: &State, peers: &Peers, now_us: u64) -> Overview {
             });
         }
     }
-    if let Some(Verdict::Lacking(slots)) = verdict::decide(state, |it| peers.report(state, it)) {
+    if let Some(Verdict::Lacking(slots)) = decide(state, peers, losses) {
         overview.lacking = slots;
     }
     overview.is_resting = agreeing_reports(state, peers, now_us).is_some_and(|reports| {

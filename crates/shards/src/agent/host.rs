@@ -45,7 +45,8 @@ pub trait Host {
         Vec::new()
     }
 
-    /// Returns true if an outbox of a [merged feed](crate::feeds) has entries. The shard cannot leave then.
+    /// Returns true if an outbox of a [merged feed](crate::feeds) has entries, or a borrowed key is not yet back at
+    /// its home. The shard cannot leave then.
     fn has_unsent_changes(&self) -> bool {
         false
     }

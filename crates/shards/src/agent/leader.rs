@@ -11,6 +11,7 @@ use super::comparison::Comparison;
 use super::farewell::Farewells;
 use super::first::{self, First};
 use super::host::{Host, Limits};
+use super::losses::Losses;
 use super::peers::Peers;
 use super::range;
 use super::resend::Resend;
@@ -29,6 +30,7 @@ pub(super) struct Leader<C> {
     pub(super) comparison: Comparison,
     pub(super) farewells: Farewells,
     first: First,
+    pub(super) losses: Losses,
     source: Option<Source<C>>,
     attempt_count: u64,
     /// A [`Content::Open`] that waits for the log's time.
@@ -56,6 +58,7 @@ impl<C: Default> Leader<C> {
             comparison: Comparison::new(term, terms),
             farewells: Farewells::default(),
             first: First::default(),
+            losses: Losses::default(),
             source: None,
             attempt_count: 0,
             early: None,
@@ -69,7 +72,7 @@ impl<C: Default> Leader<C> {
     }
 
     pub(super) fn overview(&self, turn: &Turn<'_, impl Host>) -> Overview {
-        first::overview(turn.state, &self.peers, turn.now_us)
+        first::overview(turn.state, &self.peers, &self.losses, turn.now_us)
     }
 
     /// Takes a message from the current life of another shard.
@@ -104,7 +107,7 @@ impl<C: Default> Leader<C> {
         self.peers.tell(turn, declined_weight);
         self.peers.learn(turn);
         if turn.state.is_first() {
-            for (from, order) in self.first.poll(turn, &self.peers) {
+            for (from, order) in self.first.poll(turn, &self.peers, &self.losses) {
                 match from {
                     ShardId::FIRST => self.obey(turn, &order, limits),
                     _ => self.peers.send(turn, from, Body::Order(order)),

@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::loans::{BEHIND_MS_MAX, Credit, Entry, LEVEL, Note, Receipt, Shipment, Stored};
+use crate::loans::{
+    BEHIND_MS_MAX, Credit, Directive, Entry, LEVEL, Note, Receipt, Shipment, Stored,
+};
 use crate::message::{Body, Sender};
 use crate::roster::ShardId;
 use crate::state::Standing;
@@ -17,7 +19,7 @@ use super::{Agent, Turn};
 /// The time without progress after which shipments and entries of the log count as lost.
 const REPEAT_US: u64 = 200_000;
 
-/// The least interval between two entries that drop confirmed pieces, and between two searches for idle keys.
+/// The least interval between two entries that drop confirmed pieces, two searches for idle keys, or two ratings.
 const REST_US: u64 = 20_000;
 
 /// The most unconfirmed shipments.
@@ -34,6 +36,7 @@ pub(super) struct Loans {
     term: Option<u64>,
     exchanges: BTreeMap<ShardId, Exchange>,
     room_notes: RoomNotes,
+    ratings: Resend,
     search: Resend,
     levels: Resend,
     /// Its subject is the count of returns before the proposed one.
@@ -66,7 +69,8 @@ struct Duty<'a, 'b, H> {
 }
 
 impl<C: Default> Agent<C> {
-    /// Returns encoded [`Entry`]s and [`Credit`]s for the log. Call it after each [`Agent::poll`], and when the loans have changed.
+    /// Returns encoded [`Entry`]s, [`Directive`]s and [`Credit`]s for the log. Call it after each [`Agent::poll`], and
+    /// when the loans have changed.
     pub fn poll_loans<H: Host<Copy = C>>(
         &mut self,
         host: &H,
@@ -79,6 +83,9 @@ impl<C: Default> Agent<C> {
             return Vec::new();
         }
         let turn = &mut Turn::new(host, now_us, &mut self.outbox);
+        if let Some(leader) = &mut self.leader {
+            leader.losses.poll(turn, &leader.peers, stored);
+        }
         let is_able = turn.state.standing() == Standing::Open && turn.local.figures.level >= LEVEL;
         let leader = self.leader.as_ref().filter(|_| is_able);
         let (term, inbox) = (leader.map(|it| it.term), std::mem::take(&mut loans.inbox));
@@ -121,9 +128,13 @@ impl Loans {
         self.exchanges
             .retain(|peer, it| roster.is_current(*peer, it.life));
         let senders = inbox.iter().map(|(sender, _)| sender.number);
-        let has_credits = duty.turn.local.figures.level >= Credit::LEVEL;
-        let borrower = (has_credits && !duty.turn.state.is_first()).then_some(ShardId::FIRST);
-        for peer in peers.into_iter().chain(senders).chain(borrower) {
+        let (own, now_us) = (duty.turn.state.number(), duty.turn.now_us);
+        let rates = duty.turn.local.figures.level >= Credit::LEVEL
+            && self.ratings.take_due((), REST_US, now_us);
+        let borrowers = roster.shards().take_while(|_| rates).map(|(it, _)| it);
+        for peer in
+            (peers.into_iter().chain(senders).chain(borrowers)).filter(|it| Some(*it) != own)
+        {
             if let Some(life) = roster.get(peer).map(|it| it.life) {
                 self.exchanges.entry(peer).or_insert_with(|| Exchange {
                     life,
@@ -140,21 +151,21 @@ impl Loans {
             exchange.take(duty, *peer);
             exchange.trim(duty, *peer);
             exchange.send(duty, *peer);
-            if borrower == Some(*peer) {
+            if rates {
                 let logged = duty.stored.credit(*peer);
                 let credit = exchange.rating.poll(duty.turn, duty.peers, logged);
                 duty.entries.extend(credit.map(|it| it.encode()));
             }
         }
-        if duty.turn.state.is_first() {
-            self.return_idle_keys(duty);
+        self.return_idle_keys(duty);
+        if rates {
             let borrowed_bytes = duty.stored.borrowed_bytes();
             self.room_notes.poll(duty.turn, duty.peers, borrowed_bytes);
         }
         if let Some(entry) = duty.entry_about_levels()
-            && self.levels.take_due((), REPEAT_US, duty.turn.now_us)
+            && self.levels.take_due((), REPEAT_US, now_us)
         {
-            duty.entries.push(entry.encode());
+            duty.entries.push(entry);
         }
     }
 
@@ -182,16 +193,29 @@ impl Loans {
 }
 
 impl<H: Host> Duty<'_, '_, H> {
-    fn entry_about_levels(&self) -> Option<Entry> {
-        let state = self.turn.state;
-        let is_able = |shard| Some(self.peers.report(state, shard)?.figures.level >= LEVEL);
-        let pair = self.stored.pair(ShardId::FIRST);
-        if pair.is_some_and(|it| it.is_in_doubt) && is_able(ShardId::FIRST) == Some(false) {
-            return Some(Entry::Trust);
+    fn entry_about_levels(&self) -> Option<Vec<u8>> {
+        let shards = || self.turn.state.roster().shards().map(|(number, _)| number);
+        let all_have = |level| shards().all(|it| self.has_level(it, level) == Some(true));
+        let is_doubted = |peer: &ShardId| self.stored.pair(*peer).is_some_and(|it| it.is_in_doubt);
+        for peer in shards().filter(is_doubted) {
+            let (level, entry) = match peer {
+                ShardId::FIRST => (LEVEL, Entry::Trust.encode()),
+                _ => (Directive::LEVEL, Directive::Trust(peer).encode()),
+            };
+            if self.has_level(peer, level) == Some(false) {
+                return Some(entry);
+            }
         }
-        let mut shards = state.roster().shards();
-        let begins = !self.stored.has_begun() && shards.all(|(it, _)| is_able(it) == Some(true));
-        begins.then_some(Entry::Begin)
+        match (self.stored.has_begun(), self.stored.may_any_borrow()) {
+            (false, _) => all_have(LEVEL).then(|| Entry::Begin.encode()),
+            (_, false) => all_have(Directive::LEVEL).then(|| Directive::Begin.encode()),
+            _ => None,
+        }
+    }
+
+    /// Returns `None` until the shard has reported.
+    fn has_level(&self, shard: ShardId, level: u32) -> Option<bool> {
+        Some(self.peers.report(self.turn.state, shard)?.figures.level >= level)
     }
 }
 
@@ -200,6 +224,7 @@ impl Exchange {
         match note {
             _ if sender.life != self.life => {}
             Note::Room(bytes) => self.rating.room_bytes = Some(bytes),
+            Note::Remembered(_) | Note::Lost(..) => {}
             Note::Receipt(receipt) => {
                 if self.window.confirm(receipt.number, duty.turn.now_us) {
                     self.confirmed_ms = receipt.time_ms;
@@ -232,8 +257,8 @@ impl Exchange {
     /// Logs the shipments whose time has come, and confirms those that the log has taken.
     fn take(&mut self, duty: &mut Duty<'_, '_, impl Host>, peer: ShardId) {
         let time_ms = duty.turn.local.figures.time_ms;
-        // A home always takes returns, so the two sides never wait for each other.
-        let has_room = !duty.turn.state.is_first() || !duty.stored.is_congested(peer);
+        // The higher shard always takes, so the two sides never wait for each other.
+        let has_room = duty.turn.state.number() > Some(peer) || !duty.stored.is_congested(peer);
         let is_due = |it: &&Shipment| has_room && it.pieces.iter().all(|it| it.time_ms <= time_ms);
         let due_count = self.arrived.iter().take_while(is_due).count();
         let due = self.arrived.drain(..due_count);
@@ -264,6 +289,10 @@ impl Exchange {
         let (Some(oldest), Some(from)) = (duty.stored.oldest(peer), state.number()) else {
             return;
         };
+        let has_first = from == ShardId::FIRST || peer == ShardId::FIRST;
+        if !has_first && duty.has_level(peer, Directive::LEVEL) == Some(false) {
+            return;
+        }
         let heard = duty.peers.get(state, peer);
         self.window.take_lost(heard, REPEAT_US, now_us);
         while self.window.has_room(WINDOW, duty.shipment_bytes) {

@@ -8,7 +8,8 @@
 //! | `farewell` | tells a removed shard of its removal, and of later changes |
 //! | `common/` | passes changes of users, functions and settings on, and copies their state |
 //! | `feeds/` | sends and collects the entries of merged feeds |
-//! | `loans`, `credit` | carry lent keys to the first shard and back, and decide if it may have them |
+//! | `loans`, `credit` | carry lent keys to a borrower and back, and decide if it may have them |
+//! | `losses` | finds the changes of lent keys that a lost shard has taken with it |
 //! | `leader` | the duties of any shard's leader |
 //! | `first` | the further duties of the first shard's leader |
 //! | `source`, `range` | copy a range to another shard, and choose it |
@@ -27,6 +28,7 @@ mod host;
 mod late;
 mod leader;
 mod loans;
+mod losses;
 mod outbox;
 mod peers;
 mod range;
@@ -283,7 +285,11 @@ impl<C: Default> Agent<C> {
             if sender.cluster == state.cluster()
                 && listed.is_some_and(|it| it.identity == sender.identity)
             {
-                self.loans.inbox.push((sender, note));
+                let note = match &mut self.leader {
+                    Some(leader) => leader.losses.hear(sender, note),
+                    None => Some(note),
+                };
+                self.loans.inbox.extend(note.map(|note| (sender, note)));
             }
             return;
         }

@@ -1,6 +1,6 @@
 //! A new value of a key.
 
-use super::{Buffer, Packed, StringValue, Value, ValueRef};
+use super::{Buffer, DataType, Packed, StringValue, Value};
 use crate::data::garbage::GarbageQueue;
 
 /// A new value of a key.
@@ -38,10 +38,10 @@ impl NewValue<'_> {
         }
     }
 
-    pub(crate) fn has_type_of(&self, other: ValueRef<'_>) -> bool {
+    pub(crate) fn type_name(&self) -> &'static str {
         match self {
-            NewValue::Bytes(_) => other.is::<StringValue>(),
-            NewValue::Value(value) => value.type_name() == other.type_name(),
+            NewValue::Bytes(_) => StringValue::NAME,
+            NewValue::Value(value) => value.type_name(),
         }
     }
 

@@ -219,7 +219,9 @@ impl State {
 
     /// Records the state of a key of database 0 that a loan has brought, kept or taken away.
     pub(crate) fn record_loan(&mut self, key: &[u8]) {
-        self.record(0, |changes| changes.value(key));
+        if self.changes.is_recording && !self.has_stub(key) {
+            self.record(0, |changes| changes.value(key));
+        }
     }
 
     /// Records that a key has expired or was evicted.

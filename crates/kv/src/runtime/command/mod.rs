@@ -11,6 +11,7 @@ mod table;
 
 pub use self::footprint::Footprint;
 pub(crate) use self::footprint::possible_keys;
+pub(crate) use self::request_keys::actual_flags;
 pub use self::request_keys::{KeysError, command_keys, command_keys_and_flags};
 pub use self::shard_rule::ShardRule;
 pub use self::spec::{

@@ -70,7 +70,7 @@ fn takes_keys(spec: &CommandSpec) -> bool {
 
 /// Resolves [`KeyFlags::VARIABLE_FLAGS`]. SET reads the old value only to return or compare it, and
 /// BITFIELD may be read-only.
-fn actual_flags(spec: &CommandSpec, flags: KeyFlags, args: &[&[u8]]) -> KeyFlags {
+pub(crate) fn actual_flags(spec: &CommandSpec, flags: KeyFlags, args: &[&[u8]]) -> KeyFlags {
     if !flags.contains(KeyFlags::VARIABLE_FLAGS) {
         return flags;
     }

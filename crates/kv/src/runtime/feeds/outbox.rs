@@ -169,7 +169,7 @@ impl WriteContext<'_> {
 
 impl Stored for State {
     fn is_lent(&self, place: &Place) -> bool {
-        place.database == 0 && !self.shards().is_first() && self.loans.get(&place.name).is_some()
+        place.database == 0 && self.loans.lent.get(&place.name).is_some()
     }
 
     fn progress(&self) -> &Progress {

@@ -95,7 +95,7 @@ impl Content {
             }
         };
         Content {
-            type_name: entry.value.type_name(),
+            type_name: entry.true_type_name(),
             expiry_ms: entry.expire_at().unwrap_or(0),
             bytes,
             value,
@@ -133,6 +133,7 @@ impl State {
         let content = |entry: EntryRef<'_>, may_copy: bool| {
             let bytes = entry.value.data_bytes() as u64;
             let is_omitted = !may_copy
+                || entry.is_stub()
                 || bytes > value_bytes_max
                 || self.omits_value(bytes * u64::from(feeds.count_ones()));
             Content::of(entry, value_bytes_max, is_omitted)
@@ -160,6 +161,13 @@ impl State {
             key: Key::new(key),
             after,
         });
+    }
+
+    /// Returns true if a feed would show the value of a key of database 0 at its deletion.
+    pub(crate) fn feeds_show(&self, entry: EntryRef<'_>) -> bool {
+        let bytes = (entry.value.data_bytes() as u64).max(1);
+        let mut feeds = self.feeds.list.iter().map(|it| &it.definition);
+        feeds.any(|it| bytes <= it.value_bytes_max && it.shows(0))
     }
 
     /// Old values take at most half of the budget, at a step for each byte. So they keep no key from its deletion.

@@ -6,9 +6,9 @@
 use borsh::{BorshDeserialize, BorshSerialize};
 use resp::{Encoder, Protocol};
 use search::{Definition, Visible};
-use shards::{SlotRange, SlotSet};
+use shards::SlotSet;
 
-use crate::data::key_slot;
+use crate::data::{Key, key_slot};
 use crate::runtime::State;
 
 /// The first byte of a share. It changes with the encoding of its body.
@@ -77,7 +77,7 @@ pub(crate) struct Portion {
     lent: Vec<Vec<u8>>,
     describes_shard: bool,
     definition: Vec<u8>,
-    /// The keys that the first shard has borrowed. They are no part of its slots.
+    /// The keys that the shard has borrowed. They are no part of its slots.
     borrowed: Vec<Vec<u8>>,
     /// True if the shard has more slots than the share covers.
     has_other_slots: bool,
@@ -123,14 +123,11 @@ impl Portion {
             _ if loans.is_in_doubt() => portion.covered = Extent::Slots(SlotSet::default()),
             Extent::Keys(_) => {}
             Extent::Slots(slots) => {
-                let names = |ranges| {
-                    let keys = loans.within(ranges).map(|(key, ..)| &key[..]);
-                    Vec::from_iter(keys.filter(|it| definition.covers(it)).map(<[u8]>::to_vec))
-                };
-                match shards.is_first() {
-                    true => portion.borrowed = names(&[SlotRange::ALL]),
-                    false => portion.lent = names(slots.ranges()),
-                }
+                let is_covered = |key: &&Key| definition.covers(key);
+                let lent = loans.lent.within(slots.ranges()).map(|it| it.0);
+                portion.lent = lent.filter(is_covered).map(|it| it.to_vec()).collect();
+                let borrowed = loans.borrowed.all().map(|it| it.0);
+                portion.borrowed = borrowed.filter(is_covered).map(|it| it.to_vec()).collect();
                 portion.has_other_slots = slots != shards.slots();
             }
         }

@@ -5,9 +5,10 @@ use std::collections::VecDeque;
 use std::num::NonZeroU64;
 
 use borsh::{BorshDeserialize, BorshSerialize};
-use shards::SlotSet;
-use shards::loans::Lives;
+use shards::loans::{Access, Anchor, Lives};
+use shards::{ShardId, SlotSet};
 
+use super::Loan;
 use crate::data::{Entry, Key, MalformedPiece, Pool, Value, ValueDecoder};
 
 /// The size of a part of a value. All replicas cut a value alike.
@@ -15,9 +16,8 @@ const PART_BYTES: usize = 32 << 10;
 
 #[derive(Debug, BorshSerialize, BorshDeserialize)]
 pub(crate) enum Item {
-    /// A key that is lent or returned. Unless it is absent, it has the kind of its value and its expiry, and
-    /// parts follow.
-    Key(Head, Option<(u8, Option<NonZeroU64>)>),
+    /// A key whose passage is [`Passage::Whole`]. If it has a form, parts follow.
+    Key(Head, Option<Form>),
     /// A piece of the value, as in a snapshot.
     Part(Vec<u8>),
     LastPart(Vec<u8>),
@@ -29,11 +29,37 @@ pub(crate) enum Item {
     Parcel(Vec<u8>),
     /// The home wants all keys back, because one of the two shards has a new life.
     Ask(Lives),
-    /// The first shard has returned them.
+    /// The borrower has returned them.
     Done(Lives),
+    /// A key with any other passage.
+    Passing(Passage, Head, Option<Form>),
 }
 
-/// The facts that travel with a key. [`Loan`](super::Loan) explains the numbers.
+/// The kind of a value, and the expiry of its key.
+type Form = (u8, Option<NonZeroU64>);
+
+/// The reason why a key travels.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub(crate) enum Passage {
+    /// It goes to the first shard or returns from there, and its home has no copy.
+    #[default]
+    Whole,
+    /// It is lent at a log time. Unless the access needs its value, a stub travels.
+    Lent {
+        anchor: Anchor,
+        access: Access,
+        bytes: u64,
+        sent_ms: u64,
+    },
+    /// Its loan allows this from now on. A value replaces its stub.
+    Widened(Access),
+    /// It returns with its value, or is absent.
+    Returned,
+    /// It returns without its value, because the home's copy is current.
+    Kept,
+}
+
+/// The facts that travel with a key. [`Loan`] explains the numbers.
 #[derive(Debug, BorshSerialize, BorshDeserialize)]
 pub(crate) struct Head {
     pub(crate) key: Vec<u8>,
@@ -43,6 +69,31 @@ pub(crate) struct Head {
     pub(crate) needed_count: u32,
     /// True if the key returns without a change that WATCH must see.
     pub(crate) is_unchanged: bool,
+    #[borsh(skip)]
+    pub(crate) passage: Passage,
+}
+
+impl Head {
+    pub(crate) fn of(key: &[u8], loan: &Loan, passage: Passage) -> Head {
+        Head {
+            key: key.to_vec(),
+            number: loan.number,
+            watched: loan.watched,
+            absent: loan.absent,
+            needed_count: loan.needed_count,
+            is_unchanged: false,
+            passage,
+        }
+    }
+
+    /// Returns true if the key is on its way home from a shard.
+    pub(crate) fn is_return(&self, sender: ShardId) -> bool {
+        match self.passage {
+            Passage::Whole => sender == ShardId::FIRST,
+            Passage::Lent { .. } | Passage::Widened(_) => false,
+            Passage::Returned | Passage::Kept => true,
+        }
+    }
 }
 
 /// Encodes one bundle.
@@ -70,7 +121,11 @@ impl Packer {
     pub(crate) fn push_key(&mut self, head: Head, entry: Option<Entry>) {
         let form = entry.as_ref().map(|it| (it.value.kind(), it.expire_at));
         let value = entry.map(|it| it.value);
-        self.queue.push_back((Item::Key(head, form), value));
+        let item = match head.passage {
+            Passage::Whole => Item::Key(head, form),
+            passage => Item::Passing(passage, head, form),
+        };
+        self.queue.push_back((item, value));
     }
 
     pub(crate) fn is_done(&self) -> bool {
@@ -134,7 +189,10 @@ impl Unpacker {
     /// Decodes the next item.
     pub(crate) fn step(&mut self) -> Result<Arrival, MalformedPiece> {
         let mut rest = &self.bytes[self.at..];
-        let item = Item::deserialize(&mut rest).map_err(|_| MalformedPiece)?;
+        let item = match Item::deserialize(&mut rest).map_err(|_| MalformedPiece)? {
+            Item::Passing(passage, head, form) => Item::Key(Head { passage, ..head }, form),
+            item => item,
+        };
         self.at = self.bytes.len() - rest.len();
         match (item, self.open.take()) {
             (Item::Key(head, None), None) => return Ok(Arrival::Key(head, None)),

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use borsh::{BorshDeserialize, BorshSerialize};
+use shards::loans::Access;
 use shards::{SLOT_COUNT, SlotSet, Standing};
 
 use super::{DRAWS_LEVEL, Misses};
@@ -31,7 +32,7 @@ pub(super) struct Listed {
 impl State {
     pub(crate) fn listing(&self, pattern: &[u8]) -> Listing {
         let is_serving = self.shards.standing() == Standing::Open && !self.loans.is_in_doubt;
-        let loans = self.loans.all().filter(|_| !self.shards.is_first());
+        let loans = self.loans.lent.all();
         let lent = loans.filter(|(key, ..)| glob::matches(pattern, key));
         Listing {
             pattern: pattern.to_vec(),
@@ -63,7 +64,7 @@ impl State {
             self.loans.attempts.given = borsh::from_slice(rest).unwrap_or_default();
         }
         let mut misses = Misses::default();
-        (keys.iter()).for_each(|key| self.find_miss(key, true, &mut misses));
+        (keys.iter()).for_each(|key| self.find_miss((key, Access::default()), true, &mut misses));
         let patterns = patterns.into_iter().collect();
         self.loans.listed = Listed { patterns, misses };
     }

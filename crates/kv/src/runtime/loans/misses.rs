@@ -4,10 +4,14 @@
 //! key in hex. Shard 0 stands for a loan. The word `*` says that the operation needs databases 1 to 15. A `?` in place of
 //! the shard marks a pattern whose keys must be listed. A word that begins with `~` has a script's [`Draws`]. Release
 //! 0.4.0 takes it for `*`.
+//!
+//! Two forms appear only once any shard may borrow. `>3vc` in place of the shard stands for a loan to shard 3. Its
+//! letters name the [`Access`] that the loan lacks: `v` for the value, and `c` for changes. The word `=9` gives a weight.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
+use shards::loans::Access;
 use shards::{Route, SLOT_COUNT, ShardId, Standing};
 
 use super::Draws;
@@ -31,6 +35,10 @@ const PATTERN_KEYS_MAX: usize = 50_000;
 pub struct Misses {
     /// Each key with the owner of its slot, or with `None` if it is lent.
     pub keys: BTreeMap<Vec<u8>, Option<ShardId>>,
+    /// The borrower of each lent key, and the access that its loan lacks. See [`Misses::loan`].
+    loans: BTreeMap<Vec<u8>, (ShardId, Access)>,
+    /// The weight with which the shard has refused to pass the keys on, or 0.
+    pub weight: u64,
     /// True if the operation uses databases 1 to 15.
     pub needs_first: bool,
     /// The patterns of KEYS and SCAN that the relay has not listed.
@@ -56,6 +64,10 @@ impl Misses {
                 misses.draws = borsh::from_slice(&from_hex(hex)?).ok()?;
                 continue;
             }
+            if let Some(weight) = word.strip_prefix('=') {
+                misses.weight = weight.parse().ok()?;
+                continue;
+            }
             let Some((shard, hex)) = word.split_once(':') else {
                 misses.needs_first = true;
                 continue;
@@ -63,6 +75,17 @@ impl Misses {
             let key = from_hex(hex)?;
             if shard == "?" {
                 misses.patterns.insert(key);
+                continue;
+            }
+            if let Some(loan) = shard.strip_prefix('>') {
+                let borrower = ShardId(loan.trim_end_matches(['v', 'c']).parse().ok()?);
+                let (needs_value, changes) = (loan.contains('v'), loan.contains('c'));
+                let lacking = Access {
+                    needs_value,
+                    changes,
+                };
+                misses.loans.insert(key.clone(), (borrower, lacking));
+                misses.keys.insert(key, None);
                 continue;
             }
             let shard = ShardId(shard.parse().ok()?);
@@ -77,8 +100,18 @@ impl Misses {
         if self.needs_first {
             error.push_str(" *");
         }
+        if self.weight > 0 {
+            _ = write!(error, " ={}", self.weight);
+        }
         for (key, shard) in &self.keys {
-            _ = write!(error, " {}:", shard.map_or(0, |it| it.0));
+            _ = match self.loans.get(key) {
+                Some((borrower, lacking)) => {
+                    let value = if lacking.needs_value { "v" } else { "" };
+                    let changes = if lacking.changes { "c" } else { "" };
+                    write!(error, " >{borrower}{value}{changes}:")
+                }
+                None => write!(error, " {}:", shard.map_or(0, |it| it.0)),
+            };
             push_hex(&mut error, key);
         }
         for pattern in &self.patterns {
@@ -95,6 +128,27 @@ impl Misses {
     /// Returns true if the miss names nothing.
     pub fn is_empty(&self) -> bool {
         self.keys.is_empty() && self.patterns.is_empty() && !self.needs_first && !self.is_down
+    }
+
+    /// Returns the borrower of a key that is named as lent, and the access that its loan lacks.
+    pub fn loan(&self, key: &[u8]) -> (ShardId, Access) {
+        let first = (ShardId::FIRST, Access::default());
+        self.loans.get(key).copied().unwrap_or(first)
+    }
+
+    /// Adds the keys of another miss.
+    pub fn append(&mut self, other: Misses) {
+        self.keys.extend(other.keys);
+        self.loans.extend(other.loans);
+    }
+
+    pub(crate) fn add_loan(&mut self, key: &[u8], borrower: ShardId, lacking: Access) {
+        self.add(key, None);
+        let known = self.loan(key);
+        let loan = (borrower, lacking.with(known.1));
+        if loan != known && self.keys.contains_key(key) {
+            self.loans.insert(key.to_vec(), loan);
+        }
     }
 
     pub(crate) fn add(&mut self, key: &[u8], shard: Option<ShardId>) {
@@ -130,7 +184,7 @@ impl State {
                 standing => misses.is_down |= standing != Standing::Open,
             }
         }
-        (reach.keys().iter()).for_each(|key| self.find_miss(key, renews, misses));
+        (reach.uses()).for_each(|it| self.find_miss(it, renews, misses));
         (reach.patterns().iter()).for_each(|pattern| self.find_pattern_miss(pattern, misses));
     }
 
@@ -145,10 +199,11 @@ impl State {
         reach.add(spec, database, args)?;
         self.find_misses(&reach, renews, misses);
         if spec.shard_rule() == ShardRule::Sort
+            && !self.has_stub(args[1])
             && database == 0
             && let Some(source) = self.database(0).live(args[1], self.time_ms())
         {
-            let visit = |key: &[u8]| self.find_miss(key, renews, misses);
+            let visit = |key: &[u8]| self.find_miss((key, Access::READ), renews, misses);
             if !visit_pattern_keys(args, &source.value.unpack(), visit) {
                 return Err(Refusal::SortPattern);
             }
@@ -203,23 +258,32 @@ impl State {
             && shards.is_first()
     }
 
-    pub(super) fn find_miss(&self, key: &[u8], renews: bool, misses: &mut Misses) {
-        let slot = key_slot(key);
-        let loan = self.loans.slots.get(&slot).and_then(|loans| loans.get(key));
-        let is_borrower = self.shards.is_first() && self.shards.standing() == Standing::Open;
-        match (self.shards.route(slot), loan) {
-            (_, Some((_, used_ms))) if is_borrower => {
-                // An operation is checked several times, and counts once.
-                if renews && used_ms.replace(self.time_ms()) != self.time_ms() {
-                    self.loans
-                        .counts
-                        .prefixes
-                        .borrow_mut()
-                        .add(key, self.time_ms());
-                }
+    pub(super) fn find_miss(
+        &self,
+        (key, access): (&[u8], Access),
+        renews: bool,
+        misses: &mut Misses,
+    ) {
+        let (slot, is_open) = (key_slot(key), self.shards.standing() == Standing::Open);
+        if let Some((loan, used_ms)) = self.loans.borrowed.find(slot, key).filter(|_| is_open) {
+            // An operation is checked several times, and counts once.
+            if renews && used_ms.replace(self.time_ms()) != self.time_ms() {
+                let mut prefixes = self.loans.counts.prefixes.borrow_mut();
+                prefixes.add(key, self.time_ms());
             }
+            let mut allowed = loan.access();
+            allowed.needs_value = allowed.needs_value || !self.has_stub(key);
+            if !allowed.covers(access) {
+                misses.add_loan(key, loan.borrower(), access);
+            }
+            return;
+        }
+        match (self.shards.route(slot), self.loans.lent.find(slot, key)) {
             (Route::Here, None) if !self.loans.is_in_doubt => {}
-            (Route::Here, _) => misses.add(key, None),
+            (Route::Here, Some((loan, _))) => {
+                misses.add_loan(key, loan.borrower(), Access::default());
+            }
+            (Route::Here, None) => misses.add(key, None),
             (Route::Arriving(owner) | Route::Elsewhere(owner), _) => misses.add(key, Some(owner)),
             (Route::Nowhere, _) => misses.is_down = true,
         }
@@ -263,8 +327,31 @@ mod tests {
         );
         let decoded = Misses::decode(error.as_bytes()).expect("a miss");
         assert_eq!(decoded.patterns, misses.patterns);
-        assert_eq!((decoded.keys, decoded.needs_first), (misses.keys, true));
-        for words in [" 1:6", " 1:zz", " x:61", " 1:6é", " ~", " ~ffffffff"] {
+        assert_eq!((&decoded.keys, decoded.needs_first), (&misses.keys, true));
+        misses = Misses::default();
+        misses.add_loan(b"a", ShardId::FIRST, Access::default());
+        misses.add_loan(b"b", ShardId(3), Access::default());
+        misses.add_loan(b"c", ShardId::FIRST, Access::READ);
+        misses.add_loan(b"c", ShardId::FIRST, Access::REPLACE);
+        misses.weight = 9;
+        let error = misses.encode();
+        assert!(error.ends_with("| =9 0:61 >3:62 >1vc:63"), "{error}");
+        let decoded = Misses::decode(error.as_bytes()).expect("a miss");
+        assert_eq!(
+            (decoded.loan(b"c"), decoded.weight),
+            ((ShardId::FIRST, Access::WRITE), 9)
+        );
+        assert_eq!((decoded.keys, decoded.loans), (misses.keys, misses.loans));
+        for words in [
+            " =x",
+            " >v:61",
+            " 1:6",
+            " 1:zz",
+            " x:61",
+            " 1:6é",
+            " ~",
+            " ~ffffffff",
+        ] {
             assert_eq!(Misses::decode([TEXT, words].concat().as_bytes()), None);
         }
     }

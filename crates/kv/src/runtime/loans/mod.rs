@@ -1,10 +1,13 @@
 //! The keys that this shard has lent or borrowed: see [`shards::loans`].
 //!
-//! A home keeps a record for each lent key, and the first shard one for each borrowed key. The borrowed keys
+//! A home keeps a record for each lent key, and a borrower one for each borrowed key. The borrowed keys
 //! themselves are in its database 0, so commands need no code for them.
 //!
 //! | module | job |
 //! |---|---|
+//! | `record` | one loan, and the index of loans |
+//! | `copies` | a home's copy of a lent key, and the stub of a value that stays there |
+//! | `agreement` | the lives for which two shards agree on their loans |
 //! | `bundle` | the encoding of the things that a pair exchanges |
 //! | `outbox` | the pieces that wait for their confirmation, and recalls |
 //! | `misses` | finds the keys of an operation that are elsewhere |
@@ -14,24 +17,27 @@
 //! | `sizes` | the borrower's credit, and the bytes that `maxmemory` omits |
 //! | `prefixes` | counts the uses of borrowed keys, for monitoring |
 
+mod agreement;
 mod bundle;
+mod copies;
 mod draws;
 mod fences;
 mod listed;
 mod misses;
 mod outbox;
 mod prefixes;
+mod record;
 mod sizes;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
 use borsh::{BorshDeserialize, BorshSerialize};
-use shards::loans::{LARGE_KEY_COUNT, Pair};
-use shards::{SLOT_COUNT, ShardId, SlotRange, SlotSet};
+use shards::loans::Pair;
+use shards::{SLOT_COUNT, ShardId, SlotSet};
 
 use super::state::{State, VERSION_OPERATION_BITS};
-use crate::data::{Entry, EntryRef, Key, key_slot};
+use crate::data::{Entry, EntryRef, key_slot};
 use crate::system::{System, tables};
 
 use self::draws::Attempts;
@@ -39,51 +45,33 @@ use self::fences::Fences;
 use self::listed::Listed;
 use self::outbox::Outbox;
 use self::prefixes::Prefixes;
+use self::record::LoanMap;
 use self::sizes::Sizes;
 
-pub(crate) use self::bundle::{Arrival, Head, Item, Packer, Unpacker};
+pub(crate) use self::agreement::Role;
+pub(crate) use self::bundle::{Arrival, Head, Item, Packer, Passage, Unpacker};
+pub(crate) use self::copies::STUB_VERSION;
 pub use self::draws::Draws;
 pub(crate) use self::draws::{Attempt, DRAWS_LEVEL};
 pub use self::listed::Listing;
 pub use self::misses::Misses;
 pub(crate) use self::outbox::{COUNT_GRACE_MS, LONG_GRACE_MS};
 pub use self::prefixes::key_prefix;
-
-/// The record of one lent or borrowed key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub(crate) struct Loan {
-    pub(crate) home: ShardId,
-    /// Tells this loan from other loans of the key.
-    pub(crate) number: u64,
-    /// The version with which the key has left or reached this shard, or 0 if it was absent.
-    pub(crate) version: u64,
-    /// The numbers that WATCH gets at the home: for the key as it was lent, and for an absent key.
-    pub(crate) watched: u64,
-    pub(crate) absent: u64,
-    /// The size with which the key was lent.
-    pub(crate) bytes: u64,
-    /// The number of keys of the operation that has asked for it.
-    pub(crate) needed_count: u32,
-}
-
-impl Loan {
-    fn is_of_large(&self) -> bool {
-        u64::from(self.needed_count) > LARGE_KEY_COUNT
-    }
-}
+pub(crate) use self::record::{Loan, STUB_BYTES, Terms};
+pub(crate) use self::sizes::RESERVE_BYTES;
 
 /// A copy of the records of loans in the system database, and this node's knowledge of their use.
 #[derive(Debug, Default)]
 pub(crate) struct Loans {
-    /// The loans of each slot that has any, each with the log time of its last use.
-    slots: BTreeMap<u16, BTreeMap<Key, (Loan, Cell<u64>)>>,
+    pub(crate) lent: LoanMap,
+    pub(crate) borrowed: LoanMap,
     key_count: u64,
     sizes: Sizes,
-    /// The loans for large operations.
-    large_count: u64,
+    /// True after [`Directive::Begin`](shards::loans::Directive::Begin).
+    pub(crate) may_any_borrow: bool,
     pub(crate) has_begun: bool,
     pairs: BTreeMap<ShardId, Pair>,
-    /// A copy of [`Pair::is_in_doubt`].
+    /// True if [`Pair::is_in_doubt`] holds for any pair.
     is_in_doubt: bool,
     outboxes: BTreeMap<ShardId, Outbox>,
     fences: Fences,
@@ -118,16 +106,19 @@ impl Loans {
         if tables::SHARD.entry(system, b"own").is_none() {
             return loans;
         }
+        let own = super::shard::load(system).number();
         for (name, entry) in tables::LOAN_PAIRS.entries(system) {
             let both = borsh::from_slice(name).ok().zip(decode(entry));
-            both.into_iter().for_each(|(peer, it)| loans.keep(peer, it));
+            both.into_iter()
+                .for_each(|(peer, it)| loans.keep(peer, Some(it)));
         }
         for (key, entry) in tables::LOANS.entries(system) {
-            decode(entry)
-                .into_iter()
-                .for_each(|loan| loans.insert(key, loan, time_ms));
+            if let Some(loan) = tables::LOANS.decode(entry).and_then(|it| Loan::decode(&it)) {
+                loans.insert(own, key, loan, time_ms);
+            }
         }
         loans.has_begun = tables::LOANS_BEGUN.entry(system, &()).is_some();
+        loans.may_any_borrow = tables::LOANS_ANYWHERE.entry(system, &()).is_some();
         loans.outboxes = Outbox::all_of(system);
         loans.fences = Fences::of(system);
         loans
@@ -136,7 +127,8 @@ impl Loans {
     /// Returns true if a key of this slot may be lent or borrowed.
     #[inline]
     pub(crate) fn touches(&self, slot: u16) -> bool {
-        self.is_in_use() && (self.is_in_doubt || self.slots.contains_key(&slot))
+        self.is_in_use()
+            && (self.is_in_doubt || self.lent.touches(slot) || self.borrowed.touches(slot))
     }
 
     #[inline]
@@ -148,9 +140,9 @@ impl Loans {
         self.is_in_doubt
     }
 
-    pub(crate) fn touches_any(&self, slots: &SlotSet) -> bool {
-        let touches = |range: &SlotRange| self.slots.range(range.slots()).next().is_some();
-        self.is_in_doubt || slots.ranges().iter().any(touches)
+    /// Returns true if a key of these slots may be lent.
+    pub(crate) fn lends_any(&self, slots: &SlotSet) -> bool {
+        self.is_in_doubt || self.lent.touches_any(slots)
     }
 
     /// Returns true if a slot has had no loan since [`Loans::stamp`] was `stamp`.
@@ -159,36 +151,9 @@ impl Loans {
         !self.touches(slot) && changed.is_none_or(|it| *it <= stamp)
     }
 
-    pub(crate) fn get(&self, key: &[u8]) -> Option<&Loan> {
-        let slot = self.is_in_use().then(|| key_slot(key))?;
-        Some(&self.slots.get(&slot)?.get(key)?.0)
-    }
-
-    /// Returns the loans of some slots in a fixed order, each with the log time of its last use.
-    pub(crate) fn within<'a>(
-        &'a self,
-        slots: &'a [SlotRange],
-    ) -> impl Iterator<Item = (&'a Key, &'a Loan, u64)> {
-        let slots = slots.iter().flat_map(|it| self.slots.range(it.slots()));
-        let loans = slots.flat_map(|(_, loans)| loans);
-        loans.map(|(key, (loan, used_ms))| (key, loan, used_ms.get()))
-    }
-
-    pub(crate) fn all(&self) -> impl Iterator<Item = (&Key, &Loan, u64)> {
-        self.within(&[SlotRange::ALL])
-    }
-
-    /// Returns the number of loans, and the size with which their keys were lent.
-    pub(crate) fn size(&self) -> (u64, u64) {
-        (self.key_count, self.sizes.total())
-    }
-
-    /// Counts the loans for large operations if this one is large, and otherwise all others.
-    pub(crate) fn count_like(&self, needed_count: u64) -> u64 {
-        match needed_count > LARGE_KEY_COUNT {
-            true => self.large_count,
-            false => self.key_count - self.large_count,
-        }
+    /// Returns the number of lent and borrowed keys.
+    pub(crate) fn key_count(&self) -> u64 {
+        self.key_count
     }
 
     pub(crate) fn stamp(&self) -> u64 {
@@ -199,43 +164,45 @@ impl Loans {
         &self.pairs
     }
 
-    fn keep(&mut self, peer: ShardId, pair: Pair) {
+    fn keep(&mut self, peer: ShardId, pair: Option<Pair>) {
+        match pair {
+            Some(pair) => _ = self.pairs.insert(peer, pair),
+            None => _ = self.pairs.remove(&peer),
+        }
+        let is_in_doubt = self.pairs.values().any(|it| it.is_in_doubt);
         // Any slot may have changed before the state was loaded, or while it was in doubt.
-        if self.changed.is_empty() || self.is_in_doubt != pair.is_in_doubt {
+        if self.changed.is_empty() || self.is_in_doubt != is_in_doubt {
             self.changed = vec![self.stamp; SLOT_COUNT.into()];
         }
-        self.is_in_doubt = pair.is_in_doubt;
-        self.pairs.insert(peer, pair);
+        self.is_in_doubt = is_in_doubt;
     }
 
-    fn insert(&mut self, key: &[u8], loan: Loan, time_ms: u64) {
+    fn insert(&mut self, own: Option<ShardId>, key: &[u8], loan: Loan, time_ms: u64) {
+        let (role, map) = match Some(loan.home) == own {
+            true => (Role::Home, &mut self.lent),
+            false => (Role::Borrower, &mut self.borrowed),
+        };
+        map.insert(key, loan, time_ms);
         self.key_count += 1;
-        self.sizes.change(&loan, |sum, bytes| *sum += bytes);
-        self.large_count += u64::from(loan.is_of_large());
-        let loans = self.slots.entry(key_slot(key)).or_default();
-        loans.insert(Key::new(key), (loan, Cell::new(time_ms)));
+        (self.sizes).change(role, (key, &loan), |sum, it| *sum += it);
     }
 
     fn remove(&mut self, key: &[u8]) -> Option<Loan> {
-        let slot = key_slot(key);
-        let loans = self.slots.get_mut(&slot)?;
-        let (loan, _) = loans.remove(key)?;
-        if loans.is_empty() {
-            self.slots.remove(&slot);
-        }
+        let lent = self.lent.remove(key).map(|it| (Role::Home, it));
+        let (role, loan) = lent.or_else(|| Some((Role::Borrower, self.borrowed.remove(key)?)))?;
         self.key_count -= 1;
-        self.sizes.change(&loan, |sum, bytes| *sum -= bytes);
-        self.large_count -= u64::from(loan.is_of_large());
+        (self.sizes).change(role, (key, &loan), |sum, it| *sum -= it);
         Some(loan)
     }
 }
 
 impl State {
-    /// Returns true if a key of database 0 belongs into this shard's database now.
+    /// Returns true if a key of database 0 belongs into this shard's database now, with its value.
     pub(crate) fn holds(&self, key: &[u8]) -> bool {
-        match self.loans.get(key) {
-            Some(_) => self.shards.is_first(),
-            None => self.shards.slots().contains(key_slot(key)),
+        match (self.loans.borrowed.get(key), self.loans.lent.get(key)) {
+            (Some(_), _) => !self.has_stub(key),
+            (None, Some(_)) => false,
+            (None, None) => self.shards.slots().contains(key_slot(key)),
         }
     }
 
@@ -246,22 +213,25 @@ impl State {
         self.finish_upgrade();
     }
 
-    /// Records a loan, or its end. Returns the key's earlier loan.
+    /// Records that all shards have the feature level at which any of them borrows.
+    pub(crate) fn let_any_borrow(&mut self) {
+        self.loans.may_any_borrow = true;
+        self.set_record(&tables::LOANS_ANYWHERE, &(), Some(&[][..]));
+    }
+
+    /// Records a loan, its new terms, or its end. Returns the key's earlier loan.
     pub(crate) fn set_loan(&mut self, key: &[u8], loan: Option<Loan>) -> Option<Loan> {
         self.database_mut(0).note_change(key);
-        let earlier = self.loans.remove(key);
+        let (earlier, own, time_ms) =
+            (self.loans.remove(key), self.shards.number(), self.time_ms());
         if let Some(loan) = loan {
-            self.loans.insert(key, loan, self.time_ms());
-            self.loans.counts.begun += 1;
-            if self.shards.is_first() {
-                self.loans
-                    .counts
-                    .prefixes
-                    .borrow_mut()
-                    .add(key, self.time_ms());
+            self.loans.insert(own, key, loan, time_ms);
+            self.loans.counts.begun += u64::from(earlier.is_none());
+            if Some(loan.home) != own {
+                self.loans.counts.prefixes.get_mut().add(key, time_ms);
             }
         }
-        self.set_record(&tables::LOANS, key, loan.map(|it| encode(&it)).as_deref());
+        self.set_record(&tables::LOANS, key, loan.map(|it| it.encode()).as_deref());
         let stamp = self.raise_stamp();
         if let Some(changed) = self.loans.changed.get_mut(usize::from(key_slot(key))) {
             *changed = stamp;
@@ -281,7 +251,7 @@ impl State {
         if known != Some(&pair) {
             self.set_record(&tables::LOAN_PAIRS, &encode(&peer), Some(&encode(&pair)));
             self.raise_stamp();
-            self.loans.keep(peer, pair);
+            self.loans.keep(peer, Some(pair));
         }
         result
     }
@@ -291,12 +261,14 @@ impl State {
         self.drop_pieces(peer, u64::MAX);
         self.set_record(&tables::LOAN_ARRIVING, &encode(&peer), None);
         self.set_record(&tables::LOAN_PAIRS, &encode(&peer), None);
-        self.loans.pairs.remove(&peer);
+        self.set_record(&tables::LOAN_LIVES, &encode(&peer), None);
+        self.set_record(&tables::LOAN_CREDITS, &encode(&peer), None);
+        self.loans.keep(peer, None);
     }
 
-    /// Returns the entries that the first shard keeps through a flush of a database, because they are not its own.
+    /// Returns the entries that a borrower keeps through a flush of a database, because they are not its own.
     pub(super) fn borrowed_entries(&self, database: u8) -> Vec<Entry> {
-        let loans = self.loans.all().filter(|_| database == 0);
+        let loans = self.loans.borrowed.all().filter(|_| database == 0);
         let entries = loans.filter_map(|(key, ..)| self.database(0).raw(key));
         entries.map(EntryRef::to_entry).collect()
     }

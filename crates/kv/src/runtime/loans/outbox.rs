@@ -1,8 +1,8 @@
 //! The pieces that wait for another shard's confirmation, the bundle that is arriving, and a home's recalls.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use shards::loans::{Lives, PIECE_BYTES_MAX, Piece, Recall};
+use shards::loans::{PIECE_BYTES_MAX, Piece, Recall};
 use shards::{ShardId, SlotSet};
 
 use super::{Item, Loans, Packer, decode, encode};
@@ -90,12 +90,12 @@ impl State {
         packer.bytes.drain(..end);
     }
 
-    /// Sends one small item to the first shard.
-    pub(crate) fn tell_first_shard(&mut self, item: Item) {
+    /// Sends one small item to a shard.
+    pub(crate) fn tell(&mut self, peer: ShardId, item: Item) {
         let mut packer = Packer::default();
         packer.push(item);
         packer.step();
-        self.store_pieces(ShardId::FIRST, &mut packer);
+        self.store_pieces(peer, &mut packer);
     }
 
     /// Drops the whole bundles up to a number. A restored receiver needs a bundle from its beginning.
@@ -133,7 +133,7 @@ impl State {
     pub(crate) fn recalled_slots(&self) -> Option<&SlotSet> {
         let recall = &self.loans.pairs.get(&ShardId::FIRST)?.recall;
         let is_in_force = self.time_ms() < recall.since_ms.saturating_add(recall.grace_ms)
-            || self.loans.touches_any(&recall.slots);
+            || self.loans.lends_any(&recall.slots);
         is_in_force.then_some(&recall.slots)
     }
 
@@ -149,8 +149,9 @@ impl State {
             recall.slots.extend(new.ranges().iter().copied());
             (recall.grace_ms, recall.since_ms) = (recall.grace_ms.max(grace_ms), time_ms);
         });
-        if self.loans.within(new.ranges()).next().is_some() {
-            self.tell_first_shard(Item::Recall(new));
+        let loans = self.loans.lent.within(new.ranges());
+        for borrower in BTreeSet::from_iter(loans.map(|(_, loan, _)| loan.borrower())) {
+            self.tell(borrower, Item::Recall(new.clone()));
         }
     }
 
@@ -177,23 +178,8 @@ impl State {
 
     /// Lets a home lend again at once, if no key is on its way back.
     pub(crate) fn end_recall(&mut self) {
-        if (self.recalled_slots()).is_some_and(|slots| !self.loans.touches_any(slots)) {
+        if (self.recalled_slots()).is_some_and(|slots| !self.loans.lends_any(slots)) {
             self.change_pair(ShardId::FIRST, |pair, _| pair.recall = Recall::default());
         }
-    }
-
-    /// Returns true if this home and the first shard agree on the loans. Otherwise asks for that, once.
-    pub(crate) fn seek_agreement(&mut self) -> bool {
-        let Some(lives) = Lives::of(&self.shards, ShardId::FIRST) else {
-            return false;
-        };
-        let (is_agreed, has_asked) = self.change_pair(ShardId::FIRST, |pair, _| {
-            let has_asked = std::mem::replace(&mut pair.asked, lives) == lives;
-            (pair.agreed == lives, has_asked)
-        });
-        if !is_agreed && !has_asked {
-            self.tell_first_shard(Item::Ask(lives));
-        }
-        is_agreed
     }
 }

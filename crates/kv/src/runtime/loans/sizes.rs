@@ -1,40 +1,81 @@
 //! The sizes of loans, and their place in the memory limit.
 //!
-//! From [`Credit::LEVEL`] on, `maxmemory` omits the records of loans, and the size with which borrowed keys have
-//! arrived. So only a write can make a shard evict or refuse. The borrower's credit protects its real memory.
+//! From [`Credit::LEVEL`] on, `maxmemory` counts a key at its home, with the size with which it was lent. Its borrower
+//! counts only its growth. So only a write can make a shard evict or refuse, and a home has room for the return. A key
+//! that is lent for its deletion counts nowhere. The borrower's credit protects its real memory.
 
 use std::collections::BTreeMap;
 
 use shards::ShardId;
 use shards::loans::Credit;
 
-use super::{Loan, encode};
+use super::{Loan, Role, encode};
 use crate::data::{Count, EntryRef, entry_bytes};
 use crate::runtime::State;
 use crate::system::{MAXMEMORY, SYSTEM_DATABASE, tables};
 
 /// The bytes of small keys that a home lends beyond any credit. Clients need them to empty a full shard.
-const RESERVE_BYTES: u64 = 1 << 20;
+pub(crate) const RESERVE_BYTES: u64 = 1 << 20;
 
-/// Sums of [`Loan::bytes`].
+/// The sums of the loans in each role, with each shard.
 #[derive(Debug, Default)]
-pub(super) struct Sizes {
-    by_home: BTreeMap<ShardId, u64>,
-    /// The loans that would fit into the reserve.
-    small_bytes: u64,
+pub(super) struct Sizes(BTreeMap<(Role, ShardId), Sums>);
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Sums {
+    pub(crate) key_count: u64,
+    /// The loans for large operations.
+    pub(crate) large_count: u64,
+    /// The sums of [`Loan::bytes`] and of [`Loan::shipped_bytes`].
+    pub(crate) bytes: u64,
+    pub(crate) shipped_bytes: u64,
+    /// The shipped bytes of the loans that would fit into the reserve.
+    pub(crate) small_bytes: u64,
+    /// The bytes of the copies that count.
+    kept_bytes: u64,
 }
 
 impl Sizes {
-    pub(super) fn change(&mut self, loan: &Loan, apply: impl Fn(&mut u64, u64)) {
-        apply(self.by_home.entry(loan.home).or_default(), loan.bytes);
-        if loan.bytes <= RESERVE_BYTES {
-            apply(&mut self.small_bytes, loan.bytes);
+    pub(super) fn change(
+        &mut self,
+        role: Role,
+        (key, loan): (&[u8], &Loan),
+        apply: impl Fn(&mut u64, u64),
+    ) {
+        let peer = match role {
+            Role::Home => loan.borrower(),
+            Role::Borrower => loan.home,
+        };
+        let shipped_bytes = loan.shipped_bytes(key);
+        let is_kept = loan.version != 0 && loan.terms.is_some_and(|it| it.access.needs_value);
+        let sums = self.0.entry((role, peer)).or_default();
+        apply(&mut sums.key_count, 1);
+        apply(&mut sums.large_count, loan.is_of_large().into());
+        apply(&mut sums.bytes, loan.bytes);
+        apply(&mut sums.shipped_bytes, shipped_bytes);
+        apply(&mut sums.kept_bytes, loan.bytes * u64::from(is_kept));
+        if shipped_bytes <= RESERVE_BYTES {
+            apply(&mut sums.small_bytes, shipped_bytes);
         }
-        self.by_home.retain(|_, bytes| *bytes > 0);
+        if sums.key_count == 0 {
+            self.0.remove(&(role, peer));
+        }
     }
 
-    pub(super) fn total(&self) -> u64 {
-        self.by_home.values().sum()
+    fn of(&self, role: Role) -> impl Iterator<Item = &Sums> {
+        let sums = self.0.iter().filter(move |((it, _), _)| *it == role);
+        sums.map(|(_, sums)| sums)
+    }
+}
+
+impl super::Loans {
+    /// Adds up one figure of all loans in a role.
+    pub(crate) fn sum(&self, role: Role, figure: impl Fn(&Sums) -> u64) -> u64 {
+        self.sizes.of(role).map(figure).sum()
+    }
+
+    pub(crate) fn sums(&self, role: Role, peer: ShardId) -> Sums {
+        self.sizes.0.get(&(role, peer)).copied().unwrap_or_default()
     }
 }
 
@@ -65,8 +106,8 @@ impl State {
                  them the same hash tag, or free that shard's memory or disk"
             ));
         }
-        Ok(self.lent_bytes() + bytes <= bytes_max
-            || self.loans.sizes.small_bytes + bytes <= RESERVE_BYTES)
+        let lent = self.loans.sums(Role::Home, borrower);
+        Ok(lent.shipped_bytes + bytes <= bytes_max || lent.small_bytes + bytes <= RESERVE_BYTES)
     }
 
     /// Returns [`Loan::bytes`] for a key and its entry.
@@ -83,11 +124,11 @@ impl State {
     }
 
     pub(crate) fn lent_bytes(&self) -> u64 {
-        self.loans.sizes.total() - self.borrowed_bytes()
+        self.loans.sum(Role::Home, |it| it.bytes)
     }
 
     pub(crate) fn borrowed_bytes(&self) -> u64 {
-        self.borrowed_by_home().sum()
+        self.loans.sum(Role::Borrower, |it| it.shipped_bytes)
     }
 
     /// Returns the bytes by which loans may take the data beyond `maxmemory`.
@@ -98,17 +139,15 @@ impl State {
             return 0;
         }
         // Otherwise a key could grow without end, by one `maxmemory` in each of its loans.
-        let limit = self.setting(&MAXMEMORY);
-        record_bytes + self.borrowed_by_home().map(|it| it.min(limit)).sum::<u64>()
+        let (limit, loans) = (self.setting(&MAXMEMORY), &self.loans);
+        let borrowed_bytes = loans.sum(Role::Borrower, |it| it.bytes.min(limit));
+        (record_bytes + borrowed_bytes).saturating_sub(loans.sum(Role::Home, |it| it.kept_bytes))
     }
 
-    /// Returns true if LRU, LFU and LRM should pass a key over, because only its home knows its use.
+    /// Returns true if eviction should pass a key over, because only its home knows its use.
     pub(crate) fn spares_borrowed(&self, database: u8, key: &[u8]) -> bool {
-        database == 0 && self.loans.get(key).is_some() && self.feature_level() >= Credit::LEVEL
-    }
-
-    fn borrowed_by_home(&self) -> impl Iterator<Item = u64> {
-        let (own, sums) = (self.shards.number(), self.loans.sizes.by_home.iter());
-        sums.filter(move |it| Some(*it.0) != own).map(|it| *it.1)
+        database == 0
+            && self.loans.borrowed.get(key).is_some()
+            && self.feature_level() >= Credit::LEVEL
     }
 }

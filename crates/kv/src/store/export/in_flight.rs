@@ -1,16 +1,17 @@
 //! Finds the keys that are *in flight* at a cut of all shards: a [loan](shards::loans) has taken them out of one
 //! shard's database, and has not put them into another's.
 //!
-//! Such a key is in a bundle that its sender keeps, and whose last piece the receiver has not taken. Earlier bundles
-//! are copies. The receiver's beginning of a bundle does not matter, because the sender has the whole.
+//! Its value is in a bundle that its sender keeps, and whose last piece the receiver has not taken. The receiver's
+//! beginning of a bundle does not matter, because the sender has the whole. If no bundle has the value, the home's copy
+//! is current. That holds for a key that the borrower has as a stub too.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use shards::ShardId;
 use shards::loans::{self, Lives, Pair, Piece};
 
-use crate::data::{Entry, EntryRef};
-use crate::runtime::loans::{Arrival, Item, Loan, Unpacker};
+use crate::data::{Entry, EntryRef, Value};
+use crate::runtime::loans::{Arrival, Item, Loan, Passage, Unpacker};
 use crate::store::{BlockKeys, Store};
 use crate::system::{SYSTEM_DATABASE, tables};
 
@@ -28,8 +29,10 @@ pub struct InFlight {
 pub struct LoanRecords {
     /// The records of [`shards::State`], by name.
     shard: BTreeMap<Vec<u8>, Vec<u8>>,
-    /// The number of each key's loan.
-    pub(super) loans: BTreeMap<Vec<u8>, u64>,
+    pub(super) loans: BTreeMap<Vec<u8>, Loan>,
+    copies: BTreeMap<Vec<u8>, Value>,
+    /// The borrowed keys whose values have stayed at home.
+    stubs: BTreeSet<Vec<u8>>,
     pairs: BTreeMap<ShardId, Pair>,
     pieces: BTreeMap<(ShardId, u64), Piece>,
 }
@@ -58,17 +61,23 @@ impl InFlight {
         InFlight::among(&Vec::from_iter(stores.into_iter().map(LoanRecords::of)))
     }
 
-    /// Takes the records of all shards. Nothing travels without the first shard.
+    /// Takes the records of all shards. Nothing travels in a lone one.
     ///
     /// # Errors
     /// Fails if the records are of no cut.
     pub fn among(shards: &[LoanRecords]) -> Result<InFlight, CutError> {
         let mut in_flight = InFlight::default();
-        let shards = Vec::from_iter(shards.iter().map(|it| (it, it.state())));
-        let (firsts, homes): (Vec<_>, Vec<_>) = shards.iter().partition(|(_, it)| it.is_first());
-        if let Some((first, first_state)) = firsts.first() {
-            for (home, home_state) in homes {
-                in_flight.add_pair((first, first_state), (home, home_state))?;
+        let members = shards.iter().filter_map(|records| {
+            let state = records.state();
+            Some((state.number()?, Member { records, state }))
+        });
+        let members = BTreeMap::from_iter(members);
+        for (number, home) in members.iter().filter(|_| members.len() > 1) {
+            in_flight.add_copies(*number, home.records, &members);
+        }
+        for (from, sender) in &members {
+            for (to, receiver) in members.iter().filter(|(to, _)| *to != from) {
+                in_flight.add_queue((*from, sender), (*to, receiver))?;
             }
         }
         Ok(in_flight)
@@ -97,36 +106,75 @@ impl InFlight {
         self.keys.values().flatten().map(Entry::view)
     }
 
-    fn add_pair(
+    /// Adds a home's copies of the keys whose values no borrower has.
+    fn add_copies(
         &mut self,
-        (first, first_state): (&LoanRecords, &shards::State),
-        (home, home_state): (&LoanRecords, &shards::State),
-    ) -> Result<(), CutError> {
-        let Some(number) = home_state.number() else {
-            return Ok(());
-        };
-        let (at_home, at_first) = (home.pair(ShardId::FIRST), first.pair(number));
-        // A restored shard has forgotten a part of the exchange, so the numbers differ until the pair agrees again.
-        if Lives::of(first_state, number) == Some(at_home.agreed) {
-            home.check((number, ShardId::FIRST), at_first.taken.number)?;
-            first.check((ShardId::FIRST, number), at_home.taken.number)?;
+        number: ShardId,
+        home: &LoanRecords,
+        members: &BTreeMap<ShardId, Member<'_>>,
+    ) {
+        for (key, loan) in home.loans.iter().filter(|(_, it)| it.home == number) {
+            let borrower = members.get(&loan.borrower()).map(|it| it.records);
+            if !borrower.is_some_and(|it| it.has_loan(key, loan) && !it.has_stub(key))
+                && let Some(value) = home.copies.get(key)
+            {
+                (self.keys).insert(key.clone(), Some(loan.entry(key, value.clone())));
+            }
         }
-        let lent = home.sent(ShardId::FIRST, at_first.taken.number)?;
-        let returned = first.sent(number, at_home.taken.number)?;
-        for arrival in lent.into_iter().chain(returned) {
+    }
+
+    /// Adds the contents of the bundles that one shard has not taken from another.
+    fn add_queue(
+        &mut self,
+        (from, sender): (ShardId, &Member<'_>),
+        (to, receiver): (ShardId, &Member<'_>),
+    ) -> Result<(), CutError> {
+        let taken = receiver.records.pair(from).taken.number;
+        // A restored shard has forgotten a part of the exchange, so the numbers differ until the pair agrees again.
+        if sender.has_agreed((from, to), receiver) || receiver.has_agreed((to, from), sender) {
+            sender.records.check((from, to), taken)?;
+        }
+        for arrival in sender.records.sent(to, taken)? {
             match arrival {
-                Arrival::Key(head, entry) => {
-                    let slot = crate::key_slot(&head.key);
-                    let is_marked = home.loans.get(&head.key) == Some(&head.number);
-                    if loans::takes_return(home_state, slot, at_home.is_in_doubt, is_marked) {
+                Arrival::Key(head, entry)
+                    if matches!(head.passage, Passage::Whole | Passage::Returned) =>
+                {
+                    let (home, borrower) = match head.is_return(from) {
+                        true => (receiver, from),
+                        false => (sender, to),
+                    };
+                    let mark = home.records.loans.get(&head.key);
+                    let is_marked = mark
+                        .is_some_and(|it| (it.borrower(), it.number) == (borrower, head.number));
+                    let is_in_doubt = home.records.pair(borrower).is_in_doubt;
+                    if loans::takes_return(
+                        &home.state,
+                        crate::key_slot(&head.key),
+                        is_in_doubt,
+                        is_marked,
+                    ) {
                         self.keys.insert(head.key, entry);
                     }
                 }
                 Arrival::Other(Item::Parcel(record)) => self.parcels.push(record),
-                Arrival::Other(_) | Arrival::Unfinished => {}
+                _ => {}
             }
         }
         Ok(())
+    }
+}
+
+/// One shard of a cut.
+struct Member<'a> {
+    records: &'a LoanRecords,
+    state: shards::State,
+}
+
+impl Member<'_> {
+    /// Returns true if this home has agreed with a borrower on the lives that the borrower knows.
+    fn has_agreed(&self, (home, to): (ShardId, ShardId), borrower: &Member<'_>) -> bool {
+        home != ShardId::FIRST
+            && Lives::of(&borrower.state, home) == Some(self.records.pair(to).agreed)
     }
 }
 
@@ -135,25 +183,29 @@ impl LoanRecords {
     pub fn of(store: &Store) -> LoanRecords {
         let mut records = LoanRecords::default();
         for (_, entry) in tables::ANY.entries(store.state.system()) {
-            records.add(entry);
+            records.add(SYSTEM_DATABASE, entry);
         }
+        let stubs = store.loaned_keys().filter(|key| store.state.has_stub(key));
+        records.stubs = stubs.map(Vec::from).collect();
         records
     }
 
-    /// Reads a block of the shard's snapshot. Only those of the system database matter.
+    /// Reads a block of the shard's snapshot. Without those of database 0, a stub counts as its key.
     pub fn add_block(&mut self, keys: &BlockKeys) {
-        let entries = keys.entries().filter(|it| it.0 == SYSTEM_DATABASE);
-        entries.for_each(|(_, entry)| self.add(entry));
+        (keys.entries()).for_each(|(database, entry)| self.add(database, entry));
     }
 
-    /// Reads a record of the system database.
-    pub(super) fn add(&mut self, entry: EntryRef<'_>) {
+    pub(super) fn add(&mut self, database: u8, entry: EntryRef<'_>) {
         fn decode<T: borsh::BorshDeserialize>(bytes: &[u8]) -> Option<T> {
             borsh::from_slice(bytes).ok()
         }
-        if let Some((key, record)) = tables::LOANS.record(entry) {
-            let loan = decode::<Loan>(&record);
-            self.loans.extend(loan.map(|it| (key.to_vec(), it.number)));
+        if database != SYSTEM_DATABASE {
+            self.stubs
+                .extend(entry.is_stub().then(|| entry.key.to_vec()));
+        } else if let Some((key, record)) = tables::LOANS.record(entry) {
+            (self.loans).extend(Loan::decode(&record).map(|it| (key.to_vec(), it)));
+        } else if let Some(key) = tables::LOAN_COPIES.key_of(entry) {
+            self.copies.insert(key.to_vec(), entry.to_entry().value);
         } else if let Some((name, record)) = tables::LOAN_PIECES.record(entry) {
             self.pieces.extend(decode(name).zip(decode(&record)));
         } else if let Some((name, record)) = tables::LOAN_PAIRS.record(entry) {
@@ -163,8 +215,27 @@ impl LoanRecords {
         }
     }
 
-    pub(super) fn has_pieces(&self) -> bool {
-        !self.pieces.is_empty()
+    /// Returns true if the shard may have a value outside of its database 0.
+    pub(super) fn has_hidden_values(&self) -> bool {
+        !self.pieces.is_empty() || !self.copies.is_empty()
+    }
+
+    /// Returns true if this borrower has the loan that a home has marked.
+    pub(super) fn has_loan(&self, key: &[u8], mark: &Loan) -> bool {
+        let loan = self.loans.get(key);
+        loan.is_some_and(|it| (it.home, it.number) == (mark.home, mark.number))
+    }
+
+    pub(super) fn has_stub(&self, key: &[u8]) -> bool {
+        self.stubs.contains(key)
+    }
+
+    pub(super) fn lent_count(&self) -> usize {
+        let own = self.state().number();
+        self.loans
+            .values()
+            .filter(|it| Some(it.home) == own)
+            .count()
     }
 
     pub(super) fn state(&self) -> shards::State {

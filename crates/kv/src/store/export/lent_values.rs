@@ -1,87 +1,135 @@
-//! Completes the state of one home for a restore, with the values of the keys that it had lent.
+//! Completes the state of one home for a restore, with the changes of the keys that it had lent.
 //!
-//! The values are in the first shard's state of the same moment, or in flight. The running first shard may have
-//! returned them long ago, so they would be lost with the home. The marks of the loans stay: if the first shard still
-//! has a key, its return replaces the value from here before the home serves anything.
+//! The values are in the borrowers' states of the same moment, or in flight. A running borrower may have returned
+//! them long ago, so they would be lost with the home. The marks of the loans stay: if a borrower still has a key, its
+//! return replaces the value from here before the home serves anything.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use shards::ShardId;
 
 use super::in_flight::{CutError, LoanRecords};
 use crate::data::{Entry, EntryRef};
-use crate::runtime::loans::Arrival;
+use crate::runtime::loans::{Arrival, Loan, Passage};
 use crate::store::{BlockKeys, Store};
 
-/// Collects the values of one home's lent keys from the first shard.
+/// Collects the values of one home's lent keys from its borrowers.
 #[derive(Debug)]
 pub struct LentValues {
     number: ShardId,
     home: LoanRecords,
-    first: LoanRecords,
-    /// The first shard's entries of those keys.
-    borrowed: BTreeMap<Vec<u8>, Entry>,
+    /// The loans under which a key may have changed. The home's copies of the others are current.
+    loans: BTreeMap<Vec<u8>, Loan>,
+    /// The records of each borrower, and its entries of those keys.
+    borrowers: Vec<(LoanRecords, BTreeMap<Vec<u8>, Entry>)>,
+}
+
+/// The last known state of a lent key.
+enum Found {
+    Copy,
+    /// `None` stands for a key that is absent.
+    Value(Option<Entry>),
 }
 
 impl LentValues {
-    /// Begins the search for a home's keys. Returns `None` if the store has lent none.
+    /// Begins the search for a home's keys. Returns `None` if it has lent none that may have changed.
     pub fn of(home: &Store) -> Option<LentValues> {
-        let number = home.shards().number().filter(|it| *it != ShardId::FIRST)?;
-        let home = LoanRecords::of(home);
-        (!home.loans.is_empty()).then(|| LentValues {
-            number,
-            home,
-            first: LoanRecords::default(),
-            borrowed: BTreeMap::new(),
+        let loans = home
+            .state
+            .loans
+            .lent
+            .all()
+            .filter(|it| it.1.access().changes);
+        let loans = BTreeMap::from_iter(loans.map(|(key, loan, _)| (key.to_vec(), *loan)));
+        Some(LentValues {
+            number: home.shards().number().filter(|_| !loans.is_empty())?,
+            home: LoanRecords::of(home),
+            loans,
+            borrowers: Vec::new(),
         })
     }
 
-    /// Reads the first shard's state.
-    pub fn add_store(&mut self, first: &Store) {
-        self.first = LoanRecords::of(first);
-        for key in first.loaned_keys() {
-            let entry = first.state.database(0).raw(key);
+    /// Reads the state of a borrower.
+    pub fn add_store(&mut self, borrower: &Store) {
+        self.borrowers
+            .push((LoanRecords::of(borrower), BTreeMap::new()));
+        for key in borrower.loaned_keys() {
+            let entry = borrower.state.database(0).raw(key);
             entry.into_iter().for_each(|entry| self.add(entry));
         }
     }
 
-    /// Reads a block of the first shard's snapshot.
+    /// Begins the blocks of another borrower.
+    pub fn begin_borrower(&mut self) {
+        self.borrowers.push(Default::default());
+    }
+
+    /// Reads a block of a borrower's snapshot.
     pub fn add_block(&mut self, keys: &BlockKeys) {
-        self.first.add_block(keys);
+        match self.borrowers.last_mut() {
+            Some((records, _)) => records.add_block(keys),
+            None => {
+                self.begin_borrower();
+                return self.add_block(keys);
+            }
+        }
         let entries = keys.entries().filter(|(database, _)| *database == 0);
         entries.for_each(|(_, entry)| self.add(entry));
     }
 
-    /// Returns the number of the home's lent keys, also of the absent ones.
+    /// Returns the shards whose states are needed.
+    pub fn borrowers(&self) -> BTreeSet<ShardId> {
+        self.loans.values().map(Loan::borrower).collect()
+    }
+
+    /// Returns the number of the sought keys, also of the absent ones.
     pub fn key_count(&self) -> usize {
-        self.home.loans.len()
+        self.loans.len()
     }
 
     fn add(&mut self, entry: EntryRef<'_>) {
-        if self.home.loans.contains_key(entry.key) {
-            self.borrowed.insert(entry.key.to_vec(), entry.to_entry());
+        if self.loans.contains_key(entry.key)
+            && let Some((_, entries)) = self.borrowers.last_mut()
+        {
+            entries.insert(entry.key.to_vec(), entry.to_entry());
         }
     }
 
     /// Returns the last known state of each loan. It needs no exact cut, because a loan has a number.
-    fn finish(mut self) -> Result<BTreeMap<Vec<u8>, Option<Entry>>, CutError> {
-        let is_current = |key: &[u8], number: u64| self.home.loans.get(key) == Some(&number);
-        let travelling = |arrival| match arrival {
-            Arrival::Key(head, entry) if is_current(&head.key, head.number) => {
-                Some((head.key, entry))
-            }
-            _ => None,
+    fn finish(mut self) -> Result<BTreeMap<Vec<u8>, Found>, CutError> {
+        let travelling = |borrower: ShardId, from: ShardId, arrival: Arrival| {
+            let Arrival::Key(head, entry) = arrival else {
+                return None;
+            };
+            let loan = self.loans.get(&head.key)?;
+            let is_it = (loan.borrower(), loan.number) == (borrower, head.number)
+                && head.is_return(from) == (from == borrower);
+            is_it.then_some(match head.passage {
+                Passage::Whole | Passage::Returned => (head.key, Found::Value(entry)),
+                Passage::Lent { .. } | Passage::Kept => (head.key, Found::Copy),
+                Passage::Widened(_) => return None,
+            })
         };
-        let lent = self.home.sent(ShardId::FIRST, 0)?;
-        let mut values = BTreeMap::from_iter(lent.into_iter().filter_map(travelling));
-        for (key, number) in &self.first.loans {
-            if is_current(key, *number) {
-                values.insert(key.clone(), self.borrowed.remove(key));
-            }
+        let mut found = BTreeMap::new();
+        for borrower in self.borrowers() {
+            let lent = self.home.sent(borrower, 0)?.into_iter();
+            found.extend(lent.filter_map(|it| travelling(borrower, self.number, it)));
         }
-        let returned = self.first.sent(self.number, 0)?;
-        values.extend(returned.into_iter().filter_map(travelling));
-        Ok(values)
+        for (records, mut entries) in std::mem::take(&mut self.borrowers) {
+            let Some(borrower) = records.state().number() else {
+                continue;
+            };
+            for (key, loan) in self.loans.iter().filter(|it| it.1.borrower() == borrower) {
+                if records.has_stub(key) && records.has_loan(key, loan) {
+                    found.insert(key.clone(), Found::Copy);
+                } else if records.has_loan(key, loan) {
+                    found.insert(key.clone(), Found::Value(entries.remove(key)));
+                }
+            }
+            let returned = records.sent(self.number, 0)?.into_iter();
+            found.extend(returned.filter_map(|it| travelling(borrower, borrower, it)));
+        }
+        Ok(found)
     }
 }
 
@@ -92,10 +140,15 @@ impl Store {
     /// # Errors
     /// Fails, and changes nothing, if a bundle is malformed.
     pub fn add_lent_values(&mut self, values: LentValues) -> Result<usize, CutError> {
-        let (key_count, values) = (values.key_count(), values.finish()?);
-        let missing_count = key_count - values.len();
-        for entry in values.into_values().flatten() {
-            self.put_outside_log(entry);
+        let (key_count, found) = (values.key_count(), values.finish()?);
+        let missing_count = key_count - found.len();
+        for (key, state) in found {
+            let entry = match state {
+                Found::Copy => self.state.copy_of(&key),
+                Found::Value(entry) => entry,
+            };
+            self.state.drop_copy(&key);
+            entry.into_iter().for_each(|it| self.put_outside_log(it));
         }
         Ok(missing_count)
     }

@@ -115,10 +115,8 @@ impl Survey {
         if !self.contents.has_keys {
             return Ok(());
         }
-        if let [lone] = &loans[..]
-            && !lone.state().is_first()
-        {
-            self.missing_loan_count = lone.loans.len();
+        if let [lone] = &loans[..] {
+            self.missing_loan_count = lone.lent_count();
         }
         let in_flight = InFlight::among(&loans)?;
         in_flight.entries().for_each(|entry| self.add(0, entry));
@@ -251,7 +249,8 @@ impl Survey {
             true => entry.is_expired(self.time_ms),
             false => entry.value.is_expired(self.time_ms),
         };
-        self.contents.has_keys && database < DATABASE_COUNT && !is_gone && self.selects(entry.key)
+        let is_key = database < DATABASE_COUNT && !entry.is_stub();
+        self.contents.has_keys && is_key && !is_gone && self.selects(entry.key)
     }
 
     /// Returns the database that an entry has in the file, after `part_count` parts have begun.
@@ -272,7 +271,7 @@ impl Survey {
     }
 
     pub(super) fn has_unread_pieces(&self) -> bool {
-        self.loans.len() > 1 && self.loans.iter().any(LoanRecords::has_pieces)
+        self.loans.len() > 1 && self.loans.iter().any(LoanRecords::has_hidden_values)
     }
 
     pub(super) fn contents(&self) -> Contents {
@@ -295,9 +294,9 @@ impl Survey {
                 self.add_parcel(wait, &record);
             }
             self.add_shard(entry);
-            if let Some(loans) = self.loans.last_mut() {
-                loans.add(entry);
-            }
+        }
+        if let Some(loans) = self.loans.last_mut() {
+            loans.add(database, entry);
         }
         let database = self.database_in_file(self.parts.len(), database);
         if !self.is_exported(database, entry) {

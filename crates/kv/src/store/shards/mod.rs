@@ -9,7 +9,7 @@
 //! | `copy` | finds the changes of a range at its source |
 //! | `feeds` | change feeds, which follow the slots |
 //! | `held` | the clones of large values that a source keeps |
-//! | `loans/` | lends keys to the first shard, and returns them |
+//! | `loans/` | lends keys to other shards, and returns them |
 //! | `patch` | the encoding of changes, and its reader at the target |
 //! | `room` | the room for arriving keys, and the evictions that make it |
 //! | `waits` | blocked clients and their elements |
@@ -36,7 +36,7 @@ use crate::work::steps;
 pub use self::copy::RangeCopy;
 use self::held::Bin;
 use self::loans::Bundles;
-pub use self::loans::LoanFigures;
+pub use self::loans::{LoanFigures, LoanView};
 use self::patch::Reader;
 use self::room::Eviction;
 
@@ -127,8 +127,8 @@ impl Store {
     pub fn measure_slot(&self, slot: u16, bytes_max: u64) -> SlotSize {
         let mut size = SlotSize::default();
         let range = SlotRange::new(slot, slot);
-        for (_, loan, _) in self.state.loans.within(&[range]) {
-            size.bytes += loan.bytes * u64::from(Some(loan.home) == self.shards().number());
+        for (_, loan, _) in self.state.loans.lent.within(&[range]) {
+            size.bytes += loan.bytes;
         }
         for (_, entry) in entries_of(self.state.database(0).keys(), range, Position::FIRST) {
             size.key_count += 1;

@@ -20,7 +20,7 @@ record! {
     #[derive(Copy)]
     pub(in crate::status) struct LoanReport;
     pub(in crate::status) fn of(metrics: &Metrics, watch: &LoanWatch);
-    /// The keys that the first shard has borrowed, or that another has lent.
+    /// The keys that the shard has lent or borrowed.
     "loan_keys" key_count: u64 = metrics.loan_keys;
     "loan_bytes" bytes: u64 = metrics.loan_bytes;
     "loans_crowded" is_crowded: bool = watch.crowded_us.is_some();
@@ -88,14 +88,9 @@ impl LoanReport {
     }
 
     fn cells(&self, shard: ShardId) -> Vec<String> {
-        let verb = if shard == ShardId::FIRST {
-            "borrowed"
-        } else {
-            "lent"
-        };
         let sizes = [
             shard.to_string(),
-            format!("{} {verb}", grouped(self.key_count)),
+            grouped(self.key_count),
             size_text(self.bytes),
         ];
         let counts = [
@@ -144,8 +139,7 @@ impl Status {
             .map(|(pattern, percent)| vec![format!("{percent} %"), pattern.to_owned()]);
         let prefixes = Vec::from_iter(prefixes);
         let is_busy = loans.iter().any(|(_, it)| it.key_count + it.begun_rate > 0);
-        let hint =
-            "quorate status at shard 1 lists the busiest prefixes, for a user who may run SCAN";
+        let hint = "quorate status at a shard lists the busiest prefixes of its borrowed keys, for a user who may run SCAN";
         [
             List {
                 title: "Operations across shards".to_owned(),
@@ -178,16 +172,16 @@ impl Status {
     }
 
     pub(super) fn crowding(&self, table: &ShardTable) -> Option<Problem> {
-        let (_, loans) = self.loans(table).find(|(_, it)| it.is_crowded)?;
+        let (shard, loans) = self.loans(table).find(|(_, it)| it.is_crowded)?;
         Some(Severity::Warning.problem(
             format!(
-                "shard 1 is crowded by loans, and holds {} of other shards with {}",
+                "shard {shard} is crowded by loans, and has lent or borrowed {} with {}",
                 counted(loans.key_count, "key"),
                 size_text(loans.bytes)
             ),
             "Operations across shards slow down. Give their keys one hash tag, move that application to database 1, \
              or set split-commands for a cache. To see the busiest prefixes",
-            super::problems::tool(table.shards.get(&ShardId::FIRST.0.into())?, "status"),
+            super::problems::tool(table.shards.get(&shard.0.into())?, "status"),
         ))
     }
 

@@ -80,7 +80,15 @@ fn text(item: &Item) -> String {
 
 /// Returns true if a shard would answer a relay's read of a key.
 pub(super) fn serves(store: &Store, key: &[u8]) -> bool {
-    let args = [b"GET", key];
+    accepts(store, [b"GET", key])
+}
+
+/// Returns true if it would answer a read or a deletion.
+pub(super) fn answers_for(store: &Store, key: &[u8]) -> bool {
+    serves(store, key) || accepts(store, [b"DEL", key])
+}
+
+fn accepts(store: &Store, args: [&[u8]; 2]) -> bool {
     let spec = kv::lookup_request(&args).expect("the command exists");
     store.shards().is_sharded() && store.route_error_for(true, spec, 0, &args).is_none()
 }

@@ -10,7 +10,7 @@ use raft::{Entry, EntryId, EntryKind, LogIndex};
 use replica::inspect::Batch;
 use replica::{COMMANDS, LoadedSnapshot, Replay, ReplayStep};
 use shards::Step;
-use shards::loans::Entry as LoanEntry;
+use shards::loans::{Directive, Entry as LoanEntry};
 
 use crate::judges::shadow::Ledger;
 
@@ -91,11 +91,11 @@ impl Summary {
                 let step = command.args.last().and_then(|bytes| Step::decode(bytes));
                 summary.has_depart |= matches!(step, Some(Step::Depart { .. }));
             } else if command.id == kv::SHARD_LOAN.id {
-                match command
-                    .args
-                    .last()
-                    .and_then(|bytes| LoanEntry::decode(bytes))
-                {
+                let bytes = command.args.last().copied().unwrap_or_default();
+                if let Some(Directive::Gather(request)) = Directive::decode(bytes) {
+                    (summary.leaving).extend(request.keys.into_iter().map(|(key, _)| key));
+                }
+                match LoanEntry::decode(bytes) {
                     Some(LoanEntry::Lend { keys, .. } | LoanEntry::Return(keys)) => {
                         summary.leaving.extend(keys);
                     }

@@ -37,11 +37,11 @@ pub struct Owners {
     orphans: SlotSet,
     /// The slots that a lost shard has held. They may have lost writes.
     ever_lost: SlotSet,
-    /// The keys that were lent when the first shard was lost. They may have lost writes too.
+    /// The keys that a lost shard had borrowed for a change. They may have lost writes too.
     lost_loans: Keys,
-    /// The keys that the first shard had when another was lost. They have lost nothing.
+    /// The keys that borrowers had changed when their home was lost. They have lost nothing.
     saved_loans: Keys,
-    /// The keys between their home and the first shard.
+    /// The keys between their home and their borrower.
     journeys: BTreeMap<Vec<u8>, Journey>,
     /// A key that the last entry has sent away or taken.
     travelled: Option<Vec<u8>>,

@@ -299,7 +299,7 @@ impl Owner for State {
         let databases = self.numbered().iter();
         let count: usize = databases.map(|it| it.keys().key_count()).sum();
         // A lent key keeps its mark.
-        count + self.loans.size().0 as usize
+        count + self.loans.key_count() as usize
     }
 
     fn rank(&self, mark: Mark) -> Rank {

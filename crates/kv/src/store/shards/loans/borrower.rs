@@ -1,25 +1,31 @@
-//! The first shard takes lent keys, and sends them home.
+//! A borrower takes lent keys, and sends them home.
 //!
 //! Only the leader's choice of idle keys depends on their use. So a use writes nothing.
 
-use shards::loans::Pair;
+use shards::loans::Access;
 use shards::{ShardId, SlotRange};
 
 use crate::data::{Entry, Key, entry_bytes};
 use crate::runtime::Effects;
-use crate::runtime::loans::{Arrival, Head, Item, Loan};
+use crate::runtime::loans::{
+    Arrival, Head, Item, Loan, Passage, RESERVE_BYTES, Role, STUB_VERSION, Terms,
+};
 use crate::store::Store;
+use crate::system::Record;
 
 /// A key goes home after this time without a use. Each [`BYTES_PER_LEASE`] of its size add as much again.
 const LEASE_MS: u64 = 1_000;
 const BYTES_PER_LEASE: u64 = 100 << 10;
-const LEASE_MS_MAX: u64 = 600_000;
 
-/// Above these sizes, the first shard is *crowded*. Leases then shrink by a factor, and to a maximum.
+/// An unchanged key goes to no other operation for this time, and for some times as long as its journey has taken.
+/// Two operations with different anchors would otherwise take it from each other before either has run.
+const HELD_MS: u64 = 30;
+const HELD_JOURNEYS: u64 = 3;
+
+/// Above these sizes of small keys, a borrower is *crowded*. Their leases then shrink by a factor.
 const CROWDED_KEY_COUNT: u64 = 16_384;
 const CROWDED_BYTES: u64 = 64 << 20;
 const CROWDED_FACTOR: u64 = 16;
-const CROWDED_LEASE_MS_MAX: u64 = 2_000;
 
 /// A lease is a millisecond longer for each so many keys of its operation, also in a crowded shard. Otherwise the
 /// first keys of a large operation would leave before its last ones arrive.
@@ -43,41 +49,110 @@ impl Store {
         effects: &mut dyn Effects,
     ) {
         match arrival {
-            Arrival::Key(head, entry) => self.borrow(home, head, entry),
+            Arrival::Key(head, entry) => match head.passage {
+                Passage::Widened(access) => self.take_widening(home, &head, access, entry),
+                _ => self.borrow(home, head, entry),
+            },
             Arrival::Other(Item::Recall(slots)) => {
                 self.send_all_home(home, slots.ranges(), effects)
             }
-            Arrival::Other(Item::Parcel(record)) => self.return_parcel(&record, effects),
+            Arrival::Other(Item::Parcel(record)) => self.take_parcel(home, record, effects),
             Arrival::Other(Item::Ask(lives)) => {
                 self.send_all_home(home, &[SlotRange::ALL], effects);
                 self.packer(home).push(Item::Done(lives));
-                self.state.change_pair(home, |pair, _| pair.agreed = lives);
+                self.state.agree(home, Role::Borrower, lives);
             }
             Arrival::Other(_) | Arrival::Unfinished => {}
         }
     }
 
-    fn borrow(&mut self, home: ShardId, mut head: Head, entry: Option<Entry>) {
-        let is_agreed = |pair: &Pair| pair.is_agreed(self.shards(), home);
-        if !self.state.loans.pairs().get(&home).is_some_and(is_agreed) {
+    /// Returns true if this shard may keep the keys of a home. One without slots may be about to leave.
+    pub(super) fn may_borrow_from(&self, home: ShardId) -> bool {
+        let shards = self.shards();
+        self.state.is_agreed(home, Role::Borrower)
+            && (shards.is_first() || !shards.slots().is_empty())
+    }
+
+    fn borrow(&mut self, home: ShardId, mut head: Head, mut entry: Option<Entry>) {
+        // A shard in doubt may have an old mark of the key.
+        if !self.may_borrow_from(home) || self.state.loans.is_in_doubt() {
             head.is_unchanged = true;
+            if head.passage != Passage::Whole {
+                head.passage = Passage::Kept;
+                self.discard_entry(entry.take());
+            }
             return self.packer(home).push_key(head, entry);
         }
-        let (key, version) = (&head.key[..], self.state.current_version());
-        let loan = Loan {
+        let (view, time_ms) = (entry.as_ref().map(Entry::view), self.time_ms());
+        let mut loan = Loan {
             home,
             number: head.number,
-            version: entry.as_ref().map_or(0, |_| version),
+            version: 0,
             watched: head.watched,
             absent: head.absent,
-            bytes: self.state.loan_bytes(key, entry.as_ref().map(Entry::view)),
+            bytes: self.state.loan_bytes(&head.key, view),
             needed_count: head.needed_count,
+            terms: None,
+        };
+        if let Passage::Lent {
+            anchor,
+            access,
+            bytes,
+            sent_ms,
+        } = head.passage
+        {
+            let journey_ms = time_ms.saturating_sub(sent_ms).min(LEASE_MS);
+            loan.bytes = bytes;
+            loan.terms = Some(Terms {
+                anchor,
+                access,
+                held_until_ms: time_ms + HELD_MS + HELD_JOURNEYS * journey_ms + gathering_ms(&loan),
+                expire_at: None,
+                hash: 0,
+            });
+        }
+        self.serve_borrowed(&head.key, loan, entry);
+    }
+
+    fn take_widening(&mut self, home: ShardId, head: &Head, access: Access, entry: Option<Entry>) {
+        let loan = self.state.loans.borrowed.get(&head.key).copied();
+        let Some(mut loan) = loan.filter(|it| (it.home, it.number) == (home, head.number)) else {
+            return self.discard_entry(entry);
+        };
+        loan.terms.iter_mut().for_each(|it| it.access = access);
+        if entry.is_some() && self.state.has_stub(&head.key) {
+            return self.serve_borrowed(&head.key, loan, entry);
+        }
+        self.discard_entry(entry);
+        self.state.set_loan(&head.key, Some(loan));
+    }
+
+    /// Serves a key, or its stub, as it has left its home.
+    fn serve_borrowed(&mut self, key: &[u8], mut loan: Loan, entry: Option<Entry>) {
+        let version = match loan.access().needs_value {
+            true => self.state.current_version(),
+            false => STUB_VERSION,
         };
         let entry = entry.map(|entry| Entry { version, ..entry });
+        loan.version = entry.as_ref().map_or(0, |it| it.version);
+        (loan.terms.iter_mut()).for_each(|it| it.hash = hash_of(entry.as_ref()));
         self.state.database_mut(0).restore(key, entry);
         self.state.note_write(0, key, loan.version != 0);
         self.state.record_loan(key);
         self.state.set_loan(key, Some(loan));
+    }
+
+    /// Takes popped elements for a lent key. A stub goes home first, and they follow it.
+    fn take_parcel(&mut self, home: ShardId, record: Vec<u8>, effects: &mut dyn Effects) {
+        let parcel = Record::decode(&record).and_then(|it| it.parcel);
+        let keys = parcel.iter().flat_map(|it| it.keys());
+        let stubs = keys.filter(|key| self.state.has_stub(key)).map(Key::new);
+        let stubs = Vec::from_iter(stubs);
+        if stubs.is_empty() {
+            return self.return_parcel(&record, effects);
+        }
+        self.send_home(stubs, effects);
+        self.packer(home).push(Item::Parcel(record));
     }
 
     /// Returns the keys that a home has lent from some slots.
@@ -87,27 +162,57 @@ impl Store {
         slots: &[SlotRange],
         effects: &mut dyn Effects,
     ) {
-        let loans = self.state.loans.within(slots);
+        let loans = self.state.loans.borrowed.within(slots);
         let keys = loans.filter(|(_, loan, _)| loan.home == home);
         self.send_home(keys.map(|(key, ..)| key.clone()).collect(), effects);
     }
 
     pub(super) fn send_home(&mut self, mut keys: Vec<Key>, effects: &mut dyn Effects) {
-        keys.retain(|key| self.state.loans.get(key).is_some());
+        keys.retain(|key| self.state.loans.borrowed.get(key).is_some());
         self.drop_waits_for(&keys, effects);
         for key in &keys {
             if let Some(loan) = self.state.set_loan(key, None) {
-                let head = Head::of(key, &loan, self.version(0, key) == loan.version);
-                let entry = self.take_away(key, effects);
+                let is_unchanged = self.version(0, key) == loan.version;
+                let mut entry = self.take_away(key, effects);
+                let passage = self.passage_home(&loan, entry.as_ref());
+                if passage == Passage::Kept {
+                    self.discard_entry(entry.take());
+                }
                 self.state.forget_use(0, key);
+                let head = Head {
+                    is_unchanged,
+                    ..Head::of(key, &loan, passage)
+                };
                 self.packer(loan.home).push_key(head, entry);
             }
         }
     }
 
+    fn passage_home(&self, loan: &Loan, entry: Option<&Entry>) -> Passage {
+        let Some(terms) = loan.terms else {
+            return Passage::Whole;
+        };
+        // A restored home may lack the copy, and a copy loses its expired fields without events.
+        let is_copy_current = entry.map_or(0, |it| it.version) == loan.version
+            && hash_of(entry) == terms.hash
+            && entry.is_none_or(|it| it.value.next_expiry(0).is_none())
+            && self.state.is_agreed(loan.home, Role::Borrower);
+        match is_copy_current || entry.is_some_and(|it| it.view().is_stub()) {
+            true => Passage::Kept,
+            false => Passage::Returned,
+        }
+    }
+
+    fn discard_entry(&mut self, entry: Option<Entry>) {
+        if let Some(entry) = entry {
+            self.state.database_mut(0).discard_value(entry.value);
+        }
+    }
+
     pub(super) fn is_crowded(&self) -> bool {
-        let (key_count, bytes) = self.state.loans.size();
-        key_count > CROWDED_KEY_COUNT || bytes > CROWDED_BYTES
+        let loans = &self.state.loans;
+        loans.sum(Role::Borrower, |it| it.key_count) > CROWDED_KEY_COUNT
+            || loans.sum(Role::Borrower, |it| it.small_bytes) > CROWDED_BYTES
     }
 
     /// See [`shards::loans::Stored::idle_keys`]. A wait keeps its keys.
@@ -119,20 +224,27 @@ impl Store {
     ) -> Vec<Vec<u8>> {
         let is_crowded = self.is_crowded();
         let (mut keys, mut name_bytes, mut bytes) = (Vec::new(), 0, 0);
-        let loans = self.state.loans.all();
+        let loans = self.state.loans.borrowed.all();
         for (key, loan, used_ms) in loans.filter(|it| homes.contains(&it.1.home)) {
-            let gathering_ms = u64::from(loan.needed_count) / KEYS_PER_MS;
             let idle_ms = match buggify::point(buggify::Point::LoanEndsEarly) {
-                true => LEASE_MS_MAX,
-                false => time_ms.saturating_sub(used_ms + gathering_ms),
+                true => u64::MAX,
+                false => time_ms.saturating_sub(used_ms + gathering_ms(loan)),
             };
             let key_bytes = || self.state.database(0).raw(key).map_or(0, entry_bytes);
             let is_idle = idle_ms >= lease_ms(0, is_crowded)
                 && !self.is_awaited(key)
                 && idle_ms >= lease_ms(key_bytes(), is_crowded);
-            let is_drained =
-                loan.bytes >= DRAINED_BYTES_MIN && key_bytes() < loan.bytes / DRAINED_FACTOR;
-            if !(is_idle || is_drained) {
+            let is_spent = match loan
+                .terms
+                .filter(|_| loan.version == STUB_VERSION && self.state.has_stub(key))
+            {
+                // No use renews a stub, because searches wait for it.
+                Some(terms) => time_ms >= terms.held_until_ms + LEASE_MS,
+                None => {
+                    loan.bytes >= DRAINED_BYTES_MIN && key_bytes() < loan.bytes / DRAINED_FACTOR
+                }
+            };
+            if !(is_idle || is_spent) {
                 continue;
             }
             (name_bytes, bytes) = (name_bytes + key.len() + 4, bytes + key_bytes());
@@ -150,8 +262,16 @@ impl Store {
 
 fn lease_ms(bytes: u64, is_crowded: bool) -> u64 {
     let lease_ms = LEASE_MS + bytes.saturating_mul(LEASE_MS) / BYTES_PER_LEASE;
-    match is_crowded {
-        true => (lease_ms / CROWDED_FACTOR).min(CROWDED_LEASE_MS_MAX),
-        false => lease_ms.min(LEASE_MS_MAX),
+    match is_crowded && bytes <= RESERVE_BYTES {
+        true => lease_ms / CROWDED_FACTOR,
+        false => lease_ms,
     }
+}
+
+fn gathering_ms(loan: &Loan) -> u64 {
+    u64::from(loan.needed_count) / KEYS_PER_MS
+}
+
+fn hash_of(entry: Option<&Entry>) -> u64 {
+    entry.map_or(0, |it| it.view().rolling_hash_at(0))
 }

@@ -1,166 +1,173 @@
 //! A home lends keys, and takes them back.
 
-use shards::loans::{self, LEVEL, Lives, Pair};
-use shards::{Route, ShardId, SlotRange, SlotSet, Step};
+use shards::loans::{self, Access, Anchor, Directive, LEVEL, Lives, Pair, Stored as _};
+use shards::{ShardId, SlotRange, SlotSet, Step};
 
-use crate::data::{Entry, Key, entry_bytes, key_slot};
+use crate::data::{Entry, EntryRef, key_slot};
 use crate::runtime::Effects;
-use crate::runtime::loans::{Arrival, Head, Item, LONG_GRACE_MS, Loan, Misses};
+use crate::runtime::loans::{Head, LONG_GRACE_MS, Loan, Misses, Passage, Role, Terms};
 use crate::store::Store;
 
-/// A home lends no more keys than this, beside those of one operation. Large operations have as many again, so that
-/// the others do not wait for them.
-const LENT_KEYS_MAX: u64 = 32_768;
+/// A home recalls no younger loan to free its credit.
+const HELD_MS: u64 = 2_000;
 
-/// A shard adds nothing to an outbox of this size.
-pub(super) const UNCONFIRMED_BYTES_MAX: usize = 32 << 20;
-
-/// The size of the largest key that is lent. Its journey takes about as long as a request may wait.
-const KEY_BYTES_MAX: u64 = 256 << 20;
-
-const FLUSH_WAITS: &str = "TRYAGAIN some keys of this shard are lent to the first shard, nothing was deleted; \
+const FLUSH_WAITS: &str = "TRYAGAIN some keys of this shard are lent to another shard, nothing was deleted; \
     they return now, so repeat the command";
 
 impl Store {
-    /// Lends the keys that this shard serves. Returns the error if any other is not lent afterwards.
-    pub(super) fn lend(
+    /// Lends a key. Without an anchor and an access, it goes to the first shard, and leaves no copy.
+    pub(super) fn lend_key(
         &mut self,
-        keys: Vec<Vec<u8>>,
-        needed_count: u64,
+        key: &[u8],
+        (terms, needed_count): (Option<(Anchor, Access)>, u64),
         effects: &mut dyn Effects,
-    ) -> Option<String> {
-        let (mut misses, mut own) = (Misses::default(), Vec::new());
-        for key in &keys {
-            match self.shards().route(key_slot(key)) {
-                Route::Here if self.shards().is_first() || self.state.loans.get(key).is_some() => {}
-                Route::Here => own.push(Key::new(key)),
-                Route::Arriving(owner) | Route::Elsewhere(owner) => misses.add(key, Some(owner)),
-                Route::Nowhere => return Some(self.down_error()),
-            }
-        }
-        if let Some(error) = own.iter().find_map(|key| self.refuse_loan(key)) {
-            return Some(error);
-        }
-        // An expired recall must not come into force again with the next loan.
-        if !own.is_empty() && self.state.recalled_slots().is_none() {
-            (self.state).change_pair(ShardId::FIRST, |pair, _| {
-                pair.recall.slots = SlotSet::default()
-            });
-        }
-        own.sort_unstable();
-        own.dedup();
-        if !own.is_empty() {
-            let database = self.state.database(0);
-            let sizes = own
-                .iter()
-                .map(|it| self.state.loan_bytes(it, database.raw(it)));
-            let verdict = self.state.check_credit(ShardId::FIRST, sizes.sum());
-            match verdict {
-                Ok(true) if self.may_lend(&own, needed_count) => {}
-                Ok(_) => return Some(misses.encode()),
-                Err(error) => return Some(error),
-            }
-        }
-        self.drop_waits_for(&own, effects);
-        let needed_count = u32::try_from(needed_count).unwrap_or(u32::MAX);
-        (own.iter()).for_each(|key| self.lend_key(key, needed_count, effects));
-        (!misses.is_empty()).then(|| misses.encode())
-    }
-
-    fn refuse_loan(&self, key: &[u8]) -> Option<String> {
-        let is_merged = (self.state.merged_feed(key)).is_some_and(|it| it.place.database == 0);
-        let reason = match self.state.database(0).raw(key).map_or(0, entry_bytes) {
-            _ if is_merged || self.state.feeds().is_stream(0, key) => "the stream of a change feed",
-            bytes if bytes > KEY_BYTES_MAX => "a key of over 256 MiB",
-            _ => return None,
-        };
-        Some(format!(
-            "CROSSSLOT {reason} cannot be used together with the keys of another shard, nothing was read or \
-             written; use it alone, or give the keys the same hash tag"
-        ))
-    }
-
-    fn may_lend(&mut self, keys: &[Key], needed_count: u64) -> bool {
-        let is_recalled = |slots: &SlotSet| keys.iter().any(|key| slots.contains(key_slot(key)));
-        self.state.seek_agreement()
-            && !self.state.recalled_slots().is_some_and(is_recalled)
-            && self.state.loans.count_like(needed_count)
-                < LENT_KEYS_MAX.saturating_add(needed_count)
-            && self.state.loans.unconfirmed_bytes(ShardId::FIRST) < UNCONFIRMED_BYTES_MAX
-    }
-
-    fn lend_key(&mut self, key: &[u8], needed_count: u32, effects: &mut dyn Effects) {
+    ) {
         let (shards, entry) = (self.shards(), self.state.database(0).raw(key));
-        let pair = self.state.loans.pairs().get(&ShardId::FIRST);
+        let (borrower, sent_ms) = (
+            terms.map_or(ShardId::FIRST, |it| it.0.shard),
+            self.time_ms(),
+        );
         let loan = Loan {
             home: shards.number().unwrap_or(ShardId::FIRST),
-            number: pair.unwrap_or(&Pair::default()).next_number(shards),
+            number: (self.pair(borrower).unwrap_or(&Pair::default())).next_number(shards),
             version: entry.map_or(0, |it| it.version),
             watched: self.watched_version(0, key),
             absent: self.absent_version(),
             bytes: self.state.loan_bytes(key, entry),
-            needed_count,
+            needed_count: u32::try_from(needed_count).unwrap_or(u32::MAX),
+            terms: terms.map(|(anchor, access)| Terms {
+                anchor,
+                access,
+                held_until_ms: sent_ms + HELD_MS,
+                expire_at: entry.and_then(|it| it.expire_at),
+                hash: 0,
+            }),
         };
         self.state.note_write(0, key, false);
         self.state.set_loan(key, Some(loan));
-        let entry = self.take_away(key, effects);
-        self.packer(ShardId::FIRST)
-            .push_key(Head::of(key, &loan, false), entry);
-    }
-
-    /// Applies an item of the first shard.
-    pub(super) fn take_at_home(&mut self, arrival: Arrival) {
-        match arrival {
-            Arrival::Key(head, entry) => self.take_back(&head, entry),
-            Arrival::Other(Item::Done(lives))
-                if Lives::of(self.shards(), ShardId::FIRST) == Some(lives) =>
-            {
-                self.drop_marks(Some(lives));
+        let (mut entry, mut passage) = (self.take_away(key, effects), Passage::Whole);
+        if let Some((anchor, access)) = terms {
+            let bytes = loan.bytes;
+            passage = Passage::Lent {
+                anchor,
+                access,
+                bytes,
+                sent_ms,
+            };
+            if let Some(copy) = entry.take() {
+                entry = Some(match access.needs_value {
+                    true => copy.clone(),
+                    false => copy.view().to_stub(),
+                });
+                self.state.keep_copy(copy);
             }
-            Arrival::Other(_) | Arrival::Unfinished => {}
         }
+        (self.packer(borrower)).push_key(Head::of(key, &loan, passage), entry);
     }
 
-    fn take_back(&mut self, head: &Head, entry: Option<Entry>) {
+    /// Lets the borrower of a key do more with it.
+    pub(super) fn widen(&mut self, key: &[u8], mut loan: Loan, access: Access) {
+        let sends_value = access.needs_value && !loan.access().needs_value;
+        let entry = sends_value.then(|| self.state.copy_of(key)).flatten();
+        (loan.terms.iter_mut()).for_each(|it| it.access = it.access.with(access));
+        self.state.set_loan(key, Some(loan));
+        let head = Head::of(key, &loan, Passage::Widened(loan.access()));
+        self.packer(loan.borrower()).push_key(head, entry);
+    }
+
+    /// Takes a key that a borrower has returned at a log time.
+    pub(super) fn take_back(
+        &mut self,
+        (borrower, sent_ms): (ShardId, u64),
+        head: &Head,
+        mut entry: Option<Entry>,
+    ) {
         let (key, slot, time_ms) = (&head.key[..], key_slot(&head.key), self.time_ms());
-        let loan = self.state.loans.get(key).copied();
-        let loan = loan.filter(|it| it.number == head.number);
-        let is_in_doubt = self.state.loans.is_in_doubt();
-        if !loans::takes_return(self.shards(), slot, is_in_doubt, loan.is_some()) {
-            // A restored first shard has returned a key whose loan had ended.
+        let mark = self.state.loans.lent.get(key).copied();
+        let loan = mark.filter(|it| (it.borrower(), it.number) == (borrower, head.number));
+        let is_kept = head.passage == Passage::Kept;
+        let is_in_doubt = self.doubts(borrower) && !is_kept;
+        if !loans::takes_return(self.shards(), slot, is_in_doubt, loan.is_some())
+            || mark.is_some_and(|it| it.has_returned_after(sent_ms))
+        {
+            // A restored shard has forgotten a later loan of the key.
             return;
         }
-        let kept = loan.filter(|it| head.is_unchanged && it.version != 0);
-        let version = kept.map_or(self.state.current_version(), |it| it.version);
+        if is_kept {
+            entry = self.kept_entry(key);
+        }
+        if (self.state.recalled_slots()).is_some_and(|slots| slots.contains(slot)) {
+            (self.state).change_pair(ShardId::FIRST, |pair, _| pair.recall.since_ms = time_ms);
+        }
+        let unchanged = loan.filter(|it| head.is_unchanged && it.version != 0);
+        self.serve_again(key, entry, unchanged.map(|it| it.version));
+        if is_in_doubt && self.feature_level() >= Directive::LEVEL {
+            let home = self.shards().number().unwrap_or(ShardId::FIRST);
+            let trace = Loan::returned(home, borrower, sent_ms);
+            self.state.set_loan(key, Some(trace));
+        }
+    }
+
+    /// Takes a borrower's word that it has returned all keys.
+    pub(super) fn take_end_of_returns(&mut self, borrower: ShardId, lives: Lives) {
+        let is_current = Lives::of(self.shards(), borrower) == Some(lives);
+        if is_current && !self.state.is_agreed(borrower, Role::Home) {
+            self.state.agree(borrower, Role::Home, lives);
+            self.end_loans_to(borrower);
+        }
+    }
+
+    /// Ends the loans that a borrower does not have. A home in doubt ends all, once no borrower is left to answer.
+    pub(super) fn end_loans_to(&mut self, borrower: ShardId) {
+        let was_in_doubt = self.state.loans.is_in_doubt();
+        (self.state).change_pair(borrower, |pair, _| pair.is_in_doubt = false);
+        if self.state.loans.is_in_doubt() {
+            return;
+        }
+        let loans = self.state.loans.lent.all();
+        let ended = loans.filter(|(_, loan, _)| was_in_doubt || loan.borrower() == borrower);
+        let mut lost_count = 0;
+        for (key, loan) in Vec::from_iter(ended.map(|(key, loan, _)| (key.clone(), *loan))) {
+            // A restore brings the values of lent keys with it.
+            let is_here = self.state.database(0).raw(&key).is_some();
+            lost_count += usize::from(!is_here && loan.access().changes);
+            let is_own = self.shards().slots().contains(key_slot(&key));
+            match self.state.copy_of(&key).filter(|_| is_own && !is_here) {
+                Some(copy) => {
+                    let version = (!loan.access().changes).then_some(copy.version);
+                    self.serve_again(&key, Some(copy), version);
+                }
+                None => {
+                    self.state.drop_copy(&key);
+                    self.state.set_loan(&key, None);
+                }
+            }
+        }
+        if lost_count > 0 {
+            tracing::warn!(
+                "the last changes of up to {lost_count} lent keys were lost with shard {borrower}"
+            );
+        }
+    }
+
+    /// Returns the value that this home has of a lent key. A restore may have put a newer one in place of the copy.
+    fn kept_entry(&self, key: &[u8]) -> Option<Entry> {
+        let restored = || self.state.database(0).raw(key).map(EntryRef::to_entry);
+        self.state.copy_of(key).or_else(restored)
+    }
+
+    /// Ends the loan of a key, which gets this entry. It gets a new version unless one is given.
+    fn serve_again(&mut self, key: &[u8], entry: Option<Entry>, version: Option<u64>) {
+        let version = version.unwrap_or(self.state.current_version());
         let entry = entry.map(|entry| Entry { version, ..entry });
         match entry {
             Some(_) => self.state.note_return(key),
             None => self.state.forget_use(0, key),
         }
+        self.state.drop_copy(key);
         self.state.database_mut(0).restore(key, entry);
         self.state.record_loan(key);
-        if (self.state.recalled_slots()).is_some_and(|slots| slots.contains(slot)) {
-            (self.state).change_pair(ShardId::FIRST, |pair, _| pair.recall.since_ms = time_ms);
-        }
         self.state.set_loan(key, None);
-    }
-
-    /// Ends the loans that the first shard does not have. With `lives`, it has said so.
-    pub(super) fn drop_marks(&mut self, lives: Option<Lives>) {
-        let keys = Vec::from_iter(self.state.loans.all().map(|(key, ..)| key.clone()));
-        for key in &keys {
-            self.state.set_loan(key, None);
-        }
-        // A restore brings the values of lent keys with it.
-        let lost = keys
-            .iter()
-            .filter(|it| self.state.database(0).raw(it).is_none());
-        if let count @ 1.. = lost.count() {
-            tracing::warn!("up to {count} lent keys were lost with the first shard");
-        }
-        self.state.change_pair(ShardId::FIRST, |pair, _| {
-            (pair.agreed, pair.is_in_doubt) = (lives.unwrap_or(pair.agreed), false);
-        });
     }
 
     /// Returns true if a step must wait because it gives lent keys away. It recalls them.
@@ -192,18 +199,5 @@ impl Store {
             true => Misses::default().encode(),
             false => FLUSH_WAITS.to_owned(),
         })
-    }
-}
-
-impl Head {
-    pub(super) fn of(key: &[u8], loan: &Loan, is_unchanged: bool) -> Head {
-        Head {
-            key: key.to_vec(),
-            number: loan.number,
-            watched: loan.watched,
-            absent: loan.absent,
-            needed_count: loan.needed_count,
-            is_unchanged,
-        }
     }
 }

@@ -2,28 +2,33 @@
 //!
 //! | module | job |
 //! |---|---|
+//! | `gather` | decides which keys of a relay's request go to its anchor |
 //! | `home` | lends keys, and takes them back |
-//! | `borrower` | the first shard's side, and its choice of idle keys |
+//! | `borrower` | serves lent keys, and returns the idle ones |
 //! | `view` | the loans as the agent, the relay and monitoring see them |
 
 mod borrower;
+mod gather;
 mod home;
 mod view;
 
 use std::collections::{BTreeMap, VecDeque};
 
 use resp::Encoder;
-use shards::loans::{self, Credit, Entry as LoanEntry, LEVEL, Lives, Shipment};
+use shards::loans::{
+    self, Access, Anchor, Credit, Directive, Entry as LoanEntry, LEVEL, Lives, Request, Shipment,
+    Stored as _,
+};
 use shards::{ShardId, Standing};
 
 use super::Chore;
 use crate::data::{Entry, Key};
-use crate::runtime::loans::{Arrival, Item, Packer, Unpacker};
+use crate::runtime::loans::{Arrival, Item, Packer, Role, Unpacker};
 use crate::runtime::{Effects, WriteOutcome};
 use crate::store::Store;
 use crate::work::steps;
 
-pub use self::view::LoanFigures;
+pub use self::view::{LoanFigures, LoanView};
 
 /// The bytes of a value that are encoded or decoded in one step of the budget.
 const BYTES_PER_STEP: u64 = 8;
@@ -31,8 +36,8 @@ const BYTES_PER_STEP: u64 = 8;
 /// The bundles of the current entry.
 #[derive(Debug, Default)]
 pub(super) struct Bundles {
-    /// The bundles that have arrived, each with its sender. They are unpacked before any other is packed.
-    arrived: VecDeque<(ShardId, Unpacker)>,
+    /// The bundles that have arrived, each with its sender and its log time. They are unpacked before any other is packed.
+    arrived: VecDeque<(ShardId, u64, Unpacker)>,
     leaving: BTreeMap<ShardId, Packer>,
     /// True if keys have arrived, so that the feeds must follow.
     has_arrivals: bool,
@@ -46,84 +51,138 @@ impl Store {
         effects: &mut dyn Effects,
         out: &mut Encoder<'_>,
     ) -> WriteOutcome {
-        let entry = args.last().and_then(|bytes| LoanEntry::decode(bytes));
-        let is_able = self.feature_level() >= LEVEL && self.shards().is_sharded();
-        let credit = args.last().and_then(|bytes| Credit::decode(bytes));
-        if let Some(credit) = credit.filter(|_| is_able && self.feature_level() >= Credit::LEVEL) {
+        let (bytes, level) = (
+            args.last().copied().unwrap_or_default(),
+            self.feature_level(),
+        );
+        let is_able = |needed| level >= needed && self.shards().is_sharded();
+        if let Some(credit) = Credit::decode(bytes).filter(|_| is_able(Credit::LEVEL)) {
             self.state.count_operations(1);
             self.state.set_credit(credit);
             out.ok();
             return WriteOutcome::Done;
         }
-        let Some(entry) = entry.filter(|_| is_able) else {
+        let entry = LoanEntry::decode(bytes).filter(|_| is_able(LEVEL));
+        let directive = Directive::decode(bytes).filter(|_| is_able(Directive::LEVEL));
+        if entry.is_none() && directive.is_none() {
             out.error("ERR this shard lends no keys, nothing was read or written");
             return WriteOutcome::Done;
-        };
+        }
         self.state.count_operations(1);
-        let is_first = self.shards().is_first();
-        let is_home = !is_first && self.shards().standing() == Standing::Open;
         // A key that has shrunk takes more exempt bytes away than it has, so that must count as growth too.
-        if self.feature_level() >= Credit::LEVEL {
+        if level >= Credit::LEVEL {
             self.plan_eviction();
         }
-        let mut error = None;
-        match entry {
-            LoanEntry::Lend { keys, needed_count } => {
-                error = self.lend(keys, needed_count, effects)
+        let mut error = entry.and_then(|it| self.apply_entry_of_loans(it, effects));
+        match directive {
+            Some(Directive::Gather(request)) => error = self.gather(&request, true, effects),
+            Some(Directive::Begin) => self.state.let_any_borrow(),
+            Some(Directive::Trust(peer)) if self.doubts(peer) => {
+                // A release that is too old has ignored the question.
+                (self.state).change_pair(peer, |pair, _| pair.asked = Lives::default());
+                self.end_loans_to(peer);
             }
-            LoanEntry::Recall(slots) if is_home => self.state.recall_for_count(&slots),
-            LoanEntry::Return(keys) if is_first => {
-                self.state.loans.counts.return_entries += 1;
-                self.send_home(keys.iter().map(|key| Key::new(key)).collect(), effects);
-            }
-            LoanEntry::Take(shipment) if shipment.is_for(self.shards()) => {
-                self.take_shipment(&shipment)
-            }
-            LoanEntry::Confirm(peer, receipt) if self.time_ms() >= receipt.time_ms => {
-                self.state.drop_pieces(peer, receipt.number);
-            }
-            LoanEntry::Trust if is_home && self.state.loans.is_in_doubt() => self.drop_marks(None),
-            LoanEntry::Begin => self.state.begin_loans(),
             _ => {}
         }
         match error {
             Some(error) => out.error(error),
             None => out.ok(),
         }
-        if self.feature_level() < Credit::LEVEL {
+        if level < Credit::LEVEL {
             self.plan_eviction();
         }
         self.transit.chores = vec![Chore::Bundles];
         self.continue_shard_step(effects)
     }
 
+    /// Returns the error of the entry, if it has one.
+    fn apply_entry_of_loans(
+        &mut self,
+        entry: LoanEntry,
+        effects: &mut dyn Effects,
+    ) -> Option<String> {
+        let is_home = self.has_role(Role::Home) && self.shards().standing() == Standing::Open;
+        match entry {
+            LoanEntry::Lend { keys, needed_count } => {
+                let request = Request {
+                    anchor: Anchor {
+                        shard: ShardId::FIRST,
+                        weight: Anchor::FIXED,
+                    },
+                    keys: keys.into_iter().map(|key| (key, Access::WRITE)).collect(),
+                    needed_count,
+                };
+                return self.gather(&request, false, effects);
+            }
+            LoanEntry::Recall(slots) if is_home => self.state.recall_for_count(&slots),
+            LoanEntry::Return(keys) if self.has_role(Role::Borrower) => {
+                self.state.loans.counts.return_entries += 1;
+                self.send_home(keys.iter().map(|key| Key::new(key)).collect(), effects);
+            }
+            LoanEntry::Take(it) if it.is_taken_at(self.feature_level(), self.shards()) => {
+                self.take_shipment(&it);
+            }
+            LoanEntry::Confirm(peer, receipt) if self.time_ms() >= receipt.time_ms => {
+                self.state.drop_pieces(peer, receipt.number);
+            }
+            LoanEntry::Trust if is_home && self.doubts(ShardId::FIRST) => {
+                self.end_loans_to(ShardId::FIRST);
+            }
+            LoanEntry::Begin => self.state.begin_loans(),
+            _ => {}
+        }
+        None
+    }
+
     /// Follows a step of the shard, which had the standing `before`.
     pub(super) fn align_loans(&mut self, before: Standing, effects: &mut dyn Effects) {
-        if self.feature_level() < LEVEL {
+        let (level, shards) = (self.feature_level(), self.shards());
+        if level < LEVEL {
             return;
+        }
+        let (own, is_open) = (shards.number(), shards.standing() == Standing::Open);
+        let borrowers = shards.roster().shards().map(|(number, _)| number);
+        let doubted = borrowers.filter(|it| {
+            loans::has_reopened(before, shards)
+                && Some(*it) != own
+                && (*it == ShardId::FIRST || level >= Directive::LEVEL)
+        });
+        for peer in Vec::from_iter(doubted) {
+            (self.state).change_pair(peer, |pair, _| pair.is_in_doubt = true);
         }
         // A new shard needs the level of the first, so a cluster that is sharded at this level has no older one.
         if before == Standing::Unsharded && self.shards().is_sharded() {
             self.state.begin_loans();
-        }
-        if loans::has_reopened(before, self.shards()) {
-            (self.state).change_pair(ShardId::FIRST, |pair, _| pair.is_in_doubt = true);
-        }
-        let pairs = self.state.loans.pairs().iter();
-        let outdated = pairs.filter(|(peer, pair)| !pair.is_agreed(self.shards(), **peer));
-        for peer in Vec::from_iter(outdated.map(|(peer, _)| *peer)) {
-            if !self.shards().is_first() {
-                if self.shards().standing() == Standing::Open {
-                    self.state.seek_agreement();
-                }
-                continue;
+            if level >= Directive::LEVEL && self.shards().is_first() {
+                self.state.let_any_borrow();
             }
-            self.send_all_home(peer, &[shards::SlotRange::ALL], effects);
-            if Lives::of(self.shards(), peer).is_none() {
+        }
+        for peer in self.peers() {
+            let has_loans = |role| self.state.loans.sums(role, peer).key_count > 0;
+            let must_agree = peer == ShardId::FIRST || self.doubts(peer) || has_loans(Role::Home);
+            if has_loans(Role::Borrower) && !self.may_borrow_from(peer) {
+                self.send_all_home(peer, &[shards::SlotRange::ALL], effects);
+            }
+            if peer != ShardId::FIRST && Lives::of(self.shards(), peer).is_none() {
+                // A shard leaves only after all its returns, so the other keys have never reached it.
+                self.end_loans_to(peer);
                 self.transit.bundles.leaving.remove(&peer);
                 self.state.drop_pair(peer);
+            } else if must_agree && is_open && !self.state.is_agreed(peer, Role::Home) {
+                self.state.seek_agreement(peer);
             }
         }
+    }
+
+    /// Returns true if this shard can have a role at its feature level.
+    fn has_role(&self, role: Role) -> bool {
+        self.feature_level() >= Directive::LEVEL
+            || (role == Role::Borrower) == self.shards().is_first()
+    }
+
+    /// Returns true if this shard was restored, and does not know which of its keys another one has.
+    fn doubts(&self, peer: ShardId) -> bool {
+        self.pair(peer).is_some_and(|it| it.is_in_doubt)
     }
 
     /// Unpacks and packs the bundles of this entry until the turn is used up. Returns true if none is left.
@@ -150,7 +209,7 @@ impl Store {
                 && let Some(bundle) = self.state.join_piece(peer, piece)
             {
                 let arrived = &mut self.transit.bundles.arrived;
-                arrived.push_back((peer, Unpacker::new(bundle)));
+                arrived.push_back((peer, piece.time_ms, Unpacker::new(bundle)));
             }
         }
     }
@@ -158,8 +217,8 @@ impl Store {
     /// Applies one item that has arrived. Returns its size, or `None` if there is none.
     fn unpack_next(&mut self, effects: &mut dyn Effects) -> Option<usize> {
         let bundles = &mut self.transit.bundles;
-        let (peer, unpacker) = bundles.arrived.front_mut()?;
-        let (peer, before, arrival) = (*peer, unpacker.bytes_left(), unpacker.step());
+        let &mut (peer, sent_ms, ref mut unpacker) = bundles.arrived.front_mut()?;
+        let (before, arrival) = (unpacker.bytes_left(), unpacker.step());
         let left = unpacker.bytes_left();
         if left == 0 || arrival.is_err() {
             bundles.arrived.pop_front();
@@ -168,8 +227,14 @@ impl Store {
         match arrival {
             Ok(Arrival::Unfinished) => {}
             Ok(Arrival::Other(Item::Feeds(handover))) => self.state.take_over_feeds(&handover),
-            Ok(arrival) if peer == ShardId::FIRST => self.take_at_home(arrival),
-            Ok(arrival) => self.take_as_borrower(peer, arrival, effects),
+            Ok(Arrival::Key(head, entry)) if head.is_return(peer) => {
+                self.take_back((peer, sent_ms), &head, entry);
+            }
+            Ok(Arrival::Other(Item::Done(lives))) => self.take_end_of_returns(peer, lives),
+            Ok(arrival) if self.has_role(Role::Borrower) => {
+                self.take_as_borrower(peer, arrival, effects);
+            }
+            Ok(_) => {}
             Err(_) => tracing::error!("dropped the malformed rest of a bundle of shard {peer}"),
         }
         Some(before - left)

@@ -1,12 +1,13 @@
 //! The loans of a store, as its agent, its relay and monitoring see them.
 
 use shards::loans::{Credit, Pair, Piece, Stored};
-use shards::{ShardId, SlotSet};
+use shards::{ShardId, SlotRange, SlotSet};
 
-use super::home::UNCONFIRMED_BYTES_MAX;
+use super::gather::UNCONFIRMED_BYTES_MAX;
+use crate::data::key_slot;
 use crate::store::Store;
 
-/// The loans of one shard. A home counts its lent keys, and the first shard its borrowed ones.
+/// The loans of one shard. It counts both its lent and its borrowed keys.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LoanFigures {
@@ -17,21 +18,33 @@ pub struct LoanFigures {
     pub unconfirmed_bytes: u64,
     /// The loans whose beginning this process has applied.
     pub begun_count: u64,
-    /// True if this is the first shard, and it shortens its loans because it has so many.
+    /// True if the shard returns keys sooner, because it has borrowed so many.
     pub is_crowded: bool,
+}
+
+/// One lent or borrowed key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LoanView<'a> {
+    pub key: &'a [u8],
+    pub home: ShardId,
+    pub borrower: ShardId,
+    /// True if the borrower may change the key, or if the home has no copy.
+    pub may_change: bool,
+    /// True if this shard is the borrower, and has changed the key.
+    pub is_changed: bool,
 }
 
 impl Store {
     pub fn loan_figures(&self) -> LoanFigures {
         let loans = &self.state.loans;
-        let (key_count, bytes) = loans.size();
         let unconfirmed = loans.pairs().keys().map(|it| loans.unconfirmed_bytes(*it));
         LoanFigures {
-            key_count,
-            bytes,
+            key_count: loans.key_count(),
+            bytes: self.state.lent_bytes() + self.state.borrowed_bytes(),
             unconfirmed_bytes: unconfirmed.sum::<usize>() as u64,
             begun_count: loans.counts.begun,
-            is_crowded: self.shards().is_first() && self.is_crowded(),
+            is_crowded: self.is_crowded(),
         }
     }
 
@@ -41,16 +54,29 @@ impl Store {
         (counts.begun, counts.prefixes) = (old.begun, old.prefixes.clone());
     }
 
-    /// Returns the [prefixes](crate::routing::key_prefix) whose keys the first shard has borrowed and used most in
+    /// Returns the [prefixes](crate::routing::key_prefix) whose keys this shard has borrowed and used most in
     /// the last seconds, each with its share in percent.
     pub fn busiest_loan_prefixes(&self, wall_ms: u64) -> Vec<(Vec<u8>, u64)> {
         let prefixes = self.state.loans.counts.prefixes.borrow().clone();
         prefixes.into_busiest(wall_ms)
     }
 
-    /// Returns the keys of database 0 that this home has lent, or that the first shard has borrowed.
+    /// Returns the keys of database 0 that this shard has lent or borrowed.
     pub fn loaned_keys(&self) -> impl Iterator<Item = &[u8]> {
-        self.state.loans.all().map(|(key, ..)| &key[..])
+        self.loans().map(|it| it.key)
+    }
+
+    /// Returns their loans.
+    pub fn loans(&self) -> impl Iterator<Item = LoanView<'_>> {
+        let (loans, own) = (&self.state.loans, self.shards().number());
+        let all = loans.lent.all().chain(loans.borrowed.all());
+        all.map(move |(key, loan, _)| LoanView {
+            key,
+            home: loan.home,
+            borrower: loan.borrower(),
+            may_change: loan.access().changes,
+            is_changed: Some(loan.home) != own && self.version(0, key) != loan.version,
+        })
     }
 
     /// Returns a number that rises with each change of the loans.
@@ -76,15 +102,15 @@ impl Store {
         self.state.loans.touches(slot)
     }
 
-    /// Returns true if this shard is a home, and may lack a key of these slots.
+    /// Returns true if this shard may have lent a key of these slots.
     pub fn has_lent(&self, slots: &SlotSet) -> bool {
-        !self.shards().is_first() && self.state.loans.touches_any(slots)
+        self.state.loans.lends_any(slots)
     }
 
     /// Returns the first of some slots that has lacked a key since [`Store::loan_stamp`] was `stamp`.
     pub fn first_lent_slot(&self, slots: &SlotSet, stamp: u64) -> Option<u16> {
         let loans = &self.state.loans;
-        if self.shards().is_first() || loans.pairs().is_empty() {
+        if loans.pairs().is_empty() {
             return None;
         }
         (slots.slots()).find(|slot| !loans.is_untouched_since(*slot, stamp))
@@ -97,7 +123,10 @@ impl Stored for Store {
     }
 
     fn peers(&self) -> Vec<ShardId> {
-        self.state.loans.pairs().keys().copied().collect()
+        let peers = self.state.loans.pairs().keys().copied();
+        peers
+            .filter(|it| Some(*it) != self.shards().number())
+            .collect()
     }
 
     fn pair(&self, peer: ShardId) -> Option<&Pair> {
@@ -131,5 +160,17 @@ impl Stored for Store {
 
     fn borrowed_bytes(&self) -> u64 {
         self.state.borrowed_bytes()
+    }
+
+    fn may_any_borrow(&self) -> bool {
+        self.state.loans.may_any_borrow
+    }
+
+    fn slots_at_risk(&self, borrower: ShardId, after: u64) -> SlotSet {
+        let loans = self.state.loans.lent.all();
+        let loans = loans.filter(|(_, it, _)| it.borrower() == borrower && it.number > after);
+        let keys = loans.filter(|(_, loan, _)| loan.access().changes);
+        let slots = keys.map(|(key, ..)| key_slot(key));
+        slots.map(|slot| SlotRange::new(slot, slot)).collect()
     }
 }

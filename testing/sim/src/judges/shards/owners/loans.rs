@@ -1,15 +1,15 @@
 //! Each key has one server, and a loan hands it over unchanged.
 //!
 //! - **One server.** No two shards answer for a key, also if it is absent or a shard was lost.
-//! - **Hand-over.** A key reaches the first shard, and its home again, with the value and the expiries with which it
+//! - **Hand-over.** A key reaches its borrower, and its home again, with the value and the expiries with which it
 //!   left. As with a move, keys that clients change in those two entries are left to the history's judges.
 //! - **Log time.** A key arrives no earlier than it left.
 
 use std::collections::BTreeSet;
 
 use kv::{Store, key_slot};
+use shards::Standing;
 use shards::loans::Stored as _;
-use shards::{ShardId, Standing};
 
 use crate::judges::Violation;
 use crate::judges::shards::contents::{self, Contents};
@@ -33,6 +33,7 @@ pub(super) struct Journey {
 pub(super) struct Before {
     stamp: u64,
     is_in_doubt: bool,
+    borrowed: Keys,
     /// The keys that the entry may send away, and their contents.
     leaving: Keys,
     contents: Contents,
@@ -50,28 +51,31 @@ impl Owners {
         sets.iter().any(|it| it.contains(key))
     }
 
-    /// Follows the loss of a group. The first shard takes the keys of others with it, or saves those of a home.
+    /// Follows the loss of a group. It takes the changes of its borrowed keys with it, and its borrowers save theirs.
     pub(super) fn lose_loans(&mut self, group: usize) {
-        if self.state(group).is_first() {
-            let lent = self.live_groups().flat_map(|it| self.loaned(it).clone());
-            self.lost_loans = lent.collect();
-            self.journeys.clear();
-        } else {
-            let first = self.live_groups().find(|it| self.state(*it).is_first());
-            self.saved_loans = first.map(|it| self.loaned(it).clone()).unwrap_or_default();
-        }
+        let number = self.state(group).number();
+        let loans = || self.live_groups().flat_map(|it| self.store(it).loans());
+        let lost = loans().filter(|it| Some(it.borrower) == number && it.may_change);
+        let saved = loans().filter(|it| Some(it.home) == number && it.is_changed);
+        (self.lost_loans, self.saved_loans) = (
+            lost.map(|it| it.key.to_vec()).collect(),
+            saved.map(|it| it.key.to_vec()).collect(),
+        );
+        self.journeys.clear();
     }
 
     pub(super) fn loans_before(&self, group: usize, summary: &Summary) -> Before {
         let (store, mut leaving) = (self.store(group), summary.leaving.clone());
-        if summary.has_take && store.shards().is_first() {
+        let borrowed = borrowed_keys(store);
+        if summary.has_take {
             // The pieces may recall any key.
-            leaving.extend(self.loaned(group).iter().cloned());
+            leaving.extend(borrowed.iter().cloned());
         }
         leaving.retain(|key| contents::serves(store, key));
         Before {
             stamp: store.loan_stamp(),
             is_in_doubt: is_in_doubt(store),
+            borrowed,
             contents: read(store, &leaving),
             leaving,
         }
@@ -91,14 +95,14 @@ impl Owners {
         }
         let (loaned, time_ms) = (keys_of(store), store.time_ms());
         let (begun, ended) = (&loaned - self.loaned(group), self.loaned(group) - &loaned);
-        let is_first = store.shards().is_first();
-        let (left, arrived) = if is_first {
-            (ended, begun)
-        } else {
-            (begun, ended)
-        };
+        let borrowed = borrowed_keys(store);
+        let (taken, returned) = (&begun & &borrowed, &ended & &before.borrowed);
+        let (left, arrived) = (
+            &(&begun - &taken) | &returned,
+            &(&ended - &returned) | &taken,
+        );
         self.groups[group].loaned.push((now_us, loaned));
-        self.counts.loans += u64::from(is_first) * arrived.len() as u64;
+        self.counts.loans += taken.len() as u64;
         self.travelled = left.first().or(arrived.first()).cloned();
         self.check_one_server(group)?;
         for key in left.intersection(&before.leaving) {
@@ -125,7 +129,7 @@ impl Owners {
         let open = |it: &usize| self.state(*it).standing() == Standing::Open;
         let groups = Vec::from_iter(self.live_groups().filter(open));
         for key in BTreeSet::from_iter(groups.iter().flat_map(|it| self.loaned(*it))) {
-            let serves = |it: &&usize| contents::serves(self.store(**it), key);
+            let serves = |it: &&usize| contents::answers_for(self.store(**it), key);
             let servers = Vec::from_iter(groups.iter().filter(serves));
             require(servers.len() <= 1, ONE_SERVER, || {
                 format!("the groups {servers:?} serve {}", key.escape_ascii())
@@ -135,9 +139,10 @@ impl Owners {
         if !open(&group) {
             return Ok(());
         }
+        let borrowed = borrowed_keys(self.store(group));
         for key in contents::keys(self.store(group)) {
             let (is_due, what) = match self.loaned(group).contains(&key) {
-                true => (state.is_first(), "although it is lent"),
+                true => (borrowed.contains(&key), "although it is lent"),
                 false => (state.slots().contains(key_slot(&key)), "of a foreign slot"),
             };
             require(is_due, ONE_OWNER, || {
@@ -161,9 +166,8 @@ impl Owners {
                 key.escape_ascii()
             )
         })?;
-        // The key's range may have departed in the same entry.
-        let has_slot = store.shards().is_first() || store.shards().slots().contains(key_slot(key));
-        let Some(mut left) = journey.contents.filter(|_| has_slot) else {
+        // The key's range may have departed in the same entry, or its value may have stayed at home.
+        let Some(mut left) = journey.contents.filter(|_| contents::serves(store, key)) else {
             return Ok(());
         };
         let mut arrived = Contents::read(store, |it| it == key);
@@ -183,9 +187,15 @@ pub(super) fn keys_of(store: &Store) -> Keys {
     store.loaned_keys().map(Vec::from).collect()
 }
 
+fn borrowed_keys(store: &Store) -> Keys {
+    let own = store.shards().number();
+    let loans = store.loans().filter(|it| Some(it.home) != own);
+    loans.map(|it| it.key.to_vec()).collect()
+}
+
 /// Returns true for a restored or replaced home that does not know yet which of its keys are lent.
 pub(super) fn is_in_doubt(store: &Store) -> bool {
-    store.pair(ShardId::FIRST).is_some_and(|it| it.is_in_doubt)
+    (store.peers().into_iter()).any(|peer| store.pair(peer).is_some_and(|it| it.is_in_doubt))
 }
 
 fn read(store: &Store, keys: &Keys) -> Contents {

@@ -1,0 +1,264 @@
+//! Decides which keys of a relay's request go to its anchor.
+//!
+//! The shard lends its own keys, widens their loans, and returns those that it has borrowed. Its answer names each key
+//! that is not on its way to the anchor. An empty miss says that the whole request must wait.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use shards::loans::{Access, Anchor, LARGE_KEY_COUNT, Request};
+use shards::{Route, ShardId, SlotRange, SlotSet, Standing};
+
+use crate::data::{Key, entry_bytes, key_slot};
+use crate::runtime::Effects;
+use crate::runtime::loans::{Item, Loan, Misses, Role, STUB_BYTES};
+use crate::store::Store;
+
+/// A home lends no more keys than this, beside those of one operation. Large operations have as many again, so that
+/// the others do not wait for them.
+const LENT_KEYS_MAX: u64 = 32_768;
+
+/// A shard adds nothing to an outbox of this size.
+pub(super) const UNCONFIRMED_BYTES_MAX: usize = 32 << 20;
+
+/// The size of the largest key that [`Entry::Lend`](shards::loans::Entry::Lend) lends.
+const KEY_BYTES_MAX: u64 = 256 << 20;
+
+/// The keys of a request, by their next step.
+#[derive(Debug, Default)]
+struct Plan {
+    /// The own keys that the anchor lacks, or for which it lacks an access.
+    own: BTreeMap<Key, Access>,
+    borrowed: BTreeMap<Key, Access>,
+    /// The keys that this shard cannot pass on.
+    misses: Misses,
+}
+
+impl Store {
+    /// Applies a request. Returns the error unless all its keys are on their way. Its loans have copies if it
+    /// `is_directive`.
+    pub(super) fn gather(
+        &mut self,
+        request: &Request,
+        is_directive: bool,
+        effects: &mut dyn Effects,
+    ) -> Option<String> {
+        let (Some(mut plan), Some(shard)) = (self.plan(request), self.shards().number()) else {
+            return Some(self.down_error());
+        };
+        if let Some(error) =
+            (plan.own.keys()).find_map(|it| self.refusal(it, request, is_directive))
+        {
+            return Some(error);
+        }
+        let weight = self.weigh(&plan);
+        if is_directive
+            && (weight == Anchor::FIXED || Anchor { shard, weight }.outweighs(request.anchor))
+            && weight > 0
+        {
+            plan.misses.weight = weight;
+            let keys = plan.own.iter().chain(&plan.borrowed);
+            keys.for_each(|(key, access)| self.name_place((key, *access), &mut plan.misses));
+            return Some(plan.misses.encode());
+        }
+        let free = plan.borrowed.keys().filter(|key| !self.is_held(key));
+        self.send_home(free.cloned().collect(), effects);
+        for key in plan.borrowed.keys() {
+            self.name_place((key, Access::default()), &mut plan.misses);
+        }
+        match self.may_lend(&plan.own, request) {
+            Ok(true) => {}
+            Ok(false) => return Some(Misses::default().encode()),
+            Err(error) => return Some(error),
+        }
+        let own = Vec::from_iter(plan.own.keys().cloned());
+        self.drop_waits_for(&own, effects);
+        for (key, access) in &plan.own {
+            // The elements of a dropped wait may have returned to the key.
+            let access = self.granted(key, *access);
+            let terms = is_directive.then_some((loaned_anchor(request.anchor), access));
+            match self.state.loans.lent.get(key) {
+                Some(loan) => self.widen(key, *loan, access),
+                None => self.lend_key(key, (terms, request.needed_count), effects),
+            }
+        }
+        (!plan.misses.is_empty()).then(|| plan.misses.encode())
+    }
+
+    /// Returns `None` if this shard is closed, or knows no owner of a slot.
+    fn plan(&self, request: &Request) -> Option<Plan> {
+        let (shards, loans, mut plan) = (self.shards(), &self.state.loans, Plan::default());
+        let is_anchor = shards.number() == Some(request.anchor.shard);
+        for (key, access) in &request.keys {
+            let add_to = |keys: &mut BTreeMap<Key, Access>| {
+                let known = keys.entry(Key::new(key)).or_default();
+                *known = known.with(*access);
+            };
+            let is_borrowed =
+                loans.borrowed.get(key).is_some() && shards.standing() == Standing::Open;
+            match (shards.route(key_slot(key)), loans.lent.get(key)) {
+                _ if is_borrowed && is_anchor => {}
+                _ if is_borrowed => add_to(&mut plan.borrowed),
+                (Route::Here, Some(loan)) if loan.borrower() != request.anchor.shard => {
+                    (plan.misses).add_loan(key, loan.borrower(), Access::default());
+                }
+                (Route::Here, Some(loan)) if loan.access().covers(*access) => {}
+                (Route::Here, _) if is_anchor => {}
+                (Route::Here, _) => add_to(&mut plan.own),
+                (Route::Arriving(owner) | Route::Elsewhere(owner), _) => {
+                    plan.misses.add(key, Some(owner));
+                }
+                (Route::Nowhere, _) => return None,
+            }
+        }
+        Some(plan)
+    }
+
+    fn refusal(&self, key: &[u8], request: &Request, is_directive: bool) -> Option<String> {
+        let reason = match self.state.database(0).raw(key).map_or(0, entry_bytes) {
+            _ if request.anchor.weight != Anchor::FIXED => return None,
+            _ if self.is_stream_of_feed(key) => "the stream of a change feed",
+            bytes if bytes > KEY_BYTES_MAX && !is_directive => "a key of over 256 MiB",
+            _ => return None,
+        };
+        Some(format!(
+            "CROSSSLOT {reason} cannot leave its shard, and the command's other data cannot go there, nothing was \
+             read or written; use that key alone, or give the keys the same hash tag"
+        ))
+    }
+
+    /// Returns the weight of the heaviest key that would have to move, or 0 if all are light.
+    fn weigh(&self, plan: &Plan) -> u64 {
+        let own = plan
+            .own
+            .iter()
+            .map(|(key, access)| match self.is_stream_of_feed(key) {
+                true => Anchor::FIXED,
+                false => self.bytes_to_ship(key, *access),
+            });
+        let borrowed = plan.borrowed.keys().filter_map(|key| {
+            let pull = self
+                .state
+                .loans
+                .borrowed
+                .get(key)?
+                .terms
+                .map_or(0, |it| it.anchor.weight);
+            Some(pull.max(self.state.loan_bytes(key, self.state.database(0).raw(key))))
+        });
+        let heavy = own
+            .chain(borrowed)
+            .filter(|it| *it > Anchor::LIGHT_BYTES_MAX);
+        heavy.max().unwrap_or(0)
+    }
+
+    /// Returns true if the own keys of a request may leave now. Returns the client's error if waiting is of no use.
+    fn may_lend(
+        &mut self,
+        keys: &BTreeMap<Key, Access>,
+        request: &Request,
+    ) -> Result<bool, String> {
+        if keys.is_empty() {
+            return Ok(true);
+        }
+        // An expired recall must not come into force again with the next loan.
+        if self.state.recalled_slots().is_none() {
+            (self.state).change_pair(ShardId::FIRST, |it, _| it.recall.slots = SlotSet::default());
+        }
+        let (borrower, needed_count) = (request.anchor.shard, request.needed_count);
+        let sizes = keys.iter().map(|(key, it)| self.bytes_to_ship(key, *it));
+        if !self.state.check_credit(borrower, sizes.sum())? {
+            self.free_credit(request);
+            return Ok(false);
+        }
+        let is_recalled = |slots: &SlotSet| keys.keys().any(|key| slots.contains(key_slot(key)));
+        let like_count =
+            self.state
+                .loans
+                .sum(Role::Home, |it| match needed_count > LARGE_KEY_COUNT {
+                    true => it.large_count,
+                    false => it.key_count - it.large_count,
+                });
+        Ok(self.state.seek_agreement(borrower)
+            && !self.state.loans.is_in_doubt()
+            && !self.state.recalled_slots().is_some_and(is_recalled)
+            && like_count < LENT_KEYS_MAX.saturating_add(needed_count)
+            && self.state.loans.unconfirmed_bytes(borrower) < UNCONFIRMED_BYTES_MAX)
+    }
+
+    /// Recalls the heavy keys that the anchor has had for a while, because their leases are long.
+    fn free_credit(&mut self, request: &Request) {
+        let (borrower, time_ms) = (request.anchor.shard, self.time_ms());
+        if self.state.credit(borrower).is_suspended() {
+            return;
+        }
+        let needed = BTreeSet::from_iter(request.keys.iter().map(|(key, _)| &key[..]));
+        let is_spare = |(key, loan, _): &(&Key, &Loan, u64)| {
+            loan.borrower() == borrower
+                && loan.shipped_bytes(key) > Anchor::LIGHT_BYTES_MAX
+                && loan.terms.is_none_or(|it| it.held_until_ms <= time_ms)
+                && !needed.contains(&key[..])
+        };
+        let spare = self.state.loans.lent.all().filter(is_spare);
+        let slots = spare.map(|(key, ..)| key_slot(key));
+        let slots = SlotSet::from_iter(slots.map(|it| SlotRange::new(it, it)));
+        if !slots.is_empty() {
+            self.state.tell(borrower, Item::Recall(slots));
+        }
+    }
+
+    /// Returns the size with which an own key would reach the anchor.
+    fn bytes_to_ship(&self, key: &[u8], access: Access) -> u64 {
+        match self.state.loans.lent.get(key) {
+            Some(loan) if access.needs_value && !loan.access().needs_value => loan.bytes,
+            Some(_) => 0,
+            None if self.granted(key, access).needs_value => {
+                self.state.loan_bytes(key, self.state.database(0).raw(key))
+            }
+            None => key.len() as u64 + STUB_BYTES,
+        }
+    }
+
+    /// Returns the access that an own key's loan gets. A stub cannot stand for every key.
+    fn granted(&self, key: &[u8], mut access: Access) -> Access {
+        access.needs_value |= match self.state.database(0).raw(key) {
+            // A hash ends with the expiry of its last field.
+            Some(entry) => entry.value.next_expiry(0).is_some() || self.state.feeds_show(entry),
+            None => self.state.loans.lent.get(key).is_none(),
+        };
+        access
+    }
+
+    /// Returns true if a borrowed key must stay, because the operation that has asked for it may not have run yet.
+    fn is_held(&self, key: &[u8]) -> bool {
+        self.state.loans.borrowed.get(key).is_some_and(|loan| {
+            let until_ms = loan.terms.map_or(0, |it| it.held_until_ms);
+            self.time_ms() < until_ms && self.version(0, key) == loan.version
+        })
+    }
+
+    /// Tells a relay where a key is.
+    fn name_place(&self, (key, access): (&[u8], Access), misses: &mut Misses) {
+        let (loans, shards) = (&self.state.loans, self.shards());
+        match (
+            loans.lent.get(key),
+            loans.borrowed.get(key),
+            shards.route(key_slot(key)),
+        ) {
+            (Some(loan), ..) => misses.add_loan(key, loan.borrower(), access),
+            (_, Some(loan), _) => misses.add_loan(key, loan.borrower(), Access::default()),
+            (.., Route::Arriving(owner) | Route::Elsewhere(owner)) => misses.add(key, Some(owner)),
+            _ => misses.add(key, shards.number()),
+        }
+    }
+
+    fn is_stream_of_feed(&self, key: &[u8]) -> bool {
+        let is_merged = (self.state.merged_feed(key)).is_some_and(|it| it.place.database == 0);
+        is_merged || self.state.feeds().is_stream(0, key)
+    }
+}
+
+/// Returns the anchor that a loan remembers. A fixed one must not draw the keys of other operations after it.
+fn loaned_anchor(anchor: Anchor) -> Anchor {
+    let weight = anchor.weight * u64::from(anchor.weight != Anchor::FIXED);
+    Anchor { weight, ..anchor }
+}

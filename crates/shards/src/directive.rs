@@ -1,0 +1,102 @@
+//! The entries of [loans](crate::loans) that let any shard borrow.
+
+use borsh::{BorshDeserialize, BorshSerialize};
+
+use crate::roster::ShardId;
+
+/// The first byte of an encoded directive. No [`Entry`](crate::loans::Entry) and no credit begins with it.
+const TAG: u8 = 0x81;
+
+/// An entry of a shard's log. A repeated or outdated one is harmless.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+#[non_exhaustive]
+pub enum Directive {
+    /// A relay asks a shard to pass keys on. A home lends them, and another borrower returns them.
+    Gather(Request),
+    /// Records that all shards have reported [`Directive::LEVEL`].
+    Begin,
+    /// Ends a restored home's wait for a shard that is too old to have borrowed anything.
+    Trust(ShardId),
+}
+
+impl Directive {
+    /// The feature level from which any shard borrows, and a home keeps a copy of each lent key.
+    pub const LEVEL: u32 = 7;
+
+    /// Returns `None` if the bytes are no directive.
+    pub fn decode(bytes: &[u8]) -> Option<Directive> {
+        borsh::from_slice(bytes.strip_prefix(&[TAG])?).ok()
+    }
+
+    pub fn encode(&self) -> Vec<u8> {
+        crate::encode(&(TAG, self))
+    }
+}
+
+/// Some keys that an operation needs in one shard.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub struct Request {
+    pub anchor: Anchor,
+    pub keys: Vec<(Vec<u8>, Access)>,
+    /// The number of all keys of the operation.
+    pub needed_count: u64,
+}
+
+/// The shard in which an operation runs, and the weight that holds it there.
+///
+/// A key moves only to an anchor that [outweighs](Anchor::outweighs) it. That order is total, so competing
+/// operations meet in one shard, and the largest key stays where it is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub struct Anchor {
+    pub shard: ShardId,
+    /// The size of the largest known key in that shard, 0 for a light one, or [`Anchor::FIXED`].
+    pub weight: u64,
+}
+
+impl Anchor {
+    /// The size up to which a key moves to any shard.
+    pub const LIGHT_BYTES_MAX: u64 = 64 << 10;
+
+    /// The weight of data that cannot move: databases 1 to 15, and the stream of a change feed.
+    pub const FIXED: u64 = u64::MAX;
+
+    /// Returns true if this anchor has the greater weight, or the same weight and the lower shard.
+    pub fn outweighs(self, other: Anchor) -> bool {
+        (self.weight, other.shard) > (other.weight, self.shard)
+    }
+}
+
+/// The things that an operation may do with a key, or that a loan allows. Any loan shows if the key exists.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub struct Access {
+    /// Without this, the value stays at home.
+    pub needs_value: bool,
+    /// Without this, the loss of the borrower loses nothing.
+    pub changes: bool,
+}
+
+impl Access {
+    pub const READ: Access = Access::new(true, false);
+    /// A deletion or an overwrite.
+    pub const REPLACE: Access = Access::new(false, true);
+    pub const WRITE: Access = Access::new(true, true);
+
+    const fn new(needs_value: bool, changes: bool) -> Access {
+        Access {
+            needs_value,
+            changes,
+        }
+    }
+
+    #[must_use]
+    pub fn with(self, other: Access) -> Access {
+        Access::new(
+            self.needs_value || other.needs_value,
+            self.changes || other.changes,
+        )
+    }
+
+    pub fn covers(self, other: Access) -> bool {
+        self.with(other) == self
+    }
+}
