@@ -171,10 +171,12 @@ struct Member<'a> {
 }
 
 impl Member<'_> {
-    /// Returns true if this home has agreed with a borrower on the lives that the borrower knows.
+    /// Returns true if this home has agreed with a borrower on the lives that both know.
     fn has_agreed(&self, (home, to): (ShardId, ShardId), borrower: &Member<'_>) -> bool {
+        let agreed = Some(self.records.pair(to).agreed);
         home != ShardId::FIRST
-            && Lives::of(&borrower.state, home) == Some(self.records.pair(to).agreed)
+            && Lives::of(&borrower.state, home) == agreed
+            && Lives::of(&self.state, to) == agreed
     }
 }
 
