@@ -52,6 +52,24 @@ fn shards_come_and_go_without_losing_a_write_or_a_notice() {
 }
 
 #[test]
+fn a_copy_that_overtakes_earlier_pieces_delays_no_move() {
+    let mut model = Model::new(1, spread(64, 100_000));
+    model.add();
+    model.detour_us = 40_000;
+    let (mut last, mut since_ms) = (None, 0);
+    model.run_until("four ranges open", |model| {
+        let target = &model.groups[1];
+        let incoming = target.disk.state.incoming().copied();
+        if incoming.is_none() || incoming != last {
+            (last, since_ms) = (incoming, target.time_ms);
+        }
+        // The source would send its pieces again after 300 ms.
+        assert!(target.time_ms < since_ms + 250, "{incoming:?} stalls");
+        model.opened_count == 4
+    });
+}
+
+#[test]
 fn a_move_ends_while_the_first_shard_is_down() {
     let mut model = Model::new(1, spread(64, 100_000));
     model.add();

@@ -205,6 +205,8 @@ pub struct Model {
     pub groups: Vec<Group>,
     agents: Vec<Agent<(Counters, u16)>>,
     pub faults: Faults,
+    /// The time that each message travels. If it is not 0, half of them have a copy that arrives at once.
+    pub detour_us: u64,
     /// The value that each counter must have.
     pub truth: Counters,
     /// The notices that have taken effect.
@@ -225,6 +227,7 @@ impl Model {
             groups: Vec::new(),
             agents: Vec::new(),
             faults: Faults::default(),
+            detour_us: 0,
             truth: keys.clone(),
             notices: Vec::new(),
             opened_count: 0,
@@ -445,9 +448,14 @@ impl Model {
 
     fn send(&mut self, to: usize, bytes: Vec<u8>) {
         let [is_lost, is_doubled] = [(); 2].map(|()| self.draw(1_000) < self.faults.message);
+        if self.detour_us > 0 && self.draw(2) == 0 {
+            self.message_count += 1;
+            self.network
+                .insert((self.now_us, self.message_count), (to, bytes.clone()));
+        }
         for _ in u8::from(is_lost)..1 + u8::from(is_doubled) {
             let is_late = self.draw(1_000) < self.faults.message;
-            let due_us = self.now_us + self.draw(3_000_000) * u64::from(is_late);
+            let due_us = self.now_us + self.detour_us + self.draw(3_000_000) * u64::from(is_late);
             self.message_count += 1;
             self.network
                 .insert((due_us, self.message_count), (to, bytes.clone()));

@@ -35,6 +35,8 @@ pub(super) struct Leader<C> {
     attempt_count: u64,
     /// A [`Content::Open`] that waits for the log's time.
     early: Option<Piece>,
+    /// The incoming attempt, and the number after the pieces that this leader has taken.
+    taken: Option<(Attempt, u64)>,
     declined: Option<Declined>,
     /// Its subject is true once the notice is taken, so that the next one is due at once.
     notice: Resend<bool>,
@@ -62,6 +64,7 @@ impl<C: Default> Leader<C> {
             source: None,
             attempt_count: 0,
             early: None,
+            taken: None,
             declined: None,
             notice: Resend::default(),
         }
@@ -186,9 +189,19 @@ impl<C: Default> Leader<C> {
             (_, Some(it)) => it.attempt == piece.attempt && it.next_piece <= piece.number,
             (_, None) => false,
         };
-        match piece.content {
+        if !is_new {
             // The source has missed a report.
-            _ if !is_new => self.peers.repeat_to(piece.attempt.from),
+            return self.peers.repeat_to(piece.attempt.from);
+        }
+        let applied = turn.state.incoming().filter(|_| piece.number > 0);
+        let taken = self.taken.filter(|(attempt, _)| *attempt == piece.attempt);
+        let next = (applied.map_or(0, |it| it.next_piece)).max(taken.map_or(0, |it| it.1));
+        // A piece behind a gap would have no effect, and the outbox would then drop its next copy as a repetition.
+        if piece.number > next {
+            return;
+        }
+        self.taken = Some((piece.attempt, next.max(piece.number + 1)));
+        match piece.content {
             Content::Open { .. } => self.early = Some(piece),
             _ => turn.propose(&Step::Piece(piece)),
         }
