@@ -220,6 +220,10 @@ pub struct ShardCounts {
     pub cuts: u64,
     /// Runs in which clients have competed for keys without any fault.
     pub contests: u64,
+    /// Keys that a shard has evicted.
+    pub evicted: u64,
+    /// Requests that a full shard has refused.
+    pub refused: u64,
 }
 
 impl ShardCounts {
@@ -237,6 +241,8 @@ impl ShardCounts {
         self.crossings += other.crossings;
         self.cuts += other.cuts;
         self.contests += other.contests;
+        self.evicted += other.evicted;
+        self.refused += other.refused;
     }
 }
 

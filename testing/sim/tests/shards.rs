@@ -25,7 +25,8 @@ fn ranges_move_and_keys_are_lent_while_clients_follow() {
         counts.merge(report.shards);
         let has_moved = counts.moves >= 20 && counts.items >= 200 && counts.redirects >= 20;
         let has_lent = counts.loans >= 50 && counts.crossings >= 50 && counts.cuts >= 50;
-        if has_moved && has_lent && counts.fed >= 20 && counts.contests > 0 {
+        let was_full = counts.evicted > 0 && counts.refused > 0;
+        if has_moved && has_lent && was_full && counts.fed >= 20 && counts.contests > 0 {
             return;
         }
     }

@@ -114,7 +114,7 @@ fn restores(counts: &ArchiveCounts) -> String {
 fn shards(counts: &ShardCounts) -> String {
     format!(
         "{} moves, {} aborted, {} resumed; {} items compared, {} notices, {} redirects, {} relayed, {} fed; \
-         {} loans, {} crossings, {} cuts, {} contests",
+         {} loans, {} crossings, {} cuts, {} contests; {} evicted, {} refused",
         count(counts.moves),
         count(counts.aborted),
         count(counts.resumed),
@@ -126,7 +126,9 @@ fn shards(counts: &ShardCounts) -> String {
         count(counts.loans),
         count(counts.crossings),
         count(counts.cuts),
-        count(counts.contests)
+        count(counts.contests),
+        count(counts.evicted),
+        count(counts.refused)
     )
 }
 

@@ -55,6 +55,7 @@ const PASSED_OVER: &[&str] = &[
     "BITPOS",
     "GETBIT",
     "LCS",
+    "SINTERCARD",
     "UNSUBSCRIBE",
     "UNWATCH",
     "WAIT",

@@ -15,15 +15,16 @@ use shards::{SlotRange, Standing, State};
 use crate::history::{History, Outcome, Reply};
 use crate::judges::Violation;
 use crate::judges::shadow::Ledger;
-use crate::judges::shards::broken;
 use crate::judges::shards::contents::{ask, serves};
 use crate::judges::shards::follower::Follower;
+use crate::judges::shards::{broken, spans_loss};
 
-/// Checks the operations that read accounts. Each reads all of them.
+/// Checks the operations that read accounts. Each reads all of them. The loss of a shard may change the total once.
 ///
 /// # Errors
 /// If one has found another total.
-pub fn check_audits(history: &History) -> Result<(), Violation> {
+pub fn check_audits(history: &History, lost_us: Option<u64>) -> Result<(), Violation> {
+    let mut later_total = None;
     for (op, operation) in history.operations.iter().enumerate() {
         let is_audit =
             operation.commands[0][0].ends_with(b"GET") && operation.commands[0][1].ends_with(b"}b");
@@ -34,8 +35,25 @@ pub fn check_audits(history: &History) -> Result<(), Violation> {
             .iter()
             .flat_map(|it| it.text().into_iter().chain(it.texts()));
         let has_error = replies.iter().any(|it| matches!(it, Reply::Error(_)));
-        if has_error || texts.map(balance).sum::<i64>() != 0 {
-            return Err(broken("bank", "the total is not 0", history, op));
+        let total = texts.map(balance).sum::<i64>();
+        let due = if spans_loss(
+            lost_us,
+            operation.invoked_us,
+            operation.completed_us.unwrap_or(u64::MAX),
+        ) {
+            total
+        } else if spans_loss(lost_us, 0, operation.invoked_us) {
+            *later_total.get_or_insert(total)
+        } else {
+            0
+        };
+        if has_error || total != due {
+            return Err(broken(
+                "bank",
+                &format!("the total is not {due}"),
+                history,
+                op,
+            ));
         }
     }
     Ok(())
@@ -193,4 +211,20 @@ fn sum_of(store: &Store, accounts: &[String], has: fn(&Store, &[u8]) -> bool) ->
 
 fn balance(text: &[u8]) -> i64 {
     resp::parse_i64(text).expect("an account has a number")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::judges::samples::history;
+
+    #[test]
+    fn the_total_changes_only_with_the_loss_of_a_shard() {
+        let passes = |totals: [i64; 3], lost_us| {
+            let lines = [0, 1, 2].map(|at| format!("1 {at}1 {at}2 GET }}b => [{}]", totals[at]));
+            check_audits(&history(&lines.each_ref().map(String::as_str)), lost_us).is_ok()
+        };
+        assert!(passes([0, 7, 7], Some(5)) && !passes([0, 7, 7], None));
+        assert!(!passes([0, 7, 0], Some(5)) && !passes([7, 7, 7], Some(5)));
+    }
 }

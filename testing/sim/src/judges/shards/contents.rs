@@ -14,6 +14,8 @@ use crate::judges::shards::queues::is_queue;
 #[derive(Debug, Default)]
 pub(super) struct Contents {
     items: BTreeMap<(Vec<u8>, Vec<u8>), Item>,
+    /// True if their shard has a policy of eviction.
+    evicts: bool,
 }
 
 #[derive(Debug, PartialEq)]
@@ -38,7 +40,8 @@ impl Contents {
                 items.insert((key.clone(), field), Item { value, expiries_ms });
             }
         }
-        Contents { items }
+        let evicts = store.space_for_slots().evicts;
+        Contents { items, evicts }
     }
 
     /// Removes one key, and returns it.
@@ -46,7 +49,7 @@ impl Contents {
         let items = std::mem::take(&mut self.items).into_iter();
         let (items, others) = items.partition(|(name, _)| name.0 == key);
         self.items = others;
-        Contents { items }
+        Contents { items, ..*self }
     }
 
     /// Drops the items that have expired by a time, and those of some keys.
@@ -63,7 +66,14 @@ impl Contents {
 
     /// Describes the first difference from a later state.
     pub(super) fn difference(&self, later: &Contents) -> Option<String> {
-        let mut names = self.items.keys().chain(later.items.keys());
+        // The entries that send and take a key with an expiry may also evict it.
+        let is_evicted = |name: &(Vec<u8>, _)| {
+            (self.evicts || later.evicts)
+                && self.items[name].expiries_ms[0].is_some()
+                && later.items.keys().all(|it| it.0 != name.0)
+        };
+        let kept = self.items.keys().filter(|it| !is_evicted(it));
+        let mut names = kept.chain(later.items.keys());
         let name = names.find(|name| self.items.get(name) != later.items.get(name))?;
         let [was, is] = [self, later].map(|it| it.items.get(name).map_or("absent".into(), text));
         let (key, field) = (name.0.escape_ascii(), name.1.escape_ascii());

@@ -7,7 +7,7 @@ use kv::{Store, key_slot};
 
 use crate::history::{History, Reply};
 use crate::judges::Violation;
-use crate::judges::shards::{Owners, broken, contents, feed, group_of, named, success};
+use crate::judges::shards::{Owners, broken, contents, feed, group_of, named, spans_loss, success};
 
 /// A request that lists all counters within a script.
 pub const LISTING: &str = "EVAL return(redis.call('KEYS','*}n')) 0";
@@ -54,7 +54,7 @@ pub fn check(
 }
 
 /// Checks the replies to `KEYS`, also in a script, and `DBSIZE` on the `plain` connections that always relayed. No
-/// client deletes a counter, so those of earlier `writes` must show.
+/// client deletes a counter, so those of earlier `writes` must show, unless a shard was lost in between.
 ///
 /// # Errors
 /// If one misses such a key, or shows a key twice.
@@ -62,13 +62,16 @@ pub fn check_relayed(
     history: &History,
     writes: &History,
     plain: &BTreeMap<u32, bool>,
+    lost_us: Option<u64>,
 ) -> Result<(), Violation> {
     let script = LISTING.split(' ').nth(1).expect("a script").as_bytes();
     let scripts = named(history, "EVAL").filter(|(_, it)| it.commands[0][1] == script);
     let requests = (named(history, "KEYS").chain(scripts)).chain(named(history, "DBSIZE"));
     for (op, operation) in requests.filter(|(_, it)| plain.get(&it.process) == Some(&true)) {
         let counters = named(writes, "INCR").filter_map(|(_, write)| {
-            (success(write)?.1 < operation.invoked_us).then_some(&write.commands[0][1][..])
+            let is_kept = !spans_loss(lost_us, write.invoked_us, operation.completed_us?);
+            (is_kept && success(write)?.1 < operation.invoked_us)
+                .then_some(&write.commands[0][1][..])
         });
         let counters: BTreeSet<&[u8]> = counters.collect();
         let is_whole = match success(operation) {

@@ -54,6 +54,11 @@ fn success(operation: &Operation) -> Option<(&Reply, u64)> {
     reply.zip(operation.completed_us)
 }
 
+/// Returns true if a shard was lost between two times.
+fn spans_loss(lost_us: Option<u64>, from_us: u64, to_us: u64) -> bool {
+    lost_us.is_some_and(|it| (from_us..=to_us).contains(&it))
+}
+
 fn broken(property: &'static str, what: &str, history: &History, op: usize) -> Violation {
     let detail = format!("{what}: {}", describe(history, op));
     Violation { property, detail }

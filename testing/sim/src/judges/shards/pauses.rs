@@ -17,6 +17,8 @@ pub enum Cause {
     RepliesGone,
     /// A node has caught up by a snapshot.
     Snapshot,
+    /// The administrator has set `maxmemory`.
+    Maxmemory,
     ShortMemory,
     FullDisk,
     LostShard,
@@ -42,6 +44,7 @@ const NOT_SERVING: Explanations = &[&[Outsider], &[Outage]];
 /// The first row whose words an error contains decides.
 #[rustfmt::skip]
 const ERRORS: &[(&str, Explanations)] = &[
+    ("used memory > 'maxmemory'", &[&[Maxmemory]]),
     ("OOM ", &[&[ShortMemory]]),
     ("DISKFULL ", &[&[FullDisk]]),
     ("keys did not meet", &[&[LongWait, Outage], &[LongWait, Outsider], &[LongWait, ShortLoans]]),
@@ -89,13 +92,14 @@ pub fn check(error: &str, causes: &[Cause]) -> Result<(), Violation> {
 mod tests {
     use super::*;
 
-    const ALL: [Cause; 10] = [
+    const ALL: [Cause; 11] = [
         Outage,
         LongWait,
         Outsider,
         FirstSplit,
         RepliesGone,
         Snapshot,
+        Maxmemory,
         ShortMemory,
         FullDisk,
         LostShard,
@@ -143,6 +147,7 @@ mod tests {
                 "EXECABORT Transaction discarded because of: OOM a node has too little",
                 ShortMemory,
             ),
+            (kv::OUT_OF_MEMORY, Maxmemory),
             ("DISKFULL the disk of the leader", FullDisk),
             (
                 "NOQUORUM the read was batched with writes that this node received in a snapshot",

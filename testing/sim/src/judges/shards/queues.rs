@@ -2,13 +2,14 @@
 //!
 //! Clients push each element once. They take those of the keys `…q` and `…p` with `BLPOP`, and move those of
 //! `…j` to `…k` with `BLMOVE`. At the end they read all these lists. Each element must then be in exactly one
-//! place. The exception is the manual's: a `BLPOP` whose node fails may lose its element.
+//! place. The exception is the manual's: a `BLPOP` whose node fails may lose its element. A lost shard may lose
+//! or repeat the elements that were pushed before its loss.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::history::{History, Outcome};
 use crate::judges::Violation;
-use crate::judges::shards::{broken, named, success};
+use crate::judges::shards::{broken, named, spans_loss, success};
 
 const PROPERTY: &str = "queues";
 
@@ -28,13 +29,16 @@ pub fn check(
     history: &History,
     unread: &[Vec<u8>],
     sheltered: &BTreeSet<usize>,
+    lost_us: Option<u64>,
 ) -> Result<(), Violation> {
+    let precedes_loss = |invoked_us| spans_loss(lost_us, invoked_us, u64::MAX);
     let mut found: Vec<&[u8]> = unread.iter().map(Vec::as_slice).collect();
     // The keys of each pop that may have lost an element, and the key of each lost element.
     let (mut excuses, mut lost) = (Vec::new(), Vec::new());
     for (op, operation) in named(history, "BLPOP") {
         found.extend(success(operation).and_then(|(reply, _)| reply.texts().nth(1)));
-        if matches!(operation.outcome, Outcome::Unknown(_)) && !sheltered.contains(&op) {
+        let is_sheltered = sheltered.contains(&op) && !precedes_loss(operation.invoked_us);
+        if matches!(operation.outcome, Outcome::Unknown(_)) && !is_sheltered {
             excuses.push(&operation.commands[0][1..]);
         }
     }
@@ -50,6 +54,7 @@ pub fn check(
         found.retain(|it| *it != element);
 
         let what = match (before - found.len(), &operation.outcome) {
+            _ if precedes_loss(operation.invoked_us) => continue,
             (2.., _) => "the element has doubled",
             (1, Outcome::Failed(_)) => "a refused push has taken effect",
             (0, Outcome::Done(_)) => {
@@ -93,7 +98,7 @@ mod tests {
             format!("3 5 6 LRANGE q 0 -1 => {rest}"),
         ];
         let history = history(&lines.each_ref().map(String::as_str));
-        let checked = check(&history, &[], &sheltered.iter().copied().collect());
+        let checked = check(&history, &[], &sheltered.iter().copied().collect(), Some(0));
         checked.map_err(|it| it.detail.split(':').take(1).collect())
     }
 

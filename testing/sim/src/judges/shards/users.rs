@@ -5,13 +5,13 @@
 
 use crate::history::History;
 use crate::judges::Violation;
-use crate::judges::shards::{broken, named, success};
+use crate::judges::shards::{broken, named, spans_loss, success};
 
-/// Checks the logins against the changes `ACL SETUSER … >password`.
+/// Checks the logins against the changes `ACL SETUSER … >password`. A lost shard may take a change with it.
 ///
 /// # Errors
 /// If a login has succeeded with a password that was replaced before the read in front of it began.
-pub fn check(history: &History) -> Result<(), Violation> {
+pub fn check(history: &History, lost_us: Option<u64>) -> Result<(), Violation> {
     let changes = named(history, "ACL").filter_map(|(_, operation)| {
         let password = operation.commands[0].last()?.strip_prefix(b">")?;
         Some((password, operation.invoked_us, success(operation)?.1))
@@ -27,8 +27,10 @@ pub fn check(history: &History) -> Result<(), Violation> {
         else {
             continue;
         };
-        let revokes =
-            |&(_, from_us, to_us): &(_, u64, u64)| set_us <= from_us && to_us <= read.invoked_us;
+        let revokes = |&(_, from_us, to_us): &(_, u64, u64)| {
+            let is_lost = spans_loss(lost_us, from_us, login.completed_us.unwrap_or(u64::MAX));
+            set_us <= from_us && to_us <= read.invoked_us && !is_lost
+        };
         if changes.iter().any(revokes) {
             return Err(broken("users", "the password was revoked", history, op));
         }
@@ -44,13 +46,8 @@ mod tests {
     #[test]
     fn an_old_password_works_only_until_the_change_is_answered() {
         let passes = |change, read, login| {
-            check(&history(&[
-                "1 1 2 ACL SETUSER u >a => OK",
-                change,
-                read,
-                login,
-            ]))
-            .is_ok()
+            let lines = ["1 1 2 ACL SETUSER u >a => OK", change, read, login];
+            check(&history(&lines), Some(2)).is_ok()
         };
         let (change, old) = ("1 3 6 ACL SETUSER u >b => OK", "2 9 10 AUTH u a => OK");
         let (early, late) = ("2 5 8 DBSIZE => 0", "2 7 8 DBSIZE => 0");

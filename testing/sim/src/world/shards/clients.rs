@@ -23,6 +23,9 @@ use crate::world::watch::operation_text;
 /// The redirections after which a client gives an errand up.
 const HOPS_MAX: u32 = 4;
 
+/// Each further strand of a connection is a process of the history. Their numbers are this far apart.
+const STRAND_STEP: u32 = 1_000_000;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Role {
     Worker,
@@ -37,7 +40,7 @@ pub(super) enum Role {
     /// Uses several slots in all its requests. It often asks for a key that another client has just used.
     Borrower,
     Subscriber,
-    /// Changes a password, and tries the old one.
+    /// Changes a password, and tries the old one. It also sets `maxmemory`.
     Administrator,
     Operator,
     /// Writes documents, and queries a search index.
@@ -109,7 +112,8 @@ impl Records {
     }
 }
 
-/// The index of the one [`Role::Borrower`].
+/// The indexes of the one [`Role::Administrator`] and the one [`Role::Borrower`].
+pub(super) const ADMINISTRATOR: usize = 12;
 pub(super) const BORROWER: usize = 15;
 
 pub(super) fn is_plain(client: usize) -> bool {
@@ -257,7 +261,7 @@ impl Cluster {
             let history = self.records.of(&request);
             let op = history.invoke(
                 self.now_us,
-                process,
+                process + request.strand * STRAND_STEP,
                 place.lane().0,
                 request.commands.clone(),
             );
@@ -324,6 +328,8 @@ impl Cluster {
         self.report.shards.relayed += u64::from(is_relayed && of.tag.is_some());
         let is_done = matches!(outcome, Outcome::Done(_));
         self.report.shards.crossings += u64::from(is_relayed && request.crosses && is_done);
+        let is_refused = matches!(&outcome, Outcome::Failed(it) if it.contains(kv::OUT_OF_MEMORY));
+        self.report.shards.refused += u64::from(is_refused);
         let operation = self.records.of(&request).operations[op].clone();
         let checked = match is_relayed {
             true => self.check_pause(place.group, &operation),

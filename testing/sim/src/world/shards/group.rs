@@ -240,6 +240,7 @@ impl Cluster {
     fn follow(&mut self, group: usize) {
         loop {
             self.note_outsider(group);
+            self.note_limit(group);
             let state = self.owners.state(group);
             let (version, transfer) = (state.version(), state.transfer().copied());
             let ledger = self.groups[group].world.shadow.ledger();
@@ -330,6 +331,12 @@ impl Plan {
             points: self.points.clone(),
             ..drawn
         };
+        if self.has_large_keys {
+            // One large value would otherwise cause a snapshot, of hundreds of chunks.
+            (swarm.segment_bytes, swarm.chunk_bytes) = (256 << 10, 64 << 10);
+            let (least, most) = swarm.snapshot_log_bytes;
+            swarm.snapshot_log_bytes = (least.max(300_000), most.max(300_000));
+        }
         for &class in FaultClass::ALL {
             let is_off = !self.has_group_faults
                 || (faults::is_lasting(class) && is_restored)

@@ -9,7 +9,9 @@ use crate::judges::shards::{bank, keyspace};
 use crate::report::{FaultClass, TraceKind};
 use crate::tape::SiteKind;
 use crate::world::shards::clients::{BORROWER, Role, is_plain};
-use crate::world::shards::requests::{CROSSING, CROSSING_UNMODELLED, Form, Request};
+use crate::world::shards::requests::{
+    CROSSING, CROSSING_UNMODELLED, Form, MODELLED, PIPELINES, Request,
+};
 use crate::world::shards::workload::AIM_SITE;
 use crate::world::shards::{Cluster, Event};
 
@@ -29,11 +31,32 @@ impl Cluster {
             56..86 => self.request(dice.pick(CROSSING_UNMODELLED), tag, dice),
             _ => self.audit(tag, dice),
         };
-        if request.commands.len() > 1 && dice.percent(50) {
+        if request.form == Form::Plain && request.commands.len() > 1 && dice.percent(50) {
             let declared_count = dice.pick(&[0, 1, 1, usize::MAX]);
             request.form = Form::Script { declared_count };
         }
         request
+    }
+
+    /// Returns a pipeline over several slots. Either its whole order is promised, or only that within each slot.
+    pub(super) fn crossing_pipeline(&mut self, tag: usize, dice: &mut Dice) -> Vec<Request> {
+        if dice.percent(70) {
+            let (tags, templates) = (self.tags_from(tag, dice), dice.pick(PIPELINES));
+            let request = |template| Request {
+                is_modelled: true,
+                ..self.request_on(template, tags, dice)
+            };
+            return templates.split(" | ").map(request).collect();
+        }
+        let tags = self.tags_from(tag, dice);
+        let request = |_| {
+            let tag = dice.pick(&tags);
+            Request {
+                strand: 1 + tag as u32,
+                ..self.request(dice.pick(MODELLED), tag, dice)
+            }
+        };
+        (0..5).map(request).collect()
     }
 
     /// Returns a request that reads all accounts, and that of a tag first.
@@ -183,7 +206,7 @@ impl Cluster {
     }
 
     /// Describes a shard that has a loan, or a piece that another has not confirmed.
-    fn missing_returns(&self) -> Option<String> {
+    pub(super) fn missing_returns(&self) -> Option<String> {
         self.listed().into_iter().find_map(|group| {
             let store = self.owners.store(group);
             let figures = store.loan_figures();
@@ -192,10 +215,10 @@ impl Cluster {
         })
     }
 
-    /// Judges the bank of a run that has lost no shard.
+    /// Judges the bank. The logs have common cuts only if no shard was lost.
     pub(super) fn judge_bank(&mut self) -> Result<(), Violation> {
-        if self.plan.crossing_percent > 0 {
-            bank::check_audits(&self.records.others)?;
+        bank::check_audits(&self.records.others, self.lost_us)?;
+        if self.plan.crossing_percent > 0 && !self.has_lost_shard() {
             let ledgers = Vec::from_iter(self.groups.iter().map(|it| it.world.shadow.ledger()));
             self.report.shards.cuts += bank::check_cuts(&ledgers, &self.plan.accounts())?;
         }

@@ -11,6 +11,7 @@
 //! | `workload`, `requests`, `clients` | what clients do, send and hear |
 //! | `loans` | requests on several slots, the acts that follow the steps of loans, and their end |
 //! | `pauses` | the causes of a relayed client's errors, and a contest for keys without any |
+//! | `memory` | `maxmemory`: full shards, eviction, and loans that must cause neither |
 //! | `feed` | a change feed across the shards |
 //! | `searches` | documents, and queries over all shards |
 //! | `slowness` | large values on links that stay narrow |
@@ -24,6 +25,7 @@ mod feed;
 mod group;
 mod links;
 mod loans;
+mod memory;
 mod nemesis;
 mod operator;
 mod pauses;
@@ -74,6 +76,8 @@ struct Cluster {
     wanted_count: Option<usize>,
     /// The time at which a shard was lost.
     lost_us: Option<u64>,
+    /// The last time at which a shard had a `maxmemory`.
+    limited_us: Option<u64>,
     /// Set once faults, the operator and the clients begin nothing new.
     is_healing: bool,
     /// True while clients compete in a cluster that has recovered.
@@ -149,6 +153,7 @@ pub(super) fn run(options: &RunOptions) -> RunReport {
         report: RunReport::default(),
         wanted_count: None,
         lost_us: None,
+        limited_us: None,
         is_healing: false,
         is_in_contest: false,
     };
@@ -278,6 +283,8 @@ impl Cluster {
             ..self.report
         };
         report.shards.merge(self.owners.counts());
+        let stores = (0..self.groups.len()).map(|it| self.owners.store(it));
+        report.shards.evicted = stores.map(|it| it.stats().evicted_keys).sum();
         let mut decisions = Some(decisions);
         for group in self.groups {
             let own = group.world.finish(decisions.take().unwrap_or_default());

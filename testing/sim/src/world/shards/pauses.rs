@@ -26,7 +26,7 @@ const HARMLESS: [FaultClass; 5] = [
 ];
 
 /// The time in which a healed cluster must recover. Late messages take up to 1.5 s.
-const RECOVERY_US: u64 = 2_500_000;
+pub(super) const RECOVERY_US: u64 = 2_500_000;
 
 /// The time in which the nodes of a shard learn of a commit.
 const NEWS_US: u64 = 500_000;
@@ -79,9 +79,12 @@ impl Cluster {
             return self.ask_group(client, group, "DBSIZE", dice);
         }
         let tag = dice.below(self.plan.tags.len() as u64) as usize;
-        let requests = (0..dice.between(1, 2))
-            .map(|_| self.crossing_work(tag, dice))
-            .collect();
+        let requests = match dice.below(5) {
+            0 => self.crossing_pipeline(tag, dice),
+            count => (0..count.div_ceil(2))
+                .map(|_| self.crossing_work(tag, dice))
+                .collect(),
+        };
         self.ask_owner(client, tag, requests, dice);
     }
 
@@ -124,11 +127,9 @@ impl Cluster {
         let named = error.split_once("node of shard ").map(|it| it.1);
         // A fault that is aimed at a move may fill a disk or take memory away.
         let is_struck = |class| self.has_struck(class) || self.has_struck(FaultClass::StruckInMove);
+        let has_outage = FaultClass::ALL.iter().any(is_harmful) || !self.plan.points.is_empty();
         let all = [
-            (
-                Cause::Outage,
-                FaultClass::ALL.iter().any(is_harmful) || !self.plan.points.is_empty(),
-            ),
+            (Cause::Outage, has_outage),
             (Cause::LongWait, has_waited),
             (
                 Cause::Outsider,
@@ -140,6 +141,11 @@ impl Cluster {
                 named.is_some_and(|named| !self.groups.iter().any(|it| has_all_replies(it, named))),
             ),
             (Cause::Snapshot, worlds().any(|it| it.report.installs > 0)),
+            // A node that is behind can still have an old limit.
+            (
+                Cause::Maxmemory,
+                (self.limited_us).is_some_and(|it| has_outage || invoked_us <= it + NEWS_US),
+            ),
             (Cause::ShortMemory, is_struck(FaultClass::MemoryShort)),
             (
                 Cause::FullDisk,

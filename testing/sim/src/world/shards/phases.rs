@@ -59,6 +59,7 @@ impl Cluster {
     pub(super) fn end_safely(&mut self) {
         self.heal();
         let healed_us = self.now_us;
+        self.lift_limit(healed_us);
         self.demand(Cluster::missing_rest);
         self.release_consumers();
         self.demand(Cluster::missing_answers);
@@ -66,6 +67,7 @@ impl Cluster {
         self.demand_travelling_waits();
         self.hold_contest(healed_us);
         self.demand_loans();
+        self.demand_harmless_loans();
         self.demand(Cluster::missing_quiet);
         self.demand(Cluster::missing_rest);
         self.demand(|it| it.missing_rest().or_else(|| it.missing_entries()));
@@ -317,23 +319,24 @@ impl Cluster {
     fn judge_history(&mut self, sheltered: &BTreeSet<usize>) -> Result<(), Violation> {
         let (records, owners) = (&self.records, &self.owners);
         judges::keyspace::check(&records.others, owners, &records.plain)?;
-        if !self.has_lost_shard() {
-            judges::keyspace::check_relayed(&records.others, &records.modelled, &records.plain)?;
-        }
+        judges::keyspace::check_relayed(
+            &records.others,
+            &records.modelled,
+            &records.plain,
+            self.lost_us,
+        )?;
         for &(op, watched_us) in &records.watches {
             let groups = 0..self.groups.len();
             judges::keyspace::check_watch(&records.modelled, op, watched_us, (owners, groups))?;
         }
         judges::deliveries::check(&records.others)?;
         self.report.searches = judges::searches::check(&records.others, self.has_lost_shard())?;
-        // A lost shard takes its notices and accounts along, and a restored one repeats old ones.
         if let Some(lost_us) = self.lost_us {
             judges::replacement::check(&records.modelled, lost_us)?;
-        } else {
-            judges::queues::check(&records.others, &records.unread, sheltered)?;
-            judges::users::check(&records.others)?;
-            self.judge_bank()?;
         }
+        judges::queues::check(&records.others, &records.unread, sheltered, self.lost_us)?;
+        judges::users::check(&records.others, self.lost_us)?;
+        self.judge_bank()?;
         match linearizable::check(&self.kept_history(), Limits::default()) {
             Verdict::Violation { violation, .. } => return Err(violation),
             Verdict::Inconclusive { partitions, .. } => self.report.inconclusive += partitions,

@@ -24,6 +24,16 @@ const RATES: [(FaultClass, &[u64]); 9] = [
     (FaultClass::ShardRestored, &[0, 0, 0, 0, 0, 50_000]),
 ];
 
+const POLICIES: [&str; 4] = [
+    "noeviction",
+    "volatile-lru",
+    "volatile-random",
+    "volatile-ttl",
+];
+
+/// The tags with a large key, in a run that has some.
+pub(super) const LARGE_TAGS: [usize; 3] = [0, 2, 3];
+
 #[derive(Clone, Debug)]
 pub(super) struct Plan {
     /// The hash tags of all keys, each with its slot.
@@ -56,6 +66,10 @@ pub(super) struct Plan {
     pub(super) feed_us: Option<u64>,
     /// True if two more clients use a search index.
     pub(super) has_searchers: bool,
+    /// True if the hashes of [`LARGE_TAGS`] are large at most times.
+    pub(super) has_large_keys: bool,
+    /// The `maxmemory-policy` of a run in which the administrator sets `maxmemory`.
+    pub(super) policy: Option<&'static str>,
     /// The points of `buggify` that may fire, in all groups.
     pub(super) points: Vec<Point>,
     rates_ppm: [u64; RATES.len()],
@@ -77,13 +91,23 @@ impl Plan {
         let has_points = pick(1, &[0, 0, 1]) == 1;
         let is_on =
             |point: &Point| has_points && pick(64 + *point as usize, &[0, 0, 0, 0, 0, 1]) == 1;
+        let points = Point::ALL.iter().copied().filter(is_on).collect();
+        let has_large_keys = pick(19, &[0, 0, 0, 1]) == 1;
+        let feed_us = pick(14, &[0, 0, 1, 1_000_001]).checked_sub(1);
+        // A full shard drops the values and the old entries of a feed, which its judge needs.
+        let is_limited = feed_us.is_none() && pick(20, &[0, 1]) == 1;
         Plan {
-            points: Point::ALL.iter().copied().filter(is_on).collect(),
+            points,
+            has_large_keys,
+            policy: is_limited.then(|| POLICIES[pick(21, &[0, 1, 1, 2, 3]) as usize]),
             tags: tags.take(pick(2, &[8, 5, 12]) as usize).collect(),
             limits: Limits {
                 range_bytes: pick(3, &[1 << 20, 4_000]),
                 range_keys: pick(4, &[12, 4, 24]),
-                piece_bytes: pick(5, &[600, 200, 4_000]) as usize,
+                piece_bytes: match has_large_keys {
+                    true => pick(5, &[30_000, 100_000]),
+                    false => pick(5, &[600, 200, 4_000]),
+                } as usize,
                 last_round_bytes: pick(6, &[200, 0, 4_000]) as usize,
             },
             latency_us: pick(7, &[500, 100, 2_000]),
@@ -100,7 +124,7 @@ impl Plan {
             crossing_percent: pick(15, &[0, 30, 60, 80]),
             has_short_loans: pick(16, &[0, 1, 1]) == 1,
             ends_with_flush: pick(17, &[0, 0, 1]) == 1,
-            feed_us: pick(14, &[0, 0, 1, 1_000_001]).checked_sub(1),
+            feed_us,
             has_searchers: pick(18, &[0, 0, 1]) == 1,
             rates_ppm: std::array::from_fn(|index| pick(32 + index, RATES[index].1)),
         }
@@ -112,7 +136,11 @@ impl Plan {
         (self.operator_gap_us, self.archive) = (20_000, None);
         self.points.clear();
         self.rates_ppm.fill(0);
-        self.crossing_percent = 0;
+        (self.crossing_percent, self.has_large_keys, self.policy) = (0, false, None);
+    }
+
+    pub(super) fn is_large(&self, tag: usize) -> bool {
+        self.has_large_keys && LARGE_TAGS.contains(&tag)
     }
 
     /// Returns the points of `buggify` to switch on. Short loans harm no node, so they are not among `points`.
@@ -147,7 +175,7 @@ impl Plan {
 /// Returns true if the run of this seed meets all conditions. Those on a single cluster never hold.
 pub(in crate::world) fn all_hold(conditions: &[Condition], seed: u64) -> bool {
     let plan = Plan::draw(&mut Tape::new(seed));
-    let is_calm = !plan.has_group_faults && plan.points.is_empty();
+    let is_calm = !plan.has_group_faults && plan.points.is_empty() && plan.policy.is_none();
     conditions.iter().all(|condition| match *condition {
         Condition::With(class) => plan.is_frequent(class),
         Condition::Without(class) => plan.rate_ppm(class) == 0,

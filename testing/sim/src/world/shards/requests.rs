@@ -7,12 +7,13 @@
 //! | `r`, `n` | a register and a counter, also in transactions and scripts | linearizability |
 //! | `w`, `t` | a watched register, and one that expires | the same |
 //! | `L`, `H`, `S`, `Z`, `J` | a list, a hash, a set, a sorted set, a JSON document | the same |
-//! | `F`, `G`, `B` | a hash whose fields expire, a stream with a consumer group, a long string | hand-over alone |
+//! | `F`, `G`, `B`, `C` | a hash whose fields expire, a stream with a consumer group, a long string, one to evict | hand-over alone |
 //! | `b`, `z` | an account, and a key that is absent between operations | bank |
 //! | `q`, `p`, `j`, `k` | queues | queues |
 //! | `D`, `E` | hashes in a search index | searches |
 //!
-//! The counter `d` is in database 1.
+//! The counter `d` is in database 1. The members of a set begin with its tag, so a union shows each of its sets.
+//! A token that ends in `+` stands for a *large* value, which repeats it. Histories have only the token.
 
 use resp::Value;
 
@@ -22,6 +23,9 @@ use crate::history::{Outcome, Reply};
 
 pub(super) type Command = Vec<Vec<u8>>;
 
+/// The least size of a large value.
+const LARGE_BYTES: usize = 66 << 10;
+
 /// Commands that the judges' model knows. `@` is the tag, `%` a new token, `#` a digit, and `~` a time in
 /// milliseconds. `;` joins the commands of a transaction.
 #[rustfmt::skip]
@@ -30,7 +34,7 @@ pub(super) const MODELLED: &[&str] = &[
     "SMEMBERS @S", "ZRANGE @Z 0 -1 WITHSCORES", "JSON.GET @J $.o.k#",
     "SET @r %", "SET @r % GET", "GETDEL @r", "INCR @n", "INCR @n", "INCR @n; SET @r % GET", "GET @n; GET @r",
     "SET @w %", "DEL @w", "SET @t % PX ~", "SET @t %", "PEXPIRE @t ~", "PERSIST @t", "DEL @t",
-    "RPUSH @L % %", "LPOP @L", "DEL @L", "HSET @H f# % f# %", "HDEL @H f#", "SADD @S m# #", "SREM @S m# #",
+    "RPUSH @L % %", "LPOP @L", "DEL @L", "HSET @H f# % f# %", "HDEL @H f#", "SADD @S @m# @#", "SREM @S @m# @#",
     "ZADD @Z # m# # m#", "ZPOPMIN @Z", r#"JSON.SET @J $ {"n":1,"a":[],"o":{}} NX"#, r#"JSON.SET @J $.o.k# "%""#,
 ];
 
@@ -44,10 +48,16 @@ pub(super) const UNMODELLED: &[&str] = &[
     "RPUSH @q e%", "RPUSH @q e%", "RPUSH @q e%", "RPUSH @j %",
 ];
 
+/// The write that makes a hash large. Only a deletion of the key undoes it.
+pub(super) const ENLARGE: &str = "HSET @H large %+";
+
+/// The write of a key that only eviction removes.
+pub(super) const CACHE: &str = "SETRANGE @C 1#00 %; PEXPIRE @C 600000";
+
 /// The commands among these that give a tag its first keys.
 #[rustfmt::skip]
 pub(super) const FIRST_WRITES: &[&str] = &[
-    "SET @r %", "SET @t %", "RPUSH @L % %", "HSET @H f# % f# %", "SADD @S m# #", "ZADD @Z # m# # m#",
+    "SET @r %", "SET @t %", "RPUSH @L % %", "HSET @H f# % f# %", "SADD @S @m# @#", "ZADD @Z # m# # m#",
     r#"JSON.SET @J $ {"n":1,"a":[],"o":{}} NX"#, "HSET @F f# % f# %", "RPUSH @q e%",
     "XGROUP CREATE @G g 0 MKSTREAM; XADD @G MAXLEN 6 1-* f %; XADD @G 1-* f %",
 ];
@@ -59,6 +69,18 @@ pub(super) const CROSSING: &[&str] = &[
     "MSET @r % &r %", "MSET @r % &r % ^r %", "MSET @w % &w %", "MSET @w % &w %", "DEL @r &w",
     "INCR @n; INCR &n", "INCR @n; INCR &n; INCR ^n", "INCR @n; SET &r % GET", "SET @r % GET; GET &r",
     "GET @n; SET &w % GET", "INCR @n; SELECT 1; INCR d; SELECT 0", "RPUSH @L % %; LPOP &L",
+    "UNLINK @r &r ^r", "DEL @r; SET &r %", "GET @r; DEL &r; GET &r", "DEL @S &S", "UNLINK @H &H", "SUNION @S &S ^S",
+    "HSET @H f# %; HSET &H f# %", "HGET @H f#; HDEL &H f#; HLEN ^H", "LLEN @L; LLEN &L",
+];
+
+/// Pipelines over several slots whose order `pipeline-order wakes` promises. `|` parts their requests.
+#[rustfmt::skip]
+pub(super) const PIPELINES: &[&str] = &[
+    "SUNION @S &S | SADD &S &m# | SREM @S @m# | SUNION &S @S", "SUNION @S &S ^S | DEL ^S &S | SMEMBERS &S",
+    "SINTERCARD 2 @S &S | SADD &S &# | SMEMBERS &S", "LCS @r &r | SET &r % GET | MGET @r &r",
+    "SET &r % | DEL @r &r | GET &r", "MSET @r % &r % | MSET &r % ^r % | GETDEL &r | EXISTS @r &r ^r",
+    "MSET @t % &t % | PTTL &t", "HLEN @H; HLEN &H | HSET &H f# % | HGET &H f#",
+    "LPOP @L | RPUSH &L % | RPUSH ^L %", "RPUSH @L % | RPUSH &L % | LLEN @L; LLEN &L",
 ];
 
 /// Others. Those on accounts keep the bank's total.
@@ -68,6 +90,8 @@ pub(super) const CROSSING_UNMODELLED: &[&str] = &[
     "RENAMENX @b &b", "INCRBY @b 0; RENAME @b &z; RENAME &z @b",
     "EVAL return(redis.call('INCRBY',ARGV[1],redis.call('GETDEL',KEYS[1])or(0))) 1 @b &b",
     "RPUSH @q e%; COPY &z @z", "LMOVE @j &k LEFT RIGHT", "SETRANGE @B 4#00 %; DEL &B ^B",
+    "HLEN ^H; DECRBY @b 5; INCRBY &b 5", "RPUSH @q e%; HLEN &H", "EXISTS @C; STRLEN &C; COPY &z @z",
+    "XREAD COUNT 1 STREAMS @G &G 0 0", "ZUNION 2 @Z &Z",
 ];
 
 /// A script within one slot.
@@ -86,6 +110,8 @@ pub(super) struct Request {
     pub(super) is_modelled: bool,
     /// True if it uses more than its tag.
     pub(super) crosses: bool,
+    /// The requests of a connection keep their order only if they have the same strand.
+    pub(super) strand: u32,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,6 +120,8 @@ pub(super) enum Form {
     Plain,
     /// A script that runs the commands, and declares the keys of some of the first.
     Script { declared_count: usize },
+    /// A `SUNION`, which the history shows as an `SMEMBERS` of each key.
+    Union,
     /// An `MGET` behind a `WATCH` of its keys.
     Watch,
     /// A transaction whose first commands name the values that [`Form::Watch`] has read at this time.
@@ -124,11 +152,19 @@ impl Request {
             }
         }
         let command = |line: &str| line.split(' ').map(Vec::from).collect();
+        let members = |key| command(&format!("SMEMBERS {key}"));
+        let (form, commands) = match text.strip_prefix("SUNION ") {
+            Some(keys) => (Form::Union, keys.split(' ').map(members).collect()),
+            None => (Form::Plain, text.split("; ").map(command).collect()),
+        };
         Request {
-            commands: text.split("; ").map(command).collect(),
-            form: Form::Plain,
-            is_modelled: MODELLED.contains(&template) || CROSSING.contains(&template),
+            commands,
+            form,
+            is_modelled: [MODELLED, CROSSING, &[ENLARGE]]
+                .iter()
+                .any(|it| it.contains(&template)),
             crosses: template.contains('&') || template.contains("SELECT"),
+            strand: 0,
         }
     }
 
@@ -140,9 +176,13 @@ impl Request {
         };
         match (self.form, &self.commands[..]) {
             (Form::Script { declared_count }, commands) => vec![script(commands, declared_count)],
+            (Form::Union, reads) => {
+                let keys = reads.iter().map(|it| it[1].clone());
+                vec![[b"SUNION".to_vec()].into_iter().chain(keys).collect()]
+            }
             (Form::Watch, [get]) => vec![[&[b"WATCH".to_vec()], &get[1..]].concat(), get.clone()],
             (Form::Watched { .. }, commands) => transaction(&commands[self.watch_count()..]),
-            (_, [command]) => vec![command.clone()],
+            (_, [command]) => vec![command.iter().map(|it| enlarged(it)).collect()],
             (_, commands) => transaction(commands),
         }
     }
@@ -179,8 +219,10 @@ impl Request {
         if self.form == Form::Watch && !replies[0].is_ok() {
             replies.truncate(1);
         }
-        let last = replies.pop().expect("each command has a reply");
+        let mut last = replies.pop().expect("each command has a reply");
+        shorten(&mut last);
         let outcome = match (self.form, self.commands.len()) {
+            (Form::Union, count) => exec_outcome(self.split_union(last)?, count, 0),
             (Form::Watched { .. }, count) => {
                 exec_outcome(last, count - self.watch_count(), self.watch_count())
             }
@@ -196,8 +238,45 @@ impl Request {
         }
     }
 
+    /// Returns the members of each set. The error is a union with a member of none.
+    fn split_union(&self, union: Value) -> Result<Value, Value> {
+        let Some(members) = union.as_slice() else {
+            return Ok(union);
+        };
+        let sets = Vec::from_iter(self.commands.iter().map(|read| {
+            let tag = &read[1][..read[1].len() - 1];
+            let is_own = |it: &&Value| it.as_bytes().is_some_and(|it| it.starts_with(tag));
+            Vec::from_iter(members.iter().filter(is_own).cloned())
+        }));
+        match sets.iter().map(Vec::len).sum::<usize>() == members.len() {
+            true => Ok(Value::Array(sets.into_iter().map(Value::Array).collect())),
+            false => Err(union),
+        }
+    }
+
     fn watch_count(&self) -> usize {
         self.commands.iter().filter(|it| it[0] == b"WATCH").count()
+    }
+}
+
+fn enlarged(word: &[u8]) -> Vec<u8> {
+    match word.ends_with(b"+") {
+        true => word.repeat(LARGE_BYTES.div_ceil(word.len())),
+        false => word.to_vec(),
+    }
+}
+
+/// Replaces each intact large value by its token. The judges reject a damaged one, because nobody has written it.
+fn shorten(value: &mut Value) {
+    match value {
+        Value::Array(values) => values.iter_mut().for_each(shorten),
+        Value::Bulk(bytes) if bytes.len() >= LARGE_BYTES => {
+            let token = bytes.split_inclusive(|it| *it == b'+').next();
+            if let Some(token) = token.filter(|it| enlarged(it) == *bytes) {
+                *bytes = token.to_vec();
+            }
+        }
+        _ => {}
     }
 }
 

@@ -8,7 +8,9 @@ use crate::judges::shards::keyspace;
 use crate::tape::{Site, SiteKind};
 use crate::world::shards::clients::{Role, is_plain};
 use crate::world::shards::group::Place;
-use crate::world::shards::requests::{FIRST_WRITES, Form, MODELLED, Request, SCRIPTED, UNMODELLED};
+use crate::world::shards::requests::{
+    CACHE, ENLARGE, FIRST_WRITES, Form, MODELLED, Request, SCRIPTED, UNMODELLED,
+};
 use crate::world::shards::{Cluster, Event};
 
 /// The site of the choices that belong to no client.
@@ -28,7 +30,7 @@ impl Cluster {
         let mean_us = match role {
             Role::Operator => self.plan.operator_gap_us,
             Role::Worker | Role::Borrower | Role::Searcher => self.plan.client_gap_us,
-            Role::Administrator => 8 * self.plan.client_gap_us,
+            Role::Administrator if self.plan.policy.is_none() => 8 * self.plan.client_gap_us,
             _ => 3 * self.plan.client_gap_us,
         };
         let gap_us = mean_us / 2
@@ -139,8 +141,8 @@ impl Cluster {
         let is_connected = self.clients[client].connection.is_some();
         match self.clients[client].role {
             Role::Worker if self.is_empty(tag) => {
-                let requests = FIRST_WRITES
-                    .iter()
+                let requests = (FIRST_WRITES.iter())
+                    .chain(self.plan.is_large(tag).then_some(&ENLARGE))
                     .map(|it| self.request(it, tag, dice))
                     .collect();
                 self.ask_owner(client, tag, requests, dice);
@@ -162,6 +164,10 @@ impl Cluster {
                 self.ask_group(client, group, template, dice);
             }
             Role::Borrower if self.plan.crossing_percent == 0 => {}
+            Role::Worker | Role::Borrower if dice.percent(30) && self.crosses(client, dice) => {
+                let requests = self.crossing_pipeline(tag, dice);
+                self.ask_owner(client, tag, requests, dice);
+            }
             Role::Worker | Role::Borrower => {
                 let count = dice.pick(&[1, 1, 2, 3, 5]);
                 let requests = (0..count).map(|_| self.work(client, tag, dice)).collect();
@@ -181,7 +187,9 @@ impl Cluster {
             }
             Role::Administrator => {
                 let group = dice.pick(&self.listed());
-                self.ask_group(client, group, "ACL SETUSER u on resetpass >%", dice);
+                let limit = self.next_limit(dice);
+                let command = limit.as_deref().unwrap_or("ACL SETUSER u on resetpass >%");
+                self.ask_group(client, group, command, dice);
             }
             Role::Searcher => self.search(client, tag, dice),
             Role::Catcher => {}
@@ -216,6 +224,8 @@ impl Cluster {
         let (template, form) = match dice.below(100) {
             0..3 => (SCRIPTED, Form::Script { declared_count: 2 }),
             3..35 => (dice.pick(UNMODELLED), Form::Plain),
+            35..50 if self.plan.policy.is_some() => (CACHE, Form::Plain),
+            50..56 if self.plan.is_large(tag) => (ENLARGE, Form::Plain),
             _ => (dice.pick(MODELLED), Form::Plain),
         };
         Request {
@@ -314,12 +324,26 @@ impl Cluster {
     }
 
     pub(super) fn request(&mut self, template: &str, tag: usize, dice: &mut Dice) -> Request {
-        // The other two are at a distance that makes all three differ.
+        let tags = self.tags_from(tag, dice);
+        self.request_on(template, tags, dice)
+    }
+
+    pub(super) fn request_on(
+        &mut self,
+        template: &str,
+        tags: [usize; 3],
+        dice: &mut Dice,
+    ) -> Request {
+        let tags = tags.map(|it| &self.plan.tags[it].0[..]);
+        Request::new(template, tags, dice, &mut self.records.token_count)
+    }
+
+    /// Returns a tag and two others.
+    pub(super) fn tags_from(&self, tag: usize, dice: &mut Dice) -> [usize; 3] {
         let count = self.plan.tags.len();
         let distance = dice.between(1, (count as u64 - 1) / 2) as usize;
         let distance = dice.pick(&[distance, count - distance]);
-        let tags = [0, 1, 2].map(|it| &self.plan.tags[(tag + it * distance) % count].0[..]);
-        Request::new(template, tags, dice, &mut self.records.token_count)
+        [0, 1, 2].map(|it| (tag + it * distance) % count)
     }
 
     /// Sends requests to the supposed owner of a tag. After a failure, the client asks any shard.

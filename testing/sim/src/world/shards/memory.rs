@@ -1,0 +1,93 @@
+//! `maxmemory` with shards. The administrator keeps it near the size of one shard, so some shards are full or evict.
+
+use kv::MAXMEMORY;
+
+use crate::clients::dice::Dice;
+use crate::judges::Violation;
+use crate::world::shards::Cluster;
+use crate::world::shards::clients::{ADMINISTRATOR, BORROWER};
+use crate::world::shards::pauses::RECOVERY_US;
+use crate::world::shards::plan::LARGE_TAGS;
+use crate::world::shards::requests::ENLARGE;
+
+/// The room for the records of the relay, in the largest shard. It is far less than a large key.
+const SLACK_BYTES: u64 = 16 << 10;
+
+impl Cluster {
+    /// Returns the administrator's next command, if that changes the limit.
+    pub(super) fn next_limit(&self, dice: &mut Dice) -> Option<String> {
+        let policy = self.plan.policy.filter(|_| dice.percent(60))?;
+        let bytes = self.owners.store(dice.pick(&self.listed())).data_bytes();
+        let near = (bytes + dice.below(3_000)).saturating_sub(1_500);
+        // No slot moves to a full shard, so the limit must often be off.
+        let bytes = dice.pick(&[0, near]);
+        Some(format!(
+            "CONFIG SET maxmemory {bytes} maxmemory-policy {policy}"
+        ))
+    }
+
+    /// Notes the time, if a group has a limit. Call it before and after each change of its state.
+    pub(super) fn note_limit(&mut self, group: usize) {
+        if self.has_limit(group) && self.listed().contains(&group) {
+            self.limited_us = Some(self.now_us);
+        }
+    }
+
+    /// Ends the limit, once no earlier change of it can be on its way.
+    pub(super) fn lift_limit(&mut self, healed_us: u64) {
+        if self.plan.policy.is_some() {
+            self.run_until(healed_us + RECOVERY_US);
+            self.set_limit(0, "noeviction");
+        }
+    }
+
+    /// Leaves the largest shard hardly any room, and reads all large keys together. That must evict nothing.
+    pub(super) fn demand_harmless_loans(&mut self) {
+        if !self.plan.has_large_keys || self.plan.crossing_percent == 0 {
+            return;
+        }
+        self.phase("large keys meet in a full cluster");
+        for tag in LARGE_TAGS {
+            self.insist(BORROWER, tag, &[ENLARGE]);
+        }
+        self.demand(|it| it.missing_rest().or_else(|| it.missing_returns()));
+        let groups = self.listed();
+        let evictions = |it: &Cluster| {
+            Vec::from_iter(
+                groups
+                    .iter()
+                    .map(|at| it.owners.store(*at).stats().evicted_keys),
+            )
+        };
+        let before = evictions(self);
+        let sizes = groups.iter().map(|it| self.owners.store(*it).data_bytes());
+        self.set_limit(sizes.max().unwrap_or(0) + SLACK_BYTES, "allkeys-random");
+        let reads = LARGE_TAGS.map(|tag| format!("HLEN {}H; ", self.plan.tags[tag].0));
+        self.insist(BORROWER, 0, &[&format!("{}COPY &z @z", reads.concat())]);
+        self.demand(Cluster::missing_returns);
+        self.set_limit(0, "noeviction");
+        let after = evictions(self);
+        if after != before {
+            self.fail(Violation {
+                property: "harmless loans",
+                detail: format!(
+                    "the evictions of the groups {groups:?} rose from {before:?} to {after:?}"
+                ),
+            });
+        }
+    }
+
+    fn set_limit(&mut self, bytes: u64, policy: &str) {
+        let command = format!("CONFIG SET maxmemory {bytes} maxmemory-policy {policy}");
+        self.insist(ADMINISTRATOR, 0, &[&command]);
+        self.demand(|cluster| {
+            let mut groups = cluster.listed().into_iter();
+            let group = groups.find(|it| cluster.has_limit(*it) != (bytes > 0))?;
+            Some(format!("group {group} lacks the effect of {command}"))
+        });
+    }
+
+    fn has_limit(&self, group: usize) -> bool {
+        self.owners.store(group).setting(&MAXMEMORY) > 0
+    }
+}
