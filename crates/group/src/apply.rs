@@ -364,7 +364,9 @@ fn write(group: &mut Group, command: &Command<'_>, sink: &mut impl Sink) -> Writ
         sink.deny(group, command, &denial);
         return WriteOutcome::Done;
     }
-    if let Some(spec) = spec.filter(|spec| matches!(spec.handler, Handler::Read(_))) {
+    let is_served =
+        |it: &&CommandSpec| matches!(it.handler, Handler::Read(_)) && !store.applies_read(it);
+    if let Some(spec) = spec.filter(is_served) {
         if !store.is_paused() && spec.accepts_argument_count(command.args.len()) {
             (group.machine.store).check_read_in_chain(spec, command.db, &command.args);
         }

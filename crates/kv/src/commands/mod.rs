@@ -57,7 +57,7 @@ mod slots;
 mod sort;
 mod sources;
 
-use crate::runtime::{CommandId, CommandSpec, CommandTable};
+use crate::runtime::{CommandId, CommandSpec, CommandTable, WriteHandler};
 use crate::types::{bitmap, bloom, geo, hash, hyperloglog, json, list, set, stream, string, zset};
 
 pub use self::common::{SHARD_COMMON, changes_common_state};
@@ -70,6 +70,17 @@ pub use self::rows::sources::{REPORT, STEP};
 pub use self::scan::cursor;
 pub use self::search::{check_definition, index_request};
 pub use self::sources::{LOGIN_SETTINGS, advance_args, is_login, json_version_args};
+
+/// Returns the handler with which every replica runs a read that computes its keys.
+pub(crate) fn applied_form(spec: &CommandSpec) -> Option<WriteHandler> {
+    Some(match spec.name {
+        "eval_ro" => scripts::apply_eval_read_only,
+        "evalsha_ro" => scripts::apply_evalsha_read_only,
+        "fcall_ro" => functions::apply_call_read_only,
+        "sort_ro" => sort::apply_sort_read_only,
+        _ => return None,
+    })
+}
 
 /// Each family's first number, last number and rows, in ascending order.
 static FAMILIES: &[(u16, u16, &[CommandSpec])] = &[

@@ -71,6 +71,16 @@ pub(crate) fn sort_read_only(context: &ReadContext<'_>, args: &[&[u8]], out: &mu
     task.finish(context.work(), rows);
 }
 
+/// SORT_RO on every replica.
+pub(crate) fn apply_sort_read_only(
+    context: &mut WriteContext<'_>,
+    args: &[&[u8]],
+    out: &mut Encoder<'_>,
+) {
+    or_reply!(out, Sort::parse(&args[2..], false));
+    sort(context, args, out);
+}
+
 /// The options of SORT.
 #[derive(Debug)]
 struct Sort<'a> {

@@ -71,7 +71,11 @@ impl Store {
                 Ending::Move => self.continue_shard_step(effects),
             };
         }
-        let Handler::Write(handler) = spec.handler else {
+        let handler = match spec.handler {
+            Handler::Write(handler) => Some(handler),
+            _ => self.applied_read(spec),
+        };
+        let Some(handler) = handler else {
             if spec.id == SHARD_STEP.id {
                 out.ok();
                 return self.apply_shard_step(args, effects);

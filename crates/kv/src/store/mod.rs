@@ -82,6 +82,8 @@ pub struct Store {
     /// See [`Store::set_reads_relayed`].
     are_reads_relayed: Cell<bool>,
     selecting: RefCell<scripts::Selecting>,
+    /// True if the last transaction that has begun has a write.
+    has_transaction_write: bool,
 }
 
 impl Store {
@@ -101,6 +103,7 @@ impl Store {
             transit: Transit::default(),
             are_reads_relayed: Cell::new(false),
             selecting: RefCell::default(),
+            has_transaction_write: false,
         };
         store.index_waits();
         store

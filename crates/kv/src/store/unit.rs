@@ -4,10 +4,14 @@
 use resp::Encoder;
 
 use super::Store;
+use crate::commands::applied_form;
 use crate::runtime::{
     Bound, CommandSpec, Effects, Estimate, WriteContext, WriteHandler, WriteOutcome, argument_steps,
 };
 use crate::work::{Meter, meter};
+
+/// The feature level of [`Store::applies_read`].
+const APPLIED_READS_LEVEL: u32 = 7;
 
 /// A step of the end of a unit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,9 +32,26 @@ impl Store {
     /// Begins a transaction. Its writes share one budget. Until its end no command waits, and no
     /// client that waits is served.
     pub fn begin_transaction_of(&mut self, estimate: &Estimate) {
+        self.has_transaction_write = estimate.has_write;
         self.state.set_transaction(true);
         self.state
             .begin_unit(estimate, self.state.current_version() + 1);
+    }
+
+    /// Returns true if a read must take [`Store::write`], because it can find keys of other shards while it runs.
+    ///
+    /// Such a miss must undo the writes of a relayed transaction. So every replica, and every replay, must find it.
+    #[inline]
+    pub fn applies_read(&self, spec: &CommandSpec) -> bool {
+        self.applied_read(spec).is_some()
+    }
+
+    pub(super) fn applied_read(&self, spec: &CommandSpec) -> Option<WriteHandler> {
+        let may_undo = self.state.is_in_transaction()
+            && self.has_transaction_write
+            && self.is_batch_relayed()
+            && self.feature_level() >= APPLIED_READS_LEVEL;
+        may_undo.then(|| applied_form(spec))?
     }
 
     /// Ends a transaction, and serves the clients that wait for its keys. Call it again in the next

@@ -35,6 +35,7 @@ mod routing;
 mod scripts;
 mod search;
 mod topology;
+mod transactions;
 mod unnoticed;
 mod waits;
 mod whole;

@@ -169,12 +169,30 @@ fn describe(function: &Function, out: &mut Encoder<'_>) {
 
 /// `FCALL function numkeys [key [key ...]] [arg [arg ...]]`
 pub(crate) fn call(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
+    apply_call(context, args, false, out);
+}
+
+/// FCALL_RO on every replica.
+pub(crate) fn apply_call_read_only(
+    context: &mut WriteContext<'_>,
+    args: &[&[u8]],
+    out: &mut Encoder<'_>,
+) {
+    apply_call(context, args, true, out);
+}
+
+fn apply_call(
+    context: &mut WriteContext<'_>,
+    args: &[&[u8]],
+    only_reads: bool,
+    out: &mut Encoder<'_>,
+) {
     if let Some(run) = Run::paused(context.state()) {
         return run.apply(context, out);
     }
     let (database, seed) = (context.database_number(), context.seed(0));
     let (state, budget) = (context.state(), context.budget());
-    match prepare(state, budget, args, false, database, seed) {
+    match prepare(state, budget, args, only_reads, database, seed) {
         Ok(run) => run.begin(context, out),
         Err(error) => out.error(error),
     }

@@ -67,6 +67,41 @@ pub(crate) fn evalsha_read_only(context: &ReadContext<'_>, args: &[&[u8]], out: 
     }
 }
 
+/// EVAL_RO on every replica.
+pub(crate) fn apply_eval_read_only(
+    context: &mut WriteContext<'_>,
+    args: &[&[u8]],
+    out: &mut Encoder<'_>,
+) {
+    if let Some(run) = Run::paused(context.state()) {
+        return run.apply(context, out);
+    }
+    let digest = digest_of_source(args[1]);
+    let call = Call::of_applied_read(context, args, args[1].len());
+    if let Some(run) = prepare(context.state(), call, &digest, || args[1].to_vec(), out) {
+        run.begin(context, out);
+    }
+}
+
+/// EVALSHA_RO on every replica.
+pub(crate) fn apply_evalsha_read_only(
+    context: &mut WriteContext<'_>,
+    args: &[&[u8]],
+    out: &mut Encoder<'_>,
+) {
+    if let Some(run) = Run::paused(context.state()) {
+        return run.apply(context, out);
+    }
+    let digest = digest_of(args[1]);
+    let entry = tables::SCRIPTS.entry(context.state().system(), &digest);
+    let entry = or_reply!(out, entry.ok_or(NO_SCRIPT));
+    let call = Call::of_applied_read(context, args, entry.value.data_bytes());
+    let source = || tables::SCRIPTS.decode(entry).unwrap_or_default();
+    if let Some(run) = prepare(context.state(), call, &digest, source, out) {
+        run.begin(context, out);
+    }
+}
+
 /// `SCRIPT LOAD script`
 pub(crate) fn load(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     // Compiling takes about a step for each byte.
@@ -175,7 +210,8 @@ fn prepare(
                 seed as u32,
                 call.limits.heap_bytes(),
             );
-            let is_read_only = flags.is_some_and(|flags| flags.contains(Flags::NO_WRITES));
+            let is_read_only =
+                call.only_reads || flags.is_some_and(|flags| flags.contains(Flags::NO_WRITES));
             let runner = Runner::Scripts(scripts);
             Some(Run::new(
                 runner,
@@ -214,6 +250,17 @@ impl<'a> Call<'a> {
             seed: context.seed(0),
             only_reads: false,
             limits: Limits::new(state, context.budget(), (database, args), source_bytes),
+        }
+    }
+
+    fn of_applied_read(
+        context: &WriteContext<'_>,
+        args: &'a [&'a [u8]],
+        source_bytes: usize,
+    ) -> Call<'a> {
+        Call {
+            only_reads: true,
+            ..Call::of_write(context, args, source_bytes)
         }
     }
 

@@ -27,6 +27,8 @@ pub struct Estimate {
     pub(super) steps: u64,
     pub(super) bytes: u64,
     pub(super) has_script: bool,
+    /// True if a transaction has a write. Only a relayed one has its reads in the log too.
+    pub(crate) has_write: bool,
     argument_count: u64,
 }
 
@@ -36,6 +38,7 @@ impl Estimate {
         steps: u64::MAX,
         bytes: u64::MAX,
         has_script: false,
+        has_write: true,
         argument_count: 0,
     };
 
@@ -56,6 +59,7 @@ impl Estimate {
         self.steps = self.steps.saturating_add(other.steps);
         self.bytes = self.bytes.saturating_add(other.bytes);
         self.has_script |= other.has_script;
+        self.has_write |= spec.is_write();
         self.argument_count += other.argument_count;
     }
 
@@ -114,6 +118,7 @@ impl Estimate {
             // Sorted sets and the index of expiries hold a name twice.
             bytes: count * ARGUMENT_BYTES + 2 * bytes,
             has_script: false,
+            has_write: true,
             argument_count: count,
         }
     }

@@ -1,0 +1,76 @@
+//! Transactions with commands that do more than use their declared keys.
+
+use super::Shards;
+use super::loans::{await_returns, keys};
+use super::plain::Plain;
+
+/// Sends the commands of a text as one transaction, and returns the reply to EXEC.
+pub(super) fn exec(shards: &mut Shards, plain: Plain, text: &str) -> String {
+    let replies = plain.ask(shards, &format!("MULTI;{text};EXEC"));
+    let queued = format!("OK;{}", "QUEUED;".repeat(text.split(';').count()));
+    let reply = replies.strip_prefix(&queued);
+    reply.unwrap_or_else(|| panic!("{replies}")).to_owned()
+}
+
+#[test]
+fn a_read_that_finds_a_far_key_undoes_the_writes_before_it() {
+    let mut shards = Shards::resting(2, 3);
+    let ([near, far], plain) = (keys(&mut shards, "k"), Plain::new(&mut shards, 2));
+    let library = "#!lua name=l\nredis.register_function{function_name='get', flags={'no-writes'}, \
+        callback=function(_, args) return redis.call('get', args[1]) end}";
+    shards.call(plain.0, plain.1, &["FUNCTION", "LOAD", library]);
+    let (source, list) = ("return(redis.call('get',ARGV[1]))", format!("{{{near}}}l"));
+    let digest = plain.ask(&mut shards, &format!("SCRIPT LOAD {source}"));
+    // The user has no right to the forms that write.
+    let setup = format!(
+        "SET {far} v;RPUSH {list} {far};ACL SETUSER app on nopass ~* +@all -eval -evalsha -fcall -sort;AUTH app any"
+    );
+    assert_eq!(plain.ask(&mut shards, &setup), "OK;1;OK;OK");
+    let slow = "local\tv=redis.call('get',ARGV[1])for\t_=1,3e5\tdo\tend\treturn(v)";
+    let reads = [
+        (format!("EVAL_RO {source} 0 {far}"), "v"),
+        (format!("EVAL_RO {slow} 0 {far}"), "v"),
+        (format!("EVALSHA_RO {digest} 0 {far}"), "v"),
+        (format!("FCALL_RO get 0 {far}"), "v"),
+        (format!("SORT_RO {list} BY nosort GET *"), "[v]"),
+    ];
+    for (count, (read, reply)) in (1..).zip(reads) {
+        let text = format!("INCR {near};{read};GET {near}");
+        assert_eq!(
+            exec(&mut shards, plain, &text),
+            format!("[{count} {reply} {count}]")
+        );
+        await_returns(&mut shards, &[1, 2]);
+    }
+}
+
+#[test]
+fn a_read_stays_read_only_in_a_transaction_that_writes() {
+    let mut shards = Shards::resting(2, 1);
+    let plain = Plain::new(&mut shards, 2);
+    for (read, error) in [
+        (
+            "EVAL_RO return(redis.call('del','a')) 0",
+            "-ERR Write commands are not allowed",
+        ),
+        ("SORT_RO none STORE a", "-ERR syntax error"),
+        ("EVALSHA_RO none 0", "-NOSCRIPT"),
+    ] {
+        let reply = exec(&mut shards, plain, &format!("SET a 1;{read};GET a"));
+        assert!(
+            reply.starts_with(&format!("[OK {error}")) && reply.ends_with(" 1]"),
+            "{reply}"
+        );
+    }
+}
+
+#[test]
+fn below_level_7_a_read_that_finds_a_far_key_undoes_nothing() {
+    let mut shards = Shards::new(1, |config| config.feature_level_max = 6);
+    shards.add();
+    shards.rest();
+    let ([near, far], plain) = (keys(&mut shards, "k"), Plain::new(&mut shards, 2));
+    let text = format!("INCR {near};EVAL_RO return(redis.call('get','{far}')) 0");
+    let reply = exec(&mut shards, plain, &text);
+    assert!(reply.starts_with("[1 -ELSEWHERE"), "{reply}");
+}
