@@ -216,12 +216,12 @@ fn the_check_finds_a_refusal_behind_a_crossing() {
     let cluster = Cluster::start(&Plan::of(1));
     let (mut client, mut check) = (cluster.node(1).connect(), start(&cluster, &["--json"]));
     let scripts = [
-        "return{redis.call('keys','*'),redis.call('randomkey')}",
+        "return{redis.call('keys','*'),redis.call('randomkey'),redis.call('flushdb')}",
         "return{redis.call('select',0),redis.call('get','c')}",
     ];
     send(
         &mut client,
-        "MULTI; SET a 1; SET b 1; DBSIZE; EXEC; SWAPDB 0 1; SWAPDB 1 2",
+        "MULTI; SET a 1; SET b 1; DBSIZE; FLUSHDB; EXEC; SWAPDB 0 1; SWAPDB 1 2",
     );
     send(
         &mut client,
@@ -234,8 +234,8 @@ fn the_check_finds_a_refusal_behind_a_crossing() {
     assert_eq!(
         findings(&report),
         [
-            format!("1 whole-keyspace 127.0.0.1 0 script {keys}: EVAL a b, which calls RANDOMKEY"),
-            "1 whole-keyspace 127.0.0.1 0 transaction with DBSIZE: DBSIZE".to_owned(),
+            format!("1 whole-keyspace 127.0.0.1 0 script {keys}: EVAL a b, which calls FLUSHDB"),
+            "1 whole-keyspace 127.0.0.1 0 transaction with FLUSHDB: FLUSHDB".to_owned(),
             "1 two-databases 127.0.0.1 0 SWAPDB: SWAPDB".to_owned(),
             format!("1 two-databases 127.0.0.1 1 script {select}: EVAL, which calls SELECT"),
         ]

@@ -191,6 +191,8 @@ pub struct Reach<'a> {
     deleted: (BTreeSet<&'a [u8]>, Range<usize>),
     /// The patterns of KEYS and SCAN in database 0.
     patterns: Vec<&'a [u8]>,
+    /// True if DBSIZE or RANDOMKEY has added the pattern `*`.
+    pub(super) counts_keys: bool,
     needs_first: bool,
 }
 
@@ -211,6 +213,10 @@ impl<'a> Reach<'a> {
             (Ok(Need::Keyspace), rule @ (Rule::KeyList | Rule::KeyScan)) => {
                 self.patterns.push(pattern_of(rule, args));
                 self.needs_first = true;
+            }
+            (Ok(Need::Keyspace), Rule::KeyCount | Rule::RandomKey) => {
+                self.patterns.push(b"*");
+                (self.needs_first, self.counts_keys) = (true, true);
             }
             (Ok(Need::Keyspace | Need::Flush), _) => return Err(Refusal::WholeKeyspace),
             (Ok(Need::Slot(_)) | Err(Refusal::CrossSlot | Refusal::SortPattern), _)

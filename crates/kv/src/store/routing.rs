@@ -89,6 +89,9 @@ impl Store {
 
     /// Returns the reply to an operation with these keys, unless this shard serves them all.
     pub fn reach_error(&self, reach: &Reach<'_>, is_relayed: bool) -> Option<String> {
+        if let Err(refusal) = self.state.check_counts(reach) {
+            return Some(refusal.to_string());
+        }
         let mut misses = Misses::default();
         self.state.find_misses(reach, reach.crosses(), &mut misses);
         self.state.miss_error(&misses, is_relayed)

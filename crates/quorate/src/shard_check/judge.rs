@@ -357,7 +357,12 @@ impl Line<'_> {
 
     /// Judges a command that leaves the slot of its operation. Loans serve most of them.
     fn verdict(&self, database: u8, refusal: Refusal, report: &Report) -> Verdict {
-        if !report.has_loans() || self.spec.shard_rule() == ShardRule::Migrate {
+        let is_served = match self.spec.shard_rule() {
+            ShardRule::Migrate => false,
+            ShardRule::KeyCount | ShardRule::RandomKey if database == 0 => report.has_counts(),
+            _ => report.has_loans(),
+        };
+        if !is_served {
             return Verdict::Refused(refusal);
         }
         match (

@@ -120,6 +120,12 @@ impl Report {
         (self.node_count, self.duration) = (node_count, duration);
     }
 
+    /// Returns true if shards of this feature level serve DBSIZE and RANDOMKEY within a script or transaction.
+    pub(super) fn has_counts(&self) -> bool {
+        const COUNTS_LEVEL: u64 = 7;
+        self.feature_level >= COUNTS_LEVEL
+    }
+
     /// Returns true if shards of this feature level serve operations over several slots.
     pub(super) fn has_loans(&self) -> bool {
         self.feature_level >= shards::loans::LEVEL.into()

@@ -28,7 +28,7 @@ pub(super) enum Crossing {
     UndeclaredKey,
     TwoDatabases,
     SortPattern,
-    /// A script or transaction has KEYS or SCAN.
+    /// A script or transaction has KEYS, SCAN, DBSIZE or RANDOMKEY.
     KeyPattern,
     /// It uses several slots, and `split-commands` would split it.
     Divisible,
@@ -140,8 +140,8 @@ impl Crossing {
             ),
             Crossing::KeyPattern => (
                 "whole-keyspace",
-                "Crossing, because a script or transaction lists keys, which borrows all that match",
-                "If these are frequent or match many keys, send KEYS or SCAN by itself.",
+                "Crossing, because a script or transaction lists or counts keys, which borrows all that match",
+                "If these are frequent or match many keys, send that command by itself.",
             ),
             Crossing::Divisible => (
                 "splittable",

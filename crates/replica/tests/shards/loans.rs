@@ -124,7 +124,7 @@ fn a_script_that_misses_keeps_nothing_and_runs_once() {
         format!("-{forged}")
     );
     assert_eq!(plain.ask(&mut shards, "GET runs"), "3");
-    let whole = eval(&mut shards, plain, "return redis.call('dbsize')", "0");
+    let whole = eval(&mut shards, plain, "return redis.call('flushdb')", "0");
     assert!(
         whole.starts_with("-ERR a sharded cluster allows no command on all"),
         "{whole}"

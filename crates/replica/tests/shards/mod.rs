@@ -25,6 +25,7 @@ mod loans;
 mod lost_borrower;
 mod merged_feeds;
 mod moves;
+mod patterns;
 mod pipelines;
 mod plain;
 mod publish;

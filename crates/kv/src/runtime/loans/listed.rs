@@ -1,5 +1,7 @@
 //! KEYS and SCAN within a script or transaction run on the first shard, after their relay has *listed* the pattern in all
 //! shards and borrowed the matching keys. Its record names those, because a key may have left again, or not have arrived.
+//!
+//! DBSIZE and RANDOMKEY list `*` in the same way, and a large SORT lists its patterns.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +11,11 @@ use shards::{SLOT_COUNT, SlotSet, Standing};
 
 use super::{DRAWS_LEVEL, Misses};
 use crate::runtime::State;
-use crate::syntax::glob;
+use crate::runtime::routing::{Reach, Refusal, sort_options};
+use crate::syntax::{glob, split_pattern};
+
+/// The feature level from which DBSIZE, RANDOMKEY and SORT use listings.
+const LEVEL: u32 = 7;
 
 /// The note behind a shard's reply to a relay's KEYS.
 #[derive(Debug, BorshSerialize, BorshDeserialize)]
@@ -69,6 +75,31 @@ impl State {
         self.loans.listed = Listed { patterns, misses };
     }
 
+    /// Refuses DBSIZE and RANDOMKEY below their level.
+    pub(crate) fn check_counts(&self, reach: &Reach<'_>) -> Result<(), Refusal> {
+        match reach.counts_keys && self.feature_level() < LEVEL {
+            true => Err(Refusal::WholeKeyspace),
+            false => Ok(()),
+        }
+    }
+
+    /// Adds the misses of a SORT that needs all keys which its patterns can name.
+    pub(super) fn find_sort_listing_misses(
+        &self,
+        args: &[&[u8]],
+        misses: &mut Misses,
+    ) -> Result<(), Refusal> {
+        if self.feature_level() < LEVEL {
+            return Err(Refusal::SortPattern);
+        }
+        let patterns = sort_options(args).filter(|(is_pattern, _)| *is_pattern);
+        for pattern in patterns.filter_map(|(_, text)| split_pattern(text)) {
+            let parts = [escaped(pattern.before), escaped(pattern.behind)];
+            self.find_pattern_miss(&parts.join(&b'*'), misses);
+        }
+        Ok(())
+    }
+
     /// Adds a miss unless the current operation may take this shard's keys that match a pattern for all.
     pub(super) fn find_pattern_miss(&self, pattern: &[u8], misses: &mut Misses) {
         let (listed, is_first) = (&self.loans.listed, self.shards.is_first());
@@ -82,4 +113,12 @@ impl State {
             misses.clone_from(&listed.misses);
         }
     }
+}
+
+/// Returns the pattern of KEYS that matches only this text.
+fn escaped(text: &[u8]) -> Vec<u8> {
+    let escape = |byte: &u8| b"*?[\\".contains(byte).then_some(b'\\');
+    text.iter()
+        .flat_map(|byte| escape(byte).into_iter().chain([*byte]))
+        .collect()
 }

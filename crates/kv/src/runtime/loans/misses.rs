@@ -26,7 +26,7 @@ const TEXT: &str = "ELSEWHERE another shard has a key that this command uses, no
 /// A miss names no more keys once their names have this size. The next attempt finds the others.
 const NAMED_BYTES_MAX: usize = 1 << 20;
 
-/// The most keys that the patterns of one SORT may name in other shards.
+/// The most keys that the patterns of one SORT name one by one. That walk cannot pause, so more need a listing.
 const PATTERN_KEYS_MAX: usize = 50_000;
 
 /// The data of an operation that is elsewhere.
@@ -197,6 +197,7 @@ impl State {
     ) -> Result<(), Refusal> {
         let mut reach = Reach::default();
         reach.add(spec, database, args)?;
+        self.check_counts(&reach)?;
         self.find_misses(&reach, renews, misses);
         if spec.shard_rule() == ShardRule::Sort
             && !self.has_stub(args[1])
@@ -205,7 +206,7 @@ impl State {
         {
             let visit = |key: &[u8]| self.find_miss((key, Access::READ), renews, misses);
             if !visit_pattern_keys(args, &source.value.unpack(), visit) {
-                return Err(Refusal::SortPattern);
+                return self.find_sort_listing_misses(args, misses);
             }
         }
         Ok(())

@@ -121,12 +121,25 @@ impl State {
                 _ if spec.container == "source" || self.open_step().is_some() => Ok(()),
                 // Neither does the agent of a shard.
                 _ if spec.container == "shard" => Ok(()),
-                // A relay also lists the keys for a SCAN, and no client sees that reply.
+                // A relay also lists keys for other commands, and no client sees that reply.
                 "keys" if self.is_listing() => {
                     let pattern = args.last().copied().unwrap_or_default();
-                    let sent: [&[u8]; 4] = [b"SCAN", b"0", b"MATCH", pattern];
-                    let scan = self.commands().lookup(sent[0]).unwrap_or(spec);
-                    self.authorize(writer, scan, &sent).or(Err(denial))
+                    let requests: [&[&[u8]]; 5] = [
+                        &[b"SCAN", b"0", b"MATCH", pattern],
+                        &[b"DBSIZE"],
+                        &[b"RANDOMKEY"],
+                        &[b"SORT", pattern, b"BY", pattern],
+                        &[b"SORT_RO", pattern, b"BY", pattern],
+                    ];
+                    let is_allowed = |sent: &[&[u8]]| {
+                        let spec = self.commands().lookup(sent[0]).unwrap_or(spec);
+                        self.authorize(writer, spec, sent).is_ok()
+                    };
+                    requests
+                        .into_iter()
+                        .any(is_allowed)
+                        .then_some(())
+                        .ok_or(denial)
                 }
                 // The leader writes its configuration under an empty name, which no client can send.
                 "quorate|set" if matches!(args, [b"", ..]) => Ok(()),
