@@ -237,12 +237,12 @@ fn the_check_finds_a_refusal_behind_a_crossing() {
             format!("1 whole-keyspace 127.0.0.1 0 script {keys}: EVAL a b, which calls FLUSHDB"),
             "1 whole-keyspace 127.0.0.1 0 transaction with FLUSHDB: FLUSHDB".to_owned(),
             "1 two-databases 127.0.0.1 0 SWAPDB: SWAPDB".to_owned(),
-            format!("1 two-databases 127.0.0.1 1 script {select}: EVAL, which calls SELECT"),
+            format!("1 undeclared-key 127.0.0.1 1 script {select}: EVAL, which calls GET c"),
         ]
     );
     assert_eq!(
         json!([report["refused"], report["crossing"]]),
-        json!([4, 0])
+        json!([3, 1])
     );
 }
 

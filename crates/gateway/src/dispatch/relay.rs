@@ -92,6 +92,11 @@ impl Node<'_> {
         let holds_databases = state.is_first() && state.standing() == Standing::Open;
         let session = self.gateway.session(client);
         let (in_transaction, is_tracking) = (session.multi().is_some(), session.tracker.is_some());
+        // A command stays behind the scripts of its pipeline at the relay, instead of waiting for their replies.
+        let follows_relayed = session.awaits_relayed_reads()
+            && !in_transaction
+            && is_on_data(spec.id)
+            && !spec.key_specs.is_empty();
         let rule = spec.shard_rule();
         if rule == ShardRule::Tracking {
             self.pass_end_of_tracking(client, run)?;
@@ -105,7 +110,7 @@ impl Node<'_> {
             Err(refusal) => return Continue(Some(refusal.to_string())),
             Ok(_) if !in_transaction && lists_feeds(spec, args) => Form::Whole(Need::Keyspace),
             Ok(Need::Keyspace) if rule == ShardRule::Feeds => return Continue(None),
-            Ok(Need::FirstShard) if holds_databases => return Continue(None),
+            Ok(Need::FirstShard) if holds_databases && !follows_relayed => return Continue(None),
             Ok(need @ (Need::Slot(_) | Need::FirstShard)) => Form::Whole(need),
             Ok(need) if !in_transaction && self.spans_shards(client, spec) => Form::Whole(need),
             Ok(_) => return Continue(None),
@@ -167,16 +172,11 @@ impl Node<'_> {
         let session = || self.gateway.sessions.find(client);
         let is_exec = || matches!(kind(spec.id), Kind::Exec);
         let crosses = match need {
-            // A script without keys may use any. So may one that selects database 0, and only the relay can borrow.
-            Ok(need @ (Need::Nothing | Need::FirstShard)) => {
-                session().is_some_and(|it| match it.multi() {
-                    Some(multi) => is_exec() && multi.has_script && !multi.aborted,
-                    None => {
-                        matches!(spec.bound, Bound::Script)
-                            && (need == Need::Nothing || self.group.store().may_select(spec, args))
-                    }
-                })
-            }
+            // A script without keys may use any. So may one of another database, which can select database 0.
+            Ok(Need::Nothing | Need::FirstShard) => session().is_some_and(|it| match it.multi() {
+                Some(multi) => is_exec() && multi.has_script && !multi.aborted,
+                None => matches!(spec.bound, Bound::Script),
+            }),
             Ok(_) => false,
             // Each of its commands was checked when it was queued.
             Err(_) if is_exec() => true,

@@ -87,8 +87,7 @@ impl Runner<'_> {
         ) && self.is_plain_client();
         let may_borrow = |script: &Command<'_>| {
             let spec = COMMANDS.by_id(script.id);
-            let spec = spec.filter(|it| matches!(it.bound, kv::Bound::Script));
-            spec.is_some_and(|it| script.db == 0 || store.may_select(it, &script.args))
+            spec.is_some_and(|it| matches!(it.bound, kv::Bound::Script))
                 && store.may_borrow()
                 && self.gateway.old_shard().is_none()
         };

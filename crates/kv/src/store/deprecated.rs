@@ -2,7 +2,7 @@
 
 use super::Store;
 use crate::commands::DATA_COMMANDS;
-use crate::runtime::CommandSpec;
+use crate::runtime::{Bound, CommandSpec};
 
 impl Store {
     #[deprecated(note = "use `tidy`")]
@@ -30,6 +30,12 @@ impl Store {
     #[deprecated(note = "use `is_turn_over`")]
     pub fn pauses_transaction(&self, commands_left: u32) -> bool {
         commands_left > 0 && commands_left.is_multiple_of(128) && self.is_turn_over()
+    }
+
+    /// Returns true for any script, because it can compute the name of SELECT.
+    #[deprecated(note = "test for `Bound::Script`")]
+    pub fn may_select(&self, spec: &CommandSpec, _args: &[&[u8]]) -> bool {
+        matches!(spec.bound, Bound::Script)
     }
 
     /// Changes of Bloom filters count too, because a replica without modules cannot apply them either.

@@ -81,7 +81,6 @@ pub struct Store {
     transit: Transit,
     /// See [`Store::set_reads_relayed`].
     are_reads_relayed: Cell<bool>,
-    selecting: RefCell<scripts::Selecting>,
     /// True if the last transaction that has begun has a write.
     has_transaction_write: bool,
 }
@@ -102,7 +101,6 @@ impl Store {
             waits: WaitIndex::default(),
             transit: Transit::default(),
             are_reads_relayed: Cell::new(false),
-            selecting: RefCell::default(),
             has_transaction_write: false,
         };
         store.index_waits();

@@ -1,45 +1,15 @@
 //! Scripts and functions, as the store's caller sees them.
 
-use std::collections::BTreeMap;
-
 use script::Flags;
 
 use super::Store;
-use crate::data::Key;
-use crate::runtime::{CommandSpec, Kill, KillableScript, PausedCommand, ShardRule, Verdict};
+use crate::runtime::{CommandSpec, Kill, KillableScript, PausedCommand, Verdict};
 use crate::system::{digest_of, parse_first_line, tables};
-
-/// The cache of [`Store::may_select`] starts again at this size.
-const SELECTING_MAX: usize = 1_024;
-
-/// The records of scripts and libraries by name and version, each with true if it has the word SELECT.
-pub(super) type Selecting = BTreeMap<(Key, u64), bool>;
 
 impl Store {
     /// Returns the source of a stored script.
     pub fn script_source(&self, digest: &crate::system::Digest) -> Option<Vec<u8>> {
         tables::SCRIPTS.get(self.state.system(), digest)
-    }
-
-    /// Returns true if the source that a request runs has the word SELECT, so that it may change its database.
-    pub fn may_select(&self, spec: &CommandSpec, args: &[&[u8]]) -> bool {
-        let system = self.state.system();
-        let record = match spec.shard_rule() {
-            ShardRule::ScriptSource => return has_select(args[1]),
-            ShardRule::ScriptDigest => tables::SCRIPTS.entry(system, &digest_of(args[1])),
-            _ => (self.state.functions().find(args[1]))
-                .and_then(|it| tables::LIBRARIES.entry(system, &it.library)),
-        };
-        record.is_some_and(|record| {
-            let mut known = self.selecting.borrow_mut();
-            if known.len() >= SELECTING_MAX {
-                known.clear();
-            }
-            let search = || tables::ANY.decode(record).is_some_and(|it| has_select(&it));
-            *known
-                .entry((Key::new(record.key), record.version))
-                .or_insert_with(search)
-        })
     }
 
     /// Returns the paused script or function, if there is one.
@@ -111,10 +81,4 @@ impl Store {
 
 fn declared_flags(text: &[u8]) -> Option<Flags> {
     parse_first_line(text).ok()?.0
-}
-
-fn has_select(source: &[u8]) -> bool {
-    let mut words =
-        memchr::memchr2_iter(b's', b'S', source).filter_map(|at| source.get(at..at + 6));
-    words.any(|word| word.eq_ignore_ascii_case(b"select"))
 }

@@ -228,10 +228,7 @@ impl Judge {
                 .into_iter()
                 .for_each(|it| it.command_count += 1);
         }
-        let verdict = match line.verdict(line.database, refusal, report) {
-            Verdict::Crossing(_) if script.database != 0 => Verdict::EntersDatabaseZero,
-            verdict => verdict,
-        };
+        let verdict = line.verdict(line.database, refusal, report);
         // A script may make many calls, and one example is enough.
         if script.worst.as_ref().is_none_or(|it| verdict < it.verdict) {
             let inner = Excerpt::new(line.spec, line.args);

@@ -6,9 +6,8 @@ use kv::routing::Refusal;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Verdict {
     Refused(Refusal),
-    /// SWAPDB names database 0, or a script of another database selects it. No loan helps them.
+    /// SWAPDB names database 0. No loan helps it.
     SwapsDatabaseZero,
-    EntersDatabaseZero,
     /// A transaction has a command that [needs all shards](kv::ShardRule::needs_all_shards).
     AllShards,
     /// A Redis replica is attached.
@@ -82,11 +81,6 @@ impl Verdict {
                 "two-databases",
                 "Refused, because SWAPDB names database 0",
                 "Swap two of the databases 1 to 15 instead.",
-            ),
-            Verdict::EntersDatabaseZero => (
-                "two-databases",
-                "Refused at the first shard's nodes, because a script of another database uses database 0",
-                "Start the script in database 0, and select the other database inside it.",
             ),
             Verdict::AllShards => (
                 "all-shards",

@@ -182,3 +182,16 @@ fn a_script_exists_on_every_node_after_one_eval_and_then_runs_in_any_shard() {
     assert_eq!(clients[0].ask(&mut shards, "SCRIPT FLUSH"), "OK");
     assert_eq!(clients[2].ask(&mut shards, &exists), "[0 0 0]");
 }
+
+#[test]
+fn a_script_of_another_database_may_compute_the_name_of_select() {
+    let mut shards = Shards::resting(2, 1);
+    let [_, b] = keys(&mut shards, "k");
+    let script = format!("EVAL redis.call(ARGV[1],0)return(redis.call('incr','{b}')) 0 select");
+    for group in [1, 2] {
+        let plain = Plain::new(&mut shards, group);
+        let text = format!("DEL {b};SELECT {group};INCR n;{script};INCR n;GET n;{script};DBSIZE");
+        let replies = plain.ask(&mut shards, &text);
+        assert_eq!(replies, format!("{};OK;1;1;2;2;2;1", group - 1));
+    }
+}
