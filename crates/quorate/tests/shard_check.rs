@@ -256,6 +256,8 @@ fn the_check_lists_what_would_get_only_one_shard() {
     send(&mut client, "MULTI; SCRIPT LOAD return; EXEC; SCRIPT FLUSH");
     send(&mut client, "MULTI; FT.CREATE idx SCHEMA n TAG; EXEC");
     send(&mut client, "MULTI; FT.SEARCH idx *; EXEC; FT.SEARCH idx *");
+    send(&mut client, "MULTI; SSUBSCRIBE a; SUNSUBSCRIBE a; EXEC");
+    send(&mut client, "MULTI; SET a 1; SUBSCRIBE news; EXEC");
 
     assert_eq!(interrupt(&mut check), 1);
     let report: Value = serde_json::from_str(&check.wait_for("\"findings\"")).expect("JSON");
@@ -264,7 +266,7 @@ fn the_check_lists_what_would_get_only_one_shard() {
         [
             "1 whole-keyspace 127.0.0.1 0 transaction with FT.SEARCH: FT.SEARCH",
             "1 all-shards 127.0.0.1 0 transaction with FT.CREATE: FT.CREATE",
-            "1 all-shards 127.0.0.1 0 transaction with PUBSUB NUMPAT: PUBSUB NUMPAT",
+            "1 subscription 127.0.0.1 0 transaction with SUBSCRIBE: SUBSCRIBE",
             "1 replica 127.0.0.1 0 PSYNC: PSYNC",
         ]
     );

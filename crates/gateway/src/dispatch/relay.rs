@@ -28,8 +28,8 @@ use super::multi::leaves_queue;
 use super::search::{UNRELAYABLE, is_unrelayable};
 use super::{Run, Taken, Target};
 
-const CHANGES_SESSION: &str = "ERR a relayed transaction cannot change the connection, nothing was written; send \
-    HELLO and the like outside of MULTI";
+const CHANGES_SESSION: &str = "ERR a relayed transaction cannot subscribe or change the protocol, nothing was \
+    written; send that command before MULTI";
 
 /// The version that a session keeps for a watch whose real one the relay has.
 const AT_RELAY: u64 = 0;

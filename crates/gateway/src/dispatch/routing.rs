@@ -15,7 +15,7 @@ use shards::{SlotRange, Standing};
 
 use crate::client::{ClientId, ClientPort};
 use crate::commands::kinds::{Kind, kind};
-use crate::commands::unsharded_error;
+use crate::commands::{COMMANDS, unsharded_error};
 use crate::errors::is_elsewhere;
 use crate::node::Node;
 
@@ -171,7 +171,14 @@ impl Node<'_> {
         // One that lags would create a feed for its own shard alone.
         let (rule, is_catching_up) = (spec.shard_rule(), self.is_catching_up());
         let is_in_doubt = error.is_some() || is_catching_up || rule == ShardRule::Feeds;
-        let may_span_shards = rule.needs_all_shards() || rule == ShardRule::Clients;
+        let may_span_shards = rule.needs_all_shards()
+            || matches!(
+                rule,
+                ShardRule::EachSum
+                    | ShardRule::EachUnion
+                    | ShardRule::ShardChannels
+                    | ShardRule::Clients
+            );
         // A script without keys may use any.
         let is_script = matches!(spec.bound, Bound::Script);
         match is_in_doubt && (is_script || self.need(client, spec, args) != Ok(Need::Nothing)) {
@@ -198,7 +205,12 @@ impl Node<'_> {
             Kind::Exec if !multi.aborted => {
                 let watched = session.watches().iter().map(|it| (it.db, &it.key[..]));
                 let mut reader = Reader::new(&multi.commands);
-                let commands = std::iter::from_fn(|| reader.command().ok());
+                // On the ordinary port, any shard takes a subscription.
+                let skips_channels = multi.changes_connection && self.relays_for(client);
+                let rule_of = |id| COMMANDS.by_id(id).map(CommandSpec::shard_rule);
+                let commands = std::iter::from_fn(|| reader.command().ok()).filter(|it| {
+                    !(skips_channels && rule_of(it.id) == Some(ShardRule::ShardChannels))
+                });
                 group::transaction_need(self.group.store(), watched, commands)
             }
             kind if matches!(kind, Kind::Watch) || leaves_queue(spec, kind) => Ok(Need::Nothing),

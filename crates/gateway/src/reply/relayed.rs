@@ -3,9 +3,10 @@
 use group::entry::command::{Command, Reader};
 use kv::users::Context;
 use kv::{Bound, ShardRule, Store};
+use resp::Encoder;
 
 use crate::client::ClientId;
-use crate::commands::kinds::{Kind, kind};
+use crate::commands::kinds::{Kind, is_push, kind};
 use crate::commands::{COMMANDS, run_session_command};
 use crate::errors::is_elsewhere;
 use crate::node::Node;
@@ -55,25 +56,58 @@ impl Runner<'_> {
 impl Node<'_> {
     /// Answers a relayed EXEC that has session commands. The shard has run the others, and these run now.
     pub(crate) fn complete_exec(&mut self, client: ClientId, multi: &Multi, reply: &[u8]) {
-        if self.gateway.sessions.find(client).is_none() {
+        let Some(session) = self.gateway.sessions.find_mut(client) else {
             return;
-        }
-        self.reply_now(client, None, |node, out| {
-            let Some(mut replies) = relay::split_array(reply) else {
-                return out.raw(reply);
-            };
-            out.array(multi.count as usize);
-            let mut reader = Reader::new(&multi.commands);
-            while let Ok(command) = reader.command() {
-                if matches!(kind(command.id), Kind::Read | Kind::Write) {
-                    out.raw(replies.next().unwrap_or_default());
-                } else if let Some(error) = node.denial_of(client, &command) {
-                    out.error(error);
-                } else {
-                    run_session_command(node, client, &command, out);
-                }
+        };
+        session.reply_mode.begin();
+        let (mut output, protocol) = (session.output.lend(), session.protocol);
+        let start = output.len();
+        let replies = relay::split_array(reply);
+        if !session.reply_mode.is_silent() {
+            match replies {
+                Some(_) => Encoder::new(&mut output, protocol).array(multi.count as usize),
+                None => output.extend_from_slice(reply),
             }
-        });
+        }
+        if let Some(replies) = replies {
+            self.merge_replies(client, multi, replies, &mut output);
+        }
+        let gateway = &mut *self.gateway;
+        (gateway.watchers).watch_reply(&mut gateway.sessions, client, &output[start..]);
+        if let Some(session) = gateway.sessions.find_mut(client) {
+            session.reply_mode.end();
+            session.output.give_back(output);
+            gateway.sessions.flush(client);
+        }
+    }
+
+    /// Runs the session commands of a transaction, and puts their replies among those of its shard.
+    fn merge_replies<'a>(
+        &mut self,
+        client: ClientId,
+        multi: &Multi,
+        mut replies: impl Iterator<Item = &'a [u8]>,
+        output: &mut Vec<u8>,
+    ) {
+        let mut reader = Reader::new(&multi.commands);
+        while let Ok(command) = reader.command()
+            && let Some(session) = self.gateway.sessions.find(client)
+        {
+            let length = output.len();
+            let out = &mut Encoder::new(output, session.protocol);
+            if matches!(kind(command.id), Kind::Read | Kind::Write) {
+                out.raw(replies.next().unwrap_or_default());
+            } else if let Some(error) = self.denial_of(client, &command) {
+                out.error(error);
+            } else {
+                run_session_command(self, client, &command, out);
+            }
+            // CLIENT REPLY takes effect at once.
+            let session = self.gateway.sessions.find(client);
+            if session.is_some_and(|it| it.reply_mode.is_silent()) && !is_push(command.id) {
+                output.truncate(length);
+            }
+        }
     }
 
     fn denial_of(&mut self, client: ClientId, command: &Command<'_>) -> Option<String> {

@@ -3,6 +3,7 @@
 use group::entry::batch::Watch;
 use group::entry::command::push_command;
 use kv::{Bound, CommandSpec, Handler};
+use resp::Protocol;
 
 use super::{Session, database};
 
@@ -21,7 +22,8 @@ pub(crate) struct Multi {
     pub(crate) has_session: bool,
     /// A queued command changes the session, so later requests must wait for EXEC.
     pub(crate) solo: bool,
-    /// A command other than SELECT does that.
+    /// A queued command subscribes or changes the protocol. It must run in its place, so no relay can take the
+    /// transaction.
     pub(crate) changes_connection: bool,
     /// A queued command runs a script.
     pub(crate) has_script: bool,
@@ -46,6 +48,10 @@ impl Session {
         is_solo: bool,
     ) {
         let db = self.queued_db();
+        let other_version: &[u8] = match self.protocol {
+            Protocol::Resp2 => b"3",
+            Protocol::Resp3 => b"2",
+        };
         let Some(multi) = &mut self.multi else { return };
         push_command(&mut multi.commands, spec.id, db, args.iter().copied());
         multi.count += 1;
@@ -53,7 +59,12 @@ impl Session {
         multi.has_read |= matches!(spec.handler, Handler::Read(_));
         multi.has_session |= is_session;
         multi.solo |= is_solo || spec.is_query();
-        multi.changes_connection |= is_solo && spec.name != "select";
+        multi.changes_connection |= is_solo
+            && match spec.name {
+                "subscribe" | "psubscribe" | "ssubscribe" => true,
+                "hello" => args.get(1) == Some(&other_version),
+                _ => false,
+            };
         multi.has_search |= spec.is_query();
         multi.has_script |= matches!(spec.bound, Bound::Script);
         if spec.name == "select" {

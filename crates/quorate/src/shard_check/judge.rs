@@ -50,6 +50,8 @@ struct Transaction {
     has_write: bool,
     /// Its commands with keys.
     command_count: u64,
+    /// The refusal that its subscription gets if it has keys too.
+    subscription: Option<Case>,
     worst: Option<Case>,
 }
 
@@ -178,6 +180,12 @@ impl Judge {
         } else {
             line.database
         };
+        if matches!(spec.name, "subscribe" | "psubscribe" | "ssubscribe") {
+            let mut case = Case::of(Verdict::Subscribes, database, &[&Excerpt::new(spec, args)]);
+            case.subject.insert_str(0, "transaction with ");
+            transaction.subscription = Some(case);
+            return;
+        }
         let own = routing::need(spec, database, args);
         if own != Ok(Need::Nothing) {
             report.count_command(database);
@@ -251,9 +259,16 @@ impl Judge {
     }
 
     fn end_transaction(&mut self, caller: &str, report: &mut Report) {
-        if let Some(transaction) = self.transactions.remove(caller)
-            && let Some(mut case) = transaction.worst
+        let Some(mut transaction) = self.transactions.remove(caller) else {
+            return;
+        };
+        if let Some(case) = transaction
+            .subscription
+            .filter(|_| transaction.command_count > 0)
         {
+            keep_worse(&mut transaction.worst, case);
+        }
+        if let Some(mut case) = transaction.worst {
             if case.verdict == Verdict::Crossing(Crossing::Slots) && !transaction.is_indivisible {
                 case.verdict = self.judge_divisible(transaction.has_write, true, report);
             }

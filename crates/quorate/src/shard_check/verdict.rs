@@ -10,6 +10,8 @@ pub(super) enum Verdict {
     SwapsDatabaseZero,
     /// A transaction has a command that [needs all shards](kv::ShardRule::needs_all_shards).
     AllShards,
+    /// A transaction has keys and a subscription.
+    Subscribes,
     /// A Redis replica is attached.
     Replica,
     /// It borrows keys, and runs on the first shard.
@@ -86,6 +88,11 @@ impl Verdict {
                 "all-shards",
                 "Refused, because a transaction runs in one shard, and this command concerns all",
                 "Send that command outside of MULTI.",
+            ),
+            Verdict::Subscribes => (
+                "subscription",
+                "Refused, because a transaction with keys subscribes",
+                "Subscribe before MULTI, or on another connection.",
             ),
             Verdict::Replica => (
                 "replica",

@@ -74,3 +74,65 @@ fn below_level_7_a_read_that_finds_a_far_key_undoes_nothing() {
     let reply = exec(&mut shards, plain, &text);
     assert!(reply.starts_with("[1 -ELSEWHERE"), "{reply}");
 }
+
+#[test]
+fn session_commands_answer_as_without_shards() {
+    let transcript = |shards: &mut Shards| {
+        let (plain, listener) = (Plain::new(shards, 1), Plain::new(shards, 1));
+        plain.ask(shards, "ACL SETUSER app on >word ~* +@all");
+        listener.ask(shards, "SUBSCRIBE news");
+        let commands = [
+            "AUTH app word;ACL WHOAMI",
+            "AUTH app wrong",
+            "HELLO 4",
+            "PUBSUB NUMSUB news;PUBSUB CHANNELS",
+            "UNSUBSCRIBE news",
+            "CLIENT KILL TYPE pubsub",
+            "CLIENT REPLY ON",
+            "CLIENT PAUSE 100 WRITE",
+        ];
+        let replies = commands.map(|it| exec(shards, plain, &format!("INCR a;{it};INCR b")));
+        assert!(listener.is_closed(shards));
+        let greeting = exec(shards, plain, "INCR a;HELLO 2 SETNAME web;CLIENT GETNAME");
+        assert!(greeting.ends_with("] web]"), "{greeting}");
+
+        let sent = |shards: &mut Shards| shards.group(1).node(1).sent.get(&plain.1.id).cloned();
+        plain.ask(
+            shards,
+            "MULTI;INCR a;CLIENT REPLY OFF;INCR b;CLIENT REPLY ON;INCR b",
+        );
+        plain.send(shards, "EXEC;ECHO end");
+        shards.run_until("the end", |it| {
+            sent(it).is_some_and(|it| it.ends_with(b"end\r\n"))
+        });
+        let bytes = String::from_utf8(sent(shards).expect("the replies")).expect("text");
+        (
+            replies,
+            bytes.rsplit_once('*').expect("an array").1.to_owned(),
+        )
+    };
+    let expected = transcript(&mut Shards::new(1, |_| {}));
+    assert_eq!(transcript(&mut Shards::resting(3, 1)), expected);
+}
+
+#[test]
+fn only_a_transaction_without_keys_subscribes_or_changes_the_protocol() {
+    let mut shards = Shards::resting(3, 1);
+    let ([a, b, c], plain) = (keys(&mut shards, "k"), Plain::new(&mut shards, 1));
+    for command in ["SUBSCRIBE x", "PSUBSCRIBE x", "SSUBSCRIBE x", "HELLO 3"] {
+        let reply = exec(&mut shards, plain, &format!("INCR {a};{command}"));
+        assert!(
+            reply.starts_with("-ERR a relayed transaction cannot subscribe"),
+            "{reply}"
+        );
+    }
+    assert_eq!(plain.ask(&mut shards, &format!("GET {a}")), "nil");
+    let reply = exec(
+        &mut shards,
+        plain,
+        &format!("SSUBSCRIBE {b};SSUBSCRIBE {c}"),
+    );
+    assert_eq!(reply, format!("[[ssubscribe {b} 1] [ssubscribe {c} 2]]"));
+    Plain::new(&mut shards, 2).ask(&mut shards, &format!("SPUBLISH {c} hello"));
+    assert_eq!(plain.reply(&mut shards), format!("[smessage {c} hello]"));
+}

@@ -157,11 +157,9 @@ fn the_commands_on_scripts_reach_every_shard_or_are_refused() {
     let digest = String::from_utf8_lossy(&kv::digest_of_source(source.as_bytes())).into_owned();
     let request = format!("SCRIPT SHOW {digest}");
     assert_eq!(ask(&mut shards, 1, &request), source);
-    for line in ["SCRIPT FLUSH", "PUBSUB NUMPAT", "SSUBSCRIBE a"] {
-        let replies = ask(&mut shards, 1, &format!("MULTI;{line};EXEC"));
-        assert_has(&replies, "concerns all shards");
-        assert_has(&replies, "-EXECABORT");
-    }
+    let replies = ask(&mut shards, 1, "MULTI;GET a;SCRIPT FLUSH;EXEC");
+    assert_has(&replies, "concerns all shards");
+    assert_has(&replies, "-EXECABORT");
     assert_has(
         &ask(&mut shards, 1, &format!("SCRIPT FLUSH;{request}")),
         "OK;-NOSCRIPT",

@@ -154,8 +154,8 @@ impl ShardRule {
     pub fn needs_all_shards(self) -> bool {
         matches!(
             self,
-            Self::EachSum | Self::EachUnion | Self::FlushScripts | Self::ShardChannels
-        ) || matches!(self, Self::IndexChange | Self::IndexRemoval)
+            Self::FlushScripts | Self::IndexChange | Self::IndexRemoval
+        )
     }
 }
 
