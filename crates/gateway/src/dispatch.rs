@@ -25,6 +25,7 @@ mod relay;
 mod routing;
 mod search;
 mod settings;
+mod sole;
 mod unblock;
 mod whole;
 

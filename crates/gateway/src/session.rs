@@ -145,6 +145,8 @@ pub(crate) struct Session {
     is_blocked_in_shard: bool,
     /// The transaction at the relay, if it has session commands.
     pub(crate) relayed_exec: Option<Box<Multi>>,
+    /// True if the request at the relay was the only command of a transaction, so that its reply is an array.
+    pub(crate) is_sole_command: bool,
     /// The sequel of the request at the relay, which runs alone.
     pub(crate) sequel: Option<Box<blocked::Sequel>>,
     /// The keys for which a relay wants this inner session's share of a query.

@@ -253,6 +253,8 @@ fn the_check_lists_what_would_get_only_one_shard() {
     send(&mut replica, "PSYNC ? -1");
     let mut check = start(&cluster, &["--json"]);
     send(&mut client, "MULTI; SET a 1; PUBSUB NUMPAT; EXEC");
+    send(&mut client, "MULTI; FLUSHDB; EXEC; MULTI; DBSIZE; EXEC");
+    send(&mut client, "MULTI; SCRIPT FLUSH; EXEC");
     send(&mut client, "MULTI; SCRIPT LOAD return; EXEC; SCRIPT FLUSH");
     send(&mut client, "MULTI; FT.CREATE idx SCHEMA n TAG; EXEC");
     send(&mut client, "MULTI; FT.SEARCH idx *; EXEC; FT.SEARCH idx *");

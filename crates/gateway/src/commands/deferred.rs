@@ -109,10 +109,7 @@ impl Gateway {
         let times = (duration_us, if is_execution { duration_us } else { 0 });
         self.note_call(client, deferred.spec.id, &args, &reply, times);
         if let Some(session) = self.sessions.find_mut(client) {
-            if !session.reply_mode.is_silent() {
-                session.output.push(&reply);
-            }
-            session.reply_mode.end();
+            session.end_reply(&reply);
             self.sessions.flush(client);
         }
         self.sessions.wake(client);

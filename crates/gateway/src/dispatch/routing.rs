@@ -53,12 +53,15 @@ impl Node<'_> {
             true if self.is_search_of_shards(client, spec, args) => {
                 Continue(self.judge_search(client, run, spec, args)?)
             }
-            true if self.relays_for(client) => match self.judge_for_cluster(client, spec) {
-                Break(refusal) => Continue(refusal),
-                Continue(()) => match self.offer_to_relay(client, run, spec, args)? {
-                    None => self.judge_on_shard(client, run, spec, args),
-                    refusal => Continue(refusal),
+            true if self.relays_for(client) => match self.judge_sole(client, run, spec, args)? {
+                None => match self.judge_for_cluster(client, spec) {
+                    Break(refusal) => Continue(refusal),
+                    Continue(()) => match self.offer_to_relay(client, run, spec, args)? {
+                        None => self.judge_on_shard(client, run, spec, args),
+                        refusal => Continue(refusal),
+                    },
                 },
+                refusal => Continue(refusal),
             },
             true if self.follows_loan(client, spec, args) => {
                 Continue(self.offer_to_relay(client, run, spec, args)?)

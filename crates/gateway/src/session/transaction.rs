@@ -85,6 +85,26 @@ impl Session {
         (self.multi.take().unwrap_or_default(), self.take_watches())
     }
 
+    /// Takes back [`Session::end_transaction`] for a transaction without watched keys.
+    pub(crate) fn resume_transaction(&mut self, multi: Multi) {
+        self.multi = Some(multi);
+    }
+
+    /// Sends the reply to a relayed or deferred command, unless CLIENT REPLY silences it.
+    #[inline]
+    pub(crate) fn end_reply(&mut self, reply: &[u8]) {
+        // A transaction that has not reached its log fails as a whole.
+        let has_failed = || reply.starts_with(b"-CLUSTERDOWN") || reply.starts_with(b"-UNCERTAIN");
+        let is_element = std::mem::take(&mut self.is_sole_command) && !has_failed();
+        if !self.reply_mode.is_silent() {
+            if is_element {
+                self.output.push(b"*1\r\n");
+            }
+            self.output.push(reply);
+        }
+        self.reply_mode.end();
+    }
+
     /// Adds watched keys. A key that is watched twice keeps its first version.
     pub(crate) fn watch(&mut self, keys: impl Iterator<Item = Watch>) {
         let watches = &mut self.watches;

@@ -155,10 +155,7 @@ impl Clients<ClientId> for Gateway {
                 return self.sequels.push((client, *sequel, reply.to_vec()));
             }
             session.reply_mode.begin();
-            if !session.reply_mode.is_silent() {
-                session.output.push(reply);
-            }
-            session.reply_mode.end();
+            session.end_reply(reply);
         }
     }
 

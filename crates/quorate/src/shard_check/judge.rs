@@ -50,6 +50,10 @@ struct Transaction {
     has_write: bool,
     /// Its commands with keys.
     command_count: u64,
+    /// All its commands, and its requests of WATCH.
+    step_count: u64,
+    /// True if one of them is a flush or a count. Without other steps, it runs as that command alone.
+    has_cover: bool,
     /// The refusal that its subscription gets if it has keys too.
     subscription: Option<Case>,
     worst: Option<Case>,
@@ -180,6 +184,12 @@ impl Judge {
         } else {
             line.database
         };
+        transaction.step_count += 1;
+        transaction.has_cover |= match rule {
+            ShardRule::FlushDatabase | ShardRule::FlushAll | ShardRule::FlushScripts => true,
+            ShardRule::KeyCount | ShardRule::RandomKey => report.has_loans(),
+            _ => false,
+        };
         if matches!(spec.name, "subscribe" | "psubscribe" | "ssubscribe") {
             let mut case = Case::of(Verdict::Subscribes, database, &[&Excerpt::new(spec, args)]);
             case.subject.insert_str(0, "transaction with ");
@@ -259,7 +269,9 @@ impl Judge {
     }
 
     fn end_transaction(&mut self, caller: &str, report: &mut Report) {
-        let Some(mut transaction) = self.transactions.remove(caller) else {
+        let transaction = self.transactions.remove(caller);
+        let Some(mut transaction) = transaction.filter(|it| !(it.has_cover && it.step_count == 1))
+        else {
             return;
         };
         if let Some(case) = transaction

@@ -1,7 +1,7 @@
 //! Transactions with commands that do more than use their declared keys.
 
 use super::Shards;
-use super::loans::{await_returns, keys};
+use super::loans::{await_returns, keys, store};
 use super::plain::Plain;
 
 /// Sends the commands of a text as one transaction, and returns the reply to EXEC.
@@ -135,4 +135,61 @@ fn only_a_transaction_without_keys_subscribes_or_changes_the_protocol() {
     assert_eq!(reply, format!("[[ssubscribe {b} 1] [ssubscribe {c} 2]]"));
     Plain::new(&mut shards, 2).ask(&mut shards, &format!("SPUBLISH {c} hello"));
     assert_eq!(plain.reply(&mut shards), format!("[smessage {c} hello]"));
+}
+
+#[test]
+fn a_transaction_of_one_flush_or_count_covers_all_shards_without_a_loan() {
+    let mut shards = Shards::resting(3, 1);
+    let ([a, b, c], plain) = (keys(&mut shards, "k"), Plain::new(&mut shards, 2));
+    let fill = format!("SET {a} 1;SET {b} 1;SET {c} 1");
+    for (setup, flush) in [
+        ("PING", "FLUSHDB"),
+        ("FT.CREATE idx SCHEMA n TAG", "FLUSHALL ASYNC"),
+    ] {
+        let text = format!(
+            "{setup};{fill};MULTI;DBSIZE;EXEC;MULTI;{flush};EXEC;DBSIZE;FT._LIST;SET {c} 1"
+        );
+        let replies = plain.ask(&mut shards, &text);
+        assert!(
+            replies.ends_with(";OK;QUEUED;[3];OK;QUEUED;[OK];0;[];OK"),
+            "{replies}"
+        );
+        assert_eq!(exec(&mut shards, plain, "RANDOMKEY"), format!("[{c}]"));
+    }
+    assert_eq!(exec(&mut shards, plain, "FLUSHDB x"), "[-ERR syntax error]");
+    let digest = plain.ask(&mut shards, "SCRIPT LOAD return(1)");
+    assert_eq!(exec(&mut shards, plain, "SCRIPT FLUSH"), "[OK]");
+    assert_eq!(
+        plain.ask(&mut shards, &format!("SCRIPT EXISTS {digest}")),
+        "[0]"
+    );
+    assert_eq!(store(&mut shards, 1).loan_figures().begun_count, 0);
+
+    shards.group(3).crash(1);
+    let reply = exec(&mut shards, plain, "DBSIZE");
+    assert!(reply.starts_with("-CLUSTERDOWN"), "{reply}");
+    assert_eq!(plain.ask(&mut shards, &format!("GET {b}")), "nil");
+}
+
+#[test]
+fn a_flush_beside_other_commands_or_a_watch_has_no_effect() {
+    let mut shards = Shards::resting(2, 1);
+    let plain = Plain::new(&mut shards, 2);
+    plain.ask(&mut shards, "SET a 1");
+    for text in [
+        "MULTI;FLUSHDB;INCR a",
+        "MULTI;INCR a;FLUSHALL",
+        "MULTI;SCRIPT FLUSH;INCR a",
+        "WATCH a;MULTI;FLUSHDB",
+    ] {
+        let replies = plain.ask(&mut shards, &format!("{text};EXEC;GET a"));
+        assert!(
+            replies.contains(";-EXECABORT") && replies.ends_with(";1"),
+            "{replies}"
+        );
+    }
+    assert_eq!(
+        plain.ask(&mut shards, "MULTI;FLUSHDB;DISCARD;GET a"),
+        "OK;QUEUED;OK;1"
+    );
 }
