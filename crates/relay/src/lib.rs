@@ -61,7 +61,7 @@ mod wire;
 
 pub use channel::{Context, Packet, Place};
 pub use endpoint::{Activity, Endpoint, Log, Sessions, Verdict, cover_note, listing_note};
-pub use job::{Operation, PipelineOrder, is_split, spans_shards};
+pub use job::{Operation, PipelineOrder, is_split, migrates_keys, spans_shards};
 pub use lane::PopEvent;
 pub use relay::{Clients, Counts, Relay};
 pub use replies::{SCRIPT_ERROR, split_array};

@@ -10,7 +10,7 @@ use crate::job::{Job, Operation};
 /// A request with the facts of its session.
 pub struct Request<'a> {
     pub operation: Operation<'a>,
-    /// `None` for an operation that is split. It must [be divisible](Operation::is_divisible).
+    /// `None` for an operation that is split. It must [be divisible](Operation::is_divisible), or [migrate keys](crate::migrates_keys).
     pub need: Option<Need>,
     /// True if the operation may use any keys. Its need is then [`Need::FirstShard`].
     pub crosses: bool,

@@ -44,7 +44,7 @@ const DATABASES: [&[u8]; kv::DATABASE_COUNT as usize] = [
 #[derive(Clone, Copy, Debug)]
 enum Form {
     Whole(Need),
-    /// It runs once for each slot of its keys, because a shard is below the feature level of loans.
+    /// It runs once for each slot of its keys, because it is MIGRATE, or a shard is below the feature level of loans.
     Split,
     /// It may use any keys. It borrows them, unless it is divisible and only reads, or `split-commands` is on.
     Crossing,
@@ -105,6 +105,9 @@ impl Node<'_> {
         let form = match self.need(client, spec, args) {
             need if self.crosses(client, (spec, args), need) => Form::Crossing,
             Err(Refusal::CrossSlot) if !in_transaction && relay::is_split(spec, args) => {
+                Form::Split
+            }
+            Err(Refusal::CrossSlot) if !in_transaction && relay::migrates_keys(spec, args) => {
                 Form::Split
             }
             Err(refusal) => return Continue(Some(refusal.to_string())),

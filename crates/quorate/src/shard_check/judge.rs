@@ -382,7 +382,7 @@ impl Line<'_> {
     /// Judges a command that leaves the slot of its operation. Loans serve most of them.
     fn verdict(&self, database: u8, refusal: Refusal, report: &Report) -> Verdict {
         let is_served = match self.spec.shard_rule() {
-            ShardRule::Migrate => false,
+            ShardRule::Migrate => return Verdict::Split,
             ShardRule::KeyCount | ShardRule::RandomKey if database == 0 => report.has_counts(),
             _ => report.has_loans(),
         };

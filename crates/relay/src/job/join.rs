@@ -29,6 +29,8 @@ pub(crate) enum Join {
     Any,
     /// Answers OK, unless a shard was not reached.
     Reached,
+    /// MIGRATE in several parts.
+    Migrate,
     Cover(Box<Cover>),
     Exists(Box<Exists>),
     Gather(Box<Gather>),
@@ -63,6 +65,9 @@ impl Join {
             let error =
                 replies.find(|it| it.starts_with(b"-CLUSTERDOWN") || it.starts_with(b"-ERR"));
             return error.unwrap_or(b"+OK\r\n").to_vec();
+        }
+        if let Join::Migrate = self {
+            return super::migrate::reply(parts);
         }
         if let Join::Any = self {
             let best = parts.iter().map(Part::reply).min_by_key(|it| rank(it));
@@ -123,7 +128,7 @@ pub(super) fn failure(parts: &[Part], is_write: bool, has_effect: bool) -> Optio
     failure_of(parts.iter().map(Part::reply), is_write, has_effect)
 }
 
-fn failure_of<'a>(
+pub(super) fn failure_of<'a>(
     replies: impl Iterator<Item = &'a [u8]> + Clone,
     is_write: bool,
     has_effect: bool,

@@ -3,7 +3,7 @@
 //! `join` makes one reply of the parts' replies, `cover` runs the commands on all of database 0, and `rewrite`
 //! adapts a request before it is sent. `span` has the keys of a part that needs loans. `items` divides an operation by
 //! its keys, and `joint` reads those of several shards at one moment. `gather` collects the shards' shares of a search.
-//! `exists` finds scripts in any shard.
+//! `exists` finds scripts in any shard, and `migrate` divides MIGRATE.
 //! `rank` gives a job its place in the order of its pipeline.
 
 mod cover;
@@ -12,6 +12,7 @@ mod gather;
 mod items;
 mod join;
 mod joint;
+mod migrate;
 mod rank;
 pub(crate) mod rewrite;
 mod span;
@@ -34,6 +35,7 @@ pub(crate) use self::exists::Exists;
 pub(crate) use self::gather::Gather;
 pub(crate) use self::join::Join;
 pub(crate) use self::joint::{JointRead, Next};
+pub use self::migrate::migrates_keys;
 pub use self::rank::PipelineOrder;
 pub(crate) use self::rank::{Rank, slots_of};
 pub(crate) use self::span::{FIRST_ANCHOR, Span};
@@ -251,7 +253,7 @@ impl Job {
             (Operation::Command(spec, _), Some(Need::Slot(_) | Need::FirstShard)) => {
                 spec.flags.contains(CommandFlags::BLOCKING) || !is_data(spec)
             }
-            (Operation::Command(..), None) => false,
+            (Operation::Command(spec, _), None) => !is_data(spec),
             _ => true,
         }
     }
@@ -266,7 +268,7 @@ impl Job {
         let target = match need {
             Some(Need::Slot(slot)) => Target::Slot(slot),
             Some(_) => Target::Shard(ShardId::FIRST),
-            None => return Items::new(operation).split(),
+            None => return Job::split(operation),
         };
         let (spec, args) = match *operation {
             Operation::Command(spec, args) => (spec, args),
@@ -286,6 +288,13 @@ impl Job {
             _ => Kind::Plain,
         };
         Job::of_command(spec, kind, spread(spec, args, setting))
+    }
+
+    fn split(operation: &Operation<'_>) -> Job {
+        match *operation {
+            Operation::Command(spec, args) if migrates_keys(spec, args) => migrate::job(spec, args),
+            _ => Items::new(operation).split(),
+        }
     }
 
     #[inline]

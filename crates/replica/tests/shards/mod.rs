@@ -24,6 +24,7 @@ mod loan_races;
 mod loans;
 mod lost_borrower;
 mod merged_feeds;
+mod migrate;
 mod moves;
 mod patterns;
 mod pipelines;
