@@ -4,6 +4,7 @@
 //! decides, and the group reports that step's outcome to it, as to a [`group::Sink`].
 
 mod access;
+mod cover;
 mod effects;
 mod overtaken;
 mod pause;

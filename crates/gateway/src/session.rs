@@ -151,6 +151,8 @@ pub(crate) struct Session {
     pub(crate) sequel: Option<Box<blocked::Sequel>>,
     /// The keys for which a relay wants this inner session's share of a query.
     pub(crate) wanted_share: Option<Arc<kv::Extent>>,
+    /// The count or list of keys that a relay wants of this inner session.
+    pub(crate) cover: Option<Box<Cover>>,
     /// True if the relay has options of this client's CLIENT TRACKING.
     pub(crate) is_tracked_by_relay: bool,
     /// The id of the client whose relayed writes cause no invalidation in this session.
@@ -173,6 +175,13 @@ pub(crate) struct CatchUp {
     pub(crate) input_bytes: usize,
     /// The reason why the index was not applied.
     pub(crate) failure: Option<Failure>,
+}
+
+/// The slots or keys that a relay wants of a read, and the note on the reply once that is made.
+#[derive(Debug)]
+pub(crate) struct Cover {
+    pub(crate) wanted: Arc<kv::Extent>,
+    pub(crate) note: Option<Result<kv::CoverNote, String>>,
 }
 
 /// A name that a client gives itself. It has only visible ASCII characters, so CLIENT LIST can show it.

@@ -99,9 +99,9 @@ pub use runtime::{
 pub use runtime::{ChangePart, Flush, LargeChange};
 pub use runtime::{error_text, routing, users};
 pub use store::{
-    Allocations, BLOCK_BYTES_TARGET, Blocks, DecodedBlock, FeedFigures, Frozen, LoadError,
-    LoanFigures, LoanView, OldKeys, PARTS_KEPT_MS, Prefetch, RangeCopy, ReadStamp, SnapshotLoader,
-    Stats, Store, Suspended, UnblockReply, WaitNote,
+    Allocations, BLOCK_BYTES_TARGET, Blocks, CoverNote, DecodedBlock, FeedFigures, Frozen,
+    LoadError, LoanFigures, LoanView, OldKeys, PARTS_KEPT_MS, Prefetch, RangeCopy, ReadStamp,
+    SnapshotLoader, Stats, Store, Suspended, UnblockReply, WaitNote,
 };
 #[allow(deprecated)]
 pub use store::{BulkWrite, all, lookup_full_name, lookup_subcommand};

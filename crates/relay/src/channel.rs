@@ -176,6 +176,9 @@ pub(crate) enum Control {
     Confirm(Vec<u32>),
     /// Makes the session answer its next query with a [`kv::Share`] for those of these keys that it serves.
     Share(kv::Extent),
+    /// Follows [`Control::Cover`], and asks for a [`kv::CoverNote`] on this extent instead. A shard below feature
+    /// level 7 ignores it, and recalls its lent keys.
+    Follow(kv::Extent),
 }
 
 #[derive(Debug, PartialEq, Eq)]

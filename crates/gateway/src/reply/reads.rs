@@ -2,7 +2,7 @@
 
 use group::Group;
 use group::entry::command::{Command, Reader};
-use kv::{Footprint, ReadEnv, ReadOutcome, Store};
+use kv::{Extent, Footprint, ReadEnv, ReadOutcome, Store};
 use raft::LogIndex;
 use resp::Encoder;
 
@@ -135,6 +135,7 @@ impl<'a> Runner<'a> {
         if spec.is_query() {
             self.prepare_query(spec, group.store());
         }
+        let wanted = self.wanted_cover(spec, group.store());
         let small_bytes_max = self
             .small_bytes_max()
             .filter(|_| self.may_start_again(spec));
@@ -149,7 +150,12 @@ impl<'a> Runner<'a> {
             None => &mut 0,
         };
         let steps_before = *steps;
-        let mut outcome = store.read_after(steps, spec, command.db, &command.args, &env, &mut out);
+        let mut outcome = match wanted.as_deref() {
+            Some(Extent::Keys(keys)) => {
+                store.list_held_keys(keys, (spec, &command.args), &env, &mut out)
+            }
+            _ => store.read_after(steps, spec, command.db, &command.args, &env, &mut out),
+        };
         let steps = steps.saturating_sub(steps_before);
         self.partial.is_cut |= out.is_cut();
         if small_bytes_max.is_some() && (self.partial.is_cut || self.out.len() > bytes_max) {
@@ -167,6 +173,9 @@ impl<'a> Runner<'a> {
         }
         if spec.is_query() {
             self.leave_hole(store, (&command, outcome), length);
+        }
+        if let (Some(wanted), ReadOutcome::Done) = (&wanted, outcome) {
+            self.note_cover((store, &env), wanted, (spec, &command.args), length);
         }
         if outcome == ReadOutcome::Paused && self.is_early() {
             // Only one command can be paused. This one starts again later.

@@ -11,10 +11,10 @@ use shards::{SlotSet, Standing};
 use crate::client::{ClientId, ClientInfo, ClientPort};
 use crate::node::{Gateway, Node};
 use crate::relaying::FOR_RELAY;
-use crate::session::CatchUp;
 use crate::session::blocked::Blocked;
 use crate::session::login::Round;
 use crate::session::tracker::{Mode, Tracker};
+use crate::session::{CatchUp, Cover};
 use crate::sharding::place;
 use crate::stats::timing::RequestKind;
 use crate::users::shards::lacks_users;
@@ -296,6 +296,20 @@ impl Sessions for Node<'_> {
         if let Some(session) = self.gateway.sessions.find_mut(client) {
             session.wanted_share = Some(wanted.into());
         }
+    }
+
+    fn want_cover(&mut self, client: ClientId, wanted: kv::Extent) {
+        if let Some(session) = self.gateway.sessions.find_mut(client) {
+            let (wanted, note) = (wanted.into(), None);
+            session.cover = Some(Box::new(Cover { wanted, note }));
+        }
+    }
+
+    fn take_cover(&mut self, client: ClientId) -> Option<Result<kv::CoverNote, String>> {
+        let cover = self.gateway.sessions.find_mut(client)?.cover.take()?;
+        // A read that has failed covers nothing.
+        let nothing = || Ok(kv::CoverNote::default());
+        (cover.note).or_else(|| self.group.store().names_lent_keys().then(nothing))
     }
 
     fn begin_confirmation(&mut self, client: ClientId) {

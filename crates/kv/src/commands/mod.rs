@@ -48,7 +48,7 @@ mod functions;
 mod keys;
 mod migrate;
 mod rows;
-mod scan;
+pub(crate) mod scan;
 mod scripts;
 mod search;
 mod server_data;

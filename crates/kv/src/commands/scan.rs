@@ -16,9 +16,10 @@
 //! key that exists throughout a scan is returned exactly once; Redis promises at least once.
 
 use resp::Encoder;
+use shards::{SlotRange, SlotSet};
 
-use crate::data::{EntryRef, Position};
-use crate::runtime::ReadContext;
+use crate::data::{EntryRef, Position, SLOT_COUNT};
+use crate::runtime::{CommandSpec, ReadContext, ShardRule};
 use crate::syntax::{errors, glob, or_reply, parse_integer};
 use crate::system::NEWER_OPTIONS_LEVEL;
 use crate::work::{Rows, steps};
@@ -52,60 +53,63 @@ const COUNT_DEFAULT: usize = 10;
 
 /// `KEYS pattern`
 pub(crate) fn keys(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let filter = Filter {
-        pattern: Some(args[1]),
-        type_name: None,
-    };
-    reply_keys(context, &filter, 0, usize::MAX, out, |_, _| ());
+    let selection = Selection::of_pattern(args[1]);
+    reply_keys(context, &selection, usize::MAX, out, |_, _| ());
 }
 
 /// `SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]`
 pub(crate) fn scan(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let cursor = or_reply!(out, context.parse_cursor(args[1]));
-    let mut filter = Filter {
-        pattern: None,
-        type_name: None,
-    };
-    let mut count_max = COUNT_DEFAULT;
-    for option in args[2..].chunks(2) {
-        let &[name, value] = option else {
-            return out.error(errors::SYNTAX);
-        };
-        if name.eq_ignore_ascii_case(b"count") {
-            let count = or_reply!(out, parse_integer(value).ok_or(errors::NOT_AN_INTEGER));
-            match usize::try_from(count) {
-                Ok(count) if count > 0 => count_max = count,
-                _ => return out.error(errors::SYNTAX),
-            }
-        } else if name.eq_ignore_ascii_case(b"match") {
-            filter.pattern = Some(value);
-        } else if name.eq_ignore_ascii_case(b"type") {
-            filter.type_name = Some(value);
-        } else {
-            return out.error(errors::SYNTAX);
-        }
-    }
-    reply_keys(context, &filter, cursor, count_max, out, |next, out| {
+    let (selection, count_max) = or_reply!(out, parse_scan(context, args));
+    reply_keys(context, &selection, count_max, out, |next, out| {
         out.array(2);
         out.bulk_i64(next as i64);
     });
 }
 
-/// Examines about `count_max` keys from `cursor` on, and replies with those that match. Before
+/// Returns the selection of a SCAN, and its COUNT.
+fn parse_scan<'a>(
+    context: &ReadContext<'_>,
+    args: &[&'a [u8]],
+) -> Result<(Selection<'a>, usize), &'static str> {
+    let mut selection = Selection {
+        cursor: Some(context.parse_cursor(args[1])?),
+        ..Selection::default()
+    };
+    let mut count_max = COUNT_DEFAULT;
+    for option in args[2..].chunks(2) {
+        let &[name, value] = option else {
+            return Err(errors::SYNTAX);
+        };
+        if name.eq_ignore_ascii_case(b"count") {
+            match usize::try_from(parse_integer(value).ok_or(errors::NOT_AN_INTEGER)?) {
+                Ok(count) if count > 0 => count_max = count,
+                _ => return Err(errors::SYNTAX),
+            }
+        } else if name.eq_ignore_ascii_case(b"match") {
+            selection.pattern = Some(value);
+        } else if name.eq_ignore_ascii_case(b"type") {
+            selection.type_name = Some(value);
+        } else {
+            return Err(errors::SYNTAX);
+        }
+    }
+    Ok((selection, count_max))
+}
+
+/// Examines about `count_max` keys from the cursor on, and replies with those that match. Before
 /// that, calls `begin_reply` with the next cursor.
 fn reply_keys(
     context: &ReadContext<'_>,
-    filter: &Filter<'_>,
-    cursor: u64,
+    selection: &Selection<'_>,
     count_max: usize,
     out: &mut Encoder<'_>,
     begin_reply: impl FnOnce(u64, &mut Encoder<'_>),
 ) {
     let (mut task, mut walk) = context.task::<Walk>();
-    task.once(|| walk.cursor = cursor);
+    task.once(|| walk.cursor = selection.cursor.unwrap_or(0));
     task.repeat_until(0..count_max, steps::REPLY, |part| {
         if walk.examined < part.end {
-            walk.cursor = walk.advance(context, filter, part.end);
+            walk.cursor = walk.advance(context, selection, part.end);
         }
         walk.cursor == 0
     });
@@ -134,13 +138,14 @@ struct Walk {
 impl Walk {
     /// Continues until `count_max` entries and the rest of the last cell are examined. Returns the
     /// next cursor, or 0 at the end.
-    fn advance(&mut self, context: &ReadContext<'_>, filter: &Filter<'_>, count_max: usize) -> u64 {
-        let form = match context.state().feature_level() {
-            NEWER_OPTIONS_LEVEL.. => CursorForm::SHORT,
-            _ => CursorForm::LONG,
-        };
-        let first = form.position(self.cursor);
-        let Some(first) = first.or_else(|| CursorForm::LONG.position(self.cursor)) else {
+    fn advance(
+        &mut self,
+        context: &ReadContext<'_>,
+        selection: &Selection<'_>,
+        count_max: usize,
+    ) -> u64 {
+        let form = CursorForm::of(context);
+        let Some(first) = form.start(self.cursor) else {
             return 0;
         };
         let mut last_cell = first.0 >> form.cell_bits;
@@ -151,7 +156,10 @@ impl Walk {
             }
             self.examined += 1;
             last_cell = cell;
-            if filter.matches(entry) && context.shows(entry) {
+            if selection.takes_name(entry.key)
+                && selection.takes_type(entry)
+                && context.shows(entry)
+            {
                 self.found.push(&[entry.key], 0.0, 0);
             }
         }
@@ -180,6 +188,18 @@ impl CursorForm {
         mark: 0,
     };
 
+    fn of(context: &ReadContext<'_>) -> CursorForm {
+        match context.state().feature_level() {
+            NEWER_OPTIONS_LEVEL.. => CursorForm::SHORT,
+            _ => CursorForm::LONG,
+        }
+    }
+
+    /// Returns the position at which a cursor of this form, or a long one, continues.
+    fn start(self, cursor: u64) -> Option<Position> {
+        (self.position(cursor)).or_else(|| CursorForm::LONG.position(cursor))
+    }
+
     fn cursor(self, cell: u64) -> u64 {
         (cell << self.mark_bits) | self.mark
     }
@@ -192,21 +212,78 @@ impl CursorForm {
     }
 }
 
-/// The MATCH and TYPE options.
-struct Filter<'a> {
+/// The keys that a command asks for. The default selects all.
+#[derive(Default)]
+pub(crate) struct Selection<'a> {
+    /// The start of a page of SCAN.
+    cursor: Option<u64>,
     pattern: Option<&'a [u8]>,
     /// A case-insensitive type name. An unknown one matches nothing.
     type_name: Option<&'a [u8]>,
 }
 
-impl Filter<'_> {
-    fn matches(&self, entry: EntryRef<'_>) -> bool {
-        let type_name = entry.value.type_name().as_bytes();
-        self.pattern
-            .is_none_or(|pattern| pattern == b"*" || glob::matches(pattern, entry.key))
-            && self
-                .type_name
-                .is_none_or(|wanted| wanted.eq_ignore_ascii_case(type_name))
+impl<'a> Selection<'a> {
+    /// Takes any command that counts or lists keys.
+    pub(crate) fn of(context: &ReadContext<'_>, spec: &CommandSpec, args: &[&'a [u8]]) -> Self {
+        match spec.shard_rule() {
+            ShardRule::KeyList => Selection::of_pattern(args[1]),
+            ShardRule::KeyScan => parse_scan(context, args).unwrap_or_default().0,
+            _ => Selection::default(),
+        }
+    }
+
+    fn of_pattern(pattern: &'a [u8]) -> Self {
+        Selection {
+            pattern: Some(pattern),
+            ..Selection::default()
+        }
+    }
+
+    /// Returns the lent keys of some slots that may belong into a reply. A lent key keeps its position at its home, so
+    /// it belongs to one page of a SCAN, wherever it is.
+    pub(crate) fn lent_keys(
+        &self,
+        context: &ReadContext<'_>,
+        slots: &SlotSet,
+        reply: &[u8],
+    ) -> Vec<Vec<u8>> {
+        let Some((first, end)) = self.page(context, reply) else {
+            return Vec::new();
+        };
+        let last_slot = end.map_or(SLOT_COUNT - 1, Position::slot);
+        let slots = slots.within(&SlotRange::new(first.slot(), last_slot).into());
+        let is_in_page = |key: &[u8]| {
+            let position = context.database().keys().position(key);
+            position >= first && end.is_none_or(|end| position < end)
+        };
+        let lent = context.state().lent_keys(slots.ranges());
+        let selected = lent.filter(|key| is_in_page(key) && self.takes_name(key));
+        selected.map(<[u8]>::to_vec).collect()
+    }
+
+    pub(crate) fn takes_type(&self, entry: EntryRef<'_>) -> bool {
+        let type_name = entry.true_type_name().as_bytes();
+        (self.type_name).is_none_or(|wanted| wanted.eq_ignore_ascii_case(type_name))
+    }
+
+    fn takes_name(&self, key: &[u8]) -> bool {
+        (self.pattern).is_none_or(|pattern| pattern == b"*" || glob::matches(pattern, key))
+    }
+
+    /// Returns the first position that a reply covers, and its end unless that is the end of the keyspace.
+    fn page(
+        &self,
+        context: &ReadContext<'_>,
+        reply: &[u8],
+    ) -> Option<(Position, Option<Position>)> {
+        let Some(cursor) = self.cursor else {
+            return Some((Position::FIRST, None));
+        };
+        // The third line of a reply to SCAN is the next cursor.
+        let line = reply.split(|byte| *byte == b'\n').nth(2)?;
+        let next = parse_integer(line.trim_ascii_end())?.cast_unsigned();
+        let form = CursorForm::of(context);
+        Some((form.start(cursor)?, form.start(next).filter(|_| next != 0)))
     }
 }
 

@@ -10,6 +10,7 @@
 //! | `following` | the sources of a cluster that follows other servers |
 //! | `shard` | the slots and the moves of this shard |
 //! | `loans` | the keys that this shard has lent or borrowed |
+//! | `extent` | the slots and keys that an answer to a relay covers |
 //! | `common` | the records that all shards share |
 //! | `upgrade` | the records that a rise of the feature level changes |
 //! | `routing` | the slot or the keys that an operation needs in a sharded cluster |
@@ -28,6 +29,7 @@ mod changes;
 mod command;
 mod common;
 mod context;
+mod extent;
 mod feeds;
 mod following;
 pub(crate) mod indexes;

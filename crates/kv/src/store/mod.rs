@@ -5,6 +5,7 @@
 mod bulk;
 mod changes;
 mod common;
+mod cover;
 mod deprecated;
 mod eviction;
 mod execute;
@@ -43,6 +44,7 @@ use crate::system::TRANSIT_DATABASE;
 
 #[allow(deprecated)]
 pub use self::bulk::BulkWrite;
+pub use self::cover::CoverNote;
 #[allow(deprecated)]
 pub use self::deprecated::{all, lookup_full_name, lookup_subcommand};
 pub use self::execute::Suspended;

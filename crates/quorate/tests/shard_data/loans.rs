@@ -224,7 +224,7 @@ fn a_lost_shard_returns_with_the_keys_that_it_had_lent_and_an_import_reaches_len
         ends.len() == 2 && ends.values().all(|end_ms| *end_ms > time_ms)
     });
     drop(waiter);
-    node.ask(&["DBSIZE"]);
+    await_returns(node);
     let (time, mut lost) = (time_ms.to_string(), 2);
     let sources: [&[&str]; 2] = [&["--from", &archive, "--time", &time], &[&backup]];
     for source in sources {
@@ -236,6 +236,16 @@ fn a_lost_shard_returns_with_the_keys_that_it_had_lent_and_an_import_reaches_len
             assert_eq!(client.call(&["XLEN", key]).as_integer(), Some(1), "{key}");
         }
     }
+}
+
+/// Waits until the first shard has no borrowed key, and all homes have their keys.
+fn await_returns(first: &Node) {
+    wait_until("no key is borrowed", || {
+        let status = first.ask(&["INFO", "status"]);
+        text(&status).lines().any(|it| it == "loan_keys:0")
+    });
+    // A count ends only when no key is on its way.
+    first.ask(&["DBSIZE"]);
 }
 
 /// Returns the files below a folder.
@@ -279,7 +289,7 @@ fn a_restore_without_a_time_refuses_only_the_states_that_lose_lent_keys() {
     let words = pairs.iter().flat_map(|key| [key, "new"]);
     let node = shards.node((1, 1));
     node.ask(&Vec::from_iter(["MSET"].into_iter().chain(words)));
-    node.ask(&["DBSIZE"]);
+    await_returns(node);
     await_archives(&[1, 2]);
     shards.node_mut((1, 1)).kill();
     await_archives(&[2]);

@@ -84,14 +84,11 @@ impl<K: Copy + Ord> Client<K> {
         {
             outbound.channel.push(connection.id, &control);
         }
-        let mut gathers = false;
-        if let Join::Gather(gather) = &job.join {
-            outbound.channel.push(connection.id, &gather.control(part));
-            gathers = true;
-        }
         let (channel, sent) = (&mut outbound.channel, &job.parts[part]);
-        if let Some(wanted) = &sent.wanted {
-            channel.push(connection.id, &Control::Cover((**wanted).clone()));
+        if let (Some(wanted), Join::Cover(cover)) = (&sent.wanted, &job.join) {
+            (cover.controls(wanted)).for_each(|control| channel.push(connection.id, &control));
+        } else if let Some(wanted) = &sent.wanted {
+            channel.push(connection.id, &Control::Share((**wanted).clone()));
         } else if takes_watches {
             channel.push(connection.id, &Control::Watches);
         } else if matches!(kind, Kind::Copies)
@@ -99,12 +96,9 @@ impl<K: Copy + Ord> Client<K> {
         {
             channel.push(connection.id, &Control::Written(*index));
         }
-        // A note follows the first reply. A confirmation has no request, and only its note.
+        // A note follows the first reply, or is a part of it. A confirmation has no request, and only its note.
         let has_note = sent.wanted.is_some() || takes_watches || sent.request.is_empty();
-        let reversed = self
-            .tracking
-            .as_ref()
-            .filter(|_| is_reversed && !has_note && !gathers);
+        let reversed = self.tracking.as_ref().filter(|_| is_reversed && !has_note);
         if let Some(tracking) = reversed {
             channel.push_data(connection.id, tracking.reversal());
         }

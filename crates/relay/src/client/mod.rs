@@ -312,17 +312,14 @@ impl<K: Copy + Ord> Client<K> {
                 (Join::Cover(cover), _) => match cover.end_round(&job.parts, protocol) {
                     Some(reply) => deliver(&reply),
                     None => {
-                        job.parts = cover.next_round(&shared.routes);
+                        job.parts = cover.next_round((&shared.routes, place.state));
                         return self.jobs.put_back(job);
                     }
                 },
                 (Join::Gather(gather), _) => match gather.end_round(&job.parts) {
                     Some(reply) => deliver(&reply),
                     None => {
-                        job.parts = gather.next_round(&shared.routes);
-                        if gather.asks_homes() {
-                            self.hurry();
-                        }
+                        job.parts = gather.next_round((&shared.routes, place.state));
                         return self.jobs.put_back(job);
                     }
                 },

@@ -64,6 +64,14 @@ pub trait Sessions {
     /// Makes a session answer its next query with a [`kv::Share`].
     fn want_share(&mut self, _session: Self::Id, _wanted: kv::Extent) {}
 
+    /// Makes a session answer its next count or list of keys for an extent, and keep a note on that.
+    fn want_cover(&mut self, _session: Self::Id, _wanted: kv::Extent) {}
+
+    /// Takes that note, or the error that replaces it. Returns `None` if the shard does not name its lent keys.
+    fn take_cover(&mut self, _session: Self::Id) -> Option<Result<kv::CoverNote, String>> {
+        None
+    }
+
     /// Keeps an idle session running until the node has applied a new read index.
     fn begin_confirmation(&mut self, _session: Self::Id) {}
 
@@ -308,6 +316,7 @@ impl<S: Copy + Ord> Endpoint<S> {
                 node.begin_confirmation(session);
             }
             Frame::Control(Control::Share(wanted)) => return node.want_share(session, wanted),
+            Frame::Control(Control::Follow(wanted)) => return node.want_cover(session, wanted),
             Frame::Control(Control::UseMarks) => return node.use_marks(session),
             Frame::Control(Control::Close) => return self.end_session(session, None, node),
             Frame::Control(Control::Cover(wanted)) => {
@@ -418,7 +427,10 @@ impl<S: Copy + Ord> Endpoint<S> {
         let is_done = guest.is_answered && activity == Activity::Idle;
         if let Some(note) = guest.note.take_if(|_| is_done) {
             let note = match note {
-                Note::Cover { wanted, before } => covered(place.state, &wanted, before, node),
+                Note::Cover { wanted, before } => match node.take_cover(session) {
+                    Some(note) => note.map_or_else(replies::error, |it| encoded_note(&it)),
+                    None => covered(place.state, &wanted, before, node),
+                },
                 Note::Watches => watched(&node.take_watches(session)),
                 Note::Confirm(mut hashes) => confirmed(node.confirm(session, &mut hashes)),
             };
@@ -489,7 +501,7 @@ fn stamp(state: &State) -> (u64, u16) {
     (state.epoch(), state.slots().count())
 }
 
-/// Encodes the reply that [`Control::Cover`] asks for. A request that has met a move has covered nothing.
+/// Encodes the reply that [`Control::Cover`] asks for alone. A request that has met a move has covered nothing.
 /// The cover ends before a slot with a lent key. If that leaves nothing, the keys are recalled for the next request.
 fn covered(
     state: &State,

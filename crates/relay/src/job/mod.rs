@@ -3,10 +3,11 @@
 //! `join` makes one reply of the parts' replies, `cover` runs the commands on all of database 0, and `rewrite`
 //! adapts a request before it is sent. `span` has the keys of a part that needs loans. `items` divides an operation by
 //! its keys, and `joint` reads those of several shards at one moment. `gather` collects the shards' shares of a search.
-//! `exists` finds scripts in any shard, and `migrate` divides MIGRATE.
+//! `coverage` has the rounds of `cover` and `gather`. `exists` finds scripts in any shard, and `migrate` divides MIGRATE.
 //! `rank` gives a job its place in the order of its pipeline.
 
 mod cover;
+mod coverage;
 mod exists;
 mod gather;
 mod items;
@@ -19,9 +20,9 @@ mod span;
 
 use bytes::Bytes;
 use kv::routing::Need;
-use kv::{CommandFlags, CommandSpec, Handler, ScriptDigest, ShardRule as Rule, WaitNote};
+use kv::{CommandFlags, CommandSpec, Extent, Handler, ScriptDigest, ShardRule as Rule, WaitNote};
 use resp::encode_request;
-use shards::{ShardId, SlotSet};
+use shards::ShardId;
 use smallvec::{SmallVec, smallvec};
 
 use crate::replies;
@@ -125,8 +126,8 @@ pub(crate) struct Part {
     /// One or more encoded requests.
     pub(crate) request: Vec<u8>,
     pub(crate) reply_count: u32,
-    /// The slots that the request should cover.
-    pub(crate) wanted: Option<Box<SlotSet>>,
+    /// The slots or keys that the request should cover.
+    pub(crate) wanted: Option<Box<Extent>>,
     /// The offset in the reply of the note that tells which of them it has covered.
     pub(crate) note_at: usize,
     pub(crate) attempt: Attempt,
@@ -142,6 +143,13 @@ impl Part {
         let mut request = Vec::with_capacity(32 + bytes.sum::<usize>());
         encode_request(&mut request, args);
         Part::of_request(target, request)
+    }
+
+    fn wanting(shard: ShardId, wanted: Extent, args: &[Vec<u8>]) -> Part {
+        Part {
+            wanted: Some(Box::new(wanted)),
+            ..Part::new(Target::Shard(shard), args)
+        }
     }
 
     #[inline]
@@ -275,8 +283,8 @@ impl Job {
             Operation::Transaction(commands) => return Job::transaction(target, commands, setting),
         };
         if spec.shard_rule() == Rule::Query {
-            let mut gather = Box::new(Gather::new(args, need == Some(Need::FirstShard)));
-            let parts = gather.next_round(setting.routes);
+            let gather = Box::new(Gather::new(args, need == Some(Need::FirstShard)));
+            let parts = gather.next_round((setting.routes, setting.state));
             return Job::of_command(spec, Kind::Plain, (Join::Gather(gather), parts));
         }
         if matches!(need, Some(Need::Slot(_) | Need::FirstShard)) {
@@ -429,7 +437,7 @@ fn spread(
 ) -> (Join, SmallVec<[Part; 1]>) {
     let Some(mut join) = Join::of_shards(spec) else {
         let cover = Box::new(Cover::new(spec, args, setting.now_us));
-        let parts = cover.next_round(setting.routes);
+        let parts = cover.next_round((setting.routes, setting.state));
         return (Join::Cover(cover), parts);
     };
     if spec.shard_rule() == Rule::FlushScripts {

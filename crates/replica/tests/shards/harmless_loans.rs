@@ -92,8 +92,9 @@ fn repeated_loans_do_not_escape_maxmemory_and_a_full_cluster_can_delete() {
     let ([a, b], plain) = (keys(&mut shards, "k"), Plain::new(&mut shards, 1));
     plain.ask(&mut shards, "CONFIG SET maxmemory 50000");
     let text = format!(
-        "MULTI;INCR {a};APPEND {b} {};EXEC;DBSIZE",
-        "x".repeat(20_000)
+        "MULTI;INCR {a};APPEND {b} {};EXEC;{}",
+        "x".repeat(20_000),
+        super::loans::RECALL
     );
     let count = (0..10).position(|_| plain.ask(&mut shards, &text).contains("OOM"));
     assert_eq!(count, Some(4));

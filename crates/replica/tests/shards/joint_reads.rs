@@ -1,6 +1,7 @@
 //! Reads over several shards, which borrow nothing, and the setting `split-commands`.
 
 use super::Shards;
+use super::loans::{RECALL, RECALLED};
 use super::plain::{Plain, key_of, lines};
 use crate::common::TICK_MS;
 
@@ -72,7 +73,7 @@ impl Race {
                 self.shards.group(1).replies(self.writer.1).pop()
             });
             assert!(
-                reply.as_ref().is_some_and(|it| !it.starts_with('-')),
+                reply.as_ref().is_some_and(|it| !it.starts_with('-') || (line, &it[..]) == (RECALL, RECALLED)),
                 "{line}: {reply:?}"
             );
         }
@@ -192,11 +193,12 @@ fn a_read_sees_one_moment_of_writes_that_need_no_loan() {
     race.run_all("MGET # %", steps, &["[1 nil]", "[nil 1]"]);
 }
 
-/// Runs [`Race::run_all`] with steps that borrow. DBSIZE calls the key home after each step, or after every other.
+/// Runs [`Race::run_all`] with steps that borrow. A flush calls the key home after each step, or after every other.
 fn race_with_loans(steps: [&str; 2], allowed: &[&str]) {
-    for ends in [[";DBSIZE", ";DBSIZE"], ["", ";DBSIZE"]] {
+    let recall = &format!(";{RECALL}")[..];
+    for ends in [[recall, recall], ["", recall]] {
         let mut race = Race::new(1);
-        race.write(&format!("SET % 1;{};DBSIZE", steps[1]));
+        race.write(&format!("SET % 1;{};{RECALL}", steps[1]));
         let steps = [0, 1].map(|at| [steps[at], ends[at]].concat());
         race.run_all("MGET # %", [&steps[0], &steps[1]], allowed);
     }

@@ -1,7 +1,7 @@
 //! KEYS and SCAN within scripts and transactions.
 
 use super::Shards;
-use super::loans::{await_returns, eval, keys, store};
+use super::loans::{RECALL, RECALLED, await_returns, eval, keys, store};
 use super::plain::{Plain, lines};
 
 const SORTED_KEYS: &str = "local keys = redis.call('keys', ARGV[1]) table.sort(keys) return keys";
@@ -81,7 +81,7 @@ fn a_list_has_the_keys_that_went_home_without_its_relay() {
     for _ in 0..3 {
         let reply = plain.ask(&mut shards, "MULTI;KEYS job*;EXEC");
         assert_eq!(reply.matches("job").count(), 3, "{reply}");
-        assert_eq!(other.ask(&mut shards, "DBSIZE"), "3");
+        assert_eq!(other.ask(&mut shards, RECALL), RECALLED);
     }
 }
 

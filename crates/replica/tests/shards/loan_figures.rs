@@ -104,11 +104,12 @@ fn misses_are_no_errors_and_no_monitor_or_slow_log_shows_them() {
         let before = counts(&mut shards, 3)[1];
         let reply = plain.ask(&mut shards, request);
         assert!(!reply.contains("ELSEWHERE"), "{name}: {reply}");
-        // The relay still remembers the loan when a count has called the key home.
-        lender.ask(&mut shards, "DBSIZE");
+        // The relay still remembers the loan when a flush has called the key home.
+        lender.ask(&mut shards, "FLUSHDB");
         assert_eq!(plain.ask(&mut shards, &format!("GETRANGE {b} 9 9")), "");
         assert!(counts(&mut shards, 3)[1] > before, "{name}");
     }
+    plain.ask(&mut shards, &format!("SET {b} x"));
     // A read of several shards misses in one of its parts. A waiting read misses when its key leaves.
     let before = counts(&mut shards, 3)[1];
     lender.ask(&mut shards, &format!("COPY {a} {b}"));

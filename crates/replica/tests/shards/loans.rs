@@ -8,6 +8,10 @@ use super::common::{await_open, back_up, restore};
 use super::plain::{Plain, lines, named_key_of};
 use crate::common::{TICK_MS, show};
 
+/// A flush calls all lent keys home before it reads its option. So this one deletes nothing, and gets [`RECALLED`].
+pub(super) const RECALL: &str = "FLUSHDB NOTHING";
+pub(super) const RECALLED: &str = "-ERR syntax error";
+
 /// Returns a key of each group, in their order. Their names begin with `prefix`.
 pub(super) fn keys<const N: usize>(shards: &mut Shards, prefix: &str) -> [String; N] {
     std::array::from_fn(|at| named_key_of(shards, at + 1, prefix))
@@ -54,8 +58,10 @@ fn a_command_borrows_its_keys_and_they_return_whole() {
 }
 
 #[test]
-fn counts_without_a_pause_take_turns_with_the_loans_of_all_homes() {
-    let mut shards = Shards::resting(3, 1);
+fn counts_without_a_pause_take_turns_with_the_loans_of_all_homes_at_level_6() {
+    let mut shards = Shards::new(1, |config| config.feature_level_max = 6);
+    (0..2).for_each(|_| _ = shards.add());
+    shards.rest();
     let [_, b, c] = keys(&mut shards, "k");
     let write = format!("MSET {b} 1 {c} 1");
     let requests = [(&write[..], "OK"), ("DBSIZE", "2"), ("DBSIZE", "2")];
@@ -250,10 +256,10 @@ fn a_wait_over_several_shards_keeps_its_keys_and_gets_each_element() {
         &mut shards,
         &format!("XREAD BLOCK 0 STREAMS s{a} s{b} s{c} {a} $ $ $ $"),
     );
-    // Each count calls the keys home, and the waits borrow them again.
+    // Each flush calls the keys home, and the waits borrow them again.
     for _ in 0..12 {
         shards.run_ms(700);
-        assert_eq!(pusher.ask(&mut shards, "DBSIZE"), "0");
+        assert_eq!(pusher.ask(&mut shards, RECALL), RECALLED);
     }
     pusher.ask(&mut shards, &format!("RPUSH {b} 3;XADD s{c} 1-1 f v"));
     assert_eq!(mover.reply(&mut shards), "3");
@@ -283,7 +289,7 @@ fn a_pipeline_keeps_its_order_while_its_keys_come_and_go() {
     for round in 0..150 {
         match round % 7 {
             0 => other.send(&mut shards, &format!("COPY {b} {a} REPLACE")),
-            3 => other.send(&mut shards, "DBSIZE"),
+            3 => other.send(&mut shards, RECALL),
             _ => {}
         }
         // The second key shares the slot, and is never lent.

@@ -7,6 +7,7 @@ mod backup;
 mod caching;
 mod clients;
 mod common;
+mod counts;
 mod cuts;
 mod eviction;
 mod farewell;

@@ -246,7 +246,7 @@ fn disturb(shards: &mut Shards, other: Plain, random: &mut Random) {
         0..3 => _ = (shards.cut).insert((1 + below(random, 3), 1 + below(random, 3))),
         3..25 => shards.cut.clear(),
         25..33 => other.send(shards, &fill("COPY absent ?", random)),
-        33 => other.send(shards, "DBSIZE"),
+        33 => other.send(shards, super::loans::RECALL),
         34 => {
             // Node 1 has the clients.
             let (group, node) = (1 + below(random, 3), 2 + below(random, 2) as u64);

@@ -72,6 +72,10 @@ impl Position {
         Position(self.0 >> HASH_BITS << HASH_BITS | hash >> (64 - HASH_BITS))
     }
 
+    pub(crate) fn slot(self) -> u16 {
+        (self.0 >> HASH_BITS) as u16
+    }
+
     /// Returns the first position of a slot, or `None` past the last slot.
     pub(crate) fn of_slot(slot: u16) -> Option<Position> {
         (slot < SLOT_COUNT).then(|| Position(u64::from(slot) << HASH_BITS))

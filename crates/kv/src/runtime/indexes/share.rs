@@ -1,14 +1,14 @@
 //! The *share* of one shard in the answer to a query. A relay collects the shares, and the client's node joins them.
 //!
 //! A share covers the wanted slots that the shard serves at the query's place in its log, and names their lent keys. The
-//! relay then wants those keys of the shard that holds them. So a query recalls no loan, and delays no write.
+//! relay then wants those keys of all shards. So a query recalls no loan, and delays no write.
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use resp::{Encoder, Protocol};
 use search::{Definition, Visible};
 use shards::SlotSet;
 
-use crate::data::{Key, key_slot};
+use crate::data::key_slot;
 use crate::runtime::State;
 
 /// The first byte of a share. It changes with the encoding of its body.
@@ -94,9 +94,7 @@ impl Portion {
         let covered = match wanted {
             _ if database != 0 => wanted.clone(),
             Extent::Slots(slots) => Extent::Slots(slots.within(state.shards().slots())),
-            Extent::Keys(keys) => {
-                Extent::Keys(keys.iter().filter(|it| state.holds(it)).cloned().collect())
-            }
+            Extent::Keys(_) => state.covered(wanted),
         };
         Portion {
             covered,
@@ -117,19 +115,14 @@ impl Portion {
     ) -> Portion {
         let mut portion = Portion::of_figures(state, database, wanted, record);
         portion.describes_shard = false;
-        let (shards, loans) = (state.shards(), &state.loans);
-        match &portion.covered {
-            _ if database != 0 => {}
-            _ if loans.is_in_doubt() => portion.covered = Extent::Slots(SlotSet::default()),
-            Extent::Keys(_) => {}
-            Extent::Slots(slots) => {
-                let is_covered = |key: &&Key| definition.covers(key);
-                let lent = loans.lent.within(slots.ranges()).map(|it| it.0);
-                portion.lent = lent.filter(is_covered).map(|it| it.to_vec()).collect();
-                let borrowed = loans.borrowed.all().map(|it| it.0);
-                portion.borrowed = borrowed.filter(is_covered).map(|it| it.to_vec()).collect();
-                portion.has_other_slots = slots != shards.slots();
-            }
+        if database == 0 && matches!(wanted, Extent::Slots(_)) {
+            portion.covered = state.covered(wanted);
+        }
+        if let (0, Extent::Slots(slots)) = (database, &portion.covered) {
+            let name = |key: &[u8]| definition.covers(key).then(|| key.to_vec());
+            portion.lent = state.lent_keys(slots.ranges()).filter_map(name).collect();
+            portion.borrowed = state.borrowed_keys().filter_map(name).collect();
+            portion.has_other_slots = slots != state.shards().slots();
         }
         portion
     }

@@ -199,11 +199,13 @@ impl Loans {
 impl State {
     /// Returns true if a key of database 0 belongs into this shard's database now, with its value.
     pub(crate) fn holds(&self, key: &[u8]) -> bool {
-        match (self.loans.borrowed.get(key), self.loans.lent.get(key)) {
-            (Some(_), _) => !self.has_stub(key),
-            (None, Some(_)) => false,
-            (None, None) => self.shards.slots().contains(key_slot(key)),
-        }
+        self.has_place_for(key) && !self.has_stub(key)
+    }
+
+    /// Returns true if the key or its stub does.
+    pub(crate) fn has_place_for(&self, key: &[u8]) -> bool {
+        self.loans.borrowed.get(key).is_some()
+            || (self.loans.lent.get(key).is_none() && self.shards.slots().contains(key_slot(key)))
     }
 
     /// Records that all shards have the feature level of loans.

@@ -156,7 +156,7 @@ impl Cluster {
         self.demand(Cluster::missing_returns);
     }
 
-    /// Demands that a wait follows its key to the first shard, and home again.
+    /// Demands that a wait follows its key to the first shard, and outlasts a count.
     pub(super) fn demand_travelling_waits(&mut self) {
         let own = self.owners.served(self.first);
         let tag = self.plan.tags.iter().position(|it| !own.contains(it.1));
@@ -168,7 +168,7 @@ impl Cluster {
         self.insist(BORROWER, tag, &["RPUSH @p e%; COPY &z @z"]);
         self.demand(Cluster::missing_answers);
         self.begin_wait(tag, "BLPOP @p &p 0");
-        // This recalls the keys of the wait.
+        // This follows the keys of the wait, or recalls them below level 7.
         self.insist(BORROWER, tag, &["DBSIZE"]);
         self.insist(BORROWER, tag, &["RPUSH @p e%"]);
         self.demand(Cluster::missing_answers);

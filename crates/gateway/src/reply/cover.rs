@@ -1,0 +1,40 @@
+//! Makes the note that a relay wants behind a count or a list of keys, from the same state as the reply.
+
+use std::sync::Arc;
+
+use kv::{CommandSpec, Extent, ReadEnv, Store};
+
+use super::Runner;
+
+impl Runner<'_> {
+    /// Returns the slots or keys for which a relay wants the current read.
+    #[inline]
+    pub(super) fn wanted_cover(&self, spec: &CommandSpec, store: &Store) -> Option<Arc<Extent>> {
+        if !spec.key_specs.is_empty() || !store.names_lent_keys() {
+            return None;
+        }
+        Some(self.session()?.cover.as_ref()?.wanted.clone())
+    }
+
+    /// Leaves the note in the session. This turn's part of the reply begins at `start`.
+    #[cold]
+    pub(super) fn note_cover(
+        &mut self,
+        (store, env): (&Store, &ReadEnv),
+        wanted: &Extent,
+        command: (&CommandSpec, &[&[u8]]),
+        start: usize,
+    ) {
+        let reply = match &self.partial.bytes[..] {
+            [] => &self.out[start..],
+            earlier => earlier,
+        };
+        if self.partial.is_cut || reply.starts_with(b"-") {
+            return;
+        }
+        let note = store.cover_note(wanted, command, env, reply);
+        if let Some(cover) = self.session_mut().and_then(|it| it.cover.as_mut()) {
+            cover.note = Some(note);
+        }
+    }
+}
