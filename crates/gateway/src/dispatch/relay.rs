@@ -256,7 +256,9 @@ impl Node<'_> {
         if !(relaying.relay).start_in_order(&place, client, request, order) {
             return Taken::No;
         }
-        let may_wait = spec.flags.contains(CommandFlags::BLOCKING);
+        // An XREAD that runs in parts has no BLOCK.
+        let may_wait =
+            spec.flags.contains(CommandFlags::BLOCKING) && !is_joint_read && need.is_some();
         session.begin_relayed(runs_alone, may_wait);
         if !may_wait {
             session.time_relayed(place.now_us);

@@ -153,10 +153,11 @@ impl Judge {
         let Err(refusal) = need else {
             return;
         };
-        let is_divisible = matches!(
-            line.spec.shard_rule(),
-            ShardRule::SplitSum | ShardRule::SplitValues
-        );
+        let is_divisible = match line.spec.shard_rule() {
+            ShardRule::SplitSum | ShardRule::SplitValues => true,
+            ShardRule::StreamRead => !line.args.iter().any(|it| it.eq_ignore_ascii_case(b"block")),
+            _ => false,
+        };
         let verdict = match refusal {
             Refusal::CrossSlot if is_divisible => {
                 self.judge_divisible(line.spec.is_write(), false, report)

@@ -1,6 +1,6 @@
 //! Divides an operation that treats each of its keys separately.
 //!
-//! An *item* is one key of a command such as MGET or MSET, with its value, or one command of a transaction.
+//! An *item* is one key of a command such as MGET or MSET, with its value or id, or one command of a transaction.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -10,7 +10,7 @@ use kv::{Bound, CommandSpec, ShardRule as Rule, key_slot};
 use resp::{Encoder, Protocol, encode_request};
 use smallvec::SmallVec;
 
-use super::{Job, Join, Kind, Operation, Part, Target, is_split};
+use super::{Job, Join, Kind, Operation, Part, Target, is_split, streams};
 
 const MULTI: &[u8] = b"*1\r\n$5\r\nMULTI\r\n";
 const EXEC: &[u8] = b"*1\r\n$4\r\nEXEC\r\n";
@@ -20,13 +20,24 @@ const FRAME_BYTES: usize = 32;
 
 #[derive(Debug)]
 pub(crate) struct Items {
-    /// The rule of a command, and its number of arguments for each key. `None` for a transaction.
-    command: Option<(Rule, usize)>,
+    /// `None` for a transaction.
+    command: Option<Shape>,
     is_write: bool,
-    /// The encoded name of a command, and then the encoded items.
+    /// The encoded items, and the bytes that each part has before and after them.
     bytes: Vec<u8>,
-    name_length: usize,
+    head: Range<usize>,
+    tail: Range<usize>,
     items: Vec<Item>,
+    /// The encoded id of each item of XREAD. The ids follow all keys.
+    ids: Vec<Range<usize>>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Shape {
+    rule: Rule,
+    /// The arguments that each part has, with the name, and those of each item.
+    shared_count: usize,
+    item_count: usize,
 }
 
 #[derive(Debug)]
@@ -74,12 +85,16 @@ impl Items {
             command: None,
             is_write: operation.is_write(),
             bytes: Vec::new(),
-            name_length: 0,
+            head: 0..0,
+            tail: 0..0,
             items: Vec::new(),
+            ids: Vec::new(),
         };
         match *operation {
             Operation::Command(spec, args) => items.add_arguments(spec, args),
             Operation::Transaction(commands) => {
+                items.bytes = [MULTI, EXEC].concat();
+                (items.head, items.tail) = (0..MULTI.len(), MULTI.len()..items.bytes.len());
                 (commands.iter()).for_each(|(spec, args)| items.add_command(spec, args));
             }
         }
@@ -136,44 +151,68 @@ impl Items {
         for (item, index) in self.items.iter().zip(&order) {
             (parts[*index].request).extend_from_slice(&self.bytes[item.encoded.clone()]);
         }
-        if self.is_transaction() {
-            (parts.iter_mut()).for_each(|part| part.request.extend_from_slice(EXEC));
+        for (id, index) in self.ids.iter().zip(&order) {
+            (parts[*index].request).extend_from_slice(&self.bytes[id.clone()]);
+        }
+        for part in &mut parts {
+            part.request
+                .extend_from_slice(&self.bytes[self.tail.clone()]);
         }
         (order, parts)
     }
 
     /// Returns the join of the parts that [`Items::divide`] has made with this order.
     pub(super) fn join(&self, order: Vec<usize>) -> Join {
-        match self.command {
-            Some((Rule::SplitValues, _)) => Join::Values(order),
+        match self.command.map(|it| it.rule) {
+            Some(Rule::SplitValues) => Join::Values(order),
+            Some(Rule::StreamRead) => {
+                let names = self.keys().map(|(key, _)| key.to_vec());
+                Join::Streams(order.into_iter().zip(names).collect())
+            }
             Some(_) => Join::Sum,
             None => Join::Transactions(order),
         }
     }
 
     fn add_arguments(&mut self, spec: &CommandSpec, args: &[&[u8]]) {
-        let step = spec.key_step as usize;
-        self.command = Some((spec.shard_rule(), step));
+        let rule = spec.shard_rule();
+        let first_stream = (rule == Rule::StreamRead).then(|| streams::first_key(args));
+        let (head, rest) = args.split_at(first_stream.flatten().unwrap_or(1));
+        // The path of JSON.MGET follows its last key.
+        let (step, id_count, tail_count) = match rule {
+            Rule::StreamRead => (1, rest.len() / 2, 0),
+            _ => (spec.key_step as usize, 0, usize::from(spec.last_key == -2)),
+        };
+        let (rest, tail) = rest.split_at(rest.len() - tail_count);
+        let (items, ids) = rest.split_at(rest.len() - id_count);
+        self.command = Some(Shape {
+            rule,
+            shared_count: head.len() + tail.len(),
+            item_count: step + usize::from(id_count > 0),
+        });
         let bytes = args.iter().map(|arg| arg.len() + 12);
         self.bytes.reserve(FRAME_BYTES + bytes.sum::<usize>());
-        self.items.reserve(args.len() / step);
-        self.name_length = self.add_bulk(args[0]);
-        for item in args[1..].chunks(step) {
-            let (start, key_end) = (self.bytes.len(), self.add_bulk(item[0]) - 2);
-            item[1..].iter().for_each(|value| _ = self.add_bulk(value));
+        self.items.reserve(items.len() / step);
+        (self.head, self.tail) = (self.add_bulks(head), self.add_bulks(tail));
+        for item in items.chunks(step) {
+            let (key, values) = (self.add_bulks(&item[..1]), self.add_bulks(&item[1..]));
             self.items.push(Item {
-                encoded: start..self.bytes.len(),
-                key: key_end - item[0].len()..key_end,
+                encoded: key.start..values.end,
+                key: key.end - 2 - item[0].len()..key.end - 2,
                 slot: key_slot(item[0]),
             });
         }
+        self.ids = ids.chunks(1).map(|id| self.add_bulks(id)).collect();
     }
 
-    /// Returns the end of the added string.
+    /// Returns the place of the encoded strings.
     #[inline]
-    fn add_bulk(&mut self, bytes: &[u8]) -> usize {
-        Encoder::new(&mut self.bytes, Protocol::Resp2).bulk(bytes);
-        self.bytes.len()
+    fn add_bulks(&mut self, strings: &[&[u8]]) -> Range<usize> {
+        let start = self.bytes.len();
+        for string in strings {
+            Encoder::new(&mut self.bytes, Protocol::Resp2).bulk(string);
+        }
+        start..self.bytes.len()
     }
 
     fn add_command(&mut self, spec: &CommandSpec, args: &[&[u8]]) {
@@ -190,19 +229,15 @@ impl Items {
 
     /// Makes a part that has the head of its request, and room for `count` items of this size.
     fn begin_part(&self, (target, count, bytes): (Target, usize, usize)) -> Part {
-        let request = Vec::with_capacity(FRAME_BYTES + self.name_length + bytes);
+        let request = Vec::with_capacity(FRAME_BYTES + self.head.len() + bytes + self.tail.len());
         let mut part = Part::of_request(target, request);
         match self.command {
-            Some((_, step)) => {
-                let out = &mut Encoder::new(&mut part.request, Protocol::Resp2);
-                out.array(1 + count * step);
-                out.raw(&self.bytes[..self.name_length]);
-            }
-            None => {
-                part.request.extend_from_slice(MULTI);
-                part.reply_count = count as u32 + 2;
-            }
+            Some(shape) => Encoder::new(&mut part.request, Protocol::Resp2)
+                .array(shape.shared_count + count * shape.item_count),
+            None => part.reply_count = count as u32 + 2,
         }
+        part.request
+            .extend_from_slice(&self.bytes[self.head.clone()]);
         part
     }
 }

@@ -7,7 +7,7 @@ use resp::{Encoder, Protocol, Value};
 
 use crate::replies::{self, is_error, is_uncertain};
 
-use super::{Cover, Exists, Gather, JointRead, Part};
+use super::{Cover, Exists, Gather, JointRead, Part, streams};
 
 #[derive(Debug)]
 pub(crate) enum Join {
@@ -17,6 +17,8 @@ pub(crate) enum Join {
     Transaction,
     /// MGET. Holds the part of each key.
     Values(Vec<usize>),
+    /// XREAD. Holds the part and the name of each key.
+    Streams(Vec<(usize, Vec<u8>)>),
     /// EXEC in several parts. Holds the part of each command.
     Transactions(Vec<usize>),
     /// Adds the numbers, in arrays too. Other replies are equal.
@@ -78,6 +80,9 @@ impl Join {
         }
         if let Join::Values(order) = self {
             return in_order(parts.iter().map(Part::reply), order, protocol);
+        }
+        if let Join::Streams(order) = self {
+            return streams::join(parts, order, protocol);
         }
         let mut reply = Vec::new();
         let out = &mut Encoder::new(&mut reply, protocol);

@@ -4,7 +4,7 @@
 //! adapts a request before it is sent. `span` has the keys of a part that needs loans. `items` divides an operation by
 //! its keys, and `joint` reads those of several shards at one moment. `gather` collects the shards' shares of a search.
 //! `coverage` has the rounds of `cover` and `gather`. `exists` finds scripts in any shard, and `migrate` divides MIGRATE.
-//! `rank` gives a job its place in the order of its pipeline.
+//! `streams` has the parts of XREAD. `rank` gives a job its place in the order of its pipeline.
 
 mod cover;
 mod coverage;
@@ -17,6 +17,7 @@ mod migrate;
 mod rank;
 pub(crate) mod rewrite;
 mod span;
+mod streams;
 
 use bytes::Bytes;
 use kv::routing::Need;
@@ -55,8 +56,13 @@ pub enum Operation<'a> {
 
 /// Returns true if a command can run once for each slot of its keys. It is then not atomic.
 pub fn is_split(spec: &CommandSpec, args: &[&[u8]]) -> bool {
-    matches!(spec.shard_rule(), Rule::SplitSum | Rule::SplitValues)
-        && args[1..].len().is_multiple_of(spec.key_step as usize)
+    match spec.shard_rule() {
+        Rule::SplitSum | Rule::SplitValues => {
+            args[1..].len().is_multiple_of(spec.key_step as usize)
+        }
+        Rule::StreamRead => streams::first_key(args).is_some(),
+        _ => false,
+    }
 }
 
 /// Returns true if a command without keys needs more than the node's own shard.

@@ -15,7 +15,7 @@ const FOR_RELAY: u8 = 1;
 /// The time in which an idle key goes home.
 const RETURN_MS: u64 = 1_150;
 
-fn loan_count(shards: &mut Shards) -> u64 {
+pub(super) fn loan_count(shards: &mut Shards) -> u64 {
     let nodes = shards.groups.iter().flat_map(|world| &world.nodes);
     let replicas = nodes.filter_map(|node| node.replica.as_ref());
     replicas
@@ -212,6 +212,20 @@ fn a_read_never_shows_half_an_mset_between_its_visits() {
 #[test]
 fn a_read_never_shows_half_a_rename_between_its_visits() {
     race_with_loans(["RENAME # %", "RENAME % #"], &["[1 nil]", "[nil 1]"]);
+}
+
+#[test]
+fn xread_and_json_mget_see_one_moment() {
+    let mut race = Race::new(1);
+    // Exactly one key has a value after each step.
+    let steps = ["XADD % 1-1 f v;DEL #", "XADD # 1-1 f v;DEL %"];
+    race.write(steps[1]);
+    let allowed = ["#", "%"].map(|key| race.fill(&format!("[[{key} [[1-1 [f v]]]]]")));
+    race.run_all("XREAD STREAMS # % 0 0", steps, &[&allowed[0], &allowed[1]]);
+    let mut race = Race::new(1);
+    let steps = ["JSON.SET % . 1;DEL #", "JSON.SET # . 1;DEL %"];
+    race.write(steps[1]);
+    race.run_all("JSON.MGET # % .", steps, &["[1 nil]", "[nil 1]"]);
 }
 
 #[test]

@@ -14,6 +14,7 @@ mod farewell;
 mod feeds;
 mod harmless_loans;
 mod health;
+mod independent_reads;
 mod joining;
 mod joint_reads;
 mod lanes;

@@ -51,9 +51,9 @@ shard_rules! {
     // The relay shortens the timeout of a command that it repeats: by default, the last argument.
     /// Its timeout is its first argument.
     TimeoutFirst,
-    /// Its timeout follows the option BLOCK.
+    /// Its timeout follows the option BLOCK. Without that, the relay may run it in parts.
     StreamRead,
-    /// As [`ShardRule::StreamRead`], after a group and a consumer whose names may look like options.
+    /// Its timeout follows the option BLOCK, after a group and a consumer whose names may look like options.
     GroupRead,
 
     // No operation may use both database 0 and another.

@@ -3,7 +3,7 @@
 use super::{arrays, get, read, scalars, set};
 use crate::runtime::row::flag::{DENYOOM, READONLY, WRITE};
 use crate::runtime::row::{access, category, command, help_row, key, keys, subcommand};
-use crate::runtime::{CommandSpec, Group, Propagation};
+use crate::runtime::{CommandSpec, Group, Propagation, ShardRule};
 
 const LEVEL: u32 = 5;
 
@@ -47,6 +47,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(M + P) for each key, M being the size of its reply and P the cost of the path",
             "key [key ...] path",
         )
+        .shards(ShardRule::SplitValues)
         .reads(get::mget),
     row(1803, "json.mset", -4)
         .flags(&[WRITE, DENYOOM])
