@@ -72,8 +72,12 @@ impl Race {
                 self.tick();
                 self.shards.group(1).replies(self.writer.1).pop()
             });
+            let is_expected = |reply: &str| match line {
+                RECALL => reply == RECALLED,
+                _ => !reply.starts_with('-'),
+            };
             assert!(
-                reply.as_ref().is_some_and(|it| !it.starts_with('-') || (line, &it[..]) == (RECALL, RECALLED)),
+                reply.as_deref().is_some_and(is_expected),
                 "{line}: {reply:?}"
             );
         }
@@ -456,6 +460,21 @@ fn each_shard_tracks_its_keys_of_a_read() {
             let expected = race.fill(&format!("[invalidate [{key}]]"));
             assert_eq!(pushes, if is_tracked { &expected } else { "" });
         }
+    }
+}
+
+#[test]
+fn an_invalidation_follows_the_reply_that_it_outdates() {
+    for (read, reply) in [("MGET # %", "[nil nil]"), ("XREAD STREAMS # % 0 0", "nil")] {
+        let mut race = Race::new(1);
+        race.read("HELLO 3;CLIENT TRACKING on");
+        // The first shard has confirmed its key before the write, and the second has not.
+        assert_eq!(
+            race.run(read, [1, 2, 1, 2], ["", "", "XADD # 1-1 f v"]),
+            reply
+        );
+        let push = race.reader.reply(&mut race.shards).replace('>', "");
+        assert_eq!(push, race.fill("[invalidate [#]]"));
     }
 }
 
