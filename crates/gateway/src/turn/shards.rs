@@ -106,7 +106,7 @@ impl Gateway {
     }
 
     /// Adds a step to the open batch. The agent proposes it again if it is lost.
-    pub(super) fn push_step(&mut self, id: CommandId, step: &[u8]) {
+    pub(crate) fn push_step(&mut self, id: CommandId, step: &[u8]) {
         // A leader that refuses a large step must not refuse the clients' writes with it.
         let is_large = self.outbox.gathering().bytes() + step.len() > self.config.batch_bytes_max;
         if is_large {

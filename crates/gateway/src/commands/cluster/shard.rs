@@ -1,7 +1,8 @@
 //! QUORATE SHARD, which adds, removes and describes shards. The node's agent carries out the changes.
 
 use group::entry::roster::is_address;
-use shards::{Overview, Request, Shard, ShardId};
+use shards::loans::Entry;
+use shards::{Overview, Request, Shard, ShardId, SlotRange};
 
 use crate::commands::prelude::*;
 use crate::node::Gateway;
@@ -11,9 +12,9 @@ pub(super) const SHARD: CommandSpec = subcommand(787, "quorate", "shard", -3)
     .in_group(Group::Cluster, "7.0.0")
     .flags(&[ADMIN, NOSCRIPT, STALE, NO_MULTI])
     .docs(
-        "Adds, removes and describes shards: see \"quorate add-shard\".",
+        "Adds, removes and describes shards: see \"quorate add-shard\". RECALL calls this shard's lent keys home, and counts them.",
         "O(N), N being the number of shards",
-        "<ADD peer-address [REPLACE shard] [ACCEPT-LOSS] | REMOVE shard | STATUS>",
+        "<ADD peer-address [REPLACE shard] [ACCEPT-LOSS] | RECALL | REMOVE shard | STATUS>",
     )
     .like(Equivalent::MoveSlots)
     .shards(kv::ShardRule::Status)
@@ -23,6 +24,12 @@ const FOLLOWS: &str = "ERR a cluster that follows another server cannot add a sh
      end that with REPLICAOF NO ONE first";
 
 fn begin(node: &mut Node, deferred: Deferred) {
+    if matches!(deferred.args()[2..], [name] if is(name, "recall")) {
+        let count = recall(node);
+        return node
+            .gateway
+            .answer(deferred, |out| out.integer(count as i64));
+    }
     match parse(&deferred.args()[2..]) {
         Ok(Some(Request::Add { .. })) if !node.group.store().sources().is_empty() => {
             node.gateway.answer(deferred, |out| out.error(FOLLOWS));
@@ -41,6 +48,18 @@ fn begin(node: &mut Node, deferred: Deferred) {
         }
         Err(text) => node.gateway.answer(deferred, |out| out.error(text)),
     }
+}
+
+/// Asks for this shard's lent keys, and returns their number. They arrive later.
+fn recall(node: &mut Node) -> usize {
+    let store = node.group.store();
+    let own = store.shards().number();
+    let count = store.loans().filter(|it| Some(it.home) == own).count();
+    if count > 0 {
+        let entry = Entry::Recall(SlotRange::ALL.into());
+        node.gateway.push_step(kv::SHARD_LOAN.id, &entry.encode());
+    }
+    count
 }
 
 impl Gateway {
