@@ -29,6 +29,8 @@ struct Use {
     borrower: Option<ShardId>,
     /// True if its loan does not allow the access.
     is_narrow: bool,
+    /// True if only a listing has named it. It then needs no access until the operation uses such a key.
+    is_listed: bool,
     /// The shard that was asked to pass it on, until a shard names the key again.
     asked: Option<ShardId>,
 }
@@ -191,7 +193,11 @@ impl Span {
     ) {
         if let Some(unlisted) = self.patterns.get_mut(pattern) {
             *unlisted = unlisted.without(slots);
-            keys.for_each(|key| _ = self.keys.entry(key).or_insert(Use::of(self.found_access)));
+            let listed = || Use {
+                is_listed: true,
+                ..Use::default()
+            };
+            keys.for_each(|key| _ = self.keys.entry(key).or_insert_with(listed));
         }
     }
 
@@ -363,7 +369,21 @@ impl Span {
         if known.any(|it| it.asked.is_none()) {
             self.heaviest.take_if(|it| it.shard == shard);
         }
+        self.widen_listed(&misses);
         self.learn_places(shard, &misses, lent, now_us);
+    }
+
+    /// Gives all listed keys the access that one of them has lacked. A script may stop at the first such key.
+    fn widen_listed(&mut self, misses: &Misses) {
+        let is_listed = |key: &&Vec<u8>| self.keys.get(*key).is_some_and(|it| it.is_listed);
+        let listed = misses.keys.keys().filter(is_listed);
+        let Some(lacking) = listed.map(|key| misses.loan(key).1).reduce(Access::with) else {
+            return;
+        };
+        for it in self.keys.values_mut().filter(|it| it.is_listed) {
+            it.is_narrow |= it.borrower.is_some() && !it.access.covers(lacking);
+            it.access = it.access.with(lacking);
+        }
     }
 
     fn learn_places(&mut self, shard: ShardId, misses: &Misses, lent: &mut LentKeys, now_us: u64) {
@@ -392,7 +412,7 @@ impl Span {
     fn forget(&mut self, lent: &mut LentKeys, selects: impl Fn(&[u8], &Use) -> bool) {
         self.is_informed = true;
         for (key, it) in self.keys.iter_mut().filter(|(key, it)| selects(key, it)) {
-            *it = Use::of(it.access);
+            (it.borrower, it.is_narrow, it.asked) = (None, false, None);
             lent.remove(key);
         }
     }

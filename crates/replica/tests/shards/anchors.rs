@@ -1,7 +1,7 @@
 //! Any shard borrows, and the cost of an operation follows its change.
 
 use super::Shards;
-use super::loans::{await_returns, keys, store};
+use super::loans::{await_returns, eval, keys, store};
 use super::plain::{Plain, lines};
 
 const ALL: [usize; 3] = [1, 2, 3];
@@ -272,6 +272,50 @@ fn operations_with_different_anchors_share_a_key_without_starving() {
         );
     }
     assert_eq!(plain.ask(&mut shards, &format!("GET {counter}")), "60");
+}
+
+#[test]
+fn a_large_key_stays_lent_until_its_home_recalls_it() {
+    let mut shards = three_shards();
+    let ([_, b, c], plain) = (keys(&mut shards, "k"), Plain::new(&mut shards, 1));
+    fill(&mut shards, plain, &b, 500);
+    fill(&mut shards, plain, &c, 550);
+    plain.ask(&mut shards, &format!("LMOVE {b} {c} LEFT LEFT"));
+    shards.run_ms(3_000);
+    assert_eq!(shards.show(3, "QUORATE SHARD RECALL"), "0");
+    assert_eq!(shards.show(2, "QUORATE SHARD RECALL"), "1");
+    shards.run_ms(1_000);
+    assert_eq!(shards.show(2, "QUORATE SHARD RECALL"), "0");
+    assert_eq!(store(&mut shards, 2).key_count(0), 1);
+}
+
+#[test]
+fn a_script_that_counts_or_deletes_listed_keys_ships_no_value() {
+    let mut shards = three_shards();
+    let ([_, b, c], plain) = (keys(&mut shards, "k"), Plain::new(&mut shards, 1));
+    fill(&mut shards, plain, &b, 200);
+    fill(&mut shards, plain, &c, 200);
+    plain.ask(&mut shards, &lines(100, |at| format!("RPUSH list{at} 1")));
+    let each = |call: &str| {
+        format!(
+            "local n = 0 for _, it in ipairs(redis.call('keys', ARGV[1])) do n = n + redis.call('{call}', it) end return n"
+        )
+    };
+    for (source, pattern, reply) in [
+        ("return redis.call('dbsize')", "*", "102"),
+        (
+            "return #redis.call('scan', 0, 'count', 999, 'type', 'list')[2]",
+            "*",
+            "102",
+        ),
+        (&each("llen"), "list*", "100"),
+        (&each("del"), "*", "102"),
+    ] {
+        let kilobytes = lent_kilobytes(&mut shards, |shards| {
+            assert_eq!(eval(shards, plain, source, &format!("0 {pattern}")), reply);
+        });
+        assert!(kilobytes < 100, "{source}: {kilobytes}");
+    }
 }
 
 #[test]
