@@ -111,7 +111,7 @@ points! {
     ReadStarved;
     /// `replica`: clients share the bytes of a small message.
     MessageShared;
-    /// `kv`: the first shard's leader sends a borrowed key home before its lease has ended.
+    /// `kv`: a borrower's leader sends a key home before its lease has ended.
     LoanEndsEarly;
     /// `kv`: a job on a search index ends after any key or query.
     SearchJobEndsEarly;

@@ -39,7 +39,8 @@ fn loans_show_everywhere_and_their_prefixes_only_behind_a_login() {
     shards.await_rest();
 
     // A wait keeps its keys. Some of these belong to each shard.
-    let keys = Vec::from_iter((0..20).map(|number| format!("private:{number}")));
+    let mut keys = Vec::from_iter((0..20).map(|number| format!("private:{number}")));
+    keys.push(crate::shard_data::anchor_key("private:"));
     let mut request = Vec::from_iter(keys.iter().map(String::as_str));
     request.insert(0, "BLPOP");
     request.push("0");
@@ -52,9 +53,8 @@ fn loans_show_everywhere_and_their_prefixes_only_behind_a_login() {
         count(0).filter(|it| *it > 0 && count(1) == Some(*it))
     });
     let text = status(&shards, 1, &[]);
-    let borrowed = format!("{lent_count} borrowed");
     assert!(
-        text.contains(&borrowed) && text.contains("100 %  private:*"),
+        text.contains("Operations across shards") && text.contains("100 %  private:*"),
         "{text}"
     );
     let json: Value = serde_json::from_str(&status(&shards, 1, &["--json"])).expect("JSON");
@@ -63,7 +63,7 @@ fn loans_show_everywhere_and_their_prefixes_only_behind_a_login() {
         json!([{"keys": "private:*", "percent": 100}])
     );
     for (path, part) in [
-        ("/", borrowed),
+        ("/", "Crossings/s".to_owned()),
         ("/status.json", format!("\"begun\": {lent_count}")),
         ("/metrics", format!("quorate_loan_keys {lent_count}\n")),
     ] {

@@ -14,7 +14,7 @@ pub(super) enum Verdict {
     Subscribes,
     /// A Redis replica is attached.
     Replica,
-    /// It borrows keys, and runs on the first shard.
+    /// It borrows keys, and runs in one of their shards.
     Crossing(Crossing),
     /// It reads several shards without a loan.
     Gathered,

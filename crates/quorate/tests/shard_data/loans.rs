@@ -17,7 +17,7 @@ use rdb::{
 use serde_json::Value;
 
 use super::restores::{Stop, archived_ms};
-use super::{fill, path, replace, restore, run, succeed, values};
+use super::{anchor_key, fill, path, replace, restore, run, succeed, values};
 
 /// Few of so many accounts are used twice within a loan, so keys travel all the time.
 const ACCOUNT_COUNT: usize = 2_000;
@@ -174,7 +174,8 @@ fn a_lost_shard_returns_with_the_keys_that_it_had_lent_and_an_import_reaches_len
     let plan = Plan::of(1).set("archive", &archive);
     let mut shards = Shards::of(2, &plan.set("archive-lag", "250ms"));
     let (cluster, node) = (shards.client_address(1), shards.node((1, 1)));
-    let keys = Vec::from_iter((0..20).map(|number| format!("key{number}")));
+    let names = (0..20).map(|number| format!("key{number}"));
+    let keys = Vec::from_iter(names.chain([anchor_key("key")]));
     let await_loans = || {
         wait_until("the first shard has all keys", || {
             node.own_key_count() == keys.len()
@@ -186,6 +187,7 @@ fn a_lost_shard_returns_with_the_keys_that_it_had_lent_and_an_import_reaches_len
     let wait = ["XREAD", "BLOCK", "0", "STREAMS"].into_iter().chain(names);
     let wait = Vec::from_iter(wait.chain(keys.iter().map(|_| "9-9")));
     waiter.send(&encode(&wait)).expect("sent");
+    wait_until("the wait has borrowed", || loan_count(node) > 0);
     let fill = |client: &mut Connection, id: &str| {
         for key in &keys {
             client.call(&["XADD", key, id, "field", "value"]);
@@ -204,7 +206,16 @@ fn a_lost_shard_returns_with_the_keys_that_it_had_lent_and_an_import_reaches_len
     succeed(&["import", &file, "--replace", "--cluster", &cluster]);
     let deleted = client.call(&[&["XDEL", large], &ids[..]].concat());
     assert_eq!(deleted.as_integer(), Some(3));
+    // The large key may have drawn the wait to its own shard.
+    drop(waiter);
+    wait_until("all keys are at home", || {
+        let recalled = [1, 2].map(|it| shards.node((it, 1)).ask(&["QUORATE", "SHARD", "RECALL"]));
+        recalled.iter().all(|it| it.as_integer() == Some(0))
+    });
+    let mut waiter = node.connect();
+    waiter.send(&encode(&wait)).expect("sent");
     await_loans();
+    fill(&mut client, "3-0");
 
     succeed(&["backup", &backup, "--cluster", &cluster]);
     fs::remove_file(&file).expect("removed");
@@ -233,19 +244,22 @@ fn a_lost_shard_returns_with_the_keys_that_it_had_lent_and_an_import_reaches_len
         let result = replace(&shards, lost, 2, 1, &[]);
         assert_eq!(result.code, 0, "{result:?}");
         for key in &keys {
-            assert_eq!(client.call(&["XLEN", key]).as_integer(), Some(1), "{key}");
+            assert_eq!(client.call(&["XLEN", key]).as_integer(), Some(2), "{key}");
         }
     }
 }
 
 /// Waits until the first shard has no borrowed key, and all homes have their keys.
 fn await_returns(first: &Node) {
-    wait_until("no key is borrowed", || {
-        let status = first.ask(&["INFO", "status"]);
-        text(&status).lines().any(|it| it == "loan_keys:0")
-    });
+    wait_until("no key is borrowed", || loan_count(first) == 0);
     // A count ends only when no key is on its way.
     first.ask(&["DBSIZE"]);
+}
+
+fn loan_count(node: &Node) -> u64 {
+    let status = text(&node.ask(&["INFO", "status"]));
+    let count = status.lines().find_map(|it| it.strip_prefix("loan_keys:"));
+    count.and_then(|it| it.parse().ok()).expect("a count")
 }
 
 /// Returns the files below a folder.
@@ -285,7 +299,8 @@ fn a_restore_without_a_time_refuses_only_the_states_that_lose_lent_keys() {
     fill(&shards, 20, "old");
     await_archives(&[1, 2]);
     let early_files = files_in(archive.as_ref());
-    let pairs = Vec::from_iter((0..20).map(|number| format!("key{number}")));
+    let names = (0..20).map(|number| format!("key{number}"));
+    let pairs = Vec::from_iter(names.chain([anchor_key("key")]));
     let words = pairs.iter().flat_map(|key| [key, "new"]);
     let node = shards.node((1, 1));
     node.ask(&Vec::from_iter(["MSET"].into_iter().chain(words)));

@@ -118,3 +118,10 @@ fn assert_closed(node: &Node) {
         .expect("a reply");
     assert!(text(&reply).starts_with("CLUSTERDOWN"), "{reply:?}");
 }
+
+/// Returns a key of the first shard whose hash is so low that an operation on few small keys runs there.
+pub(crate) fn anchor_key(prefix: &str) -> String {
+    let mut keys = (0..).map(|number| format!("{prefix}{number}"));
+    let is_fit = |key: &[u8]| kv::key_hash(key) >> 20 == 0 && kv::key_slot(key) < 2_000;
+    keys.find(|key| is_fit(key.as_bytes())).expect("one")
+}

@@ -177,7 +177,8 @@ fn a_recovered_first_shard_is_closed_until_another_shard_enrols_it() {
     for (round, name) in ["once", "twice"].into_iter().enumerate() {
         let (node, to) = (shards.node_mut((1, 1)), path(place.path(), name));
         // The shard dies with borrowed keys, unless this machine stalls for a second.
-        let pairs = (0..40).flat_map(|number| [format!("key{number}"), name.to_owned()]);
+        let keys = (0..40).map(|number| format!("key{number}"));
+        let pairs = (keys.chain([super::anchor_key("key")])).flat_map(|key| [key, name.to_owned()]);
         let words = Vec::from_iter(["MSET".to_owned()].into_iter().chain(pairs));
         node.connect()
             .call(&Vec::from_iter(words.iter().map(String::as_str)));

@@ -1,4 +1,4 @@
-//! Finds the prefixes whose keys the first shard borrows and uses most. No entry depends on them.
+//! Finds the prefixes whose keys a shard borrows and uses most. No entry depends on them.
 //!
 //! This is the summary of Misra and Gries. It never overstates a share, and understates one by at most
 //! 1 / [`COUNTERS_MAX`].

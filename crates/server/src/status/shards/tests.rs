@@ -342,7 +342,7 @@ fn only_a_lasting_silence_or_lag_is_reported() {
 }
 
 #[test]
-fn loans_are_added_up_by_shard_and_a_crowded_first_shard_is_a_problem() {
+fn loans_are_added_up_by_shard_and_a_crowded_shard_is_a_problem() {
     let table = format!(
         "{OPEN}{FIRST}shard_2:slots=8192-16383,nodes=3,keys=9,level=5,loan_keys=20000,loan_bytes=2048,\
          loan_crossings_per_second=4\nshard_3:nodes=3,keys=0,level=5\nshards_resting:1\n"
@@ -358,10 +358,10 @@ fn loans_are_added_up_by_shard_and_a_crowded_first_shard_is_a_problem() {
     };
     let calm = status("");
     let expected = "Operations across shards:\n  \
-        SHARD  KEYS             DATA    LOANS/S  CROSSINGS/S  MISSES/S  TIMEOUTS\n  \
-        1      20,000 borrowed  2.0KiB  7        0            4         2\n  \
-        2      20,000 lent      2.0KiB  0        4            0         0\n  \
-        quorate status at shard 1 lists the busiest prefixes";
+        SHARD  KEYS    DATA    LOANS/S  CROSSINGS/S  MISSES/S  TIMEOUTS\n  \
+        1      20,000  2.0KiB  7        0            4         2\n  \
+        2      20,000  2.0KiB  0        4            0         0\n  \
+        quorate status at a shard lists the busiest prefixes of its borrowed keys";
     assert!(calm.to_text().contains(expected), "{}", calm.to_text());
     assert!(calm.problems().is_empty());
     let json = &calm.to_json()["sharding"]["shards"];
@@ -374,12 +374,12 @@ fn loans_are_added_up_by_shard_and_a_crowded_first_shard_is_a_problem() {
     assert!(
         problem
             .text
-            .starts_with("shard 1 is crowded by loans, and holds 20,000 keys")
+            .starts_with("shard 1 is crowded by loans, and has lent or borrowed 20,000 keys")
     );
     assert_eq!(problem.command, "quorate status --cluster a:1");
     assert!(crowded.serves_all_slots() && crowded.to_text().contains("62 %   <b>:*"));
     let page = page::render(&crowded, None, page::View::default());
-    assert!(page.contains("20,000 borrowed") && page.contains("&lt;b&gt;:*"));
+    assert!(page.contains("Crossings/s") && page.contains("&lt;b&gt;:*"));
     assert!(
         !two("loan_keys=0", "loan_keys:0")
             .to_text()
