@@ -154,7 +154,9 @@ impl Report {
     pub(super) fn crossing_share(&self) -> Option<String> {
         (self.crossing_count > 0).then(|| {
             let share = self.percent(self.crossing_count);
-            format!("{share:.1} % of the commands with keys can cross shards; those work, but cost more")
+            format!(
+                "{share:.1} % of the commands with keys can cross shards; those work, but cost more"
+            )
         })
     }
 

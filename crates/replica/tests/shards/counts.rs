@@ -70,7 +70,7 @@ fn counts_and_lists_have_each_lent_key_once_and_leave_it_lent() {
     let text = format!("SET {a} 1;RPUSH {b} 1;SET {c} 1;SET {lent} 1;SET {home} 1");
     plain.ask(&mut shards, &text);
     let renew = |shards: &mut Shards| {
-        let request = gathering(&[&a, &b, &c, &lent, &absent]);
+        let request = format!("EVAL return(0) 5 {a} {b} {c} {lent} {absent}");
         assert_eq!(plain.ask(shards, &request), "0");
     };
     renew(&mut shards);

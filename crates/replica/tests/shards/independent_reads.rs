@@ -113,7 +113,7 @@ fn they_answer_as_without_shards_and_borrow_nothing() {
 fn they_find_lent_keys() {
     for protocol in ["HELLO 2", "HELLO 3"] {
         let mut pair = Pair::new(protocol);
-        let lend = "MSETNX A 1 B 1 F 1 {C}doc 1";
+        let lend = "EVAL return(0) 4 A B F {C}doc";
         pair.compare(&[lend]);
         let count = pair.loan_count();
         assert!(count > 0);
