@@ -118,8 +118,11 @@ fn breaches<S: Subject>(
     }
     let is_script = matches!(way, Way::Script | Way::Function);
     let rows = rows.filter(|it| !(is_script && it.flags.contains(CommandFlags::NOSCRIPT)));
+    let mut rows = Vec::from_iter(rows.filter(|it| !refusal.is_passed_by(it)));
+    // A relayed script with DBSIZE borrows each twin's own keys, so their clocks and logs differ afterwards.
+    rows.sort_by_key(|it| it.shard_rule() == Rule::KeyCount);
     let mut found = Vec::new();
-    for spec in rows.filter(|it| !refusal.is_passed_by(it)) {
+    for spec in rows {
         let probes = probes(table, spec, refusal.word);
         let probes = Vec::from_iter(probes.into_iter().flat_map(|it| way.wrap(it)));
         let outcomes = twins.iter_mut().zip([refusal.key, "{t}decoy*"]);
