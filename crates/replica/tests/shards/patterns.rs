@@ -47,17 +47,17 @@ fn a_large_sort_finds_the_keys_of_its_patterns() {
     let mut shards = Shards::resting(3, 1);
     let plain = Plain::new(&mut shards, 3);
     fill_list(&mut shards, plain);
-    for at in 0..10 {
-        plain.ask(&mut shards, &format!("SET w[{at}]? v{at}"));
+    // A small value would travel with any loan.
+    let values = Vec::from_iter((0..10).map(|at| at.to_string().repeat(5_000)));
+    for (at, value) in values.iter().enumerate() {
+        plain.ask(&mut shards, &format!("SET w[{at}]? {value}"));
     }
     let login = "ACL SETUSER app on nopass ~* +sort +sort_ro;AUTH app any";
     assert_eq!(plain.ask(&mut shards, login), "OK;OK");
     for name in ["SORT", "SORT_RO"] {
         let text = format!("{name} list BY nosort GET w[*]? LIMIT 0 10");
-        assert_eq!(
-            plain.ask(&mut shards, &text),
-            "[v0 v1 v2 v3 v4 v5 v6 v7 v8 v9]"
-        );
+        let reply = plain.ask(&mut shards, &text);
+        assert!(reply == format!("[{}]", values.join(" ")), "{reply:.200}");
         await_returns(&mut shards, &[1, 2, 3]);
     }
 }

@@ -95,7 +95,14 @@ impl State {
         let patterns = sort_options(args).filter(|(is_pattern, _)| *is_pattern);
         for pattern in patterns.filter_map(|(_, text)| split_pattern(text)) {
             let parts = [escaped(pattern.before), escaped(pattern.behind)];
-            self.find_pattern_miss(&parts.join(&b'*'), misses);
+            let pattern = parts.join(&b'*');
+            self.find_pattern_miss(&pattern, misses);
+            // A listing lends no values.
+            for (key, ..) in self.loans.borrowed.all() {
+                if glob::matches(&pattern, key) {
+                    self.find_miss((key, Access::READ), false, misses);
+                }
+            }
         }
         Ok(())
     }
