@@ -356,11 +356,13 @@ fn failed_source(node: &NodeInfo) -> Option<Problem> {
 
 fn memory(node: &NodeInfo) -> Option<Problem> {
     let (data, limit) = (node.shell.data_bytes?, node.shell.memory_limit()?);
+    // Loans do not count towards the limit, so they can take the data beyond it.
+    let is_full = data > limit && node.status.refuses_data;
     // A cache that evicts stays near its limit by design.
-    if node.shell.is_evicting() && data <= limit {
+    if node.shell.is_evicting() && !is_full {
         return None;
     }
-    let severity = if data > limit {
+    let severity = if is_full {
         Severity::Alarm
     } else {
         Severity::Warning

@@ -157,6 +157,10 @@ fn each_fault_is_one_problem() {
             "WARNING: the data takes 90B",
         ),
         (
+            "node_data_bytes:110\nnode_max_memory_bytes:100\nrefuses_data:0",
+            "WARNING: the data takes 110B",
+        ),
+        (
             "node_program_replaced:1",
             "WARNING: 1 of 3 nodes still run the old program",
         ),
