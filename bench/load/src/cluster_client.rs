@@ -96,7 +96,7 @@ impl<'a> Driver<'a> {
             clock: Clock::start(),
             window,
             commands: Commands::new(&one_sequence, 0),
-            encoder: RespEncoder::new(plan.value_bytes, None),
+            encoder: RespEncoder::new(plan.value_bytes, &[]),
             owners: vec![0; SLOT_COUNT],
             masters: Vec::new(),
             connections: Vec::new(),

@@ -4,6 +4,8 @@ use crate::{keys::KeyChooser, options::Plan, random::Random};
 
 /// The bytes of a key: `key:` and twelve digits.
 pub(crate) const KEY_BYTES: usize = 16;
+/// Stands between the commands of one template.
+pub(crate) const SEPARATOR: &str = " ; ";
 /// The digits of a member.
 const MEMBER_BYTES: usize = 12;
 /// Extra bytes in the pool, which is also the number of distinct values.
@@ -48,6 +50,8 @@ pub(crate) struct Command<'a> {
     pub(crate) member: u64,
     /// The seed of the keys that stand for `{other}`, and the number of keys.
     pub(crate) others: (u64, u64),
+    /// The index of its template in the mix.
+    pub(crate) template: usize,
 }
 
 /// The commands of one connection. The seed, the plan and the number of the connection decide them,
@@ -61,6 +65,8 @@ pub(crate) struct Commands {
     members: u64,
     /// The number of keys for `{other}`; 0 if commands have none.
     other_count: u64,
+    /// The running sums of the mix's weights.
+    weight_sums: Vec<u64>,
 }
 
 #[derive(Debug)]
@@ -77,6 +83,11 @@ enum Keys {
 impl Commands {
     /// The commands of the connection of this number.
     pub(crate) fn new(plan: &Plan, connection: usize) -> Commands {
+        let has_place = |name| plan.mix.iter().any(|(words, _)| words.contains(name));
+        let sums = plan.mix.iter().scan(0, |sum, (_, weight)| {
+            *sum += u64::from(*weight);
+            Some(*sum)
+        });
         Commands {
             random: Random::new(plan.seed, connection as u64),
             keys: if plan.is_fill {
@@ -89,14 +100,9 @@ impl Commands {
                 Keys::Chosen(KeyChooser::new(plan.keys, plan.distribution))
             },
             read_share: plan.read_share,
-            members: match &plan.command {
-                Some(command) if command.contains("{member}") => plan.members,
-                _ => 0,
-            },
-            other_count: match &plan.command {
-                Some(command) if command.contains("{other}") => plan.keys,
-                _ => 0,
-            },
+            members: plan.members * u64::from(has_place("{member}")),
+            other_count: plan.keys * u64::from(has_place("{other}")),
+            weight_sums: sums.collect(),
         }
     }
 
@@ -130,6 +136,13 @@ impl Commands {
                 0 => (0, 0),
                 count => (self.random.next_u64(), count),
             },
+            template: match self.weight_sums[..] {
+                [] | [_] => 0,
+                [.., total] => {
+                    let point = self.random.below(total);
+                    self.weight_sums.partition_point(|sum| *sum <= point)
+                }
+            },
         })
     }
 }
@@ -152,32 +165,37 @@ fn write_digits(digits: &mut [u8], number: u64) {
 #[derive(Debug)]
 pub(crate) struct RespEncoder {
     read: Template,
-    write: Template,
+    writes: Vec<Template>,
 }
 
 impl RespEncoder {
-    /// An encoder for values of this size: of GET and SET, or of the command that was asked for.
-    pub(crate) fn new(value_bytes: usize, command: Option<&str>) -> RespEncoder {
+    /// An encoder for values of this size: of GET and SET, or of the mix that was asked for.
+    pub(crate) fn new(value_bytes: usize, mix: &[(String, u16)]) -> RespEncoder {
+        let templates = mix.iter().map(|(words, _)| words.as_str());
+        let templates = templates.chain(mix.is_empty().then_some("SET {key} {value}"));
         RespEncoder {
             read: Template::new("GET {key}", value_bytes),
-            write: Template::new(command.unwrap_or("SET {key} {value}"), value_bytes),
+            writes: Vec::from_iter(templates.map(|it| Template::new(it, value_bytes))),
         }
     }
 
-    /// Appends a command.
-    pub(crate) fn write(&self, out: &mut Vec<u8>, command: &Command<'_>) {
-        match command.value {
-            None => self.read.write(out, command),
-            Some(_) => self.write.write(out, command),
-        }
+    /// Appends a command. Returns the number of its replies.
+    pub(crate) fn write(&self, out: &mut Vec<u8>, command: &Command<'_>) -> usize {
+        let template = match command.value {
+            None => &self.read,
+            Some(_) => &self.writes[command.template],
+        };
+        template.write(out, command);
+        template.reply_count
     }
 }
 
 /// A command as bytes, with places to fill in. All that is filled in has a constant length.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Template {
     bytes: Vec<u8>,
     places: Vec<(usize, Place)>,
+    reply_count: usize,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -189,12 +207,20 @@ enum Place {
 }
 
 impl Template {
-    /// Words separated by spaces. `{key}`, `{other}`, `{value}` and `{member}` are places; a word may
-    /// have text around one.
-    fn new(words: &str, value_bytes: usize) -> Template {
+    fn new(commands: &str, value_bytes: usize) -> Template {
+        let mut template = Template::default();
+        for words in commands.split(SEPARATOR) {
+            template.push(words, value_bytes);
+        }
+        template
+    }
+
+    /// Adds a command, whose words are separated by spaces. `{key}`, `{other}`, `{value}` and `{member}` are
+    /// places; a word may have text around one.
+    fn push(&mut self, words: &str, value_bytes: usize) {
         let words: Vec<&str> = words.split_ascii_whitespace().collect();
-        let mut bytes = format!("*{}\r\n", words.len()).into_bytes();
-        let mut places = Vec::new();
+        let Template { bytes, places, .. } = self;
+        bytes.extend(format!("*{}\r\n", words.len()).bytes());
         for word in words {
             let known = [
                 ("{key}", Place::Key, KEY_BYTES),
@@ -217,7 +243,7 @@ impl Template {
             bytes.resize(bytes.len() + length, b'0');
             bytes.extend(format!("{after}\r\n").bytes());
         }
-        Template { bytes, places }
+        self.reply_count += 1;
     }
 
     fn write(&self, out: &mut Vec<u8>, command: &Command<'_>) {
@@ -250,7 +276,7 @@ mod tests {
     #[test]
     fn commands_are_written_as_the_resp_crate_writes_them() {
         for value_bytes in [0, 1, 16, 128, 5000] {
-            let encoder = RespEncoder::new(value_bytes, None);
+            let encoder = RespEncoder::new(value_bytes, &[]);
             let pool = ValuePool::new(1, value_bytes);
             let value = pool.value(&mut Random::new(1, 1));
             let (mut written, mut expected) = (Vec::new(), Vec::new());
@@ -264,6 +290,7 @@ mod tests {
                         value,
                         member,
                         others,
+                        template: 0,
                     },
                 );
                 match value {
@@ -277,13 +304,14 @@ mod tests {
 
     #[test]
     fn places_of_a_command_are_filled_in() {
-        let encoder = RespEncoder::new(3, Some("HSET {key} field:{member} {value} n 1"));
+        let encoder = RespEncoder::new(3, &[("HSET {key} field:{member} {value} n 1".into(), 1)]);
         let mut written = Vec::new();
         let command = Command {
             key: key(7),
             value: Some(b"abc"),
             member: 42,
             others: (0, 0),
+            template: 0,
         };
         encoder.write(&mut written, &command);
         let mut expected = Vec::new();
@@ -303,7 +331,7 @@ mod tests {
     fn each_other_key_is_drawn_anew() {
         let (words, pool) = ("MGET {other} {other} {other}", ValuePool::new(5, 8));
         let mut commands = Commands::new(&plan(&["--keys", "1000000", "--command", words]), 0);
-        let (encoder, mut written) = (RespEncoder::new(8, Some(words)), Vec::new());
+        let (encoder, mut written) = (RespEncoder::new(8, &[(words.into(), 1)]), Vec::new());
         for _ in 0..10 {
             encoder.write(&mut written, &commands.next(&pool).unwrap());
         }
@@ -334,6 +362,22 @@ mod tests {
         let mut commands = Commands::new(&plan(&["--read-share", "0.25"]), 0);
         let reads = (0..10_000).filter(|_| commands.next(&pool).unwrap().value.is_none());
         assert!((2_300..2_700).contains(&reads.count()));
+    }
+
+    #[test]
+    fn a_mix_follows_its_weights() {
+        let mix = ["--command=PING", "--command=MULTI ; GET {key} ; EXEC"];
+        let plan = plan(&[mix[0], mix[1], "--weights=3,1"]);
+        let (pool, encoder) = (ValuePool::new(5, 8), RespEncoder::new(8, &plan.mix));
+        let (mut commands, mut written) = (Commands::new(&plan, 0), Vec::new());
+        let counts =
+            (0..10_000).map(|_| encoder.write(&mut written, &commands.next(&pool).unwrap()));
+        let transaction_count = counts.filter(|count| *count == 3).count();
+        assert!((2_300..2_700).contains(&transaction_count));
+        let execs = str::from_utf8(&written)
+            .unwrap()
+            .matches("*1\r\n$4\r\nEXEC\r\n");
+        assert_eq!(execs.count(), transaction_count);
     }
 
     #[test]

@@ -7,7 +7,7 @@ use std::{
 
 use clap::{Parser, ValueEnum};
 
-use crate::keys::Distribution;
+use crate::{commands::SEPARATOR, keys::Distribution};
 
 /// The most connections. A machine has too few ports for more to one address.
 const CONNECTIONS_MAX: usize = 30_000;
@@ -62,8 +62,12 @@ pub(crate) struct Flags {
     read_share: f64,
     /// Send this command instead of GET and SET. It may contain {key}, {value} and {member},
     /// as in "HSET {key} field:{member} {value}". Each {other} is a further key, drawn uniformly.
+    /// Commands with " ; " between them leave together, and count as one. Repeat the flag for a mix.
     #[arg(long, value_name = "WORDS", conflicts_with = "read_share")]
-    command: Option<String>,
+    command: Vec<String>,
+    /// The weight of each --command in a mix, separated by commas. The default is equal weights.
+    #[arg(long, value_name = "N", value_delimiter = ',')]
+    weights: Vec<u16>,
     /// The number of distinct values of {member}.
     #[arg(long, value_name = "N", default_value_t = 100)]
     members: u64,
@@ -131,9 +135,9 @@ pub(crate) struct Plan {
     pub(crate) value_bytes: usize,
     /// The number of different keys.
     pub(crate) keys: u64,
-    /// The command template that replaces GET and SET.
-    pub(crate) command: Option<String>,
-    /// The number of different members in it.
+    /// The command templates that replace GET and SET, each with its weight. Invariant: no weight is 0.
+    pub(crate) mix: Vec<(String, u16)>,
+    /// The number of different members in them.
     pub(crate) members: u64,
     pub(crate) distribution: Distribution,
     /// The chance of a command to be a read.
@@ -177,11 +181,21 @@ impl Flags {
         in_range("--value-bytes", self.value_bytes, 0, VALUE_BYTES_MAX)?;
         in_range("--keys", self.keys, 1, KEYS_MAX)?;
         in_range("--members", self.members, 1, KEYS_MAX)?;
-        let words = self.command.as_deref().map(str::split_ascii_whitespace);
-        if words.is_some_and(|words| words.count() == 0) {
+        let mut commands = self.command.iter().flat_map(|it| it.split(SEPARATOR));
+        if commands.any(|words| words.trim_ascii().is_empty()) {
             return Err("--command must have a word".to_owned());
         }
-        if self.command.is_some() && self.protocol == Protocol::Etcd {
+        let weights = match self.weights.is_empty() {
+            true => vec![1; self.command.len()],
+            false => self.weights,
+        };
+        if weights.len() != self.command.len() || weights.contains(&0) {
+            return Err("--weights must have a positive number for each --command".to_owned());
+        }
+        if self.wait_aof && self.command.iter().any(|it| it.contains(SEPARATOR)) {
+            return Err("--wait-aof is for single commands".to_owned());
+        }
+        if !self.command.is_empty() && self.protocol == Protocol::Etcd {
             return Err("--command is for --protocol resp".to_owned());
         }
         if self.wait_aof && self.protocol == Protocol::Etcd {
@@ -205,7 +219,7 @@ impl Flags {
             pipeline: self.pipeline,
             value_bytes: self.value_bytes,
             keys: self.keys,
-            command: self.command,
+            mix: self.command.into_iter().zip(weights).collect(),
             members: self.members,
             distribution: match self.distribution {
                 Shape::Uniform => Distribution::Uniform,
@@ -277,7 +291,11 @@ mod tests {
 
     #[test]
     fn what_makes_no_sense_is_refused_by_the_name_of_its_flag() {
-        let wrong: [&[&str]; 14] = [
+        let wrong: [&[&str]; 18] = [
+            &["--weights", "1,2", "--command", "PING"],
+            &["--weights", "0", "--command", "PING"],
+            &["--command", "MULTI ; "],
+            &["--wait-aof", "--command", "MULTI ; EXEC"],
             &["--wait-aof", "--protocol=etcd"],
             &["--command", " "],
             &["--members", "0"],

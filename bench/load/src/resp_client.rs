@@ -93,7 +93,7 @@ impl<'a> Driver<'a> {
             retries: VecDeque::new(),
             in_flight: 0,
             pool: ValuePool::new(plan.seed, plan.value_bytes),
-            encoder: RespEncoder::new(plan.value_bytes, plan.command.as_deref()),
+            encoder: RespEncoder::new(plan.value_bytes, &plan.mix),
             recorder: Recorder::new(window),
             buffer: vec![0; READ_BYTES],
         })
@@ -188,8 +188,8 @@ impl<'a> Driver<'a> {
         let Some(command) = connection.commands.next(&self.pool) else {
             return false;
         };
-        self.encoder.write(&mut connection.output, &command);
-        connection.in_flight.push_back(started(&command, at));
+        let reply_count = self.encoder.write(&mut connection.output, &command);
+        (connection.in_flight).push_back((started(&command, at), reply_count));
         self.in_flight += 1;
         true
     }
@@ -292,7 +292,7 @@ impl<'a> Driver<'a> {
     fn abandon_the_rest(&mut self) {
         let now = self.clock.now();
         for connection in &mut self.connections {
-            for started in connection.in_flight.drain(..) {
+            for (started, _) in connection.in_flight.drain(..) {
                 self.recorder.abandoned(started, now);
             }
         }

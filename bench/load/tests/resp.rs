@@ -152,6 +152,16 @@ fn closed_loop_counts_what_is_answered() {
 }
 
 #[test]
+fn commands_that_leave_together_count_as_one() {
+    let server = server(failing);
+    // The first of each five replies is an error, and the last is a miss.
+    let command = format!("--command={}", ["GET {key}"; 5].join(" ; "));
+    let report = report_of_work(&server.target, &[&command, "--connections=2"]);
+    assert_eq!(report["errors"], report["replies"]);
+    assert_eq!(report["misses"], report["replies"]);
+}
+
+#[test]
 fn errors_and_misses_are_counted_and_shown() {
     let server = server(failing);
     // Both replies come to what is sent first, however slow the machine is.

@@ -31,8 +31,8 @@ pub(super) struct Connection {
     written: usize,
     /// The beginning of a reply whose end has not come.
     partial: Vec<u8>,
-    /// Unanswered commands, in order.
-    pub(super) in_flight: VecDeque<Started>,
+    /// Unanswered commands, in order, each with the number of replies that it lacks.
+    pub(super) in_flight: VecDeque<(Started, usize)>,
     /// Set while a `WAITAOF` follows the commands in flight.
     wait: Option<AofWait>,
     /// True if the connection is in the driver's `ready` queue.
@@ -230,10 +230,17 @@ impl Connection {
         recorder: &mut Recorder,
     ) -> Result<(), String> {
         let Some(wait) = &mut self.wait else {
-            let Some(started) = self.in_flight.pop_front() else {
+            let Some((started, reply_count)) = self.in_flight.pop_front() else {
                 return Err("a reply came that nobody asked for".to_owned());
             };
-            recorder.ended(started, now, outcome);
+            if reply_count == 1 {
+                recorder.ended(started, now, outcome);
+                return Ok(());
+            }
+            if let Outcome::Failed(text) = outcome {
+                recorder.failed(text);
+            }
+            self.in_flight.push_front((started, reply_count - 1));
             return Ok(());
         };
         wait.replies += 1;
@@ -242,7 +249,7 @@ impl Connection {
         }
         if wait.replies > self.in_flight.len() {
             let outcome = wait.error.as_deref().map_or(Outcome::Done, Outcome::Failed);
-            for started in self.in_flight.drain(..) {
+            for (started, _) in self.in_flight.drain(..) {
                 recorder.ended(started, now, outcome);
             }
             self.wait = None;
@@ -263,7 +270,7 @@ impl Connection {
         if self.in_flight.is_empty() {
             recorder.failed(&text);
         }
-        for started in self.in_flight.drain(..) {
+        for (started, _) in self.in_flight.drain(..) {
             recorder.ended(started, now, Outcome::Failed(&text));
         }
         self.link = Link::Broken;
