@@ -1,15 +1,15 @@
 //! Generates RESP load as a cluster client: each command goes to the master of its key's slot.
 //!
-//! Each master gets `--connections` connections in a closed loop. All share one sequence of commands, so a
+//! Each master gets `--connections` connections. All share one sequence of commands, so a
 //! seed gives the same commands for any number of shards. A command that gets `MOVED` is sent again, and its
 //! latency counts from the first attempt. A broken connection ends the run.
 
 mod slots;
 mod socket;
 
-use std::{collections::VecDeque, time::Duration};
+use std::{collections::VecDeque, os::fd::AsRawFd, time::Duration};
 
-use mio::{Events, Poll, event::Event};
+use mio::{Events, Interest, Poll, Token, event::Event, unix::SourceFd};
 
 use self::{slots::SLOT_COUNT, socket::Socket};
 use crate::{
@@ -18,7 +18,8 @@ use crate::{
     options::Plan,
     reply::scan,
     report::Run,
-    schedule::{Clock, Window},
+    schedule::{Clock, OpenLoop, Window},
+    timer::Timer,
 };
 
 const EVENTS_MAX: usize = 1024;
@@ -26,6 +27,8 @@ const EVENTS_MAX: usize = 1024;
 const REDIRECTS_MAX: u8 = 16;
 /// The commands that may wait for one master, beyond a pipeline for each of its connections.
 const BACKLOG_MAX: usize = 4096;
+/// Connections have their own number as token.
+const TIMER: Token = Token(usize::MAX);
 
 /// Runs the plan. An error is one line, and means that nothing was measured.
 pub(crate) fn run(plan: &Plan) -> Result<Run, String> {
@@ -45,8 +48,11 @@ struct Driver<'a> {
     plan: &'a Plan,
     pool: &'a ValuePool,
     poll: Poll,
+    timer: Timer,
     clock: Clock,
     window: Window,
+    /// `None` in a closed loop.
+    schedule: Option<OpenLoop>,
     commands: Commands,
     encoder: RespEncoder,
     /// The place in `masters` of each slot's owner.
@@ -62,8 +68,8 @@ struct Master<'a> {
     name: String,
     /// Commands that wait for a connection. Redirected ones stand first.
     backlog: VecDeque<Request<'a>>,
-    /// Its connections that wait for no reply.
-    idle: Vec<usize>,
+    /// Its connections that wait for no reply, the longest idle first.
+    idle: VecDeque<usize>,
     /// The longest latency of a command that it has answered.
     longest: u64,
 }
@@ -76,7 +82,7 @@ struct Connection<'a> {
 
 struct Request<'a> {
     command: Command<'a>,
-    /// The time of the first attempt.
+    /// The time of the first attempt. In an open loop, the time at which that was due.
     sent_at: u64,
     redirects: u8,
 }
@@ -93,8 +99,10 @@ impl<'a> Driver<'a> {
             plan,
             pool,
             poll: Poll::new().map_err(|error| format!("cannot poll: {error}"))?,
+            timer: Timer::new().map_err(|error| format!("cannot make a timer: {error}"))?,
             clock: Clock::start(),
             window,
+            schedule: plan.rate.map(|rate| OpenLoop::new(rate, &window)),
             commands: Commands::new(&one_sequence, 0),
             encoder: RespEncoder::new(plan.value_bytes, &[]),
             owners: vec![0; SLOT_COUNT],
@@ -103,6 +111,12 @@ impl<'a> Driver<'a> {
             open_count: 0,
             recorder: Recorder::new(window),
         };
+        let timer = &mut SourceFd(&driver.timer.as_raw_fd());
+        (driver
+            .poll
+            .registry()
+            .register(timer, TIMER, Interest::READABLE))
+        .map_err(|error| format!("cannot poll the timer: {error}"))?;
         for (range, name) in slots::fetch(plan.target(0, 0))? {
             let master = driver.master(&name)?;
             driver.owners[range].fill(master);
@@ -140,21 +154,29 @@ impl<'a> Driver<'a> {
         loop {
             while self.dispatch()? {}
             let left = self.give_up_at().saturating_sub(self.clock.now());
-            if self.open_count == 0 || left == 0 {
+            let due = self.schedule.as_ref().and_then(OpenLoop::next_due);
+            if (self.open_count == 0 && due.is_none()) || left == 0 {
                 break;
+            }
+            if let Some(due) = due {
+                let set = self.timer.set(due.saturating_sub(self.clock.now()));
+                set.map_err(|error| format!("cannot set the timer: {error}"))?;
             }
             let timeout = Duration::from_nanos(left);
             match self.poll.poll(&mut events, Some(timeout)) {
                 Err(error) if error.kind() != std::io::ErrorKind::Interrupted => {
                     return Err(format!("cannot poll: {error}"));
                 }
-                _ => events.iter().try_for_each(|event| self.serve(event))?,
+                _ => {}
             }
+            let mut of_sockets = events.iter().filter(|it| it.token() != TIMER);
+            of_sockets.try_for_each(|event| self.serve(event))?;
         }
         let now = self.clock.now();
         let backlogs = self.masters.iter().flat_map(|it| &it.backlog);
         let in_flight = self.connections.iter().flat_map(|it| &it.in_flight);
-        for request in backlogs.filter(|it| it.redirects > 0).chain(in_flight) {
+        let is_started = |it: &&Request<'_>| it.redirects > 0 || self.schedule.is_some();
+        for request in backlogs.filter(is_started).chain(in_flight) {
             self.recorder.abandoned(request.started(), now);
         }
         Ok(())
@@ -163,7 +185,10 @@ impl<'a> Driver<'a> {
     /// Gives each idle connection a pipeline. Returns true if it has sent any.
     fn dispatch(&mut self) -> Result<bool, String> {
         let now = self.clock.now();
-        if now < self.window.until {
+        let is_open_loop = self.schedule.is_some();
+        if is_open_loop {
+            self.generate_due(now);
+        } else if now < self.window.until {
             self.generate();
         } else {
             for master in &mut self.masters {
@@ -176,13 +201,14 @@ impl<'a> Driver<'a> {
             while let Some(first) = master.backlog.front()
                 && (master.backlog.len() >= pipeline
                     || first.redirects > 0
+                    || is_open_loop
                     || self.commands.is_over())
-                && let Some(number) = master.idle.pop()
+                && let Some(number) = master.idle.pop_front()
             {
                 let connection = &mut self.connections[number];
                 for mut request in master.backlog.drain(..pipeline.min(master.backlog.len())) {
                     if request.redirects == 0 {
-                        request.sent_at = now;
+                        request.sent_at = if is_open_loop { request.sent_at } else { now };
                         self.open_count += 1;
                     }
                     let output = connection.socket.output();
@@ -202,14 +228,29 @@ impl<'a> Driver<'a> {
         let full = self.plan.connections * self.plan.pipeline + BACKLOG_MAX;
         let mut is_full = self.masters.iter().any(|it| it.backlog.len() >= full);
         while !is_full && let Some(command) = self.commands.next(self.pool) {
-            let backlog = &mut self.masters[self.owners[slots::of(&command.key)]].backlog;
-            backlog.push_back(Request {
-                command,
-                sent_at: 0,
-                redirects: 0,
-            });
-            is_full = backlog.len() >= full;
+            is_full = self.queue(command, 0) >= full;
         }
+    }
+
+    /// Adds the commands that are due in an open loop.
+    fn generate_due(&mut self, now: u64) {
+        while let Some(schedule) = &mut self.schedule
+            && schedule.next_due().is_some_and(|due| due <= now)
+            && let Some((due, command)) = schedule.take().zip(self.commands.next(self.pool))
+        {
+            self.queue(command, due);
+        }
+    }
+
+    /// Adds a command to the backlog of its master. Returns the length of that.
+    fn queue(&mut self, command: Command<'a>, sent_at: u64) -> usize {
+        let backlog = &mut self.masters[self.owners[slots::of(&command.key)]].backlog;
+        backlog.push_back(Request {
+            command,
+            sent_at,
+            redirects: 0,
+        });
+        backlog.len()
     }
 
     /// Handles an event of a socket.
@@ -226,7 +267,7 @@ impl<'a> Driver<'a> {
             let request = in_flight.pop_front();
             let request = request.ok_or("a reply came that nobody asked for")?;
             if in_flight.is_empty() {
-                self.masters[master].idle.push(number);
+                self.masters[master].idle.push_back(number);
             }
             self.take_reply(request, master, outcome, now)?;
             position += bytes;

@@ -43,7 +43,7 @@ pub(crate) struct Flags {
     protocol: Protocol,
     /// Act as a cluster client: read the map of slots from the first target, and follow MOVED.
     /// Each master gets --connections connections.
-    #[arg(long, conflicts_with_all = ["protocol", "command", "rate", "wait_aof"])]
+    #[arg(long, conflicts_with_all = ["protocol", "command", "wait_aof"])]
     cluster: bool,
     /// Connections that are open at the same time.
     #[arg(long, value_name = "N", default_value_t = 50)]

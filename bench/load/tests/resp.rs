@@ -345,6 +345,16 @@ fn master(
 }
 
 #[test]
+fn a_cluster_client_sends_all_that_a_rate_asks_for() {
+    let (at_master, keys) = mpsc::channel();
+    let master = master(at_master, |_| None);
+    let flags = ["--cluster", "--rate=500", "--pipeline=7", "--patience=60"];
+    let report = json(&load(&short(&master, &flags)));
+    assert_eq!(report["replies"], 110, "{report}");
+    assert_eq!(keys.try_iter().count(), 110);
+}
+
+#[test]
 fn a_cluster_client_follows_moved() {
     const MOVED: (&[u8], u16) = (b"key:000000000000", 13_053);
     let ((at_source, source_keys), (at_target, target_keys)) = (mpsc::channel(), mpsc::channel());
