@@ -91,9 +91,13 @@ def services_stay_down():
         policy.unlink()
 
 
+def reference_path(name: str) -> pathlib.Path:
+    return pathlib.Path(os.environ.get("QUORATE_TEST_REFERENCES", TARGET / "references")) / name / "bin" / f"{name}-server"
+
+
 def reference(name: str) -> pathlib.Path:
     """Returns the server of Redis or Valkey that the differential tests use, and installs it if it is missing."""
-    program = pathlib.Path(os.environ.get("QUORATE_TEST_REFERENCES", TARGET / "references")) / name / "bin" / f"{name}-server"
+    program = reference_path(name)
     if not program.exists() and subprocess.run([ROOT / "testing/harness/install-references"]).returncode != 0:
         raise Trouble(f"testing/harness/install-references could not install {program}")
     return program
