@@ -4,7 +4,7 @@ use bytes::Bytes;
 use group::entry::batch::Watch;
 use kv::users::{Caller, Proof, UserId};
 use raft::LogIndex;
-use relay::{Activity, Changes, Clients, Context, Sessions, TrackedKeys, Tracking};
+use relay::{Activity, Changes, Clients, Context, Packet, Sessions, TrackedKeys, Tracking};
 use resp::Protocol;
 use shards::{SlotSet, Standing};
 
@@ -111,23 +111,27 @@ impl Node<'_> {
         has_requests |= endpoint.serve_lanes(place, (self.group, &mut reports), self);
         self.gateway.sessions.account.report_bytes = reports.counted_bytes();
         self.gateway.reports = reports;
+        // Packets for this node arrive at once, which saves a round of the turn in each direction.
+        for (address, packet) in endpoint.poll(place, self) {
+            match address == place.address {
+                true => relay.receive(place, packet),
+                false => relaying.links.push((address, link_message(&packet))),
+            }
+        }
         let gateway = &mut *self.gateway;
         (gateway.blocked.lanes).follow(relay, place, &gateway.sessions);
-        let packets = [endpoint.poll(place, self), relay.poll(place, self.gateway)];
-        let gateway = &mut *self.gateway;
+        let packets = relay.poll(place, gateway);
         (gateway.blocked.lanes).follow(relay, place, &gateway.sessions);
-        for (address, packet) in packets.into_iter().flatten() {
+        for (address, packet) in packets {
             if address == place.address {
-                relaying.inbox.push(packet);
+                endpoint.receive(place, packet, self);
+                has_requests = true;
             } else {
-                let mut message = packet.encode();
-                message.push(FOR_RELAY);
-                relaying.links.push((address, message));
+                relaying.links.push((address, link_message(&packet)));
             }
         }
         self.gateway.sessions.account.channel_bytes = relay.held_bytes() + endpoint.held_bytes();
-        let has_more =
-            has_requests || !relaying.inbox.is_empty() || !self.gateway.sequels.is_empty();
+        let has_more = has_requests || !self.gateway.sequels.is_empty();
         self.gateway.relaying = Some(relaying);
         for (client, multi, reply) in std::mem::take(&mut self.gateway.relayed_execs) {
             self.complete_exec(client, &multi, &reply);
@@ -137,6 +141,12 @@ impl Node<'_> {
         }
         has_more
     }
+}
+
+fn link_message(packet: &Packet) -> Vec<u8> {
+    let mut message = packet.encode();
+    message.push(FOR_RELAY);
+    message
 }
 
 impl Clients<ClientId> for Gateway {
