@@ -72,10 +72,6 @@ impl<K: Copy + Ord> Lanes<K> {
         lanes.find_map(|(shard, lane)| Some((*shard, lane.wait_of(client)?)))
     }
 
-    pub(crate) fn by_identity(&mut self, identity: u64) -> Option<&mut Lane<K>> {
-        self.open.values_mut().find(|it| it.identity() == identity)
-    }
-
     /// Sends a note that returns elements which the shard with this identity has handed out.
     pub(crate) fn give_back(&mut self, place: &Place<'_>, identity: u64, note: WaitNote) {
         let is_it = |(shard, lane): &(&ShardId, &mut Lane<K>)| {

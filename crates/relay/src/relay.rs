@@ -337,9 +337,11 @@ impl<K: Copy + Ord> Relay<K> {
 
     /// Names the oldest pop of a shard that is neither delivered nor returned. The shard keeps it for a restart.
     pub fn set_unsettled(&mut self, identity: u64, pop: Option<PopId>) {
-        if let Some(lane) = self.shared.lanes.by_identity(identity) {
-            lane.unsettled = pop;
-        }
+        let unsettled = &mut self.shared.lanes.out.unsettled;
+        match pop {
+            Some(pop) => unsettled.insert(identity, pop),
+            None => unsettled.remove(&identity),
+        };
     }
 
     /// Makes a shard end the waits of earlier incarnations, and report their pops. Returns false if that needs

@@ -123,6 +123,8 @@ pub enum PopEvent<K> {
 pub(crate) struct Outcomes<K> {
     pub(crate) answers: Vec<(ShardId, Ticket<K>, Answer)>,
     pub(crate) pops: Vec<(u64, PopEvent<K>)>,
+    /// The oldest of those pops that is neither delivered nor returned, for each shard that has one.
+    pub(crate) unsettled: BTreeMap<u64, PopId>,
     /// The clients whose waits have begun, also in inner connections.
     pub(crate) blocked: Vec<K>,
     pub(crate) sent_count: u64,
@@ -136,6 +138,7 @@ impl<K> Default for Outcomes<K> {
         Outcomes {
             answers: Vec::new(),
             pops: Vec::new(),
+            unsettled: BTreeMap::new(),
             blocked: Vec::new(),
             sent_count: 0,
             resent_count: 0,
@@ -160,8 +163,6 @@ pub(crate) struct Lane<K> {
     next_sequence: u64,
     /// The lane has all reports up to this index. It sends no batch before it knows one.
     received: Option<u64>,
-    /// The oldest pop that is neither delivered nor returned.
-    pub(crate) unsettled: Option<PopId>,
     /// The size of the reports that no batch has confirmed.
     unconfirmed_bytes: usize,
     /// True once the log has a batch of this incarnation. Earlier events concern clients that are gone.
@@ -189,7 +190,6 @@ impl<K: Copy + Ord> Lane<K> {
             batches: VecDeque::new(),
             next_sequence: 1,
             received: None,
-            unsettled: None,
             unconfirmed_bytes: 0,
             is_current: false,
             waits: BTreeMap::new(),
@@ -328,7 +328,8 @@ impl<K: Copy + Ord> Lane<K> {
             return;
         }
         let end = PopId::end_of_entry(received);
-        let settled = self.unsettled.map_or(end, |pop| pop.min(end));
+        let unsettled = out.unsettled.get(&self.terms.identity);
+        let settled = unsettled.map_or(end, |pop| end.min(*pop));
         let sent = self.batches.range(..intake.sent_count);
         let mut sent_bytes: usize = sent.map(Batch::bytes).sum();
         while let Some(batch) = self.batches.get_mut(intake.sent_count)
