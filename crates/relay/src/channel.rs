@@ -73,8 +73,12 @@ pub struct Packet {
 }
 
 impl Packet {
+    /// Returns the packet's bytes, with room for a tag behind them.
     pub fn encode(&self) -> Vec<u8> {
-        borsh::to_vec(self).expect("a vector takes all bytes")
+        let length = borsh::object_length(self).expect("a packet is short");
+        let mut bytes = Vec::with_capacity(length + 1);
+        borsh::to_writer(&mut bytes, self).expect("a vector takes all bytes");
+        bytes
     }
 
     /// Returns `None` if the bytes are malformed.

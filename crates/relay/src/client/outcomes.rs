@@ -42,7 +42,11 @@ impl<K: Copy + Ord> Client<K> {
             let Some(length) = inbox.walk.get_or_insert(walk).end(&inbox.bytes) else {
                 break;
             };
-            let reply = inbox.bytes.split_to(length);
+            // A split allocates a count of references.
+            let reply = match length == inbox.bytes.len() {
+                true => std::mem::take(&mut inbox.bytes),
+                false => inbox.bytes.split_to(length),
+            };
             let note_at = inbox.walk.take().map_or(0, |it| it.last_at);
             self.jobs.set_note_at(at, note_at);
             self.connections[index].sent.pop_front();
