@@ -120,7 +120,7 @@ fn lacking_slots(table: &ShardTable) -> Option<Problem> {
     (!table.lacking().is_empty()).then(|| {
         Severity::Alarm.problem(
             format!("no shard has the data of {}", slots_text(&table.lacking())),
-            "Replace the lost shard from a newer backup or from its archive. Only to give these keys up for good",
+            "Replace the lost shard from a newer backup or from its archive. Only to give up these keys, or their changes during a loan, for good",
             replacement("PEER-ADDRESS", heir.number) + " --accept-loss",
         )
     })
