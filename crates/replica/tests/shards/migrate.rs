@@ -63,9 +63,9 @@ fn an_error_never_hides_that_other_keys_have_left() {
     let mut shards = Shards::resting(2, 1);
     let ([a, b], plain) = (keys(&mut shards, "k"), Plain::new(&mut shards, 1));
     let list = format!("{a} {b} none");
-    let refused = || MigrateError::Refused("BUSYKEY".into());
+    let refused: fn() -> MigrateError = || MigrateError::Refused("BUSYKEY".into());
     let unreached = || MigrateError::Connect("refused".into());
-    let cases: [(fn() -> MigrateError, bool, &str); 3] = [
+    let cases = [
         (
             refused,
             false,
