@@ -6,9 +6,10 @@ from collections.abc import Callable
 
 from bed import Disk
 from clients import Client
+from jobs import Queues
 from nodes import Failure, request, wait_until
-from pressure import Pressure
-from zones import REQUEST_TIMEOUT_SECONDS, Node, Zones, leader_among
+from pressure import Pressure, save
+from zones import MEMORY_BYTES, REQUEST_TIMEOUT_SECONDS, Node, Zones, leader_among
 
 LARGE_BYTES = 4_000_000
 
@@ -34,8 +35,8 @@ class Harm:
 class Scene:
     """One fault in one shard. Each method notes its harm before it acts."""
 
-    def __init__(self, zones: Zones, members: list[Node]) -> None:
-        self.zones, self.members, self.harm = zones, members, Harm()
+    def __init__(self, zones: Zones, members: list[Node], queues: Queues) -> None:
+        self.zones, self.members, self.queues, self.harm = zones, members, queues, Harm()
         self.leader = leader_among(members)
         self.followers = [node for node in members if node != self.leader]
         self.leaders = [leader_among(shard) for shard in zones.shards]
@@ -111,6 +112,19 @@ class Scene:
         with pressure.without_maxmemory():
             load(pressure)
 
+    def build_up_backlog(self) -> None:
+        # A node holds the queue, the parts that a snapshot still needs, and a copy that travels.
+        for node in self.zones.nodes:
+            self.zones.bed.limit_memory(node.machine, MEMORY_BYTES + 4 * self.queues.backlog_bytes)
+        pressure = Pressure(self.zones, self.members[0])
+        with pressure.without_maxmemory():
+            self.queues.fill(self.members[0])
+            self.queues.drain(self.members[0])
+            pressure.await_return()
+            # A node keeps two snapshots, and the older may have the backlog.
+            for node in self.zones.nodes:
+                save(node)
+
     def own_key(self) -> str:
         return next(key for key in (f"own:{number}" for number in range(1000)) if self.zones.serves(self.leader, key))
 
@@ -170,4 +184,5 @@ FAULTS: dict[str, Callable[[Scene], None]] = {
     "full-cache": lambda it: it.strain(Pressure.overfill_cache),
     "large-filter": lambda it: it.strain(Pressure.reserve_large_filter),
     "abandoned-cursors": lambda it: it.strain(Pressure.abandon_cursors),
+    "backlog": Scene.build_up_backlog,
 }

@@ -8,7 +8,7 @@ from clients import Call
 from faults import Harm
 from zones import REQUEST_TIMEOUT_SECONDS, Node
 
-UNAVAILABLE = {"NOQUORUM", "UNCERTAIN", "LOADING", "CLUSTERDOWN"}
+UNAVAILABLE = {"NOQUORUM", "UNCERTAIN", "LOADING", "CLUSTERDOWN", "TRYAGAIN"}
 
 
 def calls(seen: list[Call], harm: Harm) -> Iterator[str]:

@@ -9,7 +9,8 @@ from clients import Client
 from nodes import Failure
 from zones import Node
 
-# `@` is the client's hash tag, and `#` a fresh number. A number after ` = ` is the reply. The data keeps its size.
+# `@` is the client's prefix, and `#` a fresh number. A number after ` = ` is the reply. The data keeps its size.
+# The keys have no hash tag, so with shards each transaction needs loans.
 TRANSACTION = """
     SET @text# a; APPEND @text# bc = 3; SETBIT @text# 100 1 = 0; COPY @text# @copy# = 1; RENAME @copy# @moved#; PEXPIRE @moved# 500 = 1
     INCRBY @count# # = #; GETDEL @count#; SET @session # EX 86400; PFADD @visitors# a b; PFCOUNT @visitors# = 2
@@ -47,7 +48,7 @@ class Mix:
             self.check([(words, expected)], [client.execute_command(*words)])
 
     def requests(self, text: str, node: Node) -> list[tuple[list[str], str]]:
-        text = text.strip().replace("\n", ";").replace("@", f"{{mix{node.port}}}").replace("#", str(next(self.numbers)))
+        text = text.strip().replace("\n", ";").replace("@", f"mix{node.port}:").replace("#", str(next(self.numbers)))
         return [(words.split(), expected) for words, _, expected in (it.partition(" = ") for it in text.split(";"))]
 
     def check(self, requests: list[tuple[list[str], str]], replies: list[object]) -> None:

@@ -10,6 +10,7 @@ import judges
 import uses
 from clients import CALLS, Failed, Worker
 from faults import FAULTS, Harm, Scene
+from jobs import Queues
 from nodes import Failure
 from zones import MIB, REQUEST_TIMEOUT_SECONDS, Node, Zones
 
@@ -32,17 +33,18 @@ class Trial:
         # The shards that had no ready node at some moment of this fault.
         self.unready: set[int] = set()
 
-    def run(self, faults: Iterable[tuple[str, float]]) -> None:
+    def run(self, faults: Iterable[tuple[str, float]], backlog_bytes: int) -> None:
         """Takes each fault's name, and the seconds that it lasts at least."""
         self.zones.start()
         nodes = self.zones.nodes
-        applications = uses.prepare(nodes)
+        queues = Queues(nodes, backlog_bytes, self.report)
+        applications = [queues, *uses.prepare(nodes)]
         rest_seconds = len(nodes) / STEPS_PER_SECOND
         self.workers = [Worker(step, node, rest_seconds, self.report) for it in applications for step in it.steps for node in nodes]
         watchers = [Worker(self.watch_readiness, shard[0], 0.2, self.report) for shard in self.zones.shards]
         for worker in self.workers + watchers:
             worker.start()
-        is_whole = self.recover() and all(self.suffer(*fault) for fault in faults)
+        is_whole = self.recover() and all(self.suffer(*fault, queues) for fault in faults)
         self.phase = "end"
         for worker in self.workers + watchers:
             worker.is_over.set()
@@ -56,9 +58,9 @@ class Trial:
         for application in applications:
             self.verify(application)
 
-    def suffer(self, name: str, seconds: float) -> bool:
+    def suffer(self, name: str, seconds: float, queues: Queues) -> bool:
         """Causes one fault, heals it and judges it. Returns false if the cluster does not recover."""
-        scene = Scene(self.zones, self.source.sample(self.source.choice(self.zones.shards), 3))
+        scene = Scene(self.zones, self.source.sample(self.source.choice(self.zones.shards), 3), queues)
         self.phase = f"{name} (leader: {scene.leader})"
         terms, harm, ends = self.zones.terms(), scene.harm, time.monotonic() + seconds
         try:

@@ -1,6 +1,5 @@
 """The applications. Each has clients at all nodes, and raises Failure if it sees wrong data."""
 
-import collections
 import contextlib
 import itertools
 import random
@@ -13,6 +12,7 @@ from clients import Client, Failed
 from django.conf import settings
 from django_redis.cache import RedisCache
 from huey import RedisHuey
+from jobs import Ledger
 from mix import Mix
 from nodes import Failure
 from redis.commands.search.field import NumericField, TagField, TextField
@@ -115,52 +115,33 @@ class Jobs:
     def __init__(self, nodes: list[Node], name: str, backlog: int) -> None:
         self.name, self.backlog = name, backlog
         self.queues = {node: RedisHuey(name, results=False, host="127.0.0.1", port=node.port) for node in nodes}
-        self.numbers = itertools.count(backlog)
-        self.accepted = set(range(backlog))
-        self.refused: set[int] = set()
-        self.done: list[int] = []
-        # Huey acknowledges nothing, so each of these may have lost one job.
-        self.uncertain_pop_count = 0
-        self.tasks = {node: queue.task(name="job")(lambda job, _: self.done.append(job)) for node, queue in self.queues.items()}
+        self.ledger = Ledger()
+        self.tasks = {node: queue.task(name="job")(lambda job, _: self.ledger.done.append(job)) for node, queue in self.queues.items()}
         self.steps: Steps = [self.enqueue, self.work]
         pipeline = self.queues[nodes[0]].storage.conn = Client(nodes[0]).pipeline(transaction=False)
-        for job in self.accepted:
-            self.tasks[nodes[0]](job, self.PAYLOAD)
-        pipeline.execute()
+        with self.ledger.pushing(backlog) as jobs:
+            for job in jobs:
+                self.tasks[nodes[0]](job, self.PAYLOAD)
+            pipeline.execute()
         for node, queue in self.queues.items():
             queue.storage.conn = Client(node)
 
     def enqueue(self, node: Node) -> None:
         # The workers are faster than the producers, so they catch up after a fault.
         time.sleep(random.uniform(0, 0.6))
-        job = next(self.numbers)
-        try:
+        with self.ledger.pushing() as (job,):
             self.tasks[node](job, self.PAYLOAD)
-        except Failed as failed:
-            if not failed.may_take_effect:
-                self.refused.add(job)
-            raise
-        self.accepted.add(job)
 
     def work(self, node: Node) -> None:
         queue = self.queues[node]
         if self.backlog and queue.pending_count() <= self.backlog:
             return
-        try:
+        with self.ledger.popping():
             if task := queue.dequeue():
                 task.execute()
-        except Failed as failed:
-            self.uncertain_pop_count += failed.may_take_effect
-            raise
 
     def verify(self, node: Node) -> str:
-        seen = collections.Counter(self.done + [task.args[0] for task in self.queues[node].pending()])
-        lost = self.accepted - set(seen)
-        doubled = [job for job, count in seen.items() if count > 1]
-        summary = f"{len(self.done)} {self.name} jobs done, {len(lost)} lost in {self.uncertain_pop_count} uncertain pops"
-        if len(lost) > self.uncertain_pop_count or doubled or self.refused & set(seen) or not self.done:
-            raise Failure(f"{summary}; doubled: {doubled}; present although refused: {sorted(self.refused & set(seen))}")
-        return summary
+        return self.ledger.verify(self.name, (task.args[0] for task in self.queues[node].pending()))
 
 
 class Locks:
