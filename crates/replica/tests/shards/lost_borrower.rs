@@ -1,5 +1,6 @@
 //! The loss of a borrower takes only the changes of its keys, and only with the operator's consent.
 
+use kv::export::LentValues;
 use shards::Standing;
 
 use super::Shards;
@@ -7,6 +8,7 @@ use super::anchors::{fill, three_shards};
 use super::common::{await_open, back_up, restore};
 use super::loans::{await_returns, keys, store};
 use super::plain::Plain;
+use crate::common::Stored;
 
 /// Asks a shard that lives to enrol group 4 in the place of a lost one.
 fn replace(shards: &mut Shards, lost: usize, option: &str) {
@@ -87,6 +89,25 @@ fn a_replacement_that_has_the_loan_needs_no_consent() {
         await_open(&mut shards, new);
         assert_eq!(plain.ask(&mut shards, &format!("SMEMBERS {set}")), "[new]");
     }
+}
+
+#[test]
+fn a_key_that_came_and_went_during_its_loan_stays_absent_at_a_restored_home() {
+    let mut shards = three_shards();
+    let ([a, b, _], plain) = (keys(&mut shards, "k"), Plain::new(&mut shards, 1));
+    plain.ask(&mut shards, &format!("MSET {a} 1 {b} 1"));
+    let mut home = back_up(&mut shards, 2).load();
+    let mut values = LentValues::of(home.store()).expect("it has lent");
+    values.add_store(store(&mut shards, 1));
+    assert_eq!(home.add_lent_values(values), Ok(0));
+    let state = home.freeze();
+    let (meta, head, blocks) = (state.meta, state.head, state.frozen.blocks().collect());
+    assert_eq!(plain.ask(&mut shards, &format!("DEL {b}")), "1");
+    shards.group(2).crash(1);
+    let new = restore(&mut shards, &Stored { meta, head, blocks }, true);
+    replace(&mut shards, 2, "");
+    await_open(&mut shards, new);
+    assert_eq!(plain.ask(&mut shards, &format!("GET {b}")), "nil");
 }
 
 #[test]
