@@ -124,7 +124,7 @@ fn opening(control: &Control, view: &View, number: u32, accepts_loss: bool) -> S
     }
     if !view.lacking.is_empty() && !accepts_loss {
         return Stage::Failed(format!(
-            "no shard has the data of slots {}, or the last changes of their lent keys, so shard {number} stays \
+            "no shard has the data of slots {}, or the last changes of their lent keys may be lost, so shard {number} stays \
              closed: replace it with newer data, or repeat the command with --accept-loss to serve what is left",
             view.lacking
         ));

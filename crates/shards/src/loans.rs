@@ -98,8 +98,8 @@ pub trait Stored {
         false
     }
 
-    /// Returns the slots of the keys that a borrower may have changed, in the loans whose numbers are above `after`.
-    fn slots_at_risk(&self, _borrower: ShardId, _after: u64) -> SlotSet {
+    /// Returns the slots of the keys that a borrower may have changed.
+    fn slots_at_risk(&self, _borrower: ShardId) -> SlotSet {
         SlotSet::default()
     }
 }
@@ -299,8 +299,6 @@ pub(crate) enum Note {
     Receipt(Receipt),
     /// A borrower states its [`Credit::bytes_max`], to a home that has [`Credit::LEVEL`].
     Room(u64),
-    /// A closed shard names the last piece that its data has.
-    Remembered(Receipt),
-    /// A home names the slots in which replaced shards have lost changes, for the roster with this hash.
+    /// A home names the slots in which replaced shards may have lost changes, for the roster with this hash.
     Lost(u64, SlotSet),
 }

@@ -204,7 +204,7 @@ fn a_recovered_first_shard_is_closed_until_another_shard_enrols_it() {
         if round == 0 {
             node.ask(&["SAVE"]);
         }
-        let result = replace(&shards, 1, 1, 2, &[]);
+        let result = replace(&shards, 1, 1, 2, &["--accept-loss"]);
         assert_eq!(result.code, 0, "{result:?}");
         assert_eq!(values(&shards, 2, 40), all(name, 40));
     }

@@ -75,7 +75,7 @@ fn a_written_key_needs_consent_and_is_then_as_it_was_lent() {
 }
 
 #[test]
-fn a_replacement_that_has_the_loan_needs_no_consent() {
+fn a_replacement_that_has_the_loan_returns_its_state_of_the_key() {
     for lost in [1, 3] {
         let (mut shards, plain, list, set) = with_anchor(lost);
         plain.ask(
@@ -86,6 +86,9 @@ fn a_replacement_that_has_the_loan_needs_no_consent() {
         shards.group(lost).crash(1);
         let new = restore(&mut shards, &backup, true);
         replace(&mut shards, lost, "");
+        shards.run_ms(3_000);
+        assert_eq!(shards.state(new).standing(), Standing::Closed);
+        replace(&mut shards, lost, " ACCEPT-LOSS");
         await_open(&mut shards, new);
         assert_eq!(plain.ask(&mut shards, &format!("SMEMBERS {set}")), "[new]");
     }

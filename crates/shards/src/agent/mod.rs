@@ -46,6 +46,7 @@ use std::collections::BTreeMap;
 use crate::LEVEL;
 use crate::broadcast::Broadcast;
 use crate::common::Change;
+use crate::loans::Note;
 use crate::message::{Addressee, Body, Introduction, Message, Removal};
 use crate::overview::{Overview, ShardView};
 use crate::roster::{Contact, ShardId, Status};
@@ -285,11 +286,12 @@ impl<C: Default> Agent<C> {
             if sender.cluster == state.cluster()
                 && listed.is_some_and(|it| it.identity == sender.identity)
             {
-                let note = match &mut self.leader {
-                    Some(leader) => leader.losses.hear(sender, note),
-                    None => Some(note),
-                };
-                self.loans.inbox.extend(note.map(|note| (sender, note)));
+                match (note, &mut self.leader) {
+                    (Note::Lost(hash, slots), Some(leader)) => {
+                        leader.losses.hear(sender.number, hash, slots)
+                    }
+                    (note, _) => self.loans.inbox.push((sender, note)),
+                }
             }
             return;
         }

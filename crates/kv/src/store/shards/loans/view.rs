@@ -166,9 +166,9 @@ impl Stored for Store {
         self.state.loans.may_any_borrow
     }
 
-    fn slots_at_risk(&self, borrower: ShardId, after: u64) -> SlotSet {
+    fn slots_at_risk(&self, borrower: ShardId) -> SlotSet {
         let loans = self.state.loans.lent.all();
-        let loans = loans.filter(|(_, it, _)| it.borrower() == borrower && it.number > after);
+        let loans = loans.filter(|(_, it, _)| it.borrower() == borrower);
         let keys = loans.filter(|(_, loan, _)| loan.access().changes);
         let slots = keys.map(|(key, ..)| key_slot(key));
         slots.map(|slot| SlotRange::new(slot, slot)).collect()
