@@ -2,6 +2,7 @@
 //!
 //! A lent key is down while its borrower is, expires by the borrower's time, and takes its memory. Only the home's
 //! leader hears of those. It writes its verdict to the log, so that all replicas refuse the same loans.
+//! A key also brings its growth home, so the credit of its home limits the writes at its borrower.
 
 use borsh::{BorshDeserialize, BorshSerialize};
 
@@ -17,6 +18,8 @@ pub struct Credit {
     pub borrower: ShardId,
     /// The most bytes that it may have of this home. At 0, its memory or its disk is full.
     pub bytes_max: u64,
+    /// The bytes by which one of its own keys may grow during a loan to this shard.
+    pub growth_bytes_max: u64,
     pub(crate) trouble: Option<Trouble>,
     /// True if the trouble has outlasted a failover or a late report, so that clients should not wait.
     pub(crate) is_lasting: bool,
@@ -38,6 +41,7 @@ impl Credit {
         Credit {
             borrower,
             bytes_max: u64::MAX,
+            growth_bytes_max: u64::MAX,
             trouble: None,
             is_lasting: false,
         }

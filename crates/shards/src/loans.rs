@@ -93,6 +93,11 @@ pub trait Stored {
         0
     }
 
+    /// Returns the bytes by which `maxmemory` lets lent keys grow.
+    fn room_for_growth(&self) -> u64 {
+        u64::MAX
+    }
+
     /// Returns true after [`Directive::Begin`].
     fn may_any_borrow(&self) -> bool {
         false
@@ -297,8 +302,8 @@ pub fn takes_return(state: &State, slot: u16, is_in_doubt: bool, is_marked: bool
 pub(crate) enum Note {
     Shipment(Shipment),
     Receipt(Receipt),
-    /// A borrower states its [`Credit::bytes_max`], to a home that has [`Credit::LEVEL`].
-    Room(u64),
+    /// A borrower states its [`Credit::bytes_max`] and [`Credit::growth_bytes_max`], to a home that has [`Credit::LEVEL`].
+    Room([u64; 2]),
     /// A home names the slots in which replaced shards may have lost changes, for the roster with this hash.
     Lost(u64, SlotSet),
 }

@@ -9,7 +9,7 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use shards::loans::Access;
+use shards::loans::{Access, Credit};
 use smallvec::SmallVec;
 use thiserror::Error;
 
@@ -189,6 +189,8 @@ pub struct Reach<'a> {
     accesses: SmallVec<[Access; 4]>,
     /// The keys that earlier commands delete. Those of the last command are still only a range of `keys`.
     deleted: (BTreeSet<&'a [u8]>, Range<usize>),
+    /// True if a full store would refuse one of its commands.
+    pub(super) needs_memory: bool,
     /// The patterns of KEYS and SCAN in database 0.
     patterns: Vec<&'a [u8]>,
     /// True if DBSIZE or RANDOMKEY has added the pattern `*`.
@@ -207,6 +209,7 @@ impl<'a> Reach<'a> {
         database: u8,
         args: &[&'a [u8]],
     ) -> Result<(), Refusal> {
+        self.needs_memory |= spec.needs_memory(Credit::LEVEL);
         match (need(spec, database, args), spec.shard_rule()) {
             (Ok(Need::Nothing), _) => {}
             (Ok(Need::FirstShard), _) => self.needs_first = true,

@@ -207,8 +207,8 @@ fn a_borrower_with_another_time_gets_no_key() {
     }
 }
 
-/// Shows the first shard some free memory beyond its reserve, and lets the homes hear of it.
-fn set_free_mib(shards: &mut Shards, mib: u64) {
+/// Shows a shard some free memory beyond its reserve, and lets the others hear of it.
+fn set_free_mib(shards: &mut Shards, group: usize, mib: u64) {
     for _ in 0..4 {
         let sample = MemorySample {
             total_bytes: 640 << 20,
@@ -216,8 +216,8 @@ fn set_free_mib(shards: &mut Shards, mib: u64) {
             resident_bytes: 100 << 20,
             reserve_bytes: Some(8 << 20),
         };
-        let now = shards.group(1).local_now(1);
-        shards.group(1).replica(1).sample_memory(now, || sample);
+        let now = shards.group(group).local_now(1);
+        shards.group(group).replica(1).sample_memory(now, || sample);
         shards.run_ms(500);
     }
 }
@@ -231,10 +231,10 @@ fn a_borrower_gets_no_more_than_its_memory_holds() {
     fill(&mut shards, plain, &a, 2_400_000);
     fill(&mut shards, plain, &x, 1_200_000);
     fill(&mut shards, plain, &y, 1_200_000);
-    set_free_mib(&mut shards, 0);
+    set_free_mib(&mut shards, 1, 0);
     assert_refused(&mut shards, plain, &borrowing(&[&a, &x]), lacks_room);
 
-    set_free_mib(&mut shards, 8);
+    set_free_mib(&mut shards, 1, 8);
     assert_refused(&mut shards, plain, &borrowing(&[&a, &x, &y]), lacks_room);
     assert_eq!(plain.ask(&mut shards, &borrowing(&[&a, &x])), "1");
     plain.send(&mut shards, &borrowing(&[&a, &y]));
@@ -244,6 +244,51 @@ fn a_borrower_gets_no_more_than_its_memory_holds() {
     assert_eq!(plain.reply(&mut shards), "1");
     assert!(store(&mut shards, 1).loaned_keys().eq([y.as_bytes()]));
 
-    set_free_mib(&mut shards, 0);
+    set_free_mib(&mut shards, 1, 0);
     assert_eq!(plain.ask(&mut shards, &format!("DEL {a} {x} {y}")), "3");
+}
+
+#[test]
+fn a_key_does_not_grow_during_its_loan_while_its_home_is_full() {
+    for is_of_limit in [true, false] {
+        let mut shards = shards_for_large_keys();
+        let ([a, b], plain) = (keys(&mut shards, "k"), Plain::new(&mut shards, 1));
+        let other = format!("{{{b}}}other");
+        plain.ask(&mut shards, &format!("RPUSH {b} 1 2 3"));
+        fill(&mut shards, plain, &other, 60_000);
+        match is_of_limit {
+            true => _ = plain.ask(&mut shards, "CONFIG SET maxmemory 50000"),
+            false => set_free_mib(&mut shards, 2, 0),
+        }
+        shards.run_ms(500);
+        for text in [
+            format!("MULTI;INCR {a};RPUSH {b} 4;EXEC"),
+            format!("RPUSH {b} 4"),
+            format!("MSET {a} 1 {b} 1"),
+            format!("EVAL return(redis.call('rpush',KEYS[2],4)) 2 {a} {b}"),
+        ] {
+            let reply = plain.ask(&mut shards, &text);
+            assert!(
+                reply.contains("OOM shard 2 has no room for the growth"),
+                "{text}: {reply}"
+            );
+        }
+        let script = "redis.call('lpop',KEYS[2])return(redis.call('rpush',KEYS[2],4))";
+        let text = format!("BLPOP {a} {b} 0;EVAL {script} 2 {a} {b};DEL {a} {other}");
+        assert_eq!(plain.ask(&mut shards, &text), format!("[{b} 1];2;1"));
+        set_free_mib(&mut shards, 2, 100);
+        assert_eq!(plain.ask(&mut shards, &format!("MSET {a} 1 {b} 1")), "OK");
+    }
+}
+
+#[test]
+fn a_key_in_use_goes_home_before_it_outgrows_the_room_there() {
+    let mut shards = shards_for_large_keys();
+    let ([a, b], plain) = (keys(&mut shards, "k"), Plain::new(&mut shards, 1));
+    plain.ask(&mut shards, "CONFIG SET maxmemory 60000");
+    shards.run_ms(500);
+    let text = format!("MULTI;INCR {a};APPEND {b} {};EXEC", "x".repeat(500));
+    let count = (0..300).position(|_| plain.ask(&mut shards, &text).contains("OOM"));
+    assert!((100..140).contains(&count.expect("a refusal")), "{count:?}");
+    assert!(loan_count(&mut shards, 2) > 1);
 }

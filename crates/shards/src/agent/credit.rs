@@ -1,7 +1,7 @@
 //! Keeps each [`Credit`] up to date: a borrower tells the homes of its room, and each home rates it.
 
 use crate::credit::{Credit, Trouble};
-use crate::loans::{BEHIND_MS_MAX, Note};
+use crate::loans::{BEHIND_MS_MAX, Note, Stored};
 use crate::message::Body;
 
 use super::Turn;
@@ -20,7 +20,7 @@ const BEHIND_PATIENCE_US: u64 = 10_000_000;
 #[derive(Debug, Default)]
 pub(super) struct RoomNotes {
     /// Its subject is the magnitude of the room.
-    resend: Resend<Option<u32>>,
+    resend: Resend<[Option<u32>; 2]>,
 }
 
 impl RoomNotes {
@@ -28,7 +28,7 @@ impl RoomNotes {
         &mut self,
         turn: &mut Turn<'_, impl Host>,
         peers: &Peers,
-        borrowed_bytes: u64,
+        stored: &dyn Stored,
     ) {
         let (state, space) = (turn.state, turn.host.space());
         let homes = || {
@@ -37,15 +37,18 @@ impl RoomNotes {
         };
         // `maxmemory` does not count, or nobody could delete from a full cluster.
         let has_full_disk = turn.local.figures.room_bytes == 0 && space.lasting_room_bytes() > 0;
-        let bytes = match space.memory_room_bytes {
-            _ if has_full_disk => 0,
+        let share = match space.memory_room_bytes {
             bytes @ (0 | u64::MAX) => bytes,
             // All homes may lend at once. None gets over half, because an arriving bundle is copied.
-            bytes => bytes.saturating_add(borrowed_bytes) / homes().count().max(2) as u64,
+            bytes => bytes.saturating_add(stored.borrowed_bytes()) / homes().count().max(2) as u64,
         };
+        let growth_bytes = share
+            .min(space.memory_room_bytes.div_ceil(2))
+            .min(stored.room_for_growth());
+        let bytes = [if has_full_disk { 0 } else { share }, growth_bytes];
         if self
             .resend
-            .take_due(bytes.checked_ilog2(), REPEAT_US, turn.now_us)
+            .take_due(bytes.map(u64::checked_ilog2), REPEAT_US, turn.now_us)
         {
             let level = |home| peers.report(state, home).map(|it| it.figures.level);
             for home in homes().filter(|it| level(*it) >= Some(Credit::LEVEL)) {
@@ -59,7 +62,7 @@ impl RoomNotes {
 #[derive(Debug, Default)]
 pub(super) struct Rating {
     /// The borrower's last [`Note::Room`].
-    pub(super) room_bytes: Option<u64>,
+    pub(super) room_bytes: Option<[u64; 2]>,
     began_us: Option<u64>,
     /// The trouble at the last poll, and the time of its start.
     trouble: (Option<Trouble>, u64),
@@ -90,9 +93,16 @@ impl Rating {
             Some(Trouble::Behind) => BEHIND_PATIENCE_US,
             _ => PATIENCE_US,
         };
-        let is_worth_entry = |bytes: &u64| bytes.abs_diff(logged.bytes_max) > bytes / 4;
+        let known = [logged.bytes_max, logged.growth_bytes_max];
+        let is_worth_entry = |it: &[u64; 2]| {
+            it.iter()
+                .zip(known)
+                .any(|(new, old)| new.abs_diff(old) > new / 4)
+        };
+        let [bytes_max, growth_bytes_max] = self.room_bytes.filter(is_worth_entry).unwrap_or(known);
         let credit = Credit {
-            bytes_max: (self.room_bytes.filter(is_worth_entry)).unwrap_or(logged.bytes_max),
+            bytes_max,
+            growth_bytes_max,
             trouble,
             is_lasting: trouble.is_some() && now_us >= self.trouble.1 + patience_us,
             ..logged

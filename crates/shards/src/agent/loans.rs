@@ -159,8 +159,7 @@ impl Loans {
         }
         self.return_idle_keys(duty);
         if rates {
-            let borrowed_bytes = duty.stored.borrowed_bytes();
-            self.room_notes.poll(duty.turn, duty.peers, borrowed_bytes);
+            self.room_notes.poll(duty.turn, duty.peers, duty.stored);
         }
         if let Some(entry) = duty.entry_about_levels()
             && self.levels.take_due((), REPEAT_US, now_us)

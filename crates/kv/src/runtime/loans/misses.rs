@@ -45,6 +45,8 @@ pub struct Misses {
     pub patterns: BTreeSet<Vec<u8>>,
     /// True if this shard is closed, or knows no owner of a slot.
     is_down: bool,
+    /// A home that has no room for the growth of a borrowed key.
+    full_home: Option<ShardId>,
     named_bytes: usize,
     pub(super) draws: Draws,
 }
@@ -185,6 +187,11 @@ impl State {
             }
         }
         (reach.uses()).for_each(|it| self.find_miss(it, renews, misses));
+        // As in a full store, a transaction or script that has begun to write runs to its end.
+        if reach.needs_memory && !self.is_in_transaction() && !self.has_changes() {
+            let changed = reach.uses().filter(|(_, access)| access.changes);
+            misses.full_home = misses.full_home.or(self.full_home(changed.map(|it| it.0)));
+        }
         (reach.patterns().iter()).for_each(|pattern| self.find_pattern_miss(pattern, misses));
     }
 
@@ -228,15 +235,22 @@ impl State {
             (Err(_), _) if is_relayed || self.is_undivided() => {}
             _ => return verdict,
         }
-        self.find_misses_of((spec, database, args), verdict.is_err(), misses)
+        self.find_misses_of((spec, database, args), verdict.is_err(), misses)?;
+        misses.full_home.take_if(|_| self.script_allows_oom());
+        Ok(())
     }
 
     /// Returns the reply to an operation with these misses. Only a relay understands a miss.
     pub(crate) fn miss_error(&self, misses: &Misses, is_relayed: bool) -> Option<String> {
+        if let Some(home) = misses.full_home {
+            return Some(format!(
+                "OOM shard {home} has no room for the growth of a key that it has lent, nothing was written; try \
+                 again, delete keys of that shard, or give it more memory"
+            ));
+        }
         if misses.is_empty() {
             return None;
         }
-
         Some(match misses.keys.first_key_value() {
             _ if misses.is_down => self.down_error(),
             _ if is_relayed => misses.encode(),

@@ -33,7 +33,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
 use borsh::{BorshDeserialize, BorshSerialize};
-use shards::loans::Pair;
+use shards::loans::{Credit, Pair};
 use shards::{SLOT_COUNT, ShardId, SlotSet};
 
 use super::state::{State, VERSION_OPERATION_BITS};
@@ -71,6 +71,7 @@ pub(crate) struct Loans {
     pub(crate) may_any_borrow: bool,
     pub(crate) has_begun: bool,
     pairs: BTreeMap<ShardId, Pair>,
+    credits: BTreeMap<ShardId, Credit>,
     /// True if [`Pair::is_in_doubt`] holds for any pair.
     is_in_doubt: bool,
     outboxes: BTreeMap<ShardId, Outbox>,
@@ -116,6 +117,12 @@ impl Loans {
             if let Some(loan) = tables::LOANS.decode(entry).and_then(|it| Loan::decode(&it)) {
                 loans.insert(own, key, loan, time_ms);
             }
+        }
+        for (_, entry) in tables::LOAN_CREDITS.entries(system) {
+            let credit = tables::LOAN_CREDITS
+                .decode(entry)
+                .and_then(|it| Credit::decode(&it));
+            loans.credits.extend(credit.map(|it| (it.borrower, it)));
         }
         loans.has_begun = tables::LOANS_BEGUN.entry(system, &()).is_some();
         loans.may_any_borrow = tables::LOANS_ANYWHERE.entry(system, &()).is_some();
@@ -265,6 +272,7 @@ impl State {
         self.set_record(&tables::LOAN_PAIRS, &encode(&peer), None);
         self.set_record(&tables::LOAN_LIVES, &encode(&peer), None);
         self.set_record(&tables::LOAN_CREDITS, &encode(&peer), None);
+        self.loans.credits.remove(&peer);
         self.loans.keep(peer, None);
     }
 

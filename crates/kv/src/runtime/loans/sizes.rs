@@ -2,7 +2,7 @@
 //!
 //! From [`Credit::LEVEL`] on, `maxmemory` counts a key at its home, with the size with which it was lent. Its borrower
 //! counts only its growth. So only a write can make a shard evict or refuse, and a home has room for the return. A key
-//! that is lent for its deletion counts nowhere. The borrower's credit protects its real memory.
+//! that is lent for its deletion counts nowhere. The credits protect the real memory of both shards.
 
 use std::collections::BTreeMap;
 
@@ -13,6 +13,7 @@ use super::{Loan, Role, encode};
 use crate::data::{Count, EntryRef, entry_bytes};
 use crate::runtime::State;
 use crate::system::{MAXMEMORY, SYSTEM_DATABASE, tables};
+use crate::work::meter;
 
 /// The bytes of small keys that a home lends beyond any credit. Clients need them to empty a full shard.
 pub(crate) const RESERVE_BYTES: u64 = 1 << 20;
@@ -83,12 +84,13 @@ impl State {
     pub(crate) fn set_credit(&mut self, credit: Credit) {
         let name = encode(&credit.borrower);
         self.set_record(&tables::LOAN_CREDITS, &name, Some(&credit.encode()));
+        self.loans.credits.insert(credit.borrower, credit);
         self.raise_stamp();
     }
 
     pub(crate) fn credit(&self, borrower: ShardId) -> Credit {
-        let record = tables::LOAN_CREDITS.get(self.system(), &encode(&borrower));
-        (record.and_then(|it| Credit::decode(&it))).unwrap_or(Credit::unlimited(borrower))
+        let known = self.loans.credits.get(&borrower).copied();
+        known.unwrap_or(Credit::unlimited(borrower))
     }
 
     /// Returns true if a borrower may get more bytes now, and false if the request should wait.
@@ -108,6 +110,20 @@ impl State {
         }
         let lent = self.loans.sums(Role::Home, borrower);
         Ok(lent.shipped_bytes + bytes <= bytes_max || lent.small_bytes + bytes <= RESERVE_BYTES)
+    }
+
+    /// Returns the bytes by which a borrowed key has grown.
+    pub(crate) fn growth_bytes(&self, key: &[u8], loan: &Loan) -> u64 {
+        let bytes = meter::free(|| self.loan_bytes(key, self.database(0).raw(key)));
+        bytes.saturating_sub(loan.bytes)
+    }
+
+    /// Returns a home that has no room for the further growth of one of some keys.
+    pub(super) fn full_home<'a>(&self, keys: impl Iterator<Item = &'a [u8]>) -> Option<ShardId> {
+        let mut loans = keys.filter_map(|key| Some((key, self.loans.borrowed.get(key)?)));
+        let full = loans
+            .find(|(key, it)| self.growth_bytes(key, it) >= self.credit(it.home).growth_bytes_max);
+        full.map(|(_, loan)| loan.home)
     }
 
     /// Returns [`Loan::bytes`] for a key and its entry.

@@ -244,6 +244,10 @@ impl State {
         (self.memory.was_full && !may_start).then(|| self.memory_error())
     }
 
+    pub(crate) fn script_allows_oom(&self) -> bool {
+        self.memory.script_allows_oom.get()
+    }
+
     /// Returns true if the running script may not call a command. As in Redis, a script that has
     /// written already runs to its end.
     pub(crate) fn refuses_script_write(

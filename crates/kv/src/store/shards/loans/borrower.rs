@@ -5,7 +5,7 @@
 use shards::loans::Access;
 use shards::{ShardId, SlotRange};
 
-use crate::data::{Entry, Key, entry_bytes};
+use crate::data::{Entry, EntryRef, Key, entry_bytes};
 use crate::runtime::Effects;
 use crate::runtime::loans::{
     Arrival, Head, Item, Loan, Passage, RESERVE_BYTES, Role, STUB_VERSION, Terms,
@@ -35,6 +35,9 @@ const KEYS_PER_MS: u64 = 20;
 /// use, because the credit and the balancer count its old size.
 const DRAINED_BYTES_MIN: u64 = 1 << 20;
 const DRAINED_FACTOR: u64 = 64;
+
+/// A key also goes home once it has grown by this, and by half of the growth that its home allows.
+const GROWN_BYTES_MIN: u64 = 4 << 10;
 
 /// The most keys that one entry sends home, and the size after which it takes no more.
 const RETURNED_KEYS_MAX: usize = 4_096;
@@ -231,24 +234,27 @@ impl Store {
                 true => u64::MAX,
                 false => time_ms.saturating_sub(used_ms + gathering_ms(loan)),
             };
-            let key_bytes = || self.state.database(0).raw(key).map_or(0, entry_bytes);
-            let is_idle = idle_ms >= lease_ms(0, is_crowded)
-                && !self.is_awaited(key)
-                && idle_ms >= lease_ms(key_bytes(), is_crowded);
-            let is_spent = match loan
-                .terms
-                .filter(|_| loan.version == STUB_VERSION && self.state.has_stub(key))
-            {
+            let entry = self.state.database(0).raw(key);
+            let key_bytes = entry.map_or(0, entry_bytes);
+            let (credit, growth_bytes) = (
+                self.state.credit(loan.home),
+                key_bytes.saturating_sub(loan.bytes),
+            );
+            // Its writes have paid for the journey of its growth.
+            let is_idle =
+                idle_ms >= lease_ms(key_bytes - growth_bytes, is_crowded) && !self.is_awaited(key);
+            let is_spent = match loan.terms.filter(|_| entry.is_some_and(EntryRef::is_stub)) {
                 // No use renews a stub, because searches wait for it.
                 Some(terms) => time_ms >= terms.held_until_ms + LEASE_MS,
                 None => {
-                    loan.bytes >= DRAINED_BYTES_MIN && key_bytes() < loan.bytes / DRAINED_FACTOR
+                    (loan.bytes >= DRAINED_BYTES_MIN && key_bytes < loan.bytes / DRAINED_FACTOR)
+                        || growth_bytes > GROWN_BYTES_MIN.max(credit.growth_bytes_max / 2)
                 }
             };
-            if !(is_idle || is_spent) {
+            if !(is_idle || is_spent) || growth_bytes > credit.bytes_max.max(RESERVE_BYTES) {
                 continue;
             }
-            (name_bytes, bytes) = (name_bytes + key.len() + 4, bytes + key_bytes());
+            (name_bytes, bytes) = (name_bytes + key.len() + 4, bytes + key_bytes);
             if name_bytes > name_bytes_max && !keys.is_empty() {
                 break;
             }

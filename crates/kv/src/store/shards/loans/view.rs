@@ -162,6 +162,12 @@ impl Stored for Store {
         self.state.borrowed_bytes()
     }
 
+    fn room_for_growth(&self) -> u64 {
+        let mut space = self.space_for_slots();
+        (space.limit_bytes.iter_mut()).for_each(|it| *it = self.state.data_limit());
+        space.lasting_room_bytes()
+    }
+
     fn may_any_borrow(&self) -> bool {
         self.state.loans.may_any_borrow
     }
