@@ -265,6 +265,6 @@ pub(super) fn unsent_error(shard: ShardId, waited_ms: u64) -> Vec<u8> {
 fn scattered_error(waited_ms: u64) -> Vec<u8> {
     replies::error(format_args!(
         "TRYAGAIN the command's keys did not meet in one shard within {waited_ms} ms, nothing was read or written; \
-         try again, or give large keys the same hash tag"
+         try again, use fewer keys at a time, or give large ones the same hash tag"
     ))
 }

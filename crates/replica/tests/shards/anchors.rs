@@ -111,6 +111,24 @@ fn of_three_large_keys_the_largest_stays_and_the_others_move_once() {
 }
 
 #[test]
+fn a_large_key_that_had_to_go_to_the_first_shard_stays_there() {
+    let mut shards = three_shards();
+    let ([_, b, c], plain) = (keys(&mut shards, "k"), Plain::new(&mut shards, 1));
+    fill(&mut shards, plain, &b, 200);
+    fill(&mut shards, plain, &c, 250);
+    for _ in 0..4 {
+        let text = format!("MULTI;LPOP {b};SELECT 1;INCR n;SELECT 0;EXEC;BLPOP {b} {c} 0");
+        assert!(
+            plain
+                .ask(&mut shards, &text)
+                .contains(&format!("OK];[{b} "))
+        );
+    }
+    let begun = ALL.map(|it| store(&mut shards, it).loan_figures().begun_count);
+    assert_eq!(begun, [2, 1, 1]);
+}
+
+#[test]
 fn a_deletion_or_an_overwrite_ships_no_old_value() {
     let mut shards = three_shards();
     let ([a, b, c], plain) = (keys(&mut shards, "k"), Plain::new(&mut shards, 1));

@@ -97,7 +97,7 @@ fn repeated_loans_do_not_escape_maxmemory_and_a_full_cluster_can_delete() {
         super::loans::RECALL
     );
     let count = (0..10).position(|_| plain.ask(&mut shards, &text).contains("OOM"));
-    assert_eq!(count, Some(4));
+    assert_eq!(count, Some(3));
     fill(&mut shards, plain, &a, 50_000);
     shards.run_ms(2_000);
     assert!(store(&mut shards, 1).is_full() && store(&mut shards, 2).is_full());
@@ -273,6 +273,10 @@ fn a_key_does_not_grow_during_its_loan_while_its_home_is_full() {
                 "{text}: {reply}"
             );
         }
+        assert_eq!(
+            plain.ask(&mut shards, &format!("LLEN {b};EXISTS {a}")),
+            "3;0"
+        );
         let script = "redis.call('lpop',KEYS[2])return(redis.call('rpush',KEYS[2],4))";
         let text = format!("BLPOP {a} {b} 0;EVAL {script} 2 {a} {b};DEL {a} {other}");
         assert_eq!(plain.ask(&mut shards, &text), format!("[{b} 1];2;1"));
@@ -288,7 +292,10 @@ fn a_key_in_use_goes_home_before_it_outgrows_the_room_there() {
     plain.ask(&mut shards, "CONFIG SET maxmemory 60000");
     shards.run_ms(500);
     let text = format!("MULTI;INCR {a};APPEND {b} {};EXEC", "x".repeat(500));
-    let count = (0..300).position(|_| plain.ask(&mut shards, &text).contains("OOM"));
+    let count = (0..300).position(|_| {
+        shards.run_ms(20);
+        plain.ask(&mut shards, &text).contains("OOM")
+    });
     assert!((100..140).contains(&count.expect("a refusal")), "{count:?}");
     assert!(loan_count(&mut shards, 2) > 1);
 }

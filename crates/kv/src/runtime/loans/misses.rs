@@ -129,7 +129,11 @@ impl Misses {
 
     /// Returns true if the miss names nothing.
     pub fn is_empty(&self) -> bool {
-        self.keys.is_empty() && self.patterns.is_empty() && !self.needs_first && !self.is_down
+        self.keys.is_empty()
+            && self.patterns.is_empty()
+            && !self.needs_first
+            && !self.is_down
+            && self.full_home.is_none()
     }
 
     /// Returns the borrower of a key that is named as lent, and the access that its loan lacks.

@@ -23,6 +23,9 @@ pub(super) const UNCONFIRMED_BYTES_MAX: usize = 32 << 20;
 /// The size of the largest key that [`Entry::Lend`](shards::loans::Entry::Lend) lends.
 const KEY_BYTES_MAX: u64 = 256 << 20;
 
+/// The weight of a heavy key that a fixed anchor has drawn.
+const SETTLED: u64 = Anchor::FIXED - 1;
+
 /// The keys of a request, by their next step.
 #[derive(Debug, Default)]
 struct Plan {
@@ -75,7 +78,8 @@ impl Store {
         for (key, access) in &plan.own {
             // The elements of a dropped wait may have returned to the key.
             let access = self.granted(key, *access);
-            let terms = is_directive.then_some((loaned_anchor(request.anchor), access));
+            let anchor = loaned_anchor(request.anchor, self.bytes_to_ship(key, access));
+            let terms = is_directive.then_some((anchor, access));
             match self.state.loans.lent.get(key) {
                 Some(loan) => self.widen(key, *loan, access),
                 None => self.lend_key(key, (terms, request.needed_count), effects),
@@ -257,8 +261,15 @@ impl Store {
     }
 }
 
-/// Returns the anchor that a loan remembers. A fixed one must not draw the keys of other operations after it.
-fn loaned_anchor(anchor: Anchor) -> Anchor {
-    let weight = anchor.weight * u64::from(anchor.weight != Anchor::FIXED);
+/// Returns the anchor that the loan of a key with this size remembers.
+///
+/// A heavy key that had to go to a fixed anchor outweighs all keys that can move, or it would travel there again and
+/// again. A light one must not draw the heavy keys of other operations after it.
+fn loaned_anchor(anchor: Anchor, bytes: u64) -> Anchor {
+    let weight = match anchor.weight {
+        weight if weight < SETTLED => weight,
+        _ if bytes > Anchor::LIGHT_BYTES_MAX => SETTLED,
+        _ => 0,
+    };
     Anchor { weight, ..anchor }
 }
