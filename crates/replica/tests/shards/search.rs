@@ -192,6 +192,17 @@ fn a_document_is_found_once_at_each_moment_of_its_loan() {
 }
 
 #[test]
+fn a_document_whose_value_has_stayed_at_home_is_found_soon() {
+    let (mut shards, expected) = sharded(3, 1);
+    let (plain, [a, b, _]) = (Plain::new(&mut shards, 2), keys(&mut shards, "doc:"));
+    assert_eq!(plain.ask(&mut shards, &format!("COPY {a} {b}")), "0");
+    assert!(store(&mut shards, 1).has_loans());
+    let before_us = shards.group(1).now.mono_us;
+    assert_eq!(plain.ask(&mut shards, ALL), expected[0]);
+    assert!(shards.group(1).now.mono_us < before_us + 500_000);
+}
+
+#[test]
 fn a_query_outlives_the_leader_of_a_shard() {
     let (mut shards, expected) = sharded(2, 3);
     let plain = Plain::new(&mut shards, 1);

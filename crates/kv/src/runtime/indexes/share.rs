@@ -94,7 +94,13 @@ impl Portion {
         let covered = match wanted {
             _ if database != 0 => wanted.clone(),
             Extent::Slots(slots) => Extent::Slots(slots.within(state.shards().slots())),
-            Extent::Keys(_) => state.covered(wanted),
+            // No index has a stub.
+            Extent::Keys(_) => match state.covered(wanted) {
+                Extent::Keys(keys) => {
+                    Extent::Keys(keys.into_iter().filter(|it| state.holds(it)).collect())
+                }
+                none => none,
+            },
         };
         Portion {
             covered,

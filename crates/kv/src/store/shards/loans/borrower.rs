@@ -22,6 +22,9 @@ const BYTES_PER_LEASE: u64 = 100 << 10;
 const HELD_MS: u64 = 30;
 const HELD_JOURNEYS: u64 = 3;
 
+/// The time after that hold at which the stub of an indexed key goes home.
+const DOCUMENT_STUB_MS: u64 = 100;
+
 /// Above these sizes of small keys, a borrower is *crowded*. Their leases then shrink by a factor.
 const CROWDED_KEY_COUNT: u64 = 16_384;
 const CROWDED_BYTES: u64 = 64 << 20;
@@ -207,6 +210,11 @@ impl Store {
         }
     }
 
+    fn is_document(&self, key: &[u8]) -> bool {
+        let mut indexes = self.state.indexes.catalogue.definitions();
+        indexes.any(|(name, definition)| name.database() == 0 && definition.covers(key))
+    }
+
     fn discard_entry(&mut self, entry: Option<Entry>) {
         if let Some(entry) = entry {
             self.state.database_mut(0).discard_value(entry.value);
@@ -244,8 +252,10 @@ impl Store {
             let is_idle =
                 idle_ms >= lease_ms(key_bytes - growth_bytes, is_crowded) && !self.is_awaited(key);
             let is_spent = match loan.terms.filter(|_| entry.is_some_and(EntryRef::is_stub)) {
-                // No use renews a stub, because searches wait for it.
-                Some(terms) => time_ms >= terms.held_until_ms + LEASE_MS,
+                // No use renews the stub of a document, because searches wait for it.
+                Some(terms) => {
+                    time_ms >= terms.held_until_ms + DOCUMENT_STUB_MS && self.is_document(key)
+                }
                 None => {
                     (loan.bytes >= DRAINED_BYTES_MIN && key_bytes < loan.bytes / DRAINED_FACTOR)
                         || growth_bytes > GROWN_BYTES_MIN.max(credit.growth_bytes_max / 2)
