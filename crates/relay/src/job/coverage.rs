@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use kv::Extent;
-use shards::{SlotRange, SlotSet, State};
+use shards::{SlotRange, SlotSet, State, Status};
 use smallvec::SmallVec;
 
 use crate::replies::is_error;
@@ -78,7 +78,11 @@ impl Coverage {
     ) -> SmallVec<[Part; 1]> {
         if self.has_slots() && !self.keys.is_empty() {
             let keys = || Extent::Keys(self.keys.iter().cloned().collect());
-            let shards = state.roster().shards();
+            // A drained shard has no loans, and may have retired already.
+            let shards = state
+                .roster()
+                .shards()
+                .filter(|it| it.1.status < Status::Drained);
             return (shards.map(|(shard, _)| Part::wanting(shard, keys(), args))).collect();
         }
         let owners = routes.divide(&self.slots).into_iter();
