@@ -45,6 +45,7 @@ const NOT_SERVING: Explanations = &[&[Outsider], &[Outage]];
 #[rustfmt::skip]
 const ERRORS: &[(&str, Explanations)] = &[
     ("used memory > 'maxmemory'", &[&[Maxmemory]]),
+    ("no room for the growth", &[&[Maxmemory], &[ShortMemory]]),
     ("OOM ", &[&[ShortMemory]]),
     ("DISKFULL ", &[&[FullDisk]]),
     ("keys did not meet", &[&[LongWait, Outage], &[LongWait, Outsider], &[LongWait, ShortLoans]]),
