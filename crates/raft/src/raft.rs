@@ -137,10 +137,11 @@ impl Raft {
         let confs = ConfHistory::recover(&config.conf, &recovered, &log)?;
         // A torn write may have kept an entry but lost its new term. No vote in that term was sent
         // then, so it is safe to forget the vote.
-        let mut promise = Promise {
+        let stored = Promise {
             term: recovered.hard_state.term,
             vote: recovered.hard_state.vote,
         };
+        let mut promise = stored;
         if log.last().term > promise.term {
             promise = Promise {
                 term: log.last().term,
@@ -160,7 +161,8 @@ impl Raft {
             state: State::Follower(Follower::default()),
             log,
             confs,
-            writes: Writes::new(promise, recovered.hard_state.commit),
+            // The later term may stand only in a snapshot, which a repair can replace. So it is written again.
+            writes: Writes::new(stored, recovered.hard_state.commit),
             election_elapsed: 0,
             election_timeout: 0,
             campaign_count: 0,
@@ -620,5 +622,6 @@ mod tests {
         let raft = Raft::new(config, recovered).expect("a sound disk");
         raft.check_invariants();
         assert_eq!((raft.term(), raft.status().vote), (Term(3), None));
+        assert_eq!(raft.writes.durable_promise().term, Term(2));
     }
 }
