@@ -112,6 +112,7 @@ impl Node<'_> {
                 Need::Keyspace
             }
             Ok(Need::Nothing) => return Continue(None),
+            Ok(need) if is_relayed && store.gives_empty_share(need) => return Continue(None),
             Ok(need) => need,
             // A node that lags may find that its shard has opened.
             Err(_) if may_relay_later => Need::Keyspace,

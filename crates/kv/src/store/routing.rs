@@ -3,7 +3,7 @@
 //! Only the replicated state decides, so all replicas refuse the same writes. Below the feature level of loans, an
 //! operation must stay within one slot. From then on, it runs wherever all its keys are served.
 
-use shards::loans::LEVEL;
+use shards::loans::{Directive, LEVEL};
 use shards::{Route, Standing};
 
 use super::Store;
@@ -85,6 +85,15 @@ impl Store {
             (_, Standing::Open) => None,
             (_, Standing::Closed | Standing::Retired) => Some(self.down_error()),
         }
+    }
+
+    /// Returns true if this shard was removed, and gives a relay its empty share of a command on all keys. A relay
+    /// that lags learns from that share to ask the new owners.
+    pub fn gives_empty_share(&self, need: Need) -> bool {
+        matches!(need, Need::Keyspace | Need::Flush)
+            && self.shards().standing() == Standing::Retired
+            && self.shards().slots().is_empty()
+            && self.feature_level() >= Directive::LEVEL
     }
 
     /// Returns the reply to an operation with these keys, unless this shard serves them all.
@@ -190,6 +199,7 @@ impl Store {
                 return Some(SHARDED_MEANWHILE.to_owned());
             }
             Ok(Need::Slot(slot)) if loans.touches(slot) && !names_channels(spec) => false,
+            Ok(need) if is_relayed && self.gives_empty_share(need) => return None,
             Ok(need) => return self.need_error(need),
             Err(Refusal::CrossSlot | Refusal::TwoDatabases | Refusal::SortPattern)
                 if self.allows_crossing() && !names_channels(spec) =>
