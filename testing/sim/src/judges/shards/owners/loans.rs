@@ -140,9 +140,14 @@ impl Owners {
             return Ok(());
         }
         let borrowed = borrowed_keys(self.store(group));
+        // A home in doubt serves no key. It keeps the mark of each return beside the returned value.
+        let keeps_marks = is_in_doubt(self.store(group));
         for key in contents::keys(self.store(group)) {
             let (is_due, what) = match self.loaned(group).contains(&key) {
-                true => (borrowed.contains(&key), "although it is lent"),
+                true => (
+                    borrowed.contains(&key) || keeps_marks,
+                    "although it is lent",
+                ),
                 false => (state.slots().contains(key_slot(&key)), "of a foreign slot"),
             };
             require(is_due, ONE_OWNER, || {
