@@ -129,7 +129,8 @@ def measure(row: Row, clusters: list[Nodes], generator: Path, options: argparse.
             before = [machine.cpu_seconds(pid) for pid in nodes.pids]
             count = load(generator, nodes, row.is_direct, *row.flags, *flags, *pace, "--seed", number)
             own.append([(machine.cpu_seconds(pid) - seconds) * 1e6 / count for pid, seconds in zip(nodes.pids, before, strict=True)])
-    unsharded, lines = with_spread([turn[0] for turn in times[0]]), []
+    unsharded = with_spread([turn[0] for turn in times[0]])
+    lines: list[list[str]] = []
     for nodes, own in zip(clusters[1:], times[1:], strict=True):
         busiest, total = (with_spread([combine(turn) for turn in own]) for combine in (max, sum))
         lines.append(["" if lines else row.title, str(len(nodes.ports)), unsharded, total, busiest, ratio(unsharded, busiest)])
