@@ -236,3 +236,21 @@ fn lent_keys_count_once_while_only_some_shards_have_level_7() {
         await_returns(&mut shards, &[1, 2, 3]);
     }
 }
+
+#[test]
+fn a_node_that_has_missed_the_removal_of_a_shard_counts_all_keys() {
+    let mut shards = Shards::resting(2, 3);
+    let [a, b] = [1, 2].map(|group| super::plain::key_of(&mut shards, group));
+    let follower = shards.group(1).follower();
+    let plain = Plain(1, shards.group(1).client(follower));
+    assert_eq!(plain.ask(&mut shards, &format!("MSET {a} 1 {b} 2")), "OK");
+    shards.group(1).isolate(follower);
+    assert_eq!(shards.show(1, "QUORATE SHARD REMOVE 2"), "2");
+    shards.run_until("it retires", |it| {
+        it.state(2).standing() == shards::Standing::Retired
+    });
+    plain.send(&mut shards, "DBSIZE");
+    shards.run_ms(200);
+    shards.group(1).heal();
+    assert_eq!(plain.reply(&mut shards), "2");
+}
