@@ -47,6 +47,12 @@ fn filled(node_count: u64) -> (Shards, Plain) {
     (shards, plain)
 }
 
+/// Returns the number of loans that have begun. The home and the borrower count each.
+fn loan_count(shards: &mut Shards) -> u64 {
+    let counts = (1..=3).map(|group| store(shards, group).loan_figures().begun_count);
+    counts.sum::<u64>() / 2
+}
+
 fn ids(reply: &str) -> Vec<&str> {
     assert!(reply.starts_with('[') && !reply.contains("[-"), "{reply}");
     reply
@@ -63,7 +69,7 @@ fn a_script_repeats_its_choices_while_their_collections_change() {
         .iter()
         .flat_map(|it| [("EVAL", *it), ("EVAL_RO", *it)]);
     for (name, choice) in calls.chain([("EVAL", POP)]) {
-        let before = store(&mut shards, 1).loan_figures().begun_count;
+        let before = loan_count(&mut shards);
         shards
             .group(3)
             .send(plain.1, &[&[name, &script(choice, "GET"), "1", "{a}set"]]);
@@ -78,9 +84,10 @@ fn a_script_repeats_its_choices_while_their_collections_change() {
         assert_eq!(ids(&reply).len(), 20, "{name} {choice}");
         assert!(BTreeSet::from_iter(ids(&reply)).len() > 15, "{reply}");
         let round_count = if choice.contains("TIME") { 4 } else { 1 };
-        let loan_count = store(&mut shards, 1).loan_figures().begun_count - before;
+        let loan_count = loan_count(&mut shards) - before;
+        // The script may change its shard once, and borrow the same keys there.
         assert!(
-            loan_count <= 20 * round_count + 2,
+            loan_count <= 2 * (20 * round_count + 2),
             "{name} {choice}: {loan_count}"
         );
     }
