@@ -15,7 +15,7 @@ fn options(seed: u64) -> RunOptions {
 #[test]
 fn ranges_move_and_keys_are_lent_while_clients_follow() {
     let mut counts = ShardCounts::default();
-    for seed in 10..30 {
+    for seed in 45..65 {
         let report = world::run(&options(seed));
         assert_eq!(
             (report.failure, report.inconclusive),
