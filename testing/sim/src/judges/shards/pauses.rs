@@ -17,7 +17,7 @@ pub enum Cause {
     RepliesGone,
     /// A node has caught up by a snapshot.
     Snapshot,
-    /// The administrator has set `maxmemory`.
+    /// A shard or a node has had a `maxmemory` since the request.
     Maxmemory,
     ShortMemory,
     FullDisk,

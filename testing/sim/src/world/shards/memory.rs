@@ -6,6 +6,7 @@ use crate::clients::dice::Dice;
 use crate::judges::Violation;
 use crate::world::shards::Cluster;
 use crate::world::shards::clients::{ADMINISTRATOR, BORROWER};
+use crate::world::shards::group::{Group, Stage};
 use crate::world::shards::pauses::RECOVERY_US;
 use crate::world::shards::plan::LARGE_TAGS;
 use crate::world::shards::requests::ENLARGE;
@@ -26,9 +27,17 @@ impl Cluster {
         ))
     }
 
-    /// Notes the time, if a group has a limit. Call it before and after each change of its state.
+    /// Notes the time, if a group has a limit, or a node that is behind still has one. Call it before and after each
+    /// change of the group's state.
     pub(super) fn note_limit(&mut self, group: usize) {
-        if self.has_limit(group) && self.listed().contains(&group) {
+        if self.plan.policy.is_none() && !self.plan.has_large_keys {
+            return;
+        }
+        let Group { world, stage, .. } = &self.groups[group];
+        let mut processes = world.nodes.iter().flat_map(|it| &it.process);
+        if processes.any(|it| it.replica.store().setting(&MAXMEMORY) > 0)
+            || (self.has_limit(group) && matches!(stage, Stage::Listed(_)))
+        {
             self.limited_us = Some(self.now_us);
         }
     }

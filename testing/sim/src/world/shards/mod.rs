@@ -76,7 +76,7 @@ struct Cluster {
     wanted_count: Option<usize>,
     /// The time at which a shard was lost.
     lost_us: Option<u64>,
-    /// The last time at which a shard had a `maxmemory`.
+    /// The last time at which a shard or a node had a `maxmemory`.
     limited_us: Option<u64>,
     /// Set once faults, the operator and the clients begin nothing new.
     is_healing: bool,

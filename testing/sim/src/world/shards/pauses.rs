@@ -141,10 +141,9 @@ impl Cluster {
                 named.is_some_and(|named| !self.groups.iter().any(|it| has_all_replies(it, named))),
             ),
             (Cause::Snapshot, worlds().any(|it| it.report.installs > 0)),
-            // A node that is behind can still have an old limit.
             (
                 Cause::Maxmemory,
-                (self.limited_us).is_some_and(|it| has_outage || invoked_us <= it + NEWS_US),
+                (self.limited_us).is_some_and(|it| invoked_us <= it + NEWS_US),
             ),
             (Cause::ShortMemory, is_struck(FaultClass::MemoryShort)),
             (
