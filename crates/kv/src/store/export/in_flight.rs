@@ -61,7 +61,8 @@ impl InFlight {
         InFlight::among(&Vec::from_iter(stores.into_iter().map(LoanRecords::of)))
     }
 
-    /// Takes the records of all shards. Nothing travels in a lone one.
+    /// Takes the records of all shards. Nothing travels in a lone one. A shard whose clock is ahead may not have
+    /// joined by the cut, although a key is on its way to it.
     ///
     /// # Errors
     /// Fails if the records are of no cut.
@@ -72,7 +73,7 @@ impl InFlight {
             Some((state.number()?, Member { records, state }))
         });
         let members = BTreeMap::from_iter(members);
-        for (number, home) in members.iter().filter(|_| members.len() > 1) {
+        for (number, home) in members.iter().filter(|_| shards.len() > 1) {
             in_flight.add_copies(*number, home.records, &members);
         }
         for (from, sender) in &members {

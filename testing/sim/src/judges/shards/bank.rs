@@ -104,7 +104,11 @@ pub fn check_cuts(ledgers: &[&Ledger], accounts: &[String]) -> Result<u64, Viola
             .map(|it| (it.loan_stamp(), it.loan_figures().unconfirmed_bytes));
         let loans = Vec::from_iter(loans);
         if loans != known.0 {
-            let in_flight = InFlight::of(stores).map_err(|it| violation(it.to_string()))?;
+            let new = followers.iter().map(Follower::store);
+            let all = stores
+                .into_iter()
+                .chain(new.filter(|it| it.shards().number().is_none()));
+            let in_flight = InFlight::of(all).map_err(|it| violation(it.to_string()))?;
             known = (loans, travelling_sum(&in_flight, accounts));
         }
         if sums.iter().sum::<i64>() + departed.1 + known.1 != 0 {
