@@ -19,6 +19,8 @@ pub enum Cause {
     Snapshot,
     /// A shard or a node has had a `maxmemory` since the request.
     Maxmemory,
+    /// A shard has had a `maxmemory` at some time. A borrower keeps the last word of a home that it cannot hear.
+    EarlierMaxmemory,
     ShortMemory,
     FullDisk,
     LostShard,
@@ -45,7 +47,7 @@ const NOT_SERVING: Explanations = &[&[Outsider], &[Outage]];
 #[rustfmt::skip]
 const ERRORS: &[(&str, Explanations)] = &[
     ("used memory > 'maxmemory'", &[&[Maxmemory]]),
-    ("no room for the growth", &[&[Maxmemory], &[ShortMemory]]),
+    ("no room for the growth", &[&[Maxmemory], &[ShortMemory], &[EarlierMaxmemory, Outage]]),
     ("OOM ", &[&[ShortMemory]]),
     ("DISKFULL ", &[&[FullDisk]]),
     ("keys did not meet", &[&[LongWait, Outage], &[LongWait, Outsider], &[LongWait, ShortLoans]]),
@@ -93,7 +95,7 @@ pub fn check(error: &str, causes: &[Cause]) -> Result<(), Violation> {
 mod tests {
     use super::*;
 
-    const ALL: [Cause; 11] = [
+    const ALL: [Cause; 12] = [
         Outage,
         LongWait,
         Outsider,
@@ -101,6 +103,7 @@ mod tests {
         RepliesGone,
         Snapshot,
         Maxmemory,
+        EarlierMaxmemory,
         ShortMemory,
         FullDisk,
         LostShard,

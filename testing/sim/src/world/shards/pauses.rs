@@ -145,6 +145,7 @@ impl Cluster {
                 Cause::Maxmemory,
                 (self.limited_us).is_some_and(|it| invoked_us <= it + NEWS_US),
             ),
+            (Cause::EarlierMaxmemory, self.limited_us.is_some()),
             (Cause::ShortMemory, is_struck(FaultClass::MemoryShort)),
             (
                 Cause::FullDisk,
