@@ -461,6 +461,60 @@ canaries! {
     ChannelResendsWindow = 97;
     /// A lane leaves a node that is still replicating its large batch.
     LaneLeavesLargeBatch = 97;
+    /// A leader announces entries that are not on its disk yet.
+    AnnouncedBeforeSync = 98;
+    /// A follower commits announced entries that are not on its own disk yet.
+    FollowerCommitsUnsynced = 98;
+    /// A member commits although it forms no quorum with the leader.
+    LearnerCommits = 98;
+    /// A read index omits entries that a follower may have committed.
+    ReadIgnoresAnnounced = 98;
+    /// A follower commits entries that the holders of leases lack.
+    AnnouncedBesideLeases = 98;
+    /// A leader grants a lease without a quorum.
+    LeaseWithoutQuorum = 99;
+    /// A grant names the commit index instead of the last entry.
+    GrantNamesCommit = 99;
+    /// A member accepts a lease without the entry that it names.
+    GrantIgnoresEntry = 99;
+    /// A lease counts from the arrival of its grant.
+    LeaseCountsFromGrant = 99;
+    /// A lease outlasts its term.
+    LeaseSurvivesTerm = 99;
+    /// A leader commits entries that a holder has not received.
+    CommitIgnoresHolders = 99;
+    /// A receipt counts towards a quorum.
+    ReceiptCountsAsSync = 99;
+    /// A new leader does not wait for the leases of earlier terms.
+    NewLeaderIgnoresLeases = 99;
+    /// A new leader does not wait for the leases of learners.
+    NewLeaderForgetsLearners = 99;
+    /// A new leader takes a closed connection for the end of a lease.
+    ResetReleasesLease = 99;
+    /// A lease outlasts a membership entry.
+    LeaseSurvivesChange = 99;
+    /// A leader takes a compaction for a membership entry, which ends leases.
+    CompactionEndsBound = 99;
+    /// A leader grants leases of a length that is not committed.
+    GrantBeforeChangeCommits = 99;
+    /// A new leader takes the length of leases from its applied state.
+    LeaseLengthAsApplied = 99;
+    /// A bound is no longer than its lease, although clocks drift.
+    BoundWithoutMargin = 99;
+    /// The clock of leases stands still while its process sleeps.
+    ClockStopsInPause = 99;
+    /// A node checks its lease by a time from before its inputs.
+    LeaseCheckedEarly = 99;
+    /// A holder ignores the entries that it does not know to be committed.
+    LeaseScansOnlyCommitted = 100;
+    /// A holder reads past a write whose keys are unknown.
+    LeaseScanSkipsScripts = 100;
+    /// A holder reads a key that its last entries expire.
+    LeaseScanIgnoresExpiry = 100;
+    /// A holder reads a key that a served wait changes.
+    LeaseScanIgnoresWaits = 100;
+    /// A holder reads a key that its last entries evict.
+    LeaseScanIgnoresEviction = 100;
 }
 
 impl Canary {

@@ -68,6 +68,9 @@ impl Raft {
         self.commit_up_to(commit.min(match_index));
         if match_index > self.log.durable() {
             self.echo_round_early(from, round, session);
+            if let State::Follower(follower) = &mut self.state {
+                follower.unreported = follower.unreported.max(Some(match_index));
+            }
             if self.owes_acceptance(match_index) {
                 return;
             }

@@ -16,7 +16,7 @@ impl Raft {
             messages: std::mem::take(&mut self.outbox.envelopes),
             persist,
             apply,
-            reads: std::mem::take(&mut self.reads_ready),
+            reads: self.take_committed_reads(),
             reads_failed: std::mem::take(&mut self.reads_failed),
             read_entries: std::mem::take(&mut self.read_back.unsent),
             send_snapshots: std::mem::take(&mut self.snapshots_to_send),

@@ -135,6 +135,11 @@ impl Raft {
                 granted: true,
             };
             self.outbox.send(from, grant);
+            let outranks = (message.last, self.config.id) > (self.log.last(), from);
+            if matches!(self.state, State::PreCandidate(_)) && outranks {
+                // Two campaigns at once would split the votes, so the same rule picks one on both nodes.
+                self.become_follower(self.term, None);
+            }
             if let State::Follower(Follower {
                 early_election: Some(ticks),
                 ..

@@ -3,8 +3,10 @@
 
 use std::hash::{Hash, Hasher};
 
+use crate::lease::Grantor;
 use crate::raft::{Raft, State};
 use crate::random::Random;
+use crate::types::Round;
 
 impl Raft {
     /// Feeds the state to `hasher` in a canonical form.
@@ -32,12 +34,20 @@ impl Raft {
             State::Follower(follower) => {
                 follower.reads.forget_time();
                 follower.response_elapsed = 0;
+                follower.unreported.take_if(|_| !self.has_leases());
                 if !resets {
                     follower.ignored_pre_vote = None;
                 }
             }
             State::PreCandidate(_) | State::Candidate(_) => {}
             State::Leader(leader) => {
+                if !self.has_leases() {
+                    leader.grantor = Grantor::default();
+                }
+                // Only the number of open rounds matters, up to its limit.
+                if leader.closed_round < leader.round && self.open_rounds_max == 1 {
+                    leader.closed_round = Round(0);
+                }
                 for progress in leader.progress.values_mut() {
                     progress.forget_time();
                 }

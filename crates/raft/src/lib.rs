@@ -110,9 +110,15 @@
 //! in the log is in force ([`Raft::conf`]). See `membership`, `conf_change`, `conf_history` and
 //! `reconfigure`, in that order.
 //!
-//! # Not included
+//! # For distant members
 //!
-//! There are no lease reads. Leases rely on the election timeout, which early elections skip.
+//! Three options save round trips. All are off by default, and the last two need [`Signal`]s.
+//!
+//! - [`Raft::overlap_reads`] lets a read begin its round while others are open.
+//! - [`Raft::announce_sync_to`] lets a follower among three voters commit by itself. See
+//!   `follower_commit`.
+//! - [`Raft::drive_leases`] lets every member read without asking. Only this option assumes anything
+//!   about clocks. See `lease`.
 
 mod append;
 mod conf_change;
@@ -122,7 +128,9 @@ mod drain;
 mod election;
 mod error;
 mod fingerprint;
+mod follower_commit;
 mod invariants;
+mod lease;
 mod log;
 mod membership;
 mod message;
@@ -137,6 +145,7 @@ mod read_index;
 mod ready;
 mod reconfigure;
 mod replication;
+mod signal;
 mod snapshot;
 mod status;
 mod transfer;
@@ -155,6 +164,7 @@ pub use crate::message::{
 pub use crate::raft::Raft;
 pub use crate::random::Random;
 pub use crate::ready::{Persist, ReadEntries, Ready, SoftState};
+pub use crate::signal::Signal;
 pub use crate::snapshot::{SendSnapshot, SnapshotMeta};
 pub use crate::status::{PeerStatus, Status};
 pub use crate::types::{

@@ -1,7 +1,8 @@
 //! Outgoing messages.
 
 use crate::message::{AppendEntriesResponse, AppendOutcome, Envelope, Message};
-use crate::types::{ClusterId, GroupId, NodeId};
+use crate::signal::{Body, Signal};
+use crate::types::{ClusterId, GroupId, NodeId, Term};
 
 /// Messages queued since the last drain. `drain` decides which of them wait for the disk.
 #[derive(Clone, Debug, Hash)]
@@ -10,6 +11,7 @@ pub(crate) struct Outbox {
     group: GroupId,
     from: NodeId,
     pub(crate) envelopes: Vec<Envelope>,
+    pub(crate) signals: Vec<(NodeId, Signal)>,
 }
 
 impl Outbox {
@@ -19,6 +21,7 @@ impl Outbox {
             group,
             from,
             envelopes: Vec::new(),
+            signals: Vec::new(),
         }
     }
 
@@ -37,6 +40,10 @@ impl Outbox {
             to,
             message,
         });
+    }
+
+    pub(crate) fn signal(&mut self, to: NodeId, term: Term, body: Body) {
+        self.signals.push((to, Signal { term, body }));
     }
 
     /// Queues an acceptance, merging it with one that directly precedes it.

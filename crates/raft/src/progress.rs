@@ -23,6 +23,7 @@ use std::collections::VecDeque;
 
 use buggify::Point;
 
+use crate::lease::Holder;
 use crate::types::{LogIndex, ReadRequestId, Round, Session};
 
 #[derive(Clone, Debug, Hash)]
@@ -61,6 +62,9 @@ pub(crate) struct Progress {
     /// The last probe left its entries out. The window holds one append until the follower has
     /// stored one, because a follower with a full disk accepts only the probe.
     pub(crate) is_on_trial: bool,
+    /// The last entry whose commit the follower waits for, until its sync is announced.
+    pub(crate) awaited: LogIndex,
+    pub(crate) holder: Holder,
     /// `match_index` when the last heartbeat was sent.
     match_at_heartbeat: LogIndex,
 }
@@ -170,6 +174,8 @@ impl Progress {
             on_heartbeat_response: OnHeartbeatResponse::Nothing,
             check_due: false,
             is_on_trial: false,
+            awaited: LogIndex(0),
+            holder: Holder::default(),
             match_at_heartbeat: LogIndex(0),
         }
     }

@@ -13,6 +13,7 @@ use crate::config::{Config, ConfigError, Recovered};
 use crate::election::Votes;
 use crate::error::StepError;
 use crate::invariants;
+use crate::lease::{Grantor, Lease};
 use crate::log::Log;
 use crate::message::{Envelope, Message};
 use crate::outbox::Outbox;
@@ -56,12 +57,15 @@ pub struct Raft {
     pub(crate) random: Random,
     pub(crate) outbox: Outbox,
     pub(crate) read_back: ReadBack,
-    /// Confirmed reads for the next drain.
+    /// Confirmed reads. A drain takes them once their index is committed.
     pub(crate) reads_ready: Vec<(ReadToken, LogIndex)>,
     pub(crate) reads_failed: Vec<ReadToken>,
     /// The id of the next read index request. It starts at a random value, so that responses from
     /// before a restart do not match. That value is below 2^63, so the id never wraps.
     pub(crate) next_read_request: u64,
+    /// See [`Raft::overlap_reads`].
+    pub(crate) open_rounds_max: u64,
+    pub(crate) lease: Lease,
     /// The newest durable snapshot of this node.
     pub(crate) snapshot: SnapshotMeta,
     /// Snapshot requests for the next drain.
@@ -101,6 +105,10 @@ pub(crate) struct Follower {
     pub(crate) response_elapsed: u32,
     /// The highest index for which an acceptance was queued to wait for the disk.
     pub(crate) acceptance_said: LogIndex,
+    /// The highest index that the leader has announced as synced.
+    pub(crate) synced: LogIndex,
+    /// The end of the appends since the last receipt.
+    pub(crate) unreported: Option<LogIndex>,
     pub(crate) reads: ForwardedReads,
 }
 
@@ -113,18 +121,21 @@ pub(crate) struct Leader {
     pub(crate) progress: BTreeMap<NodeId, Progress>,
     /// The current round of messages.
     pub(crate) round: Round,
-    /// A round began in this tick and has no quorum yet. New reads wait for the next round.
-    pub(crate) is_round_open: bool,
+    /// The rounds after this one are *open*: they began in this tick, and have no quorum yet.
+    pub(crate) closed_round: Round,
     /// The nearest followers did not answer in time, so the next round asks everybody.
     pub(crate) is_round_late: bool,
-    /// The last round that asked everybody, until a quorum has answered it.
-    pub(crate) asked_everybody: Option<Round>,
+    /// The first and the last round that asked everybody, until a quorum has answered the first.
+    pub(crate) asked_everybody: Option<(Round, Round)>,
     /// Ticks since the last heartbeat.
     pub(crate) heartbeat_elapsed: u32,
     pub(crate) uncommitted: Uncommitted,
     pub(crate) transfer: Option<Transfer>,
     /// This leader is no longer a voter and has begun to transfer its leadership.
     pub(crate) is_resigning: bool,
+    /// The highest index that was announced as synced. A follower may have committed it.
+    pub(crate) announced: LogIndex,
+    pub(crate) grantor: Grantor,
     pub(crate) reads: ReadQueue,
 }
 
@@ -174,6 +185,8 @@ impl Raft {
             reads_ready: Vec::new(),
             reads_failed: Vec::new(),
             next_read_request,
+            open_rounds_max: 1,
+            lease: Lease::default(),
             snapshot: recovered.snapshot.unwrap_or_default(),
             snapshots_to_send: Vec::new(),
             soft_state_told: soft_state,
@@ -219,6 +232,8 @@ impl Raft {
             self.log.durable_to(index);
             self.count_own_vote();
             self.advance_commit();
+            self.announce_sync();
+            self.commit_synced();
         }
         self.check();
     }
@@ -384,6 +399,9 @@ impl Raft {
                 .is_none_or(|session| progress.is_of_session(session))
         {
             progress.quiet_ticks = 0;
+            if leader.release_inherited(from) && self.has_leases() {
+                self.advance_commit();
+            }
         }
         match message {
             Message::RequestPreVote(_) => {}
@@ -491,17 +509,20 @@ impl Raft {
             // The old leader insisted on a transfer to a stopping node, so it must be stopping too.
             peer.is_stopping = true;
         }
+        let grantor = Grantor::new(progress.keys().copied());
         self.change_state(State::Leader(Box::new(Leader {
             term_start,
             progress,
             round: Round(0),
-            is_round_open: false,
+            closed_round: Round(0),
             is_round_late: false,
             asked_everybody: None,
             heartbeat_elapsed: 0,
             uncommitted: Uncommitted::default(),
             transfer: None,
             is_resigning: false,
+            announced: LogIndex(0),
+            grantor,
             reads: ReadQueue::default(),
         })));
         // Committing an entry of its own term lets the leader commit earlier entries and learn the
@@ -513,7 +534,7 @@ impl Raft {
         }
     }
 
-    /// Switches roles. Pending reads of the old role fail.
+    /// Switches roles. Pending reads of the old role fail, and its lease ends.
     pub(crate) fn change_state(&mut self, next: State) {
         let last = std::mem::replace(&mut self.state, next);
         match last {
@@ -521,6 +542,8 @@ impl Raft {
             State::Follower(follower) => self.reads_failed.extend(follower.reads.into_tokens()),
             State::PreCandidate(_) | State::Candidate(_) => {}
         }
+        self.fail_uncommitted_reads();
+        self.end_lease();
         if self.leader().is_some() {
             self.campaign_count = 0;
         }
@@ -593,6 +616,7 @@ impl Raft {
         leader.give_up_round();
         leader.heartbeat_elapsed += 1;
         leader.round.0 += u64::from(buggify::point(Point::RoundUnasked));
+        leader.closed_round = leader.round;
         if leader.heartbeat_elapsed >= self.config.heartbeat_ticks
             || buggify::point(Point::HeartbeatEarly)
         {

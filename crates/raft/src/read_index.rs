@@ -13,7 +13,7 @@
 //! 3. *The leader first commits an entry of its own term.* Until then it does not know the commit
 //!    index (section 6.4, step 1).
 //!
-//! Reads that arrive during a round share the next one. A round asks only as many followers as a
+//! Reads that arrive during a round share the next one, which may [overlap](Raft::overlap_reads) it. A round asks only as many followers as a
 //! quorum needs, and picks those that were fastest before. If they have not answered by the next
 //! tick, another round asks everybody.
 //!
@@ -29,11 +29,15 @@ use crate::membership::ConfState;
 use crate::message::{ReadIndex, ReadIndexResponse};
 use crate::quorum;
 use crate::raft::{Follower, Leader, Raft, State};
+use crate::signal::LeaseRequest;
 use crate::types::{LogIndex, NodeId, ReadToken, Round};
 
 /// Limit on forwarded requests that wait at the leader. A correct follower batches its reads and
 /// needs only a few.
 const REMOTE_READS_WAITING_MAX: usize = 4096;
+
+/// The most open rounds of a leader, or open requests of a follower, if they overlap.
+const OVERLAPPING_ROUNDS_MAX: u64 = 16;
 
 /// Reads on the leader that wait for confirmation, in the order of their arrival.
 #[derive(Clone, Debug, Default, Hash)]
@@ -58,6 +62,7 @@ struct ReadGroup {
 enum ReadOrigin {
     Local(Vec<ReadToken>),
     Remote { follower: NodeId, request: u64 },
+    Lease(NodeId, LeaseRequest),
 }
 
 impl ReadQueue {
@@ -98,7 +103,7 @@ impl ReadQueue {
         let group = self.groups.front()?;
         let index = group.index.filter(|_| group.round <= confirmed)?;
         let origin = self.groups.pop_front()?.origin;
-        if matches!(origin, ReadOrigin::Remote { .. }) {
+        if !matches!(origin, ReadOrigin::Local(_)) {
             self.remote_groups -= 1;
         }
         Some((index, origin))
@@ -108,12 +113,18 @@ impl ReadQueue {
         self.groups.len()
     }
 
+    /// Counts the groups of reads, without the requests for leases.
+    pub(crate) fn read_count(&self) -> usize {
+        let is_read = |it: &&ReadGroup| !matches!(it.origin, ReadOrigin::Lease(..));
+        self.groups.iter().filter(is_read).count()
+    }
+
     pub(crate) fn into_local_tokens(self) -> impl Iterator<Item = ReadToken> {
         self.groups
             .into_iter()
             .flat_map(|group| match group.origin {
                 ReadOrigin::Local(tokens) => tokens,
-                ReadOrigin::Remote { .. } => Vec::new(),
+                ReadOrigin::Remote { .. } | ReadOrigin::Lease(..) => Vec::new(),
             })
     }
 }
@@ -137,10 +148,10 @@ impl ForwardedReads {
         self.ask_again = !self.asked.is_empty() && self.ticks > patience_ticks;
     }
 
-    /// Returns true if a request from this tick is unanswered. New reads then wait for the next
-    /// request.
-    fn is_under_way(&self) -> bool {
-        !self.asked.is_empty() && self.ticks == 0
+    /// Returns true if `open_max` requests are unanswered, and the last is from this tick. New reads
+    /// then wait for the next request.
+    fn is_under_way(&self, open_max: u64) -> bool {
+        self.asked.len() as u64 >= open_max && self.ticks == 0
     }
 
     /// Normalizes the timer for a fingerprint.
@@ -201,12 +212,32 @@ impl Raft {
         result
     }
 
+    /// Lets each drain begin a round of reads, although earlier ones are open. That halves the wait of a
+    /// read beside others, and costs messages. It pays if a round trip takes longer than a few drains.
+    pub fn overlap_reads(&mut self, overlaps: bool) {
+        self.open_rounds_max = if overlaps { OVERLAPPING_ROUNDS_MAX } else { 1 };
+    }
+
     /// Handles a follower's request for a read index.
     pub(crate) fn on_read_index(
         &mut self,
         from: NodeId,
         message: ReadIndex,
     ) -> Result<(), StepError> {
+        let origin = ReadOrigin::Remote {
+            follower: from,
+            request: message.request,
+        };
+        self.confirm_for(from, origin)
+    }
+
+    /// Handles a member's request for a lease, which needs the same confirmation.
+    pub(crate) fn on_lease_request(&mut self, from: NodeId, request: LeaseRequest) {
+        // The member asks again soon.
+        let _ = self.confirm_for(from, ReadOrigin::Lease(from, request));
+    }
+
+    fn confirm_for(&mut self, from: NodeId, origin: ReadOrigin) -> Result<(), StepError> {
         let State::Leader(leader) = &mut self.state else {
             return Ok(());
         };
@@ -218,13 +249,7 @@ impl Raft {
         let is_confirmed =
             quorum::reached(self.confs.latest(), |voter| voter == id || voter == from);
         if let Some(index) = index.filter(|_| is_confirmed) {
-            let (term, request) = (self.term, message.request);
-            let response = ReadIndexResponse {
-                term,
-                request,
-                index,
-            };
-            self.outbox.send(from, response);
+            self.answer(origin, index);
             return Ok(());
         }
         leader.reads.remote_groups += 1;
@@ -232,10 +257,7 @@ impl Raft {
         leader.reads.groups.push_back(ReadGroup {
             round,
             index,
-            origin: ReadOrigin::Remote {
-                follower: from,
-                request: message.request,
-            },
+            origin,
         });
         self.release_reads();
         Ok(())
@@ -251,12 +273,29 @@ impl Raft {
         }
     }
 
+    /// Takes the confirmed reads whose index is committed here.
+    pub(crate) fn take_committed_reads(&mut self) -> Vec<(ReadToken, LogIndex)> {
+        let commit = self.log.commit();
+        match self.reads_ready.iter().position(|it| it.1 > commit) {
+            None => std::mem::take(&mut self.reads_ready),
+            Some(count) => self.reads_ready.drain(..count).collect(),
+        }
+    }
+
+    /// Fails the other confirmed reads. An announced entry can be lost with its leader, and the next
+    /// leader's log may stay shorter.
+    pub(crate) fn fail_uncommitted_reads(&mut self) {
+        let commit = self.log.commit();
+        let failed = self.reads_ready.extract_if(.., |it| it.1 > commit);
+        self.reads_failed.extend(failed.map(|it| it.0));
+    }
+
     /// Releases the reads that a quorum has confirmed to this leader.
     pub(crate) fn release_reads(&mut self) {
         let State::Leader(leader) = &mut self.state else {
             return;
         };
-        if leader.reads.waiting() == 0 && !leader.is_round_open {
+        if leader.reads.waiting() == 0 && leader.open_round_count() == 0 {
             return;
         }
         let id = self.config.id;
@@ -268,22 +307,32 @@ impl Raft {
             if voter == id { Round(u64::MAX) } else { round }
         });
         leader.round_confirmed(confirmed);
-        while let Some((index, origin)) = leader.reads.pop_confirmed(confirmed) {
-            match origin {
-                ReadOrigin::Local(tokens) => {
-                    self.reads_ready
-                        .extend(tokens.into_iter().map(|token| (token, index)));
-                }
-                ReadOrigin::Remote { follower, request } => {
-                    let term = self.term;
-                    self.outbox.send(
-                        follower,
-                        ReadIndexResponse {
-                            term,
-                            request,
-                            index,
-                        },
-                    );
+        while let State::Leader(leader) = &mut self.state
+            && let Some((index, origin)) = leader.reads.pop_confirmed(confirmed)
+        {
+            self.answer(origin, index);
+        }
+    }
+
+    /// Answers a request that a quorum has confirmed to this leader.
+    fn answer(&mut self, origin: ReadOrigin, index: LogIndex) {
+        match origin {
+            ReadOrigin::Local(tokens) => {
+                self.reads_ready
+                    .extend(tokens.into_iter().map(|token| (token, index)));
+            }
+            ReadOrigin::Remote { follower, request } => {
+                let term = self.term;
+                let response = ReadIndexResponse {
+                    term,
+                    request,
+                    index,
+                };
+                self.outbox.send(follower, response);
+            }
+            ReadOrigin::Lease(member, request) => {
+                if let State::Leader(leader) = &mut self.state {
+                    leader.grantor.confirmed.push((member, request));
                 }
             }
         }
@@ -299,7 +348,7 @@ impl Raft {
         else {
             return;
         };
-        let is_to_ask = !reads.gathering.is_empty() && !reads.is_under_way();
+        let is_to_ask = !reads.gathering.is_empty() && !reads.is_under_way(self.open_rounds_max);
         if !is_to_ask && !reads.ask_again {
             return;
         }
@@ -336,44 +385,49 @@ pub(crate) enum Audience {
 }
 
 impl Leader {
-    /// Begins a round if reads need one. An open round delays it, unless appends are leaving that
-    /// can carry it for free. Returns the followers that need a heartbeat if they get no append.
+    /// Begins a round if reads need one. It `has_room` if few rounds are open, or if appends are leaving
+    /// that can carry it for free. Returns the followers that need a heartbeat if they get no append.
     pub(crate) fn begin_round(
         &mut self,
         id: NodeId,
         conf: &ConfState,
-        appends_leave: bool,
+        has_room: bool,
     ) -> Option<Audience> {
         let is_wanted = match self.is_round_late {
             false => self.reads.needs_round_after(self.round),
             true => self.reads.waiting() > 0,
         };
-        if !is_wanted || (self.is_round_open && !appends_leave) {
+        if !is_wanted || !has_room {
             return None;
         }
         self.round.0 += 1;
-        self.is_round_open = true;
         let is_near = |voter| self.progress.get(&voter).is_some_and(|peer| peer.is_near);
         let is_late = std::mem::take(&mut self.is_round_late);
         if !is_late && quorum::reached(conf, |voter| voter == id || is_near(voter)) {
             return Some(Audience::Nearest);
         }
-        self.asked_everybody = Some(self.round);
+        let first = self.asked_everybody.map_or(self.round, |it| it.0);
+        self.asked_everybody = Some((first, self.round));
         Some(Audience::Everybody)
     }
 
-    /// Stops waiting for the open round. If it asked only the nearest followers, the next asks
+    /// Stops waiting for the open rounds. If the last asked only the nearest followers, the next asks
     /// everybody.
     pub(crate) fn give_up_round(&mut self) {
-        let is_open = std::mem::take(&mut self.is_round_open);
-        self.is_round_late |= is_open && self.asked_everybody != Some(self.round);
+        let is_open = std::mem::replace(&mut self.closed_round, self.round) < self.round;
+        self.is_round_late |= is_open && self.asked_everybody.is_none_or(|it| it.1 < self.round);
+    }
+
+    pub(crate) fn open_round_count(&self) -> u64 {
+        self.round.0 - self.closed_round.0
     }
 
     /// Records that a quorum has answered all rounds up to `confirmed`.
     fn round_confirmed(&mut self, confirmed: Round) {
-        self.is_round_open &= confirmed < self.round;
-        if self.asked_everybody.is_some_and(|round| round <= confirmed) {
-            self.asked_everybody = None;
+        self.closed_round = self.closed_round.max(confirmed.min(self.round));
+        if self.asked_everybody.is_some_and(|it| it.0 <= confirmed) {
+            let last = self.asked_everybody.map(|it| (it.1, it.1));
+            self.asked_everybody = last.filter(|it| it.0 > confirmed);
             for progress in self.progress.values_mut() {
                 progress.is_near = progress.round >= confirmed;
             }
@@ -385,8 +439,9 @@ impl Leader {
         Round(self.round.0 + 1)
     }
 
-    /// Returns `commit` if an entry of this term is committed. Before that, it may be outdated.
+    /// Returns the last entry that may be committed anywhere, if an entry of this term is committed.
+    /// Before that, `commit` may be outdated.
     fn known_commit(&self, commit: LogIndex) -> Option<LogIndex> {
-        (commit >= self.term_start).then_some(commit)
+        (commit >= self.term_start).then_some(commit.max(self.announced))
     }
 }

@@ -153,6 +153,7 @@ impl Raft {
             let change =
                 ConfChange::decode(&entry.payload).expect("the entry was validated on arrival");
             self.confs.append(entry.id.index, change.conf);
+            self.end_lease();
         }
     }
 
@@ -165,6 +166,7 @@ impl Raft {
         .encode();
         let id = self.append_own(EntryKind::Membership, payload);
         self.confs.append(id.index, conf);
+        self.end_lease();
         self.follow_conf();
         // A smaller quorum may already hold more entries.
         self.advance_commit();
@@ -194,6 +196,7 @@ impl Raft {
         let State::Leader(leader) = &mut self.state else {
             return;
         };
+        leader.grantor.change = index;
         let mut joining = conf.members();
         joining.remove(&self.config.id);
         for (node, progress) in &mut leader.progress {

@@ -111,7 +111,8 @@ impl Raft {
         };
         let base = self.log.base().index;
         let appends_leave = self.log.has_unwritten();
-        let asked = leader.begin_round(self.config.id, self.confs.latest(), appends_leave);
+        let has_room = leader.open_round_count() < self.open_rounds_max || appends_leave;
+        let asked = leader.begin_round(self.config.id, self.confs.latest(), has_room);
         let Leader {
             progress, round, ..
         } = &mut **leader;
@@ -235,11 +236,12 @@ impl Raft {
         self.release_reads();
     }
 
-    /// Commits the entries that are durable on a quorum.
+    /// Commits the entries that are durable on a quorum, and that all holders of leases have.
     ///
     /// Only entries of the current term are committed by counting replicas. Earlier entries commit
     /// with them (section 5.4.2 and figure 8).
     pub(crate) fn advance_commit(&mut self) {
+        let limit = self.lease_limit();
         let State::Leader(leader) = &mut self.state else {
             return;
         };
@@ -253,6 +255,7 @@ impl Raft {
                 .map_or(LogIndex(0), |progress| progress.match_index);
             if voter == id { durable } else { matched }
         });
+        let held = limit.map_or(held, |limit| limit.min(held));
         let commit = self.log.commit();
         let is_own_term = self.log.term(held) == Some(self.term);
         let is_news = held > commit && is_own_term;
@@ -280,7 +283,9 @@ impl Raft {
             _ if voter == self.config.id => last,
             progress => progress.map_or(LogIndex(0), |progress| progress.match_index),
         };
-        commit == last || quorum::reached(self.confs.latest(), stored) > commit
+        commit == last
+            || quorum::reached(self.confs.latest(), stored) > commit
+            || leader.owes_announcement(commit)
     }
 
     /// Sends a follower the entries that were read from disk for it.

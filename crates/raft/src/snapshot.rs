@@ -157,6 +157,8 @@ impl Raft {
             self.writes.truncated(commit);
         }
         self.read_back.cancel_up_to(last.index);
+        // The snapshot may cover a membership entry.
+        self.end_lease();
         self.snapshot = snapshot;
         self.acknowledge_snapshot(last.index);
         self.check();

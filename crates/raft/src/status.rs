@@ -101,7 +101,7 @@ impl Raft {
             leader.progress.iter().map(status).collect()
         });
         let reads_waiting = match &self.state {
-            State::Leader(leader) => leader.reads.waiting(),
+            State::Leader(leader) => leader.reads.read_count(),
             State::Follower(follower) => follower.reads.waiting(),
             _ => 0,
         };
