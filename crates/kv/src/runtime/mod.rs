@@ -53,12 +53,12 @@ pub use self::budget::Estimate;
 pub(crate) use self::budget::{Budget, argument_steps};
 pub(crate) use self::changes::ChangeWriter;
 pub use self::changes::{CHANGES_BYTES_MAX, ChangePart, ChangesLost, LargeChange};
-pub(crate) use self::command::row;
 pub use self::command::{
     AclCategories, ArgumentsLevel, Bound, CommandFlags, CommandId, CommandSpec, CommandTable,
     Deprecation, Footprint, Group, Handler, KeysError, Propagation, ReadHandler, ShardRule,
     WriteHandler, command_keys, command_keys_and_flags, error_text,
 };
+pub(crate) use self::command::{possible_keys, row};
 pub use self::context::{Effects, ReadContext, ReadEnv, ReadOutcome, WriteContext, WriteOutcome};
 pub(crate) use self::context::{Replied, typed};
 pub use self::feeds::FEED_REFUSAL;

@@ -48,6 +48,8 @@ enum Syntax {
     Size {
         least: i64,
     },
+    /// The milliseconds of a lease, such as `200ms`, or `off` for 0.
+    Lease,
     /// One of several words. The value is the word's index, and `note` ends the error message.
     Choice {
         words: &'static [&'static str],
@@ -220,6 +222,21 @@ pub const PIPELINE_ORDER: Setting = Setting {
     },
 };
 
+/// The time for which a node may answer reads without asking the leader; 0 means never.
+pub const READ_LEASE: Setting = Setting {
+    name: "read-lease",
+    default: 0,
+    feature_level: 7,
+    index: 15,
+    syntax: Syntax::Lease,
+};
+
+/// A shorter lease would lapse between two ticks.
+const READ_LEASE_MS_MIN: u32 = 50;
+
+/// The longest lease. A new leader assumes it while it has not read its log's last change of members.
+pub const READ_LEASE_MS_MAX: u32 = 2_000;
+
 /// All settings.
 pub const SETTINGS: &[Setting] = &[
     SCRIPT_STEPS_MAX,
@@ -237,6 +254,7 @@ pub const SETTINGS: &[Setting] = &[
     FOLLOW_ALLOW_SKIPPED,
     SPLIT_COMMANDS,
     PIPELINE_ORDER,
+    READ_LEASE,
 ];
 
 impl Setting {
@@ -269,6 +287,11 @@ impl Setting {
                 })?;
                 Ok(index as u64)
             }
+            Syntax::Lease => parse_lease(text).ok_or_else(|| {
+                format!(
+                    "argument must be off, or a time from {READ_LEASE_MS_MIN}ms to {READ_LEASE_MS_MAX}ms"
+                )
+            }),
             Syntax::EventClasses => Ok(Notifications::parse(text)?.bits),
         }
     }
@@ -296,9 +319,24 @@ impl Setting {
                 value.to_string()
             }
             Syntax::Choice { words, .. } => words.get(value as usize).copied().unwrap_or("").into(),
+            Syntax::Lease if value == 0 => "off".into(),
+            Syntax::Lease => format!("{value}ms"),
             Syntax::EventClasses => Notifications { bits: value }.to_string(),
         }
     }
+}
+
+/// A number without a unit counts milliseconds.
+fn parse_lease(text: &[u8]) -> Option<u64> {
+    let ms = match text.to_ascii_lowercase().as_slice() {
+        b"off" | b"no" => 0,
+        [seconds @ .., b'0'..=b'9', b's'] => {
+            parse_integer(&text[..=seconds.len()])?.checked_mul(1_000)?
+        }
+        [ms @ .., b'm', b's'] | ms => parse_integer(ms)?,
+    };
+    let ms = u32::try_from(ms).ok()?;
+    (ms == 0 || (READ_LEASE_MS_MIN..=READ_LEASE_MS_MAX).contains(&ms)).then_some(ms.into())
 }
 
 fn parse_between(text: &[u8], least: i64, most: i64) -> Result<u64, String> {

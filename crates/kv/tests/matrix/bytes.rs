@@ -87,6 +87,31 @@ pub(super) fn check_full(plan: &Plan) -> Vec<String> {
     complaints
 }
 
+/// Returns a complaint for each write that adds more to the count than a node with a lease foresees.
+pub(super) fn check_foreseen(plan: &Plan) -> Vec<String> {
+    let mut complaints = Vec::new();
+    for (group, requests) in plan.requests() {
+        let mut fixture = Fixture::new(group, plan);
+        for request in requests {
+            fixture.reset_for(&request);
+            let (args, before) = (request.args(), fixture.store().data_bytes());
+            let mut writes = fixture.store().pending_writes();
+            let bound = writes.add(spec_of(&args), &args);
+            let Some(bytes_max) = bound.map(|()| writes.growth_bytes_max()) else {
+                continue;
+            };
+            execute(&mut fixture.world.replica, &request, Mode::Alone);
+            let growth = fixture.store().data_bytes().saturating_sub(before);
+            if growth > bytes_max {
+                complaints.push(format!(
+                    "{request}adds {growth} bytes, not at most {bytes_max}"
+                ));
+            }
+        }
+    }
+    complaints
+}
+
 fn check_read(fixture: &mut Fixture, request: &Request, spec: &CommandSpec) -> Result<(), String> {
     fixture.reset_for(request);
     let (_, peak) = measure(fixture, request, Mode::Alone);

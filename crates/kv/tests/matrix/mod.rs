@@ -44,6 +44,12 @@ fn no_write_makes_a_feed_store_values_in_a_full_store() {
 }
 
 #[test]
+fn no_write_adds_more_than_a_lease_foresees() {
+    let plan = Plan::new(160, 2).only(|spec| spec.is_write());
+    assert_none(&bytes::check_foreseen(&plan));
+}
+
+#[test]
 fn memory_without_a_charge_is_found() {
     let found = bytes::check(&planted::plan("lpush"));
     assert_found(&found, "lpush", "a charge of");

@@ -63,6 +63,11 @@ impl Estimate {
         self.argument_count += other.argument_count;
     }
 
+    /// Returns the most bytes that the writes store.
+    pub(crate) fn bytes_max(&self) -> u64 {
+        self.bytes
+    }
+
     /// Adds steps and bytes for each argument, and for each byte of the arguments.
     pub(in crate::runtime) fn enlarged(
         &self,

@@ -44,12 +44,21 @@ impl Footprint {
 
     /// Returns true if the writes cannot change the reply of this read.
     pub fn is_independent(&mut self, spec: &CommandSpec, args: &[&[u8]]) -> bool {
+        names_all_keys(spec) && !possible_keys(spec, args).any(|key| self.contains(key))
+    }
+
+    pub(crate) fn add_keys(&mut self, keys: &[&[u8]]) {
+        self.hashes.extend(keys.iter().copied().map(hash));
+        self.is_sorted = false;
+    }
+
+    /// Returns true if the writes may change this key.
+    pub(crate) fn contains(&mut self, key: &[u8]) -> bool {
         if !std::mem::replace(&mut self.is_sorted, true) {
             // The stable sort merges new hashes into the sorted ones in linear time.
             self.hashes.sort();
         }
-        names_all_keys(spec)
-            && possible_keys(spec, args).all(|key| self.hashes.binary_search(&hash(key)).is_err())
+        self.hashes.binary_search(&hash(key)).is_ok()
     }
 }
 

@@ -4,10 +4,13 @@
 //! empties the queue, the [fallback](super::fallback) chooses until the next list arrives. Below its
 //! feature level, the policy evicts random keys.
 
-use crate::data::{EntryRef, Key};
-use crate::runtime::State;
+use crate::data::{EntryRef, Key, entry_bytes_at_level};
+use crate::runtime::{Footprint, State};
 use crate::system::{Policy, System, USE_POLICY_LEVEL, Victim, VictimChange, Victims, tables};
 use crate::work::meter;
+
+/// The most victims that [`State::add_victims`] visits. More would take longer than a read index.
+const FORESEEN_VICTIMS_MAX: usize = 1_024;
 
 /// A copy of the queue in the system database.
 #[derive(Debug, Default)]
@@ -97,6 +100,38 @@ impl State {
         self.memory.queue.next = next;
         self.set_record(&tables::NEXT_VICTIM, &(), Some(&(next as u64)));
         victim
+    }
+
+    /// Adds the keys that later writes can evict, if they add at most `growth_bytes`. The footprint has the keys that
+    /// they name, and `spared` the sorted places that they spare. Returns `None` if the queue may not suffice.
+    pub(crate) fn add_victims(
+        &self,
+        growth_bytes: u64,
+        spared: &[u16],
+        footprint: &mut Footprint,
+    ) -> Option<()> {
+        let (Some(policy), Some(limit)) = (self.policy(), self.eviction_limit()) else {
+            return Some(());
+        };
+        // A feed also stores the old values and the evictions.
+        self.feeds.all().is_empty().then_some(())?;
+        let mut excess = (self.data_bytes().saturating_add(growth_bytes)).saturating_sub(limit);
+        let Queue { victims, next } = &self.memory.queue;
+        let rest = (0..).zip(&victims.list).skip(*next);
+        let (mut rest, mut keys) = (rest.take(FORESEEN_VICTIMS_MAX), Vec::new());
+        while excess > 0 {
+            let (place, victim) = rest.next()?;
+            let Some(entry) = self.queued_entry(*victim, policy) else {
+                continue;
+            };
+            // A victim that is written or spared in time stays.
+            if !footprint.contains(entry.key) && spared.binary_search(&place).is_err() {
+                excess = excess.saturating_sub(entry_bytes_at_level(entry, self.feature_level()));
+            }
+            keys.push(entry.key);
+        }
+        footprint.add_keys(&keys);
+        Some(())
     }
 
     /// Returns the entry of a victim in the queue, unless it was spared, written or removed.

@@ -168,6 +168,11 @@ impl Waits {
         }
     }
 
+    /// Returns true if clients wait for a key of this name, in any database.
+    pub(crate) fn has_queue(&self, key: &[u8]) -> bool {
+        self.queues.iter().any(|queues| queues.contains_key(key))
+    }
+
     /// Notes new entries of a feed. [`Waits::forget_changes`] keeps this change.
     pub(crate) fn note_feed_change(&mut self, database: u8, key: &[u8]) {
         let queues = self.queues.get_mut(usize::from(database));

@@ -96,6 +96,12 @@ impl Store {
         }
     }
 
+    /// Returns true if a waiting command runs again by this time, although no key changes.
+    pub(in crate::store) fn retries_wait_by(&self, time_ms: u64) -> bool {
+        let first = self.waits.retries.first();
+        first.is_some_and(|it| it.0 <= time_ms.max(self.time_ms()))
+    }
+
     /// Returns the earliest deadline. When it is due, an entry must advance the log time.
     pub fn next_wait_end(&self) -> Option<u64> {
         if !self.waits_of_follower(1).is_empty() {
