@@ -8,13 +8,16 @@ mod checks;
 mod clocks;
 mod commit_notices;
 mod disks;
+mod distances;
 mod health;
 mod install;
+mod leases;
 mod levels;
 mod marks;
 mod members;
 mod membership;
 mod memory;
+mod placement;
 mod repair;
 mod snapshots;
 mod start;
@@ -41,6 +44,7 @@ use crate::entry::batch::BatchReader;
 use crate::expiry::ExpiryPace;
 use crate::log_clock::LogClock;
 use crate::message::{Forward, ForwardRefused, PeerMessage, Refusal};
+use crate::notice::Notice;
 use crate::state::Machine;
 use crate::state::snapshot::LoadedSnapshot;
 use crate::storage;
@@ -48,12 +52,14 @@ use crate::storage;
 use self::archiving::Archiving;
 use self::commit_notices::CommitNotices;
 use self::disks::Disks;
+use self::distances::Distances;
 use self::health::Health;
 use self::install::Keys;
 use self::levels::Raise;
 use self::marks::Mark;
 use self::membership::Changes;
 use self::memory::Memories;
+use self::placement::Placements;
 use self::repair::Repairs;
 use self::verdicts::Verdicts;
 
@@ -102,6 +108,10 @@ pub struct Group {
     health: Health,
     /// The members' free memory.
     memories: Memories,
+    /// The members' zones and priorities.
+    placements: Placements,
+    /// The round trips to the members.
+    distances: Distances,
     /// Messages that leave at the next drain.
     messages: Vec<(NodeId, PeerMessage)>,
     /// Announcements of the commit index that wait for the next append.
@@ -181,11 +191,11 @@ impl Group {
             machine,
             keys: Keys::Present,
             consensus: Consensus::of(&raft),
+            changes: Changes::new(raft.status().conf_index),
             raft,
             last_leader: None,
             last_leader_us: 0,
             members: start::members(&config),
-            changes: Changes::new(),
             log_clock: LogClock::new(config.node, now),
             compaction: Compaction::default(),
             repairs: Repairs::default(),
@@ -193,6 +203,8 @@ impl Group {
             disks: Disks::default(),
             health: Health::new(now.mono_us),
             memories: Memories::default(),
+            placements: Placements::default(),
+            distances: Distances::default(),
             messages: Vec::new(),
             commit_notices: CommitNotices::new(config.notice_delay_us),
             held: VecDeque::new(),
@@ -246,7 +258,10 @@ impl Group {
         self.propose_time(is_paused);
         self.refresh_members();
         self.tick_disks();
+        self.tick_distances();
+        self.tick_placement();
         self.advance_intents();
+        self.write_lease_length();
         self.raise_level(feature_level_max);
         self.advance_repair();
         self.poll_archive();
@@ -298,6 +313,9 @@ impl Group {
     /// Moves the messages that leave in this turn to `out`.
     #[inline]
     pub fn take_messages(&mut self, out: &mut Vec<(NodeId, PeerMessage)>) {
+        for (to, signal) in self.raft.take_signals() {
+            self.messages.push((to, Notice::Signal(signal).into()));
+        }
         self.commit_notices
             .send(self.now.mono_us, self.messages.drain(..), out);
     }
@@ -321,6 +339,7 @@ impl Group {
         }
         self.changes.handshakes.insert(peer, info);
         self.changes.note_connected();
+        self.renew_placements(peer);
         self.raft.peer_connected(peer);
     }
 
@@ -385,6 +404,15 @@ impl Group {
         }
     }
 
+    /// Handles the bytes of a [`PeerMessage::ArchiveReport`], which may be a notice.
+    pub fn on_report(&mut self, from: NodeId, bytes: &[u8]) {
+        match Notice::decode(bytes) {
+            Some(Notice::Signal(signal)) => self.raft.signal(from, signal),
+            Some(Notice::Placement(placement)) => self.on_placement(from, placement),
+            None => self.on_archive_report(from, bytes),
+        }
+    }
+
     /// Appends a batch that a gateway has forwarded.
     pub fn forwarded(&mut self, from: NodeId, forward: Forward) {
         self.commit_notices.note_forward(self.now.mono_us, from);
@@ -418,7 +446,7 @@ impl Group {
         } else {
             let time_ms = self.stamp_ms().unwrap_or(0);
             match self.raft.propose(EntryKind::Batch, forward.batch, time_ms) {
-                Ok(_) => return,
+                Ok(_) => return self.announce_sync_to(from),
                 Err(raft::ProposeError::NotLeader { .. }) => Refusal::NotLeader,
                 Err(_) => Refusal::Busy,
             }

@@ -13,11 +13,12 @@
 //! |---|---|
 //! | `replay` | applies an archived log to a snapshot, for a restore |
 //! | `apply/` | applies committed entries, by the same code on every node |
-//! | `group/` | Raft and its duties: members, disks, memory, clocks, feature levels, snapshots, marks, verdicts, the archive |
+//! | `group/` | Raft and its duties: members, leases, placement, disks, memory, clocks, feature levels, snapshots, marks, verdicts, the archive |
 //! | [`founding`] | a node without data founds a cluster, joins one, or stops |
 //! | [`admission`] | the handshake accepts or refuses a peer |
 //! | [`storage`] | Raft's entries as records of the log on disk |
 //! | `state/` | the state machine, which applies a batch exactly once, and its snapshots |
+//! | `notice` | the messages that feature level 7 has added |
 //! | `message` | the messages between nodes |
 //! | `compaction/` | decides when to take a snapshot, and how far to cut the log |
 //! | `consistency` | compares the members' state hashes |
@@ -42,6 +43,7 @@ mod expiry;
 mod group;
 mod log_clock;
 mod message;
+mod notice;
 mod replay;
 mod state;
 
@@ -60,6 +62,7 @@ pub use message::{
     AskCopies, AskSubscribers, Copies, DiskState, Forward, ForwardRefused, PeerMessage, Refusal,
     Stopping, Subscribers,
 };
+pub use notice::{Notice, Placement};
 pub use replay::{CheckCounts, Replay, ReplayError, ReplayStep};
 pub use state::restore::{HeadSummary, adopt, summary};
 pub use state::snapshot::{

@@ -41,7 +41,7 @@ pub enum PeerMessage {
     AskCopies(AskCopies),
     /// The leader's answer.
     Copies(Copies),
-    /// The leader's [report](archive::Uploader::on_report) about the archive.
+    /// The leader's [report](archive::Uploader::on_report) about the archive, or a [`Notice`](crate::Notice).
     ArchiveReport(Bytes),
     /// Asks the leader to hand the leadership to this member.
     AskTransfer(NodeId),

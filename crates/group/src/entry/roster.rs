@@ -1,4 +1,4 @@
-//! Member data beyond Raft's configuration: addresses, pending changes and used ids.
+//! Member data beyond Raft's configuration: addresses, pending changes, used ids and the length of leases.
 //!
 //! A [`Roster`] is the context of a membership entry. Like the configuration, it takes effect when
 //! the entry is appended, and is undone if the entry is truncated. A candidate may need a voter's
@@ -22,7 +22,10 @@ use raft::{LogIndex, NodeId};
 use crate::entry::command::{MalformedCommand, Reader};
 
 /// The version of the encoding. Readers refuse a later one.
-const VERSION: u8 = 1;
+const VERSION: u8 = 2;
+
+/// The version of a roster without leases, which every release reads. Leases need feature level 7.
+const VERSION_WITHOUT_LEASES: u8 = 1;
 
 /// The longest address of a member, in bytes.
 pub const ADDRESS_BYTES_MAX: usize = 256;
@@ -35,6 +38,8 @@ pub struct Roster {
     pub(crate) members: BTreeMap<NodeId, RosterEntry>,
     /// The least id that was never given to a node. It never falls.
     pub(crate) next_id: u64,
+    /// The length of read leases, or 0.
+    pub(crate) lease_ms: u32,
 }
 
 /// One member's entry in the roster.
@@ -85,7 +90,11 @@ impl Roster {
         };
         let members = BTreeMap::from_iter(members.into_iter().map(|(id, it)| (id, entry(it))));
         let next_id = members.keys().next_back().map_or(1, |id| id.0 + 1);
-        Roster { members, next_id }
+        Roster {
+            members,
+            next_id,
+            lease_ms: 0,
+        }
     }
 
     pub(crate) fn address(&self, id: NodeId) -> Option<&str> {
@@ -123,9 +132,12 @@ impl Roster {
     }
 
     /// `u8 version | u64 next id | u32 count | (u64 id, u64 token, u8 intent, u64 replaced node,
-    /// u32 length, peer address)*`, little-endian.
+    /// u32 length, peer address)* | u32 lease`, little-endian. Only version 2 has the lease.
     pub(crate) fn encode(&self) -> Bytes {
-        let mut out = vec![VERSION];
+        let mut out = vec![match self.lease_ms {
+            0 => VERSION_WITHOUT_LEASES,
+            _ => VERSION,
+        }];
         out.extend_from_slice(&self.next_id.to_le_bytes());
         out.extend_from_slice(&(self.members.len() as u32).to_le_bytes());
         for (id, enrolled) in &self.members {
@@ -142,15 +154,18 @@ impl Roster {
             out.extend_from_slice(&(enrolled.peer_addr.len() as u32).to_le_bytes());
             out.extend_from_slice(enrolled.peer_addr.as_bytes());
         }
+        if self.lease_ms > 0 {
+            out.extend_from_slice(&self.lease_ms.to_le_bytes());
+        }
         Bytes::from(out)
     }
 
     /// Decodes bytes written by [`encode`](Self::encode).
     pub(crate) fn decode(bytes: &[u8]) -> Result<Roster, RosterError> {
         let mut reader = Reader::new(bytes);
-        match reader.u8()? {
-            VERSION => {}
-            newer => return Err(RosterError::Newer(newer)),
+        let version = reader.u8()?;
+        if !(VERSION_WITHOUT_LEASES..=VERSION).contains(&version) {
+            return Err(RosterError::Newer(version));
         }
         let next_id = reader.u64()?;
         let count = reader.u32()?;
@@ -174,8 +189,16 @@ impl Roster {
             };
             members.insert(id, enrolled);
         }
+        let lease_ms = match version {
+            VERSION_WITHOUT_LEASES => 0,
+            _ => reader.u32()?,
+        };
         reader.finish()?;
-        Ok(Roster { members, next_id })
+        Ok(Roster {
+            members,
+            next_id,
+            lease_ms,
+        })
     }
 }
 
@@ -191,6 +214,10 @@ impl Rosters {
     /// Returns the roster in force: the latest in the log, or else `applied`.
     pub(crate) fn latest<'a>(&'a self, applied: &'a Roster) -> &'a Roster {
         self.later.last().map_or(applied, |(_, roster)| roster)
+    }
+
+    pub(crate) fn all(&self) -> impl Iterator<Item = &Roster> {
+        self.later.iter().map(|(_, roster)| roster)
     }
 
     /// Returns true if all rosters in the log are applied.
@@ -251,6 +278,7 @@ mod tests {
                 (NodeId(7), member("", 1, Intent::Leave)),
             ]),
             next_id: 12,
+            lease_ms: 0,
         }
     }
 
@@ -273,8 +301,17 @@ mod tests {
         }
         let longer = [&bytes[..], &[0]].concat();
         assert!(Roster::decode(&longer).is_err());
-        let newer = [&[2], &bytes[1..]].concat();
-        assert_eq!(Roster::decode(&newer), Err(RosterError::Newer(2)));
+        let newer = [&[3], &bytes[1..]].concat();
+        assert_eq!(Roster::decode(&newer), Err(RosterError::Newer(3)));
+    }
+
+    #[test]
+    fn only_a_roster_with_leases_has_the_second_version() {
+        let (first, mut leased) = (roster().encode(), roster());
+        leased.lease_ms = 200;
+        let second = [&[2], &first[1..], &[200, 0, 0, 0]].concat();
+        assert_eq!((first[0], &leased.encode()[..]), (1, &second[..]));
+        assert_eq!(Roster::decode(&second), Ok(leased));
     }
 
     #[test]

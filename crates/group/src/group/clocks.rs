@@ -61,6 +61,7 @@ impl Group {
 
     pub fn on_clock_response(&mut self, from: NodeId, response: ClockResponse) {
         if self.members.contains_key(&from) {
+            (self.distances).note(from, self.now.since_us(response.asked_us));
             // On a bad link, every answer may arrive while no leader is known. The last leader's
             // time is then the best estimate.
             let leader = self.raft.leader().or(self.last_leader);

@@ -202,7 +202,7 @@ impl Group {
         (is_there || id == self.config.node) && !self.is_full(id)
     }
 
-    fn is_full(&self, id: NodeId) -> bool {
+    pub(super) fn is_full(&self, id: NodeId) -> bool {
         match id == self.config.node {
             true => self.consensus.disk_full,
             false => self.disks.full_peers.contains_key(&id),

@@ -24,6 +24,8 @@ pub use self::requests::{Answer, Begun, Goal, MemberChange};
 pub(crate) struct Changes {
     /// Rosters in the log that are not applied.
     rosters: Rosters,
+    /// The last membership entry from before this start. `rosters` lacks the entries up to it.
+    pub(super) unread_until: LogIndex,
     /// The configuration or roster may have changed since it was last reported.
     is_dirty: bool,
     /// The membership that the shell last received.
@@ -37,9 +39,10 @@ pub(crate) struct Changes {
 }
 
 impl Changes {
-    pub(crate) fn new() -> Changes {
+    pub(crate) fn new(unread_until: LogIndex) -> Changes {
         Changes {
             rosters: Rosters::default(),
+            unread_until,
             is_dirty: true,
             told: Membership::default(),
             is_told: false,
@@ -61,14 +64,28 @@ impl Changes {
 
 impl Group {
     /// The roster in effect.
-    fn roster(&self) -> &Roster {
+    #[inline]
+    pub(super) fn roster(&self) -> &Roster {
         self.changes.rosters.latest(&self.machine.roster)
+    }
+
+    /// Returns the longest lease of the applied roster and of all later ones.
+    #[inline]
+    pub(super) fn longest_lease_ms(&self) -> u32 {
+        let later = self.changes.rosters.all().map(|it| it.lease_ms);
+        later.fold(self.machine.roster.lease_ms, u32::max)
+    }
+
+    /// Returns true if every change of members is complete and applied.
+    pub(super) fn is_settled(&self) -> bool {
+        !self.is_changing() && self.changes.rosters.is_settled()
     }
 
     /// Updates the rosters for a write. A roster takes effect as soon as its entry is in the log.
     pub(super) fn note_appended(&mut self, persist: &raft::Persist) {
         if let Some(first) = persist.truncate_from {
             self.changes.rosters.truncate_from(first);
+            self.changes.unread_until = self.changes.unread_until.min(first.previous());
             self.changes.is_dirty = true;
         }
         for entry in &persist.entries {
@@ -133,6 +150,7 @@ impl Group {
         self.changes.rosters.applied(index);
         let end = self.raft.last_index().next();
         self.changes.rosters.truncate_from(end);
+        self.changes.unread_until = self.changes.unread_until.min(end.previous());
         self.changes.is_dirty = true;
     }
 
@@ -238,7 +256,7 @@ impl Group {
 
     /// Returns a copy of the roster to edit, without former members. It has this node's current
     /// address, which a cluster of one may have gained after its founding.
-    fn own_roster(&self) -> Roster {
+    pub(super) fn own_roster(&self) -> Roster {
         let mut roster = self.roster().clone();
         let conf = self.raft.conf();
         roster.members.retain(|id, _| conf.contains(*id));
@@ -251,7 +269,7 @@ impl Group {
         roster
     }
 
-    fn propose_change(
+    pub(super) fn propose_change(
         &mut self,
         change: MembershipChange,
         roster: &Roster,

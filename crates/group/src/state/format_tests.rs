@@ -55,6 +55,7 @@ fn roster() -> Roster {
             (NodeId(9), enrolled("i:9", 78, Intent::Replace(NodeId(2)))),
         ]),
         next_id: 10,
+        lease_ms: 0,
     }
 }
 

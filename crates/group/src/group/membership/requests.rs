@@ -108,8 +108,7 @@ impl Group {
         {
             return Ok(Begun::Already(Answer::Joined(id)));
         }
-        let is_busy = self.is_changing() || !self.changes.rosters.is_settled();
-        if is_busy {
+        if !self.is_settled() {
             return Err(
                 "ERR a change of members is under way, nothing was changed: try again when it is done"
                     .to_owned(),

@@ -1,0 +1,133 @@
+//! Knows the members' zones, and moves the leadership to the voter with the highest priority.
+//!
+//! A priority never affects a vote, so any voter can win an election. The winner later hands over.
+
+use std::collections::BTreeMap;
+
+use raft::NodeId;
+
+use crate::notice::{self, Notice, Placement};
+
+use super::Group;
+
+/// The interval at which a node repeats its placement, because messages may be lost.
+const ANNOUNCEMENT_INTERVAL_US: u64 = 1_000_000;
+
+/// A voter keeps up while entries reach its disk within this time.
+const DELAY_US_MAX: u64 = 1_000_000;
+
+/// The time for which a voter must keep up before it gets the leadership. Each attempt doubles it, so that a node
+/// that fails as the leader causes few elections.
+const TRIAL_US: u64 = 10_000_000;
+const DOUBLINGS_MAX: u32 = 6;
+
+/// Attempts are forgotten after this many of their trials.
+const REMEMBERED_TRIALS: u64 = 10;
+
+#[derive(Debug, Default)]
+pub(super) struct Placements {
+    /// The last placement of each member that has one, this node included.
+    known: BTreeMap<NodeId, Placement>,
+    next_announcement_us: u64,
+    /// On the leader, its successor and the time since which that voter has kept up.
+    successor: Option<(NodeId, u64)>,
+    /// The number of recent transfers to each voter, and the time of the last.
+    attempts: BTreeMap<NodeId, (u32, u64)>,
+}
+
+impl Group {
+    /// Sets this node's placement. Call it before any peer connects.
+    pub fn set_placement(&mut self, placement: Placement) {
+        if placement != Placement::default() {
+            self.placements.known.insert(self.config.node, placement);
+        }
+    }
+
+    /// Returns a member's zone. It is empty if the member has none, or has not connected since this node's start.
+    pub fn zone(&self, id: NodeId) -> &str {
+        self.placements.known.get(&id).map_or("", |it| &it.zone)
+    }
+
+    pub fn leader_priority(&self, id: NodeId) -> u32 {
+        (self.placements.known.get(&id)).map_or(0, |it| it.leader_priority)
+    }
+
+    pub(super) fn on_placement(&mut self, from: NodeId, placement: Placement) {
+        self.placements.known.insert(from, placement);
+    }
+
+    /// Forgets the placement of a peer that may have restarted, and tells it this node's.
+    pub(super) fn renew_placements(&mut self, peer: NodeId) {
+        self.placements.known.remove(&peer);
+        self.placements.next_announcement_us = 0;
+    }
+
+    pub(super) fn tick_placement(&mut self) {
+        if self.placements.known.is_empty() {
+            return;
+        }
+        if self.now.mono_us >= self.placements.next_announcement_us {
+            self.announce_placement();
+        }
+        self.hand_over_by_priority();
+    }
+
+    fn announce_placement(&mut self) {
+        let (own, placements) = (self.config.node, &mut self.placements);
+        placements.next_announcement_us = self.now.mono_us + ANNOUNCEMENT_INTERVAL_US;
+        let is_kept = |id: &NodeId| *id == own || self.members.contains_key(id);
+        placements.known.retain(|id, _| is_kept(id));
+        placements.attempts.retain(|id, _| is_kept(id));
+        let Some(placement) = placements.known.get(&own) else {
+            return;
+        };
+        for (&id, member) in &self.members {
+            if id != own && member.connected && member.feature_level >= notice::LEVEL {
+                let notice = Notice::Placement(placement.clone());
+                self.messages.push((id, notice.into()));
+            }
+        }
+    }
+
+    fn hand_over_by_priority(&mut self) {
+        let (best, now_us) = (self.best_successor(), self.now.mono_us);
+        let placements = &mut self.placements;
+        placements.successor.take_if(|it| Some(it.0) != best);
+        let Some(best) = best else {
+            return;
+        };
+        let (_, since_us) = *placements.successor.get_or_insert((best, now_us));
+        let trial_us = |count: u32| TRIAL_US << count.min(DOUBLINGS_MAX);
+        let recent = (placements.attempts.get(&best))
+            .filter(|(count, at_us)| now_us < at_us + REMEMBERED_TRIALS * trial_us(*count));
+        let count = recent.map_or(0, |it| it.0);
+        if now_us >= since_us + trial_us(count) && self.raft.transfer_leadership(Some(best)).is_ok()
+        {
+            tracing::info!(
+                to = best.0,
+                "handing over to a node with a higher leader-priority"
+            );
+            placements.attempts.insert(best, (count + 1, now_us));
+            placements.successor = None;
+        }
+    }
+
+    /// As the leader, returns the fit voter with the highest priority, if that exceeds this node's.
+    fn best_successor(&self) -> Option<NodeId> {
+        if !self.raft.is_leader() || self.holds_batches() || self.consensus.is_changing {
+            return None;
+        }
+        let own_priority = self.leader_priority(self.config.node);
+        let fit = self.members.iter().filter(|&(&id, member)| {
+            self.leader_priority(id) > own_priority
+                && member.votes
+                && member.is_alive
+                && member.stopping.is_none()
+                && self.serves(id)
+                && !self.is_full(id)
+                && self.copy_delay_us(id) < DELAY_US_MAX
+        });
+        let best = fit.map(|(id, _)| *id);
+        best.max_by_key(|id| (self.leader_priority(*id), std::cmp::Reverse(*id)))
+    }
+}
