@@ -21,6 +21,8 @@ pub(crate) struct Relaying {
     pub(crate) broken: Vec<(String, bool)>,
     /// The messages that leave in this turn, each with a peer address.
     pub(crate) links: Vec<(String, Vec<u8>)>,
+    /// True once the relay has this node's zone.
+    pub(crate) knows_zone: bool,
 }
 
 impl Relaying {
@@ -34,6 +36,7 @@ impl Relaying {
             inbox: Vec::new(),
             broken: Vec::new(),
             links: Vec::new(),
+            knows_zone: false,
         })
     }
 }

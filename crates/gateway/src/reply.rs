@@ -33,6 +33,7 @@ use self::pause::PartialReply;
 use self::transaction::Transaction;
 
 pub use self::pause::PausedPlan;
+pub(crate) use self::reads::run_independent;
 pub use self::reporter::Reporter;
 
 impl Node<'_> {

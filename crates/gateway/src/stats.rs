@@ -39,6 +39,9 @@ pub(crate) struct Stats {
     pub(crate) batches_resent: u64,
     /// Rounds of reads that a leader confirmed.
     pub(crate) read_rounds: u64,
+    /// Reads that a lease has served, and reads that asked for a read index although leases were on.
+    pub(crate) reads_leased: u64,
+    pub(crate) reads_unleased: u64,
     /// Entries applied.
     pub(crate) entries_applied: u64,
     /// Entries that were not applied, because a snapshot was loaded that contains them.

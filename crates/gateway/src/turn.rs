@@ -4,6 +4,7 @@ mod attached;
 mod broadcast;
 mod common;
 mod defrag;
+mod leases;
 mod pressure;
 mod queries;
 mod relay;
@@ -33,9 +34,14 @@ impl Gateway {
         self.now = now;
     }
 
+    /// Requests the read index that logins need.
+    pub fn ask_login_index(&mut self, read_index: impl FnOnce(ReadToken) -> bool) {
+        self.access.rounds.ask(read_index);
+    }
+
     /// Requests the read indexes that logins and reads need.
     pub fn ask_read_indexes(&mut self, mut read_index: impl FnMut(ReadToken) -> bool) {
-        self.access.rounds.ask(&mut read_index);
+        self.ask_login_index(&mut read_index);
         self.reads
             .ask(read_index, self.now.mono_us, self.timeout_us());
     }

@@ -183,6 +183,8 @@ pub(crate) enum Control {
     /// Follows [`Control::Cover`], and asks for a [`kv::CoverNote`] on this extent instead. A shard below feature
     /// level 7 ignores it, and recalls its lent keys.
     Follow(kv::Extent),
+    /// The zone of the endpoint's node, if it has one. It follows the first offer, and earlier releases skip it.
+    Zone(String),
 }
 
 #[derive(Debug, PartialEq, Eq)]

@@ -1,6 +1,7 @@
 //! Keeps the channels to other nodes, and chooses the node for the inner connections of each shard.
 //!
-//! A node on the relay's own machine is best. A follower is next, because that spares the leader the reads.
+//! A node on the relay's own machine is best, and then one in its zone. A follower is next, because that spares the
+//! leader the reads. A node names its zone when its channel opens, so the relay tries the nodes until it finds one.
 //! Each packet says whether its node is *fit*: it makes progress, and does not stop. Reads leave an unfit node.
 
 use std::collections::BTreeMap;
@@ -16,11 +17,22 @@ pub(crate) const DOUBT_US: u64 = 1_000_000;
 /// The time for which a node that has failed is the last choice.
 const AVOIDED_US: u64 = 2_000_000;
 
+/// The time for which the relay remembers that a node is in another zone. The node may return in this one.
+const FAR_US: u64 = 60_000_000;
+
 /// The interval at which the choices are made again.
 const CHOICE_US: u64 = 10_000;
 
 /// The time for which a channel outlives its last connection.
 pub(crate) const UNUSED_US: u64 = 10_000_000;
+
+/// The place of a node, as far as the relay knows it. The best comes first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Zone {
+    Own,
+    Unknown,
+    Other,
+}
 
 /// A channel to one node.
 #[derive(Debug)]
@@ -40,6 +52,7 @@ pub(crate) struct Outbound {
     token: u64,
     /// False if the node has said that it is unfit, or if its link has broken since it was last heard.
     is_fit: bool,
+    zone: Zone,
     used_us: u64,
 }
 
@@ -68,6 +81,10 @@ pub(crate) struct Gateways {
     channels: BTreeMap<u64, Outbound>,
     /// The peer addresses of nodes that have failed, each with the end of its time.
     avoided: BTreeMap<String, u64>,
+    /// The relay's zone, or empty.
+    pub(crate) zone: String,
+    /// The peer addresses of nodes in other zones, each with the end of its time.
+    far: BTreeMap<String, u64>,
     chosen: BTreeMap<ShardId, u64>,
     chosen_us: u64,
     /// Spreads the relays over the followers.
@@ -81,6 +98,8 @@ impl Gateways {
         Gateways {
             channels: BTreeMap::new(),
             avoided: BTreeMap::new(),
+            zone: String::new(),
+            far: BTreeMap::new(),
             chosen: BTreeMap::new(),
             chosen_us: 0,
             random,
@@ -122,6 +141,7 @@ impl Gateways {
         if place.now_us >= self.chosen_us + CHOICE_US {
             self.chosen.clear();
             self.avoided.retain(|_, until_us| place.now_us < *until_us);
+            self.far.retain(|_, until_us| place.now_us < *until_us);
             self.chosen_us = place.now_us;
         }
         if let Some(id) = self.chosen.get(&shard) {
@@ -136,19 +156,44 @@ impl Gateways {
         Some(id)
     }
 
-    /// Returns the channels whose nodes are unfit or silent, and still have connections.
-    pub(crate) fn unfit(&self, now_us: u64) -> Vec<u64> {
-        let unfit = (self.channels.iter())
-            .filter(|(_, it)| it.is_doubtful(now_us) && it.connection_count > 0);
-        unfit.map(|(id, _)| *id).collect()
+    /// Takes the zone that the node of a channel has named.
+    pub(crate) fn note_zone(&mut self, id: u64, zone: &str, now_us: u64) {
+        let Some(outbound) = self.channels.get_mut(&id).filter(|_| !self.zone.is_empty()) else {
+            return;
+        };
+        outbound.zone = if zone == self.zone {
+            Zone::Own
+        } else {
+            Zone::Other
+        };
+        if outbound.zone == Zone::Other {
+            self.far.insert(outbound.address.clone(), now_us + FAR_US);
+        }
+        self.chosen.clear();
     }
 
-    /// Returns true if the node for new connections to a shard has said that it is fit.
-    pub(crate) fn has_fit_choice(&mut self, place: &Place<'_>, shard: ShardId) -> bool {
+    /// Returns the channels whose connections should move. Each comes with false if its node is unfit or silent, and
+    /// with true if it is only in another zone.
+    pub(crate) fn unwanted(&self, now_us: u64) -> Vec<(u64, bool)> {
+        let used = self.channels.iter().filter(|it| it.1.connection_count > 0);
+        let unwanted = used.filter(|(_, it)| it.is_doubtful(now_us) || it.zone == Zone::Other);
+        (unwanted.map(|(id, it)| (*id, !it.is_doubtful(now_us)))).collect()
+    }
+
+    /// Returns true if the node for new connections to a shard has said that it is fit. If `needs_zone`, it must also
+    /// be in the relay's zone.
+    pub(crate) fn has_fit_choice(
+        &mut self,
+        place: &Place<'_>,
+        shard: ShardId,
+        needs_zone: bool,
+    ) -> bool {
         let chosen = self
             .choose(place, shard)
             .and_then(|id| self.channels.get(&id));
-        chosen.is_some_and(|it| it.token != 0 && !it.is_doubtful(place.now_us))
+        chosen.is_some_and(|it| {
+            it.token != 0 && !it.is_doubtful(place.now_us) && (it.zone == Zone::Own || !needs_zone)
+        })
     }
 
     /// Returns the id of the channel to a peer address of the shard with this identity, and opens it if needed.
@@ -167,6 +212,7 @@ impl Gateways {
                 identity,
                 token: 0,
                 is_fit: true,
+                zone: Zone::Unknown,
                 used_us: now_us,
             };
             self.channels.insert(self.last_id, outbound);
@@ -188,6 +234,10 @@ impl Gateways {
                 member.is_down,
                 known.is_some_and(|it| it.is_doubtful(place.now_us)),
                 host(address) != host(place.address),
+                match known.map_or(Zone::Unknown, |it| it.zone) {
+                    Zone::Unknown if self.far.contains_key(address) => Zone::Other,
+                    zone => zone,
+                },
                 member.id == contact.leader,
                 known.is_none(),
                 (member.id ^ self.random).wrapping_mul(0x9e37_79b9_7f4a_7c15),

@@ -375,6 +375,11 @@ impl<K: Copy + Ord> Relay<K> {
         }
     }
 
+    /// Makes the relay prefer the nodes of this zone for reads.
+    pub fn set_zone(&mut self, zone: &str) {
+        zone.clone_into(&mut self.shared.gateways.zone);
+    }
+
     /// Takes an endpoint's packet.
     pub fn receive(&mut self, place: &Place<'_>, packet: Packet) {
         let id = packet.id;
@@ -400,6 +405,10 @@ impl<K: Copy + Ord> Relay<K> {
                 }
                 Frame::Control(Control::Offer(offer)) => {
                     self.take_offer(id, offer);
+                    continue;
+                }
+                Frame::Control(Control::Zone(zone)) => {
+                    self.shared.gateways.note_zone(id, &zone, place.now_us);
                     continue;
                 }
                 Frame::Control(Control::ToLane(message)) => {
@@ -553,13 +562,14 @@ impl<K: Copy + Ord> Relay<K> {
         }
     }
 
-    /// Repeats the reads that wait at an unfit node at a fit one, before they fail.
+    /// Repeats the reads that wait at an unfit node at a fit one, before they fail. Reads also leave
+    /// another zone for this one.
     fn leave_unfit_nodes(&mut self, place: &Place<'_>) {
-        for channel in self.shared.gateways.unfit(place.now_us) {
+        for (channel, is_fit) in self.shared.gateways.unwanted(place.now_us) {
             for (id, key) in self.connections_of(channel) {
                 if let Some(client) = self.clients.get_mut(&key)
                     && let Some(shard) = client.shard_of_reads(id)
-                    && self.shared.gateways.has_fit_choice(place, shard)
+                    && self.shared.gateways.has_fit_choice(place, shard, is_fit)
                 {
                     client.lose(&mut self.shared, Some(place.now_us), id, false);
                     self.touched.insert(key);

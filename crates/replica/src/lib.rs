@@ -60,9 +60,9 @@ pub use group::storage::StorageError;
 pub use group::{
     Applied, AskCopies, AskSubscribers, ClockRequest, ClockResponse, Config, Copies, Disconnect,
     DiskState, Forward, ForwardRefused, HeadSummary, KEYS_LOST, LoadedSnapshot, Membership,
-    MemorySample, NodeInfo, Now, PeerInfo, PeerMessage, Pressure, Refusal, Retired, SentinelConfig,
-    Snapshot, SnapshotError, SnapshotLoader, StartError, StateHash, Stopping, Subscribers, Write,
-    admission, adopt, founding, storage, summary,
+    MemorySample, NodeInfo, Notice, Now, PeerInfo, PeerMessage, Placement, Pressure, Refusal,
+    Retired, SentinelConfig, Snapshot, SnapshotError, SnapshotLoader, StartError, StateHash,
+    Stopping, Subscribers, Write, admission, adopt, founding, storage, summary,
 };
 pub use group::{CheckCounts, Replay, ReplayError, ReplayStep};
 pub use kv::export::Payload;

@@ -6,6 +6,7 @@ mod clients;
 mod defrag;
 mod deprecated;
 mod early_reads;
+mod leased_reads;
 mod pressure;
 mod shards;
 mod snapshots;
@@ -18,14 +19,16 @@ use std::collections::VecDeque;
 
 use buggify::Point;
 use gateway::{COMMANDS, ClusterSetting, Gateway, HostStats, Metrics, Node, Traffic, UserNews};
-use group::{Config, Disconnect, Group, LoadedSnapshot, Now, PeerInfo, PeerMessage, StartError};
+use group::{
+    Config, Disconnect, Group, LoadedSnapshot, Now, PeerInfo, PeerMessage, Placement, StartError,
+};
 use raft::{Entry, NodeId, Raft, ReadRequestId, Recovered, WriteId};
 
 use crate::apply_position::ApplyPosition;
 
 use self::stage::Stage;
 
-/// One replica with its clients; see the [crate] documentation. The shell must follow four
+/// One replica with its clients; see the [crate] documentation. The shell must follow five
 /// rules:
 ///
 /// 1. Call [`tick`](Self::tick) every [`Config::tick_ms`], and pass each input as it arrives.
@@ -36,6 +39,8 @@ use self::stage::Stage;
 ///    durable. Every acknowledgement depends on this.
 /// 4. Call [`receipt_for_output`](Self::receipt_for_output) before writing to a client. Otherwise its popped
 ///    elements go back when it disconnects.
+/// 5. Read the clock for `drain` after the turn's inputs. A process can sleep between an earlier reading and a
+///    request, and would then answer by a lease that has ended.
 #[derive(Debug)]
 pub struct Replica {
     gateway: Gateway,
@@ -140,7 +145,7 @@ impl Replica {
             PeerMessage::DiskState(state) => self.group.on_disk_state(from, state),
             PeerMessage::MemoryRoom(bytes) => self.group.on_memory_report(from, bytes),
             PeerMessage::ReadReport(report) => self.group.store().merge_read_report(&report),
-            PeerMessage::ArchiveReport(report) => self.group.on_archive_report(from, &report),
+            PeerMessage::ArchiveReport(report) => self.group.on_report(from, &report),
             PeerMessage::AskSubscribers(ask) => self.node().on_ask_subscribers(from, &ask),
             PeerMessage::Subscribers(answer) => self.node().on_subscribers(from, &answer),
             PeerMessage::Stopping(stopping) => self.group.peer_stops(from, stopping),
@@ -250,6 +255,11 @@ impl Replica {
     /// the log that differs from the last configured one.
     pub fn configure_cluster(&mut self, settings: Vec<ClusterSetting>) {
         self.gateway.configure_cluster(settings);
+    }
+
+    /// Sets this node's zone and priority. Call it before any peer connects.
+    pub fn set_placement(&mut self, placement: Placement) {
+        self.group.set_placement(placement);
     }
 
     /// Takes the contents of a file about users. The first `acl-file` must come before the first client.

@@ -160,7 +160,9 @@ class Pod:
             environment |= self.secret(source["secretRef"]["name"])
         for variable in spec.get("env", []):
             field = variable.get("valueFrom", {}).get("fieldRef", {}).get("fieldPath")
-            environment[variable["name"]] = self.metadata[field.removeprefix("metadata.")] if field else expand(variable.get("value", ""))
+            name, _, key = (field or "").removeprefix("metadata.").removesuffix("']").partition("['")
+            value = self.metadata[name].get(key, "") if key else self.metadata[name] if field else expand(variable.get("value", ""))
+            environment[variable["name"]] = value
         image, ids = self.images[spec["image"]], self.spec["securityContext"]
         mounts = [(self.volumes[it["name"]], it["mountPath"], "ro" if it.get("readOnly") else "rw") for it in spec["volumeMounts"]]
         for _, target, _ in mounts:

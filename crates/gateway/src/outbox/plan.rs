@@ -51,6 +51,8 @@ pub struct Plan {
     pub(crate) confirmed: (LogIndex, u64),
     /// The index that the reads must see, if they were begun before it was applied.
     pub(crate) early_index: Option<LogIndex>,
+    /// True if that index comes from a lease, and may never be committed.
+    pub(crate) is_leased: bool,
     /// The client of the last step, so that a run names it only once.
     client: Option<ClientId>,
 }
@@ -72,6 +74,25 @@ impl Plan {
     /// Returns the plan's approximate size in memory.
     pub(crate) fn memory(&self) -> usize {
         self.buffer.len() + self.steps.len() * size_of::<Step>()
+    }
+
+    pub(crate) fn read_count(&self) -> u64 {
+        let reads = self
+            .steps
+            .iter()
+            .filter(|it| matches!(it, Step::Read { .. }));
+        reads.count() as u64
+    }
+
+    /// Returns an empty plan for the steps of this one that must wait.
+    pub(crate) fn sequel(&self) -> Plan {
+        Plan {
+            arrived_us: self.arrived_us,
+            confirmed: self.confirmed,
+            early_index: self.early_index,
+            is_leased: self.is_leased,
+            ..Plan::default()
+        }
     }
 
     /// The end of the plan as it is now.
@@ -202,11 +223,7 @@ impl Plan {
 
     /// Removes and returns the runs that `selects` accepts by their steps and bytes.
     pub(crate) fn take_runs(&mut self, mut selects: impl FnMut(&[Step], &[u8]) -> bool) -> Plan {
-        let mut taken = Plan {
-            arrived_us: self.arrived_us,
-            confirmed: self.confirmed,
-            ..Plan::default()
-        };
+        let mut taken = self.sequel();
         let all = std::mem::replace(self, taken.clone());
         let mut rest = &all.buffer[..];
         for steps in all.steps.split_inclusive(|step| *step == Step::EndRun) {

@@ -72,6 +72,25 @@ impl Reads {
             && self.starved.is_empty()
     }
 
+    /// Returns true if this turn has reads.
+    #[inline]
+    pub(crate) fn has_new(&self) -> bool {
+        !self.gathering.is_empty()
+    }
+
+    /// Queues this turn's reads with a read index that needs no confirmation.
+    pub(crate) fn lease(&mut self, index: LogIndex, now_us: u64, timeout_us: u64) {
+        let mut plan = std::mem::take(&mut self.gathering);
+        plan.confirmed = (index, now_us);
+        self.waiting.push_back(Waiting {
+            plan,
+            stage: Stage::Confirmed(index),
+            is_examined: false,
+            created_us: now_us,
+            deadline_us: now_us + timeout_us,
+        });
+    }
+
     /// Returns the number of waiting groups of reads.
     pub(crate) fn waiting_count(&self) -> usize {
         self.waiting.len()
@@ -160,14 +179,18 @@ impl Reads {
     }
 
     /// Queues the rest of a run after its client has taken the earlier replies. Reading at a later
-    /// index is still linearizable.
+    /// index is still linearizable. A run that began under a lease needs a read index now.
     pub(crate) fn resume(&mut self, rest: Plan) {
-        self.begun.push_back(rest);
+        match rest.is_leased {
+            _ if rest.is_empty() => {}
+            true => self.gathering.append(rest),
+            false => self.begun.push_back(rest),
+        }
     }
 
     /// Returns true if a run may resume.
     pub(crate) fn has_resumable_run(&self) -> bool {
-        !self.begun.is_empty()
+        !self.begun.is_empty() || self.has_new()
     }
 
     /// Queues the rest of a run until the account has room.

@@ -55,8 +55,20 @@ impl Node<'_> {
         while let Some(plan) = gateway.reads.take_early(index, |steps, bytes| {
             is_independent(footprint, &gateway.sessions, steps, bytes)
         }) {
-            run_early(gateway, self.group, &plan, time_ms);
+            let rest = run_independent(gateway, self.group, &plan, time_ms);
+            gateway.reads.resume(rest);
         }
+    }
+}
+
+impl Gateway {
+    /// Takes the runs of this turn whose keys lie outside a footprint.
+    pub(crate) fn take_independent_reads(&mut self, footprint: &mut Footprint) -> Plan {
+        let (gathering, sessions) = (self.reads.gathering(), &self.sessions);
+        let plan =
+            gathering.take_runs(|steps, bytes| is_independent(footprint, sessions, steps, bytes));
+        gathering.arrived_us = gathering.arrived_us.filter(|_| !gathering.is_empty());
+        plan
     }
 }
 
@@ -87,12 +99,15 @@ fn is_independent(
 }
 
 /// Executes reads that do not depend on the paused command or any entry up to [`Plan::early_index`].
-/// A read that is long or finds an expiring key waits for that entry, with the rest of its run.
-fn run_early(gateway: &mut Gateway, group: &Group, plan: &Plan, time_ms: u64) {
+/// Returns each read that is long or finds an expiring key, with the rest of its run.
+pub(crate) fn run_independent(
+    gateway: &mut Gateway,
+    group: &Group,
+    plan: &Plan,
+    time_ms: u64,
+) -> Plan {
     let suspended = group.store().suspend_paused();
-    let mut rest = Plan::default();
-    (rest.arrived_us, rest.early_index) = (plan.arrived_us, plan.early_index);
-    rest.confirmed = plan.confirmed;
+    let mut rest = plan.sequel();
     let paused_us = std::mem::take(&mut gateway.timing.paused_us);
     gateway.timing.begin_read_slice(plan);
     let mut runner = Runner::new(gateway, plan, Point::Early { time_ms }, None);
@@ -101,9 +116,7 @@ fn run_early(gateway: &mut Gateway, group: &Group, plan: &Plan, time_ms: u64) {
     gateway.timing.end_slice(gateway.now.mono_us);
     gateway.timing.paused_us = paused_us;
     group.store().restore_paused(suspended);
-    if !rest.is_empty() {
-        gateway.reads.resume(rest);
-    }
+    rest
 }
 
 impl<'a> Runner<'a> {
@@ -376,9 +389,8 @@ impl<'a> Runner<'a> {
 
     /// Moves the rest of the client's run into a plan of its own.
     fn take_rest(&mut self) -> Plan {
-        let mut rest = Plan::default();
+        let mut rest = self.plan.sequel();
         rest.arrived_us = Some(self.arrived_us);
-        (rest.early_index, rest.confirmed) = (self.plan.early_index, self.plan.confirmed);
         self.postpone(&mut rest);
         rest
     }

@@ -90,6 +90,8 @@ pub struct Timing {
     sums: [RequestTimes; 4],
     /// By kind, the replies that leave at the end of this turn.
     unsent_counts: [u64; 4],
+    /// The time up to which their wait is counted.
+    counted_us: u64,
 }
 
 struct Stopwatch(Box<dyn Fn() -> u64 + Send + Sync + RefUnwindSafe + UnwindSafe>);
@@ -148,7 +150,7 @@ impl Timing {
             .iter_mut()
             .zip(std::mem::take(&mut self.unsent_counts))
         {
-            sum.total_us += count * (end_us - start_us);
+            sum.total_us += count * end_us.saturating_sub(self.counted_us);
         }
         if end_us - start_us >= TURN_US_MIN {
             if self.turns.len() == MARKS_MAX {
@@ -197,7 +199,7 @@ impl Timing {
         self.begin_slice(self.batch);
     }
 
-    /// Counts the requests of the slice, if one is open. `now_us` is the start of the turn.
+    /// Counts the requests of the slice, if one is open. `now_us` is the time of the last input.
     #[inline]
     pub(crate) fn end_slice(&mut self, now_us: u64) {
         let Some(waits) = self.slice.waits.take() else {
@@ -209,6 +211,7 @@ impl Timing {
             mut ended,
             ..
         } = self.slice;
+        self.counted_us = now_us;
         ended[0].1 += self.read_us().saturating_sub(start_us + costly_us);
         for (kind, (count, execution_us)) in [waits.kind, RequestKind::Long].into_iter().zip(ended)
         {

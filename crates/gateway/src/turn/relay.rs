@@ -91,6 +91,9 @@ impl Node<'_> {
         };
         let place = &place(self.group, self.gateway.now);
         let (relay, endpoint) = (&mut relaying.relay, &mut relaying.endpoint);
+        if !std::mem::replace(&mut relaying.knows_zone, true) {
+            relay.set_zone(self.group.zone(self.gateway.config.node));
+        }
         let mut has_requests = false;
         for packet in relaying.inbox.drain(..) {
             has_requests |= packet.is_for_endpoint();

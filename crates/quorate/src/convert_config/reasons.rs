@@ -23,7 +23,8 @@ const OWN_HOST: &str =
     "A node tells clients the host in advertise-client: set it to a host that they can reach.";
 
 /// Directives that other modules convert.
-const CONVERTED: &str = "acl-pubsub-default aclfile acllog-max-len bind busy-reply-threshold \
+const CONVERTED: &str = "acl-pubsub-default aclfile acllog-max-len availability-zone bind \
+    busy-reply-threshold \
     client-output-buffer-limit cluster-enabled commandlog-execution-slower-than \
     commandlog-large-reply-max-len commandlog-large-request-max-len commandlog-reply-larger-than \
     commandlog-request-larger-than commandlog-slow-execution-max-len include \
@@ -212,9 +213,9 @@ const LOST: &[(&str, &[&str], &str)] = &[
         "Give the port between nodes in `cluster`, and if need be in peer-bind and advertise-peer.",
     ),
     (
-        "cluster-announce-human-nodename availability-zone",
+        "cluster-announce-human-nodename",
         &[],
-        "A node has an id and addresses, but no name and no zone.",
+        "A node has an id and addresses, but no name.",
     ),
     ("cluster-node-timeout", &["15000"], OWN_TIMEOUT),
     (

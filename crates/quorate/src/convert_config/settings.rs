@@ -15,7 +15,8 @@ use super::{
 const IS_DEFAULT: &str = "This is Quorate's default too.";
 
 /// Directives whose value needs no translation: the name, the setting, and the default of both.
-const EQUAL: [(&str, &str, &str); 8] = [
+const EQUAL: [(&str, &str, &str); 9] = [
+    ("availability-zone", "zone", ""),
     ("maxclients", "max-clients", "10000"),
     ("maxmemory-policy", "maxmemory-policy", "noeviction"),
     ("lfu-log-factor", "lfu-log-factor", "10"),

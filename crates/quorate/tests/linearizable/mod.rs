@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use harness::{Cluster, Plan, quota::Quota};
+use harness::{Cluster, Link, Plan, quota::Quota};
 use recorder::{Command, RecordedClient, Recorder};
 use sim::{
     check::{Checked, check_file},
@@ -188,6 +188,49 @@ fn what_clients_see_of_killed_and_frozen_nodes_is_linearizable() {
     let unknown = count(&history, |it| matches!(it, Outcome::Unknown(_)));
     assert!(10 * done > 9 * history.operations.len(), "{done} answers");
     assert!(unknown > 0, "nobody waited for a node that was killed");
+}
+
+/// Cuts off or stops a node that reads by its lease, and judges what all clients see.
+fn judge_leases(is_leader: bool, is_cut: bool) {
+    let plan = Plan::of(3).set("read-lease", "200ms").on_bed();
+    let mut cluster = Cluster::start(&plan);
+    let history = record(&mut cluster, |cluster, quota| {
+        let leader = cluster.leader();
+        let victim = match is_leader {
+            true => leader,
+            false => cluster.others(leader)[0],
+        };
+        harness::wait_until("the node reads by its lease", || {
+            quota.during(STEP / 5, || {});
+            let info = cluster.node(victim).info().expect("the node answers");
+            info.fields["reads_leased"] != "0"
+        });
+        if is_cut {
+            let (network, others) = (cluster.network(), cluster.others(victim));
+            quota.during(STEP, || {
+                network.set_between(&[victim], &others, Link::SILENT)
+            });
+            quota.during(STEP, || network.heal());
+        } else {
+            quota.during(STEP, || cluster.node(victim).freeze());
+            quota.during(STEP, || cluster.node(victim).thaw());
+        }
+    });
+    judge(&history, &format!("leases-{is_leader}-{is_cut}.jsonl"));
+    let done = count(&history, |it| matches!(it, Outcome::Done(_)));
+    assert!(10 * done > 9 * history.operations.len(), "{done} answers");
+}
+
+#[test]
+fn reads_by_leases_are_linearizable_under_partitions() {
+    judge_leases(true, true);
+    judge_leases(false, true);
+}
+
+#[test]
+fn reads_by_leases_are_linearizable_under_stops() {
+    judge_leases(true, false);
+    judge_leases(false, false);
 }
 
 /// Cuts the power of all nodes under load.

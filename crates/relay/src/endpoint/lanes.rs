@@ -21,8 +21,15 @@ impl<S: Copy + Ord> Endpoint<S> {
     ) -> bool {
         let (offer, mut has_logged) = (offer(group, node), false);
         for inbound in self.channels.values_mut().filter(|it| !it.has_said_bye) {
-            if inbound.offer.replace(offer) != Some(offer) {
+            let last = inbound.offer.replace(offer);
+            if last != Some(offer) {
                 inbound.channel.push(0, &Control::Offer(offer));
+            }
+            if last.is_none()
+                && let zone = group.zone(group.config().node)
+                && !zone.is_empty()
+            {
+                inbound.channel.push(0, &Control::Zone(zone.to_owned()));
             }
             // Another relay takes its batches to a node that stays.
             let takes_batches = !node.is_stopping() || inbound.address == place.address;

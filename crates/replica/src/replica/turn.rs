@@ -24,6 +24,7 @@ impl Replica {
     pub fn drain(&mut self, now: Now, output: &mut Output) {
         self.set_now(now);
         output.clear();
+        self.group.drive_leases();
         self.node().poll_deferred();
         self.resume();
         // A series of long reads leaves no other gap.
@@ -38,6 +39,7 @@ impl Replica {
             self.node().confirm_logins(applied);
             self.group.deliver_verdict(self.unapplied.iter());
             self.node().poll_deferred();
+            let has_asked = self.group.has_leases() && self.run_leased_reads();
             self.run_reads();
             self.run_early_reads();
             self.node().refresh_copies();
@@ -45,7 +47,8 @@ impl Replica {
             self.run_broadcast();
             let has_reported = self.node().report_subscribers();
             let has_relayed = self.node().run_relay();
-            if !(self.node().needs_another_round() || has_reported || has_steps || has_relayed) {
+            let has_more = has_asked || has_reported || has_steps || has_relayed;
+            if !(self.node().needs_another_round() || has_more) {
                 break;
             }
         }
@@ -151,7 +154,16 @@ impl Replica {
             group.propose_batch(batch, time_ms)
         });
         group.messages().append(gateway.messages());
-        gateway.ask_read_indexes(|token| group.read_index(token));
+        self.ask_read_indexes(false);
+    }
+
+    /// Requests the read indexes that clients need. A lease gets its chance at the new reads first.
+    pub(super) fn ask_read_indexes(&mut self, has_tried_lease: bool) {
+        let (gateway, group) = (&mut self.gateway, &mut self.group);
+        match !has_tried_lease && group.has_leases() && gateway.has_new_reads() {
+            true => gateway.ask_login_index(|token| group.read_index(token)),
+            false => gateway.ask_read_indexes(|token| group.read_index(token)),
+        }
     }
 
     /// Notes the time at which entries were committed, also while apply is paused.

@@ -43,6 +43,7 @@ mod transactions;
 mod unnoticed;
 mod waits;
 mod whole;
+mod zones;
 
 use std::collections::BTreeSet;
 
@@ -103,9 +104,13 @@ impl Shards {
     /// Starts a group and enrols it. Its slots have not moved yet.
     pub fn add(&mut self) -> usize {
         let number = self.start_group();
-        let reply = self.show(1, &format!("QUORATE SHARD ADD 127.0.0.{number}:8001"));
-        assert!(!reply.starts_with('-'), "{reply}");
+        self.enrol(number);
         number
+    }
+
+    pub fn enrol(&mut self, group: usize) {
+        let reply = self.show(1, &format!("QUORATE SHARD ADD 127.0.0.{group}:8001"));
+        assert!(!reply.starts_with('-'), "{reply}");
     }
 
     /// Removes a shard and stops its node. A cut keeps the last news of that from another shard.

@@ -23,6 +23,7 @@ pub(super) fn check(config: &Config) -> Vec<ConfigError> {
         check_cluster(config),
         check_addresses(config),
         check_tls(config),
+        super::placement::check(config),
         super::shards::check(config),
         super::archive::check_directory(config),
         check_client_protection(config),

@@ -19,6 +19,7 @@ mod derive;
 mod error;
 mod home;
 pub(crate) mod logging;
+mod placement;
 mod print;
 mod redis;
 pub(crate) mod reload;
@@ -44,10 +45,11 @@ pub use self::{
     archive::Keep,
     cluster::{
         Confirmation, DecayTime, EventClasses, EvictionPolicy, IdmpDuration, IdmpSize, LogFactor,
-        MemoryLimit, PipelineOrder, RedisMode, Splitting,
+        MemoryLimit, PipelineOrder, ReadLease, RedisMode, Splitting,
     },
     error::{ConfigError, Problem},
     home::expand_home,
+    placement::Zone,
     redis::Parameters,
     sentinel::MasterName,
     source::Origin,
@@ -94,6 +96,16 @@ settings! {
     /// Address at which other nodes reach this node, if it is not `peer-bind` (behind a proxy or NAT).
     /// It must be this node's address in `cluster`.
     "advertise-peer" advertise_peer: Option<Address>, "HOST:PORT", "";
+
+    /// Availability zone of this node, such as eu-west-1a. Clients and other shards prefer nodes in
+    /// their own zone. Not set: none.
+    "zone" zone: Option<Zone>, "NAME", "";
+
+    /// Valkey's name for `zone`.
+    "availability-zone" availability_zone: Option<Zone>, "NAME", "";
+
+    /// The leader hands over to a healthy voter with a higher number.
+    "leader-priority" leader_priority: u32, "NUMBER", "0";
 
     /// Directory of this node's data, created at the first start.
     "data-dir" data_dir: PathBuf, "DIR", "quorate-data";
@@ -201,6 +213,10 @@ settings! {
 
     /// With shards, the commands of a pipeline whose effects keep their order (wakes unless set).
     "pipeline-order" pipeline_order: Option<PipelineOrder>, "slots|wakes|full", "";
+
+    /// Lets every node answer reads without a round trip, for this time after it has asked the leader
+    /// (off unless set). 200ms suits most clusters. Writes then wait for all nodes that hold a lease.
+    "read-lease" read_lease: Option<ReadLease>, "DURATION|off", "";
 
     /// Maximum number of client connections.
     "max-clients" max_clients: u32, "COUNT", "10000";

@@ -651,6 +651,22 @@ fn a_node_id_follows_the_ordinal_of_the_host_name() {
 }
 
 #[test]
+fn a_zone_has_two_names_and_one_value() {
+    for flags in [
+        &[("zone", "eu-1a")][..],
+        &[("availability-zone", "eu-1a")],
+        &[("zone", "eu-1a"), ("availability-zone", "eu-1a")],
+        &[("zone", ""), ("availability-zone", "eu-1a")],
+    ] {
+        assert_eq!(with_flags(flags).expect("valid").placement().zone, "eu-1a");
+    }
+    let line = refusal(with_flags(&[("zone", "a"), ("availability-zone", "b")]));
+    assert!(line.contains("set only one"), "{line}");
+    let line = refusal(with_flags(&[("zone", "a,b")]));
+    assert!(line.contains("letters, digits"), "{line}");
+}
+
+#[test]
 fn io_threads_follow_the_cores_unless_they_are_set() {
     let counts = [1, 2, 3, 4, 6, 8, 11, 256].map(derive::io_threads_for);
     assert_eq!(counts, [1, 1, 1, 3, 4, 6, 8, 8]);

@@ -248,17 +248,21 @@ impl Reactor {
 
     fn turn(&mut self, events: &Events) -> Result<Turn, ServeError> {
         let now = self.parts.clock.now();
+        let began_us = now.mono_us;
         self.turns += 1;
         self.take_events(events, now);
         self.accept(now);
-        self.receive(now)?;
+        let now = self.receive(now)?;
         self.complete(now)?;
         self.tick(now);
         self.parts.links.send_steps(now, &mut self.parts.replica);
+        // Leases need a time from after the inputs.
+        let mono_us = self.parts.clock.mono_us();
+        let now = Now { mono_us, ..now };
         self.carry_out(now)?;
         self.parts.links.supervise(now, &mut self.parts.replica);
         self.parts.replica.defrag(now);
-        self.parts.replica.timing().end_turn(now.mono_us);
+        self.parts.replica.timing().end_turn(began_us);
         self.publish(now);
         Ok(self.poll_stop(now))
     }
@@ -336,10 +340,16 @@ impl Reactor {
         }
     }
 
-    fn receive(&mut self, now: Now) -> Result<(), ServeError> {
+    /// Reads the peers and the clients. Returns the time of those inputs.
+    fn receive(&mut self, mut now: Now) -> Result<Now, ServeError> {
         let parts = &mut self.parts;
         let replica = &mut parts.replica;
-        for event in parts.peers.receive(now.mono_us, &mut self.scratch) {
+        let events = parts.peers.receive(now.mono_us, &mut self.scratch);
+        if events.len() > 0 {
+            // The process may have slept since the turn began. No peer may get a time from before its question.
+            now = parts.clock.now();
+        }
+        for event in events {
             match event {
                 PeerEvent::Connected(node, info) => replica.peer_connected(now, node, info),
                 PeerEvent::Disconnected(node, reason) => {
@@ -371,7 +381,7 @@ impl Reactor {
         parts
             .clients
             .read_all(registry, replica, now, &mut self.scratch);
-        Ok(())
+        Ok(now)
     }
 
     fn complete(&mut self, now: Now) -> Result<(), ServeError> {

@@ -376,6 +376,7 @@ impl Run {
         let mut replica = Replica::new(replica_config, storage.recovered, state, clock.now())?;
         replica.configure_cluster(config.cluster_settings());
         replica.configure_node(output_limits(config), config.parameters.checked());
+        replica.set_placement(config.placement());
         replica.set_protection(config.protection());
         replica.log_recovered(&storage.places);
         let receipts = match self.has_real_files {

@@ -84,6 +84,7 @@ impl Status {
         }
         problems.extend(self.authority().and_then(memory));
         problems.extend(self.authority().and_then(failed_source));
+        problems.extend(self.authority().and_then(crowded_zone));
         problems.extend(self.slow_parts());
         problems.extend(self.shard_problems());
         problems.extend(self.archive_problems());
@@ -342,6 +343,29 @@ fn clock(node: &NodeInfo) -> Option<Problem> {
         ),
         "On its machine",
         "timedatectl set-ntp true",
+    ))
+}
+
+/// Warns if the voters have zones, and the loss of one zone would leave no majority.
+fn crowded_zone(node: &NodeInfo) -> Option<Problem> {
+    let mut zones: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
+    for id in &node.voters {
+        if let Some(zone) = node.status.members.get(id).and_then(|it| it.zone.as_ref()) {
+            zones.entry(zone).or_default().push(*id);
+        }
+    }
+    let (zone, ids) = zones.into_iter().max_by_key(|(_, ids)| ids.len())?;
+    let count = node.voters.len();
+    // Fewer than three voters survive no loss anywhere.
+    (count >= 3 && count - ids.len() <= count / 2).then_some(())?;
+    Some(Severity::Warning.problem(
+        format!(
+            "the loss of zone {zone} would stop the cluster, because it has {} of the {count} voters: {}",
+            ids.len(),
+            node_list(ids.iter().copied())?
+        ),
+        "Spread the voters over three zones. Add a node in another zone, then remove one of these",
+        "quorate serve --join HOST:PORT --zone NAME",
     ))
 }
 

@@ -125,6 +125,10 @@ fn each_fault_is_one_problem() {
             "ALARM: the clock of node 1 is 3600.1 s behind",
         ),
         (
+            "member_1:zone=a\nmember_2:zone=b\nmember_3:zone=a",
+            "WARNING: the loss of zone a would stop the cluster",
+        ),
+        (
             "node_disk_free_bytes:0",
             "WARNING: the disk of node 1 is nearly full",
         ),
@@ -181,6 +185,8 @@ fn each_fault_is_one_problem() {
     }
     for harmless in [
         "clock_off_ms:-1000",
+        "member_1:zone=a\nmember_2:zone=b\nmember_3:zone=c",
+        "member_1:zone=a",
         "node_data_bytes:90\nnode_max_memory_bytes:100\nnode_keys_evicted:1",
         "node_certificate_expiry:9000000",
         "node_data_bytes:90\nnode_max_memory_bytes:0",

@@ -91,6 +91,9 @@ spec:
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            # Kubernetes 1.35 copies this label from the pod's machine. Without it, the node has no zone.
+            - name: QUORATE_ZONE
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
             - {name: QUORATE_NODE_ID, value: hostname}
             - {name: QUORATE_CLUSTER_NAME, value: "{{ $name }}.{{ .Release.Namespace }}"}
             - {name: QUORATE_CLUSTER, value: "{{ include "quorate.founders" . }}"}

@@ -236,7 +236,8 @@ fn parse_hello<'a>(args: &[&'a [u8]]) -> Result<Hello<'a>, Vec<u8>> {
 /// Writes the reply to HELLO. Clients depend on its names, order and types, and on `server` being
 /// "redis". INFO's `server_name` gives the real name.
 fn greet(node: &Node, id: u64, is_sentinel: bool, is_direct: bool, out: &mut Encoder<'_>) {
-    out.map(if is_sentinel { 6 } else { 7 });
+    let zone = node.group.zone(node.gateway.config.node);
+    out.map(if is_sentinel { 6 } else { 7 } + usize::from(!zone.is_empty()));
     text_field(out, "server", b"redis");
     text_field(out, "version", redis_version(node));
     key(out, "proto");
@@ -257,5 +258,8 @@ fn greet(node: &Node, id: u64, is_sentinel: bool, is_direct: bool, out: &mut Enc
     match is_sentinel {
         true => out.array(0),
         false => modules::list(node, out),
+    }
+    if !zone.is_empty() {
+        text_field(out, "availability_zone", zone);
     }
 }

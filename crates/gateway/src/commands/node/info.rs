@@ -306,6 +306,8 @@ fn stats(node: &Node, fields: &mut Fields) {
     fields.add("active_defrag_misses", node.gateway.defrag.kept_blocks);
     let evicted_count = gateway.sessions.account.evicted_count;
     fields.add("evicted_clients", evicted_count - base.evicted_clients);
+    fields.add("reads_leased", stats.reads_leased);
+    fields.add("reads_unleased", stats.reads_unleased);
     fields.add("keyspace_hits", store.keyspace_hits);
     fields.add("keyspace_misses", store.keyspace_misses);
     fields.add("pubsub_channels", pubsub.name_count(Topic::Channel));

@@ -195,6 +195,10 @@ fn announced_port(node: &Node) -> Vec<u8> {
     number(host_and_port(&node.gateway.config.client_addr).1)
 }
 
+fn zone(node: &Node) -> Vec<u8> {
+    node.group.zone(node.gateway.config.node).into()
+}
+
 fn replicaof(node: &Node) -> Vec<u8> {
     let first = node.group.store().sources().first();
     first.map_or_else(Vec::new, |it| format!("{} {}", it.host, it.port).into())
@@ -268,6 +272,7 @@ pub(super) static PARAMETERS: &[Parameter] = &[
     configured("archive-keep", ""),
     configured("archive-lag", ""),
     configured("archive-log-max", ""),
+    fixed("availability-zone", zone),
     fixed("bind", |node| {
         let addresses = node.gateway.config.info.bind.split([',', ' ']);
         let hosts: Vec<&str> = addresses.map(|addr| host_and_port(addr).0).collect();
@@ -351,6 +356,9 @@ pub(super) static PARAMETERS: &[Parameter] = &[
     hint("lazyfree-lazy-server-del", "yes", YES_OR_NO),
     hint("lazyfree-lazy-user-del", "yes", YES_OR_NO),
     hint("lazyfree-lazy-user-flush", "yes", YES_OR_NO),
+    fixed("leader-priority", |node| {
+        number(node.group.leader_priority(node.gateway.config.node))
+    }),
     shared(&kv::LFU_DECAY_TIME),
     shared(&kv::STREAM_IDMP_DURATION),
     shared(&kv::STREAM_IDMP_MAXSIZE),
@@ -438,6 +446,7 @@ pub(super) static PARAMETERS: &[Parameter] = &[
         },
     ),
     shared(&kv::REDIS_MODE),
+    shared(&kv::READ_LEASE),
     hint("repl-backlog-size", "1048576", Unit::Bytes),
     fixed("replica-announce-ip", announced_host),
     fixed("replica-announce-port", announced_port),
@@ -479,6 +488,7 @@ pub(super) static PARAMETERS: &[Parameter] = &[
     numeric!("tracking-table-max-keys", tracked_keys_max, 0, i64::MAX),
     configured("unixsocket", ""),
     configured("unixsocketperm", "0"),
+    fixed("zone", zone),
     hint("zset-max-listpack-entries", "128", COUNT),
     hint("zset-max-listpack-value", "64", Unit::Bytes),
 ];

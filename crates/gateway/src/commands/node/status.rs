@@ -58,6 +58,8 @@ record! {
     "data_dir" pub data_dir: String = info.data_dir.clone();
     "io_threads_active" has_io_threads: bool =
         info.parameters.get("io-threads").is_some_and(|count| count != "1");
+    /// The node's zone; empty if it has none.
+    "availability_zone" pub zone: String = node.group.zone(node.gateway.config.node).into();
 }
 
 record! {
@@ -178,6 +180,8 @@ record! {
     };
     /// The pending change of its role in words; empty if there is none.
     "intent" pub intent: String = describe_intent(member.intent);
+    /// `None` if it has no zone, and until it has been heard.
+    "zone" pub zone: Option<String> = Some(node.group.zone(id)).filter(|it| !it.is_empty()).map(Into::into);
 }
 
 record! {

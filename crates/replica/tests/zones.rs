@@ -1,0 +1,178 @@
+//! Members that are far apart: the round trips of a request, and the place of the leader.
+
+use replica::{FeatureLevels, Notice, Placement};
+
+use crate::common::{Fate, TICK_MS, World};
+
+/// A message takes two ticks.
+const ROUND_TRIP_MS: u64 = 4 * TICK_MS;
+
+/// Returns a cluster whose nodes know that they are far apart, with its leader and a follower.
+fn far(levels: FeatureLevels) -> (World, u64, u64) {
+    let mut world = World::of_release(levels, 3, |config| config.election_timeout_ms = 500);
+    world.await_ready();
+    world.latency_ms = ROUND_TRIP_MS / 2;
+    world.run_ms(10_000);
+    let (leader, follower) = (world.leader(), world.follower());
+    (world, leader, follower)
+}
+
+fn wait_ms(world: &mut World, node: u64, request: &[&str]) -> u64 {
+    let (client, began_us) = (world.client(node), world.now.mono_us);
+    assert!(!world.show(client, request).starts_with('-'));
+    (world.now.mono_us - began_us) / 1_000
+}
+
+fn placed(placements: [(&str, u32); 3]) -> World {
+    let mut world = World::new(3);
+    for (id, (zone, priority)) in (1..).zip(placements) {
+        let placement = Placement::new(zone, priority).expect("valid");
+        world.replica(id).set_placement(placement);
+    }
+    world.await_ready();
+    world
+}
+
+fn make_leader(world: &mut World, id: u64) {
+    let leader = world.leader();
+    let client = world.client(leader);
+    let reply = world.show(client, &["QUORATE", "TRANSFER", &id.to_string()]);
+    assert_eq!((reply.as_str(), world.leader()), ("OK", id));
+}
+
+#[test]
+fn a_write_takes_one_round_trip_at_every_node() {
+    let (mut world, leader, follower) = far(FeatureLevels::OF_THIS_RELEASE);
+    for node in [leader, follower] {
+        assert_eq!(wait_ms(&mut world, node, &["SET", "a", "1"]), ROUND_TRIP_MS);
+    }
+}
+
+#[test]
+fn a_cluster_of_an_earlier_level_gets_no_notice() {
+    let (mut world, leader, follower) = far(FeatureLevels {
+        least: 1,
+        newest: 6,
+    });
+    world.fate = Box::new(|_, _, message| {
+        assert_eq!(Notice::of(message), None);
+        Fate::Arrives
+    });
+    let placement = Placement::new("a", 1).expect("valid");
+    world.replica(leader).set_placement(placement);
+    assert_eq!(
+        wait_ms(&mut world, follower, &["SET", "a", "1"]),
+        2 * ROUND_TRIP_MS
+    );
+}
+
+#[test]
+fn a_read_at_the_leader_sees_the_write_that_a_follower_has_committed() {
+    let (mut world, leader, follower) = far(FeatureLevels::OF_THIS_RELEASE);
+    // The leader hears of no sync for a while, but its rounds go on.
+    world.fate = Box::new(|_, _, message| match message {
+        replica::PeerMessage::Raft(raft::Message::AppendEntriesResponse(_)) => {
+            Fate::IsLate { ms: 200 }
+        }
+        _ => Fate::Arrives,
+    });
+    assert_eq!(
+        wait_ms(&mut world, follower, &["SET", "a", "1"]),
+        ROUND_TRIP_MS
+    );
+    let reader = world.client(leader);
+    assert_eq!(world.show(reader, &["GET", "a"]), "1");
+}
+
+#[test]
+fn a_read_outlives_an_announced_entry_that_is_lost_with_its_leader() {
+    let (mut world, leader, follower) = far(FeatureLevels::OF_THIS_RELEASE);
+    let other = 6 - leader - follower;
+    world.fate = Box::new(|_, _, message| match message {
+        replica::PeerMessage::Raft(raft::Message::AppendEntries(it)) if !it.entries.is_empty() => {
+            Fate::IsLost
+        }
+        _ => Fate::Arrives,
+    });
+    for _ in 0..5 {
+        let writer = world.client(follower);
+        world.send(writer, &[&["SET", "a", "1"]]);
+        world.run_ms(TICK_MS);
+    }
+    world.run_ms(ROUND_TRIP_MS);
+    let reader = world.client(other);
+    world.send(reader, &[&["EXISTS", "b"]]);
+    world.run_ms(2 * ROUND_TRIP_MS);
+    assert_eq!(world.replies(reader), [""; 0]);
+    world.fate = Box::new(|_, _, _| Fate::Arrives);
+    world.crash(leader);
+    world.crash(follower);
+    world.start(follower);
+    assert_eq!(crate::common::show(&world.pipeline_rest(reader, 1)[0]), "0");
+}
+
+#[test]
+fn a_read_does_not_wait_for_the_round_of_another() {
+    let (mut world, leader, follower) = far(FeatureLevels::OF_THIS_RELEASE);
+    for node in [leader, follower] {
+        for _ in 0..3 {
+            let other = world.client(node);
+            world.send(other, &[&["GET", "a"]]);
+            world.settle();
+        }
+        assert_eq!(wait_ms(&mut world, node, &["GET", "a"]), ROUND_TRIP_MS);
+    }
+}
+
+#[test]
+fn the_leadership_goes_to_the_highest_priority_that_keeps_up() {
+    let mut world = placed([("a", 1), ("b", 3), ("c", 2)]);
+    make_leader(&mut world, 1);
+    world.node(2).disk_stalled = true;
+    let client = world.client(1);
+    assert_eq!(world.show(client, &["SET", "a", "1"]), "OK");
+    world.run_ms(9_000);
+    assert_eq!(world.leader(), 1);
+    world.run_until("node 3 leads", |it| it.leader() == 3);
+    world.node(2).disk_stalled = false;
+    world.run_until("node 2 leads", |it| it.leader() == 2);
+    let term = world.replica(2).raft().term();
+    world.run_ms(60_000);
+    assert_eq!(world.replica(2).raft().term(), term);
+}
+
+#[test]
+fn a_voter_that_does_not_keep_the_leadership_waits_longer_each_time() {
+    let mut world = placed([("", 0), ("", 1), ("", 0)]);
+    let waits = [(); 3].map(|()| {
+        make_leader(&mut world, 1);
+        let began_us = world.now.mono_us;
+        world.run_until("node 2 leads", |it| it.leader() == 2);
+        (world.now.mono_us - began_us) / 1_000_000
+    });
+    assert_eq!(waits, [10, 20, 40]);
+}
+
+#[test]
+fn clients_and_peers_learn_the_zone() {
+    let mut world = placed([("eu-1a", 0), ("eu-1b", 0), ("", 0)]);
+    let [named, plain] = [1, 3].map(|id| world.client(id));
+    assert!(
+        world
+            .show(named, &["INFO", "server"])
+            .contains("availability_zone:eu-1a\r\n")
+    );
+    assert!(
+        world
+            .show(named, &["HELLO"])
+            .ends_with("availability_zone eu-1a]")
+    );
+    assert!(!world.show(plain, &["HELLO"]).contains("availability_zone"));
+    let reply = world.show(named, &["CONFIG", "GET", "availability-zone"]);
+    assert_eq!(reply, "[availability-zone eu-1a]");
+    assert!(
+        world
+            .show(plain, &["INFO", "status"])
+            .contains("zone=eu-1b")
+    );
+}
