@@ -130,6 +130,7 @@ impl Focus {
                     RarePath(Point::ResignUnasked),
                 ],
             ),
+            _ if matches!(canary.row(), 98..=100) => Focus::of_distance(canary),
             Canary::LowerTermLeaderIgnored | Canary::LiveLeaderDeposed => {
                 Focus::new(1, &[Nodes(5), FixedMembers, Without(F::Buggify)])
             }
@@ -438,6 +439,50 @@ impl Focus {
             conditions,
             property,
             ..Focus::NONE
+        }
+    }
+
+    /// Returns the focus for a mistake of leases, or of commits by followers.
+    fn of_distance(canary: Canary) -> Focus {
+        const LEASES: Condition = Leases(true);
+        let conditions: &[Condition] = match canary {
+            Canary::AnnouncedBeforeSync
+            | Canary::FollowerCommitsUnsynced
+            | Canary::ReadIgnoresAnnounced => &[Nodes(3), FarMembers, Leases(false), BusyClients],
+            Canary::LearnerCommits => &[Nodes(5), FarMembers, Leases(false), BusyClients],
+            Canary::AnnouncedBesideLeases => &[Nodes(3), FarMembers, LEASES, BusyClients],
+            Canary::NewLeaderIgnoresLeases => &[LEASES, Nodes(5), RarePath(Point::ResignUnasked)],
+            Canary::LeaseWithoutQuorum | Canary::LeaseSurvivesTerm => {
+                &[LEASES, RarePath(Point::ResignUnasked), ManyPackets(F::Loss)]
+            }
+            Canary::GrantNamesCommit | Canary::GrantIgnoresEntry => {
+                &[LEASES, BusyClients, Every(10, F::PowerLoss)]
+            }
+            Canary::LeaseCountsFromGrant => &[LEASES, With(F::LongDelay), BusyClients],
+            Canary::NewLeaderForgetsLearners | Canary::LeaseSurvivesChange => &[
+                LEASES,
+                Every(3, F::NodeAdded),
+                RarePath(Point::ResignUnasked),
+            ],
+            Canary::CompactionEndsBound => &[LEASES, BusyClients, ShortLogs],
+            Canary::ResetReleasesLease => &[LEASES, BusyClients, With(F::CorruptFrame)],
+            Canary::GrantBeforeChangeCommits | Canary::LeaseLengthAsApplied => &[
+                SwitchedLeases,
+                RarePath(Point::ResignUnasked),
+                Every(10, F::Crash),
+            ],
+            Canary::BoundWithoutMargin => &[LEASES, With(F::ClockDrift), Every(10, F::Pause)],
+            Canary::ClockStopsInPause | Canary::LeaseCheckedEarly => {
+                &[LEASES, BusyClients, Every(3, F::Pause)]
+            }
+            Canary::LeaseScanIgnoresWaits => &[LEASES, SlowNetwork, BusyClients, Consumers],
+            Canary::LeaseScanIgnoresEviction => &[LEASES, SlowNetwork, BusyClients, Eviction],
+            _ => &[LEASES, SlowNetwork, BusyClients],
+        };
+        match canary {
+            // An early time also disturbs the expiry of keys.
+            Canary::LeaseCheckedEarly => Focus::new(30, conditions).caught_by("read_index"),
+            _ => Focus::new(30, conditions),
         }
     }
 

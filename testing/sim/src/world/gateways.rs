@@ -127,7 +127,7 @@ impl World {
             return;
         }
         let node = self.connections[client].node;
-        let now = self.nodes[node].clock.at(self.now_us);
+        let now = self.nodes[node].read_clock(self.now_us);
         let info = ClientInfo {
             peer_addr: format!("127.0.0.1:{}", 20_000 + client),
             port: match self.swarm.shard {
@@ -222,7 +222,8 @@ impl World {
 
     /// Carries out the client outputs of a node's turn.
     pub(super) fn carry_out_for_clients(&mut self, node: usize, output: &mut Output) {
-        for witness in output.witnesses.drain(..) {
+        for mut witness in output.witnesses.drain(..) {
+            witness.index = self.judged_index(node, witness.index);
             if let Some(client) = self.client_at(node, witness.client) {
                 self.connections[client].witnesses.push(witness);
             }

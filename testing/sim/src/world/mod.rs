@@ -37,6 +37,7 @@ mod cover;
 mod founding;
 mod gateways;
 mod handshake;
+mod leases;
 mod members;
 mod memory;
 mod nemesis;

@@ -410,6 +410,9 @@ impl World {
                 let lasts_us = self.lasts_us(class, 1_000, 2_000_000);
                 self.nodes[node].paused_until_us = self.now_us + lasts_us;
                 self.undo_later(lasts_us, Undo::Resume(node));
+                if self.swarm.lease_ms > 0 && self.below(class, 2) == 1 {
+                    self.pause_inside_turn(node);
+                }
             }
             _ => match self.below(class, 4) {
                 0 => (0..self.nodes.len()).for_each(|node| self.begin_stop(node)),

@@ -149,6 +149,8 @@ pub(super) struct Process {
     /// The disk was told to begin.
     pub(super) disk_scheduled: bool,
     pub(super) turn_scheduled: bool,
+    /// The clock as a turn has read it before a pause. That turn's inputs come with this time.
+    pub(super) early_now: Option<Now>,
     /// The replica's own deadline for which an event is queued, by the node's clock.
     pub(super) deadline_us: Option<u64>,
     pub(super) disk_is_low: bool,
@@ -303,6 +305,7 @@ impl Node {
         let Opened { snapshots, loaded } = Snapshots::open(vfs, self.is_damaged, base, log_last)?;
         let snapshot = loaded.as_ref().map(|loaded| loaded.meta.last);
         let mut replica = Replica::new(config, recovered, loaded, now).map_err(refused)?;
+        super::leases::configure(&mut replica, swarm, tape);
         replica.log_recovered(group.map_or(&[], |group| &group.places));
         self.receipt
             .take_if(|(directory, _)| *directory != run.directory);
@@ -328,6 +331,7 @@ impl Node {
             under_way: None,
             disk_scheduled: false,
             turn_scheduled: false,
+            early_now: None,
             deadline_us: None,
             disk_is_low,
             is_held: false,
@@ -444,6 +448,17 @@ impl Node {
     pub(super) fn is_forgotten(&self) -> bool {
         let run = self.process.as_ref().map(|process| process.run.incarnation);
         self.rolled_back.is_some_and(|seen| run > Some(seen))
+    }
+
+    /// Returns the time at which it reads its peers again. A turn that a pause has interrupted reads only clients.
+    pub(super) fn hears_from_us(&self) -> u64 {
+        self.paused_until_us + u64::from(self.paused_until_us > 0)
+    }
+
+    /// Reads the clock again, so that no later input has the time from before a pause.
+    pub(super) fn read_clock(&mut self, now_us: u64) -> Now {
+        self.process.iter_mut().for_each(|it| it.early_now = None);
+        self.clock.at(now_us)
     }
 
     /// Returns true if it runs and is not paused.

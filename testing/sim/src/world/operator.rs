@@ -250,7 +250,7 @@ impl World {
         if !self.is_survivable(None, leaver) {
             return;
         }
-        let now = self.nodes[node].clock.at(self.now_us);
+        let now = self.nodes[node].read_clock(self.now_us);
         let (life, next_id) = (self.nodes[node].life, self.next_id_max());
         let Some(process) = &mut self.nodes[node].process else {
             return;

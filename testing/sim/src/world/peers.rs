@@ -1,7 +1,7 @@
 //! Connects nodes and delivers their packets.
 
 use raft::{Message, NodeId};
-use replica::{Disconnect, PeerMessage};
+use replica::{Disconnect, Notice, PeerMessage};
 
 use crate::judges::Fact;
 use crate::report::{FaultClass, TraceKind};
@@ -155,7 +155,8 @@ impl World {
     pub(super) fn post(&mut self, from: usize, to: usize, message: PeerMessage) {
         let pair = self.network.pair(from, to);
         let (is_connected, epoch) = (pair.is_connected, pair.epoch);
-        let is_raft = matches!(message, PeerMessage::Raft(_));
+        let is_raft = matches!(message, PeerMessage::Raft(_))
+            || matches!(Notice::of(&message), Some(Notice::Signal(_)));
         if !is_connected || self.network.is_cut(from, to) {
             self.show_sent(from, to, None, &message);
             return;
@@ -276,12 +277,13 @@ impl World {
         if packet.epoch != epoch && !packet.is_replay {
             return;
         }
-        let paused_until_us = self.nodes[to].paused_until_us;
-        if paused_until_us > self.now_us {
+        let resumes_us = self.nodes[to].hears_from_us();
+        if resumes_us > self.now_us {
             let packet = self.network.put(packet);
-            self.queue.push(paused_until_us, Event::Arrive { packet });
+            self.queue.push(resumes_us, Event::Arrive { packet });
             return;
         }
+        self.nodes[to].read_clock(self.now_us);
         self.show(|| TraceKind::Arrived {
             from: NodeId(from as u64 + 1),
             to: NodeId(to as u64 + 1),

@@ -43,17 +43,18 @@ impl World {
         let Some(process) = &mut self.nodes[node].process else {
             return;
         };
-        act(&mut process.replica, now);
+        act(&mut process.replica, process.early_now.unwrap_or(now));
         if process.turn_scheduled {
             return;
         }
-        if self.swarm.turn_us == 0 {
+        let wait_us = process.early_now.map_or(self.swarm.turn_us, |_| 0);
+        if self.swarm.turn_us == 0 && process.early_now.is_none() {
             self.turn(node);
         } else {
             process.turn_scheduled = true;
             let life = self.nodes[node].life;
             self.queue
-                .push(self.now_us + self.swarm.turn_us, Event::Turn { node, life });
+                .push(self.now_us + wait_us, Event::Turn { node, life });
         }
     }
 
@@ -306,6 +307,7 @@ impl World {
         let Some(process) = &mut self.nodes[node].process else {
             return;
         };
+        process.early_now = None;
         let mut output = std::mem::take(&mut process.output);
         process.replica.drain(now, &mut output);
         let has_work = process.replica.has_work();

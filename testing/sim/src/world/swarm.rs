@@ -45,6 +45,11 @@ pub(super) struct Swarm {
     pub(super) heartbeat_ms: u64,
     pub(super) notice_delay_us: u64,
     pub(super) request_timeout_ms: u64,
+    /// The usual value of `read-lease`, or 0.
+    pub(super) lease_ms: u64,
+    /// True if some processes start with another value.
+    pub(super) switches_leases: bool,
+    pub(super) has_zones: bool,
     pub(super) batch_bytes_max: usize,
     pub(super) unapplied_bytes_max: usize,
     pub(super) segment_bytes: u64,
@@ -115,6 +120,13 @@ impl Swarm {
             heartbeat_ms,
             notice_delay_us: pick(48, &[0, 1_000, 1_000, 10_000]),
             request_timeout_ms: pick(16, &[1_500, 700, 3_000, 5_000]),
+            // A follower gets no lease that is shorter than ten of its round trips.
+            lease_ms: match pick(56, &[0, 0, 0, 200, 200, 100, 500]) {
+                0 => 0,
+                ms => ms.max(latency_us / 20),
+            },
+            switches_leases: pick(57, &[0, 1]) == 1,
+            has_zones: pick(58, &[0, 1]) == 1,
             batch_bytes_max: pick(17, &[8 << 10, 300, 2 << 10]) as usize,
             unapplied_bytes_max: pick(18, &[256 << 10, 2 << 10, 16 << 10]) as usize,
             segment_bytes: pick(19, &[64 << 10, 32 << 10, 128 << 10]),

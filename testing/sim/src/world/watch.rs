@@ -1,7 +1,7 @@
 //! Facts for the judges, the trace, and the fingerprint of a run.
 
 use raft::{NodeId, Role};
-use replica::PeerMessage;
+use replica::{Notice, PeerMessage};
 
 use crate::history::Operation;
 use crate::judges::{Fact, View};
@@ -75,6 +75,7 @@ impl World {
             replica: &process.replica,
         });
         self.nodes[node].process = Some(process);
+        self.check_leases();
         let shown = self.nodes[node].shown_role.replace((view.role, view.term));
         if shown != Some((view.role, view.term)) {
             self.report.elections += u64::from(view.role == Role::Leader);
@@ -237,7 +238,11 @@ pub(super) fn message_text(message: &PeerMessage) -> String {
             false => "Stopping".to_owned(),
         },
         PeerMessage::MemoryRoom(bytes) => format!("MemoryRoom {bytes}"),
-        PeerMessage::ArchiveReport(_) => "ArchiveReport".to_owned(),
+        PeerMessage::ArchiveReport(_) => match Notice::of(message) {
+            Some(Notice::Signal(signal)) => signal.to_string(),
+            Some(notice) => format!("{notice:?}"),
+            None => "ArchiveReport".to_owned(),
+        },
         PeerMessage::ReadReport(report) => format!("ReadReport of {} bytes", report.len()),
         PeerMessage::AskTransfer(to) => format!("AskTransfer {to}"),
         PeerMessage::KillScript(script) => format!("KillScript {script}"),

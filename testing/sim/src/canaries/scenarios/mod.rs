@@ -5,6 +5,8 @@
 mod cover;
 mod divergence;
 mod group;
+mod leased_reads;
+mod leases;
 mod live_repair;
 mod log;
 mod patience;
@@ -78,6 +80,15 @@ pub const ALL: &[Scenario] = scenarios! {
     RepairAwaitsCommit: live_repair::stalled_node_takes_no_snapshot;
     StopInterruptsRepair: live_repair::node_stops_before_its_snapshot;
     RepairsWithoutLimit: live_repair::fourth_repair_is_ignored;
+    NewLeaderIgnoresLeases: leases::new_leader_passes_a_holder;
+    BoundWithoutMargin: leases::slow_clock_outlasts_its_bound;
+    GrantIgnoresEntry: leases::lagging_member_holds_a_lease;
+    GrantNamesCommit: leases::restarted_member_holds_a_lease;
+    GrantBeforeChangeCommits: leases::next_leader_knows_of_no_lease;
+    LeaseScanSkipsScripts: leased_reads::change_by_a_script_is_missed;
+    LeaseScanIgnoresExpiry: leased_reads::expired_key_is_read;
+    LeaseScanIgnoresWaits: leased_reads::moved_element_is_missed;
+    LeaseScanIgnoresEviction: leased_reads::evicted_key_is_read;
     EffectsSkipped: divergence::replicas_detect_it;
     DifferenceUnseen: divergence::only_the_judge_detects_it;
 };

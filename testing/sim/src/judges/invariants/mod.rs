@@ -1,7 +1,7 @@
 //! Invariants that hold at every step, one per file.
 //!
-//! Changes of members have judges of their own ([`members`](crate::judges::members)). There are no
-//! leases, so nothing is said of them. `state_hash` checks that keys expire alike on all replicas:
+//! Changes of members have judges of their own ([`members`](crate::judges::members)). The judge of
+//! leases needs all clocks, and is in `world/leases.rs`. `state_hash` checks that keys expire alike on all replicas:
 //! the hash has each key's due time and the time of the log in it.
 
 pub mod bounded;

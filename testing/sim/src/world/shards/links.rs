@@ -96,7 +96,7 @@ impl Cluster {
 
     /// Gives a message to its node. A paused process reads it when it goes on.
     pub(super) fn deliver(&mut self, from: Place, to: Place, bytes: Vec<u8>) {
-        let resumes_us = self.groups[to.group].world.nodes[to.node].paused_until_us;
+        let resumes_us = self.groups[to.group].world.nodes[to.node].hears_from_us();
         if resumes_us > self.now_us {
             return self
                 .queue
@@ -109,6 +109,7 @@ impl Cluster {
             return self.tell_refused(from, address);
         }
         self.with_world(to.group, |world| {
+            world.nodes[to.node].read_clock(world.now_us);
             world.input(to.node, |replica, now| replica.link_message(now, bytes));
         });
     }

@@ -1,0 +1,79 @@
+//! Read leases: the setting in a run, and the judge of their promise.
+//!
+//! Each process starts with its own value of `read-lease`, and the leader's takes effect. So elections switch leases
+//! on and off, and change their length, under load.
+
+use raft::{EntryId, LogIndex};
+use replica::{ClusterSetting, Placement, Replica};
+
+use crate::judges::Violation;
+use crate::tape::{Site, SiteKind, Tape};
+use crate::world::World;
+use crate::world::swarm::Swarm;
+
+/// Gives a new process its zone and its value of `read-lease`.
+pub(super) fn configure(replica: &mut Replica, swarm: &Swarm, tape: &mut Tape) {
+    let id = replica.config().node.0;
+    if swarm.has_zones {
+        let zone = format!("zone-{}", (id + u64::from(swarm.host())) % 3);
+        replica.set_placement(Placement::new(&zone, 0).expect("a zone"));
+    }
+    if swarm.lease_ms == 0 {
+        return;
+    }
+    let usual = swarm.lease_ms;
+    let choices = [usual, usual, usual, usual, 50, 2 * usual, 0];
+    let count = if swarm.switches_leases {
+        choices.len()
+    } else {
+        1
+    };
+    let choice = tape.below(Site::new(SiteKind::Seed, 128 + id as usize), count as u64);
+    let setting = ClusterSetting::parse("read-lease", &choices[choice as usize].to_string());
+    replica.configure_cluster(vec![setting.expect("a length")]);
+}
+
+impl World {
+    /// Lets a pause begin after a turn has read its clock, and before it reads its sockets.
+    pub(super) fn pause_inside_turn(&mut self, node: usize) {
+        let place = &mut self.nodes[node];
+        if let Some(process) = place.process.as_mut().filter(|it| !it.turn_scheduled) {
+            process.early_now.get_or_insert(place.clock.at(self.now_us));
+        }
+    }
+
+    /// Checks that each holder of a lease, by its own clock, has every entry that is committed anywhere.
+    pub(super) fn check_leases(&mut self) {
+        if !self.is_judged() {
+            return;
+        }
+        let (ledger, now_us) = (self.shadow.ledger(), self.now_us);
+        let Some(committed) = ledger.entry(ledger.last()) else {
+            return;
+        };
+        let committed = EntryId {
+            term: committed.held.term,
+            index: ledger.last(),
+        };
+        let mut nodes = self.nodes.iter().filter(|it| it.wrong_directory.is_none());
+        let stale = nodes.find_map(|node| {
+            let raft = node.process.as_ref()?.replica.raft();
+            let index = raft.leased_index(node.clock.at(now_us).mono_us)?;
+            (index < committed.index || !raft.contains(committed)).then_some((node.id, index))
+        });
+        if let Some((node, index)) = stale {
+            self.fail(Violation {
+                property: "lease",
+                detail: format!("{node} holds a lease up to {index}, but {committed} is committed"),
+            });
+        }
+    }
+
+    /// Returns the position at which the judges check a reply. A read under a lease names the end of its node's log,
+    /// and must equal a read of the newest committed state.
+    pub(super) fn judged_index(&self, node: usize, claimed: LogIndex) -> LogIndex {
+        let process = self.nodes[node].process.as_ref();
+        let own = process.map_or(claimed, |it| it.replica.raft().commit());
+        claimed.min(own.max(self.shadow.ledger().last()))
+    }
+}
