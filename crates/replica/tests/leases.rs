@@ -95,6 +95,7 @@ fn the_setting_takes_times_within_its_range_from_level_7() {
     for (text, shown) in [
         ("200ms", "200ms"),
         ("2S", "2000ms"),
+        ("0.25s", "250ms"),
         ("50", "50ms"),
         ("0", "off"),
     ] {
@@ -108,6 +109,7 @@ fn the_setting_takes_times_within_its_range_from_level_7() {
     for text in [
         "49ms",
         "3s",
+        "0.0500s",
         "-1",
         "s",
         "ms",

@@ -142,6 +142,21 @@ fn the_leadership_goes_to_the_highest_priority_that_keeps_up() {
 }
 
 #[test]
+fn a_voter_whose_syncs_outlast_an_election_gets_no_leadership() {
+    let mut world = placed([("", 0), ("", 1), ("", 0)]);
+    make_leader(&mut world, 1);
+    let (client, term) = (world.client(1), world.replica(1).raft().term());
+    for _ in 0..50 {
+        world.node(2).disk_stalled = true;
+        assert_eq!(world.show(client, &["SET", "a", "1"]), "OK");
+        world.run_ms(400);
+        world.node(2).disk_stalled = false;
+        world.run_ms(TICK_MS);
+    }
+    assert_eq!(world.replica(1).raft().term(), term);
+}
+
+#[test]
 fn a_voter_that_does_not_keep_the_leadership_waits_longer_each_time() {
     let mut world = placed([("", 0), ("", 1), ("", 0)]);
     let waits = [(); 3].map(|()| {

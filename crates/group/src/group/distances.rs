@@ -26,8 +26,14 @@ impl Distances {
         samples.push_front(round_trip_us);
     }
 
+    /// Returns the shortest recent round trip to a member, or 0 without one.
+    pub(super) fn round_trip_us(&self, member: NodeId) -> u64 {
+        let samples = self.0.get(&member).into_iter().flatten();
+        samples.copied().min().unwrap_or(0)
+    }
+
     fn is_far(&self, member: NodeId) -> bool {
-        (self.0.get(&member)).is_some_and(|samples| samples.iter().all(|it| *it > NEAR_US))
+        self.round_trip_us(member) > NEAR_US
     }
 }
 

@@ -13,9 +13,6 @@ use super::Group;
 /// The interval at which a node repeats its placement, because messages may be lost.
 const ANNOUNCEMENT_INTERVAL_US: u64 = 1_000_000;
 
-/// A voter keeps up while entries reach its disk within this time.
-const DELAY_US_MAX: u64 = 1_000_000;
-
 /// The time for which a voter must keep up before it gets the leadership. Each attempt doubles it, so that a node
 /// that fails as the leader causes few elections.
 const TRIAL_US: u64 = 10_000_000;
@@ -118,6 +115,8 @@ impl Group {
             return None;
         }
         let own_priority = self.leader_priority(self.config.node);
+        // A slower disk would not save its own vote before the others start an election.
+        let sync_us_max = self.config.election_timeout_ms * 1_000;
         let fit = self.members.iter().filter(|&(&id, member)| {
             self.leader_priority(id) > own_priority
                 && member.votes
@@ -125,7 +124,7 @@ impl Group {
                 && member.stopping.is_none()
                 && self.serves(id)
                 && !self.is_full(id)
-                && self.copy_delay_us(id) < DELAY_US_MAX
+                && self.copy_delay_us(id) < self.distances.round_trip_us(id) + sync_us_max
         });
         let best = fit.map(|(id, _)| *id);
         best.max_by_key(|id| (self.leader_priority(*id), std::cmp::Reverse(*id)))

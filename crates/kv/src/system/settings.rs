@@ -328,14 +328,19 @@ impl Setting {
 
 /// A number without a unit counts milliseconds.
 fn parse_lease(text: &[u8]) -> Option<u64> {
-    let ms = match text.to_ascii_lowercase().as_slice() {
-        b"off" | b"no" => 0,
-        [seconds @ .., b'0'..=b'9', b's'] => {
-            parse_integer(&text[..=seconds.len()])?.checked_mul(1_000)?
+    let text = std::str::from_utf8(text).ok()?.to_ascii_lowercase();
+    let ms: u32 = match (text.strip_suffix("ms"), text.strip_suffix('s')) {
+        _ if text == "off" || text == "no" => 0,
+        (Some(ms), _) => ms.parse().ok()?,
+        (None, Some(seconds)) => {
+            let (whole, fraction) = seconds.split_once('.').unwrap_or((seconds, ""));
+            if whole.is_empty() || fraction.len() > 3 {
+                return None;
+            }
+            format!("{whole}{fraction:0<3}").parse().ok()?
         }
-        [ms @ .., b'm', b's'] | ms => parse_integer(ms)?,
+        (None, None) => text.parse().ok()?,
     };
-    let ms = u32::try_from(ms).ok()?;
     (ms == 0 || (READ_LEASE_MS_MIN..=READ_LEASE_MS_MAX).contains(&ms)).then_some(ms.into())
 }
 
