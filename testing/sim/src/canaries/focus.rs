@@ -455,9 +455,6 @@ impl Focus {
             Canary::LeaseWithoutQuorum | Canary::LeaseSurvivesTerm => {
                 &[LEASES, RarePath(Point::ResignUnasked), ManyPackets(F::Loss)]
             }
-            Canary::GrantNamesCommit | Canary::GrantIgnoresEntry => {
-                &[LEASES, BusyClients, Every(10, F::PowerLoss)]
-            }
             Canary::LeaseCountsFromGrant => &[LEASES, With(F::LongDelay), BusyClients],
             Canary::NewLeaderForgetsLearners | Canary::LeaseSurvivesChange => &[
                 LEASES,
@@ -466,24 +463,10 @@ impl Focus {
             ],
             Canary::CompactionEndsBound => &[LEASES, BusyClients, ShortLogs],
             Canary::ResetReleasesLease => &[LEASES, BusyClients, With(F::CorruptFrame)],
-            Canary::GrantBeforeChangeCommits | Canary::LeaseLengthAsApplied => &[
-                SwitchedLeases,
-                RarePath(Point::ResignUnasked),
-                Every(10, F::Crash),
-            ],
-            Canary::BoundWithoutMargin => &[LEASES, With(F::ClockDrift), Every(10, F::Pause)],
-            Canary::ClockStopsInPause | Canary::LeaseCheckedEarly => {
-                &[LEASES, BusyClients, Every(3, F::Pause)]
-            }
-            Canary::LeaseScanIgnoresWaits => &[LEASES, SlowNetwork, BusyClients, Consumers],
-            Canary::LeaseScanIgnoresEviction => &[LEASES, SlowNetwork, BusyClients, Eviction],
+            Canary::ClockStopsInPause => &[LEASES, BusyClients, Every(3, F::Pause)],
             _ => &[LEASES, SlowNetwork, BusyClients],
         };
-        match canary {
-            // An early time also disturbs the expiry of keys.
-            Canary::LeaseCheckedEarly => Focus::new(30, conditions).caught_by("read_index"),
-            _ => Focus::new(30, conditions),
-        }
+        Focus::new(30, conditions)
     }
 
     /// Returns true if a violation of this property counts as a catch.

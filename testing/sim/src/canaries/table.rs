@@ -18,7 +18,8 @@ use crate::canaries::{Hunt, Sought};
 ///   others soon commit and compact past its log.
 /// - `RepeatConfirmsRound` needs the same delay as `LateAnswerConfirmsRound`.
 /// - `PreVotesBackOff` and `BackOffNeverEnds` only prolong a failed campaign, within the bounds of liveness.
-/// - The other four change only when a repair from memory begins, or when its node stops.
+/// - Four change only when a repair from memory begins, or when its node stops.
+/// - The mistakes of leases need a read of one key, at one node, within the moment in which that node is wrong.
 pub const WITHOUT_WORLD: &[Canary] = &[
     Canary::RepeatConfirmsRound,
     Canary::PreVotesBackOff,
@@ -31,6 +32,15 @@ pub const WITHOUT_WORLD: &[Canary] = &[
     Canary::RepairAwaitsCommit,
     Canary::StopInterruptsRepair,
     Canary::RepairsWithoutLimit,
+    Canary::BoundWithoutMargin,
+    Canary::GrantBeforeChangeCommits,
+    Canary::GrantIgnoresEntry,
+    Canary::GrantNamesCommit,
+    Canary::LeaseCheckedEarly,
+    Canary::LeaseLengthAsApplied,
+    Canary::LeaseScanIgnoresEviction,
+    Canary::LeaseScanIgnoresWaits,
+    Canary::LeaseScanSkipsScripts,
 ];
 
 /// Canaries that need too many seeds for the quick form. It still runs their scenarios.
@@ -50,6 +60,7 @@ pub const SLOW: &[Canary] = &[
     Canary::RepairGuessesVote,
     Canary::RefusalOvertakesReplies,
     Canary::SmallFrameIsContact,
+    Canary::LeaseScanIgnoresExpiry,
 ];
 
 /// Formats the result of one start.

@@ -1,8 +1,10 @@
-//! Mistakes in a follower's scan of its last entries. The leader commits a change of a key that no entry names,
-//! while node 3 has those entries and does not learn of their commit.
+//! Mistakes that make node 3 answer a read by its lease with stale data.
+//!
+//! In the first four, the leader commits a change of a key that no entry names, while node 3 has those entries and
+//! does not learn of their commit.
 
 use raft::{ClusterId, LogIndex, Message, NodeId, Recovered};
-use replica::{ClientInfo, Config, Now, Output, PeerInfo, PeerMessage, Replica};
+use replica::{ClientId, ClientInfo, Config, Now, Output, PeerInfo, PeerMessage, Replica};
 
 pub(super) fn change_by_a_script_is_missed() {
     assert!(after_script());
@@ -18,6 +20,14 @@ pub(super) fn moved_element_is_missed() {
 
 pub(super) fn evicted_key_is_read() {
     assert!(after_eviction());
+}
+
+pub(super) fn lease_outlasts_a_pause() {
+    assert!(after_pause());
+}
+
+pub(super) fn new_leader_knows_of_no_lease() {
+    assert!(after_switch());
 }
 
 fn after_script() -> bool {
@@ -46,16 +56,57 @@ fn after_eviction() -> bool {
     trio.is_stale("EXISTS a")
 }
 
-/// Three replicas with leases, led by node 1. Their disks and links take no time.
+/// Node 3 reads its clock, sleeps past its lease, and then takes a request.
+fn after_pause() -> bool {
+    let mut trio = Trio::after(&["SET a 1"]);
+    let early = trio.now;
+    trio.sleeper = Some(NodeId(3));
+    trio.pass_ms(2_000);
+    assert_eq!(trio.ask(1, "DEL a"), b":1\r\n");
+    let client = send(&mut trio.replicas[2], early, "EXISTS a");
+    trio.replicas[2].drain(trio.now, &mut Output::default());
+    !trio.replicas[2].client_output(client).is_empty()
+}
+
+/// Node 2 becomes the leader before it has applied the entry that switches leases on.
+fn after_switch() -> bool {
+    let mut trio = Trio::new();
+    trio.ask(1, "SET a 1");
+    trio.uninformed = Some(NodeId(2));
+    trio.ask(1, "CONFIG SET read-lease 1s");
+    trio.pass_ms(500);
+    trio.sleeper = Some(NodeId(3));
+    trio.ask(1, "QUORATE TRANSFER 2");
+    trio.pass_ms(50);
+    assert!(trio.replicas[1].raft().is_leader());
+    let is_deleted = !trio.ask(2, "DEL a").is_empty();
+    trio.sleeper = None;
+    let client = send(&mut trio.replicas[2], trio.now, "EXISTS a");
+    trio.replicas[2].drain(trio.now, &mut Output::default());
+    assert_eq!(trio.replicas[2].client_output(client), b":1\r\n");
+    is_deleted
+}
+
+fn send(replica: &mut Replica, now: Now, line: &str) -> ClientId {
+    let client = (replica.client_connected(now, ClientInfo::default())).expect("room");
+    let mut request = Vec::new();
+    resp::encode_request(&mut request, &Vec::from_iter(line.split(' ')));
+    replica.client_received(now, client, &request);
+    client
+}
+
+/// Three replicas, led by node 1. Their disks and links take no time.
 struct Trio {
     replicas: Vec<Replica>,
     now: Now,
-    hides_commits: bool,
+    /// The node that learns of no commit.
+    uninformed: Option<NodeId>,
+    /// The node that gets no tick and no message.
+    sleeper: Option<NodeId>,
 }
 
 impl Trio {
-    /// Sends some requests to the leader, and hides all later commits from node 3.
-    fn after(lines: &[&str]) -> Trio {
+    fn new() -> Trio {
         let now = Now {
             wall_ms: 1_700_000_000_000,
             mono_us: 1_000_000,
@@ -78,14 +129,21 @@ impl Trio {
         let mut trio = Trio {
             replicas: ids().map(start).collect(),
             now,
-            hides_commits: false,
+            uninformed: None,
+            sleeper: None,
         };
         trio.pass_ms(1_000);
+        trio
+    }
+
+    /// Switches leases on, sends some requests to the leader, and hides all later commits from node 3.
+    fn after(lines: &[&str]) -> Trio {
+        let mut trio = Trio::new();
         trio.ask(1, "CONFIG SET read-lease 1s");
         trio.pass_ms(1_000);
         lines.iter().for_each(|line| _ = trio.ask(1, line));
         trio.pass_ms(10);
-        trio.hides_commits = true;
+        trio.uninformed = Some(NodeId(3));
         trio
     }
 
@@ -98,11 +156,7 @@ impl Trio {
 
     /// Returns the reply that has come before any time passes.
     fn ask(&mut self, id: usize, line: &str) -> Vec<u8> {
-        let replica = &mut self.replicas[id - 1];
-        let client = (replica.client_connected(self.now, ClientInfo::default())).expect("room");
-        let mut request = Vec::new();
-        resp::encode_request(&mut request, &Vec::from_iter(line.split(' ')));
-        replica.client_received(self.now, client, &request);
+        let client = send(&mut self.replicas[id - 1], self.now, line);
         self.settle();
         self.replicas[id - 1].client_output(client).to_vec()
     }
@@ -111,15 +165,21 @@ impl Trio {
         for _ in 0..ms / 10 {
             self.now.wall_ms += 10;
             self.now.mono_us += 10_000;
-            self.replicas.iter_mut().for_each(|it| it.tick(self.now));
+            for at in self.awake() {
+                self.replicas[at].tick(self.now);
+            }
             self.settle();
         }
+    }
+
+    fn awake(&self) -> Vec<usize> {
+        Vec::from_iter((0..3).filter(|at| self.sleeper != Some(NodeId(*at as u64 + 1))))
     }
 
     fn settle(&mut self) {
         let (mut output, mut is_busy) = (Output::default(), true);
         while std::mem::take(&mut is_busy) {
-            for at in 0..self.replicas.len() {
+            for at in self.awake() {
                 self.replicas[at].drain(self.now, &mut output);
                 is_busy |= !output.writes.is_empty() || !output.messages.is_empty();
                 for write in &output.writes {
@@ -127,7 +187,8 @@ impl Trio {
                 }
                 for (to, mut message) in output.messages.drain(..) {
                     match &mut message {
-                        _ if !self.hides_commits || to != NodeId(3) => {}
+                        _ if self.sleeper == Some(to) => continue,
+                        _ if self.uninformed != Some(to) => {}
                         PeerMessage::Raft(Message::AppendEntries(it)) => it.commit = LogIndex(0),
                         PeerMessage::Raft(Message::Heartbeat(it)) => it.commit = LogIndex(0),
                         _ => {}
@@ -147,6 +208,8 @@ fn the_correct_code_reads_no_key_that_may_have_changed() {
         after_expiry(),
         after_served_wait(),
         after_eviction(),
+        after_pause(),
+        after_switch(),
     ];
-    assert_eq!(outcomes, [false; 4]);
+    assert_eq!(outcomes, [false; 6]);
 }

@@ -89,6 +89,8 @@ pub const ALL: &[Scenario] = scenarios! {
     LeaseScanIgnoresExpiry: leased_reads::expired_key_is_read;
     LeaseScanIgnoresWaits: leased_reads::moved_element_is_missed;
     LeaseScanIgnoresEviction: leased_reads::evicted_key_is_read;
+    LeaseCheckedEarly: leased_reads::lease_outlasts_a_pause;
+    LeaseLengthAsApplied: leased_reads::new_leader_knows_of_no_lease;
     EffectsSkipped: divergence::replicas_detect_it;
     DifferenceUnseen: divergence::only_the_judge_detects_it;
 };
