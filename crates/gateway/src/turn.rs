@@ -297,6 +297,11 @@ impl Node<'_> {
         self.gateway.sessions.close_where(Session::waits_anywhere);
     }
 
+    /// Closes all clients of a stopping node, after their replies.
+    pub fn close_clients(&mut self) {
+        self.gateway.sessions.close_where(|_| true);
+    }
+
     /// Follows an installed snapshot, which has `skipped` entries and replaced the `old` data. Requests
     /// whose outcome it hides fail. Subscribers have missed messages, and are disconnected.
     pub fn snapshot_installed(&mut self, skipped: u64, old: &Store) {

@@ -408,7 +408,9 @@ impl Group {
     pub fn on_report(&mut self, from: NodeId, bytes: &[u8]) {
         match Notice::decode(bytes) {
             Some(Notice::Signal(signal)) => self.raft.signal(from, signal),
-            Some(Notice::Placement(placement)) => self.on_placement(from, placement),
+            Some(Notice::Placement(placement, unreached)) => {
+                self.on_placement(from, placement, unreached)
+            }
             None => self.on_archive_report(from, bytes),
         }
     }

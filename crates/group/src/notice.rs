@@ -4,7 +4,7 @@
 //! [`PeerMessage::ArchiveReport`], behind a first byte that no such report has. A second byte names its kind.
 
 use bytes::Bytes;
-use raft::Signal;
+use raft::{NodeId, Signal};
 
 use crate::message::PeerMessage;
 
@@ -21,8 +21,9 @@ const PLACEMENT: u8 = 2;
 #[non_exhaustive]
 pub enum Notice {
     Signal(Signal),
-    /// The sender's placement: its priority as a little-endian `u32`, and its zone.
-    Placement(Placement),
+    /// The sender's placement, and the members to which it has no link. The bytes are the priority as a `u32`, the
+    /// number of those members as a `u8`, each as a `u64`, and the zone. Numbers are little-endian.
+    Placement(Placement, Vec<NodeId>),
 }
 
 /// The settings that say where a node runs, and whether it should lead.
@@ -62,9 +63,12 @@ impl Notice {
         match bytes {
             [TAG, SIGNAL, rest @ ..] => Signal::decode(rest).map(Notice::Signal),
             [TAG, PLACEMENT, rest @ ..] => {
-                let (priority, zone) = rest.split_first_chunk()?;
+                let (priority, rest) = rest.split_first_chunk()?;
+                let (count, rest) = rest.split_first()?;
+                let (ids, zone) = rest.split_at_checked(usize::from(*count) * size_of::<u64>())?;
+                let ids = (ids.as_chunks().0.iter()).map(|it| NodeId(u64::from_le_bytes(*it)));
                 Placement::new(str::from_utf8(zone).ok()?, u32::from_le_bytes(*priority))
-                    .map(Notice::Placement)
+                    .map(|it| Notice::Placement(it, ids.collect()))
             }
             _ => None,
         }
@@ -79,9 +83,12 @@ impl From<Notice> for PeerMessage {
                 out.extend([TAG, SIGNAL]);
                 signal.encode(&mut out);
             }
-            Notice::Placement(placement) => {
+            Notice::Placement(placement, unreached) => {
                 out.extend([TAG, PLACEMENT]);
                 out.extend(placement.leader_priority.to_le_bytes());
+                let count = u8::try_from(unreached.len()).unwrap_or(u8::MAX);
+                out.push(count);
+                out.extend((unreached.iter().take(count.into())).flat_map(|it| it.0.to_le_bytes()));
                 out.extend(placement.zone.as_bytes());
             }
         }
@@ -95,9 +102,12 @@ mod tests {
 
     #[test]
     fn a_placement_has_fixed_bytes() {
-        let notice = Notice::Placement(Placement::new("eu-1a", 258).expect("valid"));
+        let notice = Notice::Placement(
+            Placement::new("eu-1a", 258).expect("valid"),
+            vec![NodeId(3)],
+        );
         let message = PeerMessage::from(notice.clone());
-        let bytes = Bytes::from_static(b"\xff\x02\x02\x01\0\0eu-1a");
+        let bytes = Bytes::from_static(b"\xff\x02\x02\x01\0\0\x01\x03\0\0\0\0\0\0\0eu-1a");
         assert_eq!(message, PeerMessage::ArchiveReport(bytes));
         assert_eq!(Notice::of(&message), Some(notice));
     }
@@ -110,7 +120,8 @@ mod tests {
             b"\xff\x09",
             b"\xff\x01\0",
             b"\xff\x02\0\0",
-            b"\xff\x02\0\0\0\0a\r\nrole:master",
+            b"\xff\x02\0\0\0\0\x01\0",
+            b"\xff\x02\0\0\0\0\0a\r\nrole:master",
             &[0; 32],
         ] {
             assert_eq!(Notice::decode(bytes), None, "{bytes:?}");

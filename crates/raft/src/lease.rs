@@ -19,7 +19,7 @@
 //! 6. A membership entry ends the lease of each member that receives it, and the leader grants none
 //!    until it is committed. So a new leader knows all holders from the configurations since its
 //!    commit index. The caller changes the length of leases with such an entry, for the same reason.
-//! 7. The leader refuses a member whose receipts were slow lately, because it would slow all writes.
+//! 7. The leader refuses a member whose receipts stay slow, because it would slow all writes.
 //!
 //! # The assumption
 //!
@@ -39,7 +39,7 @@ const REQUESTS_PER_LEASE: u64 = 4;
 /// A receipt is slow if it takes longer than this fraction of a lease.
 const RECEIPTS_PER_LEASE: u64 = 10;
 
-/// The time for which a member gets no lease after a slow receipt.
+/// The time for which a member gets no lease after slow receipts.
 const REFUSAL_US: u64 = 1_000_000;
 
 /// A member's own lease, and the settings of the last [`Raft::drive_leases`].
@@ -80,6 +80,8 @@ pub(crate) struct Holder {
     bound: Option<(u64, LogIndex)>,
     /// The last entry that the follower has reported before its sync.
     received: LogIndex,
+    /// The time since which all its receipts have been slow.
+    slow_since_us: Option<u64>,
     refused_until_us: u64,
 }
 
@@ -215,11 +217,13 @@ impl Raft {
         if led_us >= bound_us(self.lease.longest_us) {
             has_lapsed = !std::mem::take(&mut grantor.inherited).is_empty();
         }
-        grantor.time_receipts(self.log.last().index, &self.lease);
+        let has_fallen_due = grantor.time_receipts(self.log.last().index, &self.lease);
         for progress in leader.progress.values_mut() {
             has_lapsed |= (progress.holder.bound.take_if(|it| it.0 <= now_us)).is_some();
             if progress.received() < grantor.overdue {
-                progress.holder.refused_until_us = now_us + REFUSAL_US;
+                progress.holder.note_slow_receipt(&self.lease);
+            } else if has_fallen_due {
+                progress.holder.slow_since_us = None;
             }
         }
         if has_lapsed {
@@ -282,7 +286,9 @@ impl Grantor {
         }
     }
 
-    fn time_receipts(&mut self, last: LogIndex, lease: &Lease) {
+    /// Returns true if more receipts have become overdue.
+    fn time_receipts(&mut self, last: LogIndex, lease: &Lease) -> bool {
+        let overdue = self.overdue;
         if last > self.ends.back().map_or(self.overdue, |it| it.0) {
             self.ends.push_back((last, lease.now_us));
         }
@@ -291,6 +297,18 @@ impl Grantor {
         {
             self.overdue = index;
             self.ends.pop_front();
+        }
+        self.overdue > overdue
+    }
+}
+
+impl Holder {
+    /// A busy machine delays a receipt now and then. So a refusal needs slow receipts from one
+    /// request to the next.
+    fn note_slow_receipt(&mut self, lease: &Lease) {
+        let since_us = *self.slow_since_us.get_or_insert(lease.now_us);
+        if lease.now_us.saturating_sub(since_us) >= lease.length_us / REQUESTS_PER_LEASE {
+            self.refused_until_us = lease.now_us + REFUSAL_US;
         }
     }
 }

@@ -86,7 +86,7 @@ impl Replica {
         self.group.tick();
         self.check_deadlines();
         if self.gateway.is_stopping() {
-            self.group.continue_stop(self.has_waiting_clients());
+            self.continue_stop();
         }
         self.group
             .maintain(self.gateway.is_paused(), self.gateway.feature_level_max());

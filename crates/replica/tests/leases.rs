@@ -281,11 +281,32 @@ fn a_transfer_a_change_of_members_and_a_stop_pause_nothing() {
     assert_eq!(write_ms(&mut world, leader), 0);
     world.join();
     await_leases(&mut world, &[1, 2, 3, 4]);
-    let now = world.now;
+    let (now, idle) = (world.now, world.client(leader));
     world.replica(leader).begin_shutdown(now);
+    world.run_until("the client is closed", |it| {
+        it.node(leader).closed.contains(&idle.id)
+    });
+    assert!(!world.replica(leader).shutdown_finished());
     world.run_until("the stop ends", |it| it.replica(leader).shutdown_finished());
     world.crash(leader);
     assert_eq!(write_ms(&mut world, follower), 0);
+}
+
+#[test]
+fn a_member_keeps_its_lease_after_single_slow_receipts() {
+    let (mut world, leader, follower) = leased(3);
+    for _ in 0..10 {
+        world.fate = Box::new(move |_, to, _| match to == follower {
+            true => Fate::IsLate { ms: 150 },
+            false => Fate::Arrives,
+        });
+        assert_eq!(write_ms(&mut world, leader), 150);
+        world.fate = Box::new(|_, _, _| Fate::Arrives);
+        world.run_ms(160);
+        assert_eq!(write_ms(&mut world, leader), 0);
+        world.run_ms(160);
+        assert!(holds_lease(&mut world, follower));
+    }
 }
 
 #[test]

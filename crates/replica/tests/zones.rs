@@ -157,6 +157,25 @@ fn a_voter_whose_syncs_outlast_an_election_gets_no_leadership() {
 }
 
 #[test]
+fn a_voter_that_lacks_a_link_gets_no_leadership() {
+    let mut world = placed([("", 0), ("", 1), ("", 0)]);
+    make_leader(&mut world, 1);
+    let now = world.now;
+    for (node, peer) in [(2, 3), (3, 2)] {
+        world.cut.insert((node, peer));
+        (world.replica(node)).peer_disconnected(
+            now,
+            raft::NodeId(peer),
+            replica::Disconnect::Reset,
+        );
+    }
+    world.run_ms(30_000);
+    assert_eq!(world.leader(), 1);
+    world.crash(3);
+    world.run_until("node 2 leads", |it| it.leader() == 2);
+}
+
+#[test]
 fn a_voter_that_does_not_keep_the_leadership_waits_longer_each_time() {
     let mut world = placed([("", 0), ("", 1), ("", 0)]);
     let waits = [(); 3].map(|()| {

@@ -249,7 +249,7 @@ impl Group {
         voters.iter().filter(|id| self.is_connected(**id)).count() > voters.len() / 2
     }
 
-    fn is_connected(&self, id: NodeId) -> bool {
+    pub(super) fn is_connected(&self, id: NodeId) -> bool {
         self.members.get(&id).is_some_and(|it| it.connected)
     }
 }

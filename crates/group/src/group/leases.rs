@@ -34,6 +34,11 @@ impl Group {
         self.raft.leased_index(self.now.mono_us)
     }
 
+    /// Returns true if writes may still wait for this node's receipts.
+    pub fn may_bind_leader(&self) -> bool {
+        self.raft.may_bind_leader(self.now.mono_us)
+    }
+
     /// As the leader, copies a changed setting into the roster.
     pub(super) fn write_lease_length(&mut self) {
         let wanted_ms = self.machine.store.setting(&READ_LEASE);

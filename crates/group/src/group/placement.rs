@@ -25,6 +25,8 @@ const REMEMBERED_TRIALS: u64 = 10;
 pub(super) struct Placements {
     /// The last placement of each member that has one, this node included.
     known: BTreeMap<NodeId, Placement>,
+    /// The members to which each of those has no link.
+    unreached: BTreeMap<NodeId, Vec<NodeId>>,
     next_announcement_us: u64,
     /// On the leader, its successor and the time since which that voter has kept up.
     successor: Option<(NodeId, u64)>,
@@ -49,8 +51,14 @@ impl Group {
         (self.placements.known.get(&id)).map_or(0, |it| it.leader_priority)
     }
 
-    pub(super) fn on_placement(&mut self, from: NodeId, placement: Placement) {
+    pub(super) fn on_placement(
+        &mut self,
+        from: NodeId,
+        placement: Placement,
+        unreached: Vec<NodeId>,
+    ) {
         self.placements.known.insert(from, placement);
+        self.placements.unreached.insert(from, unreached);
     }
 
     /// Forgets the placement of a peer that may have restarted, and tells it this node's.
@@ -74,13 +82,16 @@ impl Group {
         placements.next_announcement_us = self.now.mono_us + ANNOUNCEMENT_INTERVAL_US;
         let is_kept = |id: &NodeId| *id == own || self.members.contains_key(id);
         placements.known.retain(|id, _| is_kept(id));
+        placements.unreached.retain(|id, _| is_kept(id));
         placements.attempts.retain(|id, _| is_kept(id));
         let Some(placement) = placements.known.get(&own) else {
             return;
         };
+        let unreached = (self.members.iter()).filter(|(id, it)| **id != own && !it.connected);
+        let unreached = Vec::from_iter(unreached.map(|(id, _)| *id));
         for (&id, member) in &self.members {
             if id != own && member.connected && member.feature_level >= notice::LEVEL {
-                let notice = Notice::Placement(placement.clone());
+                let notice = Notice::Placement(placement.clone(), unreached.clone());
                 self.messages.push((id, notice.into()));
             }
         }
@@ -109,6 +120,12 @@ impl Group {
         }
     }
 
+    /// Returns true if a voter lacks a link to a member that this node reaches.
+    fn would_lose_member(&self, voter: NodeId) -> bool {
+        let mut unreached = self.placements.unreached.get(&voter).into_iter().flatten();
+        unreached.any(|id| self.is_connected(*id))
+    }
+
     /// As the leader, returns the fit voter with the highest priority, if that exceeds this node's.
     fn best_successor(&self) -> Option<NodeId> {
         if !self.raft.is_leader() || self.holds_batches() || self.consensus.is_changing {
@@ -123,6 +140,7 @@ impl Group {
                 && member.is_alive
                 && member.stopping.is_none()
                 && self.serves(id)
+                && !self.would_lose_member(id)
                 && !self.is_full(id)
                 && self.copy_delay_us(id) < self.distances.round_trip_us(id) + sync_us_max
         });

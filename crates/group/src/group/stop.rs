@@ -48,12 +48,8 @@ impl Group {
         }
     }
 
-    /// Returns true if this node must still hand over, or another stopping node still answers clients. A node also
-    /// outlives its lease, because writes would wait for it.
+    /// Returns true if this node must still hand over, or another stopping node still answers clients.
     pub fn is_needed(&self) -> bool {
-        if self.raft.may_bind_leader(self.now.mono_us) {
-            return true;
-        }
         let mut others = self
             .members
             .iter()

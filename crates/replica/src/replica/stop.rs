@@ -20,7 +20,20 @@ impl Replica {
     /// Returns true if the process may exit. All clients are answered, here and at other stopping
     /// nodes. Another node leads, if one can, or this one has tried to complete the archive. The shell
     /// needs its own deadline, because a leader cannot hand over to peers that lag far behind.
+    /// A node also outlives its lease, because writes would wait for it.
     pub fn shutdown_finished(&self) -> bool {
+        self.has_finished_work() && !self.group.may_bind_leader()
+    }
+
+    /// Repeats the notices of a stop. Clients need not wait for the end of the lease to go elsewhere.
+    pub(super) fn continue_stop(&mut self) {
+        self.group.continue_stop(self.has_waiting_clients());
+        if self.group.may_bind_leader() && self.has_finished_work() {
+            self.node().close_clients();
+        }
+    }
+
+    fn has_finished_work(&self) -> bool {
         !self.group.is_needed()
             && !self.has_waiting_clients()
             && !self.gateway.is_relaying()
