@@ -247,6 +247,27 @@ fn a_short_list_holds_cold_keys_from_samples() {
 }
 
 #[test]
+fn the_long_list_of_a_burst_shrinks_after_it() {
+    let (mut replica, chooser) = (with_policy("allkeys-lru"), &mut VictimChooser::default());
+    let keys = Vec::from_iter((0..60_000).map(|index| format!("k{index}")));
+    replica.run(&format!("MSET {} v", keys.join(" v ")));
+    replica.advance(60_000);
+    let limit = replica.store.data_bytes();
+    replica.run(&format!("QUORATE SET maxmemory {limit}"));
+    let mut next_count = |replica: &mut Replica| {
+        let change = choose(replica, chooser).expect("a list");
+        apply(replica, &change);
+        (change.to_args()[3].len() - 8) / 8
+    };
+    assert_eq!(next_count(&mut replica), 4_096);
+    write_pages(&mut replica, "page#", 30);
+    replica.advance(50);
+    assert!(next_count(&mut replica) > 8_192);
+    replica.advance(5_000);
+    assert_eq!(next_count(&mut replica), 4_096);
+}
+
+#[test]
 fn a_report_carries_reads_to_another_replica_and_any_bytes_are_safe() {
     let (mut reader, mut other) = (with_ten_keys("allkeys-lru"), with_ten_keys("allkeys-lru"));
     reader.run("MGET k1 nosuch");

@@ -108,6 +108,10 @@ impl VictimChooser {
         self.checked_ms = now_ms;
         let (unused, used) = round.check(chosen);
         let (unused_count, is_low) = (unused.len(), 2 * unused.len() < wanted);
+        // Each search visits the whole list, so the long list of a burst must not outlast it.
+        if is_paid && unused_count > 2 * wanted.max(VICTIMS_MIN) {
+            return self.replace(&round, round.coldest(unused, wanted), wanted);
+        }
         if is_low && is_paid {
             let coldest = round.coldest(unused, wanted);
             if coldest.len() > unused_count {
