@@ -39,8 +39,11 @@ const REQUESTS_PER_LEASE: u64 = 4;
 /// A receipt is slow if it takes longer than this fraction of a lease.
 const RECEIPTS_PER_LEASE: u64 = 10;
 
-/// The time for which a member gets no lease after slow receipts.
-const REFUSAL_US: u64 = 1_000_000;
+/// The time for which a member gets no lease after slow receipts. It doubles if they return within
+/// [`RELAPSE_REFUSALS`] times that time.
+const REFUSAL_US_MIN: u64 = 1_000_000;
+const REFUSAL_US_MAX: u64 = 32_000_000;
+const RELAPSE_REFUSALS: u64 = 4;
 
 /// A member's own lease, and the settings of the last [`Raft::drive_leases`].
 #[derive(Clone, Debug, Default, Hash)]
@@ -82,6 +85,7 @@ pub(crate) struct Holder {
     received: LogIndex,
     /// The time since which all its receipts have been slow.
     slow_since_us: Option<u64>,
+    refusal_us: u64,
     refused_until_us: u64,
 }
 
@@ -307,9 +311,16 @@ impl Holder {
     /// request to the next.
     fn note_slow_receipt(&mut self, lease: &Lease) {
         let since_us = *self.slow_since_us.get_or_insert(lease.now_us);
-        if lease.now_us.saturating_sub(since_us) >= lease.length_us / REQUESTS_PER_LEASE {
-            self.refused_until_us = lease.now_us + REFUSAL_US;
+        if lease.now_us.saturating_sub(since_us) < lease.length_us / REQUESTS_PER_LEASE {
+            return;
         }
+        if let Some(fit_us) = lease.now_us.checked_sub(self.refused_until_us) {
+            self.refusal_us = match fit_us < RELAPSE_REFUSALS * self.refusal_us {
+                true => (2 * self.refusal_us).min(REFUSAL_US_MAX),
+                false => REFUSAL_US_MIN,
+            };
+        }
+        self.refused_until_us = lease.now_us + self.refusal_us;
     }
 }
 

@@ -310,6 +310,25 @@ fn a_member_keeps_its_lease_after_single_slow_receipts() {
 }
 
 #[test]
+fn a_member_that_is_slow_again_and_again_stops_pausing_writes() {
+    let (mut world, leader, follower) = leased(3);
+    let pauses = [(); 6].map(|()| {
+        world.fate = Box::new(move |_, to, _| match to == follower {
+            true => Fate::IsLate { ms: 400 },
+            false => Fate::Arrives,
+        });
+        let pause_ms = write_ms(&mut world, leader);
+        world.run_ms(400 - pause_ms);
+        world.fate = Box::new(|_, _, _| Fate::Arrives);
+        world.run_ms(3_000);
+        pause_ms
+    });
+    assert_eq!(pauses, [400, 400, 400, 0, 0, 0]);
+    world.run_ms(2_000);
+    assert!(holds_lease(&mut world, follower));
+}
+
+#[test]
 fn a_far_member_loses_its_lease_and_slows_no_write() {
     let (mut world, leader, far) = leased(3);
     world.fate = Box::new(move |_, to, _| match to == far {
