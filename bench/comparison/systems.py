@@ -39,7 +39,7 @@ class System:
     environment = {}
     # The test bed adds this time to each sync.
     sync_ms: float = 0
-    # If true, Quorate and etcd reach their peers through the test bed's proxies.
+    # If true, the nodes reach their peers through the test bed's proxies.
     is_proxied = False
 
     def __init__(self, folder, nodes=NODES):
@@ -209,8 +209,14 @@ class Redis(System):
     reference = "redis"
     elects_leaders = False
 
+    def __init__(self, folder, nodes=NODES):
+        super().__init__(folder, nodes)
+        # Replicas dial the clients' port.
+        self.peer_ports = self.ports
+
     def start(self):
         master = self.ports[0]
+        source = self.dialled_ports[0] if self.is_proxied else master
         for node, port in enumerate(self.ports, 1):
             data = self.folder / f"node-{node}"
             data.mkdir()
@@ -219,7 +225,7 @@ class Redis(System):
             self.spawn(
                 machine.reference(self.reference), "--port", port, "--bind", "127.0.0.1", "--dir", data, "--daemonize", "no",
                 "--appendonly", "yes", "--appendfsync", "always", "--save", "", "--repl-diskless-sync-delay", "0",
-                *([] if port == master else ["--replicaof", f"127.0.0.1 {master}"]),
+                *([] if port == master else ["--replicaof", f"127.0.0.1 {source}"]),
             )  # fmt: skip
 
     def roles(self):
