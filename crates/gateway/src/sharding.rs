@@ -141,6 +141,10 @@ impl Host for GroupHost<'_> {
         self.0.store().shards()
     }
 
+    fn log_delay_ms(&self) -> u64 {
+        self.0.request_delay_us() / 1_000
+    }
+
     fn local(&self) -> Local {
         let (group, store, raft) = (self.0, self.0.store(), self.0.raft());
         let (key_count, bytes) = store.client_data();

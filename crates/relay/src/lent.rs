@@ -7,6 +7,10 @@ use xxhash_rust::xxh3::xxh3_64;
 /// The time for which a key is remembered after its last use. It is a little shorter than a loan.
 const KEPT_US: u64 = 900_000;
 
+/// A loan lasts longer on a slow log, by some times its delay. A relay that forgot it would choose another anchor, and
+/// take the keys from those who still use them.
+const KEPT_DELAYS: u64 = 4;
+
 /// The size of the table. A key replaces any other with the same place.
 const PLACE_COUNT: usize = 1 << 16;
 
@@ -17,6 +21,8 @@ pub(crate) struct LentKeys {
     places: Vec<(u64, u64, ShardId)>,
     /// The latest such time in each slot.
     slots: Vec<u64>,
+    /// The time that the last write with lent keys has taken in its shard.
+    pub(crate) delay_us: u64,
 }
 
 impl LentKeys {
@@ -27,7 +33,8 @@ impl LentKeys {
                 vec![0; SLOT_COUNT.into()],
             );
         }
-        let (hash, until_us) = (xxh3_64(key), now_us + KEPT_US);
+        let hash = xxh3_64(key);
+        let until_us = now_us + KEPT_US + KEPT_DELAYS * self.delay_us;
         self.places[hash as usize % PLACE_COUNT] = (hash, until_us, borrower);
         self.slots[usize::from(key_slot(key))] = until_us;
     }

@@ -303,6 +303,26 @@ impl<K: Copy + Ord> Client<K> {
         }
     }
 
+    /// Times a write that has its reply. After a slow one, the guesses of its keys count from now.
+    pub(super) fn renew_guesses(
+        &self,
+        shared: &mut Shared<K>,
+        at: At,
+        waited_us: u64,
+        now_us: u64,
+    ) {
+        let job = &self.jobs[at.0];
+        let Some(span) = job.parts[at.1].span.as_deref().filter(|_| job.is_write) else {
+            return;
+        };
+        if !matches!(job.kind, Kind::Blocking(..)) {
+            shared.lent.delay_us = waited_us;
+        }
+        if waited_us >= WAITED_US {
+            span.remember(&mut shared.lent, now_us);
+        }
+    }
+
     fn count_miss(&mut self, shared: &mut Shared<K>, at: At, waited_us: u64) {
         shared.miss_count += 1;
         let is_blocking = matches!(self.jobs[at.0].kind, Kind::Blocking(..));

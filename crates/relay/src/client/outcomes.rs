@@ -168,6 +168,7 @@ impl<K: Copy + Ord> Client<K> {
         }
         if has_span {
             self.count_crossing(shared, at);
+            self.renew_guesses(shared, at, place.now_us - sent_us, place.now_us);
         }
         self.jobs.finish(at, reply);
     }

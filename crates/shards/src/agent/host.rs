@@ -24,6 +24,11 @@ pub trait Host {
     /// Returns the members of this node's group as they are now. The version is ignored.
     fn contact(&self) -> Contact;
 
+    /// Returns the time that an entry has lately needed until it was applied.
+    fn log_delay_ms(&self) -> u64 {
+        0
+    }
+
     /// Returns the sizes that decide whether another shard's keys fit here.
     fn space(&self) -> Space {
         let figures = self.local().figures;

@@ -22,6 +22,10 @@ const REPEAT_US: u64 = 200_000;
 /// The least interval between two entries that drop confirmed pieces, two searches for idle keys, or two ratings.
 const REST_US: u64 = 20_000;
 
+/// The passes through a log between two uses of a key that still count as no pause. The first use must be applied, the
+/// next operation may gather other keys, and its own entry is seen only once it is applied.
+const DELAYS_PER_USE: u64 = 5;
+
 /// The most unconfirmed shipments.
 const WINDOW: usize = 256;
 
@@ -175,7 +179,8 @@ impl Loans {
         {
             return;
         }
-        let time_ms = duty.turn.local.figures.time_ms;
+        let unseen_ms = DELAYS_PER_USE * duty.turn.host.log_delay_ms();
+        let time_ms = duty.turn.local.figures.time_ms.saturating_sub(unseen_ms);
         // A key stays here, and in service, while its home could not take it.
         let mut homes = duty.stored.peers();
         homes.retain(|home| {
