@@ -42,7 +42,11 @@ impl Cluster {
         if self.plan.crossing_percent == 0 || self.listed().len() < 2 || self.has_lasting_fault() {
             return;
         }
-        self.run_until(healed_us + RECOVERY_US);
+        // A late packet within a shard can repeat old news, such as that of a full disk.
+        let worlds = self.groups.iter().map(|it| &it.world);
+        let stale_us =
+            worlds.map(|it| it.network.last_arrival_us() + 2 * it.swarm.election_timeout_max_us());
+        self.run_until(stale_us.fold(healed_us + RECOVERY_US, u64::max));
         self.demand(Cluster::missing_quiet);
         if self.report.failure.is_some() {
             return;
