@@ -3,6 +3,7 @@
 use super::Shards;
 use super::loans::{await_returns, eval, keys, store};
 use super::plain::{Plain, lines};
+use crate::common::TICK_MS;
 
 const ALL: [usize; 3] = [1, 2, 3];
 
@@ -356,4 +357,26 @@ fn a_borrower_returns_its_keys_before_it_leaves() {
     shards.group(3).crash(1);
     await_returns(&mut shards, &[1, 2]);
     assert_eq!(shards.show(1, &format!("GET {a}")), count.to_string());
+}
+
+#[test]
+fn keys_that_are_used_together_are_lent_once_on_slow_disks() {
+    let mut shards = Shards::resting(2, 1);
+    let ([a, b], plain) = (keys(&mut shards, "k"), Plain::new(&mut shards, 1));
+    let sync_slowly = |shards: &mut Shards| {
+        for (is_stalled, ms) in [(true, 600), (false, TICK_MS)] {
+            (1..=2).for_each(|it| shards.group(it).node(1).disk_stalled = is_stalled);
+            shards.run_ms(ms);
+        }
+    };
+    for _ in 0..8 {
+        plain.send(&mut shards, &format!("MSET {a} 1 {b} 1"));
+        let replies = (0..10).find_map(|_| {
+            sync_slowly(&mut shards);
+            Some(shards.group(1).replies(plain.1)).filter(|it| !it.is_empty())
+        });
+        assert_eq!(replies.expect("a reply"), ["OK"]);
+    }
+    let begun = [1, 2].map(|it| store(&mut shards, it).loan_figures().begun_count);
+    assert_eq!(begun, [1, 1]);
 }
