@@ -90,14 +90,14 @@ def measure(row: Row, systems: list[System], generator: Path, options: argparse.
             for place, address in enumerate(places(system)):
                 turns.setdefault(f"{system.name} {place}", []).append(turn(generator, system, address, flags, options.seconds))
     machine.say(f"{row.title}: measured")
-    return {name: [statistics.median(column) for column in zip(*own)] for name, own in turns.items()}
+    return {name: [statistics.median(column) for column in zip(*own, strict=True)] for name, own in turns.items()}
 
 
 def local_share(system: System, generator: Path, flags: tuple[object, ...], seconds: float) -> str:
     """Returns the share of a follower's reads that need no round trip."""
     before = counts(system.follower)
     turn(generator, system, system.follower, (*flags, "--connections", 32, "--rate", SESSION_RATE), seconds)
-    leased, unleased = (after - earlier for after, earlier in zip(counts(system.follower), before))
+    leased, unleased = (after - earlier for after, earlier in zip(counts(system.follower), before, strict=True))
     return f"{100 * leased / (leased + unleased):.1f} %"
 
 
@@ -112,6 +112,7 @@ def fill_cache(system: System) -> None:
 def start(stack: contextlib.ExitStack, kind: type[System], folder: str, generator: Path, keys: int) -> System:
     system = stack.enter_context(works.started(kind, folder, sync_ms=SYNC_MS, is_proxied=True))
     works.fill(system, generator, keys)
+    assert system.bed
     system.bed.link(system.proxies, system.proxies, round_trip_ms=ROUND_TRIP_MS)
     if isinstance(system, Leased):
         wait_until("a read by a lease", lambda: [probe(port) for port in system.ports], all)

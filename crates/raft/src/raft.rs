@@ -78,6 +78,7 @@ pub struct Raft {
 
 /// The current role and its state, which is dropped when the role ends.
 #[derive(Clone, Debug, Hash)]
+#[expect(clippy::large_enum_variant, reason = "a node has only one")]
 pub(crate) enum State {
     Follower(Follower),
     PreCandidate(Votes),
