@@ -152,10 +152,6 @@ metrics! {
         "loans_begun" loans_begun: u64 = loans.begun_count;
         /// Groups of reads that a quorum confirmed
         "read_rounds" read_rounds: u64 = stats.read_rounds;
-        /// Reads that this node has answered by its lease, without a round trip
-        "reads_leased" reads_leased: u64 = stats.reads_leased;
-        /// Reads that needed a round trip although read-lease was on
-        "reads_unleased" reads_unleased: u64 = stats.reads_unleased;
         /// Commands answered with NOQUORUM
         "no_quorum" no_quorum: u64 = stats.no_quorum;
         /// Commands answered with UNCERTAIN

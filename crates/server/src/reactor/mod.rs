@@ -568,6 +568,7 @@ impl Reactor {
                     .set_peer_queue(raft::NodeId(peer.node), peer.queued_bytes);
             }
         }
+        let (reads_leased, reads_unleased) = self.parts.replica.leased_read_counts();
         let mut snapshot = Snapshot {
             replica: metrics,
             peers: self.parts.peers.statistics(),
@@ -576,6 +577,8 @@ impl Reactor {
             host: self.host,
             turns: self.turns,
             defrag_moved_bytes: self.parts.replica.defrag_moved_bytes(),
+            reads_leased,
+            reads_unleased,
             is_stopping: self.stop_by_us.is_some(),
             has_bad_users: self.parts.user_files.has_failed(),
             has_bad_settings: self.parts.reload.iter().any(Reload::has_failed),

@@ -24,6 +24,8 @@ pub(crate) struct Snapshot {
     pub(crate) host: HostStats,
     pub(crate) turns: u64,
     pub(crate) defrag_moved_bytes: u64,
+    pub(crate) reads_leased: u64,
+    pub(crate) reads_unleased: u64,
     /// True while the node stops, so that load balancers avoid it.
     pub(crate) is_stopping: bool,
     /// True while `acl-file` or `requirepass-file` cannot be used.
