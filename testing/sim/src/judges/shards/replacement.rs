@@ -1,6 +1,7 @@
 //! A lost shard takes no later write with it, and its replacement brings no older value back.
 //!
-//! The history's judge leaves out the keys of a lost shard. This one follows their counters from the loss on.
+//! The history's judge leaves out the keys of a lost shard. This one follows each of their counters from its first
+//! write after the loss. Until then, a borrower may serve the lost value, and return the key without it.
 
 use std::collections::BTreeMap;
 
@@ -29,7 +30,9 @@ pub fn check(history: &History, lost_us: u64) -> Result<(), Violation> {
                 );
                 return Err(broken("replacement", &what, history, op));
             }
-            earlier.push((op, left));
+            if left != found || !earlier.is_empty() {
+                earlier.push((op, left));
+            }
         }
     }
     Ok(())
@@ -75,5 +78,13 @@ mod tests {
         };
         assert!(passes("6", 0) && passes("1", 15));
         assert!(!passes("5", 0));
+    }
+
+    #[test]
+    fn a_value_that_was_only_read_since_the_loss_may_be_lost() {
+        let reads = ["1 30 40 GET }n => $5", "2 50 60 GET }n => $4"];
+        assert!(check(&history(&reads), 0).is_ok());
+        let written = [&["1 10 20 INCR }n => 1"], &reads[..]].concat();
+        assert!(check(&history(&written), 0).is_err());
     }
 }
