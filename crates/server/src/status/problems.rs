@@ -84,7 +84,7 @@ impl Status {
         }
         problems.extend(self.authority().and_then(memory));
         problems.extend(self.authority().and_then(failed_source));
-        problems.extend(self.authority().and_then(crowded_zone));
+        problems.extend(self.authority().and_then(unspread_voters));
         problems.extend(self.slow_parts());
         problems.extend(self.shard_problems());
         problems.extend(self.archive_problems());
@@ -346,8 +346,8 @@ fn clock(node: &NodeInfo) -> Option<Problem> {
     ))
 }
 
-/// Warns if the voters have zones, and the loss of one zone would leave no majority.
-fn crowded_zone(node: &NodeInfo) -> Option<Problem> {
+/// Returns the zone that has too many voters for a majority to survive its loss, and those voters.
+pub(super) fn crowded_zone(node: &NodeInfo) -> Option<(&str, Vec<u64>)> {
     let mut zones: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
     for id in &node.voters {
         if let Some(zone) = node.status.members.get(id).and_then(|it| it.zone.as_ref()) {
@@ -357,11 +357,16 @@ fn crowded_zone(node: &NodeInfo) -> Option<Problem> {
     let (zone, ids) = zones.into_iter().max_by_key(|(_, ids)| ids.len())?;
     let count = node.voters.len();
     // Fewer than three voters survive no loss anywhere.
-    (count >= 3 && count - ids.len() <= count / 2).then_some(())?;
+    (count >= 3 && count - ids.len() <= count / 2).then_some((zone, ids))
+}
+
+fn unspread_voters(node: &NodeInfo) -> Option<Problem> {
+    let (zone, ids) = crowded_zone(node)?;
     Some(Severity::Warning.problem(
         format!(
-            "the loss of zone {zone} would stop the cluster, because it has {} of the {count} voters: {}",
+            "the loss of zone {zone} would stop the cluster, because it has {} of the {} voters: {}",
             ids.len(),
+            node.voters.len(),
             node_list(ids.iter().copied())?
         ),
         "Spread the voters over three zones. Add a node in another zone, then remove one of these",

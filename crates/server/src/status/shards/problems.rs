@@ -37,6 +37,7 @@ impl Status {
                 tool(shard, "status"),
             )
         }));
+        problems.extend(self.other_shards().filter_map(unspread_voters));
         problems.extend(self.weak_settings());
         problems.extend(self.waiting_shards().into_iter().map(|address| {
             Severity::Warning.problem(
@@ -104,6 +105,15 @@ impl Status {
             ),
         })
     }
+}
+
+fn unspread_voters(shard: &ShardInfo) -> Option<Problem> {
+    let zone = shard.current_vitals()?.crowded_zone.as_ref()?;
+    Some(Severity::Warning.problem(
+        format!("the loss of zone {zone} would stop shard {}", shard.number),
+        "Spread its voters over three zones. Its own status names them",
+        tool(shard, "status"),
+    ))
 }
 
 fn replacement(address: &str, number: ShardId) -> String {

@@ -239,6 +239,15 @@ fn no_shard_is_serving_while_another_takes_no_writes() {
 }
 
 #[test]
+fn the_status_names_a_zone_whose_loss_would_stop_another_shard() {
+    let problems = two("crowded_zone=a", "").problems();
+    assert_eq!(
+        Vec::from_iter(problems.iter().map(|it| it.headline())),
+        ["WARNING: the loss of zone a would stop shard 2"]
+    );
+}
+
+#[test]
 fn changes_of_the_shards_become_events() {
     let mut changes = ShardChanges::default();
     let mut events = Vec::new();
