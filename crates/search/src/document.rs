@@ -2,7 +2,7 @@
 
 use std::any::Any;
 use std::fmt::Debug;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use crate::{Budget, Error};
 
@@ -57,6 +57,79 @@ pub trait Document: Debug + Send {
         budget: &mut Budget,
         visit: &mut dyn FnMut(&[u8], &[u8]),
     ) -> Result<(), Error>;
+}
+
+/// A document that an index, its views and cursors share between threads.
+pub type SharedDocument = Arc<dyn Document + Sync>;
+
+/// Lets threads share a document that is not `Sync`.
+#[derive(Debug)]
+pub(crate) struct Locked {
+    key: Box<[u8]>,
+    document: Mutex<Box<dyn Document>>,
+}
+
+impl Locked {
+    pub(crate) fn share(document: Box<dyn Document>) -> SharedDocument {
+        let (key, document) = (document.key().into(), Mutex::new(document));
+        Arc::new(Locked { key, document })
+    }
+
+    /// A panic cannot damage a document, because no call changes it.
+    fn lock(&self) -> MutexGuard<'_, Box<dyn Document>> {
+        self.document.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Document for Locked {
+    fn key(&self) -> &[u8] {
+        &self.key
+    }
+
+    fn version(&self) -> u64 {
+        self.lock().version()
+    }
+
+    fn is_expired(&self, time_ms: u64) -> bool {
+        self.lock().is_expired(time_ms)
+    }
+
+    fn next_expiry(&self, time_ms: u64) -> Option<u64> {
+        self.lock().next_expiry(time_ms)
+    }
+
+    fn own_bytes(&self) -> usize {
+        self.lock().own_bytes() + size_of::<Locked>() + self.key.len()
+    }
+
+    fn select(
+        &self,
+        path: &Path,
+        time_ms: u64,
+        budget: &mut Budget,
+        visit: &mut dyn FnMut(Item<'_>),
+    ) -> Result<(), Error> {
+        self.lock().select(path, time_ms, budget, visit)
+    }
+
+    fn print(
+        &self,
+        path: &Path,
+        time_ms: u64,
+        budget: &mut Budget,
+        visit: &mut dyn FnMut(&[u8]),
+    ) -> Result<(), Error> {
+        self.lock().print(path, time_ms, budget, visit)
+    }
+
+    fn fields(
+        &self,
+        time_ms: u64,
+        budget: &mut Budget,
+        visit: &mut dyn FnMut(&[u8], &[u8]),
+    ) -> Result<(), Error> {
+        self.lock().fields(time_ms, budget, visit)
+    }
 }
 
 /// A value of a document. An array is its start, the items of its elements, and its end.

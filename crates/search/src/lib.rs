@@ -26,7 +26,7 @@ pub mod vector;
 
 pub use self::aggregate::{Cursor, Cursors};
 pub use self::budget::Budget;
-pub use self::document::{Document, Item, Path};
+pub use self::document::{Document, Item, Path, SharedDocument};
 pub use self::error::Error;
 pub use self::index::{Figures, Index, Scope, Visible};
 pub use self::info::write_info;

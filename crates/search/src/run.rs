@@ -34,7 +34,7 @@ impl Index {
             distances.clear();
             distances.extend((0..query.distance_names.len()).map(|it| matches.distance(of, it)));
             let found = Match {
-                document: matches.document(of),
+                document: &**matches.document(of),
                 time_ms: scope.time_ms,
                 score: of.score,
                 distances: &distances,

@@ -28,7 +28,7 @@ impl Matches<'_> {
             return self.print(of, path, budget);
         }
         let (mut room, mut is_printed) = (Room::new(budget), false);
-        let found = first(self.document(of), path, self.time_ms, budget, |item| {
+        let found = first(&**self.document(of), path, self.time_ms, budget, |item| {
             match item {
                 Item::Text(text) => return Some(room.copy(text)),
                 Item::Boolean(truth) => return Some(room.copy(&[b'0' + u8::from(truth)])),

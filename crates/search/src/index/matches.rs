@@ -8,7 +8,7 @@ use super::plan::{Kind, Plan};
 use super::select::{Selection, filter, subset_bytes};
 use super::{Index, scores};
 use crate::query::{Nearest, Query};
-use crate::{Budget, Document, Error};
+use crate::{Budget, Error, SharedDocument};
 
 /// The documents that a query may see.
 #[derive(Clone, Copy)]
@@ -164,8 +164,8 @@ impl<'a> Matches<'a> {
         self.scored.iter().flatten().copied().chain(unscored)
     }
 
-    pub(crate) fn document(&self, of: Match) -> &'a dyn Document {
-        &*self.index.slot(of.number).document
+    pub(crate) fn document(&self, of: Match) -> &'a SharedDocument {
+        &self.index.slot(of.number).document
     }
 
     /// Returns the distance at a position of [`Query::distance_names`], if its clause has matched the document.

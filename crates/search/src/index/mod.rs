@@ -49,7 +49,8 @@ use self::figures::{bitmap_bytes, grow, shrink, tree_bytes};
 use self::matches::{Match, Matches};
 use self::terms::{Name, name_bytes};
 use crate::budget::heap_bytes;
-use crate::{Budget, Definition, Document, Error};
+use crate::document::Locked;
+use crate::{Budget, Definition, Document, Error, SharedDocument};
 
 pub use self::figures::{Failure, FieldFigures, Figures};
 pub use self::matches::{Scope, Visible};
@@ -83,7 +84,7 @@ pub struct Index {
 
 #[derive(Debug)]
 struct Slot {
-    document: Box<dyn Document>,
+    document: SharedDocument,
     /// The time at which the document was read. A read at that time gives the same values again.
     time_ms: u64,
     version: u64,
@@ -112,12 +113,7 @@ impl Index {
         }
     }
 
-    /// Replaces or removes the document of a key. One that exceeds the budget counts as failed.
-    ///
-    /// Only the fields whose values differ are indexed again. The budget then shows the work that was done.
-    ///
-    /// # Panics
-    /// If the document has another key.
+    /// Calls [`Index::set`] for a document that is not `Sync`. Each read of it takes a lock.
     pub fn put(
         &mut self,
         key: &[u8],
@@ -125,10 +121,27 @@ impl Index {
         time_ms: u64,
         budget: &mut Budget,
     ) {
+        self.set(key, document.map(Locked::share), time_ms, budget);
+    }
+
+    /// Replaces or removes the document of a key. One that exceeds the budget counts as failed.
+    ///
+    /// Only the fields whose values differ are indexed again. The budget then shows the work that was done.
+    ///
+    /// # Panics
+    /// If the document has another key.
+    pub fn set(
+        &mut self,
+        key: &[u8],
+        document: Option<SharedDocument>,
+        time_ms: u64,
+        budget: &mut Budget,
+    ) {
         assert!(document.as_ref().is_none_or(|it| it.key() == key));
         let known = self.numbers.get(key).copied();
         let mut work = 0;
-        match (known, document.filter(|it| !it.is_expired(time_ms))) {
+        let document = document.filter(|it| !it.is_expired(time_ms));
+        match (known, document) {
             (None, None) => {}
             (None, Some(new)) => {
                 let number = self.allot(key);
@@ -236,7 +249,7 @@ impl Index {
         &mut self,
         number: u32,
         old: Option<Old>,
-        document: Box<dyn Document>,
+        document: SharedDocument,
         time_ms: u64,
         mut budget: Budget,
     ) -> usize {
