@@ -77,11 +77,15 @@ def run_again_inside() -> None:
     shutil.rmtree(folder)
 
 
-def start_nodes(folder: Path, shards: int = 1) -> int:
-    """Returns the port of a follower in the last shard. The caller is the first process of its namespaces, so the nodes end with it."""
+def start_loopback() -> None:
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as any_socket:
         set_flags, up = 0x8914, 1
         fcntl.ioctl(any_socket, set_flags, struct.pack("16sH14x", b"lo", up))
+
+
+def start_nodes(folder: Path, shards: int = 1) -> int:
+    """Returns the port of a follower in the last shard. The caller is the first process of its namespaces, so the nodes end with it."""
+    start_loopback()
     # redis-py's tests would otherwise take a cluster client, which goes to the leader.
     flags = ["--port", PORT, "--shards", shards, "--data-dir", folder / "nodes", "--", "--redis-mode", "standalone"]
     cluster = Process([find_program(), "dev", *flags], folder / "nodes.log")
