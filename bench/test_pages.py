@@ -8,7 +8,7 @@ import tempfile
 import unittest
 from pathlib import Path
 
-from comparison import churn, clusters, memory, neighbours, pages, reader, threads
+from comparison import churn, clusters, memory, neighbours, pages, passages, reader, searches, threads
 from comparison.machine import ROOT
 
 PAGES = (pages.PAGE, pages.README)
@@ -60,6 +60,23 @@ def invented(seed):
     }
 
 
+def invented_search(source, part, system):
+    """Returns the figures of one system in `bench/run search`."""
+
+    def value():
+        return 10 ** source.uniform(0, 3)
+
+    own = {"run": {"command": "bench/run search", "machine": stored()["machine"]}, "build_seconds": value(), "bytes": 1e8 * value()}
+    if part == "text":
+        rows = [*passages.ROWS, "absent"]
+        own |= {name: {row: [value()] for row in rows} for name in ("ms", "writing_ms")} | {"matches": dict.fromkeys(rows, 5)}
+        node = {"rates": [[value()], [value()]], "load": {"wait_ms": value(), "rate": value(), "refused": 0}}
+    else:
+        own |= {among: [{"effort": it, "recall": 0.89 + it / 200, "rates": [value()]} for it in (10, 20)] for among in ("all", "half")}
+        node = {"writing_ms": [value()], "counted_bytes": 1e8 * value()}
+    return own | (node | {"resident_bytes": 1e8 * value()} if system == "quorate" else {})
+
+
 class Pages(unittest.TestCase):
     def test_the_pages_are_those_of_the_stored_results(self):
         self.assertEqual(rendered(stored()), [(ROOT / page).read_text() for page in PAGES], "bench/run --render writes them")
@@ -69,6 +86,26 @@ class Pages(unittest.TestCase):
         for name, lines in neighbours.parts(results).items():
             self.assertIn(f"{name} -->\n" + "\n".join(lines) + "\n<!--", page, "bench/run vectors --render writes it")
         self.assertEqual(neighbours.plot(results), (ROOT / neighbours.PLOT).read_text())
+
+    def test_the_page_of_search_is_that_of_its_stored_results(self):
+        page = (ROOT / searches.PAGE).read_text()
+        for name, lines in searches.parts(searches.stored()).items():
+            self.assertIn(f"{name} -->\n" + "\n".join(lines) + "\n<!--", page, "bench/run search --render writes it")
+        self.assertEqual(reader.mistakes(page), [])
+
+    def test_search_renders_any_subset_of_its_results_with_right_ratios(self):
+        for seed in range(40):
+            source, results = random.Random(seed), {}
+            for part, systems in searches.SYSTEMS.items():
+                for count in (100_000, 1_000_000):
+                    for system in systems:
+                        if seed == 0 or source.random() < 0.6:
+                            searches.record(results, part, count, system, invented_search(source, part, system))
+            page = "\n\n".join("\n".join(lines) for lines in searches.parts(results).values()) + "\n"
+            self.assertEqual(reader.mistakes(page), [], f"seed {seed}")
+            if seed == 0:
+                self.assertEqual(page.count("geometric mean"), 2)
+                self.assertEqual(len(list(reader.claims(page))), 2 * (9 + 1 + 7 + 4))
 
     def test_each_published_ratio_follows_from_its_figures(self):
         for page in PAGES:

@@ -14,22 +14,20 @@ import contextlib
 import json
 import os
 import statistics
-import subprocess
 import sys
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
 from pathlib import Path
 
-from comparison import machine, neighbours, pages
+from comparison import machine, neighbours, pages, workers
 from comparison.machine import ROOT, TARGET, say
-from comparison.neighbours import Figures, Point, Results
+from comparison.neighbours import DIMENSION, Figures, Point, Results
 from comparison.ratios import rotated
-from nodes import Failure, Process, request, wait_until
+from comparison.workers import FOLDER, PYTHON, Worker, run
+from nodes import Process, request, wait_until
 
-FOLDER, SCRIPTS = TARGET / "vectors", ROOT / "bench/vectors"
-PYTHON = FOLDER / "venv/bin/python"
-DIMENSION, QUERY_COUNT = 384, 500
+SCRIPTS = ROOT / "bench/vectors"
+QUERY_COUNT = 500
 # The efforts of each system's queries, without and with the filter.
 EFFORTS = {
     "flat": {"all": [0]},
@@ -40,35 +38,6 @@ EFFORTS = {
 }
 # Exact and filtered queries are slow, so fewer are asked.
 SLOW_QUERY_COUNT = 100
-
-
-@dataclass
-class Worker:
-    """A program that answers the lines of bench/vectors/peer.py."""
-
-    name: str
-    process: subprocess.Popen[str]
-    # The process that holds the index.
-    pid: int
-
-    def read(self) -> str:
-        assert self.process.stdout
-        if not (line := self.process.stdout.readline()):
-            raise Failure(f"the program for {self.name} has ended, see above")
-        return line
-
-    def ask(self, line: str) -> str:
-        print(line, file=self.process.stdin, flush=True)
-        return self.read()
-
-    def timed(self, line: str) -> float:
-        """Returns the processor seconds."""
-        before = machine.cpu_seconds(self.pid)
-        self.ask(line)
-        return float(machine.cpu_seconds(self.pid) - before)
-
-    def found(self) -> list[set[int]]:
-        return [set(row) for row in json.loads(self.ask("found"))]
 
 
 @contextlib.contextmanager
@@ -83,11 +52,8 @@ def started(name: str, count: int, program: Path) -> Iterator[Worker]:
             stack.callback(server.end)
             wait_until("Redis to listen", lambda: answers(port))
             command.append(port)
-        process = subprocess.Popen([str(word) for word in command], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
-        stack.enter_context(process)
-        stack.callback(process.kill)
-        worker = Worker(name, process, (server or process).pid)
-        worker.read()
+        worker = stack.enter_context(workers.started(name, command))
+        worker.pid = (server or worker.process).pid
         yield worker
 
 
@@ -119,11 +85,11 @@ def build(worker: Worker) -> Figures:
 def measure(count: int, program: Path, options: argparse.Namespace) -> dict[str, Figures]:
     truth = true_neighbours(count, program)
     with contextlib.ExitStack() as stack:
-        workers = {name: stack.enter_context(started(name, count, program)) for name in options.systems}
+        running = {name: stack.enter_context(started(name, count, program)) for name in options.systems}
         pool = ThreadPoolExecutor(options.builds)
         stack.callback(pool.shutdown, wait=False, cancel_futures=True)
-        figures = dict(zip(workers, pool.map(build, workers.values()), strict=True))
-        turns = [(name, among, effort) for name in workers for among, efforts in EFFORTS[name].items() for effort in efforts]
+        figures = dict(zip(running, pool.map(build, running.values()), strict=True))
+        turns = [(name, among, effort) for name in running for among, efforts in EFFORTS[name].items() for effort in efforts]
         rates: dict[tuple[str, str, int], list[float]] = {turn: [] for turn in turns}
         recalls = {}
         for number in range(options.rounds):
@@ -131,8 +97,8 @@ def measure(count: int, program: Path, options: argparse.Namespace) -> dict[str,
             for turn in rotated(turns, number):
                 name, among, effort = turn
                 asked = QUERY_COUNT if among == "all" and effort else SLOW_QUERY_COUNT
-                rates[turn].append(asked / workers[name].timed(f"search {among} {effort} {asked}"))
-                pairs = zip(workers[name].found(), truth[among][:asked], strict=True)
+                rates[turn].append(asked / running[name].timed(f"search {among} {effort} {asked}"))
+                pairs = zip(running[name].found(), truth[among][:asked], strict=True)
                 recalls[turn] = statistics.mean(len(found & true) / len(true) for found, true in pairs)
     for turn in turns:
         name, among, effort = turn
@@ -141,17 +107,9 @@ def measure(count: int, program: Path, options: argparse.Namespace) -> dict[str,
     return figures
 
 
-def run(what: str, *command: object) -> None:
-    if subprocess.run([str(word) for word in command], cwd=ROOT).returncode != 0:
-        raise Failure(f"could not {what}, see above")
-
-
 def prepare(count: int) -> Path:
     """Installs the peers, embeds the texts, and returns Quorate's program."""
-    FOLDER.mkdir(parents=True, exist_ok=True)
-    if not PYTHON.exists():
-        run("make a virtual environment", sys.executable, "-m", "venv", FOLDER / "venv")
-    run("install the peers", PYTHON, "-m", "pip", "install", "-q", "--disable-pip-version-check", "-r", SCRIPTS / "requirements.txt")
+    workers.install()
     run("embed the texts", PYTHON, SCRIPTS / "embed.py", FOLDER, QUERY_COUNT + count)
     if "QUORATE_VECTORS" in os.environ:
         return Path(os.environ["QUORATE_VECTORS"]).resolve()
@@ -161,7 +119,7 @@ def prepare(count: int) -> Path:
 
 def describe(systems: list[str]) -> dict[str, object]:
     described = machine.describe(FOLDER, systems, "true")
-    pins = dict(line.split("==") for line in (SCRIPTS / "requirements.txt").read_text().split())
+    pins = workers.pins()
     described["versions"] |= {"Quorate": f"at commit {machine.output('git', 'rev-parse', '--short', 'HEAD')}"}
     described["versions"] |= {name: pins[pin] for name, pin in [("hnswlib", "hnswlib"), ("faiss", "faiss-cpu")] if name in systems}
     return dict(described)

@@ -13,6 +13,8 @@ PAGE, RESULTS, PLOT = "docs/reference/vector-benchmarks.md", "docs/reference/ben
 LABELS = {"hnsw": "Quorate HNSW", "hnswlib": "hnswlib", "redis": "Redis", "flat": "Quorate FLAT", "faiss": "faiss flat"}
 COLOURS = {"hnsw": "#0072b2", "hnswlib": "#009e73", "redis": "#d55e00", "flat": "#56b4e9", "faiss": "#cc79a7"}
 RECALL = 0.95
+DIMENSION = 384
+VECTOR_BYTES = 4 * DIMENSION
 
 
 class Point(TypedDict):
@@ -53,14 +55,20 @@ def rate_at_recall(points: list[Point]) -> str:
     return ""
 
 
+def with_originals(name: str, figures: Figures, count: int) -> Figures:
+    """Adds the original vectors to Quorate's bytes. Its program reads them before the build, so its growth lacks them."""
+    return {**figures, "bytes": figures["bytes"] + count * VECTOR_BYTES} if name in ("flat", "hnsw") else figures
+
+
 def parts(results: Results) -> dict[str, list[str]]:
     """Returns the lines of each marked part of the page."""
 
     def compared(title: str, names: list[str], cells: dict[str, Callable[[Figures, int], str]]) -> list[str]:
         rows = []
         for (label, cell), (count, systems) in itertools.product(cells.items(), results["sizes"].items()):
-            ours, *theirs = (cell(systems[name], int(count)) if name in systems else "" for name in names)
-            rows.append([label, f"{int(count):,}", ours, *(f"{it} ({ratio(ours, it)})" if it and ours else it for it in theirs)])
+            size = int(count)
+            ours, *theirs = (cell(with_originals(name, systems[name], size), size) if name in systems else "" for name in names)
+            rows.append([label, f"{size:,}", ours, *(f"{it} ({ratio(ours, it)})" if it and ours else it for it in theirs)])
         return report.table([title, "vectors", *(LABELS[name] for name in names)], rows)
 
     graphs = ["hnsw", "hnswlib", "redis"]

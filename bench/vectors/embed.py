@@ -49,6 +49,16 @@ def texts(folder: Path) -> list[str]:
     return ordered
 
 
+def model() -> tuple[Any, Any]:
+    """Downloads the model, and returns its session and its tokenizer."""
+    tokenizer = Tokenizer.from_file(hf_hub_download(MODEL, "tokenizer.json"))
+    tokenizer.padding = None
+    options = onnxruntime.SessionOptions()
+    options.intra_op_num_threads = 1
+    session = onnxruntime.InferenceSession(hf_hub_download(MODEL, WEIGHTS), options, providers=["CPUExecutionProvider"])
+    return session, tokenizer.compile()
+
+
 def embed(session: Any, tokenizer: Any, piece: list[str]) -> bytes:
     """Returns the mean of each text's tokens, with length 1. Texts of one length share a batch, so none is padded."""
     tokens = [tokenizer.encode(text).ids for text in piece]
@@ -73,15 +83,10 @@ def main() -> None:
         every = texts(wordnet(folder))
         if count > len(every):
             sys.exit(f"WordNet has only {len(every):,} texts, not {count:,}")
-        tokenizer = Tokenizer.from_file(hf_hub_download(MODEL, "tokenizer.json"))
-        tokenizer.padding = None
-        compiled = tokenizer.compile()
-        options = onnxruntime.SessionOptions()
-        options.intra_op_num_threads = 1
-        session = onnxruntime.InferenceSession(hf_hub_download(MODEL, WEIGHTS), options, providers=["CPUExecutionProvider"])
+        session, tokenizer = model()
         for start in range(done, count, PIECE_ROWS):
             end = min(start + PIECE_ROWS, count)
-            file.write(embed(session, compiled, every[start:end]))
+            file.write(embed(session, tokenizer, every[start:end]))
             file.flush()
             print(f"embedded {end:,} of {count:,} texts in {time.process_time():.0f} processor seconds", file=sys.stderr)
 

@@ -1,11 +1,11 @@
-"""One other system in `bench/run vectors`: `peer.py truth|faiss|hnswlib|redis FILE DIMENSION QUERIES COUNT [PORT]`.
+"""One other system in a benchmark of vectors: `peer.py truth|faiss|hnswlib|redis FILE DIMENSION QUERIES COUNT [PORT]`.
 
 The file has QUERIES vectors of length 1, and then COUNT documents. The program prints a line when it is ready, and answers these lines:
 
-  insert                           adds all documents
-  finish                           does the remaining work of the build
-  search all|few EFFORT QUERIES    finds ten neighbours for each query; `few` passes every hundredth document
-  found                            prints the last search's documents as JSON
+  insert                      adds all documents
+  finish                      does the remaining work of the build
+  search AMONG EFFORT COUNT   finds ten neighbours for COUNT queries among `all` documents, every second (`half`) or every hundredth (`few`)
+  found                       prints the last search's documents as JSON
 """
 
 import json
@@ -18,6 +18,7 @@ import numpy
 import redis
 
 NEIGHBOURS, FILTER_STRIDE = 10, 100
+STRIDES = {"all": 1, "half": 2, "few": FILTER_STRIDE}
 # The defaults of hnswlib, RediSearch and vector sets.
 LINKS, BUILD_EFFORT = 16, 200
 
@@ -28,8 +29,7 @@ class Truth:
     def __init__(self, documents: Any) -> None:
         self.documents = documents
 
-    def search(self, queries: Any, is_filtered: bool, effort: int) -> Any:
-        stride = FILTER_STRIDE if is_filtered else 1
+    def search(self, queries: Any, stride: int, effort: int) -> Any:
         documents = self.documents[::stride]
         batches = (queries[start : start + 100] @ documents.T for start in range(0, len(queries), 100))
         return [numpy.argpartition(row, -NEIGHBOURS)[-NEIGHBOURS:] * stride for batch in batches for row in batch]
@@ -40,7 +40,7 @@ class Faiss:
         self.index = faiss.IndexFlatIP(documents.shape[1])
         self.index.add(documents)
 
-    def search(self, queries: Any, is_filtered: bool, effort: int) -> Any:
+    def search(self, queries: Any, stride: int, effort: int) -> Any:
         return [self.index.search(query[None], NEIGHBOURS)[1][0] for query in queries]
 
 
@@ -49,12 +49,12 @@ class Hnswlib:
         self.index = hnswlib.Index("ip", documents.shape[1])
         self.index.init_index(len(documents), M=LINKS, ef_construction=BUILD_EFFORT)
         self.index.add_items(documents, num_threads=1)
-        self.few = frozenset(range(0, len(documents), FILTER_STRIDE))
+        self.filters = {it: (bytes([1] + [0] * (it - 1)) * (len(documents) // it + 1)).__getitem__ for it in STRIDES.values() if it > 1}
 
-    def search(self, queries: Any, is_filtered: bool, effort: int) -> Any:
+    def search(self, queries: Any, stride: int, effort: int) -> Any:
         # The library answers these one after the other, without Python in between.
         self.index.set_ef(effort)
-        return self.index.knn_query(queries, NEIGHBOURS, num_threads=1, filter=self.few.__contains__ if is_filtered else None)[0]
+        return self.index.knn_query(queries, NEIGHBOURS, num_threads=1, filter=self.filters.get(stride))[0]
 
 
 class Redis:
@@ -68,8 +68,8 @@ class Redis:
                 self.pipeline.execute()
         self.pipeline.execute()
 
-    def search(self, queries: Any, is_filtered: bool, effort: int) -> Any:
-        flags = ["FILTER", ".few == 1", "FILTER-EF", effort * FILTER_STRIDE] if is_filtered else []
+    def search(self, queries: Any, stride: int, effort: int) -> Any:
+        flags = ["FILTER", ".few == 1", "FILTER-EF", effort * FILTER_STRIDE] if stride == FILTER_STRIDE else []
         for query in queries:
             self.pipeline.execute_command("VSIM", "set", "FP32", query.tobytes(), "COUNT", NEIGHBOURS, "EF", effort, "NOTHREAD", *flags)
         return self.pipeline.execute()
@@ -90,7 +90,7 @@ def main() -> None:
             case ["finish"]:
                 pass
             case ["search", among, effort, asked]:
-                found = index.search(rows[: int(asked)], among == "few", int(effort))
+                found = index.search(rows[: int(asked)], STRIDES[among], int(effort))
             case ["found"]:
                 reply = json.dumps([[int(document) for document in row] for row in found])
             case words:

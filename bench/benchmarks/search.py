@@ -1,0 +1,286 @@
+"""Text and vector queries through the server, beside tantivy and hnswlib.
+
+  bench/run search                         both parts at 100,000 and 1,000,000 documents; about 40 minutes, most of it hnswlib's build
+  bench/run search text --counts 100000    one part at one size; about a minute
+  bench/run search --systems quorate       keeps the stored figures of the peers
+  bench/run search --smoke                 a minute, once the tools are installed; prints, and changes no page
+  bench/run search --render                only writes the page from the stored results
+
+A run replaces only the stored figures of its own parts, sizes and systems. It installs the peers from PyPI into target/vectors, and
+downloads a model from Hugging Face and Debian's dict-gcide. The documents stay in target/search.
+QUORATE names a program that is built already.
+"""
+
+import argparse
+import contextlib
+import itertools
+import json
+import os
+import shutil
+import statistics
+import sys
+import tempfile
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from comparison import machine, pages, passages, search_node, searches, workers
+from comparison.machine import ROOT, TARGET, say
+from comparison.neighbours import DIMENSION, VECTOR_BYTES, Point
+from comparison.passages import QUERY_COUNT, Row
+from comparison.ratios import rotated
+from comparison.search_node import Node, encoded, search
+from comparison.searches import EFFORT, Figures, Results, Text, Vectors
+from comparison.systems import Quorate
+from comparison.workers import PYTHON, Worker
+from nodes import Failure
+
+FOLDER = TARGET / "search"
+ROWS = passages.ROWS | {"absent": passages.ABSENT}
+TEXT_SCHEMA = "text TEXT tag TAG SORTABLE number NUMERIC SORTABLE"
+VECTOR_SCHEMA = f"number NUMERIC vector VECTOR HNSW 6 TYPE FLOAT32 DIM {DIMENSION} DISTANCE_METRIC COSINE"
+COSTLY_QUERY = "con*|pro*|com*|int*"
+WRITE_RATE, BULK_COUNT_MAX = 500, 100_000
+# The tokenizers differ, and tantivy applies patterns to stems. A larger factor means that the systems answer different questions.
+MATCHES_FACTOR_MAX = 1.5
+EFFORTS = {"quorate": [2, 4, EFFORT, 20, 40, 80, 160], "hnswlib": [10, 20, 40, 80, 160, 320]}
+FILTERS = {"all": "*", "half": f"(@number:[0 ({passages.NUMBER_COUNT // 2}])"}
+# A system gets no higher effort once it has this recall.
+RECALL_ENOUGH = 0.97
+
+
+@dataclass(frozen=True)
+class TextSystem:
+    figures: Text
+    # Takes a row and a rate of writes, and returns the processor milliseconds of a query.
+    turn: Callable[[Row, int], float]
+
+
+@dataclass(frozen=True)
+class VectorSystem:
+    figures: Vectors
+    # Takes a filter and an effort, and returns the processor seconds and the neighbours of all queries.
+    turn: Callable[[str, int], tuple[float, list[set[int]]]]
+
+
+def requests(row: Row) -> list[bytes]:
+    return [search(query, *(["SORTBY", row.sort_field] if row.sort_field else [])) for query in row.queries]
+
+
+def text_node(stack: contextlib.ExitStack, count: int, folder: str) -> Node:
+    lines = passages.stored(FOLDER, count).read_bytes().splitlines()
+
+    def write(key: int, source: int) -> bytes:
+        tag, number, text = lines[source].split(b"\t")
+        return encoded("HSET", f"passage:{key}", "text", text, "tag", tag, "number", number)
+
+    return stack.enter_context(search_node.started(folder, count, write))
+
+
+def our_text(node: Node, seconds: float) -> TextSystem:
+    build_seconds, resident_bytes = node.build(*TEXT_SCHEMA.split())
+    matches = {name: sum(node.client.ask(request)[0] for request in requests(row)) for name, row in ROWS.items()}
+    figures = Text(build_seconds=round(build_seconds, 3), bytes=node.index_bytes(), matches=matches, ms={}, writing_ms={})
+    figures["resident_bytes"] = resident_bytes
+    return TextSystem(figures, lambda row, write_rate: node.turn(requests(row), seconds, write_rate))
+
+
+def tantivy(stack: contextlib.ExitStack, count: int) -> Worker:
+    # Its files are in memory, as Quorate's index is.
+    folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="quorate-bench-", dir="/dev/shm"))
+    command = [PYTHON, ROOT / "bench/text/peer.py", passages.stored(FOLDER, count), count, folder, *passages.STOP_WORDS]
+    return stack.enter_context(workers.started("tantivy", command))
+
+
+def their_text(worker: Worker, seconds: float) -> TextSystem:
+    def call(*request: object) -> Any:
+        return json.loads(worker.ask(json.dumps(request)))
+
+    build_seconds, size = call("build")
+    matches = {name: call("matches", row.queries) for name, row in ROWS.items()}
+    figures = Text(build_seconds=round(build_seconds, 3), bytes=size, matches=matches, ms={}, writing_ms={})
+    return TextSystem(figures, lambda row, write_rate: call("turn", row.queries, row.sort_field, seconds, write_rate))
+
+
+def check_matches(systems: list[TextSystem]) -> None:
+    for name, row in ROWS.items():
+        totals = [system.figures["matches"][name] for system in systems]
+        if max(totals) > MATCHES_FACTOR_MAX * min(totals):
+            raise Failure(f"the systems find different numbers of documents for {row.title}: {totals}")
+
+
+def measure_text(count: int, folder: str, options: argparse.Namespace) -> dict[str, Figures]:
+    with contextlib.ExitStack() as stack:
+        systems, node = {}, None
+        if "tantivy" in options.systems:
+            systems["tantivy"] = their_text(tantivy(stack, count), options.seconds)
+        if "quorate" in options.systems:
+            node = text_node(stack, count, folder)
+            systems["quorate"] = our_text(node, options.seconds)
+        check_matches(list(systems.values()))
+        # Writes change the index, so their turns come last.
+        for write_rate in (0, WRITE_RATE):
+            say(f"queries beside {write_rate} writes a second")
+            for number, (name, row) in itertools.product(range(options.rounds), (passages.ROWS if write_rate else ROWS).items()):
+                for system in rotated(list(systems.values()), number):
+                    times = system.figures["writing_ms"] if write_rate else system.figures["ms"]
+                    times.setdefault(name, []).append(round(system.turn(row, write_rate), 4))
+        if node:
+            say("one core and two, and then a bulk load")
+            node.wait_until_idle()
+            figures = systems["quorate"].figures
+            figures["rates"] = [[], []]
+            for number in range(options.rounds):
+                for core_count in rotated([1, 2], number):
+                    figures["rates"][core_count - 1].append(round(node.rate(search(COSTLY_QUERY), core_count, 5 * options.seconds), 2))
+            figures["load"] = node.bulk_load(min(count, BULK_COUNT_MAX), requests(passages.ABSENT)[0])
+    return {name: system.figures for name, system in systems.items()}
+
+
+def vector_file(count: int) -> Path:
+    """Returns the file with the vectors of the queries, and then those of the documents."""
+    path = FOLDER / f"vectors-{count}.f32"
+    if not path.exists():
+        workers.run("make the vectors", PYTHON, ROOT / "bench/vectors/average.py", passages.stored(FOLDER, count), path)
+    return path
+
+
+def vector_peer(name: str, count: int) -> contextlib.AbstractContextManager[Worker]:
+    return workers.started(name, [PYTHON, ROOT / "bench/vectors/peer.py", name, vector_file(count), DIMENSION, QUERY_COUNT, count])
+
+
+def true_neighbours(count: int) -> dict[str, list[set[int]]]:
+    truth = {}
+    with vector_peer("truth", count) as worker:
+        worker.ask("insert")
+        for among in FILTERS:
+            worker.ask(f"search {among} 0 {QUERY_COUNT}")
+            truth[among] = worker.found()
+    return truth
+
+
+def nearest(vectors: bytes, among: str, effort: int) -> list[bytes]:
+    query = f"{FILTERS[among]}=>[KNN 10 @vector $blob EF_RUNTIME {effort} AS distance]"
+    blobs = (vectors[row * VECTOR_BYTES : (row + 1) * VECTOR_BYTES] for row in range(QUERY_COUNT))
+    return [search(query, "PARAMS", 2, "blob", blob, "SORTBY", "distance") for blob in blobs]
+
+
+def vector_node(stack: contextlib.ExitStack, count: int, folder: str, vectors: bytes) -> Node:
+    def write(key: int, source: int) -> bytes:
+        # The filter passes the even keys, as in the peers. The product scatters the numbers within each half.
+        half, start = passages.NUMBER_COUNT // 2, (QUERY_COUNT + source) * VECTOR_BYTES
+        number = key % 2 * half + source * 2_654_435_761 % half
+        return encoded("HSET", f"passage:{key}", "number", number, "vector", vectors[start : start + VECTOR_BYTES])
+
+    return stack.enter_context(search_node.started(folder, count, write))
+
+
+def our_vectors(node: Node, vectors: bytes) -> VectorSystem:
+    def turn(among: str, effort: int) -> tuple[float, list[set[int]]]:
+        before = node.system.cpu_seconds()
+        replies = [node.client.ask(request) for request in nearest(vectors, among, effort)]
+        return node.system.cpu_seconds() - before, [{int(key.partition(":")[2]) for key in reply[1:]} for reply in replies]
+
+    empty_bytes = machine.resident_bytes(node.pid)
+    seconds, _ = node.build(*VECTOR_SCHEMA.split())
+    figures = Vectors(build_seconds=round(seconds, 3), bytes=machine.resident_bytes(node.pid) - empty_bytes, all=[], half=[])
+    figures["counted_bytes"] = node.data_bytes() + node.index_bytes()
+    return VectorSystem(figures, turn)
+
+
+def their_vectors(worker: Worker) -> VectorSystem:
+    empty_bytes = machine.resident_bytes(worker.pid)
+    seconds = worker.timed("insert")
+    figures = Vectors(build_seconds=round(seconds, 3), bytes=machine.resident_bytes(worker.pid) - empty_bytes, all=[], half=[])
+    return VectorSystem(figures, lambda among, effort: (worker.timed(f"search {among} {effort} {QUERY_COUNT}"), worker.found()))
+
+
+def curve(system: VectorSystem, among: str, efforts: list[int], truth: list[set[int]]) -> list[Point]:
+    """Finds the recall of rising efforts. This also warms the system up."""
+    points: list[Point] = []
+    for effort in efforts:
+        pairs = zip(system.turn(among, effort)[1], truth, strict=True)
+        recall = statistics.mean(len(found & true) / len(true) for found, true in pairs)
+        points.append({"effort": effort, "recall": round(recall, 4), "rates": []})
+        if recall >= RECALL_ENOUGH and effort >= EFFORT:
+            break
+    return points
+
+
+def measure_vectors(count: int, folder: str, options: argparse.Namespace) -> dict[str, Figures]:
+    truth = true_neighbours(count)
+    with contextlib.ExitStack() as stack:
+        systems, node, pool = {}, None, ThreadPoolExecutor(1)
+        stack.callback(pool.shutdown, wait=False)
+        # hnswlib's build is long, so it runs beside Quorate's.
+        peer = pool.submit(their_vectors, stack.enter_context(vector_peer("hnswlib", count))) if "hnswlib" in options.systems else None
+        if "quorate" in options.systems:
+            vectors = vector_file(count).read_bytes()
+            node = vector_node(stack, count, folder, vectors)
+            systems["quorate"] = our_vectors(node, vectors)
+        if peer:
+            systems["hnswlib"] = peer.result()
+        say("queries at each effort")
+        turns: list[tuple[VectorSystem, str, Point]] = []
+        for name, system in systems.items():
+            system.figures["all"], system.figures["half"] = curves = [curve(system, it, EFFORTS[name], truth[it]) for it in FILTERS]
+            turns += [(system, among, point) for among, points in zip(FILTERS, curves, strict=True) for point in points]
+        for number in range(options.rounds):
+            for system, among, point in rotated(turns, number):
+                point["rates"].append(round(QUERY_COUNT / system.turn(among, point["effort"])[0], 1))
+        if node:
+            times = [node.turn(nearest(vectors, "all", EFFORT), options.seconds, WRITE_RATE) for _ in range(options.rounds)]
+            systems["quorate"].figures["writing_ms"] = [round(it, 4) for it in times]
+    return {name: system.figures for name, system in systems.items()}
+
+
+def measure(results: Results, options: argparse.Namespace) -> None:
+    FOLDER.mkdir(parents=True, exist_ok=True)
+    os.environ |= {"OMP_NUM_THREADS": "1", "OPENBLAS_NUM_THREADS": "1"}
+    workers.install()
+    Quorate.program = machine.build_quorate() if "quorate" in options.systems else None
+    folder = machine.work_folder(options.dir)
+    try:
+        described = machine.describe(folder, [], Quorate.program or "true")
+        for part, count in itertools.product(options.parts or searches.SYSTEMS, options.counts):
+            if not (names := [name for name in searches.SYSTEMS[part] if name in options.systems]):
+                continue
+            say(f"{part}: building the indexes of {count:,} documents")
+            versions = {"Quorate": described["versions"]["Quorate"]} if "quorate" in names else {}
+            versions |= {name: version for name, version in workers.pins().items() if name in names}
+            for name, figures in (measure_text if part == "text" else measure_vectors)(count, folder, options).items():
+                figures["run"] = {"command": " ".join(["bench/run search", *sys.argv[1:]]), "machine": described | {"versions": versions}}
+                searches.record(results, part, count, name, figures)
+            # An interrupted run keeps its finished sizes for --render.
+            if not options.smoke:
+                (ROOT / searches.RESULTS).write_text(json.dumps(results, separators=(",", ":")) + "\n")
+    finally:
+        shutil.rmtree(folder, ignore_errors=True)
+
+
+def main() -> None:
+    systems = ["quorate", "tantivy", "hnswlib"]
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("parts", nargs="*", metavar="PART", help="text or vectors (default: both)")
+    parser.add_argument("--counts", type=int, nargs="+", default=[100_000, 1_000_000], metavar="N", help="the numbers of documents")
+    parser.add_argument("--systems", nargs="+", choices=systems, default=systems)
+    parser.add_argument("--rounds", type=int, default=3, help="the turns of each system at each row (default: 3)")
+    parser.add_argument("--seconds", type=float, default=0.2, help="the least time of a turn (default: 0.2)")
+    parser.add_argument("--dir", help="a directory on a disk, for the data")
+    parser.add_argument("--smoke", action="store_true")
+    parser.add_argument("--render", action="store_true")
+    if parser.parse_args().smoke:
+        parser.set_defaults(counts=[10_000], rounds=1, seconds=0.05)
+    options = parser.parse_args()
+    if not set(options.parts) <= set(searches.SYSTEMS):
+        parser.error("a part is text or vectors")
+    if options.rounds < 1 or min(options.counts) < 1_000:
+        parser.error("--rounds must be at least 1, and each of --counts at least 1000")
+    results = {} if options.smoke else searches.stored()
+    if not options.render:
+        measure(results, options)
+        print(*(line for part in searches.parts(results).values() for line in [*part, ""]), sep="\n")
+    if not options.smoke:
+        pages.replace_parts(ROOT / searches.PAGE, searches.parts(results))
