@@ -89,7 +89,7 @@ class Node:
         self.wait_until_idle()
         seconds, resident_bytes = self.system.cpu_seconds(), machine.resident_bytes(self.pid)
         self.client.ask(encoded("FT.CREATE", INDEX, "PREFIX", 1, "passage:", "SCHEMA", *schema))
-        wait_until("the index", lambda: int(self.info()["indexing"]) == 0, seconds=PATIENCE_SECONDS, pause_seconds=0.2)
+        wait_until("the index", self.is_built, seconds=PATIENCE_SECONDS, pause_seconds=0.2)
         self.wait_until_idle()
         if (indexed_count := int(self.info()["num_docs"])) != self.count:
             raise Failure(f"the index has {indexed_count:,} of {self.count:,} documents")
@@ -148,6 +148,15 @@ class Node:
             return False
 
         wait_until("the node to be idle", is_idle, seconds=PATIENCE_SECONDS, pause_seconds=0)
+
+    def is_built(self) -> bool:
+        try:
+            return int(self.info()["indexing"]) == 0
+        except Refusal as refusal:
+            # FT.INFO waits for the build's thread, which a busy machine may starve.
+            if "LOADING" in str(refusal):
+                return False
+            raise
 
     def index_bytes(self) -> int:
         return round(float(self.info()["total_index_memory_sz_mb"]) * 2**20)
