@@ -67,7 +67,7 @@ pub(crate) struct Grantor {
     /// The first reading of the clock after the election.
     elected_us: Option<u64>,
     /// This leader's last membership entry. The index of the configuration also rises with each compaction.
-    pub(crate) change: LogIndex,
+    change: LogIndex,
     /// The recent ends of the log, each with the time at which it was first seen.
     ends: VecDeque<(LogIndex, u64)>,
     /// The receipts up to this entry are overdue.
@@ -274,9 +274,8 @@ impl Raft {
         }
         let change = leader.grantor.change;
         let limit = |progress: &Progress| {
-            let (_, named) = progress.holder.bound?;
-            let has_ended = named < change && change <= progress.received();
-            (!has_ended).then(|| progress.received())
+            let is_bound = progress.holder.bound.is_some() && !progress.has_lost_lease(change);
+            is_bound.then(|| progress.received())
         };
         leader.progress.values().filter_map(limit).min()
     }
@@ -325,6 +324,15 @@ impl Holder {
 }
 
 impl Leader {
+    /// Notes a membership entry. The bounds that the last one has ended stay ended, because a removed
+    /// member need not receive this one.
+    pub(crate) fn note_change(&mut self, index: LogIndex) {
+        let last = std::mem::replace(&mut self.grantor.change, index);
+        for progress in self.progress.values_mut().filter(|it| it.has_lost_lease(last)) {
+            progress.holder.bound = None;
+        }
+    }
+
     /// Notes that a member is in this leader's term, which has ended its older leases. Returns true if
     /// that is new.
     pub(crate) fn release_inherited(&mut self, member: NodeId) -> bool {
@@ -335,6 +343,11 @@ impl Leader {
 impl Progress {
     fn received(&self) -> LogIndex {
         self.holder.received.max(self.match_index)
+    }
+
+    /// Returns true if the member has received a membership entry from after its last grant.
+    fn has_lost_lease(&self, change: LogIndex) -> bool {
+        (self.holder.bound).is_some_and(|(_, named)| named < change && change <= self.received())
     }
 
     fn may_hold(&self, now_us: u64) -> bool {

@@ -196,7 +196,7 @@ impl Raft {
         let State::Leader(leader) = &mut self.state else {
             return;
         };
-        leader.grantor.change = index;
+        leader.note_change(index);
         let mut joining = conf.members();
         joining.remove(&self.config.id);
         for (node, progress) in &mut leader.progress {

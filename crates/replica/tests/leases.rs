@@ -292,6 +292,17 @@ fn a_transfer_a_change_of_members_and_a_stop_pause_nothing() {
 }
 
 #[test]
+fn a_removed_holder_pauses_no_later_change_of_members() {
+    let (mut world, leader, follower) = leased(4);
+    let removal = format!("QUORATE REMOVE-NODE {follower}");
+    assert_eq!(ask(&mut world, leader, &removal), "OK");
+    world.retire(follower);
+    assert_eq!(ask(&mut world, leader, "CONFIG SET read-lease 2s"), "OK");
+    world.run_ms(5 * TICK_MS);
+    assert_eq!(write_ms(&mut world, leader), 0);
+}
+
+#[test]
 fn a_member_keeps_its_lease_after_single_slow_receipts() {
     let (mut world, leader, follower) = leased(3);
     for _ in 0..10 {
