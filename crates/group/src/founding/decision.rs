@@ -138,7 +138,15 @@ impl Founding {
             .map(|(id, member)| (*id, member.peer_addr.clone()))
             .collect();
         let is_here = |id: &NodeId| Some(*id) == by_id || members[id] == self.plan.peer_addr;
-        let has_answered = |id: &NodeId| answers.iter().any(|answer| answer.node == *id);
+        let has_run = |id: &NodeId| {
+            let mut known = clusters.iter().filter_map(|(_, it)| it.members.get(id));
+            known.any(|member| member.was_met)
+        };
+        // A member that has lost its data has also forgotten the nodes that it has met.
+        let has_answered = |id: &NodeId| {
+            let remembers = |answer: &Answer| answer.cluster.is_some() || !has_run(id);
+            answers.iter().any(|it| it.node == *id && remembers(it))
+        };
         let ids = members.keys().filter(|id| !is_here(id));
         let silent: Vec<NodeId> = ids.filter(|id| !has_answered(id)).copied().collect();
         // A list that was extended along with the members would found another cluster.

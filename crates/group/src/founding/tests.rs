@@ -166,12 +166,14 @@ fn a_founder_that_nobody_has_met_starts_when_all_others_have_said_so() {
     let all = [1, 2, 3];
     let late = || plan(3, &all);
     let (first, second) = (member(1, &all, &[2]), member(2, &all, &[1]));
-    for second in [second, empty(2)] {
-        let decided = decide(late(), &[first.clone(), second]);
-        assert_eq!(decided, Ok(Decision::Found));
+    for answers in [[first.clone(), second], [member(1, &all, &[]), empty(2)]] {
+        assert_eq!(decide(late(), &answers), Ok(Decision::Found));
     }
-    let waits = decide(late(), &[first]).expect_err("node 2 may have met it");
-    assert!(waits.starts_with("waiting for node 2 at h2:1: "), "{waits}");
+    // Node 2 is silent, or it has lost its data.
+    for answers in [&[first.clone()][..], &[first, empty(2)]] {
+        let waits = decide(late(), answers).expect_err("node 2 may have met it");
+        assert!(waits.starts_with("waiting for node 2 at h2:1: "), "{waits}");
+    }
     // The members have changed, so it starts without a configuration.
     let grown = [1, 2, 3, 4];
     let answers = [1, 2, 4].map(|node| member(node, &grown, &[]));
