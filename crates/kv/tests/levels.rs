@@ -60,6 +60,26 @@ fn a_request_tells_its_level() {
     assert_eq!(level("msetex 1 k v"), 2);
 }
 
+#[test]
+fn a_greek_index_needs_level_7() {
+    for (options, needs_it) in [
+        ("LANGUAGE Greek", true),
+        ("LANGUAGE greek LANGUAGE german", true),
+        (
+            "PREFIX 1 schema SCORE_FIELD schema ON HASH LANGUAGE greek",
+            true,
+        ),
+        ("PREFIX 2 LANGUAGE greek STOPWORDS 2 LANGUAGE greek", false),
+        ("LANGUAGE german LANGUAGE_FIELD greek", false),
+    ] {
+        let line = format!("FT.CREATE i {options} SCHEMA language TAG greek TEXT");
+        let old = apply(6, &[&line]).0.remove(0);
+        assert_eq!(old.contains("needs feature level 7"), needs_it, "{old}");
+        assert_eq!(old == "+OK|", !needs_it, "{old}");
+        assert_eq!(apply(7, &[&line]).0, ["+OK|"], "{line}");
+    }
+}
+
 /// `quorate/tests/formats.rs` replays a log of release 0.2.0 with all such corrections.
 #[test]
 fn a_script_sees_the_shortest_doubles_from_level_5() {

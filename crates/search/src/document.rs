@@ -149,6 +149,8 @@ pub enum Item<'a> {
 #[derive(Clone, Debug)]
 pub struct Path {
     text: Vec<u8>,
+    /// True for the fields of a Greek index. See [`crate::schema::Stemming`].
+    pub(crate) is_greek: bool,
     compiled: OnceLock<Arc<dyn Any + Send + Sync>>,
 }
 
@@ -156,6 +158,7 @@ impl Path {
     pub fn new(text: &[u8]) -> Path {
         Path {
             text: text.to_vec(),
+            is_greek: false,
             compiled: OnceLock::new(),
         }
     }
@@ -176,6 +179,6 @@ impl Path {
 
 impl PartialEq for Path {
     fn eq(&self, other: &Path) -> bool {
-        self.text == other.text
+        self.text == other.text && self.is_greek == other.is_greek
     }
 }

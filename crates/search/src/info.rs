@@ -6,7 +6,7 @@
 use resp::{Encoder, Protocol};
 
 use crate::index::FieldFigures;
-use crate::schema::{Field, FieldKind, Language};
+use crate::schema::{Field, FieldKind, Stemming};
 use crate::{Definition, Figures};
 
 const COLLECTOR: [&str; 7] = [
@@ -155,17 +155,17 @@ fn statistics<'a>((field, figures): (&'a Field, &'a FieldFigures)) -> Value<'a> 
 
 fn rule(definition: &Definition) -> Entries<'_> {
     let Definition {
-        language,
         language_field,
         score_field,
         ..
     } = definition;
+    let stemming = definition.stemming();
     let entries = [
         ("key_type", Some(Value::Word(definition.source.name()))),
         ("prefixes", Some(texts(&definition.prefixes))),
         (
             "default_language",
-            (*language != Language::default()).then(|| Value::Word(language.name())),
+            (stemming != Stemming::default()).then(|| Value::Word(stemming.name())),
         ),
         (
             "language_field",

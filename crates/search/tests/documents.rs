@@ -259,13 +259,41 @@ fn filter_and_geofilter_narrow_a_query() {
 }
 
 #[test]
-fn a_greek_document_never_reaches_the_stemmer_that_panics() {
-    let mut fixture = Fixture::new("LANGUAGE_FIELD language SCHEMA t TEXT");
-    fixture.put(Plain::hash(
-        "k",
-        &[("language", "greek"), ("t", "αντίθετε")],
-    ));
-    assert_eq!(keys(&fixture, "αντίθετε"), "k");
-    let refused = fixture.hits("αντίθετε", "LANGUAGE greek").unwrap_err();
-    assert!(refused.to_string().contains("the language greek"));
+fn greek_words_have_stems_only_in_greek() {
+    let found = |fixture: &Fixture, query: &str, options: &str| {
+        fixture.hits(query, options).unwrap().total == 1
+    };
+    let text = ("t", "Οι άνθρωποι αντίθετε running");
+    for (options, is_default) in [("LANGUAGE Greek", true), ("LANGUAGE_FIELD l", false)] {
+        let mut fixture = Fixture::new(&format!("{options} SCHEMA t TEXT"));
+        fixture.put(Plain::hash("k", &[("l", "greek"), text]));
+        assert_eq!(found(&fixture, "ΑΝΘΡΏΠΩΝ", ""), is_default);
+        assert!(found(
+            &fixture,
+            "ανθρώπων αντίθετε",
+            "LANGUAGE greek SLOP 0"
+        ));
+        assert!(found(&fixture, "άνθρωποι running", "LANGUAGE english"));
+        assert!(!found(&fixture, "ανθρώπων", "LANGUAGE english"));
+        assert!(!found(&fixture, "ανθρώπων", "LANGUAGE greek VERBATIM"));
+        assert!(!found(&fixture, "runs", "LANGUAGE english"));
+    }
+    let mut english = Fixture::new("SCHEMA t TEXT");
+    english.put(Plain::hash("k", &[text]));
+    assert!(!found(&english, "ανθρώπων", "LANGUAGE greek"));
+    assert!(!found(&english, "runs", "LANGUAGE greek"));
+}
+
+#[test]
+fn the_greek_stemmer_takes_any_chain_of_its_endings() {
+    let parts = "αν τιθ ετε ανε ικα αγαμε ουσα ιζα ματα ε θ ς ά ΐ x €";
+    let parts = Vec::from_iter(parts.split(' '));
+    let mut text = String::new();
+    for number in 0..parts.len().pow(3) {
+        let part = |place| parts[number / parts.len().pow(place) % parts.len()];
+        text.extend([part(0), part(1), part(2), " "]);
+    }
+    let mut fixture = Fixture::new("LANGUAGE greek SCHEMA t TEXT");
+    fixture.put(Plain::hash("k", &[("t", &text)]));
+    assert_eq!(keys(&fixture, "αντιθετε"), "k");
 }

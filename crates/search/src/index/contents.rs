@@ -3,7 +3,7 @@
 use super::column::number_key;
 use super::{places, words};
 use crate::arguments::number;
-use crate::schema::{Field, FieldKind, Language, TagOptions};
+use crate::schema::{Field, FieldKind, Stemming, TagOptions};
 use crate::vector::Shape;
 use crate::{Budget, Definition, Document, Error, Item, Path, Source};
 
@@ -21,7 +21,7 @@ const QUOTE_SIZE_MAX: usize = 100;
 pub(super) struct Contents {
     /// In the order of the schema. A missing field has none, and neither has one with NOINDEX.
     pub(super) values: Vec<Option<Values>>,
-    pub(super) language: Language,
+    pub(super) language: Stemming,
     pub(super) score: f32,
 }
 
@@ -79,15 +79,15 @@ pub(super) fn language(
     document: &dyn Document,
     time_ms: u64,
     budget: &mut Budget,
-) -> Result<Language, Error> {
+) -> Result<Stemming, Error> {
     let Some(path) = &definition.language_field else {
-        return Ok(definition.language);
+        return Ok(definition.stemming());
     };
     let named = first(document, path, time_ms, budget, |it| match it {
-        Item::Text(name) => Language::named(name),
+        Item::Text(name) => Stemming::named(name),
         _ => None,
     })?;
-    Ok(named.unwrap_or(definition.language))
+    Ok(named.unwrap_or(definition.stemming()))
 }
 
 /// Converts the first item at a path.

@@ -7,7 +7,7 @@ use super::contents::{Contents, Values};
 use super::figures::{FieldFigures, bitmap_bytes};
 use super::terms::{Name, Terms};
 use super::words;
-use crate::schema::{Field, FieldKind, Language, TextOptions};
+use crate::schema::{Field, FieldKind, Stemming, TextOptions};
 use crate::vector::VectorField;
 use crate::{Budget, Definition};
 
@@ -165,7 +165,7 @@ impl FieldIndex {
         change: Change,
         number: u32,
         counts: &Counts,
-        stem: Option<Language>,
+        stem: Option<Stemming>,
     ) {
         let mut stems = Counts::new();
         for (word, count) in counts {

@@ -10,7 +10,7 @@ use super::plan::{Kind, Plan, Term};
 use super::terms::Name;
 use super::{Index, words};
 use crate::query::Proximity;
-use crate::schema::Language;
+use crate::schema::Stemming;
 use crate::{Budget, Error};
 
 /// The distance between the last word of one text in a JSON array and the first of the next.
@@ -19,7 +19,7 @@ const TEXT_GAP: u64 = 100;
 /// The words of one document, in their order.
 pub(super) struct Tokens {
     tokens: Vec<Token>,
-    language: Language,
+    language: Stemming,
     /// A copy of the budget that pays for this document's memory.
     room: Budget,
 }

@@ -3,9 +3,10 @@
 use std::borrow::Cow;
 
 use rust_stemmers::{Algorithm, Stemmer};
+use waken_snowball::{SnowballEnv, algorithms::greek_stemmer};
 
 use crate::Definition;
-use crate::schema::Language;
+use crate::schema::{Language, Stemming, is_greek};
 
 /// A shorter word of a document has no stem, as in RediSearch.
 const STEMMED_SIZE_MIN: usize = 4;
@@ -69,16 +70,26 @@ pub(super) fn lower(text: &mut Vec<u8>) {
 }
 
 /// Returns the stem under which a document's word is indexed too.
-pub(super) fn indexed_stem(word: &[u8], language: Language) -> Option<Vec<u8>> {
-    (word.len() >= STEMMED_SIZE_MIN).then(|| stem(word, language))?
+pub(super) fn indexed_stem(word: &[u8], stemming: Stemming) -> Option<Vec<u8>> {
+    (word.len() >= STEMMED_SIZE_MIN && stemming.knows(word))
+        .then(|| stem(word, stemming.language()))?
 }
 
-/// Returns the stem of a word in lower case, unless the word is its own stem.
+/// Returns the stem of a word in lower case, unless the word is its own stem. A Greek word needs no `language`.
 pub(super) fn stem(word: &[u8], language: Language) -> Option<Vec<u8>> {
     if word.len() > STEMMED_SIZE_MAX {
         return None;
     }
-    match Stemmer::create(algorithm(language)).stem(str::from_utf8(word).ok()?) {
+    let text = str::from_utf8(word).ok()?;
+    let stem = if is_greek(word) {
+        // The Greek stemmer of `rust-stemmers` panics on ordinary words.
+        let mut state = SnowballEnv::create(text);
+        greek_stemmer::stem(&mut state);
+        state.get_current()
+    } else {
+        Stemmer::create(algorithm(language)).stem(text)
+    };
+    match stem {
         Cow::Owned(stem) if stem.as_bytes() != word && !stem.is_empty() => Some(stem.into_bytes()),
         _ => None,
     }

@@ -6,7 +6,7 @@ use super::parser::{Operator, Pair, Parser, too_deep};
 use super::ranges::{Bound, circle_clause, number_clause, text_field};
 use super::{Clause, DEPTH_MAX, Node, Proximity, Query, Scorer, TextFields};
 use crate::arguments::{Arguments, MALFORMED, bad, integer, shown};
-use crate::schema::Language;
+use crate::schema::Stemming;
 use crate::{Budget, Definition, Error};
 
 /// PARAMS, DIALECT, VERBATIM, NOSTOPWORDS, LANGUAGE, SCORER, SLOP, INORDER, INKEYS, INFIELDS and TIMEOUT.
@@ -16,7 +16,7 @@ pub struct QueryOptions<'a> {
     dialect: Option<u8>,
     is_verbatim: bool,
     keeps_stop_words: bool,
-    language: Option<Language>,
+    stemming: Option<Stemming>,
     scorer: Option<Scorer>,
     slop: Option<u32>,
     is_ordered: bool,
@@ -58,7 +58,7 @@ impl<'a> QueryOptions<'a> {
         } else if args.accept("NOSTOPWORDS") {
             self.keeps_stop_words = true;
         } else if args.accept("LANGUAGE") {
-            self.language = Some(Language::parse(
+            self.stemming = Some(Stemming::parse(
                 args.value("LANGUAGE")?,
                 "No such language",
             )?);
@@ -105,6 +105,7 @@ impl<'a> QueryOptions<'a> {
         budget.charge(text.len())?;
         budget.charge((self.fields.len() + self.filters.len()) * definition.fields.len() / 4)?;
         let dialect = self.dialect.unwrap_or(1);
+        let stemming = self.stemming.unwrap_or(definition.stemming());
         let named = self
             .fields
             .iter()
@@ -115,7 +116,7 @@ impl<'a> QueryOptions<'a> {
             parameters: &self.sorted_parameters(budget)?,
             budget,
             dialect,
-            stems: !self.is_verbatim,
+            stemming: (!self.is_verbatim).then_some(stemming),
             drops_stop_words: !self.keeps_stop_words,
             fields: named
                 .reduce(|all, it| all | it)
@@ -141,7 +142,7 @@ impl<'a> QueryOptions<'a> {
                 .keys
                 .map(|keys| sorted_keys(keys, parser.budget))
                 .transpose()?,
-            language: self.language.unwrap_or(definition.language),
+            language: stemming.language(),
             scorer: self.scorer.unwrap_or(Scorer::Bm25Std),
             dialect,
         })

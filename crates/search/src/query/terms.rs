@@ -42,7 +42,11 @@ impl<'a> Parser<'a> {
             (Stars::None, _) if text.is_empty() => Some(self.empty_text()?),
             (Stars::None, Form::Quoted) => Some(self.phrase(text)?),
             (Stars::None, Form::Word | Form::Number) if self.is_dropped(text) => None,
-            (stars, _) => Some(self.text(pattern(text, stars), self.stems && stars == Stars::None)),
+            (stars, _) => {
+                let is_stemmed =
+                    stars == Stars::None && self.stemming.is_some_and(|it| it.knows(text));
+                Some(self.text(pattern(text, stars), is_stemmed))
+            }
         })
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use resp::format_double;
 
-use super::{Definition, Field, FieldKind, Flags, Language, Source};
+use super::{Definition, Field, FieldKind, Flags, Language, Source, Stemming};
 use crate::arguments::{Arguments, is, number, shown};
 use crate::{Error, Path};
 
@@ -35,7 +35,7 @@ impl Definition {
             return Err(Error::invalid("Unknown action passed to ALTER SCHEMA"));
         }
         let mut altered = self.clone();
-        altered.read_fields(args)?;
+        altered.read_fields(args, self.stemming())?;
         altered.checked(is_path)
     }
 
@@ -56,9 +56,9 @@ impl Definition {
                 list.iter().for_each(|it| push(it));
             }
         }
-        if self.language != Language::default() {
+        if self.stemming() != Stemming::default() {
             push(b"LANGUAGE");
-            push(self.language.name().as_bytes());
+            push(self.stemming().name().as_bytes());
         }
         if self.score != 1.0 {
             push(b"SCORE");
@@ -93,13 +93,18 @@ impl Definition {
             flags: Flags::default(),
             fields: Vec::new(),
         };
+        let mut stemming = Stemming::default();
         while !args.accept("SCHEMA") {
-            definition.read_option(&mut args)?;
+            match args.accept("LANGUAGE") {
+                true => stemming = Stemming::parse(args.value("LANGUAGE")?, "Invalid language")?,
+                false => definition.read_option(&mut args)?,
+            }
         }
+        definition.language = stemming.language();
         if definition.prefixes.is_empty() {
             definition.prefixes.push(Vec::new());
         }
-        definition.read_fields(args)?;
+        definition.read_fields(args, stemming)?;
         Ok(definition)
     }
 
@@ -117,9 +122,6 @@ impl Definition {
             }
             b"PREFIX" => {
                 self.prefixes = args.list("PREFIX")?.iter().map(|it| it.to_vec()).collect()
-            }
-            b"LANGUAGE" => {
-                self.language = Language::parse(args.value("LANGUAGE")?, "Invalid language")?
             }
             b"LANGUAGE_FIELD" => {
                 self.language_field = Some(Path::new(args.value("LANGUAGE_FIELD")?))
@@ -155,7 +157,7 @@ impl Definition {
     }
 
     /// Adds at least one field.
-    fn read_fields(&mut self, mut args: Arguments<'_>) -> Result<(), Error> {
+    fn read_fields(&mut self, mut args: Arguments<'_>, stemming: Stemming) -> Result<(), Error> {
         if args.peek().is_none() {
             return Err(Error::invalid("Fields arguments are missing"));
         }
@@ -165,7 +167,9 @@ impl Definition {
                     "Schema is limited to {FIELDS_MAX} fields"
                 )));
             }
-            self.fields.push(Field::read(path, self.source, &mut args)?);
+            let mut field = Field::read(path, self.source, &mut args)?;
+            field.path.is_greek = stemming == Stemming::Greek;
+            self.fields.push(field);
         }
         let (mut names, mut text_count) = (BTreeSet::new(), 0);
         for Field { name, kind, .. } in &mut self.fields {

@@ -11,6 +11,7 @@ use crate::Path;
 
 pub use self::field::{Field, FieldKind, TagOptions, TextOptions, VectorOptions};
 pub use self::language::Language;
+pub(crate) use self::language::{Stemming, is_greek};
 
 /// The words that an index ignores, unless STOPWORDS names others. They are sorted.
 const STOP_WORDS: [&str; 33] = [
@@ -26,7 +27,7 @@ pub struct Definition {
     pub source: Source,
     /// At least one. The empty prefix covers all keys.
     pub prefixes: Vec<Vec<u8>>,
-    /// The language of documents that name none, and of queries.
+    /// The language of documents that name none, and of queries. It is the default for Greek.
     pub language: Language,
     pub language_field: Option<Path>,
     /// The factor, from 0 to 1, in the scores of documents that have none of their own.
@@ -65,6 +66,14 @@ impl Definition {
     /// Returns the position of the field that queries call `name`.
     pub fn position(&self, name: &[u8]) -> Option<usize> {
         self.fields.iter().position(|it| it.name == name)
+    }
+
+    /// Returns the language of documents that name none, and of queries.
+    pub(crate) fn stemming(&self) -> Stemming {
+        match self.fields.first().is_some_and(|it| it.path.is_greek) {
+            true => Stemming::Greek,
+            false => Stemming::Of(self.language),
+        }
     }
 
     /// Tests a word that is in lower case.

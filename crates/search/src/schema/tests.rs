@@ -41,6 +41,16 @@ fn assert_round_trip(definition: &Definition) {
 }
 
 #[test]
+fn greek_outlasts_a_record_and_an_alteration() {
+    let greek = define("i LANGUAGE GREEK SCHEMA n NUMERIC").unwrap();
+    assert_ne!(greek, define("i SCHEMA n NUMERIC").unwrap());
+    let altered = greek.alter(&words("SCHEMA ADD t TEXT"), is_path).unwrap();
+    assert!(printed(&altered).ends_with("LANGUAGE greek SCHEMA n NUMERIC t TEXT"));
+    let replaced = define("i LANGUAGE greek LANGUAGE german SCHEMA t TEXT").unwrap();
+    assert_eq!(replaced.stemming(), Stemming::Of(Language::German));
+}
+
+#[test]
 fn definitions_have_one_form() {
     let vector = "TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2";
     let fields = [

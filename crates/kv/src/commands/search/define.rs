@@ -2,6 +2,7 @@
 
 use resp::Encoder;
 use search::Definition;
+use search::arguments::Arguments;
 
 use super::{check_rights, find};
 use crate::data::{KeyEvent, Position};
@@ -23,6 +24,29 @@ const TOTAL_BYTES_MAX: usize = 16 << 20;
 
 /// Clients compare this text.
 const UNKNOWN: &str = "Unknown index name";
+
+/// The first feature level with `LANGUAGE greek`.
+const GREEK_LEVEL: u32 = 7;
+
+/// Returns the feature level that the options of an FT.CREATE need.
+pub(super) fn create_level(args: &[&[u8]]) -> u32 {
+    let mut args = Arguments::new(args.get(2..).unwrap_or_default());
+    while args.peek().is_some() && !args.accept("SCHEMA") {
+        if args.accept("PREFIX") || args.accept("STOPWORDS") {
+            // The command fails at every level if the list is malformed.
+            _ = args.list("");
+        } else if args.accept("LANGUAGE") {
+            if args.accept("greek") {
+                return GREEK_LEVEL;
+            }
+        } else {
+            // The name of a field may look like an option.
+            _ = args.accept("LANGUAGE_FIELD") || args.accept("SCORE_FIELD");
+            args.take();
+        }
+    }
+    1
+}
 
 /// `FT.CREATE index [options] SCHEMA field type [options] ...`
 pub(super) fn create(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {

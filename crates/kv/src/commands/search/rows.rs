@@ -44,6 +44,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "index [ON <HASH | JSON>] [PREFIX numprefixes prefix [prefix ...]] [LANGUAGE language] \
              [STOPWORDS numwords word [word ...]] SCHEMA field [AS attribute] field-type [field field-type ...]",
         )
+        .newer_arguments(define::create_level)
         .writes(define::create),
     row(1901, "ft.alter", -5)
         .flags(&[WRITE, DENYOOM])
