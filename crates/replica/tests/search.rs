@@ -111,6 +111,25 @@ fn no_expired_key_or_field_is_found() {
 }
 
 #[test]
+fn a_path_needs_no_dot_behind_its_root() {
+    let (mut world, client) = indexed();
+    ask(
+        &mut world,
+        client,
+        "FT.CREATE j ON JSON SCHEMA $t[*] AS t TAG",
+    );
+    ask(&mut world, client, r#"JSON.SET k $ {"t":["a"],"$t":["b"]}"#);
+    for (tag, total) in [("a", "[1]"), ("b", "[0]")] {
+        let reply = ask(
+            &mut world,
+            client,
+            &format!("FT.SEARCH j @t:{{{tag}}} LIMIT 0 0"),
+        );
+        assert_eq!(reply, total, "{tag}");
+    }
+}
+
+#[test]
 fn an_index_belongs_to_its_database_and_goes_with_a_flush() {
     let (mut world, client) = indexed();
     let text =

@@ -297,3 +297,11 @@ fn the_greek_stemmer_takes_any_chain_of_its_endings() {
     fixture.put(Plain::hash("k", &[("t", &text)]));
     assert_eq!(keys(&fixture, "αντιθετε"), "k");
 }
+
+#[test]
+fn a_row_omits_the_fields_of_the_language_and_the_score() {
+    let mut fixture = Fixture::new("LANGUAGE_FIELD l SCORE_FIELD s SCHEMA t TEXT");
+    fixture.put(Plain::hash("k", &[("l", "german"), ("s", "1"), ("t", "x")]));
+    assert_eq!(fields(&fixture, "*", "DIALECT 2"), "t=x");
+    assert_eq!(fields(&fixture, "*", "RETURN 4 l s AS score"), "score=1");
+}

@@ -88,7 +88,13 @@ fn limit(args: &mut Arguments<'_>) -> Result<(usize, usize), Error> {
         return Err(Error::invalid("LIMIT requires two arguments"));
     };
     let size = |text| usize::try_from(integer(text)?).ok();
-    (size(offset).zip(size(count))).ok_or(Error::invalid("LIMIT needs two numeric arguments"))
+    match size(offset).zip(size(count)) {
+        None => Err(Error::invalid("LIMIT needs two numeric arguments")),
+        Some((1.., 0)) => Err(Error::invalid(
+            "The `offset` of the LIMIT must be 0 when `num` is 0",
+        )),
+        Some(limit) => Ok(limit),
+    }
 }
 
 fn resolve_sort(
@@ -122,6 +128,9 @@ fn chosen(
     let (mut args, mut names, mut chosen) = (Arguments::new(args), BTreeSet::new(), Vec::new());
     while let Some(source) = args.take() {
         let name = match args.accept("AS") {
+            true if args.accept("AS") => {
+                return Err(Error::invalid("Alias for RETURN cannot be `AS`"));
+            }
             true => args.take().ok_or(Error::invalid(
                 "RETURN path AS name - must be accompanied with NAME",
             ))?,
@@ -129,7 +138,7 @@ fn chosen(
         };
         budget.charge(16 + (definition.fields.len() + query.distance_names.len()) / 4)?;
         budget.charge_bytes(3 * size_of::<Returned>() + source.len() + name.len())?;
-        if names.insert(name) {
+        if names.insert(name) && !definition.hides(name) {
             let origin = match sort_key(definition, query, source) {
                 Some(SortKey::Field(position)) => Origin::Field(position),
                 Some(SortKey::Distance(position)) => Origin::Distance(position),

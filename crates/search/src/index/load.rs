@@ -51,6 +51,9 @@ impl Matches<'_> {
     pub(super) fn load_all(&self, of: Match, budget: &mut Budget) -> Result<Pairs, Error> {
         let (mut room, mut pairs) = (Room::new(budget), Pairs::new());
         (self.document(of)).fields(self.time_ms, budget, &mut |name, value| {
+            if self.index.definition.hides(name) {
+                return;
+            }
             let pair = match self.gives_arrays() {
                 true => (room.copy(name), room.join(&[b"[", value, b"]"])),
                 false => (room.copy(name), room.copy(value)),

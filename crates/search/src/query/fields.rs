@@ -1,6 +1,7 @@
 //! The clauses that begin with `@field`.
 //!
-//! As in RediSearch 2.10, a clause matches nothing if its field is unknown, is not indexed or has another type.
+//! From dialect 2 on, a field that is unknown or has another type is an error. In dialect 1 its clause matches nothing.
+//! So does the clause of a field with NOINDEX.
 
 use super::lexer::{Form, Stars, Term, Token, unescape};
 use super::parser::{Operator, Parser};
@@ -11,19 +12,44 @@ use crate::Error;
 use crate::arguments::{number, shown};
 use crate::schema::FieldKind;
 
+/// A field as a query names it.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Named<'a> {
+    name: &'a [u8],
+    /// The place of the name in the query's text. An option has none.
+    offset: Option<usize>,
+    /// The position in the schema.
+    pub(super) position: Option<usize>,
+}
+
+impl Named<'_> {
+    /// Returns the error for a clause that needs a field of this type.
+    pub(super) fn error(self, kind: &str) -> Error {
+        let problem = match self.position {
+            Some(_) => format!("Expected a {kind} field"),
+            None => "Unknown field".to_owned(),
+        };
+        let name = shown(self.name);
+        Error::invalid(match self.offset {
+            Some(offset) => format!("{problem} at offset {offset} near {name}"),
+            None => format!("{problem} '{name}'"),
+        })
+    }
+}
+
 impl<'a> Parser<'a> {
-    pub(super) fn field(&mut self, name: &[u8]) -> Result<Option<Node>, Error> {
-        let position = self.position(name)?;
-        if let Some(clause) = self.comparison(position)? {
+    pub(super) fn field(&mut self, name: &'a [u8]) -> Result<Option<Node>, Error> {
+        let field = self.named_in_text(name)?;
+        if let Some(clause) = self.comparison(field)? {
             return Ok(Some(Node::new(clause)));
         }
-        let is_group = self.lexer.peek() == Token::Sign(b'|');
-        let named = self.text_fields(position)?;
-        if !is_group && self.lexer.accept(b'{') {
-            return self.tags(position).map(|it| Some(Node::new(it)));
-        } else if !is_group && self.lexer.accept(b'[') {
-            return self.brackets(position).map(|it| Some(Node::new(it)));
+        let others = self.other_text_fields()?;
+        if others.is_none() && self.lexer.accept(b'{') {
+            return self.tags(field).map(|it| Some(Node::new(it)));
+        } else if others.is_none() && self.lexer.accept(b'[') {
+            return self.brackets(field).map(|it| Some(Node::new(it)));
         }
+        let named = text_field(self.definition, self.typed(field, "TEXT")?) | others.unwrap_or(0);
         let outer = (self.fields, self.is_in_field);
         (self.fields, self.is_in_field) = (TextFields(self.fields.0 & named), true);
         let inside = self.nested(Operator::Field);
@@ -34,10 +60,11 @@ impl<'a> Parser<'a> {
     /// Reads the rest of `ismissing(@field)`.
     pub(super) fn missing(&mut self) -> Result<Option<Node>, Error> {
         self.lexer.expect(b'(')?;
-        let position = self.field_name()?;
+        let named = self.field_name()?;
         self.lexer.expect(b')')?;
-        let clause = match position.map(|it| (it, &self.definition.fields[it])) {
-            None => Clause::Nothing,
+        let clause = match named.position.map(|it| (it, &self.definition.fields[it])) {
+            None if self.dialect == 1 => Clause::Nothing,
+            None => return Err(named.error("")),
             Some((field, found)) if found.indexes_missing => Clause::Missing { field },
             Some((_, found)) => {
                 let name = shown(&found.name);
@@ -49,22 +76,49 @@ impl<'a> Parser<'a> {
         Ok(Some(Node::new(clause)))
     }
 
-    /// Takes `@field`, and returns its position in the schema.
-    pub(super) fn field_name(&mut self) -> Result<Option<usize>, Error> {
+    /// Takes `@field`.
+    pub(super) fn field_name(&mut self) -> Result<Named<'a>, Error> {
         match self.lexer.take() {
-            Token::Field(name) => self.position(name),
+            Token::Field(name) => self.named_in_text(name),
             _ => Err(self.lexer.error()),
         }
     }
 
-    fn position(&mut self, name: &[u8]) -> Result<Option<usize>, Error> {
-        self.budget.charge(self.definition.fields.len() / 4)?;
-        Ok(self.definition.position(&unescape(name)))
+    pub(super) fn named_in_option(&self, name: &'a [u8]) -> Named<'a> {
+        let (offset, position) = (None, self.definition.position(name));
+        Named {
+            name,
+            offset,
+            position,
+        }
     }
 
-    /// Reads `|second|third:`, and returns the bits of the TEXT fields among all.
-    fn text_fields(&mut self, first: Option<usize>) -> Result<u128, Error> {
-        let mut named = text_field(self.definition, first);
+    /// Returns the position of a field that has this type.
+    pub(super) fn typed(&self, field: Named<'_>, kind: &str) -> Result<Option<usize>, Error> {
+        let fits = |it: &usize| self.definition.fields[*it].kind.name() == kind;
+        match field.position.filter(fits) {
+            None if self.dialect > 1 => Err(field.error(kind)),
+            position => Ok(position),
+        }
+    }
+
+    /// Finds the field that the last token names.
+    fn named_in_text(&mut self, name: &'a [u8]) -> Result<Named<'a>, Error> {
+        self.budget.charge(self.definition.fields.len() / 4)?;
+        let (offset, position) = (
+            Some(self.lexer.offset()),
+            self.definition.position(&unescape(name)),
+        );
+        Ok(Named {
+            name,
+            offset,
+            position,
+        })
+    }
+
+    /// Reads `|second|third:` or only the colon. Returns the bits of those fields, if there are any.
+    fn other_text_fields(&mut self) -> Result<Option<u128>, Error> {
+        let mut bits = None;
         while self.lexer.accept(b'|') {
             let Token::Term(Term {
                 text,
@@ -74,20 +128,21 @@ impl<'a> Parser<'a> {
             else {
                 return Err(self.lexer.error());
             };
-            named |= text_field(self.definition, self.position(text)?);
+            let field = self.named_in_text(text)?;
+            *bits.get_or_insert(0) |= text_field(self.definition, self.typed(field, "TEXT")?);
         }
-        self.lexer.expect(b':').map(|()| named)
+        self.lexer.expect(b':').map(|()| bits)
     }
 
     /// Reads the rest of `{one | two words | pre*}`.
-    fn tags(&mut self, position: Option<usize>) -> Result<Clause, Error> {
+    fn tags(&mut self, field: Named<'_>) -> Result<Clause, Error> {
         let mut patterns = vec![self.tag()?];
         while self.lexer.accept(b'|') {
             patterns.push(self.tag()?);
         }
         self.lexer.expect(b'}')?;
-        let found = position.map(|it| (it, &self.definition.fields[it]));
-        match found.filter(|(_, it)| it.is_indexed && matches!(it.kind, FieldKind::Tag(_))) {
+        let found = (self.typed(field, "TAG")?).map(|it| (it, &self.definition.fields[it]));
+        match found.filter(|(_, it)| it.is_indexed) {
             None => Ok(Clause::Nothing),
             Some((_, found))
                 if !found.indexes_empty && patterns.contains(&Pattern::Exact(Vec::new())) =>
@@ -114,9 +169,9 @@ impl<'a> Parser<'a> {
     }
 
     /// Reads the rest of `[min max]`, `[number]`, `[longitude latitude radius unit]` or `[VECTOR_RANGE …]`.
-    fn brackets(&mut self, position: Option<usize>) -> Result<Clause, Error> {
+    fn brackets(&mut self, field: Named<'_>) -> Result<Clause, Error> {
         if self.lexer.accept_word("VECTOR_RANGE") {
-            return self.vector_range(position);
+            return self.vector_range(field);
         } else if ["WITHIN", "CONTAINS", "INTERSECTS", "DISJOINT"]
             .iter()
             .any(|it| self.lexer.accept_word(it))
@@ -125,20 +180,43 @@ impl<'a> Parser<'a> {
         }
         let first = self.bound("lower")?;
         if !first.is_open && self.lexer.accept(b']') {
-            return Ok(number_clause(self.definition, position, first.to(first)));
+            return self.range(field, first, first);
         }
         let second = self.bound("upper")?;
         if self.lexer.accept(b']') {
-            return Ok(number_clause(self.definition, position, first.to(second)));
+            return self.range(field, first, second);
         }
         let numbers = [first.number, second.number, self.number("radius")?];
         let unit = self.value()?;
         self.lexer.expect(b']')?;
-        circle_clause(self.definition, position, numbers, unit)
+        circle_clause(self.definition, self.typed(field, "GEO")?, numbers, unit)
+    }
+
+    pub(super) fn range(
+        &mut self,
+        field: Named<'_>,
+        min: Bound,
+        max: Bound,
+    ) -> Result<Clause, Error> {
+        let position = self.typed(field, "NUMERIC")?;
+        if position.is_some() && min.number > max.number {
+            // RediSearch checks a query only if the schema has a TEXT or TAG field without INDEXEMPTY.
+            self.budget.charge(self.definition.fields.len() / 8)?;
+            let is_checked = self.definition.fields.iter().any(|it| {
+                matches!(it.kind, FieldKind::Text(_) | FieldKind::Tag(_)) && !it.indexes_empty
+            });
+            if is_checked {
+                let (name, min, max) = (shown(field.name), min.number, max.number);
+                return Err(Error::invalid(format!(
+                    "Invalid numeric range (min > max): @{name}:[{min:.6} {max:.6}]"
+                )));
+            }
+        }
+        Ok(number_clause(self.definition, position, min.to(max)))
     }
 
     /// Reads `>= 5` or the like, if that follows.
-    fn comparison(&mut self, position: Option<usize>) -> Result<Option<Clause>, Error> {
+    fn comparison(&mut self, field: Named<'_>) -> Result<Option<Clause>, Error> {
         let signs = ["==", "!=", ">=", "<=", ">", "<"];
         let Some(sign) = signs
             .into_iter()
@@ -155,7 +233,7 @@ impl<'a> Parser<'a> {
             "<=" | "<" => Bound::closed(f64::NEG_INFINITY).to(bound),
             _ => bound.to(bound),
         };
-        let clause = number_clause(self.definition, position, range);
+        let clause = number_clause(self.definition, self.typed(field, "NUMERIC")?, range);
         Ok(Some(if sign == "!=" {
             Clause::Not(Box::new(Node::new(clause)))
         } else {
@@ -180,21 +258,31 @@ impl<'a> Parser<'a> {
         Ok(sign * number(text).ok_or_else(invalid)?)
     }
 
-    /// Takes a number, or a parameter with an optional sign. Returns the factor of that sign, and the text.
+    /// Takes a number or a parameter, behind any signs. Returns the factor of those signs, and the text.
     fn number_text(&mut self) -> Result<(f64, &'a [u8]), Error> {
-        match self.lexer.take_number() {
-            text if number(text).is_some() => Ok((1.0, text)),
-            sign @ (b"" | b"+" | b"-") => match self.lexer.take() {
-                Token::Term(
-                    term @ Term {
-                        form: Form::Parameter,
-                        stars: Stars::None,
-                        ..
-                    },
-                ) => Ok((if sign == b"-" { -1.0 } else { 1.0 }, self.resolve(term)?)),
-                _ => Err(self.lexer.error()),
+        let sign = self.lexer.take_signs();
+        if let Some(text) = self.lexer.take_number() {
+            return Ok((sign, text));
+        }
+        let Token::Term(
+            term @ Term {
+                form: Form::Parameter,
+                stars: Stars::None,
+                ..
             },
-            _ => Err(self.lexer.error()),
+        ) = self.lexer.take()
+        else {
+            return Err(self.lexer.error());
+        };
+        let text = self.resolve(term)?;
+        let overflows = text.last().is_some_and(u8::is_ascii_digit)
+            && number(text).is_some_and(f64::is_infinite);
+        match overflows {
+            true => Err(Error::invalid(format!(
+                "Invalid numeric value ({})",
+                shown(text)
+            ))),
+            false => Ok((sign, text)),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Cuts the text of a query into tokens. Punctuation without a meaning separates words, as a blank does.
 
 use crate::Error;
-use crate::arguments::{is, shown};
+use crate::arguments::{is, number, shown};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Token<'a> {
@@ -115,28 +115,51 @@ impl<'a> Lexer<'a> {
         found
     }
 
-    /// Takes the bytes that could be a number or an infinity. There may be none.
-    pub(super) fn take_number(&mut self) -> &'a [u8] {
+    /// Takes the signs before a number or a parameter, and any punctuation without a meaning. Returns their factor.
+    pub(super) fn take_signs(&mut self) -> f64 {
+        let mut factor = 1.0;
+        loop {
+            match self.skip_blanks() {
+                [b'-', ..] => factor = -factor,
+                [b'.', b'0'..=b'9', ..] => return factor,
+                [b'$', name @ ..] if word_length(name) > 0 => return factor,
+                [byte, ..] if b"+.$#^&!?/`".contains(byte) => {}
+                _ => return factor,
+            }
+            self.at += 1;
+        }
+    }
+
+    /// Takes a number without a sign, such as `.5`, `1.e+3` or `inf`, unless it is the start of a word.
+    pub(super) fn take_number(&mut self) -> Option<&'a [u8]> {
         let rest = self.skip_blanks();
-        let length = run(rest, |it| {
-            it.is_ascii_alphanumeric() || b".+-".contains(&it)
-        });
+        let mut length = run(rest, |it| it.is_ascii_digit());
+        if rest.get(length) == Some(&b'.') {
+            length += 1 + run(&rest[length + 1..], |it| it.is_ascii_digit());
+        }
+        length = exponent_end(rest, length);
+        // `1.inf` is two numbers.
+        if !rest[..length].ends_with(b".") {
+            length += word_length(&rest[length..]);
+        }
+        number(&rest[..length])?;
         self.at += length;
-        &rest[..length]
+        Some(&rest[..length])
+    }
+
+    /// Returns the start of the last token that was examined.
+    pub(super) fn offset(&self) -> usize {
+        self.start
     }
 
     /// Returns the error for the last token that was examined.
     pub(super) fn error(&self) -> Error {
-        self.error_named("Syntax error")
-    }
-
-    pub(super) fn error_named(&self, problem: &str) -> Error {
         let rest = &self.text[self.start..];
         let near = match run(rest, |it| !it.is_ascii_whitespace()) {
             0 => "the end".into(),
             length => shown(&rest[..length.min(32)]),
         };
-        Error::invalid(format!("{problem} at offset {} near {near}", self.start))
+        Error::invalid(format!("Syntax error at offset {} near {near}", self.start))
     }
 
     fn skip_blanks(&mut self) -> &'a [u8] {
@@ -245,21 +268,29 @@ pub(super) fn word_length(text: &[u8]) -> usize {
 
 /// Measures `-12.5e-3`.
 fn number_length(text: &[u8]) -> usize {
-    let digits =
-        |lead: usize, from: usize| match run(&text[from + lead..], |it| it.is_ascii_digit()) {
-            0 => from,
-            count => from + lead + count,
-        };
-    let mut length = digits(usize::from(text.starts_with(b"-")), 0);
-    if length == 0 {
-        return 0;
-    } else if text.get(length) == Some(&b'.') {
-        length = digits(1, length);
+    match digits_end(text, 0, usize::from(text.starts_with(b"-"))) {
+        0 => 0,
+        length if text.get(length) == Some(&b'.') => {
+            exponent_end(text, digits_end(text, length, 1))
+        }
+        length => exponent_end(text, length),
     }
-    match text[length..] {
-        [b'e' | b'E', b'-' | b'+', ..] => digits(2, length),
-        [b'e' | b'E', ..] => digits(1, length),
-        _ => length,
+}
+
+/// Returns the end of the exponent at `start`, or `start` if there is none.
+fn exponent_end(text: &[u8], start: usize) -> usize {
+    match text[start..] {
+        [b'e' | b'E', b'-' | b'+', ..] => digits_end(text, start, 2),
+        [b'e' | b'E', ..] => digits_end(text, start, 1),
+        _ => start,
+    }
+}
+
+/// Returns the end of the digits that begin `gap` bytes behind `start`, or `start` if there are none.
+fn digits_end(text: &[u8], start: usize, gap: usize) -> usize {
+    match run(&text[start + gap..], |it| it.is_ascii_digit()) {
+        0 => start,
+        count => start + gap + count,
     }
 }
 

@@ -3,7 +3,7 @@
 use super::attributes::slop_limit;
 use super::lexer::Lexer;
 use super::parser::{Operator, Pair, Parser, too_deep};
-use super::ranges::{Bound, circle_clause, number_clause, text_field};
+use super::ranges::{Bound, circle_clause, text_field};
 use super::{Clause, DEPTH_MAX, Node, Proximity, Query, Scorer, TextFields};
 use crate::arguments::{Arguments, MALFORMED, bad, integer, shown};
 use crate::schema::Stemming;
@@ -131,7 +131,7 @@ impl<'a> QueryOptions<'a> {
         let mut root = Some(root);
         for filter in &self.filters {
             parser.charge(0)?;
-            let filter = Node::new(filter_clause(definition, filter)?);
+            let filter = Node::new(filter_clause(&mut parser, filter)?);
             root = parser.join(Operator::And, root, Some(filter))?;
         }
         Ok(Query {
@@ -216,11 +216,14 @@ fn scorer(args: &mut Arguments<'_>) -> Result<Scorer, Error> {
 }
 
 /// Reads `field min max`, or `field longitude latitude radius unit`.
-fn filter_clause(definition: &Definition, filter: &[&[u8]]) -> Result<Clause, Error> {
-    let position = definition.position(filter[0]);
+fn filter_clause<'a>(parser: &mut Parser<'a>, filter: &[&'a [u8]]) -> Result<Clause, Error> {
+    let field = parser.named_in_option(filter[0]);
     if let [_, min, max] = filter {
-        let range = Bound::parse(min, "lower")?.to(Bound::parse(max, "upper")?);
-        return Ok(number_clause(definition, position, range));
+        return parser.range(
+            field,
+            Bound::parse(min, "lower")?,
+            Bound::parse(max, "upper")?,
+        );
     }
     let mut args = Arguments::new(&filter[1..]);
     let numbers = [
@@ -228,7 +231,8 @@ fn filter_clause(definition: &Definition, filter: &[&[u8]]) -> Result<Clause, Er
         args.number("<lat>")?,
         args.number("<radius>")?,
     ];
-    circle_clause(definition, position, numbers, args.value("<unit>")?)
+    let position = parser.typed(field, "GEO")?;
+    circle_clause(parser.definition, position, numbers, args.value("<unit>")?)
 }
 
 fn sorted_keys(keys: &[&[u8]], budget: &mut Budget) -> Result<Vec<Vec<u8>>, Error> {

@@ -49,14 +49,14 @@ pub(super) enum Operator {
 impl<'a> Parser<'a> {
     /// Reads the whole text.
     pub(super) fn query(&mut self) -> Result<(Node, Option<Nearest>), Error> {
-        let root = match self.lexer.peek() {
+        let mut root = match self.lexer.peek() {
             Token::End => None,
             _ if self.accept_star() => Some(Node::new(Clause::All)),
             _ => self.operand(Operator::Brackets)?,
         };
         let (nearest, fallback) = match self.lexer.take() {
             Token::End => (None, Clause::Nothing),
-            Token::Knn => (Some(self.nearest()?), Clause::All),
+            Token::Knn => (Some(self.nearest(root.as_mut())?), Clause::All),
             _ => return Err(self.lexer.error()),
         };
         match self.lexer.take() {
@@ -128,9 +128,11 @@ impl<'a> Parser<'a> {
             Token::IsMissing => return self.missing(),
             _ => return Err(self.lexer.error()),
         };
-        Ok(self
-            .nested(operator)?
-            .map(|it| Node::new(wrap(Box::new(it)))))
+        Ok(self.nested(operator)?.map(|node| match node.clause {
+            // Two negations cancel, so the words within them count for the score.
+            Clause::Not(inner) if operator == Operator::Not => *inner,
+            _ => Node::new(wrap(Box::new(node))),
+        }))
     }
 
     /// Makes a union or an intersection. It takes over the parts of a plain one of its kind.

@@ -8,7 +8,8 @@ use crate::arguments::Arguments;
 use crate::schema::tests::{define, seeded, words};
 use crate::{Budget, Definition, Error};
 
-const PARAMETERS: &str = r"PARAMS 14 w Word n 3 open (3 km km v 12345678 empty '' dash a\-b";
+const PARAMETERS: &str =
+    r"PARAMS 16 huge 1e999 w Word n 3 open (3 km km v 12345678 empty '' dash a\-b";
 
 fn schema() -> Definition {
     let vector = "6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2";
@@ -179,12 +180,13 @@ fn operators_that_agree_in_all_dialects() {
         aa|bb|cc dd|ee            → or(aa bb and(cc dd) ee)
         ((aa | bb) | cc) (dd ee)  → and(or(aa bb cc) dd ee)
         aa-bb                     → and(aa not(bb))
-        --aa                      → not(not(aa))
+        --aa                      → aa
+        -(--aa)                   → not(aa)
         -aa -bb ~cc ~dd           → and(not(aa) not(bb) maybe(cc) maybe(dd))
         @t:aa @u:bb               → and(t:aa u:bb)
         @t : aa -bb               → and(t:aa not(bb))
         @t:(aa|bb) cc             → and(or(t:aa t:bb) cc)
-        @t|u|zz|g:aa              → tu:aa
+        @t|u|x:aa                 → tu:aa
         the                       → nothing
         -the                      → nothing
         THE | aa (a) ~an          → aa
@@ -295,7 +297,7 @@ fn tags() {
         @g:{}                     → ! Syntax error
         @g:{aa|}                  → ! Syntax error
         @g:{aa                    → ! Syntax error
-        @g|h:{aa}                 → ! Syntax error"#,
+        @t|u:{aa}                 → ! Syntax error"#,
     );
 }
 
@@ -310,6 +312,12 @@ fn numbers_and_places() {
         @n:[-INF +inf]            → n[-inf inf]
         @n:[(inf inf]             → n[inf -inf]
         @n:[-inf (-inf]           → n[inf -inf]
+        @n:[0..inf]               → n[0.0 inf]
+        @n:[- .5 #$^ + 1.e1]      → n[-0.5 10.0]
+        @n:[(1 (1]                → n[1.0000000000000002 0.9999999999999999]
+        @n:[2 1]                  → ! Invalid numeric range (min > max): @n:[2.000000 1.000000]
+        @n:[1e 2]                 → ! Syntax error
+        @n>$huge                  → ! Invalid numeric value (1e999)
         @n:[4]                    → n[4.0 4.0]
         @n:[-$n +$n]              → n[-3.0 3.0]
         @n:[$open ($n]            → n[3.0000000000000004 2.9999999999999996]
@@ -332,11 +340,51 @@ fn numbers_and_places() {
 }
 
 #[test]
-fn a_field_that_does_not_fit_matches_nothing() {
+fn a_field_that_does_not_fit_is_an_error_from_dialect_2_on() {
     check(
-        BOTH,
+        LATER,
+        r"
+        aa -@zz:{bb}              → ! Unknown field at offset 4 near zz
+        aa -@t:{bb}               → ! Expected a TAG field at offset 4 near t
+        @g:aa                     → ! Expected a TEXT field
+        @g|t:aa                   → ! Expected a TEXT field
+        @t|zz:aa                  → ! Unknown field at offset 3 near zz
+        @t:[1 2]                  → ! Expected a NUMERIC field
+        @t!=1                     → ! Expected a NUMERIC field
+        @n:[1 2 3 m]              → ! Expected a GEO field
+        ismissing(@zz)            → ! Unknown field
+        @x:aa                     → nothing",
+    );
+    check(&["DIALECT 2 FILTER zz 1 2"], "\n* → ! Unknown field 'zz'");
+    check(
+        &["DIALECT 2 GEOFILTER n 1 2 3 m"],
+        "\n* → ! Expected a GEO field 'n'",
+    );
+}
+
+#[test]
+fn only_a_schema_with_words_or_tags_refuses_a_reversed_range() {
+    let numbers = define("i SCHEMA n NUMERIC g TAG INDEXEMPTY").unwrap();
+    let query = QueryOptions::default().parse(&numbers, b"@n:[2 1]", &mut { Budget::UNLIMITED });
+    assert!(matches!(query.unwrap().root.clause, Clause::Numeric { .. }));
+}
+
+#[test]
+fn the_distance_of_knn_comes_first() {
+    let text = b"(aa | -@v:[VECTOR_RANGE 1 $v]=>{$yield_distance_as:r})=>[KNN 2 @v $v AS k]";
+    let query = parse(text, "DIALECT 2", Budget::UNLIMITED).unwrap();
+    assert_eq!(query.distance_names, [b"k", b"r"]);
+    assert!(print(&query.root, &query).contains(r#"Some("r")"#));
+    assert_eq!(query.nearest.unwrap().distance, 0);
+}
+
+#[test]
+fn a_field_that_does_not_fit_matches_nothing_in_dialect_1() {
+    check(
+        FIRST,
         r"
         @zz:aa @g:aa @x:aa        → and(nothing nothing nothing)
+        @t|u|zz|g:aa              → tu:aa
         @zz:{aa} @t:{aa}          → and(nothing nothing)
         @t:[1 2] @n:[1 2 3 m]     → and(nothing nothing)
         ismissing(@zz)            → nothing",
@@ -382,6 +430,13 @@ fn vectors() {
         @v:[VECTOR_RANGE -1 $v]              → ! Error parsing vector similarity query: negative radius (-1)
         *=>[KNN 2 @v $v EF_RUNTIME 3]        → ! Error parsing vector similarity parameters: Invalid option
         *=>[KNN 2 @w $v EF_RUNTIME 0]        → ! Error parsing vector similarity parameters: Invalid value
+        *=>[KNN 2 @w $v EF_RUNTIME 3]=>{$ef_runtime:3}            → ! Error parsing vector similarity parameters: Parameter was specified twice
+        @w:[VECTOR_RANGE 1 $v]=>{$epsilon:1; $epsilon:1}          → ! Error parsing vector similarity parameters: Parameter was specified twice
+        *=>[KNN 2 @v $v BATCH_SIZE 3]                             → ! Error parsing vector similarity parameters: hybrid query
+        aa=>[KNN 2 @v $v HYBRID_POLICY ADHOC_BF BATCH_SIZE 3]     → ! Error parsing vector similarity parameters: 'batch size'
+        aa=>[KNN 2 @w $v HYBRID_POLICY ADHOC_BF EF_RUNTIME 3]     → ! Error parsing vector similarity parameters: 'EF_RUNTIME'
+        *=>[KNN 2 @v $v]=>{$shard_k_ratio:2}                      → ! Error parsing vector similarity parameters: Invalid shard
+        *=>[KNN 288230376151711745 @v $v]    → ! Error parsing vector similarity query: query KNN K parameter is too large
         *=>[KNN 2 @v $v AS n]                → ! Property `n` already exists in schema
         *=>[KNN 2 @v $v AS b]=>{$yield_distance_as:d}                      → ! Distance field was specified twice
         @v:[VECTOR_RANGE 1 $v]=>{$yield_distance_as:d}=>[KNN 2 @v $v AS d] → ! Property `d` specified more than once
@@ -463,8 +518,8 @@ fn depth_is_bounded_and_length_is_not() {
             );
         }
         assert!(parse("@t:".repeat(20_000) + "aa").is_err());
-        assert_eq!(parse("-".repeat(DEPTH_MAX - 2) + "aa"), Ok(DEPTH_MAX - 1));
-        assert_eq!(parse("-".repeat(DEPTH_MAX) + "aa"), Err(parser::too_deep()));
+        assert_eq!(parse("~".repeat(DEPTH_MAX - 2) + "aa"), Ok(DEPTH_MAX - 1));
+        assert_eq!(parse("~".repeat(DEPTH_MAX) + "aa"), Err(parser::too_deep()));
         assert_eq!(parse("(".repeat(250) + "aa" + &" | bb)".repeat(250)), Ok(2));
         for part in ["aa ", "aa* ", "12 ", "@g:{x} ", "aa | "] {
             assert_eq!(parse(part.repeat(2_000) + "aa"), Ok(2), "{part}");

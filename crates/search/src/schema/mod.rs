@@ -76,6 +76,12 @@ impl Definition {
         }
     }
 
+    /// Returns true for the names of LANGUAGE_FIELD and SCORE_FIELD. A reply has no field of such a name.
+    pub(crate) fn hides(&self, name: &[u8]) -> bool {
+        let mut paths = self.language_field.iter().chain(&self.score_field);
+        paths.any(|it| it.text() == name)
+    }
+
     /// Tests a word that is in lower case.
     pub fn is_stop_word(&self, word: &[u8]) -> bool {
         match &self.stop_words {

@@ -110,7 +110,7 @@ fn find(json: &JsonValue, path: &Path, budget: &mut Budget) -> Result<Vec<Json>,
         Stop::Error(text) => Error::Invalid(text.clone()),
         Stop::Paused => unreachable!("a selector never pauses"),
     };
-    let selector = path.compiled(Selector::parse).as_ref().map_err(invalid)?;
+    let selector = path.compiled(compile).as_ref().map_err(invalid)?;
     let (start, mut found) = (Meter::new(budget.steps_left(), budget.bytes_left()), None);
     match meter::run(start, || found = Some(selector.find(json.root()))) {
         Ok(end) => budget.charge(end.steps_since(start) as usize)?,
@@ -118,6 +118,16 @@ fn find(json: &JsonValue, path: &Path, budget: &mut Budget) -> Result<Vec<Json>,
         Err(Resource::Bytes) => budget.charge_bytes(usize::MAX)?,
     }
     found.unwrap_or(Ok(Vec::new())).map_err(|it| invalid(&it))
+}
+
+/// RediSearch reads `$name` as `$.name`, while the commands of JSON read it as the member `$name`.
+fn compile(text: &[u8]) -> Result<Selector, Stop> {
+    match text {
+        [b'$', rest @ ..] if !matches!(rest, [] | [b'.' | b'[', ..]) => {
+            Selector::parse(&[b"$.", rest].concat())
+        }
+        _ => Selector::parse(text),
+    }
 }
 
 /// Visits the items of a value. A document's depth bounds the recursion.
