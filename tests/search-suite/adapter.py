@@ -25,8 +25,8 @@ ACCEPTED = "accepted, but Redis refuses it"
 REFUSAL = re.compile(r"Quorate's search does not support|is not supported: |unknown command|unknown subcommand")
 IDLE_SETTING = re.compile(
     rb"FORK_?GC_.*|GC_.*|NOGC|WORKER.*|MT_MODE|MIN_OPERATION_WORKERS|_PRINT_PROFILE_CLOCK|_FREE_RESOURCE_ON_THREAD|MAXDOCTABLESIZE"
-    rb"|RAW_DOCID_ENCODING|ON_TIMEOUT|TIMEOUT|MAX(PREFIX)?EXPANSIONS|MINPREFIX|MAX(SEARCH|AGGREGATE)RESULTS|UNION_ITERATOR_HEAP|_NUMERIC_.*")
-IDLE_DEBUG = re.compile(rb"GC_.*|WORKERS|RELOAD")
+    rb"|RAW_DOCID_ENCODING|ON_TIMEOUT|TIMEOUT|MAX(PREFIX)?EXPANSIONS|MINPREFIX|MAX(SEARCH|AGGREGATE)RESULTS|UNION_ITERATOR_HEAP")
+IDLE_DEBUG = re.compile(rb"GC_.*|WORKERS|RELOAD|SET-ACTIVE-EXPIRE")
 READS = re.compile(rb"FT\.(SEARCH|AGGREGATE|HYBRID|PROFILE|TAGVALS|M?GET|SPELLCHECK)|_FT\.DEBUG")
 # KEYS[1] is the document. ARGV has 'new', 'replace' or 'partial', and then the fields.
 ADD_SCRIPT = b"""
@@ -144,6 +144,8 @@ class Connection(redis.Connection):  # type: ignore[misc]
                 trial.left_out = trial.left_out or trial.error[:80]
                 if not READS.fullmatch(trial.request[0].upper()):
                     trial.leave(trial.error)
+                if trial.request[0].upper() == b"_FT.DEBUG":
+                    return []
             raise
 
 
@@ -168,6 +170,8 @@ def translate(trial: Trial, words: list[bytes]) -> list[bytes]:
             return OK
         case [b"_FT.CONFIG" | b"FT.CONFIG", b"GET", b"DEFAULT_DIALECT"]:
             return [b"EVAL", b"return {ARGV}", b"0", b"DEFAULT_DIALECT", trial.dialect]
+        case [b"_FT.DEBUG", b"GC_FORCEINVOKE" | b"GC_WAIT_FOR_JOBS", *_]:
+            return [b"PING", b"DONE"]
         case [b"_FT.DEBUG" | b"DEBUG", name, *_] if IDLE_DEBUG.fullmatch(name):
             return OK
         case [b"_FT.DEBUG", name, *_] if name.startswith(b"DUMP_") or name.endswith((b"_INFO", b"_SUMMARY")):

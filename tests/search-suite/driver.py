@@ -106,12 +106,16 @@ def run_class(name: str, kind: Any, is_chosen: Callable[[str], bool]) -> Iterato
     instances: list[Any] = []
     first = attempt(Trial(adds_documents=True), lambda: instances.append(kind()))
 
-    def run_method(method: str) -> None:
-        for step in ("setUp", method, "tearDown"):
+    def run_steps(*steps: str) -> None:
+        for step in steps:
             getattr(instances[0], step, lambda: None)()
 
     for method in methods:
-        yield f"{name}.{method}", attempt(Trial(first.dialect), partial(run_method, method)) if instances else first
+        trial = first
+        if instances:
+            trial = attempt(Trial(first.dialect), partial(run_steps, "setUp", method))
+            attempt(Trial(first.dialect), partial(run_steps, "tearDown"))
+        yield f"{name}.{method}", trial
 
 
 def run_file(file: str, is_chosen: Callable[[str], bool]) -> Iterator[tuple[str, Trial]]:
