@@ -82,7 +82,8 @@ fn assert_near(counted: u64, real: u64) {
 #[test]
 fn cursors_count_their_real_size_and_large_idle_ones_are_disposable() {
     let (replica, meter) = (&mut large(1), Meter::start());
-    let open = "FT.AGGREGATE i0 @n:[1~17] LOAD * WITHCURSOR COUNT 1";
+    // A cursor would share a value that it only loads.
+    let open = "FT.AGGREGATE i0 @n:[1~17] LOAD 1 body APPLY @body AS body WITHCURSOR COUNT 1";
     let [first, ..] = [(); 2].map(|()| ask(replica, open).1);
     assert_near(replica.store.query_bytes(), meter.bytes());
     let refusal = ask(replica, &open.replace("17", "25")).0;

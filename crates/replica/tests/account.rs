@@ -275,7 +275,9 @@ fn add_documents(world: &mut World, client: Client) {
 fn cursors_leave_room_for_replies_and_lose_no_page_to_a_short_account() {
     let (mut world, client) = world_with("9mb");
     add_documents(&mut world, client);
-    let open = Vec::from_iter("FT.AGGREGATE i * LOAD * WITHCURSOR COUNT 1".split(' '));
+    // A cursor would share a value that it only loads.
+    let open = "FT.AGGREGATE i * LOAD 1 body APPLY @body AS body WITHCURSOR COUNT 1";
+    let open = Vec::from_iter(open.split(' '));
     let page = world.show(client, &open);
     let id = page
         .rsplit(' ')

@@ -4,7 +4,7 @@
 //! the same complete answer, or an error. The one exception is the approximate neighbours of a large `HNSW` field.
 //!
 //! A query has three steps. [`Request::parse`] checks it. [`Index::run`] makes a [`Part`] from the documents of one
-//! shard. [`Request::finish`] joins the parts, and writes the reply.
+//! shard. [`Request::finish`] joins the parts, and writes the reply. Without shards, [`Index::answer`] does both.
 //!
 //! The crate has no I/O, clock or thread. It reads keys only through [`Document`], and charges all work to a [`Budget`].
 

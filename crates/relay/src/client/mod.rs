@@ -256,6 +256,7 @@ impl<K: Copy + Ord> Client<K> {
             state: place.state,
             connected: &|| self.connected_shards(),
             has_watches: request.has_watches || !request.own_watches.is_empty(),
+            has_level_7: shared.may_any_borrow,
             now_us: place.now_us,
         };
         let mut job = Job::new(&request.operation, request.need, setting);

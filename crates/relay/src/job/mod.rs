@@ -257,6 +257,8 @@ pub(crate) struct Setting<'a> {
     /// The shards in which the client may have written.
     pub(crate) connected: &'a dyn Fn() -> Vec<ShardId>,
     pub(crate) has_watches: bool,
+    /// True once all shards are known to have feature level 7.
+    pub(crate) has_level_7: bool,
     pub(crate) now_us: u64,
 }
 
@@ -289,6 +291,8 @@ impl Job {
             Operation::Transaction(commands) => return Job::transaction(target, commands, setting),
         };
         if spec.shard_rule() == Rule::Query {
+            let brief = setting.has_level_7.then(|| kv::Share::request(args));
+            let args = brief.as_deref().unwrap_or(args);
             let gather = Box::new(Gather::new(args, need == Some(Need::FirstShard)));
             let parts = gather.next_round((setting.routes, setting.state));
             return Job::of_command(spec, Kind::Plain, (Join::Gather(gather), parts));

@@ -1,14 +1,14 @@
-//! Keeps the finished rows of an aggregation, and hands them out in pages.
+//! The open cursors of a node, and FT.CURSOR.
 
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 
-use resp::{Encoder, Protocol};
+use resp::Encoder;
 use xxhash_rust::xxh3::{xxh3_64_with_seed, xxh3_128};
 
-use super::reply::{Table, write_frame};
+use super::pages::Pages;
+use super::reply::write_frame;
+use crate::Error;
 use crate::arguments::{Arguments, integer, is};
-use crate::budget::heap_bytes;
-use crate::{Budget, Error};
 
 /// The most memory of all cursors of a node.
 const BYTES_MAX: usize = 256 << 20;
@@ -22,11 +22,15 @@ const IDLE_MS_MAX: u64 = 300_000;
 const DISPOSABLE_IDLE_MS: u64 = 1_000;
 const KEPT_BYTES: usize = 1 << 20;
 
-const ELSEWHERE: &str = "it has ended, was idle for too long or while this node was short of memory, or another node has it; a cursor lives only on the node that opened it";
+/// The search for pinned documents passes this many rows in each period, in about a millisecond.
+const SWEEP_COUNT: usize = 16_384;
+const SWEEP_MS: u64 = 100;
+
+const ELSEWHERE: &str = "it has ended, was idle for too long or while this node was short of memory, kept too many replaced documents, or another node has it; a cursor lives only on the node that opened it";
 
 /// The options of WITHCURSOR.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Paging {
+pub(crate) struct Paging {
     pub(super) count: usize,
     pub(super) idle_ms: u64,
 }
@@ -41,85 +45,45 @@ impl Default for Paging {
 }
 
 /// The finished rows of an FT.AGGREGATE with WITHCURSOR.
-///
-/// They are encoded on the query's thread, so a page is one copy. Any connection may read it, in either protocol.
 #[derive(Debug)]
 pub struct Cursor {
-    resp2: Encoded,
-    resp3: Encoded,
+    pages: Pages,
     total: usize,
     paging: Paging,
-    sent_count: usize,
-}
-
-#[derive(Debug)]
-struct Encoded {
-    bytes: Box<[u8]>,
-    /// The start of each row, and the end of the last.
-    offsets: Vec<usize>,
 }
 
 impl Cursor {
-    pub(super) fn new(
-        table: &Table<'_>,
-        paging: Paging,
-        budget: &mut Budget,
-    ) -> Result<Cursor, Error> {
-        table.charge(budget)?;
-        let encode = |protocol| {
-            // A first pass measures the rows, because a buffer that doubles keeps up to twice their size.
-            let (mut scratch, mut end) = (Vec::new(), 0);
-            let ends = table.rows.iter().map(|row| {
-                scratch.clear();
-                table.write_row(row, &mut Encoder::new(&mut scratch, protocol));
-                end += scratch.len();
-                end
-            });
-            let offsets = Vec::from_iter([0].into_iter().chain(ends));
-            let mut bytes = Vec::with_capacity(end);
-            for row in table.rows {
-                scratch.clear();
-                table.write_row(row, &mut Encoder::new(&mut scratch, protocol));
-                bytes.extend_from_slice(&scratch);
-            }
-            Encoded {
-                bytes: bytes.into(),
-                offsets,
-            }
-        };
-        Ok(Cursor {
-            resp2: encode(Protocol::Resp2),
-            resp3: encode(Protocol::Resp3),
-            total: table.total,
+    /// `cut_count` is the number of rows that a limit has cut.
+    pub(super) fn new(mut pages: Pages, cut_count: usize, paging: Paging) -> Cursor {
+        pages.close();
+        Cursor {
+            total: pages.left_count().saturating_add(cut_count),
+            pages,
             paging,
-            sent_count: 0,
-        })
+        }
     }
 
     /// Writes the next page. `id` follows it, or 0 if it is the last.
     fn write_page(&mut self, id: u64, out: &mut Encoder<'_>) {
-        let start = self.sent_count;
-        self.sent_count += self.paging.count.min(self.left_count());
-        let rows = match out.protocol() {
-            Protocol::Resp2 => &self.resp2,
-            Protocol::Resp3 => &self.resp3,
-        };
-        let page = &rows.bytes[rows.offsets[start]..rows.offsets[self.sent_count]];
+        let count = self.page_count();
         out.array(2);
-        write_frame(self.total, self.sent_count - start, out, &mut |out| {
-            out.raw(page)
+        write_frame(self.total, count, out, &mut |out| {
+            self.pages.write(count, out)
         });
         out.integer(if self.left_count() == 0 { 0 } else { id as i64 });
     }
 
+    fn page_count(&self) -> usize {
+        self.pages.page_count(self.paging.count)
+    }
+
     fn left_count(&self) -> usize {
-        self.resp2.offsets.len() - 1 - self.sent_count
+        self.pages.left_count()
     }
 
     /// Returns its memory.
     pub fn bytes(&self) -> usize {
-        let of = |rows: &Encoded| heap_bytes(rows.bytes.len() + size_of_val(&rows.offsets[..]));
-        CURSOR_BYTES + of(&self.resp2) + of(&self.resp3)
+        CURSOR_BYTES + self.pages.bytes()
     }
 }
 
@@ -131,6 +95,9 @@ pub struct Cursors {
     deadlines: BTreeSet<(u64, u64)>,
     bytes: usize,
     bytes_max: usize,
+    /// The id and the deferred row at which the search for pinned documents goes on, and the time of its last run.
+    sweep_place: (u64, usize),
+    swept_ms: u64,
 }
 
 #[derive(Debug)]
@@ -155,6 +122,8 @@ impl Cursors {
             deadlines: BTreeSet::new(),
             bytes: 0,
             bytes_max,
+            sweep_place: (0, 0),
+            swept_ms: 0,
         }
     }
 
@@ -172,7 +141,7 @@ impl Cursors {
         out: &mut Encoder<'_>,
     ) {
         self.expire(now_ms);
-        if cursor.left_count() > cursor.paging.count && self.bytes + cursor.bytes() > self.bytes_max
+        if cursor.left_count() > cursor.page_count() && self.bytes + cursor.bytes() > self.bytes_max
         {
             return out.error(format!(
                 "ERR the cursors of this node would exceed {} MiB, so none was opened; load fewer rows or fields, or delete other cursors",
@@ -195,10 +164,14 @@ impl Cursors {
         }
     }
 
-    /// Drops the cursors that have been idle for too long.
+    /// Drops the cursors that have been idle for too long, and those whose pinned documents exceed the limit.
     pub fn expire(&mut self, now_ms: u64) {
         while let Some(&(_, id)) = self.deadlines.first().filter(|it| it.0 <= now_ms) {
             self.remove(id);
+        }
+        if now_ms.abs_diff(self.swept_ms) >= SWEEP_MS {
+            self.swept_ms = now_ms;
+            self.sweep();
         }
     }
 
@@ -224,6 +197,31 @@ impl Cursors {
 
     pub fn is_empty(&self) -> bool {
         self.open.is_empty()
+    }
+
+    /// Counts the documents that the next cursors have come to pin.
+    fn sweep(&mut self) {
+        let mut left_count = SWEEP_COUNT;
+        while left_count > 0 {
+            let Some((&id, open)) = self.open.range_mut(self.sweep_place.0..).next() else {
+                self.sweep_place = (0, 0);
+                return;
+            };
+            let (last_id, next_row) = self.sweep_place;
+            let start = if id == last_id { next_row } else { 0 };
+            let known_bytes = open.cursor.bytes();
+            let count = open.cursor.pages.count_pins(start, left_count);
+            let new_bytes = open.cursor.bytes() - known_bytes;
+            self.bytes += new_bytes;
+            if new_bytes > 0 && self.bytes > self.bytes_max {
+                self.remove(id);
+            }
+            self.sweep_place = match count == left_count {
+                true => (id, start + count),
+                false => (id + 1, 0),
+            };
+            left_count -= count.max(1);
+        }
     }
 
     fn try_answer(

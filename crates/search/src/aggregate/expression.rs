@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use super::functions::Function;
+use super::functions::{Function, miscounted};
 use super::value::{Value, charge_copy, parse_number, quoted};
 use crate::{Budget, Error};
 
@@ -59,6 +59,9 @@ const OPERATORS: [(&[u8], Operator, u8); 14] = [
     (b"^", Operator::Power, 6),
 ];
 
+/// As in RediSearch, `!` takes a whole comparison.
+const NOT_PRECEDENCE: u8 = 3;
+
 /// Returns the cell of a column's name.
 pub(super) type Resolve<'a> = &'a mut dyn FnMut(&[u8], &mut Budget) -> Result<usize, Error>;
 
@@ -95,7 +98,7 @@ impl Expression {
             Expression::Column(cell, name) => {
                 return match &row[*cell] {
                     Value::Missing => Err(Error::invalid(format!(
-                        "{}: has no value, consider using EXISTS if applicable",
+                        "Could not find the value for a parameter name, consider using EXISTS if applicable for {}",
                         quoted(name)
                     ))),
                     value => Ok(Cow::Borrowed(value)),
@@ -228,7 +231,8 @@ impl<'a> Parser<'a, '_> {
             return self.expect(b')').map(|()| inner);
         }
         if self.take(b'!') {
-            return Ok(Expression::Not(Box::new(self.operand(depth + 1)?)));
+            let inner = self.chain(NOT_PRECEDENCE, depth + 1)?;
+            return Ok(Expression::Not(Box::new(inner)));
         }
         for (sign, factor) in [(b'-', -1.0), (b'+', 1.0)] {
             if self.take(sign) {
@@ -271,21 +275,16 @@ impl<'a> Parser<'a, '_> {
             }
             arguments.push(self.chain(0, depth + 1)?);
         }
-        let miscounted =
-            || Error::invalid(format!("Invalid number of arguments for {}", quoted(&name)));
+        let count = arguments.len();
         if name.eq_ignore_ascii_case(b"exists") {
-            let [inner] = arguments.try_into().map_err(|_| miscounted())?;
+            let [inner] = (arguments.try_into()).map_err(|_| miscounted("exists", 1..=1, count))?;
             return Ok(Expression::Exists(Box::new(inner)));
         }
         if name.eq_ignore_ascii_case(b"case") {
-            let parts = arguments.try_into().map_err(|_| miscounted())?;
+            let parts = (arguments.try_into()).map_err(|_| miscounted("case", 3..=3, count))?;
             return Ok(Expression::Case(parts));
         }
-        let function = Function::named(&name)?;
-        match function.takes(arguments.len()) {
-            true => Ok(Expression::Call(function, arguments)),
-            false => Err(miscounted()),
-        }
+        Ok(Expression::Call(Function::named(&name, count)?, arguments))
     }
 
     /// Parses letters, digits, underscores, and punctuation behind backslashes.

@@ -88,20 +88,23 @@ const fn general(name: &'static str, counts: RangeInclusive<usize>, body: Genera
 }
 
 impl Function {
-    pub(super) fn named(name: &[u8]) -> Result<&'static Function, Error> {
+    /// Finds the function for a call with `count` arguments.
+    pub(super) fn named(name: &[u8], count: usize) -> Result<&'static Function, Error> {
         if name.eq_ignore_ascii_case(b"matched_terms") {
             return Err(Error::Unsupported("the function matched_terms".into()));
         }
         let found = FUNCTIONS
             .iter()
             .find(|it| name.eq_ignore_ascii_case(it.name.as_bytes()));
-        found.ok_or_else(|| Error::invalid(format!("Unknown function name '{}'", quoted(name))))
-    }
-
-    pub(super) fn takes(&self, argument_count: usize) -> bool {
-        match &self.body {
-            Body::General(counts, _) => counts.contains(&argument_count),
-            Body::Numeric(_) | Body::Calendar(_) => argument_count == 1,
+        let unknown = || Error::invalid(format!("Unknown function name '{}'", quoted(name)));
+        let function = found.ok_or_else(unknown)?;
+        let counts = match &function.body {
+            Body::General(counts, _) => counts.clone(),
+            Body::Numeric(_) | Body::Calendar(_) => 1..=1,
+        };
+        match counts.contains(&count) {
+            true => Ok(function),
+            false => Err(miscounted(function.name, counts, count)),
         }
     }
 
@@ -125,6 +128,18 @@ impl Function {
             Body::General(_, body) => body(&Call { name, arguments }, budget)?,
         })
     }
+}
+
+/// Returns the error for a call with a wrong number of arguments.
+pub(super) fn miscounted(name: &str, counts: RangeInclusive<usize>, count: usize) -> Error {
+    let expected = match counts.into_inner() {
+        (min, usize::MAX) => format!("at least {min}"),
+        (min, max) if min == max => min.to_string(),
+        (min, max) => format!("between {min} and {max}"),
+    };
+    Error::invalid(format!(
+        "Function '{name}' expects {expected} arguments, but got {count}"
+    ))
 }
 
 struct Call<'a> {

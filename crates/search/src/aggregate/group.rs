@@ -1,14 +1,20 @@
-//! GROUPBY and its reducers.
+//! GROUPBY and its reducers. A group keeps one accumulator for each reducer, and none of its rows.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use xxhash_rust::xxh3::xxh3_64;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
 use super::value::{Value, charge_copy, search_depth};
 use crate::{Budget, Error};
 
-/// The memory of an entry of a tree or a list, beside its contents.
+/// The memory of an entry of a tree, beside its contents.
 const ENTRY_BYTES: usize = 64;
+
+/// The first entry of a tree allocates a whole node.
+const NODE_BYTES: usize = 448;
+
+/// COUNT_DISTINCT keeps the hash of a longer text.
+const TEXT_BYTES_MAX: usize = 128;
 
 /// One GROUPBY. Its rows have the keys, and then the results of the reducers.
 #[derive(Debug)]
@@ -23,6 +29,7 @@ pub(super) enum Reducer {
     /// Reduces the cells that are numbers or spell them.
     Numeric(usize, Statistic),
     CountDistinct(usize),
+    /// Lists each value once. A list gives its items.
     ToList(usize),
     /// Takes a cell of the first row. The other cell and its direction order the rows, if they are given.
     FirstValue(usize, Option<(usize, bool)>),
@@ -36,171 +43,277 @@ pub(super) enum Statistic {
     Min,
     Max,
     Average,
+    /// It also takes the items of a list.
     Deviation,
+    /// It also takes the items of a list.
     Quantile(f64),
 }
 
-impl Grouping {
-    /// Returns a row for each group, in the order of their first members. It has `width` cells.
-    pub(super) fn run(
-        &self,
-        rows: &[&[Value]],
-        width: usize,
+/// Each key with the number of earlier groups, and its accumulators.
+#[derive(Default)]
+pub(super) struct Groups(BTreeMap<Vec<Value>, (usize, Vec<Accumulator>)>);
+
+pub(super) struct Group {
+    number: usize,
+    key: Vec<Value>,
+    accumulators: Vec<Accumulator>,
+}
+
+/// The state of one reducer in one group.
+#[derive(Default)]
+struct Accumulator {
+    /// The rows or values so far.
+    count: u64,
+    /// The sum, the extreme or the mean.
+    number: f64,
+    /// The sum of the squared differences from the mean.
+    squares: f64,
+    kept: Kept,
+}
+
+#[derive(Default)]
+enum Kept {
+    #[default]
+    Nothing,
+    Numbers(Vec<f64>),
+    Values(Vec<Value>),
+    Distinct(BTreeSet<Value>),
+    /// Each value with the number of earlier ones.
+    Listed(BTreeMap<Value, usize>),
+}
+
+impl Groups {
+    /// Adds a row to its group. A row whose key has lists joins a group for each combination of their items.
+    pub(super) fn add(
+        &mut self,
+        grouping: &Grouping,
+        row: &[Value],
         budget: &mut Budget,
-    ) -> Result<Vec<Vec<Value>>, Error> {
-        let mut results = Vec::new();
-        for (key, members) in self.gather(rows, budget)? {
-            charge_copy(ENTRY_BYTES + width * size_of::<Value>(), budget)?;
-            let mut cells = Vec::with_capacity(width);
-            for value in key {
-                cells.push(value.copy(budget)?);
+    ) -> Result<(), Error> {
+        let choices = |cell: &usize| match &row[*cell] {
+            Value::List(items) if !items.is_empty() => &items[..],
+            Value::List(_) | Value::Missing => &[Value::Null],
+            value => std::slice::from_ref(value),
+        };
+        let choices = grouping.keys.iter().map(choices);
+        let count = (choices.clone()).fold(1_usize, |count, it| count.saturating_mul(it.len()));
+        for mut combination in 0..count {
+            let mut key = Vec::with_capacity(grouping.keys.len());
+            for items in choices.clone() {
+                key.push(items[combination % items.len()].copy(budget)?);
+                combination /= items.len();
             }
-            for reducer in &self.reducers {
-                budget.charge(members.len())?;
-                cells.push(reducer.reduce(&members, budget)?);
+            let (steps, number) = (key.iter().map(Value::steps).sum::<usize>(), self.0.len());
+            budget.charge((1 + steps) * search_depth(number))?;
+            let (key_bytes, reducers) = (key.iter().map(Value::bytes).sum(), &grouping.reducers);
+            let mut is_new = false;
+            let (_, accumulators) = self.0.entry(key).or_insert_with(|| {
+                is_new = true;
+                (number, reducers.iter().map(Reducer::start).collect())
+            });
+            match is_new {
+                true => charge_copy(3 * ENTRY_BYTES + size_of_val(&accumulators[..]), budget)?,
+                false => budget.release_bytes(key_bytes),
             }
-            cells.resize(width, Value::Missing);
-            results.push(cells);
+            for (reducer, accumulator) in reducers.iter().zip(accumulators) {
+                budget.charge(1)?;
+                accumulator.add(reducer, row, budget)?;
+            }
         }
-        Ok(results)
+        Ok(())
     }
 
-    /// Returns each key with its rows. A row whose key has lists joins a group for each combination of their items.
-    fn gather<'a>(
-        &self,
-        rows: &[&'a [Value]],
-        budget: &mut Budget,
-    ) -> Result<Vec<Group<'a>>, Error> {
-        let (mut positions, mut groups) = (BTreeMap::new(), Vec::<Group<'a>>::new());
-        let (mut key, mut choices) = (Vec::new(), Vec::new());
-        for &row in rows {
-            budget.charge(1 + self.keys.len())?;
-            choices.clear();
-            choices.extend(self.keys.iter().map(|cell| match &row[*cell] {
-                Value::List(items) if !items.is_empty() => &items[..],
-                Value::List(_) | Value::Missing => &[Value::Null],
-                value => std::slice::from_ref(value),
-            }));
-            let count = choices
-                .iter()
-                .fold(1_usize, |count, it| count.saturating_mul(it.len()));
-            budget.charge_bytes(count.saturating_mul(2 * size_of::<&[Value]>()))?;
-            for mut combination in 0..count {
-                key.clear();
-                for items in &choices {
-                    key.push(&items[combination % items.len()]);
-                    combination /= items.len();
-                }
-                let steps = 1 + key.iter().map(|it| it.steps()).sum::<usize>();
-                budget.charge(steps * search_depth(groups.len()))?;
-                if let Some(&position) = positions.get(&key) {
-                    let group: &mut Group<'a> = &mut groups[position];
-                    group.1.push(row);
-                } else {
-                    charge_copy(2 * (ENTRY_BYTES + size_of_val(&key[..])), budget)?;
-                    positions.insert(key.clone(), groups.len());
-                    groups.push((key.clone(), vec![row]));
-                }
-            }
-        }
+    /// Returns the groups in the order of their first rows.
+    pub(super) fn in_order(self, budget: &mut Budget) -> Result<Vec<Group>, Error> {
+        budget.charge(self.0.len() * search_depth(self.0.len()) / 2)?;
+        let group = |(key, (number, accumulators))| Group {
+            number,
+            key,
+            accumulators,
+        };
+        let mut groups = Vec::from_iter(self.0.into_iter().map(group));
+        groups.sort_unstable_by_key(|it| it.number);
         Ok(groups)
     }
 }
 
-type Group<'a> = (Vec<&'a Value>, Vec<&'a [Value]>);
+impl Group {
+    /// Moves the key and the results into the first cells of a row.
+    pub(super) fn finish(
+        self,
+        grouping: &Grouping,
+        cells: &mut [Value],
+        budget: &mut Budget,
+    ) -> Result<(), Error> {
+        let (keys, results) = cells.split_at_mut(self.key.len());
+        keys.iter_mut().zip(self.key).for_each(|it| *it.0 = it.1);
+        let reductions = self.accumulators.into_iter().zip(&grouping.reducers);
+        for (cell, (accumulator, reducer)) in results.iter_mut().zip(reductions) {
+            *cell = accumulator.finish(reducer, budget)?;
+        }
+        Ok(())
+    }
+}
 
 impl Reducer {
-    /// A group has at least one row.
-    fn reduce(&self, rows: &[&[Value]], budget: &mut Budget) -> Result<Value, Error> {
-        let present = |cell: usize| {
-            rows.iter()
-                .map(move |it| &it[cell])
-                .filter(|it| !it.is_absent())
+    fn start(&self) -> Accumulator {
+        let (number, kept) = match self {
+            Reducer::Numeric(_, Statistic::Min) => (f64::INFINITY, Kept::Nothing),
+            Reducer::Numeric(_, Statistic::Max) => (f64::NEG_INFINITY, Kept::Nothing),
+            Reducer::Numeric(_, Statistic::Quantile(_)) => (0.0, Kept::Numbers(Vec::new())),
+            Reducer::Count | Reducer::Numeric(..) => (0.0, Kept::Nothing),
+            Reducer::CountDistinct(_) => (0.0, Kept::Distinct(BTreeSet::new())),
+            Reducer::ToList(_) => (0.0, Kept::Listed(BTreeMap::new())),
+            Reducer::FirstValue(..) | Reducer::Sample(..) => (0.0, Kept::Values(Vec::new())),
         };
-        let copy_all = |values: Vec<&Value>, budget: &mut Budget| {
-            let copies = values.into_iter().map(|it| it.copy(budget));
-            copies.collect::<Result<_, _>>().map(Value::List)
-        };
-        // Each reducer needs at most one entry for each row, and frees it at its end.
-        let scratch_bytes = rows.len() * ENTRY_BYTES / 2;
-        budget.charge_bytes(scratch_bytes)?;
-        let result = match *self {
-            Reducer::Count => Value::Number(rows.len() as f64),
-            Reducer::Numeric(cell, statistic) => {
-                budget.charge(present(cell).map(Value::steps).sum())?;
-                let numbers = present(cell).filter_map(Value::to_number).collect();
-                Value::Number(statistic.of(numbers))
-            }
-            Reducer::CountDistinct(cell) => {
-                Value::Number(distinct(&mut present(cell), budget)?.len() as f64)
-            }
-            Reducer::ToList(cell) => copy_all(distinct(&mut present(cell), budget)?, budget)?,
-            Reducer::FirstValue(cell, order) => {
-                let mut first = rows[0];
-                if let Some((by, is_descending)) = order {
-                    for row in rows {
-                        budget.charge(row[by].steps())?;
-                        if row[by].order(&first[by], is_descending).is_lt() {
-                            first = row;
-                        }
-                    }
-                }
-                match &first[cell] {
-                    Value::Missing => Value::Null,
-                    value => value.copy(budget)?,
-                }
-            }
-            Reducer::Sample(cell, size) => {
-                let mut sample = Vec::new();
-                for (seen, value) in (1_u64..).zip(present(cell)) {
-                    let place = xxh3_64(&seen.to_le_bytes()) % seen;
-                    if sample.len() < size {
-                        sample.push(value);
-                    } else if let Some(taken) = sample.get_mut(place as usize) {
-                        *taken = value;
-                    }
-                }
-                copy_all(sample, budget)?
-            }
-        };
-        budget.release_bytes(scratch_bytes);
-        Ok(result)
-    }
-}
-
-/// Returns each value once, in the order of their first appearance.
-fn distinct<'a>(
-    values: &mut dyn Iterator<Item = &'a Value>,
-    budget: &mut Budget,
-) -> Result<Vec<&'a Value>, Error> {
-    let (mut seen, mut found) = (BTreeSet::new(), Vec::new());
-    for value in values {
-        budget.charge(value.steps() * search_depth(seen.len()))?;
-        if seen.insert(value) {
-            found.push(value);
+        Accumulator {
+            number,
+            kept,
+            ..Accumulator::default()
         }
     }
-    Ok(found)
 }
 
-impl Statistic {
-    /// Returns 0 if there are no numbers, as RediSearch does.
-    fn of(self, mut numbers: Vec<f64>) -> f64 {
-        let (count, sum) = (numbers.len() as f64, numbers.iter().sum::<f64>());
-        match self {
-            _ if numbers.is_empty() => 0.0,
-            Statistic::Sum => sum,
-            Statistic::Min => numbers.into_iter().fold(f64::INFINITY, f64::min),
-            Statistic::Max => numbers.into_iter().fold(f64::NEG_INFINITY, f64::max),
-            Statistic::Average => sum / count,
+impl Accumulator {
+    fn add(&mut self, reducer: &Reducer, row: &[Value], budget: &mut Budget) -> Result<(), Error> {
+        match (reducer, &mut self.kept) {
+            (&Reducer::Numeric(cell, statistic), _) => {
+                budget.charge(row[cell].steps())?;
+                let values = match statistic {
+                    Statistic::Deviation | Statistic::Quantile(_) => items_of(&row[cell]),
+                    _ => std::slice::from_ref(&row[cell]),
+                };
+                for number in values.iter().filter_map(Value::to_number) {
+                    self.add_number(statistic, number, budget)?;
+                }
+            }
+            (&Reducer::CountDistinct(cell), Kept::Distinct(seen)) if !row[cell].is_absent() => {
+                let value = fingerprint(&row[cell], budget)?;
+                budget.charge(value.steps() * search_depth(seen.len()))?;
+                let (bytes, entry_bytes) = (value.bytes(), entry_bytes(seen.len()));
+                match seen.insert(value) {
+                    true => budget.charge_bytes(entry_bytes)?,
+                    false => budget.release_bytes(bytes),
+                }
+            }
+            (&Reducer::ToList(cell), Kept::Listed(listed)) => {
+                for value in items_of(&row[cell]) {
+                    budget.charge(value.steps() * search_depth(listed.len()))?;
+                    if !listed.contains_key(value) {
+                        budget.charge_bytes(entry_bytes(listed.len()))?;
+                        listed.insert(value.copy(budget)?, listed.len());
+                    }
+                }
+            }
+            (&Reducer::FirstValue(cell, order), Kept::Values(first)) => {
+                let (by, is_descending) =
+                    order.map_or((&Value::Null, false), |it| (&row[it.0], it.1));
+                budget.charge(by.steps())?;
+                if (first.last()).is_none_or(|it| by.order(it, is_descending).is_lt()) {
+                    budget.release_bytes(first.iter().map(Value::bytes).sum());
+                    *first = vec![row[cell].copy(budget)?, by.copy(budget)?];
+                }
+            }
+            (&Reducer::Sample(cell, size), Kept::Values(sample)) if row[cell] != Value::Missing => {
+                self.count += 1;
+                let place = xxh3_64(&self.count.to_le_bytes()) % self.count;
+                if sample.len() < size {
+                    budget.charge_bytes(size_of::<Value>())?;
+                    sample.push(row[cell].copy(budget)?);
+                } else if let Some(taken) = sample.get_mut(place as usize) {
+                    budget.release_bytes(taken.bytes());
+                    *taken = row[cell].copy(budget)?;
+                }
+            }
+            (Reducer::Count, _) => self.count += 1,
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn add_number(
+        &mut self,
+        statistic: Statistic,
+        number: f64,
+        budget: &mut Budget,
+    ) -> Result<(), Error> {
+        self.count += 1;
+        match statistic {
+            Statistic::Sum | Statistic::Average => self.number += number,
+            Statistic::Min => self.number = self.number.min(number),
+            Statistic::Max => self.number = self.number.max(number),
+            // Welford's method.
             Statistic::Deviation => {
-                let squares = numbers.iter().map(|it| it - sum / count).map(|it| it * it);
-                (squares.sum::<f64>() / (count - 1.0).max(1.0)).sqrt()
+                let difference = number - self.number;
+                self.number += difference / self.count as f64;
+                self.squares += difference * (number - self.number);
             }
-            Statistic::Quantile(share) => {
-                let rank = ((share * count).ceil() as usize).clamp(1, numbers.len());
-                *numbers.select_nth_unstable_by(rank - 1, f64::total_cmp).1
-            }
+            Statistic::Quantile(_) => {}
         }
+        if let Kept::Numbers(numbers) = &mut self.kept {
+            budget.charge_bytes(2 * size_of::<f64>())?;
+            numbers.push(number);
+        }
+        Ok(())
+    }
+
+    /// Without numbers, the results are those of RediSearch: an infinity for MIN and MAX, 0 for STDDEV, and else NaN.
+    fn finish(self, reducer: &Reducer, budget: &mut Budget) -> Result<Value, Error> {
+        let count = self.count as f64;
+        Ok(match (reducer, self.kept) {
+            (Reducer::Numeric(_, statistic), kept) => Value::Number(match (statistic, kept) {
+                (Statistic::Min | Statistic::Max, _) => self.number,
+                (Statistic::Deviation, _) if self.count < 2 => 0.0,
+                (Statistic::Deviation, _) => (self.squares / (count - 1.0)).sqrt(),
+                _ if self.count == 0 => f64::NAN,
+                (Statistic::Quantile(share), Kept::Numbers(mut numbers)) => {
+                    budget.charge(numbers.len())?;
+                    let rank = ((share * count).ceil() as usize).clamp(1, numbers.len());
+                    *numbers.select_nth_unstable_by(rank - 1, f64::total_cmp).1
+                }
+                (Statistic::Average, _) => self.number / count,
+                _ => self.number,
+            }),
+            (Reducer::FirstValue(..), Kept::Values(first)) => match first.into_iter().next() {
+                None | Some(Value::Missing) => Value::Null,
+                Some(value) => value,
+            },
+            (_, Kept::Values(sample)) => Value::List(sample),
+            (_, Kept::Distinct(seen)) => Value::Number(seen.len() as f64),
+            (_, Kept::Listed(listed)) => {
+                budget.charge(listed.len())?;
+                let mut items = vec![Value::Missing; listed.len()];
+                listed.into_iter().for_each(|it| items[it.1] = it.0);
+                Value::List(items)
+            }
+            (_, Kept::Nothing | Kept::Numbers(_)) => Value::Number(count),
+        })
+    }
+}
+
+/// Returns the items of a list, or any other value that is not missing.
+fn items_of(value: &Value) -> &[Value] {
+    match value {
+        Value::List(items) => items,
+        Value::Missing => &[],
+        value => std::slice::from_ref(value),
+    }
+}
+
+/// Returns the memory of a new entry in a tree of `count` entries.
+fn entry_bytes(count: usize) -> usize {
+    if count == 0 { NODE_BYTES } else { ENTRY_BYTES }
+}
+
+/// Copies a value, but replaces a long text by its hash. No real list has a missing item.
+fn fingerprint(value: &Value, budget: &mut Budget) -> Result<Value, Error> {
+    match value {
+        Value::Text(text) if text.len() > TEXT_BYTES_MAX => {
+            budget.charge(value.steps())?;
+            let hash = Value::Text(xxh3_128(text).to_le_bytes().into());
+            let marked = Value::List(vec![hash, Value::Missing]);
+            charge_copy(marked.bytes(), budget).map(|()| marked)
+        }
+        value => value.copy(budget),
     }
 }

@@ -1,8 +1,9 @@
-//! Loads the rows of one shard, and joins those of all shards.
+//! Reads the values of a document, and carries the rows of a shard to the client's node.
 
 use borsh::{BorshDeserialize, BorshSerialize};
 
-use super::steps::{Fields, Row};
+use super::plan::Plan;
+use super::steps::{Fields, Row, Step};
 use super::value::{Value, charge_copy, search_depth};
 use crate::budget::fields_bytes;
 use crate::{Budget, Document, Error, Item, Path};
@@ -18,11 +19,14 @@ pub struct Match<'a> {
 }
 
 /// The rows of one shard, in any order.
+///
+/// A row whose distance is null stands for the rows that the shard has cut, and has their number as its version. A shard
+/// sends it only in answer to [`super::TOP_ROWS`], so older nodes never get it.
 #[derive(Debug, Default, BorshSerialize, BorshDeserialize)]
 pub struct Rows(Vec<Loaded>);
 
 #[derive(Debug, BorshSerialize, BorshDeserialize)]
-struct Loaded {
+pub(super) struct Loaded {
     /// The distance of KNN, the version and the key. They order the rows.
     place: (Value, u64, Vec<u8>),
     /// One for each input of the plan.
@@ -32,7 +36,7 @@ struct Loaded {
 }
 
 /// The source of a column's values.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) enum Input {
     Key,
     Score,
@@ -53,45 +57,69 @@ pub(super) enum Form {
     LowerCase,
 }
 
+impl Input {
+    /// Returns true if the value can be read later, from the document alone.
+    pub(super) fn is_in_document(&self) -> bool {
+        matches!(self, Input::Key | Input::Field(..) | Input::Array(_))
+    }
+
+    pub(super) fn path_bytes(&self) -> usize {
+        match self {
+            Input::Field(path, _) | Input::Array(path) => path.text().len(),
+            _ => 0,
+        }
+    }
+}
+
 impl Rows {
-    /// `nearest` is the position of KNN's distance.
+    /// Adds a match with all its inputs. `nearest` is the position of KNN's distance.
     pub(super) fn add(
         &mut self,
         found: &Match<'_>,
-        inputs: &[(usize, Input)],
+        plan: &Plan,
         nearest: Option<usize>,
-        loads_all: bool,
         budget: &mut Budget,
     ) -> Result<(), Error> {
-        let key = found.document.key();
-        charge_copy(
-            2 * size_of::<Loaded>() + key.len() + inputs.len() * size_of::<Value>(),
-            budget,
-        )?;
-        let mut values = Vec::with_capacity(inputs.len());
-        for (_, input) in inputs {
-            values.push(match input {
-                Input::Key => Value::text(key, budget)?,
-                Input::Score => Value::Number(found.score),
-                Input::Distance(position) => found.distance(*position),
-                Input::Field(path, form) => or_missing(found.first(path, *form, budget))?,
-                Input::Array(path) => or_missing(found.array(path, budget))?,
-                Input::Nothing => Value::Missing,
-            });
+        charge_copy(plan.inputs.len() * size_of::<Value>(), budget)?;
+        let mut values = Vec::with_capacity(plan.inputs.len());
+        for (_, input) in &plan.inputs {
+            values.push(found.read(input, budget)?);
         }
-        let fields = if loads_all {
-            found.fields(budget)?
-        } else {
-            Vec::new()
+        let fields = match plan.layout.loads_all {
+            true => found.fields(budget)?,
+            false => Vec::new(),
         };
         let distance = nearest.map_or(Value::Missing, |it| found.distance(it));
-        let place = (distance, found.document.version(), key.to_vec());
-        self.0.push(Loaded {
-            place,
-            values,
-            fields,
-        });
-        Ok(())
+        self.push(found.document, distance, (values, fields), budget)
+    }
+
+    /// Adds a row that has passed the shard's steps. It has only the inputs that a step or the reply reads.
+    pub(super) fn add_row(
+        &mut self,
+        plan: &Plan,
+        mut row: Row<'_>,
+        budget: &mut Budget,
+    ) -> Result<(), Error> {
+        let (document, _) = row.origin.expect("a shard makes no groups");
+        budget.charge(plan.steps.len() / 4)?;
+        for step in &plan.steps {
+            if let Step::Load(cell, input) = step {
+                row.load(*cell, input, budget)?;
+            }
+        }
+        plan.layout.complete(&mut row, budget)?;
+        // The row's charge stays, and covers these values.
+        let values = (plan.inputs.iter()).map(|it| std::mem::take(&mut row.cells[it.0]));
+        let loaded = (values.collect(), row.fields);
+        self.push(&**document, Value::Missing, loaded, budget)
+    }
+
+    pub(super) fn add_count(&mut self, cut_count: usize) {
+        self.0.extend((cut_count > 0).then(|| Loaded {
+            place: (Value::Null, cut_count as u64, Vec::new()),
+            values: Vec::new(),
+            fields: Vec::new(),
+        }));
     }
 
     pub(crate) fn bytes(&self) -> usize {
@@ -100,6 +128,22 @@ impl Rows {
             row.place.2.len() + values.sum::<usize>() + fields_bytes(&row.fields)
         });
         self.0.capacity() * size_of::<Loaded>() + held.sum::<usize>()
+    }
+
+    fn push(
+        &mut self,
+        document: &dyn Document,
+        distance: Value,
+        (values, fields): (Vec<Value>, Fields),
+        budget: &mut Budget,
+    ) -> Result<(), Error> {
+        charge_copy(2 * size_of::<Loaded>() + document.key().len(), budget)?;
+        self.0.push(Loaded {
+            place: (distance, document.version(), document.key().to_vec()),
+            values,
+            fields,
+        });
+        Ok(())
     }
 }
 
@@ -112,6 +156,17 @@ fn or_missing(loaded: Result<Value, Error>) -> Result<Value, Error> {
 }
 
 impl Match<'_> {
+    pub(super) fn read(&self, input: &Input, budget: &mut Budget) -> Result<Value, Error> {
+        match input {
+            Input::Key => Value::text(self.document.key(), budget),
+            Input::Score => Ok(Value::Number(self.score)),
+            Input::Distance(position) => Ok(self.distance(*position)),
+            Input::Field(path, form) => or_missing(self.first(path, *form, budget)),
+            Input::Array(path) => or_missing(self.array(path, budget)),
+            Input::Nothing => Ok(Value::Missing),
+        }
+    }
+
     fn distance(&self, position: usize) -> Value {
         let distance = self.distances.get(position).copied().flatten();
         distance.map_or(Value::Missing, Value::Number)
@@ -171,7 +226,7 @@ impl Match<'_> {
         Ok(Value::Text(array))
     }
 
-    fn fields(&self, budget: &mut Budget) -> Result<Fields, Error> {
+    pub(super) fn fields(&self, budget: &mut Budget) -> Result<Fields, Error> {
         let (mut room, mut fields) = (Room::of(budget), Vec::new());
         self.document
             .fields(self.time_ms, budget, &mut |name, value| {
@@ -216,16 +271,13 @@ impl Room {
     }
 }
 
-/// Orders the rows of all shards, and gives the first `count_max` of them `width` cells.
-pub(super) fn join(
-    parts: Vec<Rows>,
-    inputs: &[(usize, Input)],
-    width: usize,
-    count_max: usize,
-    budget: &mut Budget,
-) -> Result<Vec<Row>, Error> {
-    let mut all = Vec::new();
+/// Orders the rows of all shards. Also returns the number of rows that the shards have cut.
+pub(super) fn join(parts: Vec<Rows>, budget: &mut Budget) -> Result<(Vec<Loaded>, usize), Error> {
+    let (mut all, mut cut_count) = (Vec::new(), 0_usize);
     for Rows(mut part) in parts {
+        if let Some(count) = part.pop_if(|it| it.place.0 == Value::Null) {
+            cut_count = cut_count.saturating_add(count.place.1 as usize);
+        }
         if all.is_empty() {
             all = part;
         } else {
@@ -239,16 +291,16 @@ pub(super) fn join(
         .sum::<usize>();
     budget.charge(steps * search_depth(all.len()))?;
     all.sort_unstable_by(|left, right| left.place.cmp(&right.place));
-    all.truncate(count_max);
-    let row_bytes = size_of::<Row>() + width * size_of::<Value>();
-    charge_copy(all.len().saturating_mul(row_bytes), budget)?;
-    let widen = |Loaded { values, fields, .. }| {
-        let mut cells = vec![Value::Missing; width];
-        inputs
-            .iter()
-            .zip(values)
-            .for_each(|((cell, _), value)| cells[*cell] = value);
-        Row { cells, fields }
-    };
-    Ok(all.into_iter().map(widen).collect())
+    Ok((all, cut_count))
+}
+
+impl Loaded {
+    pub(super) fn into_row<'a>(self, plan: &Plan, budget: &mut Budget) -> Result<Row<'a>, Error> {
+        let mut row = Row::new(plan.width, budget)?;
+        for ((cell, _), value) in plan.inputs.iter().zip(self.values) {
+            row.cells[*cell] = value;
+        }
+        row.fields = self.fields;
+        Ok(row)
+    }
 }

@@ -1,13 +1,19 @@
 //! FT.AGGREGATE: rows of columns, which pass through steps.
 //!
-//! Each shard loads the columns that the steps need from its matches. [`Aggregation::finish`] orders the rows of all
-//! shards by their age, or by the distance of KNN, and runs the steps. So the answer does not depend on the sharding.
+//! The matches enter a [`Pipeline`] in the order of their age, or of the distance of KNN. So the answer depends neither on
+//! the node nor on the sharding. A value is loaded just before a step or the reply needs it.
+//!
+//! A shard runs the first steps, and sends the remaining [`Rows`] as they were loaded. [`Aggregation::finish`] orders
+//! the rows of all shards, and runs all steps.
 
 mod cursor;
 mod expression;
 mod functions;
 mod group;
 mod load;
+mod order;
+mod pages;
+mod pipeline;
 mod plan;
 mod reply;
 mod steps;
@@ -15,16 +21,22 @@ mod time;
 mod value;
 mod words;
 
-use resp::Encoder;
+use resp::{Encoder, Protocol};
 
+use self::pipeline::Output;
 use self::plan::Plan;
-use self::reply::Table;
 use self::words::Words;
 use crate::query::Query;
 use crate::{Budget, Definition, Error};
 
 pub use self::cursor::{Cursor, Cursors};
 pub use self::load::{Match, Rows};
+pub(crate) use self::order::{Place, visit_in_order};
+pub(crate) use self::pipeline::{Pipeline, Sink};
+
+/// A relay puts this word behind the query of FT.AGGREGATE once all shards know it. A shard then sends only the rows that
+/// can be in the result, and the number of the others.
+pub const TOP_ROWS: &[u8] = b"_TOPROWS";
 
 /// A checked FT.AGGREGATE.
 #[derive(Debug)]
@@ -32,6 +44,8 @@ pub struct Aggregation {
     pub query: Query,
     plan: Plan,
     paging: Option<cursor::Paging>,
+    timeout_ms: Option<u64>,
+    sends_top_rows: bool,
 }
 
 impl Aggregation {
@@ -45,15 +59,17 @@ impl Aggregation {
         args: &[&[u8]],
         budget: &mut Budget,
     ) -> Result<Aggregation, Error> {
+        let rest = args.strip_prefix(&[TOP_ROWS]);
         // The options may follow the steps, but the steps can name the query's distances.
-        let words = Words::read(args, budget)?;
+        let words = Words::read(rest.unwrap_or(args), budget)?;
         let query = words.options.parse(definition, text, budget)?;
-        let plan = Plan::new(definition, &query, &words, budget)?;
-        let paging = words.paging;
         Ok(Aggregation {
+            plan: Plan::new(definition, &query, &words, budget)?,
+            paging: words.paging,
+            timeout_ms: words.options.timeout_ms(),
+            // Only the nearest of all shards enter the steps of KNN.
+            sends_top_rows: rest.is_some() && query.nearest.is_none(),
             query,
-            plan,
-            paging,
         })
     }
 
@@ -76,13 +92,7 @@ impl Aggregation {
         budget: &mut Budget,
     ) -> Result<(), Error> {
         let nearest = self.query.nearest.as_ref().map(|it| it.distance);
-        rows.add(
-            found,
-            &self.plan.inputs,
-            nearest,
-            self.plan.loads_all,
-            budget,
-        )
+        rows.add(found, &self.plan, nearest, budget)
     }
 
     /// Runs the steps on the rows of all shards, and writes the reply. With WITHCURSOR, returns the rows instead.
@@ -95,20 +105,38 @@ impl Aggregation {
         budget: &mut Budget,
         out: &mut Encoder<'_>,
     ) -> Result<Option<Cursor>, Error> {
-        let count_max = self
-            .query
-            .nearest
-            .as_ref()
-            .map_or(usize::MAX, |it| it.count);
-        let mut rows = load::join(parts, &self.plan.inputs, self.plan.width, count_max, budget)?;
-        let total = steps::run(&self.plan.steps, self.plan.width, &mut rows, budget)?;
-        let table = Table::new(&self.plan.columns, &rows, total, budget)?;
-        match self.paging {
-            Some(paging) => Cursor::new(&table, paging, budget).map(Some),
-            None => {
-                table.write(out);
-                Ok(None)
-            }
+        let (mut rows, cut_count) = load::join(parts, budget)?;
+        if let Some(nearest) = &self.query.nearest {
+            rows.truncate(nearest.count);
         }
+        let mut pipeline = self.to_client(out.protocol());
+        pipeline.count_cut(cut_count);
+        rows.truncate(pipeline.wanted_of(rows.len()));
+        for loaded in rows {
+            pipeline.push(0, loaded.into_row(&self.plan, budget)?, budget)?;
+        }
+        pipeline.reply(budget, out)
+    }
+
+    /// Returns all steps, for the matches of the only shard.
+    pub(crate) fn to_client(&self, protocol: Protocol) -> Pipeline<'_, Output> {
+        Pipeline::to_client(&self.plan, self.paging, protocol)
+    }
+
+    /// Returns the steps of one shard among several, or `None` if it must [load](Aggregation::load) all matches.
+    pub(crate) fn to_node(&self) -> Option<Pipeline<'_, Rows>> {
+        self.sends_top_rows.then(|| Pipeline::to_node(&self.plan))
+    }
+
+    /// Returns the value of TIMEOUT.
+    #[allow(dead_code)]
+    pub(crate) fn timeout_ms(&self) -> Option<u64> {
+        self.timeout_ms
+    }
+
+    /// Returns all queries that it runs on the index.
+    #[allow(dead_code)]
+    pub(crate) fn queries(&self) -> impl Iterator<Item = &Query> {
+        std::iter::once(&self.query)
     }
 }

@@ -1,11 +1,12 @@
 //! Turns the clauses of FT.AGGREGATE into steps, and the names of columns into cells.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use super::expression::Expression;
 use super::group::{Grouping, Reducer, Statistic};
 use super::load::{Form, Input};
-use super::reply::Column;
+use super::reply::{Column, Layout};
 use super::steps::{Arrangement, Step};
 use super::value::quoted;
 use super::words::{Clause, Reduction, Words};
@@ -23,16 +24,13 @@ const SORTED_COUNT: usize = 10;
 const SAMPLE_SIZE_MAX: u64 = 1_000;
 
 #[derive(Debug, Default)]
-pub(super) struct Plan {
-    /// The values that shards load, each with its cell.
+pub(crate) struct Plan {
+    /// The values that come from a match, each with its cell. Shards send them in this order, also to older nodes.
     pub(super) inputs: Vec<(usize, Input)>,
-    /// True if the reply has all other fields of each document.
-    pub(super) loads_all: bool,
     pub(super) steps: Vec<Step>,
     /// The cells of each row.
     pub(super) width: usize,
-    /// The columns of the reply.
-    pub(super) columns: Vec<Column>,
+    pub(super) layout: Arc<Layout>,
 }
 
 /// A *stage* is the steps between two GROUPBY. Each has its own columns.
@@ -41,12 +39,37 @@ struct Planner<'a> {
     /// Dialects above 2 print all matches of a JSON path as an array. Steps still use the first.
     prints_arrays: bool,
     plan: Plan,
-    /// The position in `plan.columns` and the cell of each name of this stage.
+    layout: Layout,
+    /// The position in `plan.inputs` of each cell that no step has loaded yet.
+    unloaded: BTreeMap<usize, usize>,
+    /// The position in `layout.columns` and the cell of each name of this stage.
     names: BTreeMap<Vec<u8>, (usize, usize)>,
     cell_count: usize,
     grouping_count: usize,
     /// The position of this stage's last SORTBY or LIMIT.
     arranged_at: Option<usize>,
+}
+
+/// The kind of step that names a column.
+#[derive(Clone, Copy)]
+enum Reader {
+    Expression,
+    Sort,
+    Group,
+    Reducer,
+}
+
+impl Reader {
+    /// Returns RediSearch's error for an unknown name.
+    fn unknown(self, name: &[u8]) -> Error {
+        let name = quoted(name);
+        Error::invalid(match self {
+            Reader::Expression => format!("Property not loaded nor in pipeline: `{name}`"),
+            Reader::Sort => format!("Property `{name}` not loaded nor in schema"),
+            Reader::Group => format!("No such property `{name}`"),
+            Reader::Reducer => format!("Property `{name}` not present in document or pipeline"),
+        })
+    }
 }
 
 impl Plan {
@@ -56,18 +79,7 @@ impl Plan {
         words: &Words<'_>,
         budget: &mut Budget,
     ) -> Result<Plan, Error> {
-        let mut planner = Planner {
-            definition,
-            prints_arrays: definition.source == Source::Json && query.dialect > 2,
-            plan: Plan {
-                loads_all: words.loads_all,
-                ..Plan::default()
-            },
-            names: BTreeMap::new(),
-            cell_count: 0,
-            grouping_count: 0,
-            arranged_at: None,
-        };
+        let mut planner = Planner::new(definition, query, words);
         for (position, name) in query.distance_names.iter().enumerate() {
             planner.add_input(name, Input::Distance(position));
         }
@@ -77,11 +89,41 @@ impl Plan {
         for clause in &words.clauses {
             planner.add_clause(clause, budget)?;
         }
-        Ok(planner.plan)
+        Ok(planner.finish())
     }
 }
 
 impl<'a> Planner<'a> {
+    fn new(definition: &'a Definition, query: &Query, words: &Words<'_>) -> Planner<'a> {
+        Planner {
+            definition,
+            prints_arrays: definition.source == Source::Json && query.dialect > 2,
+            plan: Plan::default(),
+            layout: Layout {
+                loads_all: words.loads_all,
+                ..Layout::default()
+            },
+            unloaded: BTreeMap::new(),
+            names: BTreeMap::new(),
+            cell_count: 0,
+            grouping_count: 0,
+            arranged_at: None,
+        }
+    }
+
+    fn finish(mut self) -> Plan {
+        if self.grouping_count == 0 {
+            let cells = BTreeSet::from_iter(self.layout.columns.iter().map(|it| it.cell));
+            let is_shown = |it: &&(usize, Input)| it.1.is_in_document() && cells.contains(&it.0);
+            self.layout.inputs = self.plan.inputs.iter().filter(is_shown).cloned().collect();
+        }
+        self.layout.names = self.names.into_keys().collect();
+        Plan {
+            layout: Arc::new(self.layout),
+            ..self.plan
+        }
+    }
+
     fn add_clause(&mut self, clause: &Clause<'_>, budget: &mut Budget) -> Result<(), Error> {
         match *clause {
             Clause::Load(names) => self.load(names, budget)?,
@@ -138,9 +180,8 @@ impl<'a> Planner<'a> {
     }
 
     fn expression(&mut self, text: &[u8], budget: &mut Budget) -> Result<Expression, Error> {
-        let resolve = &mut |name: &[u8], budget: &mut Budget| {
-            self.cell(name, "not loaded nor in pipeline", budget)
-        };
+        let resolve =
+            &mut |name: &[u8], budget: &mut Budget| self.cell(name, Reader::Expression, budget);
         Expression::parse(text, resolve, budget)
     }
 
@@ -148,9 +189,7 @@ impl<'a> Planner<'a> {
         let mut keys = Vec::<(usize, bool)>::new();
         for word in words {
             match (word.strip_prefix(b"@"), keys.last_mut()) {
-                (Some(name), _) => {
-                    keys.push((self.cell(name, "not loaded nor in schema", budget)?, false))
-                }
+                (Some(name), _) => keys.push((self.cell(name, Reader::Sort, budget)?, false)),
                 (_, Some(key)) if is(word, "ASC") || is(word, "DESC") => key.1 = is(word, "DESC"),
                 _ => {
                     return Err(Error::invalid(format!(
@@ -160,19 +199,27 @@ impl<'a> Planner<'a> {
                 }
             }
         }
-        // As in RediSearch, an earlier LIMIT of the stage applies to the sorted rows.
-        let (offset, count) = match self.arranged_at.take().map(|it| &mut self.plan.steps[it]) {
-            Some(Step::Arrange(limit)) if limit.keys.is_empty() => {
-                let limit = std::mem::take(limit);
-                (limit.offset, limit.count)
+        let Some(&(_, reverses_ties)) = keys.last() else {
+            if max > 0 {
+                self.arrangement().count = max;
             }
-            _ => (0, SORTED_COUNT),
+            return Ok(());
         };
-        let count = if max > 0 { max } else { count };
+        // As in RediSearch, an earlier LIMIT of the stage applies to the sorted rows.
+        let (mut offset, mut count) = (0, SORTED_COUNT);
+        if let Some(position) = self.arranged_at.take()
+            && let Step::Arrange(limit) = &self.plan.steps[position]
+            && limit.keys.is_empty()
+        {
+            (offset, count) = (limit.offset, limit.count);
+            budget.charge((self.plan.steps.len() - position) / 4)?;
+            self.plan.steps.remove(position);
+        }
         *self.arrangement() = Arrangement {
             keys,
+            reverses_ties,
             offset,
-            count,
+            count: if max > 0 { max } else { count },
         };
         Ok(())
     }
@@ -208,7 +255,7 @@ impl<'a> Planner<'a> {
             },
             Vec::new(),
         );
-        self.plan.loads_all = false;
+        self.layout.loads_all = false;
         for key in keys {
             let Some(name) = key.strip_prefix(b"@") else {
                 let key = quoted(key);
@@ -216,9 +263,7 @@ impl<'a> Planner<'a> {
                     "Bad arguments for GROUPBY: Unknown property `{key}`. Did you mean `@{key}`?"
                 )));
             };
-            grouping
-                .keys
-                .push(self.cell(name, "not loaded nor in schema", budget)?);
+            grouping.keys.push(self.cell(name, Reader::Group, budget)?);
             names.push(name.to_vec());
         }
         for reduction in reductions {
@@ -230,8 +275,9 @@ impl<'a> Planner<'a> {
             );
         }
         self.plan.steps.push(Step::Group(grouping));
-        self.plan.columns.clear();
+        self.layout.columns.clear();
         self.names.clear();
+        self.unloaded.clear();
         (self.cell_count, self.arranged_at) = (0, None);
         self.grouping_count += 1;
         for name in names {
@@ -256,9 +302,12 @@ impl<'a> Planner<'a> {
         let mut cell = |args: &mut Arguments<'_>| {
             let missing = || Error::invalid(format!("Missing arguments for {function}"));
             let name = without_at(args.take().ok_or_else(missing)?);
-            self.cell(name, "not present in document or pipeline", budget)
+            self.cell(name, Reader::Reducer, budget)
         };
         let reducer = match &function[..] {
+            "COUNT" if args.peek().is_some() => {
+                return Err(Error::invalid("Count accepts 0 values only"));
+            }
             "COUNT" => Reducer::Count,
             "COUNT_DISTINCT" | "COUNT_DISTINCTISH" => Reducer::CountDistinct(cell(args)?),
             "SUM" => Reducer::Numeric(cell(args)?, Statistic::Sum),
@@ -300,18 +349,25 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Returns the cell of a column. Before the first GROUPBY, a field of the schema is loaded when it is first named.
-    fn cell(&mut self, name: &[u8], complaint: &str, budget: &mut Budget) -> Result<usize, Error> {
-        if let Some(&(_, cell)) = self.names.get(name) {
-            return Ok(cell);
+    /// Returns the cell of a column that the next step reads, and adds the step that loads it.
+    ///
+    /// Before the first GROUPBY, a field of the schema becomes a column when it is first named.
+    fn cell(&mut self, name: &[u8], reader: Reader, budget: &mut Budget) -> Result<usize, Error> {
+        let cell = match self.names.get(name) {
+            Some(&(_, cell)) => cell,
+            None => {
+                let field = self.field(name, budget)?;
+                let field = field.filter(|_| self.grouping_count == 0);
+                let field = field.ok_or_else(|| reader.unknown(name))?;
+                let form = self.form(field, !self.layout.loads_all);
+                self.add_input(name, Input::Field(field.path.clone(), form))
+            }
+        };
+        if let Some(position) = self.unloaded.remove(&cell) {
+            let input = self.plan.inputs[position].1.clone();
+            self.plan.steps.push(Step::Load(cell, input));
         }
-        let field = self
-            .field(name, budget)?
-            .filter(|_| self.grouping_count == 0);
-        let field = field
-            .ok_or_else(|| Error::invalid(format!("Property `{}` {complaint}", quoted(name))))?;
-        let form = self.form(field, !self.plan.loads_all);
-        Ok(self.add_input(name, Input::Field(field.path.clone(), form)))
+        Ok(cell)
     }
 
     /// Finds a field of the schema, and charges the search and a column for it.
@@ -319,7 +375,7 @@ impl<'a> Planner<'a> {
         let fields = &self.definition.fields;
         budget.charge(fields.len() * (1 + name.len() / 32))?;
         let field = self.definition.position(name).map(|it| &fields[it]);
-        budget.charge_bytes(field.map_or(0, |it| 256 + 2 * it.path.text().len()))?;
+        budget.charge_bytes(field.map_or(0, |it| 512 + 4 * it.path.text().len()))?;
         Ok(field)
     }
 
@@ -342,7 +398,10 @@ impl<'a> Planner<'a> {
         if let (Input::Field(path, _), true) = (&input, self.prints_arrays) {
             let (printed, position) = (self.add_cell(), self.names[name].0);
             self.plan.inputs.push((printed, Input::Array(path.clone())));
-            self.plan.columns[position].cell = printed;
+            self.layout.columns[position].cell = printed;
+        }
+        if input.is_in_document() {
+            self.unloaded.insert(cell, self.plan.inputs.len());
         }
         self.plan.inputs.push((cell, input));
         cell
@@ -350,7 +409,7 @@ impl<'a> Planner<'a> {
 
     /// Returns a new cell. A column of the same name keeps its place in the reply, and shows this cell.
     fn add_column(&mut self, name: &[u8]) -> usize {
-        let (cell, columns) = (self.add_cell(), &mut self.plan.columns);
+        let (cell, columns) = (self.add_cell(), &mut self.layout.columns);
         let position = self.names.get(name).map_or(columns.len(), |it| it.0);
         match columns.get_mut(position) {
             Some(column) => column.cell = cell,

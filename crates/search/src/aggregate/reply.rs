@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use resp::{Encoder, Protocol};
 
+use super::load::Input;
 use super::steps::Row;
 use super::value::{Value, search_depth};
 use crate::{Budget, Error};
@@ -18,66 +19,53 @@ pub(super) struct Column {
     pub(super) cell: usize,
 }
 
-/// The finished rows.
-pub(super) struct Table<'a> {
-    columns: &'a [Column],
+/// The form of the reply's rows.
+#[derive(Debug, Default)]
+pub(super) struct Layout {
+    pub(super) columns: Vec<Column>,
     /// A column hides the field of `LOAD *` that has its name.
-    names: BTreeSet<&'a [u8]>,
-    pub(super) rows: &'a [Row],
-    pub(super) total: usize,
-    /// The work and the memory of encoding all rows once.
-    steps: usize,
-    bytes: usize,
+    pub(super) names: BTreeSet<Vec<u8>>,
+    /// The cells of the columns that come from the document, each with its source.
+    pub(super) inputs: Vec<(usize, Input)>,
+    /// True if the reply has all other fields of each document.
+    pub(super) loads_all: bool,
 }
 
-impl<'a> Table<'a> {
-    /// Charges one encoding of the rows.
-    pub(super) fn new(
-        columns: &'a [Column],
-        rows: &'a [Row],
-        total: usize,
-        budget: &mut Budget,
-    ) -> Result<Table<'a>, Error> {
-        let names = BTreeSet::from_iter(columns.iter().map(|it| &it.name[..]));
-        let (mut steps, mut bytes) = (0_usize, 0_usize);
-        for row in rows {
-            budget.charge(1 + (columns.len() + row.fields.len()) / 4)?;
-            let cells = columns
-                .iter()
-                .map(|it| it.name.len() + row.cells[it.cell].bytes());
-            let fields = row.fields.iter().map(|it| it.0.len() + it.1.len());
-            let row_bytes =
-                ROW_BYTES + cells.chain(fields).map(|it| it + PAIR_BYTES).sum::<usize>();
-            bytes = bytes.saturating_add(row_bytes);
-            steps =
-                steps.saturating_add(row_bytes / 16 + row.fields.len() * search_depth(names.len()));
+impl Layout {
+    /// Loads the values that only the reply needs.
+    pub(super) fn complete(&self, row: &mut Row<'_>, budget: &mut Budget) -> Result<(), Error> {
+        for (cell, input) in &self.inputs {
+            row.load(*cell, input, budget)?;
         }
-        let table = Table {
-            columns,
-            names,
-            rows,
-            total,
-            steps,
-            bytes,
-        };
-        table.charge(budget).map(|()| table)
+        match self.loads_all {
+            true => row.load_fields(budget),
+            false => Ok(()),
+        }
     }
 
-    /// Charges another encoding of the rows.
-    pub(super) fn charge(&self, budget: &mut Budget) -> Result<(), Error> {
-        budget.charge_bytes(self.bytes)?;
-        budget.charge(self.steps)
+    /// Returns the most bytes of a row's encoding.
+    pub(super) fn bytes_of(&self, row: &Row<'_>) -> usize {
+        let cells = (self.columns.iter()).map(|it| it.name.len() + row.cells[it.cell].bytes());
+        let fields = row.fields.iter().map(|it| it.0.len() + it.1.len());
+        ROW_BYTES + cells.chain(fields).map(|it| it + PAIR_BYTES).sum::<usize>()
     }
 
-    pub(super) fn write(&self, out: &mut Encoder<'_>) {
-        write_frame(self.total, self.rows.len(), out, &mut |out| {
-            self.rows.iter().for_each(|it| self.write_row(it, out));
-        });
+    /// Returns the steps of a row's encoding.
+    pub(super) fn steps_of(&self, row: &Row<'_>) -> usize {
+        let pairs = 4 * self.columns.len() + row.fields.len() * search_depth(self.names.len());
+        pairs + self.bytes_of(row) / 32
     }
 
-    pub(super) fn write_row(&self, row: &Row, out: &mut Encoder<'_>) {
-        let is_map = out.protocol() == Protocol::Resp3;
-        if is_map {
+    /// Returns its memory. A compiled path takes many times its text.
+    pub(super) fn bytes(&self) -> usize {
+        let names = self.columns.iter().map(|it| 128 + 2 * it.name.len());
+        let inputs = self.inputs.iter().map(|it| 256 + 32 * it.1.path_bytes());
+        names.chain(inputs).sum()
+    }
+
+    pub(super) fn write_row(&self, row: &Row<'_>, out: &mut Encoder<'_>) {
+        let is_wrapped = out.protocol() == Protocol::Resp3;
+        if is_wrapped {
             out.map(2);
             out.simple("extra_attributes");
         }
@@ -85,10 +73,7 @@ impl<'a> Table<'a> {
             .columns
             .iter()
             .filter(|it| !matches!(row.cells[it.cell], Value::Missing));
-        let fields = row
-            .fields
-            .iter()
-            .filter(|it| !self.names.contains(&it.0[..]));
+        let fields = row.fields.iter().filter(|it| !self.names.contains(&it.0));
         out.map(columns.clone().count() + fields.clone().count());
         for column in columns {
             out.bulk(&column.name);
@@ -98,10 +83,62 @@ impl<'a> Table<'a> {
             out.bulk(name);
             out.bulk(value);
         }
-        if is_map {
+        if is_wrapped {
             out.simple("values");
             out.array(0);
         }
+    }
+}
+
+/// Encoded rows.
+#[derive(Debug)]
+pub(crate) struct Table {
+    protocol: Protocol,
+    pub(super) bytes: Vec<u8>,
+    count: usize,
+}
+
+impl Table {
+    pub(super) fn new(protocol: Protocol) -> Table {
+        Table {
+            protocol,
+            bytes: Vec::new(),
+            count: 0,
+        }
+    }
+
+    pub(super) fn add(
+        &mut self,
+        layout: &Layout,
+        row: &Row<'_>,
+        budget: &mut Budget,
+    ) -> Result<(), Error> {
+        budget.charge(layout.steps_of(row))?;
+        let needed = layout.bytes_of(row);
+        let spare = self.bytes.capacity() - self.bytes.len();
+        if spare < needed {
+            // A buffer that doubles would take up to twice the memory.
+            let growth = (needed - spare).max(self.bytes.len() / 4);
+            budget.charge_bytes(growth)?;
+            self.bytes.reserve_exact(spare + growth);
+        }
+        layout.write_row(row, &mut Encoder::new(&mut self.bytes, self.protocol));
+        self.count += 1;
+        Ok(())
+    }
+
+    /// Writes the whole reply. Its total includes the rows that a limit has cut.
+    pub(super) fn write(
+        &self,
+        cut_count: usize,
+        budget: &mut Budget,
+        out: &mut Encoder<'_>,
+    ) -> Result<(), Error> {
+        budget.charge(self.bytes.len() / 64)?;
+        budget.charge_bytes(self.bytes.len())?;
+        let total = self.count.saturating_add(cut_count);
+        write_frame(total, self.count, out, &mut |out| out.raw(&self.bytes));
+        Ok(())
     }
 }
 
@@ -112,16 +149,17 @@ pub(super) fn write_frame(
     out: &mut Encoder<'_>,
     write_rows: &mut dyn FnMut(&mut Encoder<'_>),
 ) {
+    let total = i64::try_from(total).unwrap_or(i64::MAX);
     if out.protocol() == Protocol::Resp2 {
         out.array(1 + count);
-        out.integer(total as i64);
+        out.integer(total);
         return write_rows(out);
     }
     out.map(5);
     out.simple("attributes");
     out.array(0);
     out.simple("total_results");
-    out.integer(total as i64);
+    out.integer(total);
     out.simple("format");
     out.simple("STRING");
     out.simple("results");

@@ -2,7 +2,7 @@
 
 use super::cursor::Paging;
 use super::value::{charge_copy, quoted};
-use crate::arguments::{Arguments, OUT_OF_BOUNDS, bad, is};
+use crate::arguments::{Arguments, OUT_OF_BOUNDS, bad, integer, is};
 use crate::query::QueryOptions;
 use crate::{Budget, Error};
 
@@ -48,7 +48,7 @@ pub(super) struct Reduction<'a> {
 impl<'a> Words<'a> {
     pub(super) fn read(all: &'a [&'a [u8]], budget: &mut Budget) -> Result<Words<'a>, Error> {
         // This covers the copies of names, and the steps that are made from them.
-        charge_copy(all.iter().map(|it| 256 + 4 * it.len()).sum(), budget)?;
+        charge_copy(all.iter().map(|it| 384 + 6 * it.len()).sum(), budget)?;
         let (mut words, args) = (Words::default(), &mut Arguments::new(all));
         while let Some(word) = args.peek() {
             if args.accept("ADDSCORES") {
@@ -75,6 +75,9 @@ impl<'a> Words<'a> {
 
 fn read_clause<'a>(args: &mut Arguments<'a>) -> Result<Option<Clause<'a>>, Error> {
     Ok(Some(if args.accept("LOAD") {
+        if args.peek().is_some_and(|it| integer(it).is_none()) {
+            return Err(bad("LOAD", "Expected number of fields or `*`"));
+        }
         Clause::Load(args.list("LOAD")?)
     } else if args.accept("APPLY") {
         let expression = args.value("APPLY")?;
@@ -85,9 +88,10 @@ fn read_clause<'a>(args: &mut Arguments<'a>) -> Result<Option<Clause<'a>>, Error
     } else if args.accept("GROUPBY") {
         let (keys, mut reductions) = (args.list("GROUPBY")?, Vec::new());
         while args.accept("REDUCE") {
+            let function = args.value("REDUCE")?;
             reductions.push(Reduction {
-                function: args.value("REDUCE")?,
-                arguments: args.list("REDUCE")?,
+                function,
+                arguments: args.list(&quoted(function))?,
                 name: read_name(args)?,
             });
         }

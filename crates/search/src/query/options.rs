@@ -14,6 +14,7 @@ use crate::{Budget, Definition, Error};
 pub struct QueryOptions<'a> {
     parameters: &'a [&'a [u8]],
     dialect: Option<u8>,
+    timeout_ms: Option<u64>,
     is_verbatim: bool,
     keeps_stop_words: bool,
     stemming: Option<Stemming>,
@@ -53,6 +54,7 @@ impl<'a> QueryOptions<'a> {
             if integer(text) < Some(0) {
                 return Err(Error::invalid("TIMEOUT requires a non negative integer"));
             }
+            self.timeout_ms = integer(text).map(i64::unsigned_abs);
         } else if args.accept("VERBATIM") {
             self.is_verbatim = true;
         } else if args.accept("NOSTOPWORDS") {
@@ -90,6 +92,11 @@ impl<'a> QueryOptions<'a> {
         self.filters.push(filter);
         *args = Arguments::new(rest);
         Ok(true)
+    }
+
+    /// Returns the value of TIMEOUT.
+    pub(crate) fn timeout_ms(&self) -> Option<u64> {
+        self.timeout_ms
     }
 
     /// Parses a query's text.

@@ -14,11 +14,11 @@ fn open(cursors: &mut Cursors, options: &str) -> String {
     })
 }
 
-fn id_in(page: &str) -> &str {
+pub(super) fn id_in(page: &str) -> &str {
     page.rsplit_once(':').unwrap().1.trim_end_matches(']')
 }
 
-fn ask(cursors: &mut Cursors, request: &str, now_ms: u64, protocol: Protocol) -> String {
+pub(super) fn ask(cursors: &mut Cursors, request: &str, now_ms: u64, protocol: Protocol) -> String {
     let words = words(&format!("FT.CURSOR {request}"));
     let args = Vec::from_iter(words.iter().map(Vec::as_slice));
     printed(protocol, |out| cursors.answer(&args, args[2], now_ms, out))

@@ -74,10 +74,11 @@ fn comparisons_and_logic_give_one_or_zero() {
         "a"<1 -> -Error converting string 'a' to number
         0/0==0/0 -> 0
         NULL==NULL && NULL<1 -> 1
-        !"" + !"0" -> 1
+        (!"") + (!"0") -> 1
+        !1==2 && 1 -> 1
         exists(@n) + exists(@z) -> 1
         case(exists(@z), @z, "none") -> none
-        upper(@z) -> -z: has no value, consider using EXISTS if applicable"#,
+        upper(@z) -> -Could not find the value for a parameter name, consider using EXISTS if applicable for z"#,
     );
 }
 
@@ -134,7 +135,8 @@ fn a_malformed_expression_is_an_error() {
         'a -> -Syntax error at offset 0 near ''a'
         foo -> -Unknown symbol 'foo'
         foo(1) -> -Unknown function name 'foo'
-        abs(1,2) -> -Invalid number of arguments for abs",
+        abs(1,2) -> -Function 'abs' expects 1 arguments, but got 2
+        split() -> -Function 'split' expects between 1 and 3 arguments, but got 0",
     );
 }
 

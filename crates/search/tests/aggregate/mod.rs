@@ -1,15 +1,16 @@
-//! FT.AGGREGATE, over documents that all match. The tests of the index cover its queries.
+//! FT.AGGREGATE, mostly over documents that all match. The tests of the index cover its queries.
 
 mod cursors;
 mod expressions;
 mod random;
 mod steps;
+mod streams;
 
 use resp::{Encoder, Protocol, ReplyParser};
-use search::aggregate::{Aggregation, Match, Rows};
-use search::{Budget, Cursor, Definition, Error};
+use search::aggregate::{Aggregation, Match, Rows, TOP_ROWS};
+use search::{Budget, Cursor, Definition, Error, Request};
 
-use crate::common::Plain;
+use crate::common::{Fixture, Plain};
 
 struct Table {
     definition: Definition,
@@ -107,6 +108,57 @@ impl Table {
                 "{request}"
             );
         }
+    }
+}
+
+/// Documents in the indexes of one or more shards. Each shard has the whole budget, and so has the client's node.
+struct Shards {
+    indexes: Vec<Fixture>,
+    budget: Budget,
+}
+
+impl Shards {
+    fn new(schema: &str, documents: impl Iterator<Item = Plain>, count: usize) -> Shards {
+        let mut indexes = Vec::from_iter((0..count).map(|_| Fixture::new(schema)));
+        for (position, document) in documents.enumerate() {
+            indexes[position % count].put(document);
+        }
+        let budget = Budget::UNLIMITED;
+        Shards { indexes, budget }
+    }
+
+    /// Takes a whole request.
+    fn run(&self, args: &[Vec<u8>], out: &mut Encoder<'_>) -> Result<Option<Cursor>, Error> {
+        let (mut args, first) = (
+            Vec::from_iter(args.iter().map(Vec::as_slice)),
+            &self.indexes[0],
+        );
+        let budget = &mut { self.budget };
+        let request = Request::parse(&first.definition, &args, budget)?;
+        if self.indexes.len() == 1 {
+            return first.index.answer(&request, first.scope(), budget, out);
+        }
+        if args[0] == b"FT.AGGREGATE" {
+            args.insert(3, TOP_ROWS);
+        }
+        let mut parts = Vec::new();
+        for shard in &self.indexes {
+            let budget = &mut { self.budget };
+            let request = Request::parse(&shard.definition, &args, budget)?;
+            parts.push(shard.index.run(&request, shard.scope(), budget)?);
+        }
+        let sent = borsh::to_vec(&parts).unwrap();
+        budget.charge_bytes(sent.len())?;
+        request.finish(borsh::from_slice(&sent).unwrap(), budget, out)
+    }
+
+    /// Returns the reply in one line, or the error.
+    fn reply(&self, args: &[Vec<u8>], protocol: Protocol) -> String {
+        printed(protocol, |out| {
+            if let Err(error) = self.run(args, out) {
+                out.error(error.to_string());
+            }
+        })
     }
 }
 

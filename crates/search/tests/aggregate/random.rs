@@ -5,7 +5,7 @@ use proptest::test_runner::{RngAlgorithm, TestRng};
 use resp::Protocol;
 use search::Budget;
 
-use super::Table;
+use super::{Shards, Table};
 
 const STEPS: &str = "LOAD *|LOAD 2 x __key|LOAD 3 @ AS k|ADDSCORES|APPLY ? AS k|APPLY ? AS t|APPLY ? AS k|FILTER ?|LIMIT # #|SORTBY 1 @\
     |SORTBY 3 @ DESC @ MAX #|GROUPBY 1 @|GROUPBY 2 @ @ REDUCE COUNT 0 AS n|GROUPBY 1 @ REDUCE TOLIST 1 @ AS k REDUCE STDDEV 1 @ AS n\
@@ -74,6 +74,8 @@ fn any_request_gets_one_reply_whatever_the_shards() {
         },
     );
     let (mut poor, mut answered_count, mut stopped_count) = (Table::of_hashes(), 0, 0);
+    let schema = "SCHEMA t TEXT n NUMERIC g TAG s TEXT SORTABLE";
+    let indexed = [1, 2].map(|it| Shards::new(schema, whole.documents.iter().rev().cloned(), it));
     for round in 0..2_000 {
         let (request, protocol) = (
             maker.request(),
@@ -84,6 +86,11 @@ fn any_request_gets_one_reply_whatever_the_shards() {
             request.join(&b' ').escape_ascii().to_string(),
         );
         assert_eq!(sharded.reply(&request, protocol), reply, "{shown}");
+        // The table has scores of its own.
+        for shards in indexed.iter().filter(|_| !shown.contains("ADDSCORES")) {
+            let args = [&[b"FT.AGGREGATE".into(), b"i".into()], &request[..]].concat();
+            assert_eq!(shards.reply(&args, protocol), reply, "{shown}");
+        }
         poor.budget = Budget::new(maker.below(2_000) as u64, maker.below(30_000) as u64);
         let limited = poor.reply(&request, protocol);
         assert!(

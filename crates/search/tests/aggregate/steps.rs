@@ -16,6 +16,7 @@ fn load_names_the_columns() {
         * LOAD * APPLY 1 AS g LOAD 1 __key LIMIT 3 1 -> [:4 [g 1 __key k0 t other]]
         * ADDSCORES LIMIT 0 2 -> [:4 [__score 0.5] [__score 1]]
         * LOAD 2 t AS -> -LOAD path AS name - must be accompanied with NAME
+        * LOAD t -> -Bad arguments for LOAD: Expected number of fields or `*`
         * LOAD 5 t -> -Bad arguments for LOAD: Expected an argument, but none provided
         * GROUPBY 0 LOAD 1 t -> -LOAD cannot be applied after projectors or reducers
         * VERBATIM TIMEOUT 5 SCORER BM25 DIALECT 2 LIMIT 0 0 -> [:4]
@@ -46,9 +47,9 @@ fn apply_and_filter_load_the_fields_of_the_schema() {
     Table::of_hashes().check(
         "* FILTER 'exists(@n) && @n > 1' -> [:2 [n 2.5] [n 10]]
         * LIMIT 0 2 APPLY @n*2 AS n APPLY @n+1 -> [:4 [n 2 @n+1 3] [n 5 @n+1 6]]
-        * FILTER @n>1 -> -n: has no value, consider using EXISTS if applicable
-        * APPLY @x AS k -> -Property `x` not loaded nor in pipeline
-        * GROUPBY 1 @g APPLY @t -> -Property `t` not loaded nor in pipeline",
+        * FILTER @n>1 -> -Could not find the value for a parameter name, consider using EXISTS if applicable for n
+        * APPLY @x AS k -> -Property not loaded nor in pipeline: `x`
+        * GROUPBY 1 @g APPLY @t -> -Property not loaded nor in pipeline: `t`",
     );
 }
 
@@ -65,6 +66,8 @@ fn sortby_puts_missing_values_last_and_shares_a_step_with_limit() {
         * LIMIT 1 2 SORTBY 2 @n DESC -> [:4 [n 2.5] [n 1]]
         * SORTBY 1 @n MAX 2 SORTBY 2 @n DESC -> [:4 [n 2.5] [n 1]]
         * LIMIT 9 9223372036854775807 -> [:4]
+        * SORTBY 0 MAX 1 -> [:4 []]
+        * APPLY 'split(\"a,b,c,d,e,f,g,h,i,j,k\")' AS l GROUPBY 1 @l SORTBY 0 FILTER '@l>\"j\"' -> [:1 [l k]]
         * LIMIT 1 0 -> -The `offset` of the LIMIT must be 0 when `num` is 0
         * SORTBY 1 n -> -MISSING ASC or DESC after sort field (n)
         * SORTBY 1 @x -> -Property `x` not loaded nor in schema
@@ -82,7 +85,7 @@ fn groupby_reduces_each_group() {
         * FILTER 0 GROUPBY 0 REDUCE COUNT 0 -> [:0]
         * GROUPBY 1 @g REDUCE COUNT 0 AS c GROUPBY 1 @c REDUCE TOLIST 1 @g AS l -> [:2 [c 1 l [a,b B]] [c 2 l [a]]]
         * GROUPBY 0 REDUCE SUM 1 @n AS s REDUCE AVG 1 n AS a REDUCE MIN 1 n AS l REDUCE MAX 1 n AS h -> [:1 [s 13.5 a 4.5 l 1 h 10]]
-        * LOAD 1 x GROUPBY 0 REDUCE SUM 1 x AS s REDUCE MIN 1 t AS l REDUCE STDDEV 1 n AS d -> [:1 [s 15 l 0 d 4.8218253805]]
+        * LOAD 1 x GROUPBY 0 REDUCE SUM 1 x AS s REDUCE MIN 1 t AS l REDUCE STDDEV 1 n AS d -> [:1 [s 15 l inf d 4.8218253805]]
         * GROUPBY 0 REDUCE QUANTILE 2 n 0 AS a REDUCE QUANTILE 2 n 0.34 AS b REDUCE QUANTILE 2 n 0.67 AS c -> [:1 [a 1 b 2.5 c 10]]
         * GROUPBY 0 REDUCE COUNT_DISTINCT 1 s AS a REDUCE COUNT_DISTINCTISH 1 t AS b REDUCE TOLIST 1 s AS c -> [:1 [a 2 b 3 c [foo bar]]]
         * GROUPBY 0 REDUCE FIRST_VALUE 1 g AS a REDUCE FIRST_VALUE 4 @g BY @n DESC -> [:1 [a a,b __generated_aliasfirst_valueg,by,n,desc B]]
@@ -92,10 +95,24 @@ fn groupby_reduces_each_group() {
         * GROUPBY 1 @g REDUCE COUNT 0 AS g -> -Property `g` specified more than once
         * GROUPBY 0 REDUCE SUM 1 @x -> -Property `x` not present in document or pipeline
         * GROUPBY 0 REDUCE SUM 0 -> -Missing arguments for SUM
-        * GROUPBY 0 REDUCE COUNT 1 n -> -Too many arguments for COUNT
+        * GROUPBY 0 REDUCE COUNT 1 n -> -Count accepts 0 values only
+        * GROUPBY 0 REDUCE SUM 2 n n -> -Too many arguments for SUM
+        * GROUPBY 1 @x -> -No such property `x`
         * GROUPBY 0 REDUCE QUANTILE 2 n 2 -> -Percentage must be between 0.0 and 1.0
         * GROUPBY 0 REDUCE RANDOM_SAMPLE 2 n 2000 -> -Sample size too large
         * GROUPBY 0 REDUCE FOO 0 -> -No such reducer: FOO"#,
+    );
+}
+
+#[test]
+fn reducers_take_lists_and_no_values_as_in_redis_8() {
+    Table::of_hashes().check(
+        r#"* LOAD 1 z GROUPBY 0 REDUCE SUM 1 z AS s REDUCE AVG 1 z AS a REDUCE QUANTILE 2 z 0.5 AS q -> [:1 [s nan a nan q nan]]
+        * LOAD 1 z GROUPBY 0 REDUCE MIN 1 z AS l REDUCE MAX 1 z AS h REDUCE STDDEV 1 z AS d -> [:1 [l inf h -inf d 0]]
+        * LOAD 1 z GROUPBY 0 REDUCE TOLIST 1 z AS l REDUCE RANDOM_SAMPLE 2 z 1 AS r REDUCE FIRST_VALUE 3 z BY z AS f -> [:1 [l [] r [] f nil]]
+        * APPLY split(@g) AS l GROUPBY 0 REDUCE TOLIST 1 l AS l REDUCE COUNT_DISTINCT 1 l AS c -> [:1 [l [a b B] c 3]]
+        * GROUPBY 1 @s GROUPBY 0 REDUCE TOLIST 1 s AS l -> [:1 [l [foo bar nil]]]
+        * LIMIT 0 1 APPLY 'split("1,3,8")' AS l GROUPBY 0 REDUCE QUANTILE 2 l 0.5 AS q REDUCE STDDEV 1 l AS d -> [:1 [q 3 d 3.60555127546]]"#,
     );
 }
 

@@ -112,7 +112,8 @@ fn find(json: &JsonValue, path: &Path, budget: &mut Budget) -> Result<Vec<Json>,
     };
     let selector = path.compiled(compile).as_ref().map_err(invalid)?;
     let (start, mut found) = (Meter::new(budget.steps_left(), budget.bytes_left()), None);
-    match meter::run(start, || found = Some(selector.find(json.root()))) {
+    // The page of a cursor comes here within a command, whose own meter must survive.
+    match meter::free(|| meter::run(start, || found = Some(selector.find(json.root())))) {
         Ok(end) => budget.charge(end.steps_since(start) as usize)?,
         Err(Resource::Steps) => budget.charge(usize::MAX)?,
         Err(Resource::Bytes) => budget.charge_bytes(usize::MAX)?,

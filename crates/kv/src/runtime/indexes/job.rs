@@ -312,14 +312,14 @@ fn run_query(
     }
     let args = Vec::from_iter(query.args.iter().map(Vec::as_slice));
     let request = Request::parse(definition, &args, budget)?;
-    let mut run = |keys: Visible<'_>| index.run(&request, Scope { time_ms, keys }, budget);
+    let run = |keys: Visible<'_>| index.run(&request, Scope { time_ms, keys }, budget);
     if let Some(portion) = &query.portion {
         let part = portion.with_keys(run)?;
         budget.charge_bytes(borsh::object_length(&part).unwrap_or(0))?;
         return Ok((portion.reply(&part), None));
     }
-    let part = run(Visible::ALL)?;
-    let cursor = request.finish(vec![part], budget, out)?;
+    let keys = Visible::ALL;
+    let cursor = index.answer(&request, Scope { time_ms, keys }, budget, out)?;
     Ok((reply, cursor))
 }
 

@@ -52,6 +52,16 @@ pub struct Share<'a> {
 }
 
 impl<'a> Share<'a> {
+    /// Returns a client's request as a relay sends it to shards that all have feature level 7.
+    pub fn request<'r>(args: &[&'r [u8]]) -> Vec<&'r [u8]> {
+        match args {
+            [name, _, _, steps @ ..] if name.eq_ignore_ascii_case(b"FT.AGGREGATE") => {
+                [&args[..3], &[search::aggregate::TOP_ROWS], steps].concat()
+            }
+            _ => args.to_vec(),
+        }
+    }
+
     /// Takes a share from the front of some bytes. Returns `None` if they are malformed.
     pub fn read(bytes: &mut &'a [u8]) -> Option<Share<'a>> {
         *bytes = bytes.strip_prefix(&[FORMAT])?;
