@@ -8,7 +8,7 @@ use crate::arguments::is;
 use crate::hits::{Hits, Search};
 use crate::{Budget, Cursor, Definition, Error};
 
-/// A checked FT.SEARCH or FT.AGGREGATE.
+/// A checked FT.SEARCH, FT.AGGREGATE or FT.HYBRID. The last two are aggregations.
 #[derive(Debug)]
 pub enum Request {
     Search(Search),
@@ -49,8 +49,11 @@ impl Request {
             [command, _, text, rest @ ..] if is(command, "FT.AGGREGATE") => {
                 Aggregation::parse(definition, text, rest, budget).map(Request::Aggregate)
             }
+            [command, _, rest @ ..] if is(command, "FT.HYBRID") => {
+                Aggregation::parse_hybrid(definition, rest, budget).map(Request::Aggregate)
+            }
             _ => Err(Error::invalid(
-                "ERR the request is no FT.SEARCH or FT.AGGREGATE, nothing was read",
+                "ERR the request is no FT.SEARCH, FT.AGGREGATE or FT.HYBRID, nothing was read",
             )),
         }
     }

@@ -1,9 +1,35 @@
 //! Runs each kind of request on an index.
 
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
 use resp::Encoder;
 
 use crate::aggregate::{Aggregation, Match, Pipeline, Place, Rows, Sink, visit_in_order};
+use crate::hits::{Search, SortValue};
+use crate::query::Query;
 use crate::{Budget, Cursor, Error, Index, Part, Request, Scope};
+
+/// The matches of an aggregation.
+struct Wanted<'a> {
+    query: Cow<'a, Query>,
+    /// The text's score and the vector's distance for each key of FT.HYBRID.
+    ranked: BTreeMap<Vec<u8>, [Option<f64>; 2]>,
+}
+
+impl Wanted<'_> {
+    /// Replaces the distances by those of a document. `distance` returns those of the query.
+    fn fill(
+        &self,
+        distances: &mut Vec<Option<f64>>,
+        key: &[u8],
+        distance: impl Fn(usize) -> Option<f64>,
+    ) {
+        distances.clear();
+        distances.extend((0..self.query.distance_names.len()).map(distance));
+        distances.extend(self.ranked.get(key).into_iter().flatten());
+    }
+}
 
 impl Index {
     /// Runs a query on one of several shards. The caller has called [`Index::expire`] with its time.
@@ -57,15 +83,18 @@ impl Index {
                 it.share(budget)
             });
         }
-        let query = &aggregation.query;
+        let wanted = self.wanted(aggregation, scope, budget)?;
+        let query = &*wanted.query;
         let matches = self.matches(query, scope, aggregation.needs_scores(), budget)?;
         let (mut rows, mut distances) = (Rows::default(), Vec::new());
         for of in matches.unordered() {
             budget.charge(1 + query.distance_names.len())?;
-            distances.clear();
-            distances.extend((0..query.distance_names.len()).map(|it| matches.distance(of, it)));
+            let document = matches.document(of);
+            wanted.fill(&mut distances, document.key(), |it| {
+                matches.distance(of, it)
+            });
             let found = Match {
-                document: &**matches.document(of),
+                document: &**document,
                 time_ms: scope.time_ms,
                 score: of.score,
                 distances: &distances,
@@ -84,7 +113,8 @@ impl Index {
         budget: &mut Budget,
         end: impl FnOnce(Pipeline<'_, S>, &mut Budget) -> Result<R, Error>,
     ) -> Result<R, Error> {
-        let query = &aggregation.query;
+        let wanted = self.wanted(aggregation, scope, budget)?;
+        let query = &*wanted.query;
         let matches = self.matches(query, scope, aggregation.needs_scores(), budget)?;
         let (mut pipeline, mut distances): (Pipeline<'_, S>, _) = (pipeline, Vec::new());
         let placed = |of| {
@@ -101,16 +131,44 @@ impl Index {
         let count = pipeline.wanted_of(matches.count() as usize);
         visit_in_order(all, count, budget, |of, budget| {
             budget.charge(1 + query.distance_names.len())?;
-            distances.clear();
-            distances.extend((0..query.distance_names.len()).map(|it| matches.distance(of, it)));
+            let document = matches.document(of);
+            wanted.fill(&mut distances, document.key(), |it| {
+                matches.distance(of, it)
+            });
             let found = Match {
-                document: &**matches.document(of),
+                document: &**document,
                 time_ms: scope.time_ms,
                 score: of.score,
                 distances: &distances,
             };
-            pipeline.add(matches.document(of), &found, budget)
+            pipeline.add(document, &found, budget)
         })?;
         end(pipeline, budget)
+    }
+
+    /// Runs the two searches of FT.HYBRID, if it is one, and returns a query for the keys that they have found.
+    fn wanted<'a>(
+        &self,
+        aggregation: &'a Aggregation,
+        scope: Scope<'_>,
+        budget: &mut Budget,
+    ) -> Result<Wanted<'a>, Error> {
+        let mut query = Cow::Borrowed(&aggregation.query);
+        let mut ranked = BTreeMap::<_, [Option<f64>; 2]>::new();
+        let sides: &[Search] = aggregation.sides.as_deref().map_or(&[], |it| it);
+        for (position, side) in sides.iter().enumerate() {
+            for row in self.search(side, scope, budget)?.rows {
+                budget.charge(32 + row.key.len() / 4)?;
+                budget.charge_bytes(160 + row.key.len())?;
+                ranked.entry(row.key).or_default()[position] = Some(match row.sort_value {
+                    SortValue::Number(distance) => distance,
+                    _ => row.score,
+                });
+            }
+        }
+        if !sides.is_empty() {
+            query.to_mut().keys = Some(ranked.keys().cloned().collect());
+        }
+        Ok(Wanted { query, ranked })
     }
 }

@@ -1,4 +1,4 @@
-//! FT.SEARCH, FT.AGGREGATE and FT.INFO, which need a [`Share`] of each shard.
+//! FT.SEARCH, FT.AGGREGATE, FT.HYBRID and FT.INFO, which need a [`Share`] of each shard.
 //!
 //! The relay asks until the shares [cover](super::coverage) each slot and each lent key once. Its reply is the shares,
 //! one after the other, and the client's node joins them.

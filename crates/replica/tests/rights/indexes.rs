@@ -36,6 +36,21 @@ fn one_selector_must_have_the_command_and_all_prefixes() {
 }
 
 #[test]
+fn a_hybrid_query_needs_its_own_command_and_all_prefixes() {
+    let mut node = indexed("");
+    let request = "FT.HYBRID alias SEARCH * VSIM @v $v PARAMS 2 v abcd";
+    for (rules, expected) in [
+        ("+@search %R~a:* %R~b*", "Unknown field `v`"),
+        ("+@all ~a:*", NOPERM),
+        ("+ft.search +ft.aggregate ~*", "NOPERM"),
+    ] {
+        node.grant(rules);
+        let reply = node.ask(Who::App, request);
+        assert!(reply.contains(expected), "{rules}: {reply}");
+    }
+}
+
+#[test]
 fn deleting_the_documents_needs_the_right_to_write_them() {
     let mut node = indexed("+@all %R~* ~a:*");
     for request in ["FT.DROPINDEX i DD", "FT.DROP i", "FT.DROP alias"] {

@@ -18,7 +18,7 @@ const DOCUMENT_COUNT: usize = 60;
 const ALL: &str = "FT.SEARCH idx * NOCONTENT SORTBY n LIMIT 0 1000";
 
 /// A `~` stands for a space within an argument.
-const QUERIES: [&str; 7] = [
+const QUERIES: [&str; 9] = [
     ALL,
     "FT.SEARCH idx * LIMIT 0 0",
     "FT.SEARCH idx @kind:{k1} SORTBY n DESC LIMIT 3 4 RETURN 2 n body",
@@ -26,6 +26,8 @@ const QUERIES: [&str; 7] = [
     "FT.SEARCH idx @kind:{k0|k2}=>[KNN~5~@v~$at~AS~far] PARAMS 2 at zzUA SORTBY far RETURN 1 n DIALECT 2",
     "FT.AGGREGATE idx * GROUPBY 1 @kind REDUCE COUNT 0 AS count REDUCE AVG 1 @n AS mean SORTBY 2 @kind ASC",
     "FT.AGGREGATE idx @kind:{k2} LOAD 1 @n APPLY @n*2 AS twice SORTBY 2 @twice DESC LIMIT 1 3",
+    "FT.AGGREGATE idx * FILTER @n%2 SORTBY 2 @n DESC MAX 2 LOAD 1 @body",
+    "FT.HYBRID idx SEARCH @n:[7~7] VSIM @v $at KNN 2 K 4 COMBINE LINEAR 4 ALPHA 0 BETA 1 LOAD 2 @n @__score PARAMS 2 at zzUA",
 ];
 
 /// Writes the documents. The four letters of `v` are a float that rises with the number.
@@ -43,12 +45,15 @@ fn value(shards: &mut Shards, plain: Plain, line: &str) -> Value {
     shards.call(plain.0, plain.1, &words)
 }
 
-fn answers(shards: &mut Shards, plain: Plain) -> [String; 7] {
-    QUERIES.map(|line| show(&value(shards, plain, line)))
+fn answers(shards: &mut Shards, plain: Plain) -> [String; 9] {
+    QUERIES.map(|line| {
+        let reply = show(&value(shards, plain, line));
+        reply.split("execution_time").next().unwrap().to_owned()
+    })
 }
 
 /// Creates the index and its documents in an unsharded cluster. Returns its replies to the queries.
-fn prepare(shards: &mut Shards) -> [String; 7] {
+fn prepare(shards: &mut Shards) -> [String; 9] {
     let plain = Plain::new(shards, 1);
     assert_eq!(plain.ask(shards, CREATE), "OK");
     fill(shards, plain);
@@ -62,7 +67,7 @@ fn prepare(shards: &mut Shards) -> [String; 7] {
 }
 
 /// Returns a resting cluster that had the index before its first `add-shard`, and the replies of that time.
-fn sharded(shard_count: usize, node_count: u64) -> (Shards, [String; 7]) {
+fn sharded(shard_count: usize, node_count: u64) -> (Shards, [String; 9]) {
     let mut shards = Shards::new(node_count, |_| {});
     let expected = prepare(&mut shards);
     (1..shard_count).for_each(|_| _ = shards.add());

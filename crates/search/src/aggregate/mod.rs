@@ -1,15 +1,19 @@
-//! FT.AGGREGATE: rows of columns, which pass through steps.
+//! FT.AGGREGATE and FT.HYBRID: rows of columns, which pass through steps.
 //!
 //! The matches enter a [`Pipeline`] in the order of their age, or of the distance of KNN. So the answer depends neither on
 //! the node nor on the sharding. A value is loaded just before a step or the reply needs it.
 //!
 //! A shard runs the first steps, and sends the remaining [`Rows`] as they were loaded. [`Aggregation::finish`] orders
 //! the rows of all shards, and runs all steps.
+//!
+//! The matches of FT.HYBRID are the top rows of two searches, and its first step fuses their scores.
 
 mod cursor;
 mod expression;
 mod functions;
+mod fusion;
 mod group;
+mod hybrid;
 mod load;
 mod order;
 mod pages;
@@ -23,9 +27,11 @@ mod words;
 
 use resp::{Encoder, Protocol};
 
+use self::hybrid::Hybrid;
 use self::pipeline::Output;
 use self::plan::Plan;
 use self::words::Words;
+use crate::hits::Search;
 use crate::query::Query;
 use crate::{Budget, Definition, Error};
 
@@ -38,10 +44,13 @@ pub(crate) use self::pipeline::{Pipeline, Sink};
 /// can be in the result, and the number of the others.
 pub const TOP_ROWS: &[u8] = b"_TOPROWS";
 
-/// A checked FT.AGGREGATE.
+/// A checked FT.AGGREGATE or FT.HYBRID.
 #[derive(Debug)]
 pub struct Aggregation {
+    /// For FT.HYBRID, it matches all documents.
     pub query: Query,
+    /// The searches of FT.HYBRID for the text and for the vector. Only their rows enter the steps.
+    pub(crate) sides: Option<Box<[Search; 2]>>,
     plan: Plan,
     paging: Option<cursor::Paging>,
     timeout_ms: Option<u64>,
@@ -69,6 +78,26 @@ impl Aggregation {
             timeout_ms: words.options.timeout_ms(),
             // Only the nearest of all shards enter the steps of KNN.
             sends_top_rows: rest.is_some() && query.nearest.is_none(),
+            sides: None,
+            query,
+        })
+    }
+
+    /// Parses the arguments of FT.HYBRID behind the index's name.
+    pub(crate) fn parse_hybrid(
+        definition: &Definition,
+        args: &[&[u8]],
+        budget: &mut Budget,
+    ) -> Result<Aggregation, Error> {
+        let hybrid = Hybrid::read(args, budget)?;
+        let (sides, fusion) = hybrid.sides(definition, budget)?;
+        let query = hybrid.words.options.parse(definition, b"*", budget)?;
+        Ok(Aggregation {
+            plan: Plan::of_hybrid(definition, &query, (&hybrid, fusion), budget)?,
+            paging: None,
+            timeout_ms: hybrid.words.options.timeout_ms(),
+            sends_top_rows: false,
+            sides: Some(Box::new(sides)),
             query,
         })
     }
@@ -137,6 +166,7 @@ impl Aggregation {
     /// Returns all queries that it runs on the index.
     #[allow(dead_code)]
     pub(crate) fn queries(&self) -> impl Iterator<Item = &Query> {
-        std::iter::once(&self.query)
+        let sides = self.sides.iter().flat_map(|it| it.iter());
+        std::iter::once(&self.query).chain(sides.map(|it| &it.query))
     }
 }

@@ -1,14 +1,16 @@
-//! Passes rows through the steps, one at a time. Only GROUPBY and SORTBY keep anything.
+//! Passes rows through the steps, one at a time. Only GROUPBY, SORTBY and a fusion keep anything.
 
 use resp::{Encoder, Protocol};
 
 use super::cursor::{Cursor, Paging};
+use super::fusion::Fusion;
 use super::group::Groups;
 use super::load::{Match, Rows};
 use super::pages::Pages;
 use super::plan::Plan;
 use super::reply::Table;
 use super::steps::{Numbered, Row, Step};
+use super::value::Value;
 use crate::{Budget, Error, SharedDocument};
 
 /// The steps of one run. Its rows must arrive in the order of their [places](super::order::Place).
@@ -88,7 +90,9 @@ impl<'a> Pipeline<'a, Output> {
     ) -> Result<Option<Cursor>, Error> {
         self.flush(budget)?;
         match self.sink {
-            Output::Reply(table) => table.write(self.cut_count, budget, out).map(|()| None),
+            Output::Reply(table) => table
+                .write(&self.plan.layout, self.cut_count, budget, out)
+                .map(|()| None),
             Output::Cursor(pages, paging) => Ok(Some(Cursor::new(*pages, self.cut_count, paging))),
         }
     }
@@ -100,7 +104,7 @@ impl<'a> Pipeline<'a, Rows> {
         let end = (plan.steps.iter().enumerate()).find_map(|(position, step)| match step {
             Step::Load(..) | Step::Apply(..) | Step::Filter(_) => None,
             Step::Arrange(_) => Some(position + 1),
-            Step::Group(_) => Some(position),
+            Step::Group(_) | Step::Fuse(_) => Some(position),
         });
         let steps = &plan.steps[..end.unwrap_or(plan.steps.len())];
         Pipeline::new(plan, steps, Rows::default())
@@ -182,6 +186,10 @@ impl<'a, S: Sink> Pipeline<'a, S> {
                     self.count_cut(usize::from(!is_in_page));
                     Ok(is_in_page)
                 }
+                Step::Fuse(_) => {
+                    state.rows.push((state.rows.len(), row));
+                    return Ok(());
+                }
                 Step::Arrange(sort) => {
                     state.rows.push((state.seen_count, row));
                     state.seen_count += 1;
@@ -193,7 +201,10 @@ impl<'a, S: Sink> Pipeline<'a, S> {
             };
             match goes_on {
                 Ok(true) => {}
-                Ok(false) => return Ok(row.free(budget)),
+                Ok(false) => {
+                    row.free(budget);
+                    return Ok(());
+                }
                 Err(Error::Invalid(_)) if S::IS_SHARE => return self.fail(position, row, budget),
                 Err(error) => return Err(error),
             }
@@ -232,6 +243,13 @@ impl<'a, S: Sink> Pipeline<'a, S> {
                     let offset = if S::IS_SHARE { 0 } else { sort.offset };
                     self.count_cut(state.seen_count - state.rows.len().saturating_sub(offset));
                     for (_, row) in state.rows.into_iter().skip(offset) {
+                        self.push(position + 1, row, budget)?;
+                    }
+                }
+                Step::Fuse(fusion) => {
+                    fusion.score(&mut state.rows, budget)?;
+                    let has_score = |it: &Numbered<'_>| it.1.cells[Fusion::FUSED] != Value::Missing;
+                    for (_, row) in state.rows.into_iter().filter(has_score) {
                         self.push(position + 1, row, budget)?;
                     }
                 }

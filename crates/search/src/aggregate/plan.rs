@@ -1,10 +1,12 @@
-//! Turns the clauses of FT.AGGREGATE into steps, and the names of columns into cells.
+//! Turns the clauses of FT.AGGREGATE and FT.HYBRID into steps, and the names of columns into cells.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::expression::Expression;
+use super::fusion::Fusion;
 use super::group::{Grouping, Reducer, Statistic};
+use super::hybrid::Hybrid;
 use super::load::{Form, Input};
 use super::reply::{Column, Layout};
 use super::steps::{Arrangement, Step};
@@ -36,7 +38,7 @@ pub(crate) struct Plan {
 /// A *stage* is the steps between two GROUPBY. Each has its own columns.
 struct Planner<'a> {
     definition: &'a Definition,
-    /// Dialects above 2 print all matches of a JSON path as an array. Steps still use the first.
+    /// Dialects above 2 print all matches of a JSON path as an array, also in a group's key. Steps still use the first.
     prints_arrays: bool,
     plan: Plan,
     layout: Layout,
@@ -44,6 +46,8 @@ struct Planner<'a> {
     unloaded: BTreeMap<usize, usize>,
     /// The position in `layout.columns` and the cell of each name of this stage.
     names: BTreeMap<Vec<u8>, (usize, usize)>,
+    /// The scores of FT.HYBRID that LOAD can name, each with its cell.
+    scores: Vec<(Vec<u8>, usize)>,
     cell_count: usize,
     grouping_count: usize,
     /// The position of this stage's last SORTBY or LIMIT.
@@ -91,6 +95,45 @@ impl Plan {
         }
         Ok(planner.finish())
     }
+
+    /// Plans FT.HYBRID. A match has the text's score and the vector's distance as its two distances.
+    pub(super) fn of_hybrid(
+        definition: &Definition,
+        query: &Query,
+        (hybrid, fusion): (&Hybrid<'_>, Fusion),
+        budget: &mut Budget,
+    ) -> Result<Plan, Error> {
+        let mut planner = Planner::new(definition, query, &hybrid.words);
+        planner.add_fusion(fusion, hybrid.score_names)?;
+        // LOAD comes first wherever it stands, between the names of the text's score and of the other two.
+        let (loads, steps): (Vec<_>, Vec<_>) =
+            (hybrid.words.clauses.iter()).partition(|it| matches!(it, Clause::Load(_)));
+        if loads.is_empty() && !hybrid.words.loads_all {
+            planner.load(&[b"__key", b"__score"], budget)?;
+        }
+        for clause in loads {
+            planner.add_clause(clause, budget)?;
+        }
+        for (cell, name) in hybrid.score_names.into_iter().enumerate() {
+            name.inspect(|name| planner.show(name, cell));
+        }
+        for clause in steps {
+            planner.add_clause(clause, budget)?;
+        }
+        if hybrid.is_sorted && planner.arranged_at.is_none() {
+            planner.arrangement().count = SORTED_COUNT;
+        }
+        // A limit before any GROUPBY and without SORTBY takes the highest scores.
+        let steps = planner.plan.steps.iter_mut();
+        for step in steps.take_while(|it| !matches!(it, Step::Group(_))) {
+            if let Step::Arrange(limit) = step
+                && limit.keys.is_empty()
+            {
+                limit.keys.push((Fusion::FUSED, true));
+            }
+        }
+        Ok(planner.finish())
+    }
 }
 
 impl<'a> Planner<'a> {
@@ -105,6 +148,7 @@ impl<'a> Planner<'a> {
             },
             unloaded: BTreeMap::new(),
             names: BTreeMap::new(),
+            scores: Vec::new(),
             cell_count: 0,
             grouping_count: 0,
             arranged_at: None,
@@ -122,6 +166,31 @@ impl<'a> Planner<'a> {
             layout: Arc::new(self.layout),
             ..self.plan
         }
+    }
+
+    /// Adds the first step of FT.HYBRID, with the three cells of its scores.
+    fn add_fusion(&mut self, fusion: Fusion, names: [Option<&[u8]>; 3]) -> Result<(), Error> {
+        self.layout.is_hybrid = true;
+        self.plan.steps.push(Step::Fuse(fusion));
+        for side in [Fusion::TEXT, Fusion::VECTOR] {
+            self.plan.inputs.push((side, Input::Distance(side)));
+        }
+        for name in names {
+            let cell = self.add_cell();
+            let Some(name) = name.or((cell == Fusion::FUSED).then_some(b"__score")) else {
+                continue;
+            };
+            let is_taken = self.scores.iter().any(|it| it.0 == name);
+            if is_taken || self.definition.position(name).is_some() && names[cell].is_some() {
+                return Err(Error::invalid(format!(
+                    "Could not create score alias, name already exists in query: {}",
+                    quoted(name)
+                )));
+            }
+            self.scores.push((name.to_vec(), cell));
+        }
+        names[Fusion::TEXT].inspect(|name| self.show(name, Fusion::TEXT));
+        Ok(())
     }
 
     fn add_clause(&mut self, clause: &Clause<'_>, budget: &mut Budget) -> Result<(), Error> {
@@ -164,6 +233,10 @@ impl<'a> Planner<'a> {
                 ))?,
                 false => path,
             };
+            if let Some(&(_, cell)) = self.scores.iter().find(|it| it.0 == name && name == path) {
+                self.show(name, cell);
+                continue;
+            }
             let input = match self.field(path, budget)? {
                 _ if self.names.contains_key(name) => continue,
                 Some(field) => Input::Field(field.path.clone(), self.form(field, false)),
@@ -185,7 +258,12 @@ impl<'a> Planner<'a> {
         Expression::parse(text, resolve, budget)
     }
 
-    fn sort(&mut self, words: &[&[u8]], max: usize, budget: &mut Budget) -> Result<(), Error> {
+    fn sort(
+        &mut self,
+        words: &[&[u8]],
+        max: Option<usize>,
+        budget: &mut Budget,
+    ) -> Result<(), Error> {
         let mut keys = Vec::<(usize, bool)>::new();
         for word in words {
             match (word.strip_prefix(b"@"), keys.last_mut()) {
@@ -200,7 +278,7 @@ impl<'a> Planner<'a> {
             }
         }
         let Some(&(_, reverses_ties)) = keys.last() else {
-            if max > 0 {
+            if let Some(max @ 1..) = max {
                 self.arrangement().count = max;
             }
             return Ok(());
@@ -215,11 +293,16 @@ impl<'a> Planner<'a> {
             budget.charge((self.plan.steps.len() - position) / 4)?;
             self.plan.steps.remove(position);
         }
+        // MAX replaces the count of such a limit, unless that asks only for the total. `MAX 0` is the default.
+        let count = match max.filter(|_| count > 0) {
+            Some(0) => SORTED_COUNT,
+            max => max.unwrap_or(count),
+        };
         *self.arrangement() = Arrangement {
             keys,
             reverses_ties,
             offset,
-            count: if max > 0 { max } else { count },
+            count,
         };
         Ok(())
     }
@@ -256,6 +339,8 @@ impl<'a> Planner<'a> {
             Vec::new(),
         );
         self.layout.loads_all = false;
+        // The position of each key that prints an array, with the cell of that array.
+        let mut arrays = Vec::new();
         for key in keys {
             let Some(name) = key.strip_prefix(b"@") else {
                 let key = quoted(key);
@@ -263,7 +348,13 @@ impl<'a> Planner<'a> {
                     "Bad arguments for GROUPBY: Unknown property `{key}`. Did you mean `@{key}`?"
                 )));
             };
-            grouping.keys.push(self.cell(name, Reader::Group, budget)?);
+            let cell = self.cell(name, Reader::Group, budget)?;
+            let printed = self.layout.columns[self.names[name].0].cell;
+            if printed != cell {
+                self.load_cell(printed);
+                arrays.push((names.len(), printed));
+            }
+            grouping.keys.push(cell);
             names.push(name.to_vec());
         }
         for reduction in reductions {
@@ -274,6 +365,8 @@ impl<'a> Planner<'a> {
                     .map_or_else(|| generated_name(reduction), <[u8]>::to_vec),
             );
         }
+        // As in RediSearch, the first values make the groups, and each prints the array of its first row.
+        (grouping.reducers).extend(arrays.iter().map(|it| Reducer::FirstValue(it.1, None)));
         self.plan.steps.push(Step::Group(grouping));
         self.layout.columns.clear();
         self.names.clear();
@@ -288,6 +381,9 @@ impl<'a> Planner<'a> {
                 )));
             }
             self.add_column(&name);
+        }
+        for (position, _) in arrays {
+            self.layout.columns[position].cell = self.add_cell();
         }
         Ok(())
     }
@@ -363,11 +459,16 @@ impl<'a> Planner<'a> {
                 self.add_input(name, Input::Field(field.path.clone(), form))
             }
         };
+        self.load_cell(cell);
+        Ok(cell)
+    }
+
+    /// Adds the step that reads a cell from the document, if it still needs one.
+    fn load_cell(&mut self, cell: usize) {
         if let Some(position) = self.unloaded.remove(&cell) {
             let input = self.plan.inputs[position].1.clone();
             self.plan.steps.push(Step::Load(cell, input));
         }
-        Ok(cell)
     }
 
     /// Finds a field of the schema, and charges the search and a column for it.
@@ -397,6 +498,7 @@ impl<'a> Planner<'a> {
         let cell = self.add_column(name);
         if let (Input::Field(path, _), true) = (&input, self.prints_arrays) {
             let (printed, position) = (self.add_cell(), self.names[name].0);
+            self.unloaded.insert(printed, self.plan.inputs.len());
             self.plan.inputs.push((printed, Input::Array(path.clone())));
             self.layout.columns[position].cell = printed;
         }
@@ -407,9 +509,16 @@ impl<'a> Planner<'a> {
         cell
     }
 
-    /// Returns a new cell. A column of the same name keeps its place in the reply, and shows this cell.
+    /// Returns a new cell, which the reply shows under a name.
     fn add_column(&mut self, name: &[u8]) -> usize {
-        let (cell, columns) = (self.add_cell(), &mut self.layout.columns);
+        let cell = self.add_cell();
+        self.show(name, cell);
+        cell
+    }
+
+    /// Names a cell. A column of the same name keeps its place in the reply, and shows this cell.
+    fn show(&mut self, name: &[u8], cell: usize) {
+        let columns = &mut self.layout.columns;
         let position = self.names.get(name).map_or(columns.len(), |it| it.0);
         match columns.get_mut(position) {
             Some(column) => column.cell = cell,
@@ -419,7 +528,6 @@ impl<'a> Planner<'a> {
             }),
         }
         self.names.insert(name.to_vec(), (position, cell));
-        cell
     }
 
     fn add_cell(&mut self) -> usize {

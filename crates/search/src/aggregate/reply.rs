@@ -13,6 +13,8 @@ use crate::{Budget, Error};
 const ROW_BYTES: usize = 64;
 const PAIR_BYTES: usize = 32;
 
+const STEP_NS: f64 = 30.0;
+
 #[derive(Debug)]
 pub(super) struct Column {
     pub(super) name: Vec<u8>,
@@ -29,6 +31,8 @@ pub(super) struct Layout {
     pub(super) inputs: Vec<(usize, Input)>,
     /// True if the reply has all other fields of each document.
     pub(super) loads_all: bool,
+    /// True for FT.HYBRID, which has the same form in both protocols.
+    pub(super) is_hybrid: bool,
 }
 
 impl Layout {
@@ -64,7 +68,7 @@ impl Layout {
     }
 
     pub(super) fn write_row(&self, row: &Row<'_>, out: &mut Encoder<'_>) {
-        let is_wrapped = out.protocol() == Protocol::Resp3;
+        let is_wrapped = out.protocol() == Protocol::Resp3 && !self.is_hybrid;
         if is_wrapped {
             out.map(2);
             out.simple("extra_attributes");
@@ -130,6 +134,7 @@ impl Table {
     /// Writes the whole reply. Its total includes the rows that a limit has cut.
     pub(super) fn write(
         &self,
+        layout: &Layout,
         cut_count: usize,
         budget: &mut Budget,
         out: &mut Encoder<'_>,
@@ -137,8 +142,25 @@ impl Table {
         budget.charge(self.bytes.len() / 64)?;
         budget.charge_bytes(self.bytes.len())?;
         let total = self.count.saturating_add(cut_count);
-        write_frame(total, self.count, out, &mut |out| out.raw(&self.bytes));
+        match layout.is_hybrid {
+            true => self.write_hybrid(total, budget.steps_taken(), out),
+            false => write_frame(total, self.count, out, &mut |out| out.raw(&self.bytes)),
+        }
         Ok(())
+    }
+
+    /// The crate has no clock, so the time is an estimate from the steps.
+    fn write_hybrid(&self, total: usize, steps: u64, out: &mut Encoder<'_>) {
+        out.map(4);
+        out.simple("total_results");
+        out.integer(i64::try_from(total).unwrap_or(i64::MAX));
+        out.simple("results");
+        out.array(self.count);
+        out.raw(&self.bytes);
+        out.simple("warnings");
+        out.array(0);
+        out.simple("execution_time");
+        out.double(steps as f64 * STEP_NS / 1e6);
     }
 }
 

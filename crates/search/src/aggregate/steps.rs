@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::cmp::Ordering;
 
 use super::expression::Expression;
+use super::fusion::Fusion;
 use super::group::Grouping;
 use super::load::{Input, Match};
 use super::value::{Value, charge_copy, search_depth};
@@ -21,6 +22,7 @@ pub(super) enum Step {
     Filter(Expression),
     Group(Grouping),
     Arrange(Arrangement),
+    Fuse(Fusion),
 }
 
 #[derive(Debug)]

@@ -27,10 +27,9 @@ pub(super) enum Clause<'a> {
         keys: &'a [&'a [u8]],
         reductions: Vec<Reduction<'a>>,
     },
-    /// A `max` of 0 is none.
     Sort {
         keys: &'a [&'a [u8]],
-        max: usize,
+        max: Option<usize>,
     },
     Limit {
         offset: usize,
@@ -46,18 +45,21 @@ pub(super) struct Reduction<'a> {
 }
 
 impl<'a> Words<'a> {
-    pub(super) fn read(all: &'a [&'a [u8]], budget: &mut Budget) -> Result<Words<'a>, Error> {
-        // This covers the copies of names, and the steps that are made from them.
+    /// Returns no words, but charges the copies of all names, and the steps that are made from them.
+    pub(super) fn new(all: &[&[u8]], budget: &mut Budget) -> Result<Words<'a>, Error> {
         charge_copy(all.iter().map(|it| 384 + 6 * it.len()).sum(), budget)?;
-        let (mut words, args) = (Words::default(), &mut Arguments::new(all));
+        Ok(Words::default())
+    }
+
+    pub(super) fn read(all: &'a [&'a [u8]], budget: &mut Budget) -> Result<Words<'a>, Error> {
+        let (mut words, args) = (Words::new(all, budget)?, &mut Arguments::new(all));
         while let Some(word) = args.peek() {
             if args.accept("ADDSCORES") {
                 words.adds_scores = true;
             } else if args.accept("WITHCURSOR") {
                 words.paging = Some(read_paging(args)?);
-            } else if matches!(args.rest(), [word, b"*", ..] if is(word, "LOAD")) {
-                words.loads_all = true;
-                *args = Arguments::new(&args.rest()[2..]);
+            } else if words.accept_load_all(args) || accept_format(args)? {
+                continue;
             } else if let Some(clause) = read_clause(args)? {
                 words.clauses.push(clause);
             } else if args.accept("WITHCOUNT") || args.accept("WITHOUTCOUNT") {
@@ -71,9 +73,28 @@ impl<'a> Words<'a> {
         }
         Ok(words)
     }
+
+    /// Takes `LOAD *`.
+    pub(super) fn accept_load_all(&mut self, args: &mut Arguments<'_>) -> bool {
+        let is_next = matches!(args.rest(), [word, b"*", ..] if is(word, "LOAD"));
+        if is_next {
+            self.loads_all = true;
+            *args = Arguments::new(&args.rest()[2..]);
+        }
+        is_next
+    }
 }
 
-fn read_clause<'a>(args: &mut Arguments<'a>) -> Result<Option<Clause<'a>>, Error> {
+/// Takes `FORMAT STRING`, which is the default.
+pub(super) fn accept_format(args: &mut Arguments<'_>) -> Result<bool, Error> {
+    let is_next = args.accept("FORMAT");
+    match is_next && !args.accept("STRING") {
+        true => Err(Error::Unsupported("a FORMAT other than STRING".into())),
+        false => Ok(is_next),
+    }
+}
+
+pub(super) fn read_clause<'a>(args: &mut Arguments<'a>) -> Result<Option<Clause<'a>>, Error> {
     Ok(Some(if args.accept("LOAD") {
         if args.peek().is_some_and(|it| integer(it).is_none()) {
             return Err(bad("LOAD", "Expected number of fields or `*`"));
@@ -98,11 +119,10 @@ fn read_clause<'a>(args: &mut Arguments<'a>) -> Result<Option<Clause<'a>>, Error
         Clause::Group { keys, reductions }
     } else if args.accept("SORTBY") {
         let keys = args.list("SORTBY")?;
-        let max = if args.accept("MAX") {
-            read_size(args, "MAX")?
-        } else {
-            0
-        };
+        let max = args
+            .accept("MAX")
+            .then(|| read_size(args, "MAX"))
+            .transpose()?;
         Clause::Sort { keys, max }
     } else if args.accept("LIMIT") {
         let (offset, count) = (read_size(args, "LIMIT")?, read_size(args, "LIMIT")?);

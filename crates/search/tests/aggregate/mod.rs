@@ -2,6 +2,7 @@
 
 mod cursors;
 mod expressions;
+mod hybrid;
 mod random;
 mod steps;
 mod streams;
@@ -176,7 +177,7 @@ fn printed(protocol: Protocol, write: impl FnOnce(&mut Encoder<'_>)) -> String {
 }
 
 fn print(value: &resp::Value) -> String {
-    use resp::Value::{Array, Error, Integer, Map, Null};
+    use resp::Value::{Array, Double, Error, Integer, Map, Null};
     match value {
         Array(items) => format!("[{}]", Vec::from_iter(items.iter().map(print)).join(" ")),
         Map(pairs) => {
@@ -186,6 +187,7 @@ fn print(value: &resp::Value) -> String {
             format!("{{{}}}", Vec::from_iter(pairs).join(" "))
         }
         Integer(number) => format!(":{number}"),
+        Double(number) => number.to_string(),
         Null => "nil".into(),
         Error(text) => format!("-{}", String::from_utf8_lossy(text)),
         text => String::from_utf8_lossy(text.as_bytes().unwrap()).into(),

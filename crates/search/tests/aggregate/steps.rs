@@ -19,7 +19,7 @@ fn load_names_the_columns() {
         * LOAD t -> -Bad arguments for LOAD: Expected number of fields or `*`
         * LOAD 5 t -> -Bad arguments for LOAD: Expected an argument, but none provided
         * GROUPBY 0 LOAD 1 t -> -LOAD cannot be applied after projectors or reducers
-        * VERBATIM TIMEOUT 5 SCORER BM25 DIALECT 2 LIMIT 0 0 -> [:4]
+        * VERBATIM TIMEOUT 5 FORMAT STRING SCORER BM25 DIALECT 2 LIMIT 0 0 -> [:4]
         * VERBATIM FOO -> -Unknown argument `FOO` at position 2 for <main>",
     );
 }
@@ -38,7 +38,8 @@ fn json_values_keep_their_types() {
     Table::new(schema, vec![Plain::json("k", &fields)]).check(
         r#"* LOAD 7 n g $.a $.b $.z $.no no -> [:1 [n 1 g x $.a [3,4] $.b 1 $.z nil]]
         * LOAD 4 g $.n AS k APPLY @k+1 AS l DIALECT 3 -> [:1 [g ["x","y"] k [1] l 2]]
-        * GROUPBY 1 @g REDUCE SUM 1 n AS s DIALECT 3 -> [:1 [g x s 1]]"#,
+        * GROUPBY 1 @g REDUCE SUM 1 n AS s DIALECT 3 -> [:1 [g ["x","y"] s 1]]
+        * GROUPBY 2 @n @g GROUPBY 1 @g APPLY upper(@g) AS u DIALECT 3 -> [:1 [g ["x","y"] u X]]"#,
     );
 }
 
@@ -66,6 +67,8 @@ fn sortby_puts_missing_values_last_and_shares_a_step_with_limit() {
         * LIMIT 1 2 SORTBY 2 @n DESC -> [:4 [n 2.5] [n 1]]
         * SORTBY 1 @n MAX 2 SORTBY 2 @n DESC -> [:4 [n 2.5] [n 1]]
         * LIMIT 9 9223372036854775807 -> [:4]
+        * LIMIT 0 1 SORTBY 1 @n MAX 0 -> [:4 [n 1] [n 2.5] [n 10] []]
+        * LIMIT 0 0 SORTBY 1 @n MAX 1 -> [:4]
         * SORTBY 0 MAX 1 -> [:4 []]
         * APPLY 'split(\"a,b,c,d,e,f,g,h,i,j,k\")' AS l GROUPBY 1 @l SORTBY 0 FILTER '@l>\"j\"' -> [:1 [l k]]
         * LIMIT 1 0 -> -The `offset` of the LIMIT must be 0 when `num` is 0

@@ -134,6 +134,18 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "index [KEEPDOCS]",
         )
         .writes(define::drop_index),
+    row(1942, "ft.hybrid", -7)
+        .flags(&[READONLY])
+        .shards(ShardRule::Query)
+        .level(7)
+        .docs(
+            "Fuses the rankings of a text query and of a vector query.",
+            QUERY,
+            "index SEARCH query [SCORER scorer] VSIM field vector [KNN numargs K count] [FILTER query] \
+             [COMBINE RRF numargs WINDOW count] [LOAD numfields field [field ...]] [LIMIT offset count] \
+             PARAMS numargs name value [name value ...]",
+        )
+        .reads(query::search),
     refused(1930, "ft.add", DOCUMENTS),
     refused(1931, "ft.del", DOCUMENTS),
     refused(1932, "ft.get", DOCUMENTS),
@@ -146,7 +158,6 @@ pub(crate) static ROWS: &[CommandSpec] = &[
     refused(1939, "ft.explain", PLANS),
     refused(1940, "ft.explaincli", PLANS),
     refused(1941, "ft.profile", PLANS),
-    refused(1942, "ft.hybrid", "rankings are not fused; filter a KNN query of FT.SEARCH, or use FT.AGGREGATE with ADDSCORES"),
     refused(1943, "ft.sugadd", SUGGESTIONS),
     refused(1944, "ft.sugdel", SUGGESTIONS),
     refused(1945, "ft.sugget", SUGGESTIONS),
