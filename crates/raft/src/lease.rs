@@ -328,7 +328,11 @@ impl Leader {
     /// member need not receive this one.
     pub(crate) fn note_change(&mut self, index: LogIndex) {
         let last = std::mem::replace(&mut self.grantor.change, index);
-        for progress in self.progress.values_mut().filter(|it| it.has_lost_lease(last)) {
+        for progress in self
+            .progress
+            .values_mut()
+            .filter(|it| it.has_lost_lease(last))
+        {
             progress.holder.bound = None;
         }
     }

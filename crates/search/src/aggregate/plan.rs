@@ -87,6 +87,10 @@ impl Plan {
         for (position, name) in query.distance_names.iter().enumerate() {
             planner.add_input(name, Input::Distance(position));
         }
+        // The shares of release 0.4.0 have the distance of KNN behind those of its filter.
+        if query.nearest.is_some() {
+            planner.plan.inputs.rotate_left(1);
+        }
         if words.adds_scores {
             planner.add_input(b"__score", Input::Score);
         }
@@ -156,12 +160,19 @@ impl<'a> Planner<'a> {
     }
 
     fn finish(mut self) -> Plan {
+        let definition = self.definition;
+        self.layout.columns.retain(|it| !definition.hides(&it.name));
         if self.grouping_count == 0 {
             let cells = BTreeSet::from_iter(self.layout.columns.iter().map(|it| it.cell));
             let is_shown = |it: &&(usize, Input)| it.1.is_in_document() && cells.contains(&it.0);
             self.layout.inputs = self.plan.inputs.iter().filter(is_shown).cloned().collect();
         }
-        self.layout.names = self.names.into_keys().collect();
+        let hidden = definition
+            .language_field
+            .iter()
+            .chain(&definition.score_field);
+        let hidden = hidden.map(|it| it.text().to_vec());
+        self.layout.names = self.names.into_keys().chain(hidden).collect();
         Plan {
             layout: Arc::new(self.layout),
             ..self.plan

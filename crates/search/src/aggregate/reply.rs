@@ -25,7 +25,7 @@ pub(super) struct Column {
 #[derive(Debug, Default)]
 pub(super) struct Layout {
     pub(super) columns: Vec<Column>,
-    /// A column hides the field of `LOAD *` that has its name.
+    /// The fields that `LOAD *` leaves out: the columns, LANGUAGE_FIELD and SCORE_FIELD.
     pub(super) names: BTreeSet<Vec<u8>>,
     /// The cells of the columns that come from the document, each with its source.
     pub(super) inputs: Vec<(usize, Input)>,

@@ -25,6 +25,19 @@ fn load_names_the_columns() {
 }
 
 #[test]
+fn no_row_shows_the_fields_of_language_and_score() {
+    let document = Plain::hash("k", &[("t", "a"), ("l", "german"), ("s", "0.5")]);
+    Table::new(
+        "i LANGUAGE_FIELD l SCORE_FIELD s SCHEMA t TEXT",
+        vec![document],
+    )
+    .check(
+        "* LOAD * -> [:1 [t a]]
+        * LOAD 2 l s APPLY @s*2 AS twice -> [:1 [twice 1]]",
+    );
+}
+
+#[test]
 fn json_values_keep_their_types() {
     let fields = [
         ("$.n", Value::Number(1.0)),

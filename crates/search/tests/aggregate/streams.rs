@@ -1,11 +1,11 @@
 //! An aggregation needs memory for its result, and not for all matches.
 
 use resp::{Encoder, Protocol};
-use search::{Budget, Cursors};
+use search::{Budget, Cursors, Request};
 
 use super::cursors::{ask, id_in};
 use super::{Shards, printed, words};
-use crate::common::Plain;
+use crate::common::{Fixture, Plain, Value};
 
 const SCHEMA: &str = "SCHEMA n NUMERIC g TAG";
 
@@ -64,6 +64,33 @@ fn groups_keep_no_rows_and_see_them_in_order() {
         FILTER @n%1000==999 -> [:3 [n 999] [n 1999] [n 2999]]
         LOAD 1 n LIMIT 2998 5 -> [:3000 [n 2998] [n 2999]]
         LOAD 1 body FILTER @n<50 GROUPBY 0 REDUCE COUNT_DISTINCT 1 body AS c -> [:1 [c 50]]",
+    );
+}
+
+#[test]
+fn a_share_keeps_the_encoding_of_release_0_4_0() {
+    let mut fixture =
+        Fixture::new("SCHEMA n NUMERIC v VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2");
+    let document = Plain::hash("k", &[("n", "7"), ("x", "y")]).with("v", Value::blob(&[2.0]));
+    fixture.put(document.at_version(5));
+    let args = words(
+        r#"FT.AGGREGATE i '@v:[VECTOR_RANGE 9 $z]=>{$yield_distance_as:r}=>[KNN 1 @v $o]' LOAD 1 x SORTBY 1 @n LIMIT 0 0
+        PARAMS 4 z "\x00\x00\x00\x00" o "\x00\x00\x80\x3f" DIALECT 2"#,
+    );
+    let (args, budget) = (Vec::from_iter(args.iter().map(Vec::as_slice)), &mut {
+        fixture.budget
+    });
+    let request = Request::parse(&fixture.definition, &args, budget).unwrap();
+    let part = fixture
+        .index
+        .run(&request, fixture.scope(), budget)
+        .unwrap();
+    let (number, text) = (|it: f64| (0_u8, it.to_bits()), |it| (1_u8, it));
+    let values = (4_u32, number(4.0), number(1.0), text("y"), number(7.0));
+    let row = ((number(1.0), 5_u64, "k"), values, 0_u32);
+    assert_eq!(
+        borsh::to_vec(&part).unwrap(),
+        borsh::to_vec(&(1_u8, 1_u32, row)).unwrap()
     );
 }
 
