@@ -47,6 +47,10 @@ const EXAMPLES: &[(&str, &str)] = &[
         "ft.cursor",
         "FT.AGGREGATE narrow * WITHCURSOR COUNT 1;FT.CURSOR READ narrow #",
     ),
+    (
+        "ft.hybrid",
+        "FT.HYBRID documents SEARCH * VSIM @point $v COMBINE RRF 2 WINDOW 10000 LOAD * PARAMS 2 v abcd",
+    ),
     ("ft.info", "FT.INFO wide"),
     ("ft.search", "FT.SEARCH documents * LIMIT 0 10000"),
     ("function|load", "FUNCTION LOAD LIBRARY"),
@@ -178,7 +182,8 @@ impl Data {
             }
             Group::Search => {
                 let indexes = "FT.CREATE narrow PREFIX 2 doc hash SCHEMA m1 TAG;FT.ALIASADD alias narrow;\
-                    FT.CREATE documents SCHEMA m1 AS first TEXT;FT.CREATE wide PREFIX 1 doc SCHEMA m1 NUMERIC";
+                    FT.CREATE documents SCHEMA m1 AS first TEXT point VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2;\
+                    FT.CREATE wide PREFIX 1 doc SCHEMA m1 NUMERIC";
                 requests.extend(requests_in(indexes, 0));
                 for number in numbers.step_by(8) {
                     requests.extend(requests_in("HSET doc# m1 # body NAME", number));
