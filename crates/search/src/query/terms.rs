@@ -4,7 +4,7 @@ use super::lexer::{Form, Stars, Term, Token, unescape, word_length};
 use super::parser::{Operator, Parser};
 use super::{Clause, Node, Pattern, Proximity, TextFields};
 use crate::Error;
-use crate::schema::FieldKind;
+use crate::schema::{FieldKind, lowered};
 
 impl<'a> Parser<'a> {
     /// Reads a term. In dialect 1, plain words in a row are one clause.
@@ -94,15 +94,7 @@ impl<'a> Parser<'a> {
     }
 
     fn is_dropped(&self, word: &[u8]) -> bool {
-        if !self.drops_stop_words {
-            return false;
-        }
-        let mut word = unescape(word);
-        word.make_ascii_lowercase();
-        self.definition.is_stop_word(&word)
-            || str::from_utf8(&word).is_ok_and(|it| {
-                !it.is_ascii() && self.definition.is_stop_word(it.to_lowercase().as_bytes())
-            })
+        self.drops_stop_words && self.definition.is_stop_word(&lowered(&unescape(word)))
     }
 }
 

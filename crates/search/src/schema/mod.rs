@@ -7,6 +7,8 @@ mod language;
 #[cfg(test)]
 pub(crate) mod tests;
 
+use std::collections::BTreeSet;
+
 use crate::Path;
 
 pub use self::field::{Field, FieldKind, TagOptions, TextOptions, VectorOptions};
@@ -59,6 +61,13 @@ pub struct Flags {
 }
 
 impl Definition {
+    /// Puts all letters of the stop words into lower case. Parsing does that only for ASCII, because old logs replay with it.
+    pub fn lower_stop_words(&mut self) {
+        if let Some(words) = &mut self.stop_words {
+            *words = Vec::from_iter(BTreeSet::from_iter(words.iter().map(|it| lowered(it))));
+        }
+    }
+
     pub fn covers(&self, key: &[u8]) -> bool {
         self.prefixes.iter().any(|it| key.starts_with(it))
     }
@@ -93,5 +102,13 @@ impl Definition {
                         .is_ok()
             }
         }
+    }
+}
+
+/// Returns a word in lower case, letter by letter as an index has it.
+pub(crate) fn lowered(word: &[u8]) -> Vec<u8> {
+    match str::from_utf8(word) {
+        Ok(text) => String::from_iter(text.chars().flat_map(char::to_lowercase)).into_bytes(),
+        Err(_) => word.to_ascii_lowercase(),
     }
 }

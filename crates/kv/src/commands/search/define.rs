@@ -25,8 +25,8 @@ const TOTAL_BYTES_MAX: usize = 16 << 20;
 /// Clients compare this text.
 const UNKNOWN: &str = "Unknown index name";
 
-/// The first feature level with `LANGUAGE greek`.
-const GREEK_LEVEL: u32 = 7;
+/// The first feature level with `LANGUAGE greek`, and with stop words in any case beyond ASCII.
+const LANGUAGES_LEVEL: u32 = 7;
 
 /// Returns the feature level that the options of an FT.CREATE need.
 pub(super) fn create_level(args: &[&[u8]]) -> u32 {
@@ -37,7 +37,7 @@ pub(super) fn create_level(args: &[&[u8]]) -> u32 {
             _ = args.list("");
         } else if args.accept("LANGUAGE") {
             if args.accept("greek") {
-                return GREEK_LEVEL;
+                return LANGUAGES_LEVEL;
             }
         } else {
             // The name of a field may look like an option.
@@ -63,7 +63,10 @@ pub(super) fn create(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
         return out.error(too_many(&format!("{NAMES_MAX} indexes")));
     }
     charge_parsing(or_reply!(out, check_size(args)));
-    let parsed = Definition::parse(&args[1..], is_path);
+    let mut parsed = Definition::parse(&args[1..], is_path);
+    if state.feature_level() >= LANGUAGES_LEVEL {
+        parsed.iter_mut().for_each(Definition::lower_stop_words);
+    }
     store(context, name, args, parsed, out);
 }
 
