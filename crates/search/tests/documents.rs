@@ -305,3 +305,15 @@ fn a_row_omits_the_fields_of_the_language_and_the_score() {
     assert_eq!(fields(&fixture, "*", "DIALECT 2"), "t=x");
     assert_eq!(fields(&fixture, "*", "RETURN 4 l s AS score"), "score=1");
 }
+
+#[test]
+fn the_distance_and_the_sorted_field_come_first_in_a_row() {
+    let vector = "VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2";
+    let mut fixture = Fixture::new(&format!("SCHEMA t TEXT n NUMERIC v {vector}"));
+    fixture.put(Plain::hash("k", &[("t", "x"), ("n", "1"), ("v", "aaaa")]));
+    let options = "PARAMS 2 v aaaa SORTBY n RETURN 3 t n d";
+    assert_eq!(
+        fields(&fixture, "*=>[KNN 1 @v $v AS d]", options),
+        "d=0 n=1 t=x"
+    );
+}

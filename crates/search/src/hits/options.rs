@@ -63,16 +63,20 @@ impl Search {
             }
         }
         let query = options.parse(definition, text, budget)?;
-        let sort = sort.map(|it| resolve_sort(definition, &query, it));
+        let sort = sort
+            .map(|it| resolve_sort(definition, &query, it))
+            .transpose()?;
         let content = match returned {
             None if has_content => Content::Everything,
             Some(names @ [_, ..]) if has_content => {
-                Content::Chosen(chosen(definition, &query, names, budget)?)
+                let mut chosen = chosen(definition, &query, names, budget)?;
+                chosen.sort_by_key(|it| place(definition, &query, sort, it));
+                Content::Chosen(chosen)
             }
             _ => Content::Nothing,
         };
         Ok(Search {
-            sort: sort.transpose()?,
+            sort,
             query,
             offset,
             count,
@@ -152,4 +156,19 @@ fn chosen(
         }
     }
     Ok(chosen)
+}
+
+/// Returns the rank of a field in a row. As in RediSearch, the distances and the field of SORTBY come first, unless AS renames them.
+fn place(definition: &Definition, query: &Query, sort: Option<Sort>, field: &Returned) -> usize {
+    match (&field.origin, sort.map(|it| it.key)) {
+        (&Origin::Distance(position), _) if query.distance_names[position] == field.name => {
+            position
+        }
+        (&Origin::Field(position), Some(SortKey::Field(sorted)))
+            if position == sorted && definition.fields[position].name == field.name =>
+        {
+            query.distance_names.len()
+        }
+        _ => usize::MAX,
+    }
 }

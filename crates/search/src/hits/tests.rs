@@ -76,9 +76,9 @@ fn options_are_read() {
         (3, SortKey::Distance(0))
     );
     let expected = [
+        ("d", Origin::Distance(0)),
         ("__key", Origin::Key),
         ("n", Origin::Field(1)),
-        ("d", Origin::Distance(0)),
         ("m", Origin::Path(Path::new(b"m"))),
         ("t", Origin::Path(Path::new(b"$.x"))),
     ];
