@@ -74,7 +74,7 @@ fn a_greek_index_needs_level_7() {
     ] {
         let line = format!("FT.CREATE i {options} SCHEMA language TAG greek TEXT");
         let old = apply(6, &[&line]).0.remove(0);
-        assert_eq!(old.contains("needs feature level 7"), needs_it, "{old}");
+        assert_eq!(old.contains("need feature level 7"), needs_it, "{old}");
         assert_eq!(old == "+OK|", !needs_it, "{old}");
         assert_eq!(apply(7, &[&line]).0, ["+OK|"], "{line}");
     }
