@@ -45,11 +45,14 @@ fn value(shards: &mut Shards, plain: Plain, line: &str) -> Value {
     shards.call(plain.0, plain.1, &words)
 }
 
+/// Returns a reply without the time that FT.HYBRID reports.
+fn answer(shards: &mut Shards, plain: Plain, line: &str) -> String {
+    let reply = show(&value(shards, plain, line));
+    reply.split("execution_time").next().unwrap().to_owned()
+}
+
 fn answers(shards: &mut Shards, plain: Plain) -> [String; 9] {
-    QUERIES.map(|line| {
-        let reply = show(&value(shards, plain, line));
-        reply.split("execution_time").next().unwrap().to_owned()
-    })
+    QUERIES.map(|line| answer(shards, plain, line))
 }
 
 /// Creates the index and its documents in an unsharded cluster. Returns its replies to the queries.
@@ -171,7 +174,7 @@ fn a_lent_document_is_found_once_and_is_not_recalled() {
         let before = begun_count(&mut shards);
         assert_eq!(info(&mut shards, plain, "num_docs"), "60");
         assert_eq!(store(&mut shards, 1).loaned_keys().count(), 4);
-        assert_eq!(show(&value(&mut shards, plain, query)), *expected);
+        assert_eq!(answer(&mut shards, plain, query), *expected);
         assert_eq!(store(&mut shards, 1).loaned_keys().count(), 4);
         assert_eq!(begun_count(&mut shards), before);
     }

@@ -161,10 +161,14 @@ impl<'a> Planner<'a> {
 
     fn finish(mut self) -> Plan {
         let definition = self.definition;
-        self.layout.columns.retain(|it| !definition.hides(&it.name));
         if self.grouping_count == 0 {
+            // A computed column, such as `__score`, shows even if a hidden field has its name.
+            let loaded = self.plan.inputs.iter().filter(|it| it.1.is_in_document());
+            let loaded = BTreeSet::from_iter(loaded.map(|it| it.0));
+            let is_hidden = |it: &Column| definition.hides(&it.name) && loaded.contains(&it.cell);
+            self.layout.columns.retain(|it| !is_hidden(it));
             let cells = BTreeSet::from_iter(self.layout.columns.iter().map(|it| it.cell));
-            let is_shown = |it: &&(usize, Input)| it.1.is_in_document() && cells.contains(&it.0);
+            let is_shown = |it: &&(usize, Input)| loaded.contains(&it.0) && cells.contains(&it.0);
             self.layout.inputs = self.plan.inputs.iter().filter(is_shown).cloned().collect();
         }
         let hidden = definition

@@ -33,7 +33,8 @@ fn no_row_shows_the_fields_of_language_and_score() {
     )
     .check(
         "* LOAD * -> [:1 [t a]]
-        * LOAD 2 l s APPLY @s*2 AS twice -> [:1 [twice 1]]",
+        * LOAD 2 l s APPLY @s*2 AS twice -> [:1 [twice 1]]
+        * LOAD 1 s APPLY @s*2 AS s -> [:1 [s 1]]",
     );
 }
 
