@@ -108,6 +108,26 @@ fn lend(shards: &mut Shards, plain: Plain) {
 }
 
 #[test]
+fn a_shard_sends_only_the_top_rows_of_an_aggregation() {
+    let mut shards = Shards::new(1, |_| {});
+    prepare(&mut shards);
+    assert_eq!(shards.show(1, "CONFIG SET command-bytes-max 1mb"), "OK");
+    shards.add();
+    shards.rest();
+    let (plain, large) = (Plain::new(&mut shards, 2), "x".repeat(30_000));
+    for number in 0..DOCUMENT_COUNT {
+        plain.ask(&mut shards, &format!("HSET doc:{number} large {large}"));
+    }
+    let top = plain.ask(
+        &mut shards,
+        "FT.AGGREGATE idx * LOAD 1 large SORTBY 2 @n DESC MAX 1",
+    );
+    assert!(top == format!("[60 [large {large} n 59]]"), "{top:.200}");
+    let all = plain.ask(&mut shards, "FT.AGGREGATE idx * LOAD 1 large");
+    assert!(all.contains("command-bytes-max"), "{all:.200}");
+}
+
+#[test]
 fn every_port_of_every_shard_answers_as_an_unsharded_cluster() {
     let (mut shards, expected) = sharded(3, 1);
     for group in 1..=3 {
