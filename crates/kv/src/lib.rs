@@ -85,7 +85,8 @@ pub use data::{Allocator, DefragPass};
 pub use data::{Key, KeyEvent, SLOT_COUNT, key_hash, key_slot};
 pub use data::{compression, tree};
 pub use runtime::indexes::{
-    Extent, IndexStatus, IndexTotals, ONE_SHARD_ONLY, QueryTicket, SearchJob, Share,
+    Extent, INDEX_BACKLOG_BYTES, IndexStatus, IndexTotals, ONE_SHARD_ONLY, QueryTicket, SearchJob,
+    SearchJobKind, Share,
 };
 pub use runtime::{
     AclCategories, ArgumentsLevel, Bound, CHANGES_BYTES_MAX, ChangesLost, CommandFlags, CommandId,
@@ -112,8 +113,8 @@ pub use system::{
     COMMAND_BYTES_MAX, COMMAND_STEPS_MAX, CONFIGURED_PREFIX, CONFIRM_BLOCKING_POPS, DATABASE_COUNT,
     HeatChange, LFU_DECAY_TIME, LFU_LOG_FACTOR, MAXMEMORY, MAXMEMORY_POLICY, MEMORY_ROOM_LEVEL,
     MemoryRoom, NOTIFY_KEYSPACE_EVENTS, Notifications, PIPELINE_ORDER, READ_LEASE,
-    READ_LEASE_MS_MAX, REDIS_MODE, RELIEF_LEVEL, Relief, SCRIPT_STEPS_MAX, SETTINGS,
-    SPLIT_COMMANDS, Setting, VictimChange, Victims, WaitId, is_panic_caught,
+    READ_LEASE_MS_MAX, REDIS_MODE, RELIEF_LEVEL, Relief, SCRIPT_STEPS_MAX, SEARCH_TIMEOUT,
+    SETTINGS, SPLIT_COMMANDS, Setting, VictimChange, Victims, WaitId, is_panic_caught,
 };
 pub use system::{COUNTED_NAME_BYTES_MAX, SUBSCRIBERS_LEVEL, SubscriberCount, Topic};
 pub use system::{STREAM_IDMP_DURATION, STREAM_IDMP_MAXSIZE};

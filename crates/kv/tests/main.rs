@@ -33,6 +33,7 @@ mod resident;
 mod routing;
 mod scan;
 mod scripts;
+mod search_jobs;
 mod search_memory;
 mod sets;
 mod shards;

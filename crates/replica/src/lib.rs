@@ -68,8 +68,8 @@ pub use group::{CheckCounts, Replay, ReplayError, ReplayStep};
 pub use kv::export::Payload;
 pub use kv::users::UsersFile;
 pub use kv::{
-    Allocator, DATABASE_COUNT, DecodedBlock, OldKeys, SHARD_STEP, SearchJob, compression,
-    following, is_panic_caught,
+    Allocator, DATABASE_COUNT, DecodedBlock, OldKeys, SHARD_STEP, SearchJob, SearchJobKind,
+    compression, following, is_panic_caught,
 };
 
 pub use apply_position::ApplyPosition;

@@ -309,6 +309,8 @@ fn cursors_leave_room_for_replies_and_lose_no_page_to_a_short_account() {
 fn a_reply_counts_while_it_waits_for_searches() {
     let (mut world, client) = world_with("64mb");
     add_documents(&mut world, client);
+    // The index then has a view, so each query is one job.
+    world.show(client, &["FT.SEARCH", "i", "*", "NOCONTENT"]);
     world.node(1).search_jobs_left = 0;
     let find = ["FT.SEARCH", "i", "*"];
     world.send(

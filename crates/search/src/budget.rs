@@ -1,12 +1,39 @@
 //! Counts the work and the memory of one query, or of indexing one document.
 
+use std::cell::RefCell;
+
 use crate::Error;
+
+/// A budget asks the watch of its thread after this many steps.
+const WATCH_STEPS: u64 = 1 << 13;
+
+type Watch = Box<dyn Fn() -> Result<(), Error>>;
+
+thread_local! {
+    /// A budget is `Copy`, so it cannot hold this itself.
+    static WATCH: RefCell<Option<Watch>> = const { RefCell::new(None) };
+}
+
+/// Runs `work`. Meanwhile the budgets of this thread call `check` now and then, and fail with its error.
+pub fn watch<R>(check: impl Fn() -> Result<(), Error> + 'static, work: impl FnOnce() -> R) -> R {
+    /// Puts the earlier watch back, also after a panic.
+    struct Earlier(Option<Watch>);
+    impl Drop for Earlier {
+        fn drop(&mut self) {
+            WATCH.set(self.0.take());
+        }
+    }
+    let _earlier = Earlier(WATCH.replace(Some(Box::new(check))));
+    work()
+}
 
 /// The limits of one piece of work. A *step* is about 30 ns, as in the budget of a command.
 #[derive(Clone, Copy, Debug)]
 pub struct Budget {
     steps: u64,
     steps_max: u64,
+    /// The steps up to which nothing needs a check.
+    steps_unchecked: u64,
     bytes: u64,
     bytes_max: u64,
 }
@@ -18,20 +45,31 @@ impl Budget {
         Budget {
             steps: 0,
             steps_max,
+            steps_unchecked: 0,
             bytes: 0,
             bytes_max,
         }
     }
 
     /// # Errors
-    /// Fails once the steps exceed their limit.
+    /// Fails once the steps exceed their limit, or the thread's [`watch`] fails.
     #[inline]
     pub fn charge(&mut self, steps: usize) -> Result<(), Error> {
         self.steps = self.steps.saturating_add(steps as u64);
-        match self.steps <= self.steps_max {
+        match self.steps <= self.steps_unchecked {
             true => Ok(()),
-            false => Err(Error::Steps(self.steps_max)),
+            false => self.check(),
         }
+    }
+
+    #[cold]
+    fn check(&mut self) -> Result<(), Error> {
+        if self.steps > self.steps_max {
+            return Err(Error::Steps(self.steps_max));
+        }
+        WATCH.with_borrow(|it| it.as_ref().map_or(Ok(()), |check| check()))?;
+        self.steps_unchecked = self.steps_max.min(self.steps.saturating_add(WATCH_STEPS));
+        Ok(())
     }
 
     /// Charges memory before it is allocated.

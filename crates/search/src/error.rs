@@ -20,6 +20,13 @@ pub enum Error {
         "ERR the search needed more than {0} bytes (command-bytes-max, or the free memory) and was stopped; ask for less, or raise that setting"
     )]
     Bytes(u64),
+    /// Clients look for the first words, which are RediSearch's.
+    #[error(
+        "ERR Timeout limit was reached: the search ran for more than {0} ms and was stopped; narrow it, or raise its TIMEOUT"
+    )]
+    Timeout(u64),
+    #[error("ERR the search was stopped, because its client has left")]
+    Abandoned,
 }
 
 impl Error {

@@ -42,15 +42,31 @@ impl Request {
         args: &[&[u8]],
         budget: &mut Budget,
     ) -> Result<Request, Error> {
+        Request::parse_with_timeout(definition, args, budget).map(|it| it.0)
+    }
+
+    /// Also returns the milliseconds of TIMEOUT. The caller enforces them with a [`watch`](crate::watch).
+    ///
+    /// # Errors
+    /// Fails like [`Request::parse`].
+    pub fn parse_with_timeout(
+        definition: &Definition,
+        args: &[&[u8]],
+        budget: &mut Budget,
+    ) -> Result<(Request, Option<u64>), Error> {
+        let timed = |it: Aggregation| {
+            let timeout_ms = it.timeout_ms();
+            (Request::Aggregate(it), timeout_ms)
+        };
         match args {
             [command, _, rest @ ..] if is(command, "FT.SEARCH") => {
-                Search::parse(definition, rest, budget).map(Request::Search)
+                Search::parse(definition, rest, budget).map(|it| (Request::Search(it.0), it.1))
             }
             [command, _, text, rest @ ..] if is(command, "FT.AGGREGATE") => {
-                Aggregation::parse(definition, text, rest, budget).map(Request::Aggregate)
+                Aggregation::parse(definition, text, rest, budget).map(timed)
             }
             [command, _, rest @ ..] if is(command, "FT.HYBRID") => {
-                Aggregation::parse_hybrid(definition, rest, budget).map(Request::Aggregate)
+                Aggregation::parse_hybrid(definition, rest, budget).map(timed)
             }
             _ => Err(Error::invalid(
                 "ERR the request is no FT.SEARCH, FT.AGGREGATE or FT.HYBRID, nothing was read",

@@ -1,4 +1,4 @@
-//! Runs each kind of request on an index.
+//! Runs each kind of request on a view of an index.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -8,7 +8,7 @@ use resp::Encoder;
 use crate::aggregate::{Aggregation, Match, Pipeline, Place, Rows, Sink, visit_in_order};
 use crate::hits::{Search, SortValue};
 use crate::query::Query;
-use crate::{Budget, Cursor, Error, Index, Part, Request, Scope};
+use crate::{Budget, Cursor, Error, Part, Request, Scope, View};
 
 /// The matches of an aggregation.
 struct Wanted<'a> {
@@ -31,8 +31,8 @@ impl Wanted<'_> {
     }
 }
 
-impl Index {
-    /// Runs a query on one of several shards. The caller has called [`Index::expire`] with its time.
+impl View {
+    /// Runs a query on one of several shards. The index has had [`expire`](crate::Index::expire) with its time.
     ///
     /// # Errors
     /// Fails if the budget is used up, or a vector of the query has no distances.
@@ -50,7 +50,7 @@ impl Index {
 
     /// Runs a query on the only shard, and writes the reply. With WITHCURSOR, returns the rows instead.
     ///
-    /// The reply is that of [`Index::run`] and [`Request::finish`], but an aggregation holds only its result.
+    /// The reply is that of [`View::run`] and [`Request::finish`], but an aggregation holds only its result.
     ///
     /// # Errors
     /// Fails like those, and then writes nothing.

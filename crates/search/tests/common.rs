@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use search::hits::Hits;
-use search::{Budget, Definition, Document, Error, Index, Item, Part, Path, Request, Scope};
+use search::{Budget, Definition, Document, Error, Index, Item, Part, Path, Request, Scope, View};
 
 /// A hash or a JSON document. A JSON path selects the fields that have its exact text as their name.
 #[derive(Clone, Debug, Default)]
@@ -228,7 +228,7 @@ impl Fixture {
     /// Returns the steps that it has taken.
     pub(crate) fn put(&mut self, document: Plain) -> u64 {
         let (key, mut budget) = (document.key.clone(), self.budget);
-        (self.index).put(&key, Some(Box::new(document)), self.time_ms, &mut budget);
+        (self.index).set(&key, Some(Arc::new(document)), self.time_ms, &mut budget);
         budget.steps_taken()
     }
 
@@ -239,6 +239,10 @@ impl Fixture {
     pub(crate) fn advance_to(&mut self, time_ms: u64) {
         self.time_ms = time_ms;
         self.index.expire(time_ms, self.budget);
+    }
+
+    pub(crate) fn view(&mut self) -> View {
+        self.index.view(&mut { Budget::UNLIMITED })
     }
 
     /// Runs FT.SEARCH with options that are divided by spaces. The rows are in their order, but not paged.

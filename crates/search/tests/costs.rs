@@ -1,5 +1,8 @@
 //! The steps and bytes of queries and changes. Cheap ones stay cheap in a large index, and costly ones end with an error.
 
+use std::cell::Cell;
+use std::rc::Rc;
+
 use search::query::DEPTH_MAX;
 use search::{Budget, Error};
 
@@ -27,6 +30,8 @@ fn large() -> Fixture {
         ];
         fixture.put(Plain::hash(&n, &fields.map(|it| (it.0, &it.1[..]))));
     }
+    fixture.view();
+    while fixture.index.tend(u64::MAX) {}
     fixture
 }
 
@@ -44,6 +49,8 @@ fn the_budget_lets_narrow_queries_pass_and_stops_wide_ones() {
         "@p:[7 0 50 km]",
         "@p:[7 0 9000 km] @g:{id7}",
         "\"w7 filler\" common",
+        "%%fillers%% @g:{id7}",
+        "@n:[7 inf] @m:[-inf 7]",
     ] {
         let hits = fixture.hits(query, "DIALECT 2");
         assert_eq!(hits.map(|it| it.total), Ok(1), "{query}");
@@ -53,9 +60,7 @@ fn the_budget_lets_narrow_queries_pass_and_stops_wide_ones() {
         ("*", "SORTBY g"),
         ("w*", "LIMIT 0 0"),
         ("*nothing*", ""),
-        ("%nothing%", ""),
         ("@g:{w'*x'}", ""),
-        ("@n:[0 inf]", "LIMIT 0 0"),
         ("@p:[7 0 9000 km]", "LIMIT 0 0"),
         ("\"common filler\"", ""),
     ] {
@@ -69,6 +74,73 @@ fn the_budget_lets_narrow_queries_pass_and_stops_wide_ones() {
         assert_eq!(
             fixture.hits(query, options),
             Err(Error::Bytes(300_000)),
+            "{query}"
+        );
+    }
+}
+
+#[test]
+fn a_watch_ends_a_long_query() {
+    let fixture = large();
+    let calls = Rc::new(Cell::new(0));
+    let check = move || match calls.replace(calls.get() + 1) {
+        0 | 1 => Ok(()),
+        _ => Err(Error::Timeout(7)),
+    };
+    let stopped = search::watch(check, || fixture.hits("w*", "DIALECT 2"));
+    assert_eq!(stopped, Err(Error::Timeout(7)));
+    assert_eq!(
+        fixture.hits("w*", "DIALECT 2").map(|it| it.total),
+        Ok(COUNT)
+    );
+}
+
+#[test]
+fn a_removal_costs_the_same_for_any_size() {
+    let mut fixture = Fixture::new("SCHEMA t TEXT");
+    let steps = [1, 10_000].map(|count| {
+        let text = String::from_iter((0..count).map(|it| format!("w{it} ")));
+        fixture.put(Plain::hash("k", &[("t", &text)]));
+        fixture.view();
+        let mut budget = Budget::UNLIMITED;
+        fixture.index.put(b"k", None, 0, &mut budget);
+        assert_eq!(fixture.hits("w0", "").map(|it| it.total), Ok(0));
+        budget.steps_taken()
+    });
+    assert_eq!(steps[0], steps[1]);
+}
+
+#[test]
+fn scores_and_orders_span_batches_within_little_memory() {
+    let (mut fixture, count) = (Fixture::new("SCHEMA t TEXT NOSTEM g TAG SORTABLE"), 70_000);
+    for number in 0..count {
+        let text = if number % 33_333 == 9 {
+            "b a b"
+        } else {
+            "b c a b c"
+        };
+        let (key, tag) = (
+            number.to_string(),
+            format!("{}{}", "x".repeat(63), number % 1_000),
+        );
+        let fields = [("t", &text.replace('a', "word")[..]), ("g", &tag)];
+        fixture.put(Plain::hash(&key, &fields).at_version(number));
+    }
+    fixture.view();
+    fixture.budget = Budget::new(u64::MAX, 2 << 20);
+    for (query, options, total, keys) in [
+        ("word b", "", count, ["9", "33342", "66675"]),
+        ("\"word b\"", "", count, ["9", "33342", "66675"]),
+        ("\"b word\"", "SORTBY g", 3, ["33342", "66675", "9"]),
+        ("*", "SORTBY g DESC", count, ["69999", "68999", "67999"]),
+    ] {
+        let hits = fixture
+            .hits(query, &format!("{options} NOCONTENT LIMIT 0 3"))
+            .unwrap();
+        let found = Vec::from_iter(hits.rows.iter().map(|it| it.key.escape_ascii().to_string()));
+        assert_eq!(
+            (hits.total, found),
+            (total, keys.map(String::from).to_vec()),
             "{query}"
         );
     }

@@ -37,6 +37,7 @@ fn punctuation_and_line_ends_divide_words_unless_they_are_escaped() {
         assert_eq!(keys(&fixture, word), "k", "{word}");
     }
     assert_eq!(keys(&fixture, "b | c | onetwo | slash | th*"), "");
+    fixture.view();
     assert_eq!(fixture.index.figures().fields[0].term_count, 11);
 }
 

@@ -28,14 +28,11 @@ impl Node<'_> {
         }
     }
 
-    /// Takes a job that has run, and answers its queries.
+    /// Takes a job that has run, and answers its query.
     pub fn end_search_job(&mut self, job: SearchJob) {
         let answers = self.group.store().end_search_job(self.group.due_ms(), job);
-        // A long query ends its job, so the time goes to the last one.
-        let (search_us, count) = (self.gateway.timing.take_search_us(), answers.len());
-        for (number, answer) in (1..).zip(answers) {
-            self.fill_hole(answer, if number == count { search_us } else { 0 });
-        }
+        let search_us = self.gateway.timing.take_search_us();
+        (answers.into_iter()).for_each(|it| self.fill_hole(it, search_us));
     }
 
     /// Refuses an overdue client's queries whose index is still being built. The others wait on.

@@ -8,6 +8,7 @@ use super::Store;
 use crate::runtime::indexes::{
     Extent, IndexName, IndexStatus, IndexTotals, Query, QueryTicket, SearchJob,
 };
+use crate::system::SEARCH_TIMEOUT;
 
 impl Store {
     /// Queues the query that the last read has accepted. Its answer replaces that read's reply.
@@ -33,6 +34,7 @@ impl Store {
             database,
             protocol,
             budget: workers.budget(&self.state),
+            timeout_ms: self.setting(&SEARCH_TIMEOUT),
             seed,
             portion: None,
             _charge: charge,
@@ -64,6 +66,17 @@ impl Store {
         self.state.indexes.catalogue.definitions().len()
     }
 
+    /// Returns the bytes of the changes that wait for all indexes.
+    #[inline]
+    pub fn index_backlog_bytes(&self) -> u64 {
+        self.state.indexes.workers.borrow().backlog_bytes()
+    }
+
+    /// Returns the bytes of the changes that a query on this key would wait for, if a finished index covers it.
+    pub fn index_backlog_bytes_of(&self, database: u8, key: &[u8]) -> Option<u64> {
+        (self.state.indexes.workers.borrow()).backlog_bytes_of(database, key)
+    }
+
     /// Adds the jobs that should run now, and the answers that need none. Call it after each turn.
     pub fn take_search_jobs(
         &self,
@@ -76,7 +89,7 @@ impl Store {
         workers.take_jobs(&self.state, is_wanted, taken);
     }
 
-    /// Takes a job that has run. Returns the replies to its queries.
+    /// Takes a job that has run. Returns the reply to its query, if it has one.
     pub fn end_search_job(&self, now_ms: u64, job: SearchJob) -> Vec<(QueryTicket, Vec<u8>)> {
         let mut answers = Vec::new();
         (self.state.indexes.workers.borrow_mut()).end_job(&self.state, (job, now_ms), &mut answers);

@@ -231,6 +231,15 @@ pub const READ_LEASE: Setting = Setting {
     syntax: Syntax::Lease,
 };
 
+/// The milliseconds for which a search without TIMEOUT may run; 0 means any time.
+pub const SEARCH_TIMEOUT: Setting = Setting {
+    name: "search-timeout",
+    default: 10_000,
+    feature_level: 7,
+    index: 16,
+    syntax: Syntax::Count { least: 0 },
+};
+
 /// A shorter lease would lapse between two ticks.
 const READ_LEASE_MS_MIN: u32 = 50;
 
@@ -255,6 +264,7 @@ pub const SETTINGS: &[Setting] = &[
     SPLIT_COMMANDS,
     PIPELINE_ORDER,
     READ_LEASE,
+    SEARCH_TIMEOUT,
 ];
 
 impl Setting {

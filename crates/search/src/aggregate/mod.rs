@@ -158,13 +158,11 @@ impl Aggregation {
     }
 
     /// Returns the value of TIMEOUT.
-    #[allow(dead_code)]
     pub(crate) fn timeout_ms(&self) -> Option<u64> {
         self.timeout_ms
     }
 
     /// Returns all queries that it runs on the index.
-    #[allow(dead_code)]
     pub(crate) fn queries(&self) -> impl Iterator<Item = &Query> {
         let sides = self.sides.iter().flat_map(|it| it.iter());
         std::iter::once(&self.query).chain(sides.map(|it| &it.query))

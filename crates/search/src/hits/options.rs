@@ -16,12 +16,12 @@ const LEFT_OUT: [&str; 5] = [
 ];
 
 impl Search {
-    /// Parses the arguments behind the index's name.
+    /// Parses the arguments behind the index's name. Also returns the value of TIMEOUT.
     pub(crate) fn parse(
         definition: &Definition,
         args: &[&[u8]],
         budget: &mut Budget,
-    ) -> Result<Search, Error> {
+    ) -> Result<(Search, Option<u64>), Error> {
         // A FILTER takes a place in a list.
         budget.charge(args.len() * 4)?;
         budget.charge_bytes(size_of_val(args))?;
@@ -75,7 +75,7 @@ impl Search {
             }
             _ => Content::Nothing,
         };
-        Ok(Search {
+        let search = Search {
             sort,
             query,
             offset,
@@ -83,7 +83,8 @@ impl Search {
             content,
             with_scores,
             with_sort_keys,
-        })
+        };
+        Ok((search, options.timeout_ms()))
     }
 }
 

@@ -15,7 +15,7 @@ fn parse(line: &str) -> Result<Search, Error> {
     let mut args = words(line);
     let text = Vec::from_iter(args[0].iter().map(|&it| if it == b'_' { b' ' } else { it }));
     args[0] = &text;
-    Search::parse(&definition.unwrap(), &args, &mut { Budget::UNLIMITED })
+    Search::parse(&definition.unwrap(), &args, &mut { Budget::UNLIMITED }).map(|it| it.0)
 }
 
 fn reply(search: &Search, parts: Vec<Hits>, protocol: Protocol) -> String {

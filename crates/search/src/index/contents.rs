@@ -1,8 +1,10 @@
 //! Reads and checks the values of a document's fields. The texts of the errors are RediSearch's.
 
 use super::column::number_key;
+use super::load::read_sort_value;
 use super::{places, words};
 use crate::arguments::number;
+use crate::hits::SortValue;
 use crate::schema::{Field, FieldKind, Stemming, TagOptions};
 use crate::vector::Shape;
 use crate::{Budget, Definition, Document, Error, Item, Path, Source};
@@ -13,6 +15,9 @@ const TERM_COST: (usize, usize) = (40, 256);
 /// The same for a number or a place.
 const KEY_COST: (usize, usize) = (12, 64);
 
+/// The index keeps at most so many bytes of a sort value.
+pub(super) const SORT_TERM_SIZE_MAX: usize = 64;
+
 /// An error quotes at most so many bytes of a value.
 const QUOTE_SIZE_MAX: usize = 100;
 
@@ -21,6 +26,8 @@ const QUOTE_SIZE_MAX: usize = 100;
 pub(super) struct Contents {
     /// In the order of the schema. A missing field has none, and neither has one with NOINDEX.
     pub(super) values: Vec<Option<Values>>,
+    /// For each SORTABLE text or tag, the start of its sort value.
+    pub(super) sort_terms: Vec<Option<Vec<u8>>>,
     pub(super) language: Stemming,
     pub(super) score: f32,
 }
@@ -47,6 +54,7 @@ impl Contents {
         budget.charge(definition.fields.len())?;
         let mut contents = Contents {
             values: Vec::with_capacity(definition.fields.len()),
+            sort_terms: Vec::with_capacity(definition.fields.len()),
             language: language(definition, document, time_ms, budget)?,
             score: definition.score as f32,
         };
@@ -55,6 +63,7 @@ impl Contents {
                 true => Values::read(definition.source, field, document, time_ms, budget)?,
                 false => None,
             });
+            (contents.sort_terms).push(sort_term(field, document, time_ms, budget)?);
         }
         if let Some(path) = &definition.score_field {
             let score = first(document, path, time_ms, budget, item_number)?.map(|it| it as f32);
@@ -73,8 +82,23 @@ impl Contents {
     }
 }
 
+fn sort_term(
+    field: &Field,
+    document: &dyn Document,
+    time_ms: u64,
+    budget: &mut Budget,
+) -> Result<Option<Vec<u8>>, Error> {
+    if !field.is_sortable || !matches!(field.kind, FieldKind::Text(_) | FieldKind::Tag(_)) {
+        return Ok(None);
+    }
+    Ok(match read_sort_value(field, document, time_ms, budget)? {
+        SortValue::Text(text) => Some(text[..text.len().min(SORT_TERM_SIZE_MAX)].to_vec()),
+        _ => None,
+    })
+}
+
 /// Returns the language that a document names, or else that of its index.
-pub(super) fn language(
+fn language(
     definition: &Definition,
     document: &dyn Document,
     time_ms: u64,

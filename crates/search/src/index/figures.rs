@@ -27,9 +27,9 @@ pub struct Failure {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct FieldFigures {
-    /// The distinct words, stems or tags.
+    /// The distinct words, stems, tags or numbers of each segment, with those that only hidden documents have.
     pub term_count: u64,
-    /// The pairs of a document and a term, number, place or vector.
+    /// The pairs of a document and a term, number, place or vector. Hidden documents count until a merge.
     pub record_count: u64,
     pub bytes: u64,
     /// The way in which a field of vectors is searched. It is empty for other fields.
@@ -65,21 +65,4 @@ pub(super) fn bitmap_bytes(bitmap: &RoaringBitmap) -> usize {
     let parts = bitmap.statistics();
     let arrays = parts.n_values_array_containers as usize * 3;
     parts.n_containers as usize * 48 + arrays + parts.n_bitset_containers as usize * 8192
-}
-
-/// Lengthens a list with one item for each document. It reserves an eighth more, where `Vec` would double.
-pub(super) fn grow<T>(list: &mut Vec<T>, length: usize, fill: impl FnMut() -> T) {
-    if length > list.capacity() {
-        list.reserve_exact(length + length / 8 - list.len());
-    }
-    if length > list.len() {
-        list.resize_with(length, fill);
-    }
-}
-
-/// Returns the memory of a list that has become much shorter.
-pub(super) fn shrink<T>(list: &mut Vec<T>) {
-    if list.capacity() > list.len() + list.len() / 6 {
-        list.shrink_to_fit();
-    }
 }

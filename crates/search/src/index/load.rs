@@ -4,8 +4,8 @@ use super::column::key_number;
 use super::contents::{first, item_number};
 use super::{Match, Matches, words};
 use crate::hits::SortValue;
-use crate::schema::FieldKind;
-use crate::{Budget, Error, Item, Path, Source};
+use crate::schema::{Field, FieldKind};
+use crate::{Budget, Document, Error, Item, Path, Source};
 
 /// From this dialect on, a JSON path gives an array of all its values.
 const ARRAYS_DIALECT: u8 = 3;
@@ -51,7 +51,7 @@ impl Matches<'_> {
     pub(super) fn load_all(&self, of: Match, budget: &mut Budget) -> Result<Pairs, Error> {
         let (mut room, mut pairs) = (Room::new(budget), Pairs::new());
         (self.document(of)).fields(self.time_ms, budget, &mut |name, value| {
-            if self.index.definition.hides(name) {
+            if self.view.definition.hides(name) {
                 return;
             }
             let pair = match self.gives_arrays() {
@@ -63,48 +63,25 @@ impl Matches<'_> {
         room.settle(budget).map(|()| pairs)
     }
 
-    /// Returns the value by which a field sorts: its first one. A SORTABLE text is in lower case, unless it has UNF.
     pub(super) fn sort_value(
         &self,
         of: Match,
         position: usize,
         budget: &mut Budget,
     ) -> Result<SortValue, Error> {
-        let field = &self.index.definition.fields[position];
-        let is_numeric = field.kind == FieldKind::Numeric;
-        if is_numeric && field.is_indexed {
-            let key = self.index.fields.at(position).column.first(of.number);
+        let field = &self.view.definition.fields[position];
+        if field.kind == FieldKind::Numeric
+            && field.is_indexed
+            && position < self.view.fields.count()
+        {
+            let key = self.view.fields.at(position).column.first(of.number);
             return Ok(key.map_or(SortValue::Missing, |it| SortValue::Number(key_number(it))));
         }
-        let (mut room, mut value) = (Room::new(budget), None);
-        (self.document(of)).select(&field.path, self.time_ms, budget, &mut |item| {
-            value = value.take().or_else(|| match item {
-                _ if is_numeric => item_number(item).map(SortValue::Number),
-                Item::Text(text) => Some(SortValue::Text(room.copy(text))),
-                Item::Boolean(truth) => {
-                    Some(SortValue::Text(room.copy(truth.to_string().as_bytes())))
-                }
-                _ => None,
-            });
-        })?;
-        room.settle(budget)?;
-        let is_folded = match field.kind {
-            FieldKind::Tag(options) => !options.is_case_sensitive,
-            FieldKind::Text(_) => true,
-            _ => false,
-        };
-        if let Some(SortValue::Text(text)) = &mut value
-            && is_folded
-            && field.is_sortable
-            && !field.is_unnormalized
-        {
-            words::lower(text);
-        }
-        Ok(value.unwrap_or_default())
+        read_sort_value(field, &**self.document(of), self.time_ms, budget)
     }
 
     fn gives_arrays(&self) -> bool {
-        self.index.definition.source == Source::Json && self.query.dialect >= ARRAYS_DIALECT
+        self.view.definition.source == Source::Json && self.query.dialect >= ARRAYS_DIALECT
     }
 
     /// Returns the first value at a path as JSON text, or an array of all.
@@ -128,6 +105,38 @@ impl Matches<'_> {
             printed => printed.map(|()| text),
         }
     }
+}
+
+/// Returns the value by which a field sorts: its first one. A SORTABLE text is in lower case, unless it has UNF.
+pub(super) fn read_sort_value(
+    field: &Field,
+    document: &dyn Document,
+    time_ms: u64,
+    budget: &mut Budget,
+) -> Result<SortValue, Error> {
+    let (mut room, mut value) = (Room::new(budget), None);
+    document.select(&field.path, time_ms, budget, &mut |item| {
+        value = value.take().or_else(|| match item {
+            _ if field.kind == FieldKind::Numeric => item_number(item).map(SortValue::Number),
+            Item::Text(text) => Some(SortValue::Text(room.copy(text))),
+            Item::Boolean(truth) => Some(SortValue::Text(room.copy(truth.to_string().as_bytes()))),
+            _ => None,
+        });
+    })?;
+    room.settle(budget)?;
+    let is_folded = match field.kind {
+        FieldKind::Tag(options) => !options.is_case_sensitive,
+        FieldKind::Text(_) => true,
+        _ => false,
+    };
+    if let Some(SortValue::Text(text)) = &mut value
+        && is_folded
+        && field.is_sortable
+        && !field.is_unnormalized
+    {
+        words::lower(text);
+    }
+    Ok(value.unwrap_or_default())
 }
 
 /// Counts the copies that a visitor makes while the document holds the budget, and stops them at its limit.

@@ -4,11 +4,14 @@ use std::collections::BTreeMap;
 
 use roaring::RoaringBitmap;
 
+use super::contents::Values;
 use super::plan::{Kind, Plan};
-use super::select::{Selection, filter, subset_bytes};
-use super::{Index, scores};
-use crate::query::{Nearest, Query};
-use crate::{Budget, Error, SharedDocument};
+use super::select::Selection;
+use super::sets::{filter, in_batches, subset_bytes};
+use super::{View, scores};
+use crate::query::{Nearest, Query, Scorer};
+use crate::schema::{Field, FieldKind};
+use crate::{Budget, Error, SharedDocument, Source};
 
 /// The documents that a query may see.
 #[derive(Clone, Copy)]
@@ -31,16 +34,16 @@ impl Visible<'_> {
     pub const ALL: Visible<'static> = Visible::Except(&[]);
 }
 
-/// The result of [`Index::matches`]. Its methods read the documents.
-#[derive(Debug)]
+/// The result of [`View::matches`]. Its methods read the documents.
 pub(crate) struct Matches<'a> {
-    pub(super) index: &'a Index,
+    pub(super) view: &'a View,
     pub(super) query: &'a Query,
+    plan: Plan<'a>,
     pub(super) time_ms: u64,
-    found: RoaringBitmap,
+    pub(super) found: RoaringBitmap,
     /// All matches by number, if they were scored.
     scored: Option<Vec<Match>>,
-    distances: Vec<BTreeMap<u32, f64>>,
+    pub(super) distances: Vec<BTreeMap<u32, f64>>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -50,10 +53,8 @@ pub(crate) struct Match {
     pub(crate) score: f64,
 }
 
-impl Index {
+impl View {
     /// Finds the documents of a query. With KNN, they are this index's nearest.
-    ///
-    /// The caller has called [`Index::expire`] with the scope's time.
     pub(crate) fn matches<'a>(
         &'a self,
         query: &'a Query,
@@ -62,11 +63,7 @@ impl Index {
         budget: &mut Budget,
     ) -> Result<Matches<'a>, Error> {
         let plan = Plan::new(self, &query.root, query.language, budget)?;
-        let distances = vec![BTreeMap::new(); query.distance_names.len()];
-        let mut selection = Selection {
-            index: self,
-            distances,
-        };
+        let mut selection = Selection::new(self, query);
         let named = query.keys.as_ref().map(|it| self.named(it, budget));
         let mut named = named.transpose()?;
         if let Visible::Only(keys) = scope.keys {
@@ -85,40 +82,53 @@ impl Index {
                 })?;
             }
         }
+        if self.fields.count() < self.definition.fields.len() {
+            found = filter(&found, |number| self.fits_added_fields(number, budget))?;
+        }
         if let Some(nearest) = &query.nearest {
             found = selection.keep_nearest(nearest, &found, budget)?;
         }
-        let mut scored = None;
-        // Neighbours among all documents have the score 0, as in RediSearch.
-        if with_scores && !(query.nearest.is_some() && matches!(plan.kind, Kind::All)) {
-            budget.charge_bytes(found.len() as usize * size_of::<Match>())?;
-            let mut list = Vec::with_capacity(found.len() as usize);
-            list.extend(found.iter().map(|number| Match { number, score: 0.0 }));
-            scores::score(
-                &mut selection,
-                (&plan, query.scorer),
-                &found,
-                &mut list,
-                budget,
-            )?;
-            scored = Some(list);
-        }
-        Ok(Matches {
-            index: self,
+        let mut matches = Matches {
+            view: self,
             query,
+            plan,
             time_ms: scope.time_ms,
             found,
-            scored,
+            scored: None,
             distances: selection.distances,
-        })
+        };
+        if with_scores {
+            matches.scored = Some(matches.scored(&matches.found, budget)?);
+        }
+        Ok(matches)
+    }
+
+    /// Returns false if a document of an [extended](View::extended) view fails to index in a field that the view lacks.
+    fn fits_added_fields(&self, number: u32, budget: &mut Budget) -> Result<bool, Error> {
+        let (source, slot) = (self.definition.source, self.slot(number));
+        let added = self.definition.fields[self.fields.count()..].iter();
+        // Any field of a hash is a text or a tag.
+        let can_fail = |it: &&Field| {
+            source == Source::Json || !matches!(it.kind, FieldKind::Text(_) | FieldKind::Tag(_))
+        };
+        for field in added.filter(|it| it.is_indexed).filter(can_fail) {
+            let left_bytes = budget.bytes_left();
+            let read = Values::read(source, field, &*slot.document, slot.time_ms, budget);
+            budget.release_bytes((left_bytes - budget.bytes_left()) as usize);
+            match read {
+                Err(Error::Invalid(_)) => return Ok(false),
+                read => read?,
+            };
+        }
+        Ok(true)
     }
 
     /// Returns the indexed documents of some keys.
     fn named(&self, keys: &[Vec<u8>], budget: &mut Budget) -> Result<RoaringBitmap, Error> {
         budget.charge(keys.len() * 20)?;
         budget.charge_bytes(keys.len() * 8)?;
-        let numbers = keys.iter().filter_map(|it| self.numbers.get(&it[..]));
-        Ok(numbers.filter(|it| self.indexed.contains(**it)).collect())
+        let numbers = keys.iter().filter_map(|it| self.number(it));
+        Ok(numbers.filter(|it| self.indexed.contains(*it)).collect())
     }
 }
 
@@ -129,20 +139,16 @@ impl Selection<'_> {
         within: &RoaringBitmap,
         budget: &mut Budget,
     ) -> Result<RoaringBitmap, Error> {
-        let (index, field) = (self.index, nearest.field);
-        let probe = index.probe(field, &nearest.vector, within, nearest.ef_runtime);
+        let (view, field) = (self.view, nearest.field);
+        let probe = view.probe(field, &nearest.vector, within, nearest.ef_runtime);
         let originals = &mut |number, budget: &mut Budget, visit: &mut dyn FnMut(&[u8])| {
-            index.visit_vectors(field, number, budget, visit)
+            view.visit_vectors(field, number, budget, visit)
         };
-        let mut found = (index.vectors(field)).nearest(probe, nearest.count, originals, budget)?;
+        let mut found = (view.vectors(field)).nearest(probe, nearest.count, originals, budget)?;
         if found.len() > nearest.count {
             budget.charge(found.len() * (1 + found.len().ilog2() as usize / 2))?;
             found.sort_by(|left, right| {
-                let by_age = || {
-                    index
-                        .slot(left.document)
-                        .cmp_age(index.slot(right.document))
-                };
+                let by_age = || view.cmp_age(left.document, right.document);
                 left.distance.total_cmp(&right.distance).then_with(by_age)
             });
             found.truncate(nearest.count);
@@ -164,8 +170,48 @@ impl<'a> Matches<'a> {
         self.scored.iter().flatten().copied().chain(unscored)
     }
 
+    /// Returns some matches with their scores, by number.
+    pub(super) fn scored(
+        &self,
+        numbers: &RoaringBitmap,
+        budget: &mut Budget,
+    ) -> Result<Vec<Match>, Error> {
+        budget.charge_bytes(numbers.len() as usize * size_of::<Match>())?;
+        let mut list = Vec::with_capacity(numbers.len() as usize);
+        self.score(numbers, budget, &mut |numbers, scores| {
+            let pairs = numbers.iter().zip(scores);
+            list.extend(pairs.map(|(&number, &score)| Match { number, score }));
+        })?;
+        Ok(list)
+    }
+
+    /// Visits some matches in rising batches, with their scores.
+    pub(super) fn score(
+        &self,
+        numbers: &RoaringBitmap,
+        budget: &mut Budget,
+        visit: &mut dyn FnMut(&[u32], &[f64]),
+    ) -> Result<(), Error> {
+        // As in RediSearch, neighbours among all documents have the score 0, and nothing ranks in an index without words.
+        let is_unfiltered = self.query.nearest.is_some() && matches!(self.plan.kind, Kind::All);
+        if is_unfiltered || (self.query.scorer == Scorer::Bm25Std && self.view.length_total == 0) {
+            return in_batches(numbers, 64, budget, |numbers, _| {
+                visit(numbers, &[0.0; 64][..numbers.len()]);
+                Ok(())
+            });
+        }
+        let mut selection = Selection::new(self.view, self.query);
+        scores::score(
+            &mut selection,
+            (&self.plan, self.query.scorer),
+            numbers,
+            budget,
+            visit,
+        )
+    }
+
     pub(crate) fn document(&self, of: Match) -> &'a SharedDocument {
-        &self.index.slot(of.number).document
+        &self.view.slot(of.number).document
     }
 
     /// Returns the distance at a position of [`Query::distance_names`], if its clause has matched the document.

@@ -1,113 +1,109 @@
 //! The contents of one index, and the way from a query to its documents.
 //!
 //! Each document has a number, which a later document reuses. The structures hold only these numbers. The index keeps the
-//! document, and reads it again to remove it, to check a phrase, or to return its fields.
+//! document, and reads it again to compare it with its successor, or to return its fields.
+//!
+//! One thread changes an [`Index`], and any number of queries read its [`View`]s. Each structure is immutable or copied
+//! on write, in small parts. So a view costs microseconds, and needs no lock.
 //!
 //! | module | job |
 //! |---|---|
+//! | `view` | holds all that queries read |
+//! | `numbers` | finds the number of a key |
 //! | `contents` | reads the values of a document's fields |
 //! | `words` | splits a text into words, and stems them |
-//! | `terms` | maps words or tags to documents |
-//! | `column` | orders numbers and places |
+//! | `terms` | maps words, tags and numbers to documents |
+//! | `column` | maps documents to numbers and places |
 //! | `places` | turns places and circles into a column's keys |
 //! | `fields` | keeps the structures of all fields |
 //! | `figures` | reports sizes and failures |
 //! | `patterns` | finds the terms of a prefix, a wildcard or a fuzzy word |
 //! | `plan` | looks up the terms of a query |
 //! | `positions` | checks phrases and slop |
+//! | `sets` | joins sets of documents |
 //! | `select` | finds the documents of a plan |
 //! | `scores` | scores them |
 //! | `matches` | joins these steps with the nearest neighbours |
 //! | `load` | reads the values of a match |
+//! | `best` | keeps the first matches without reading their documents |
 //! | `top` | sorts the matches of FT.SEARCH, and makes its rows |
 
+mod best;
 mod column;
 mod contents;
 mod fields;
 mod figures;
 mod load;
 mod matches;
+mod numbers;
 mod patterns;
 mod places;
 mod plan;
 mod positions;
 mod scores;
 mod select;
+mod sets;
 mod terms;
 mod top;
+mod view;
 mod words;
 
-use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use roaring::RoaringBitmap;
 
 use self::contents::Contents;
-use self::fields::{Fields, Lengths};
-use self::figures::{bitmap_bytes, grow, shrink, tree_bytes};
+use self::fields::Lengths;
+use self::figures::{bitmap_bytes, tree_bytes};
 use self::matches::{Match, Matches};
-use self::terms::{Name, name_bytes};
+use self::view::{Rank, Slot};
 use crate::budget::heap_bytes;
 use crate::document::Locked;
-use crate::{Budget, Definition, Document, Error, SharedDocument};
+use crate::{Budget, Definition, Document, Error, Part, Request, SharedDocument};
 
 pub use self::figures::{Failure, FieldFigures, Figures};
 pub use self::matches::{Scope, Visible};
+pub use self::view::View;
 
 /// [`Index::tend`] renumbers documents while more than one in so many numbers is free.
 const FREE_SHARE: u64 = 16;
 
+/// The steps for finding and filling a slot.
+const SLOT_STEPS: usize = 16;
+
+/// The memory of a shared document's counters.
+const COUNTER_BYTES: usize = 16;
+
 /// The documents of one definition on one node.
 #[derive(Debug)]
 pub struct Index {
-    definition: Arc<Definition>,
-    /// All covered documents by their numbers, also the failed ones.
-    slots: Vec<Option<Slot>>,
-    numbers: BTreeMap<Name, u32>,
+    /// The latest state. Its buffers need not be sealed.
+    state: View,
     /// The numbers of the empty slots.
     free: RoaringBitmap,
-    /// The numbers of the documents that are in `fields`.
-    indexed: RoaringBitmap,
-    fields: Fields,
     /// The next time at which each document loses a field or its key.
     expiries: BTreeSet<(u64, u32)>,
     /// The errors of the failed documents, by version and key.
-    failures: BTreeMap<(u64, Name), Box<str>>,
-    /// The sum of the documents' lengths.
-    length_total: u64,
-    /// The memory of documents, keys and errors.
+    failures: BTreeMap<(u64, Box<[u8]>), Box<str>>,
+    /// The memory of documents and errors.
     held_bytes: usize,
     /// The limit of bytes that a document has exceeded since [`Index::take_exceeded_bytes`].
     exceeded_bytes: Option<u64>,
 }
 
-#[derive(Debug)]
-struct Slot {
-    document: SharedDocument,
-    /// The time at which the document was read. A read at that time gives the same values again.
-    time_ms: u64,
-    version: u64,
-    /// The factor in the document's scores.
-    score: f32,
-    lengths: Lengths,
-}
-
-/// The values and lengths of a document that is being replaced.
-type Old = (Contents, Lengths);
-
 impl Index {
     pub fn new(definition: Arc<Definition>) -> Index {
+        Index::with_secret(definition, 0)
+    }
+
+    /// The `secret` seeds the hashes of keys, so that clients cannot choose keys that collide. No answer depends on it.
+    pub fn with_secret(definition: Arc<Definition>, secret: u64) -> Index {
         Index {
-            fields: Fields::new(&definition),
-            definition,
-            slots: Vec::new(),
-            numbers: BTreeMap::new(),
+            state: View::new(definition, secret),
             free: RoaringBitmap::new(),
-            indexed: RoaringBitmap::new(),
             expiries: BTreeSet::new(),
             failures: BTreeMap::new(),
-            length_total: 0,
             held_bytes: 0,
             exceeded_bytes: None,
         }
@@ -138,25 +134,20 @@ impl Index {
         budget: &mut Budget,
     ) {
         assert!(document.as_ref().is_none_or(|it| it.key() == key));
-        let known = self.numbers.get(key).copied();
-        let mut work = 0;
-        let document = document.filter(|it| !it.is_expired(time_ms));
-        match (known, document) {
-            (None, None) => {}
+        let work = match (
+            self.state.number(key),
+            document.filter(|it| !it.is_expired(time_ms)),
+        ) {
+            (None, None) => 0,
             (None, Some(new)) => {
                 let number = self.allot(key);
-                work += self.occupy(number, None, new, time_ms, *budget);
+                self.occupy(number, new, time_ms, *budget)
             }
-            (Some(number), new) => {
-                let (slot, old) = self.vacate(number, &mut work);
-                work += match new {
-                    Some(new) => self.occupy(number, old, new, time_ms, *budget),
-                    None => self.release(number, old, slot.document.key()),
-                };
-            }
-        }
+            (Some(number), Some(new)) => self.occupy(number, new, time_ms, *budget),
+            (Some(number), None) => self.release(number),
+        };
         // The limit has been checked for the new document alone, so that the old one cannot fail it.
-        let _ = budget.charge(work);
+        let _ = budget.charge(SLOT_STEPS + work);
     }
 
     /// Drops the documents and fields that have expired. `budget` is the limit for each document.
@@ -164,23 +155,53 @@ impl Index {
         while let Some(&(due_ms, number)) = self.expiries.first()
             && due_ms <= time_ms
         {
-            let (slot, old) = self.vacate(number, &mut 0);
-            match slot.document.is_expired(time_ms) {
-                true => self.release(number, old, slot.document.key()),
-                false => self.occupy(number, old, slot.document, time_ms, budget),
+            let document = Arc::clone(&self.state.slot(number).document);
+            match document.is_expired(time_ms) {
+                true => self.release(number),
+                false => self.occupy(number, document, time_ms, budget),
             };
         }
     }
 
+    /// Returns the first time at which [`Index::expire`] changes the index.
+    pub fn next_expiry(&self) -> Option<u64> {
+        self.expiries.first().map(|it| it.0)
+    }
+
+    /// Returns the documents as they are now. Later changes do not show in the view.
+    ///
+    /// The budget then shows the work that was done.
+    pub fn view(&mut self, budget: &mut Budget) -> View {
+        let _ = budget.charge(self.state.fields.seal());
+        self.state.share()
+    }
+
+    /// Runs a query, like [`View::run`]. It is slower while there are changes that no [`Index::view`] has seen.
+    ///
+    /// # Errors
+    /// Fails like [`View::run`].
+    pub fn run(
+        &self,
+        request: &Request,
+        scope: Scope<'_>,
+        budget: &mut Budget,
+    ) -> Result<Part, Error> {
+        self.state.share().run(request, scope, budget)
+    }
+
     /// Does about `steps` of the work that only makes the index faster or smaller. Returns true if more remains.
     pub fn tend(&mut self, steps: u64) -> bool {
-        let is_sparse = |it: &Index| it.free.len() * FREE_SHARE > it.slots.len() as u64;
+        let slot_count = |it: &Index| it.state.numbers.slot_count();
+        let is_sparse = |it: &Index| it.free.len() * FREE_SHARE > slot_count(it).into();
         let mut left = steps;
-        while is_sparse(self) && left > 0 {
+        // Renumbering makes work for merges, so it leaves them half of the steps.
+        while is_sparse(self) && left > steps / 2 {
             left = left.saturating_sub(self.drop_last_slot() as u64);
         }
-        shrink(&mut self.slots);
-        self.fields.tend(self.slots.len(), left) || is_sparse(self)
+        let count = slot_count(self) as usize;
+        self.state.slots.truncate(count);
+        self.state.ranks.truncate(count);
+        self.state.fields.tend(count, left.max(steps / 2)) || is_sparse(self)
     }
 
     /// Returns the limit of bytes for which a document has failed since the last call.
@@ -188,19 +209,20 @@ impl Index {
         self.exceeded_bytes.take()
     }
 
-    /// Takes time in proportion to the fields, not to the documents.
+    /// Takes time in proportion to the fields, not to the documents. It counts terms as of the last [`Index::view`] or later.
     pub fn figures(&self) -> Figures {
-        let fields = self.fields.figures();
+        let (state, fields) = (&self.state, self.state.fields.figures());
         let own_bytes = self.held_bytes
-            + self.slots.capacity() * size_of::<Option<Slot>>()
-            + tree_bytes::<(Name, u32)>(self.numbers.len())
+            + state.slots.bytes()
+            + state.ranks.bytes()
+            + state.numbers.bytes()
             + tree_bytes::<(u64, u32)>(self.expiries.len())
-            + tree_bytes::<(u64, Name, Box<str>)>(self.failures.len())
+            + tree_bytes::<(u64, Box<[u8]>, Box<str>)>(self.failures.len())
             + bitmap_bytes(&self.free)
-            + bitmap_bytes(&self.indexed);
+            + bitmap_bytes(&state.indexed);
         let last = self.failures.last_key_value();
         Figures {
-            document_count: self.indexed.len(),
+            document_count: state.indexed.len(),
             failure_count: self.failures.len() as u64,
             last_failure: last.map(|((version, key), error)| Failure {
                 version: *version,
@@ -214,139 +236,145 @@ impl Index {
 
     /// Gives a new key the lowest free number.
     fn allot(&mut self, key: &[u8]) -> u32 {
+        let numbers = &mut self.state.numbers;
         let number = self.free.min().unwrap_or_else(|| {
-            let count = self.slots.len();
-            grow(&mut self.slots, count + 1, || None);
-            u32::try_from(count).expect("memory ends before the numbers do")
+            numbers.push_slot();
+            numbers.slot_count() - 1
         });
         self.free.remove(number);
-        self.numbers.insert(Name::from_slice(key), number);
-        self.held_bytes += name_bytes(key);
+        numbers.insert(key, number);
         number
     }
 
-    /// Takes a document out of its slot. Returns it with the values that `fields` still holds for it.
-    fn vacate(&mut self, number: u32, work: &mut usize) -> (Slot, Option<Old>) {
-        let slot = self.slots[number as usize].take().expect("a used number");
-        let document = &*slot.document;
-        if let Some(due_ms) = document.next_expiry(slot.time_ms) {
-            self.expiries.remove(&(due_ms, number));
-        }
-        self.held_bytes -= document.own_bytes();
-        self.length_total -= u64::from(slot.lengths.total);
-        if !self.indexed.contains(number) {
-            let name = (slot.version, Name::from_slice(document.key()));
-            let error = self.failures.remove(&name).expect("a failed document");
-            self.held_bytes -= name_bytes(&name.1) + heap_bytes(error.len());
-            return (slot, None);
-        }
-        let old = (slot.read_again(&self.definition, work), slot.lengths);
-        (slot, Some(old))
-    }
-
-    /// Puts a document into an empty slot, and indexes it or notes its failure. Returns the steps of that work.
+    /// Puts a document into a slot, and indexes it or notes its failure. Returns the steps of that work.
     fn occupy(
         &mut self,
         number: u32,
-        old: Option<Old>,
         document: SharedDocument,
         time_ms: u64,
         mut budget: Budget,
     ) -> usize {
-        let (start, version) = (budget.steps_taken(), document.version());
-        let read = Contents::read(&self.definition, &*document, time_ms, &mut budget);
+        let (definition, start) = (Arc::clone(&self.state.definition), budget.steps_taken());
+        let read = Contents::read(&definition, &*document, time_ms, &mut budget);
         let mut work = (budget.steps_taken() - start).min(u32::MAX.into()) as usize;
         let checked = read.and_then(|it| it.charge(&mut budget).map(|()| it));
-        let new = checked.as_ref().ok();
-        let old = old.as_ref().map(|it| (&it.0, it.1));
-        let lengths = (self.fields).replace(&self.definition, number, old, new, &mut work);
-        match &checked {
-            Ok(_) => self.indexed.insert(number),
+        let old = self
+            .vacate(number)
+            .filter(|_| self.state.indexed.contains(number));
+        let (lengths, score) = match &checked {
+            Ok(new) => {
+                let old =
+                    old.map(|(slot, lengths)| (read_again(&slot, &definition, &mut work), lengths));
+                let old = old.as_ref().map(|it| (&it.0, it.1));
+                let fields = &mut self.state.fields;
+                (
+                    fields.replace(&definition, number, old, new, &mut work),
+                    new.score,
+                )
+            }
             Err(error) => {
-                self.note_failure(version, document.key(), error);
-                self.indexed.remove(number)
+                self.state.fields.remove(number, &mut work);
+                self.note_failure(&*document, error);
+                (Lengths::default(), 0.0)
             }
         };
+        self.set_indexed(number, checked.is_ok());
         if let Some(due_ms) = document.next_expiry(time_ms) {
             self.expiries.insert((due_ms, number));
         }
-        self.held_bytes += document.own_bytes();
-        self.length_total += u64::from(lengths.total);
-        self.slots[number as usize] = Some(Slot {
+        self.held_bytes += COUNTER_BYTES + document.own_bytes();
+        self.state.length_total += u64::from(lengths.total);
+        *self.state.ranks.at_mut(number) = Rank {
+            version: document.version(),
+            length: lengths.total,
+            score,
+        };
+        *self.state.slots.at_mut(number) = Some(Slot {
             document,
             time_ms,
-            version,
-            score: new.map_or(0.0, |it| it.score),
-            lengths,
+            frequency_max: lengths.frequency_max,
         });
         work
     }
 
-    fn note_failure(&mut self, version: u64, key: &[u8], error: &Error) {
+    /// Takes a document out of its slot, if there is one. The fields keep its values.
+    fn vacate(&mut self, number: u32) -> Option<(Slot, Lengths)> {
+        let slot = self.state.slots.at_mut(number).take()?;
+        let (document, rank) = (&*slot.document, *self.state.ranks.at(number));
+        if let Some(due_ms) = document.next_expiry(slot.time_ms) {
+            self.expiries.remove(&(due_ms, number));
+        }
+        self.held_bytes -= COUNTER_BYTES + document.own_bytes();
+        self.state.length_total -= u64::from(rank.length);
+        if !self.state.indexed.contains(number) {
+            let name = (rank.version, document.key().into());
+            let error = self.failures.remove(&name).expect("a failed document");
+            self.held_bytes -= heap_bytes(name.1.len()) + heap_bytes(error.len());
+        }
+        let lengths = Lengths {
+            total: rank.length,
+            frequency_max: slot.frequency_max,
+        };
+        Some((slot, lengths))
+    }
+
+    fn note_failure(&mut self, document: &dyn Document, error: &Error) {
         if let Error::Bytes(limit) = error {
             self.exceeded_bytes = Some(*limit);
         }
-        let error = error.to_string();
-        self.held_bytes += name_bytes(key) + heap_bytes(error.len());
-        let name = (version, Name::from_slice(key));
-        self.failures.insert(name, error.into());
+        let (key, error) = (document.key(), error.to_string());
+        self.held_bytes += heap_bytes(key.len()) + heap_bytes(error.len());
+        (self.failures).insert((document.version(), key.into()), error.into());
     }
 
-    /// Frees the number of an empty slot. Returns the steps of that work.
-    fn release(&mut self, number: u32, old: Option<Old>, key: &[u8]) -> usize {
-        let (old, mut work) = (old.as_ref().map(|it| (&it.0, it.1)), 1);
-        (self.fields).replace(&self.definition, number, old, None, &mut work);
-        self.indexed.remove(number);
+    fn set_indexed(&mut self, number: u32, is_indexed: bool) {
+        match (self.state.indexed.contains(number), is_indexed) {
+            (false, true) => Arc::make_mut(&mut self.state.indexed).insert(number),
+            (true, false) => Arc::make_mut(&mut self.state.indexed).remove(number),
+            _ => false,
+        };
+    }
+
+    /// Removes a document, and frees its number. Returns the steps of that work.
+    fn release(&mut self, number: u32) -> usize {
+        let mut work = 0;
+        self.vacate(number);
+        self.state.fields.remove(number, &mut work);
+        self.set_indexed(number, false);
+        self.state.numbers.remove(number);
         self.free.insert(number);
-        self.numbers.remove(key);
-        self.held_bytes -= name_bytes(key);
         work
     }
 
     /// Moves the document with the highest number to a free slot. Returns the steps of that work.
     fn drop_last_slot(&mut self) -> usize {
-        let (last, mut work) = (self.slots.len() as u32 - 1, 1);
-        if !self.free.remove(last) {
-            let number = self.free.min().expect("a free number");
-            let slot = self.slots[last as usize].take().expect("a used number");
-            let document = &*slot.document;
-            if self.indexed.remove(last) {
-                let contents = slot.read_again(&self.definition, &mut work);
-                let old = Some((&contents, slot.lengths));
-                (self.fields).replace(&self.definition, last, old, None, &mut work);
-                (self.fields).replace(&self.definition, number, None, Some(&contents), &mut work);
-                self.indexed.insert(number);
+        let (last, mut work) = (self.state.numbers.slot_count() - 1, 4);
+        if let Some(slot) = self.state.slots.at(last).clone() {
+            let number = self.allot(slot.document.key());
+            if self.state.indexed.contains(last) {
+                work += SLOT_STEPS + self.release(last);
+                work += self.occupy(number, slot.document, slot.time_ms, Budget::UNLIMITED);
+            } else {
+                // It may have failed for its budget, so it is not read again.
+                if let Some(due_ms) = slot.document.next_expiry(slot.time_ms) {
+                    self.expiries.remove(&(due_ms, last));
+                    self.expiries.insert((due_ms, number));
+                }
+                *self.state.ranks.at_mut(number) = *self.state.ranks.at(last);
+                *self.state.slots.at_mut(number) = self.state.slots.at_mut(last).take();
+                self.state.numbers.remove(last);
             }
-            if let Some(due_ms) = document.next_expiry(slot.time_ms) {
-                self.expiries.remove(&(due_ms, last));
-                self.expiries.insert((due_ms, number));
-            }
-            *self.numbers.get_mut(document.key()).expect("a known key") = number;
-            self.free.remove(number);
-            self.slots[number as usize] = Some(slot);
-            work += 30;
         }
-        self.slots.pop();
+        self.free.remove(last);
+        self.state.numbers.pop_slot();
         work
-    }
-
-    fn slot(&self, number: u32) -> &Slot {
-        self.slots[number as usize].as_ref().expect("a used number")
     }
 }
 
-impl Slot {
-    /// Orders documents that are otherwise equal: by version, and then by key.
-    fn cmp_age(&self, other: &Slot) -> Ordering {
-        (self.version.cmp(&other.version))
-            .then_with(|| self.document.key().cmp(other.document.key()))
-    }
-
-    /// Returns the values of an indexed document, and adds the steps of that to `work`.
-    fn read_again(&self, definition: &Definition, work: &mut usize) -> Contents {
-        let mut budget = Budget::UNLIMITED;
-        let read = Contents::read(definition, &*self.document, self.time_ms, &mut budget);
-        *work += budget.steps_taken() as usize;
-        read.expect("a document reads as before")
-    }
+/// Returns the values of an indexed document, and adds the steps of that to `work`.
+fn read_again(slot: &Slot, definition: &Definition, work: &mut usize) -> Contents {
+    let mut budget = Budget::UNLIMITED;
+    let read = Contents::read(definition, &*slot.document, slot.time_ms, &mut budget);
+    *work += budget.steps_taken() as usize;
+    read.expect("a document reads as before")
 }

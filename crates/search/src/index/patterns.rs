@@ -2,7 +2,7 @@
 
 use memchr::memmem::Finder;
 
-use super::terms::Terms;
+use super::terms::Part;
 use super::words;
 use crate::query::Pattern;
 use crate::{Budget, Error};
@@ -21,6 +21,8 @@ pub(super) struct Matcher {
     /// Room for the letters of a term, and for a row of distances.
     letters: Vec<u32>,
     row: Vec<usize>,
+    /// The least term that can match after the last mismatch, or nothing.
+    next: Vec<u8>,
 }
 
 enum Test {
@@ -76,6 +78,7 @@ impl Matcher {
             test,
             letters,
             row,
+            next: Vec::new(),
         })
     }
 
@@ -84,20 +87,35 @@ impl Matcher {
         matches!(self.test, Test::Exact).then_some(&self.prefix)
     }
 
-    /// Appends the matching terms. The empty term only matches exactly.
-    pub(super) fn expand<'a>(
+    /// Visits the ranks of a segment's matching terms, from the term `least` on.
+    pub(super) fn expand(
         &mut self,
-        terms: &'a Terms,
-        found: &mut Vec<&'a [u8]>,
+        part: &Part,
+        least: &[u8],
         budget: &mut Budget,
+        visit: &mut dyn FnMut(usize, &mut Budget) -> Result<(), Error>,
     ) -> Result<(), Error> {
         budget.charge(10 + self.prefix.len() / 16)?;
-        let prefix = self.prefix.clone();
-        for term in terms.starting_with(&prefix).filter(|it| !it.is_empty()) {
+        let (mut rank, end) = (
+            part.seek(least.max(&self.prefix), part.ranks()),
+            part.ranks().end,
+        );
+        while rank < end && part.term(rank).starts_with(&self.prefix) {
+            let term = part.term(rank);
             budget.charge(1 + term.len() / 32)?;
+            self.next.clear();
             if self.accepts(term, budget)? {
-                budget.charge_bytes(2 * size_of::<&[u8]>())?;
-                found.push(term);
+                visit(rank, budget)?;
+            }
+            rank += 1;
+            if !self.next.is_empty() {
+                // The next term is mostly near, so the leaps double.
+                let mut leap = 1;
+                while rank + leap < end && part.term(rank + leap) < &self.next[..] {
+                    leap *= 2;
+                }
+                budget.charge(leap.ilog2() as usize)?;
+                rank = part.seek(&self.next, rank + leap / 2..end.min(rank + leap));
             }
         }
         Ok(())
@@ -115,12 +133,14 @@ impl Matcher {
                 fits(pattern, &self.letters, budget)
             }
             Test::Fuzzy(word, distance) => {
-                // A letter has one to four bytes.
-                if term.len() + distance < word.len() || term.len() > (word.len() + distance) * 4 {
-                    return Ok(false);
+                // No more letters than these can match, and a letter has one to four bytes.
+                let start = &term[..term.len().min((word.len() + distance + 2) * 4)];
+                spell(start, &mut self.letters, budget)?;
+                let verdict = compare(word, &self.letters, *distance, &mut self.row, budget)?;
+                if let Verdict::FailsAt(at) = verdict {
+                    write_next(word, &self.letters[..=at], *distance, &mut self.next);
                 }
-                spell(term, &mut self.letters, budget)?;
-                is_near(word, &self.letters, *distance, &mut self.row, budget)
+                Ok(verdict == Verdict::Near)
             }
         }
     }
@@ -181,20 +201,26 @@ fn fits(pattern: &[u32], term: &[u32], budget: &mut Budget) -> Result<bool, Erro
     Ok(false)
 }
 
+#[derive(Clone, Copy, PartialEq)]
+enum Verdict {
+    Near,
+    /// A longer term with the same start may be near.
+    Far,
+    /// No term that begins with the letters up to this one is near.
+    FailsAt(usize),
+}
+
 /// Tests the Levenshtein distance, row by row, until no entry of a row is small enough.
-fn is_near(
+fn compare(
     word: &[u32],
     term: &[u32],
     distance: usize,
     row: &mut Vec<usize>,
     budget: &mut Budget,
-) -> Result<bool, Error> {
-    if word.len().abs_diff(term.len()) > distance {
-        return Ok(false);
-    }
+) -> Result<Verdict, Error> {
     row.clear();
     row.extend(0..=word.len());
-    for letter in term {
+    for (letter_at, letter) in term.iter().enumerate() {
         budget.charge(1 + word.len() / 16)?;
         let mut diagonal = row[0];
         row[0] += 1;
@@ -204,8 +230,32 @@ fn is_near(
             row[at + 1] = replaced.min(diagonal + 1).min(row[at] + 1);
         }
         if row.iter().all(|it| *it > distance) {
-            return Ok(false);
+            return Ok(Verdict::FailsAt(letter_at));
         }
     }
-    Ok(row[word.len()] <= distance)
+    Ok(match row[word.len()] <= distance {
+        true => Verdict::Near,
+        false => Verdict::Far,
+    })
+}
+
+/// Writes the least term behind a start that has failed at its last letter. Only a nearby letter of the word can do better there.
+///
+/// It writes nothing if a letter is not UTF-8, because the bytes are then in another order.
+fn write_next(word: &[u32], start: &[u32], distance: usize, next: &mut Vec<u8>) {
+    let (at, failed) = (start.len() - 1, start[start.len() - 1]);
+    let nearby =
+        &word[at.saturating_sub(distance).min(word.len())..word.len().min(at + distance + 1)];
+    if start.iter().chain(nearby).any(|it| *it >= BYTES_START) {
+        return;
+    }
+    let better = nearby.iter().filter(|it| **it > failed).min();
+    for letter in start[..at]
+        .iter()
+        .chain(better)
+        .filter_map(|it| char::from_u32(*it))
+    {
+        next.extend(letter.encode_utf8(&mut [0; 4]).as_bytes());
+    }
+    next.extend(better.is_none().then_some(u8::MAX));
 }

@@ -1,20 +1,22 @@
 //! A query's tree, with its terms looked up in one index.
 
 use std::borrow::Cow;
-use std::ops::RangeInclusive;
+use std::cell::OnceCell;
+use std::ops::{Range, RangeInclusive};
 
 use roaring::RoaringBitmap;
+use smallvec::SmallVec;
 
-use super::column::{Column, number_key};
-use super::fields::{text_options, whole_weight};
+use super::column::number_key;
+use super::fields::{FieldIndex, text_options, whole_weight};
 use super::patterns::Matcher;
-use super::terms::Postings;
-use super::{Index, places, words};
+use super::terms::{Part, Postings, STEM_MARK, Terms};
+use super::{View, places, words};
 use crate::query::{Circle, Clause, Node, Pattern, Proximity, TextFields, VectorRange};
 use crate::schema::{FieldKind, Language};
 use crate::{Budget, Error};
 
-/// The steps for finding a term in a large map.
+/// The steps for finding a term in a large segment.
 const LOOKUP_STEPS: usize = 12;
 
 /// A stem counts less than its word in a field with a great weight.
@@ -27,7 +29,7 @@ pub(super) struct Plan<'a> {
 
 pub(super) enum Kind<'a> {
     All,
-    /// Ordered by `is_stem` and text, and distinct.
+    /// Ordered by text, and distinct.
     Words(Vec<Term<'a>>),
     Tags(Vec<Term<'a>>),
     Keys(Keys<'a>),
@@ -39,17 +41,19 @@ pub(super) enum Kind<'a> {
     Optional(Box<Plan<'a>>),
 }
 
-/// A word, a stem or a tag that at least one field has.
+/// A word, a stem or a tag that at least one searched field has.
 pub(super) struct Term<'a> {
-    pub(super) is_stem: bool,
+    /// A stem begins with [`STEM_MARK`].
     pub(super) text: Cow<'a, [u8]>,
-    pub(super) lists: Vec<List<'a>>,
+    pub(super) lists: SmallVec<[List<'a>; 1]>,
+    /// The inverse frequency, once a scorer has needed it.
+    pub(super) idf: OnceCell<Option<f64>>,
 }
 
-/// The documents that have a term in one field.
+/// The documents that have a term in one segment of one field.
 pub(super) struct List<'a> {
-    pub(super) postings: &'a Postings,
-    pub(super) field: usize,
+    pub(super) postings: Postings<'a>,
+    field: u32,
     /// The factor of the counts.
     pub(super) weight: u32,
     /// False if the query does not search the field. The list then only adds to scores, as in RediSearch.
@@ -58,22 +62,32 @@ pub(super) struct List<'a> {
 
 /// A condition on numbers or places.
 pub(super) struct Keys<'a> {
-    pub(super) column: &'a Column,
+    pub(super) field: &'a FieldIndex,
     /// They hold all keys that match. None is empty.
     pub(super) ranges: Vec<RangeInclusive<u64>>,
     pub(super) circle: Option<Circle>,
 }
 
+/// One field in which a clause looks for terms.
+#[derive(Clone, Copy)]
+struct Source<'a> {
+    terms: &'a Terms,
+    field: u32,
+    weight: f64,
+    is_searched: bool,
+    is_stemmed: bool,
+}
+
 impl<'a> Plan<'a> {
     pub(super) fn new(
-        index: &'a Index,
+        view: &'a View,
         node: &'a Node,
         language: Language,
         budget: &mut Budget,
     ) -> Result<Plan<'a>, Error> {
         budget.charge(2)?;
         budget.charge_bytes(2 * size_of::<Plan<'_>>())?;
-        let mut plan = |node| Plan::new(index, node, language, budget);
+        let mut plan = |node| Plan::new(view, node, language, budget);
         let kind = match &node.clause {
             Clause::All => Kind::All,
             Clause::Nothing => Kind::Tags(Vec::new()),
@@ -83,15 +97,15 @@ impl<'a> Plan<'a> {
                 is_stemmed,
             } => {
                 let language = is_stemmed.then_some(language);
-                Kind::Words(find_words(index, pattern, *fields, language, budget)?)
+                Kind::Words(find_words(view, pattern, *fields, language, budget)?)
             }
             Clause::Tag { field, patterns } => {
-                Kind::Tags(find_tags(index, *field, patterns, budget)?)
+                Kind::Tags(find_tags(view, *field, patterns, budget)?)
             }
             Clause::Numeric { field, range } => {
                 let keys = number_key(range.min)..=number_key(range.max);
                 Kind::Keys(Keys {
-                    column: &index.fields.at(*field).column,
+                    field: view.fields.at(*field),
                     ranges: Vec::from_iter((!keys.is_empty()).then_some(keys)),
                     circle: None,
                 })
@@ -101,14 +115,14 @@ impl<'a> Plan<'a> {
                 ranges.retain(|it| !it.is_empty());
                 budget.charge(10 + ranges.len())?;
                 budget.charge_bytes(2 * size_of_val(&ranges[..]))?;
-                let (column, circle) = (&index.fields.at(*field).column, Some(*circle));
+                let (field, circle) = (view.fields.at(*field), Some(*circle));
                 Kind::Keys(Keys {
-                    column,
+                    field,
                     ranges,
                     circle,
                 })
             }
-            Clause::Missing { field } => Kind::Missing(&index.fields.at(*field).missing),
+            Clause::Missing { field } => Kind::Missing(&view.fields.at(*field).missing),
             Clause::VectorRange(range) => Kind::VectorRange(range),
             Clause::And { nodes, proximity } => {
                 let plans = nodes.iter().map(plan).collect::<Result<_, _>>()?;
@@ -141,13 +155,31 @@ impl<'a> Plan<'a> {
     }
 }
 
-impl Term<'_> {
-    pub(super) fn searched(&self) -> impl Iterator<Item = &List<'_>> {
-        self.lists.iter().filter(|it| it.is_searched)
+impl<'a> Term<'a> {
+    pub(super) fn searched(&self) -> impl Iterator<Item = Postings<'a>> {
+        let searched = self.lists.iter().filter(|it| it.is_searched);
+        searched.map(|it| it.postings)
+    }
+
+    /// Returns true if no document can be in two lists.
+    pub(super) fn is_in_one_field(&self) -> bool {
+        self.lists.iter().all(|it| it.field == self.lists[0].field)
     }
 }
 
-impl Keys<'_> {
+impl<'a> Keys<'a> {
+    /// Returns the ranks of the keys of each range in each segment.
+    pub(super) fn spans(&self) -> impl Iterator<Item = (&'a Part, Range<usize>)> {
+        self.field.terms.parts().iter().flat_map(|part| {
+            self.ranges.iter().map(move |keys| {
+                let start = part.seek(&keys.start().to_be_bytes(), part.ranks());
+                // No number or place has the greatest key.
+                let behind = keys.end().saturating_add(1).to_be_bytes();
+                (part, start..part.seek(&behind, start..part.ranks().end))
+            })
+        })
+    }
+
     pub(super) fn accepts(&self, key: u64) -> bool {
         match self.circle {
             Some(circle) => places::contains(circle, key),
@@ -163,122 +195,166 @@ impl Keys<'_> {
 
 /// Returns the terms of a pattern. With a language, an exact word brings its stem, both as a word and as a stem.
 fn find_words<'a>(
-    index: &'a Index,
+    view: &'a View,
     pattern: &Pattern,
     fields: TextFields,
     language: Option<Language>,
     budget: &mut Budget,
 ) -> Result<Vec<Term<'a>>, Error> {
-    budget.charge(index.definition.fields.len() / 4)?;
-    let texts = index.definition.fields.iter().enumerate();
-    let texts = Vec::from_iter(texts.filter_map(|(at, it)| Some((at, text_options(it)?))));
-    let mut matcher = Matcher::new(pattern, false, budget)?;
-    // Each is a text, true for a stem, and true if it only matches in stemmed fields.
-    let mut wanted: Vec<(Cow<'a, [u8]>, bool, bool)> = Vec::new();
-    if let Some(word) = matcher.exact() {
-        wanted.push((word.to_vec().into(), false, false));
-        if let Some(language) = language {
-            budget.charge(30)?;
-            let stem = words::stem(word, language);
-            wanted.extend(stem.clone().map(|it| (it.into(), false, true)));
-            wanted.push((stem.unwrap_or_else(|| word.to_vec()).into(), true, true));
+    budget.charge(view.fields.count() / 4)?;
+    let all = view.definition.fields[..view.fields.count()]
+        .iter()
+        .enumerate();
+    let sources = Vec::from_iter(all.filter_map(|(at, field)| {
+        text_options(field).map(|options| Source {
+            terms: &view.fields.at(at).terms,
+            field: at as u32,
+            weight: options.weight,
+            is_searched: fields.contains(options.ordinal),
+            is_stemmed: options.is_stemmed,
+        })
+    }));
+    let (mut matcher, mut found) = (Matcher::new(pattern, false, budget)?, Found::default());
+    let Some(word) = matcher.exact() else {
+        for source in sources.iter().filter(|it| it.is_searched) {
+            // The stems come before all words.
+            found.expand(&mut matcher, *source, &[STEM_MARK + 1], budget)?;
         }
-    } else {
-        let mut found = Vec::new();
-        for (field, _) in texts.iter().filter(|it| fields.contains(it.1.ordinal)) {
-            matcher.expand(&index.fields.at(*field).terms, &mut found, budget)?;
+        let mut terms = found.into_terms(budget)?;
+        for source in sources.iter().filter(|it| !it.is_searched) {
+            for term in &mut terms {
+                term.lists.extend(source.find(&term.text, budget)?);
+            }
         }
-        budget.charge(found.len() * 4)?;
-        budget.charge_bytes(found.len() * size_of::<Term<'_>>())?;
-        wanted.extend(found.into_iter().map(|it| (it.into(), false, false)));
+        return Ok(terms);
+    };
+    if word.first() == Some(&STEM_MARK) {
+        return Ok(Vec::new());
     }
-    wanted.sort_by(|left, right| (left.1, &left.0).cmp(&(right.1, &right.0)));
-    wanted.dedup();
-    let mut terms = Vec::new();
-    for (text, is_stem, needs_stemming) in wanted {
-        budget.charge(texts.len() * (LOOKUP_STEPS + text.len() / 16))?;
-        let lists = texts.iter().filter_map(|&(field, options)| {
-            let (terms, weight) = match is_stem {
-                true => (&index.fields.at(field).stems, options.weight * STEM_FACTOR),
-                false => (&index.fields.at(field).terms, options.weight),
-            };
-            Some(List {
-                postings: terms.find(&text)?,
-                field,
-                weight: whole_weight(weight),
-                is_searched: fields.contains(options.ordinal)
-                    && (options.is_stemmed || !needs_stemming),
-            })
-        });
-        let lists = lists.collect();
-        push_term(
-            &mut terms,
-            Term {
-                is_stem,
-                text,
-                lists,
-            },
-            budget,
-        )?;
+    budget.charge(language.map_or(0, |_| 30))?;
+    let stem = language.and_then(|it| words::stem(word, it));
+    let marked = language.map(|_| [&[STEM_MARK], stem.as_deref().unwrap_or(word)].concat());
+    for source in sources {
+        let stemmed = Source {
+            is_searched: source.is_searched && source.is_stemmed,
+            ..source
+        };
+        found.look_up(word, source, budget)?;
+        if let Some(stem) = &stem {
+            found.look_up(stem, stemmed, budget)?;
+        }
+        if let Some(marked) = &marked {
+            let weight = source.weight * STEM_FACTOR;
+            found.look_up(marked, Source { weight, ..stemmed }, budget)?;
+        }
     }
-    Ok(terms)
+    found.into_terms(budget)
 }
 
 fn find_tags<'a>(
-    index: &'a Index,
+    view: &'a View,
     field: usize,
     patterns: &[Pattern],
     budget: &mut Budget,
 ) -> Result<Vec<Term<'a>>, Error> {
-    let kind = &index.definition.fields[field].kind;
+    let kind = &view.definition.fields[field].kind;
     let is_case_sensitive = matches!(kind, FieldKind::Tag(it) if it.is_case_sensitive);
-    let (tags, mut wanted) = (&index.fields.at(field).terms, Vec::<Cow<'a, [u8]>>::new());
+    let source = Source {
+        terms: &view.fields.at(field).terms,
+        field: field as u32,
+        weight: 1.0,
+        is_searched: true,
+        is_stemmed: false,
+    };
+    let mut found = Found::default();
     for pattern in patterns {
-        let (mut matcher, mut found) = (Matcher::new(pattern, is_case_sensitive, budget)?, vec![]);
+        let mut matcher = Matcher::new(pattern, is_case_sensitive, budget)?;
         match matcher.exact() {
-            Some(tag) => wanted.push(tag.to_vec().into()),
-            None => matcher.expand(tags, &mut found, budget)?,
+            Some(tag) => found.look_up(tag, source, budget)?,
+            // The empty tag only matches exactly.
+            None => found.expand(&mut matcher, source, &[0], budget)?,
         }
-        budget.charge(4 + found.len() * 4)?;
-        budget.charge_bytes((1 + found.len()) * size_of::<Term<'_>>())?;
-        wanted.extend(found.into_iter().map(Cow::Borrowed));
     }
-    wanted.sort();
-    wanted.dedup();
-    let mut terms = Vec::new();
-    for text in wanted {
-        budget.charge(LOOKUP_STEPS + text.len() / 16)?;
-        let (weight, is_searched, is_stem) = (1, true, false);
-        let list = (tags.find(&text)).map(|postings| List {
-            postings,
-            field,
-            weight,
-            is_searched,
-        });
-        let lists = Vec::from_iter(list);
-        push_term(
-            &mut terms,
-            Term {
-                is_stem,
-                text,
-                lists,
-            },
-            budget,
-        )?;
-    }
-    Ok(terms)
+    found.into_terms(budget)
 }
 
-/// Keeps a term if a searched field has it.
-fn push_term<'a>(
-    terms: &mut Vec<Term<'a>>,
-    term: Term<'a>,
-    budget: &mut Budget,
-) -> Result<(), Error> {
-    if term.searched().next().is_some() {
-        let list_bytes = term.lists.capacity() * size_of::<List<'_>>();
-        budget.charge_bytes(2 * size_of::<Term<'_>>() + list_bytes)?;
-        terms.push(term);
+impl<'a> Source<'a> {
+    /// Returns the lists of a term.
+    fn find(self, text: &[u8], budget: &mut Budget) -> Result<SmallVec<[List<'a>; 4]>, Error> {
+        budget.charge(1 + self.terms.parts().len() * (LOOKUP_STEPS + text.len() / 16))?;
+        let lists = SmallVec::from_iter(self.terms.find(text).map(|it| self.list(it)));
+        budget.charge_bytes(2 * size_of_val(&lists[..]))?;
+        Ok(lists)
     }
-    Ok(())
+
+    fn list(self, postings: Postings<'a>) -> List<'a> {
+        List {
+            postings,
+            field: self.field,
+            weight: whole_weight(self.weight),
+            is_searched: self.is_searched,
+        }
+    }
+}
+
+/// The lists of one clause, each with its term.
+#[derive(Default)]
+struct Found<'a>(Vec<(Cow<'a, [u8]>, List<'a>)>);
+
+impl<'a> Found<'a> {
+    /// The memory of a list here and in its term.
+    const LIST_BYTES: usize = 3 * size_of::<Term<'_>>();
+
+    fn look_up(
+        &mut self,
+        text: &[u8],
+        source: Source<'a>,
+        budget: &mut Budget,
+    ) -> Result<(), Error> {
+        for list in source.find(text, budget)? {
+            budget.charge_bytes(Found::LIST_BYTES + text.len())?;
+            self.0.push((text.to_vec().into(), list));
+        }
+        Ok(())
+    }
+
+    /// Adds the matching terms from `least` on.
+    fn expand(
+        &mut self,
+        matcher: &mut Matcher,
+        source: Source<'a>,
+        least: &[u8],
+        budget: &mut Budget,
+    ) -> Result<(), Error> {
+        for part in source.terms.parts() {
+            matcher.expand(part, least, budget, &mut |rank, budget| {
+                budget.charge_bytes(Found::LIST_BYTES)?;
+                self.0
+                    .push((part.term(rank).into(), source.list(part.postings(rank))));
+                Ok(())
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Keeps the terms that a searched field has.
+    fn into_terms(mut self, budget: &mut Budget) -> Result<Vec<Term<'a>>, Error> {
+        budget.charge(self.0.len() * 6)?;
+        self.0.sort_by(|left, right| left.0.cmp(&right.0));
+        let mut terms = Vec::<Term<'a>>::new();
+        for (text, list) in self.0 {
+            match terms.last_mut().filter(|it| it.text == text) {
+                // Several patterns can find the same tag.
+                Some(term) if term.lists.iter().any(|it| it.postings.is(&list.postings)) => {}
+                Some(term) => term.lists.push(list),
+                None => terms.push(Term {
+                    text,
+                    lists: [list].into(),
+                    idf: OnceCell::new(),
+                }),
+            }
+        }
+        terms.retain(|it| it.searched().next().is_some());
+        Ok(terms)
+    }
 }

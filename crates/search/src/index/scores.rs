@@ -1,253 +1,387 @@
-//! Scores the matches of a query with the formulas of RediSearch 2.10.
+//! Scores the matches of a query with the formulas of RediSearch 8.
 //!
-//! Each term adds its share to all its documents, in the order of the query. So a sum never depends on documents' numbers.
+//! Each term adds its share to all its documents, in the order of the query. So a sum never depends on documents' numbers,
+//! or on the segments that have them.
 
 use roaring::RoaringBitmap;
 
-use super::plan::{Kind, Plan, Term};
-use super::positions::Tokens;
-use super::select::{Selection, intersection_steps, subset_bytes, unite};
-use super::{Index, Match};
+use super::plan::{Kind, List, Plan, Term};
+use super::select::Selection;
+use super::sets::{in_batches, sorted, subset_bytes, unite};
+use super::terms::{Hit, Targets};
+use super::{View, positions};
 use crate::query::Scorer;
 use crate::{Budget, Error};
 
 /// The parameters of BM25. RediSearch keeps them in single precision, and clients' tests compare all digits.
 const K1: f64 = 1.2_f32 as f64;
 const K1_PLUS_ONE: f64 = (1.2_f32 + 1.0) as f64;
-const B: f64 = 0.5;
+const B: f32 = 0.75;
+
+/// The older scorer `BM25` has another `b`.
+const OLD_B: f64 = 0.5;
+
+/// The matches that are scored together. Each batch passes all lists, so it is as large as the budget easily allows.
+const BATCH_MIN: u64 = 1 << 10;
+const BATCH_MAX: u64 = 1 << 16;
+const BATCH_ROOM_BYTES: u64 = 256;
 
 struct Scoring<'a, 'b> {
     selection: &'a mut Selection<'b>,
-    index: &'b Index,
+    view: &'b View,
     scorer: Scorer,
     length_mean: f64,
 }
 
-/// Sets the scores of `matches`, which are the documents of `found` in their order.
+/// Some documents that all match the part of the plan that is being scored.
+struct Batch<'a> {
+    targets: Targets<'a>,
+    /// The count at which a term gives each document half of its greatest share.
+    saturations: Vec<f64>,
+    /// The weighted counts of one term in several fields. They are 0 between terms.
+    counts: Vec<u64>,
+}
+
+/// Visits the documents of `found` in rising batches, with their scores. No score is NaN or -0.
 pub(super) fn score(
     selection: &mut Selection<'_>,
     (plan, scorer): (&Plan<'_>, Scorer),
     found: &RoaringBitmap,
-    matches: &mut [Match],
     budget: &mut Budget,
+    visit: &mut dyn FnMut(&[u32], &[f64]),
 ) -> Result<(), Error> {
-    let index = selection.index;
-    let length_mean = index.length_total as f64 / index.indexed.len().max(1) as f64;
+    let view = selection.view;
     let mut scoring = Scoring {
         selection,
-        index,
+        view,
         scorer,
-        length_mean,
+        length_mean: view.length_total as f64 / view.indexed.len().max(1) as f64,
     };
-    if scorer != Scorer::DocScore {
-        scoring.add(plan, 1.0, found, matches, budget)?;
-    }
-    budget.charge(matches.len())?;
-    let (penalizes, parts) = (
-        matches!(scorer, Scorer::TfIdf | Scorer::TfIdfDocNorm | Scorer::Bm25),
-        plan.parts(),
-    );
-    let has_spread = penalizes && parts.iter().filter(|it| it.has_words()).count() >= 2;
-    for it in matches {
-        let slot = index.slot(it.number);
-        let (own, lengths) = (f64::from(slot.score), slot.lengths);
-        it.score = match scorer {
-            Scorer::TfIdf => own * it.score / f64::from(lengths.frequency_max.max(1)),
-            Scorer::TfIdfDocNorm => own * it.score / f64::from(lengths.total.max(1)),
-            Scorer::Bm25 | Scorer::Bm25Std => own * it.score,
-            Scorer::DisMax => it.score,
-            Scorer::DocScore => own,
-        };
-        if penalizes {
-            // The older scorers prefer documents in which the query's words are close.
-            let spread = match has_spread {
-                true => Tokens::read(index, it.number, budget)?.spread(parts, budget)?,
-                false => 0,
-            };
-            it.score /= match (spread, &plan.kind) {
-                (0, Kind::And(..)) => parts.len().max(2) as f64 - 1.0,
-                _ => spread.max(1) as f64,
-            };
-        }
-        // Huge weights can give NaN, and the sum turns -0 into 0.
-        it.score = if it.score.is_nan() {
-            0.0
-        } else {
-            it.score + 0.0
-        };
-    }
-    Ok(())
+    let count_max = (budget.bytes_left() / BATCH_ROOM_BYTES).clamp(BATCH_MIN, BATCH_MAX) as usize;
+    in_batches(found, count_max, budget, |numbers, budget| {
+        let mut scores = scoring.sums(plan, 1.0, numbers, budget)?;
+        scoring.normalize(plan, numbers, &mut scores, budget)?;
+        visit(numbers, &scores);
+        budget.release_bytes(size_of_val(&scores[..]));
+        Ok(())
+    })
 }
 
 impl Scoring<'_, '_> {
-    /// Adds a plan's share to the scores of `found`, which all match it.
-    fn add(
+    /// Returns a plan's share in the scores of documents that match it. The caller releases the result's bytes.
+    fn sums(
         &mut self,
         plan: &Plan<'_>,
         weight: f64,
-        found: &RoaringBitmap,
-        matches: &mut [Match],
+        numbers: &[u32],
+        budget: &mut Budget,
+    ) -> Result<Vec<f64>, Error> {
+        let bytes = Targets::bytes(numbers) + numbers.len() * (size_of::<f64>() + size_of::<u64>());
+        budget.charge(numbers.len() / 4)?;
+        budget.charge_bytes(bytes + numbers.len() * size_of::<f64>())?;
+        let mut scores = vec![0.0; numbers.len()];
+        if self.scorer != Scorer::DocScore {
+            let mut batch = Batch {
+                targets: Targets::new(numbers),
+                saturations: self.saturations(numbers),
+                counts: Vec::new(),
+            };
+            self.add(plan, weight, &mut batch, &mut scores, budget)?;
+        }
+        budget.release_bytes(bytes);
+        Ok(scores)
+    }
+
+    /// Turns the sums into scores.
+    fn normalize(
+        &self,
+        plan: &Plan<'_>,
+        numbers: &[u32],
+        scores: &mut [f64],
         budget: &mut Budget,
     ) -> Result<(), Error> {
-        let weight = weight * plan.weight;
+        let (view, definition) = (self.view, &*self.view.definition);
+        budget.charge(numbers.len() / 8)?;
+        let own = |number| match definition.score_field {
+            Some(_) => f64::from(view.ranks.at(number).score),
+            None => f64::from(definition.score as f32),
+        };
+        // A norm of 0 gives the score 0.
+        let divide = |score: f64, norm: u32| {
+            if norm == 0 {
+                0.0
+            } else {
+                score / f64::from(norm)
+            }
+        };
+        for (&number, score) in numbers.iter().zip(&mut *scores) {
+            *score = match self.scorer {
+                Scorer::Bm25 | Scorer::Bm25Std => own(number) * *score,
+                Scorer::TfIdf => divide(own(number) * *score, view.slot(number).frequency_max),
+                Scorer::TfIdfDocNorm => divide(own(number) * *score, view.ranks.at(number).length),
+                Scorer::DisMax => *score,
+                Scorer::DocScore => own(number),
+            };
+        }
+        if matches!(
+            self.scorer,
+            Scorer::TfIdf | Scorer::TfIdfDocNorm | Scorer::Bm25
+        ) {
+            penalize_spread(plan, numbers, scores, budget)?;
+        }
+        // Huge weights can give NaN, and the sum turns -0 into 0.
+        (scores.iter_mut()).for_each(|it| *it = if it.is_nan() { 0.0 } else { *it + 0.0 });
+        Ok(())
+    }
+
+    /// Adds a plan's share to the scores of a batch.
+    fn add(
+        &mut self,
+        plan: &Plan<'_>,
+        outer_weight: f64,
+        batch: &mut Batch<'_>,
+        scores: &mut [f64],
+        budget: &mut Budget,
+    ) -> Result<(), Error> {
+        let weight = outer_weight * plan.weight;
         budget.charge(1)?;
         match &plan.kind {
-            _ if found.is_empty() => Ok(()),
-            Kind::Not(_) | Kind::VectorRange(_) => Ok(()),
-            Kind::Keys(_) | Kind::Missing(_) if self.scorer == Scorer::Bm25Std => Ok(()),
-            Kind::All | Kind::Keys(_) | Kind::Missing(_) => {
-                budget.charge(found.len() as usize)?;
-                let mut rest = matches;
-                for number in found {
-                    seek(&mut rest, number).score += weight * self.share(1.0, 1, number);
-                }
-                Ok(())
-            }
+            _ if !self.has_share(plan) => Ok(()),
             Kind::And(parts, _) => {
-                (parts.iter()).try_for_each(|it| self.add(it, weight, found, matches, budget))
+                (parts.iter()).try_for_each(|it| self.add(it, weight, batch, scores, budget))
             }
             Kind::Words(terms) | Kind::Tags(terms) => self.add_union(
                 terms.len(),
-                matches,
+                scores,
                 budget,
-                &mut |this, at, matches, budget| {
-                    this.add_term(&terms[at], weight, found, matches, budget)
+                &mut |this, at, scores, budget| {
+                    this.add_term(&terms[at], weight, batch, scores, budget)
                 },
             ),
             Kind::Or(_) | Kind::Optional(_) => {
-                let (parts, bytes) = (plan.parts(), subset_bytes(found));
-                budget.charge_bytes(bytes)?;
+                let parts = plan.parts();
                 self.add_union(
                     parts.len(),
-                    matches,
+                    scores,
                     budget,
-                    &mut |this, at, matches, budget| {
-                        if matches!(parts[at].kind, Kind::Words(_) | Kind::Tags(_)) {
-                            // A term finds its own documents.
-                            return this.add(&parts[at], weight, found, matches, budget);
-                        }
-                        let found = this.selection.select(&parts[at], found, budget)?;
-                        this.add(&parts[at], weight, &found, matches, budget)
+                    &mut |this, at, scores, budget| {
+                        this.add_where_matched(&parts[at], weight, batch, scores, budget)
                     },
-                )?;
-                budget.release_bytes(bytes);
+                )
+            }
+            _ => {
+                budget.charge(scores.len() / 4)?;
+                for (place, score) in scores.iter_mut().enumerate() {
+                    *score += weight * self.share(1.0, 1, batch.saturations[place]);
+                }
                 Ok(())
             }
         }
+    }
+
+    fn has_share(&self, plan: &Plan<'_>) -> bool {
+        match plan.kind {
+            Kind::Not(_) | Kind::VectorRange(_) => false,
+            Kind::Keys(_) | Kind::Missing(_) => self.scorer != Scorer::Bm25Std,
+            _ => true,
+        }
+    }
+
+    /// Adds a plan's share to those documents of a batch that match it.
+    fn add_where_matched(
+        &mut self,
+        plan: &Plan<'_>,
+        weight: f64,
+        batch: &mut Batch<'_>,
+        scores: &mut [f64],
+        budget: &mut Budget,
+    ) -> Result<(), Error> {
+        // Terms and unions find their own documents.
+        let finds = matches!(
+            plan.kind,
+            Kind::Words(_) | Kind::Tags(_) | Kind::Or(_) | Kind::Optional(_)
+        );
+        if finds || !self.has_share(plan) {
+            return self.add(plan, weight, batch, scores, budget);
+        }
+        budget.charge(scores.len() / 4)?;
+        let within = sorted(batch.targets.numbers().iter().copied());
+        let bytes = subset_bytes(&within) + scores.len() * (size_of::<u32>() + size_of::<Hit>());
+        budget.charge_bytes(bytes)?;
+        let numbers = Vec::from_iter(self.selection.select(plan, &within, budget)?);
+        if !numbers.is_empty() {
+            let sums = self.sums(plan, weight, &numbers, budget)?;
+            for hit in (batch.targets).meet(&numbers, 0, &mut vec![Hit::default(); numbers.len()]) {
+                scores[hit.place as usize] += sums[hit.rank as usize];
+            }
+            budget.release_bytes(size_of_val(&sums[..]));
+        }
+        budget.release_bytes(bytes);
+        Ok(())
     }
 
     /// Adds the shares of a union's parts. DISMAX adds only the greatest.
     fn add_union(
         &mut self,
         part_count: usize,
-        matches: &mut [Match],
+        scores: &mut [f64],
         budget: &mut Budget,
         add: &mut AddPart<'_, Self>,
     ) -> Result<(), Error> {
         if self.scorer != Scorer::DisMax || part_count < 2 {
-            return (0..part_count).try_for_each(|at| add(self, at, matches, budget));
+            return (0..part_count).try_for_each(|at| add(self, at, scores, budget));
         }
-        budget.charge_bytes(2 * size_of_val(matches))?;
-        let (mut shares, mut greatest) = (matches.to_vec(), vec![0.0_f64; matches.len()]);
+        budget.charge_bytes(2 * size_of_val(scores))?;
+        let (mut shares, mut greatest) = (scores.to_vec(), vec![0.0_f64; scores.len()]);
         for at in 0..part_count {
-            budget.charge(1 + matches.len() / 8)?;
-            shares.iter_mut().for_each(|it| it.score = 0.0);
+            budget.charge(1 + scores.len() / 16)?;
+            shares.fill(0.0);
             add(self, at, &mut shares, budget)?;
-            (greatest.iter_mut().zip(&shares)).for_each(|(most, it)| *most = most.max(it.score));
+            (greatest.iter_mut().zip(&shares)).for_each(|(most, it)| *most = most.max(*it));
         }
-        (matches.iter_mut().zip(greatest)).for_each(|(it, most)| it.score += most);
-        budget.release_bytes(2 * size_of_val(matches));
+        (scores.iter_mut().zip(greatest)).for_each(|(it, most)| *it += most);
+        budget.release_bytes(2 * size_of_val(scores));
         Ok(())
     }
 
-    /// Adds a term's share to those of `found` that have it in a searched field.
+    /// Adds a term's share to those documents of a batch that have it in a searched field.
     fn add_term(
         &self,
         term: &Term<'_>,
         weight: f64,
-        found: &RoaringBitmap,
-        matches: &mut [Match],
+        batch: &mut Batch<'_>,
+        scores: &mut [f64],
         budget: &mut Budget,
     ) -> Result<(), Error> {
-        let bytes = 2 * subset_bytes(&self.index.indexed);
-        budget.charge_bytes(bytes)?;
-        let (mut narrowed, mut document_count) = (None, term.lists[0].postings.len());
-        if term.lists.len() > 1 {
-            let lists = &mut term.lists.iter().map(|it| it.postings);
-            document_count = unite(lists, &self.index.indexed, budget)?.len() as usize;
-            narrowed = Some(unite(
-                &mut term.searched().map(|it| it.postings),
-                found,
-                budget,
-            )?);
+        let Some(idf) = self.idf(term, budget)? else {
+            return Ok(());
+        };
+        let (targets, saturations) = (&batch.targets, &batch.saturations[..]);
+        let counts_once = self.view.definition.flags.no_frequencies;
+        let mut add = |place: usize, count| {
+            let count = if counts_once { 1 } else { count };
+            scores[place] += weight * self.share(idf, count, saturations[place]);
+        };
+        if term.is_in_one_field() {
+            return (term.lists.iter())
+                .try_for_each(|it| visit_counts(it, targets, budget, &mut add));
         }
-        let (found, idf) = (narrowed.as_ref().unwrap_or(found), self.idf(document_count));
-        let (mut counts, mut count_bytes) = (Vec::new(), 0);
-        for list in &term.lists {
-            let most = list.postings.len().min(found.len() as usize);
-            let finding = (list.postings.bitmap()).map(|it| intersection_steps(it, found));
-            budget.charge(4 + finding.unwrap_or(list.postings.len() / 2) + most * 2)?;
-            budget.charge_bytes(most * 32)?;
-            count_bytes += most * 32;
-            list.postings.visit(found, |number, count| {
-                counts.push((number, u64::from(count) * u64::from(list.weight)));
-            });
+        let (counts, mut places) = (&mut batch.counts, Vec::new());
+        counts.resize(saturations.len(), 0);
+        for is_searched in [true, false] {
+            for list in term.lists.iter().filter(|it| it.is_searched == is_searched) {
+                visit_counts(list, targets, budget, |place, count| {
+                    if is_searched && counts[place] == 0 {
+                        places.push(place as u32);
+                    }
+                    if is_searched || counts[place] > 0 {
+                        counts[place] = counts[place].saturating_add(count);
+                    }
+                })?;
+            }
         }
-        if term.lists.len() > 1 {
-            counts.sort_by_key(|it| it.0);
-        }
-        let mut rest = matches;
-        for of_document in counts.chunk_by(|left, right| left.0 == right.0) {
-            let number = of_document[0].0;
-            let count = match self.index.definition.flags.no_frequencies {
-                true => 1,
-                false => (of_document.iter()).fold(0, |sum, it| it.1.saturating_add(sum)),
-            };
-            seek(&mut rest, number).score += weight * self.share(idf, count, number);
-        }
-        budget.release_bytes(bytes + count_bytes);
+        (places.into_iter())
+            .for_each(|it| add(it as usize, std::mem::take(&mut counts[it as usize])));
         Ok(())
     }
 
-    /// Returns the inverse frequency of a term that so many documents have.
-    fn idf(&self, document_count: usize) -> f64 {
-        let (all, some) = (self.index.indexed.len(), document_count as u64);
+    /// Returns the inverse frequency of a term, unless only hidden documents have it.
+    fn idf(&self, term: &Term<'_>, budget: &mut Budget) -> Result<Option<f64>, Error> {
+        if let Some(known) = term.idf.get() {
+            return Ok(*known);
+        }
+        let (lists, all) = (term.lists.iter().map(|it| it.postings), &*self.view.indexed);
+        let some = match term.is_in_one_field() {
+            true => {
+                budget.charge(lists.clone().map(|it| 1 + it.len() / 64).sum())?;
+                lists.map(|it| it.shown_count() as u64).sum()
+            }
+            false => {
+                budget.charge_bytes(3 * subset_bytes(all))?;
+                budget.release_bytes(3 * subset_bytes(all));
+                unite(lists, all, budget)?.len()
+            }
+        };
+        let idf = (some > 0).then(|| match (self.scorer, all.len()) {
+            (Scorer::Bm25Std, all) => {
+                libm::log(1.0 + ((all - some) as f64 + 0.5) / (some as f64 + 0.5))
+            }
+            (_, all) => f64::from((1 + (all + 1) / some).ilog2()),
+        });
+        Ok(*term.idf.get_or_init(|| idf))
+    }
+
+    fn saturations(&self, numbers: &[u32]) -> Vec<f64> {
+        let of_length = |number: &u32| {
+            let length = self.view.ranks.at(*number).length as f32;
+            K1 * (f64::from(1.0 - B) + f64::from(B * length) / self.length_mean)
+        };
         match self.scorer {
-            Scorer::Bm25Std => libm::log(1.0 + ((all - some) as f64 + 0.5) / (some as f64 + 0.5)),
-            _ => f64::from((1 + (all + 1) / some).ilog2()),
+            Scorer::Bm25Std => numbers.iter().map(of_length).collect(),
+            _ => vec![K1 * (1.0 - OLD_B + OLD_B * self.length_mean); numbers.len()],
         }
     }
 
     /// Returns the share of a term that a document has `count` times.
-    fn share(&self, idf: f64, count: u64, number: u32) -> f64 {
+    #[inline]
+    fn share(&self, idf: f64, count: u64, saturation: f64) -> f64 {
         let count = count as f64;
         match self.scorer {
+            Scorer::Bm25Std => idf * count * K1_PLUS_ONE / (count + saturation),
+            Scorer::Bm25 => idf * count / (count + saturation),
             Scorer::TfIdf | Scorer::TfIdfDocNorm => count * idf,
-            Scorer::Bm25 => idf * count / (count + K1 * (1.0 - B + B * self.length_mean)),
-            Scorer::Bm25Std => {
-                // Without any words, all documents have the mean length.
-                let relative = match self.index.length_total {
-                    0 => B,
-                    _ => B * f64::from(self.index.slot(number).lengths.total) / self.length_mean,
-                };
-                idf * count * K1_PLUS_ONE / (count + K1 * (1.0 - B + relative))
-            }
             Scorer::DisMax | Scorer::DocScore => count,
         }
     }
 }
 
 /// Adds the share of a union's part, which it gets by position.
-type AddPart<'a, S> = dyn FnMut(&mut S, usize, &mut [Match], &mut Budget) -> Result<(), Error> + 'a;
+type AddPart<'a, S> = dyn FnMut(&mut S, usize, &mut [f64], &mut Budget) -> Result<(), Error> + 'a;
 
-/// Returns the match of a document, and drops it and all before it from `rest`. The leaps double, so a near one is found fast.
-fn seek<'a>(rest: &mut &'a mut [Match], number: u32) -> &'a mut Match {
-    let mut end = 1;
-    while end < rest.len() && rest[end - 1].number < number {
-        end *= 2;
+/// Visits the targets that are in a list, each with its weighted count.
+#[inline]
+fn visit_counts(
+    list: &List<'_>,
+    targets: &Targets<'_>,
+    budget: &mut Budget,
+    mut visit: impl FnMut(usize, u64),
+) -> Result<(), Error> {
+    let (postings, mut reader) = (list.postings, list.postings.reader());
+    budget
+        .charge(postings.visit_steps(targets) + postings.len().min(targets.numbers().len()) / 4)?;
+    postings.visit(targets, &mut |hits| {
+        for hit in hits {
+            visit(
+                hit.place as usize,
+                u64::from(reader.count(hit.rank)) * u64::from(list.weight),
+            );
+        }
+    });
+    Ok(())
+}
+
+/// The older scorers prefer documents in which the query's words are close.
+fn penalize_spread(
+    plan: &Plan<'_>,
+    numbers: &[u32],
+    scores: &mut [f64],
+    budget: &mut Budget,
+) -> Result<(), Error> {
+    let parts = plan.parts();
+    let divisor = |spread: u64| match (spread, &plan.kind) {
+        (0, Kind::And(..)) => parts.len().max(2) as f64 - 1.0,
+        _ => spread.max(1) as f64,
+    };
+    if parts.iter().filter(|it| it.has_words()).count() < 2 {
+        scores.iter_mut().for_each(|it| *it /= divisor(0));
+        return Ok(());
     }
-    let at = rest[..end.min(rest.len())].partition_point(|it| it.number < number);
-    let passed = rest.split_off_mut(..=at).expect("a match");
-    debug_assert_eq!(passed[at].number, number);
-    &mut passed[at]
+    let batches = numbers.chunks(positions::BATCH_MAX);
+    for (numbers, scores) in batches.zip(scores.chunks_mut(positions::BATCH_MAX)) {
+        positions::visit(parts, numbers, budget, |place, lists, budget| {
+            scores[place] /= divisor(positions::spread(lists, budget)?);
+            Ok(())
+        })?;
+    }
+    Ok(())
 }

@@ -7,12 +7,11 @@ use std::collections::BTreeMap;
 
 use roaring::RoaringBitmap;
 
-use super::Index;
 use super::contents::Values;
 use super::plan::{Keys, Kind, Plan, Term};
-use super::positions::Tokens;
-use super::terms::Postings;
-use crate::query::{Proximity, VectorRange};
+use super::sets::{Union, copy, filter, in_batches, intersect, pass_steps, subset_bytes, unite};
+use super::{View, positions};
+use crate::query::{Proximity, Query, VectorRange};
 use crate::schema::FieldKind;
 use crate::vector::{Neighbour, Probe, VectorField};
 use crate::{Budget, Error, Item, Source};
@@ -22,12 +21,17 @@ pub(super) const DISTANCE_BYTES: usize = 32;
 
 /// The state of one query.
 pub(super) struct Selection<'a> {
-    pub(super) index: &'a Index,
+    pub(super) view: &'a View,
     /// For each distance that the query yields, its value for the documents that have one.
     pub(super) distances: Vec<BTreeMap<u32, f64>>,
 }
 
-impl Selection<'_> {
+impl<'a> Selection<'a> {
+    pub(super) fn new(view: &'a View, query: &Query) -> Selection<'a> {
+        let distances = vec![BTreeMap::new(); query.distance_names.len()];
+        Selection { view, distances }
+    }
+
     /// Returns the documents of `within` that match.
     pub(super) fn select(
         &mut self,
@@ -43,8 +47,7 @@ impl Selection<'_> {
             _ if within.is_empty() => RoaringBitmap::new(),
             Kind::All => copy(within, budget)?,
             Kind::Words(terms) | Kind::Tags(terms) => {
-                let lists = terms.iter().flat_map(Term::searched);
-                unite(&mut lists.map(|it| it.postings), within, budget)?
+                unite(terms.iter().flat_map(Term::searched), within, budget)?
             }
             Kind::Keys(keys) => select_keys(keys, within, budget)?,
             Kind::Missing(missing) => intersect(missing, within, budget)?,
@@ -92,9 +95,16 @@ impl Selection<'_> {
         let Some(proximity) = proximity.filter(|_| has_positions()) else {
             return Ok(found);
         };
-        filter(&found, |number| {
-            Tokens::read(self.index, number, budget)?.are_close(parts, proximity, budget)
-        })
+        let mut close = RoaringBitmap::new();
+        in_batches(&found, positions::BATCH_MAX, budget, |numbers, budget| {
+            positions::visit(parts, numbers, budget, |place, lists, budget| {
+                if positions::are_close(lists, proximity, budget)? {
+                    close.try_push(numbers[place]).expect("the numbers rise");
+                }
+                Ok(())
+            })
+        })?;
+        Ok(close)
     }
 
     fn select_range(
@@ -103,12 +113,12 @@ impl Selection<'_> {
         within: &RoaringBitmap,
         budget: &mut Budget,
     ) -> Result<RoaringBitmap, Error> {
-        let (index, field) = (self.index, range.field);
-        let probe = index.probe(field, &range.vector, within, None);
+        let (view, field) = (self.view, range.field);
+        let probe = view.probe(field, &range.vector, within, None);
         let originals = &mut |number, budget: &mut Budget, visit: &mut dyn FnMut(&[u8])| {
-            index.visit_vectors(field, number, budget, visit)
+            view.visit_vectors(field, number, budget, visit)
         };
-        let found = (index.vectors(field)).within(probe, range.radius, originals, budget)?;
+        let found = (view.vectors(field)).within(probe, range.radius, originals, budget)?;
         budget.charge(found.len() * 4)?;
         if let Some(position) = range.distance {
             self.note_distances(position, &found, budget)?;
@@ -129,7 +139,7 @@ impl Selection<'_> {
     }
 }
 
-impl Index {
+impl View {
     pub(super) fn vectors(&self, field: usize) -> &VectorField {
         let vectors = self.fields.at(field).vectors.as_ref();
         vectors.expect("the query names a field of vectors")
@@ -193,7 +203,7 @@ fn smallest_first<'a, 'b>(
         // Beyond a share of the possible documents, a column tests each of them anyway.
         if sized.iter().any(|it| it.0 < limit) || limit > possible / 16 {
             sized.sort_by_key(|it| it.0);
-            // A range that has reached the limit may be huge. Terms are cheap at any size, and reading documents is not.
+            // A range that has reached the limit may be huge. Terms are cheap at any size, and positions and vectors are not.
             sized.sort_by_cached_key(|it| (is_costly(it.1), it.0 >= limit && is_counted(it.1)));
             return Ok(sized.into_iter().map(|it| it.1).collect());
         }
@@ -216,7 +226,7 @@ fn estimate(plan: &Plan<'_>, limit: usize, budget: &mut Budget) -> Result<usize,
         Kind::Words(terms) | Kind::Tags(terms) => {
             budget.charge(terms.len())?;
             let lists = terms.iter().flat_map(Term::searched);
-            lists.map(|it| it.postings.len()).sum()
+            lists.map(|it| it.len()).sum()
         }
         Kind::Keys(keys) => count_keys(keys, limit, budget)?,
         Kind::Missing(missing) => missing.len() as usize,
@@ -232,152 +242,66 @@ fn estimate(plan: &Plan<'_>, limit: usize, budget: &mut Budget) -> Result<usize,
 
 fn count_keys(keys: &Keys<'_>, limit: usize, budget: &mut Budget) -> Result<usize, Error> {
     let mut count = 0;
-    for range in &keys.ranges {
-        let more = keys.column.range(range).take(limit - count).count();
-        budget.charge(8 + more / 8)?;
-        count += more;
-        if count == limit {
-            break;
+    for (part, ranks) in keys.spans() {
+        budget.charge(16)?;
+        if count + ranks.len() >= limit {
+            return Ok(limit);
         }
+        budget.charge(ranks.len() / 8)?;
+        count += ranks.map(|it| part.postings(it).len()).sum::<usize>();
     }
-    Ok(count)
+    Ok(count.min(limit))
 }
 
-/// Walks the keys in the ranges if they are few, and otherwise tests the possible documents.
+/// Takes the cheapest way: it walks the keys in the ranges, scans the whole column, or tests the possible documents.
 fn select_keys(
     keys: &Keys<'_>,
     within: &RoaringBitmap,
     budget: &mut Budget,
 ) -> Result<RoaringBitmap, Error> {
-    let (column, limit) = (keys.column, within.len() as usize / 4);
+    let column = &keys.field.column;
+    let (test_steps, scan_steps) = (within.len() as usize / 4, column.scanned_count() / 32);
+    let scanned = match &keys.ranges[..] {
+        [range] if keys.circle.is_none() && !column.has_others() && scan_steps < test_steps => {
+            Some(range)
+        }
+        _ => None,
+    };
+    let limit = if scanned.is_some() {
+        scan_steps
+    } else {
+        test_steps
+    };
     if keys.ranges.len() <= limit && count_keys(keys, limit, budget)? < limit {
-        let mut found = Gathered::default();
-        for (key, number) in keys.ranges.iter().flat_map(|it| column.range(it)) {
-            budget.charge(keys.test_steps())?;
-            if within.contains(number) && keys.accepts(key) {
-                found.push(number, budget)?;
+        let mut union = Union::default();
+        for (part, ranks) in keys.spans() {
+            for rank in ranks {
+                budget.charge(keys.test_steps())?;
+                let key = part.term(rank).try_into().expect("a key has eight bytes");
+                if keys.accepts(u64::from_be_bytes(key)) {
+                    union.add(part.postings(rank), within, budget)?;
+                }
             }
         }
-        return found.finish(budget);
+        return union.finish(within, budget);
+    }
+    if let Some(range) = scanned {
+        budget.charge(scan_steps)?;
+        budget.charge_bytes(column.scanned_count() / 4)?;
+        let found = intersect(&column.scan(range), within, budget);
+        budget.release_bytes(column.scanned_count() / 4);
+        return found;
     }
     filter(within, |number| {
         let Some(first) = column.first(number) else {
             return budget.charge(1).map(|()| false);
         };
-        for key in std::iter::once(first).chain(column.others(number)) {
+        for key in std::iter::once(&first).chain(column.others(number)) {
             budget.charge(keys.test_steps())?;
-            if keys.accepts(key) {
+            if keys.accepts(*key) {
                 return Ok(true);
             }
         }
         Ok(false)
     })
-}
-
-/// Returns the documents of `within` that are in one of the lists.
-pub(super) fn unite(
-    lists: &mut dyn Iterator<Item = &Postings>,
-    within: &RoaringBitmap,
-    budget: &mut Budget,
-) -> Result<RoaringBitmap, Error> {
-    let mut found = Gathered::default();
-    for postings in lists {
-        budget.charge(1 + postings.listed().len() / 2)?;
-        for (number, _) in postings.listed().iter().filter(|it| within.contains(it.0)) {
-            found.push(*number, budget)?;
-        }
-        if let Some(bitmap) = postings.bitmap() {
-            found.extend(intersect(bitmap, within, budget)?, budget)?;
-        }
-    }
-    found.finish(budget)
-}
-
-/// Collects numbers that come in any order. Sorting a batch is faster than inserting each into a bitmap.
-#[derive(Default)]
-struct Gathered {
-    bitmap: RoaringBitmap,
-    batch: Vec<u32>,
-}
-
-impl Gathered {
-    const BATCH_MAX: usize = 1 << 14;
-
-    fn push(&mut self, number: u32, budget: &mut Budget) -> Result<(), Error> {
-        self.batch.push(number);
-        match self.batch.len() < Gathered::BATCH_MAX {
-            true => Ok(()),
-            false => self.flush(budget),
-        }
-    }
-
-    fn extend(&mut self, more: RoaringBitmap, budget: &mut Budget) -> Result<(), Error> {
-        if !self.bitmap.is_empty() && more.len() < 256 {
-            return more.iter().try_for_each(|it| self.push(it, budget));
-        }
-        budget.charge(pass_steps(&self.bitmap) + pass_steps(&more))?;
-        self.bitmap |= more;
-        Ok(())
-    }
-
-    fn finish(mut self, budget: &mut Budget) -> Result<RoaringBitmap, Error> {
-        self.flush(budget)?;
-        Ok(self.bitmap)
-    }
-
-    fn flush(&mut self, budget: &mut Budget) -> Result<(), Error> {
-        if !self.batch.is_empty() {
-            budget.charge(self.batch.len() + pass_steps(&self.bitmap))?;
-            self.batch.sort_unstable();
-            self.batch.dedup();
-            self.bitmap |= RoaringBitmap::from_sorted_iter(self.batch.drain(..)).expect("sorted");
-        }
-        Ok(())
-    }
-}
-
-pub(super) fn filter(
-    numbers: &RoaringBitmap,
-    mut keeps: impl FnMut(u32) -> Result<bool, Error>,
-) -> Result<RoaringBitmap, Error> {
-    let mut kept = Ok(());
-    let numbers = numbers.iter().map_while(|number| match keeps(number) {
-        Ok(is_kept) => Some(is_kept.then_some(number)),
-        Err(error) => {
-            kept = Err(error);
-            None
-        }
-    });
-    let found = RoaringBitmap::from_sorted_iter(numbers.flatten()).expect("sorted");
-    kept.map(|()| found)
-}
-
-fn intersect(
-    left: &RoaringBitmap,
-    right: &RoaringBitmap,
-    budget: &mut Budget,
-) -> Result<RoaringBitmap, Error> {
-    budget.charge(intersection_steps(left, right))?;
-    Ok(left & right)
-}
-
-/// Returns the steps of an intersection. Each number of the smaller set is looked up, or merged with a short array.
-pub(super) fn intersection_steps(left: &RoaringBitmap, right: &RoaringBitmap) -> usize {
-    let smaller = left.len().min(right.len()) as usize;
-    4 + (smaller * 4).min(pass_steps(left) + pass_steps(right))
-}
-
-fn copy(bitmap: &RoaringBitmap, budget: &mut Budget) -> Result<RoaringBitmap, Error> {
-    budget.charge(pass_steps(bitmap))?;
-    Ok(bitmap.clone())
-}
-
-/// Returns the steps for passing over a bitmap once.
-fn pass_steps(bitmap: &RoaringBitmap) -> usize {
-    1 + bitmap.serialized_size() / 32
-}
-
-/// Returns the most memory that a subset of a bitmap takes.
-pub(super) fn subset_bytes(bitmap: &RoaringBitmap) -> usize {
-    64 + 2 * bitmap.serialized_size()
 }

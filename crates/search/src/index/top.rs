@@ -4,21 +4,21 @@ use std::cmp::Ordering;
 use std::collections::BinaryHeap;
 
 use super::load::Pairs;
-use super::{Index, Match, Matches, Scope, Slot};
+use super::{Match, Matches, Scope, View};
 use crate::hits::{Content, Hits, Origin, Row, Search, Sort, SortKey, SortValue};
 use crate::{Budget, Error};
 
 /// A match that orders like its row in [`Search::order`].
 struct Ranked<'a> {
     of: Match,
-    slot: &'a Slot,
+    view: &'a View,
     value: SortValue,
     /// The charge for `value`.
     value_bytes: usize,
     sort: &'a Option<Sort>,
 }
 
-impl Index {
+impl View {
     /// Returns this index's share of an FT.SEARCH.
     pub(crate) fn search(
         &self,
@@ -26,8 +26,7 @@ impl Index {
         scope: Scope<'_>,
         budget: &mut Budget,
     ) -> Result<Hits, Error> {
-        let with_scores = search.count > 0 && (search.with_scores || search.sort.is_none());
-        let matches = self.matches(&search.query, scope, with_scores, budget)?;
+        let matches = self.matches(&search.query, scope, false, budget)?;
         let best = matches.best(search, budget)?;
         budget.charge_bytes(best.len() * size_of::<Row>())?;
         let mut rows = Vec::with_capacity(best.len());
@@ -43,14 +42,43 @@ impl<'a> Matches<'a> {
     /// Returns the first [`Search::rows_max`] matches in their order.
     fn best(&self, search: &'a Search, budget: &mut Budget) -> Result<Vec<Ranked<'a>>, Error> {
         let count = search.rows_max().min(self.count() as usize);
-        if count == 0 {
-            return Ok(Vec::new());
+        let Some(sort) = search.sort.filter(|_| count > 0) else {
+            let highest = match count {
+                0 => Vec::new(),
+                _ => self.highest(count, search.count > 0, budget)?,
+            };
+            return self.sort(search, &mut highest.into_iter(), count, budget);
+        };
+        let mut best = match self.first_candidates(sort, count, budget)? {
+            Some(candidates) => self.sort(search, &mut candidates.into_iter(), count, budget)?,
+            None => self.sort(search, &mut self.unordered(), count, budget)?,
+        };
+        if search.with_scores && search.count > 0 {
+            let scored = self.scored(&best.iter().map(|it| it.of.number).collect(), budget)?;
+            for it in &mut best {
+                it.of = scored[scored.partition_point(|other| other.number < it.of.number)];
+            }
         }
+        Ok(best)
+    }
+
+    /// Returns the first `count` candidates in their order.
+    fn sort(
+        &self,
+        search: &'a Search,
+        candidates: &mut dyn Iterator<Item = Match>,
+        count: usize,
+        budget: &mut Budget,
+    ) -> Result<Vec<Ranked<'a>>, Error> {
         budget.charge_bytes(count * size_of::<Ranked<'_>>())?;
-        let (mut heap, heap_steps) = (BinaryHeap::with_capacity(count), 1 + count.ilog2() as usize);
-        // In the worst order, each match passes through the heap.
-        budget.charge(self.count() as usize * heap_steps.div_ceil(2) + count * heap_steps)?;
-        for of in self.unordered() {
+        let (mut heap, heap_steps) = (
+            BinaryHeap::with_capacity(count),
+            1 + count.max(1).ilog2() as usize,
+        );
+        budget.charge(count * heap_steps)?;
+        for of in candidates {
+            // In the worst order, each passes through the heap.
+            budget.charge(heap_steps.div_ceil(2))?;
             let left = budget.bytes_left();
             let value = match search.sort.map(|it| it.key) {
                 None => SortValue::Missing,
@@ -61,7 +89,7 @@ impl<'a> Matches<'a> {
             };
             let mut ranked = Ranked {
                 of,
-                slot: self.index.slot(of.number),
+                view: self.view,
                 value,
                 value_bytes: (left - budget.bytes_left()) as usize,
                 sort: &search.sort,
@@ -79,7 +107,7 @@ impl<'a> Matches<'a> {
     }
 
     fn row(&self, search: &Search, ranked: Ranked<'_>, budget: &mut Budget) -> Result<Row, Error> {
-        let (of, key) = (ranked.of, ranked.slot.document.key());
+        let (of, key) = (ranked.of, self.document(ranked.of).key());
         budget.charge(4 + key.len() / 32)?;
         budget.charge_bytes(key.len())?;
         let fields = match &search.content {
@@ -97,7 +125,7 @@ impl<'a> Matches<'a> {
                         Origin::Path(path) => self.load_text(of, path, budget)?,
                         Origin::Field(position) => self.load_text(
                             of,
-                            &self.index.definition.fields[*position].path,
+                            &self.view.definition.fields[*position].path,
                             budget,
                         )?,
                     };
@@ -110,7 +138,7 @@ impl<'a> Matches<'a> {
         let distance = nearest.and_then(|it| self.distance(of, it.distance));
         Ok(Row {
             key: key.to_vec(),
-            version: ranked.slot.version,
+            version: self.view.ranks.at(of.number).version,
             score: of.score,
             distance: distance.unwrap_or(0.0),
             sort_value: ranked.value,
@@ -135,8 +163,11 @@ impl<'a> Matches<'a> {
             )?;
         }
         if let Some(SortKey::Field(position)) = search.sort.map(|it| it.key) {
-            let field = &self.index.definition.fields[position];
-            let value = self.load_text(of, &field.path, budget)?;
+            let field = &self.view.definition.fields[position];
+            let is_shown = !self.view.definition.hides(&field.name);
+            let value = self
+                .load_text(of, &field.path, budget)?
+                .filter(|_| is_shown);
             push_field(&mut fields, &field.name, value, budget)?;
         }
         let mut own = self.load_all(of, budget)?;
@@ -170,7 +201,7 @@ fn distance_text(distance: f64) -> Vec<u8> {
 
 impl Ord for Ranked<'_> {
     fn cmp(&self, other: &Self) -> Ordering {
-        let by_age = || self.slot.cmp_age(other.slot);
+        let by_age = || self.view.cmp_age(self.of.number, other.of.number);
         match self.sort {
             None => other.of.score.total_cmp(&self.of.score).then_with(by_age),
             Some(Sort {

@@ -46,12 +46,22 @@ pub(super) fn count_max(text: &[u8]) -> usize {
     1 + ends.count() + escapes.count()
 }
 
+#[inline]
 fn is_separator(byte: u8) -> bool {
-    (byte.is_ascii_punctuation() && byte != b'_' && byte != b'\\') || is_space(byte)
+    static SEPARATORS: [bool; 256] = {
+        let (mut all, mut byte) = ([false; 256], 0_u8);
+        while byte.is_ascii() {
+            all[byte as usize] =
+                (byte.is_ascii_punctuation() && byte != b'_' && byte != b'\\') || is_space(byte);
+            byte += 1;
+        }
+        all
+    };
+    SEPARATORS[usize::from(byte)]
 }
 
-pub(super) fn is_space(byte: u8) -> bool {
-    byte == b' ' || (b'\t'..=b'\r').contains(&byte)
+pub(super) const fn is_space(byte: u8) -> bool {
+    matches!(byte, b' ' | b'\t'..=b'\r')
 }
 
 /// Puts a text into lower case, letter by letter. Bytes that are not UTF-8 stay.

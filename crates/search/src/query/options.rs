@@ -47,7 +47,6 @@ impl<'a> QueryOptions<'a> {
             };
             self.dialect = Some(dialect as u8);
         } else if args.accept("TIMEOUT") {
-            // The budget ends a long query, with an error. So no answer is partial.
             let text = args
                 .take()
                 .ok_or(Error::invalid("Need argument for TIMEOUT"))?;

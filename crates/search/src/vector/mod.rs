@@ -143,6 +143,16 @@ impl VectorField {
         }
     }
 
+    /// Returns a field that shares the vectors of this one, and only answers queries.
+    pub(crate) fn share(&self) -> VectorField {
+        VectorField {
+            store: self.store.clone(),
+            partitions: self.partitions.as_ref().map(|it| Box::new(it.share())),
+            build: None,
+            ..*self
+        }
+    }
+
     /// Frees the room for numbers that no document has any more.
     pub(crate) fn truncate(&mut self, slot_count: usize) {
         self.store.truncate(slot_count);

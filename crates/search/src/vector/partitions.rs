@@ -7,6 +7,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
+use std::sync::Arc;
 
 use roaring::RoaringBitmap;
 
@@ -21,17 +22,21 @@ use crate::{Budget, Error};
 /// The sine of the angle between a rotated vector and its signs: the root of 1 - 2/π.
 const SIGN_ERROR: f64 = 0.603;
 
+/// One in so many vectors of a partition is tested, to estimate how many pass a filter.
+const SAMPLE_STRIDE: usize = 8;
+
 /// The most bytes of a vector, beside its signs.
 pub(super) const ROW_BYTES: usize = size_of::<Block>() / BLOCK_ROWS + size_of::<Place>();
 
 #[derive(Debug)]
 pub(super) struct Partitions {
     shape: Shape,
-    centroids: Centroids,
-    lists: Vec<List>,
+    centroids: Arc<Centroids>,
+    lists: Vec<Arc<List>>,
     /// The places of the store's first slots. Only finished partitions have all slots.
     places: Vec<Place>,
-    list_bytes: usize,
+    /// The blocks of all lists.
+    block_count: usize,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -85,10 +90,20 @@ impl Partitions {
     pub(super) fn new(shape: Shape, centroids: Centroids) -> Partitions {
         Partitions {
             shape,
-            lists: vec![List::default(); centroids.count()],
-            centroids,
+            lists: (0..centroids.count()).map(|_| Arc::default()).collect(),
+            centroids: Arc::new(centroids),
             places: Vec::new(),
-            list_bytes: 0,
+            block_count: 0,
+        }
+    }
+
+    /// Returns partitions that share these lists, and only answer queries.
+    pub(super) fn share(&self) -> Partitions {
+        Partitions {
+            centroids: Arc::clone(&self.centroids),
+            lists: self.lists.clone(),
+            places: Vec::new(),
+            ..*self
         }
     }
 
@@ -113,8 +128,8 @@ impl Partitions {
         if slot != last {
             self.places[slot] = moved;
             let row = moved.row as usize;
-            self.lists[moved.list as usize].blocks[row / BLOCK_ROWS].slots[row % BLOCK_ROWS] =
-                slot as u32;
+            let list = Arc::make_mut(&mut self.lists[moved.list as usize]);
+            list.blocks[row / BLOCK_ROWS].slots[row % BLOCK_ROWS] = slot as u32;
         }
         resize(&mut self.places, last, moved);
     }
@@ -128,10 +143,12 @@ impl Partitions {
     }
 
     pub(super) fn bytes(&self) -> usize {
+        let block_bytes = size_of::<Block>() + self.shape.width() / 8 * size_of::<Signs>();
         self.centroids.bytes()
-            + heap_bytes(&self.lists)
+            + self.lists.len() * (24 + size_of::<List>())
             + heap_bytes(&self.places)
-            + self.list_bytes
+            // The lists have spare room.
+            + self.block_count * block_bytes * 17 / 16
     }
 
     pub(super) fn search(
@@ -162,11 +179,13 @@ impl Partitions {
 
         let (store, mut hopes) = (shortlist.store(), Vec::new());
         let (mut idle_rows, mut idle_lists) = (0, 0);
-        while (idle_rows < effort.patience || idle_lists < effort.list_count)
+        while (idle_rows < effort.patience
+            || idle_lists < effort.list_count
+            || shortlist.is_short())
             && let Some(Reverse(Ranked(score, list))) = nearest.pop()
         {
             let list = &self.lists[list as usize];
-            let filter_steps = filter.map_or(0, |_| list.count / 2);
+            let filter_steps = filter.map_or(0, |_| list.count / SAMPLE_STRIDE);
             budget.charge(1 + shape.code_steps(list.count) / 4 + filter_steps)?;
             budget.charge_bytes(list.count * size_of::<Ranked>())?;
             // The rounding of the query counts in the vectors' favour.
@@ -187,7 +206,7 @@ impl Partitions {
                 filter,
                 &mut hopes,
             );
-            idle_rows += filter.map_or(list.count, |it| list.count_passing(it));
+            idle_rows += filter.map_or(list.count, |it| list.estimate_passing(it));
             idle_lists += 1;
 
             budget.charge(hopes.len())?;
@@ -228,7 +247,7 @@ impl Partitions {
 
         let (row, height) = (self.lists[index].count, self.shape.width() / 8);
         self.set_count(index, row + 1);
-        let list = &mut self.lists[index];
+        let list = Arc::make_mut(&mut self.lists[index]);
         let (block, lane) = (&mut list.blocks[row / BLOCK_ROWS], row % BLOCK_ROWS);
         block.biases[lane] = bias as f32;
         block.factors[lane] = factor as f32;
@@ -249,7 +268,8 @@ impl Partitions {
 
     /// Moves the last row of the list to this place.
     fn take_out(&mut self, place: Place) {
-        let (list, height) = (&mut self.lists[place.list as usize], self.shape.width() / 8);
+        let list = Arc::make_mut(&mut self.lists[place.list as usize]);
+        let height = self.shape.width() / 8;
         let last = list.count - 1;
         let [(to, to_lane), (from, from_lane)] =
             [place.row as usize, last].map(|it| (it / BLOCK_ROWS, it % BLOCK_ROWS));
@@ -266,19 +286,17 @@ impl Partitions {
     }
 
     fn set_count(&mut self, index: usize, count: usize) {
-        let list = &mut self.lists[index];
-        let bytes = |list: &List| heap_bytes(&list.blocks) + heap_bytes(&list.signs);
+        let list = Arc::make_mut(&mut self.lists[index]);
         let block_count = count.div_ceil(BLOCK_ROWS);
         list.count = count;
         if block_count != list.blocks.len() {
-            self.list_bytes -= bytes(list);
+            self.block_count = self.block_count + block_count - list.blocks.len();
             resize(&mut list.blocks, block_count, Block::default());
             resize(
                 &mut list.signs,
                 block_count * self.shape.width() / 8,
                 [0; BLOCK_ROWS],
             );
-            self.list_bytes += bytes(list);
         }
     }
 }
@@ -326,13 +344,10 @@ impl List {
         hopes.sort_unstable();
     }
 
-    fn count_passing(&self, filter: &RoaringBitmap) -> usize {
-        let documents = self
-            .blocks
-            .iter()
-            .flat_map(|it| it.documents)
-            .take(self.count);
-        documents.filter(|&it| filter.contains(it)).count()
+    fn estimate_passing(&self, filter: &RoaringBitmap) -> usize {
+        let document = |row: usize| self.blocks[row / BLOCK_ROWS].documents[row % BLOCK_ROWS];
+        let sample = (SAMPLE_STRIDE / 2..self.count).step_by(SAMPLE_STRIDE);
+        sample.filter(|it| filter.contains(document(*it))).count() * SAMPLE_STRIDE
     }
 }
 

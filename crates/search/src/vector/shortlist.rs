@@ -182,6 +182,11 @@ impl<'a> Shortlist<'a> {
             .collect())
     }
 
+    /// Returns true while it has fewer documents than the query wants.
+    pub(super) fn is_short(&self) -> bool {
+        self.count.is_some() && self.limit == f64::INFINITY
+    }
+
     pub(super) fn limit(&self) -> f64 {
         self.limit
     }

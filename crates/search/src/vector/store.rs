@@ -1,10 +1,13 @@
 //! The codes of all vectors of a field, without gaps. A *slot* is the position of one.
 
+use std::sync::Arc;
+
 use branches::prefetch_read_data;
 
 use super::code::Code;
+use crate::paged::Paged;
 
-/// The most bytes of a page. Growth copies no more than that.
+/// The most bytes of a page. A change copies a page that a clone has too.
 const PAGE_BYTES: usize = 1 << 18;
 const NONE: u32 = u32::MAX;
 
@@ -17,16 +20,23 @@ pub(super) struct Row {
     next: u32,
 }
 
-#[derive(Debug)]
+/// Clones share their pages.
+#[derive(Clone, Debug)]
 pub(super) struct Store {
     width: usize,
     /// The logarithm of the codes in a page.
     page_shift: u32,
-    pages: Vec<Vec<i8>>,
-    rows: Vec<Row>,
+    pages: Vec<Arc<Page>>,
+    count: usize,
     /// The first slot of each document.
-    heads: Vec<u32>,
+    heads: Paged<u32>,
     document_count: usize,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Page {
+    rows: Vec<Row>,
+    bytes: Vec<i8>,
 }
 
 impl Store {
@@ -37,86 +47,80 @@ impl Store {
             width,
             page_shift: (PAGE_BYTES / width).ilog2(),
             pages: Vec::new(),
-            rows: Vec::new(),
-            heads: Vec::new(),
+            count: 0,
+            heads: Paged::new(NONE),
             document_count: 0,
         }
     }
 
     /// Adds a vector in the next slot.
     pub(super) fn push(&mut self, document: u32, numbers: &[f64], normalizes: bool) {
-        let slot = self.rows.len();
-        let (page, start) = self.address(slot);
-        if page == self.pages.len() {
-            // Only the first page grows in steps, so that a small field is small.
-            self.pages.push(Vec::with_capacity(
-                page.min(1) * (self.width << self.page_shift),
-            ));
-        }
-        let page = &mut self.pages[page];
-        let room = (start + start / 8 / self.width * self.width + self.width)
-            .min(self.width << self.page_shift);
-        if page.capacity() == start {
-            page.reserve_exact(room - start);
-        }
-        page.resize(start + self.width, 0);
-        let code = Code::new(numbers, normalizes, &mut page[start..]);
-
-        if self.heads.len() <= document as usize {
-            resize(&mut self.heads, document as usize + 1, NONE);
-        }
-        let next = std::mem::replace(&mut self.heads[document as usize], slot as u32);
+        let slot = self.count;
+        let next = std::mem::replace(self.heads.at_mut(document), slot as u32);
         match next {
             NONE => self.document_count += 1,
-            _ => self.rows[next as usize].previous = slot as u32,
+            _ => self.row_mut(next).previous = slot as u32,
         }
-        resize(
-            &mut self.rows,
-            slot + 1,
-            Row {
-                code,
-                document,
-                previous: NONE,
-                next,
-            },
-        );
+        let (number, rank) = self.address(slot);
+        if number == self.pages.len() {
+            self.pages.push(Arc::default());
+        }
+        // Only the first page grows in steps, so that a small field is small.
+        let full = 1 << self.page_shift;
+        let room = if number == 0 {
+            full.min(rank + rank / 8 + 1)
+        } else {
+            full
+        };
+        let page = Arc::make_mut(&mut self.pages[number]);
+        if page.rows.capacity() == rank {
+            page.rows.reserve_exact(room - rank);
+            page.bytes.reserve_exact((room - rank) * self.width);
+        }
+        page.bytes.resize((rank + 1) * self.width, 0);
+        page.rows.push(Row {
+            code: Code::new(numbers, normalizes, &mut page.bytes[rank * self.width..]),
+            document,
+            previous: NONE,
+            next,
+        });
+        self.count += 1;
     }
 
     /// Removes one vector of the document, and returns its slot. The last vector moves there.
     pub(super) fn pop(&mut self, document: u32) -> Option<usize> {
         let slot = self.slots(document).next()?;
-        let next = self.rows[slot].next;
-        self.heads[document as usize] = next;
+        let next = self.at(slot).0.next;
+        *self.heads.at_mut(document) = next;
         match next {
             NONE => self.document_count -= 1,
-            _ => self.rows[next as usize].previous = NONE,
+            _ => self.row_mut(next).previous = NONE,
         }
-        let last = self.rows.len() - 1;
-        let moved = self.rows[last];
-        let (last_page, last_start) = self.address(last);
-        if slot != last {
-            self.rows[slot] = moved;
+        self.count -= 1;
+        let (last_number, last_rank) = self.address(self.count);
+        let last = Arc::make_mut(&mut self.pages[last_number]);
+        let moved = last.rows.pop().expect("no page is empty");
+        let bytes = last.bytes.split_off(last_rank * self.width);
+        if last_rank == 0 {
+            self.pages.pop();
+        } else if last_number == 0 && last_rank < last.rows.capacity() / 6 * 5 {
+            last.rows.shrink_to_fit();
+            last.bytes.shrink_to_fit();
+        }
+        if slot != self.count {
+            let (number, rank) = self.address(slot);
+            let page = Arc::make_mut(&mut self.pages[number]);
+            page.rows[rank] = moved;
+            page.bytes[rank * self.width..][..self.width].copy_from_slice(&bytes);
             match moved.previous {
-                NONE => self.heads[moved.document as usize] = slot as u32,
-                previous => self.rows[previous as usize].next = slot as u32,
+                NONE => *self.heads.at_mut(moved.document) = slot as u32,
+                previous => self.row_mut(previous).next = slot as u32,
             }
             if moved.next != NONE {
-                self.rows[moved.next as usize].previous = slot as u32;
-            }
-            let (page, start) = self.address(slot);
-            match self.pages.get_disjoint_mut([page, last_page]) {
-                Ok([to, from]) => to[start..][..self.width].copy_from_slice(&from[last_start..]),
-                Err(_) => self.pages[page].copy_within(last_start.., start),
+                self.row_mut(moved.next).previous = slot as u32;
             }
         }
-        resize(&mut self.rows, last, moved);
-        self.pages[last_page].truncate(last_start);
-        if last_start == 0 {
-            self.pages.pop();
-        } else if last_page == 0 && last_start < self.pages[0].capacity() / 6 * 5 {
-            self.pages[0].shrink_to_fit();
-        }
-        if last == 0 {
+        if self.count == 0 {
             *self = Store::new(self.width);
         }
         Some(slot)
@@ -124,29 +128,35 @@ impl Store {
 
     /// Frees the room for the documents from `end` on. They have no vectors.
     pub(super) fn truncate(&mut self, end: usize) {
-        if end < self.heads.len() {
-            resize(&mut self.heads, end, NONE);
-        }
+        self.heads.truncate(end);
     }
 
     pub(super) fn count(&self) -> usize {
-        self.rows.len()
+        self.count
     }
 
     pub(super) fn has_document_with_several(&self) -> bool {
-        self.document_count < self.rows.len()
+        self.document_count < self.count
     }
 
     pub(super) fn slots(&self, document: u32) -> impl Iterator<Item = usize> {
         let slot = |it: u32| (it != NONE).then_some(it as usize);
-        let head = self.heads.get(document as usize).copied().and_then(slot);
-        std::iter::successors(head, move |&it| slot(self.rows[it].next))
+        let next = move |it: &usize| slot(self.at(*it).0.next);
+        // Without this test, each step would load a row.
+        let follows = self.has_document_with_several();
+        std::iter::successors(slot(*self.heads.at(document)), move |it| {
+            follows.then(|| next(it))?
+        })
     }
 
     #[inline]
     pub(super) fn at(&self, slot: usize) -> (&Row, &[i8]) {
-        let (page, start) = self.address(slot);
-        (&self.rows[slot], &self.pages[page][start..][..self.width])
+        let (number, rank) = self.address(slot);
+        let page = &self.pages[number];
+        (
+            &page.rows[rank],
+            &page.bytes[rank * self.width..][..self.width],
+        )
     }
 
     /// Returns the rounded vector.
@@ -168,26 +178,31 @@ impl Store {
 
     /// Returns all rows with their bytes, in runs of at most `count`.
     pub(super) fn runs(&self, count: usize) -> impl Iterator<Item = (&[Row], &[i8])> {
-        (self.rows.chunks(1 << self.page_shift).zip(&self.pages))
-            .flat_map(move |(rows, page)| rows.chunks(count).zip(page.chunks(count * self.width)))
+        (self.pages.iter()).flat_map(move |it| {
+            it.rows
+                .chunks(count)
+                .zip(it.bytes.chunks(count * self.width))
+        })
     }
 
     pub(super) fn bytes(&self) -> usize {
-        let later_pages = self.pages.len().saturating_sub(1) * (self.width << self.page_shift);
-        self.pages.first().map_or(0, Vec::capacity)
-            + later_pages
+        let first_count = self.pages.first().map_or(0, |it| it.rows.capacity());
+        let later_count = self.pages.len().saturating_sub(1) << self.page_shift;
+        (first_count + later_count) * (self.width + size_of::<Row>())
+            + self.pages.len() * (16 + size_of::<Page>())
             + heap_bytes(&self.pages)
-            + heap_bytes(&self.rows)
-            + heap_bytes(&self.heads)
+            + self.heads.bytes()
     }
 
-    /// Returns the slot's page, and its first byte there.
+    fn row_mut(&mut self, slot: u32) -> &mut Row {
+        let (number, rank) = self.address(slot as usize);
+        &mut Arc::make_mut(&mut self.pages[number]).rows[rank]
+    }
+
+    /// Returns the slot's page, and its rank there.
     #[inline]
     fn address(&self, slot: usize) -> (usize, usize) {
-        (
-            slot >> self.page_shift,
-            (slot & ((1 << self.page_shift) - 1)) * self.width,
-        )
+        (slot >> self.page_shift, slot & ((1 << self.page_shift) - 1))
     }
 }
 

@@ -7,6 +7,9 @@ mod random;
 mod steps;
 mod streams;
 
+use std::cell::RefCell;
+use std::sync::Arc;
+
 use resp::{Encoder, Protocol, ReplyParser};
 use search::aggregate::{Aggregation, Match, Rows, TOP_ROWS};
 use search::{Budget, Cursor, Definition, Error, Request};
@@ -114,7 +117,7 @@ impl Table {
 
 /// Documents in the indexes of one or more shards. Each shard has the whole budget, and so has the client's node.
 struct Shards {
-    indexes: Vec<Fixture>,
+    indexes: Vec<RefCell<Fixture>>,
     budget: Budget,
 }
 
@@ -125,25 +128,27 @@ impl Shards {
             indexes[position % count].put(document);
         }
         let budget = Budget::UNLIMITED;
+        let indexes = indexes.into_iter().map(RefCell::new).collect();
         Shards { indexes, budget }
     }
 
     /// Takes a whole request.
     fn run(&self, args: &[Vec<u8>], out: &mut Encoder<'_>) -> Result<Option<Cursor>, Error> {
-        let (mut args, first) = (
+        let (mut args, definition) = (
             Vec::from_iter(args.iter().map(Vec::as_slice)),
-            &self.indexes[0],
+            Arc::clone(&self.indexes[0].borrow().definition),
         );
         let budget = &mut { self.budget };
-        let request = Request::parse(&first.definition, &args, budget)?;
-        if self.indexes.len() == 1 {
-            return first.index.answer(&request, first.scope(), budget, out);
+        let request = Request::parse(&definition, &args, budget)?;
+        if let [only] = &self.indexes[..] {
+            let only = &mut only.borrow_mut();
+            return only.view().answer(&request, only.scope(), budget, out);
         }
         if args[0] == b"FT.AGGREGATE" {
             args.insert(3, TOP_ROWS);
         }
         let mut parts = Vec::new();
-        for shard in &self.indexes {
+        for shard in self.indexes.iter().map(RefCell::borrow) {
             let budget = &mut { self.budget };
             let request = Request::parse(&shard.definition, &args, budget)?;
             parts.push(shard.index.run(&request, shard.scope(), budget)?);

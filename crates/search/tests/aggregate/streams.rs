@@ -146,7 +146,11 @@ fn a_cursor_pays_for_the_documents_that_only_cursors_keep() {
     assert_eq!(cursors.bytes(), bytes);
 
     let mut remove = |numbers: std::ops::Range<usize>| {
-        numbers.for_each(|it| shards.indexes[0].remove(format!("{it:05}").as_bytes()));
+        numbers.for_each(|it| {
+            shards.indexes[0]
+                .get_mut()
+                .remove(format!("{it:05}").as_bytes())
+        });
     };
     remove(0..30);
     cursors.expire(200);

@@ -209,9 +209,10 @@ impl<'a> Model<'a> {
                 (1.0 + (total - it as f64 + 0.5) / (it as f64 + 0.5)).ln()
             });
             let mean = self.documents.iter().map(|it| it.length).sum::<f64>() / total;
-            let relative = if mean == 0.0 { 1.0 } else { it.length / mean };
-            if is_bm25 {
-                idf * count * 2.2 / (count + 0.6 + 0.6 * relative)
+            if is_bm25 && mean == 0.0 {
+                0.0
+            } else if is_bm25 {
+                idf * count * 2.2 / (count + 0.3 + 0.9 * it.length / mean)
             } else {
                 count
             }

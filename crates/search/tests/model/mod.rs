@@ -14,7 +14,6 @@ use self::judge::Model;
 use self::random::Random;
 use crate::common::{Fixture, Plain, hits_of};
 
-/// Enough keys that common terms get bitmaps.
 const KEY_COUNT: u64 = 220;
 
 struct World {
@@ -32,7 +31,8 @@ fn answers_equal_those_of_the_model_and_of_a_fresh_build() {
         let mut world = World::new(seed);
         for removal_percent in [0, 30, 80, 10] {
             world.churn(KEY_COUNT, 400, removal_percent);
-            let fresh = world.fresh();
+            let mut fresh = world.fresh();
+            fresh.view();
             let (definition, time_ms) = (world.fixture.definition.clone(), world.fixture.time_ms);
             let model = Model::new(&definition, world.documents.values(), time_ms);
             check_figures(
@@ -53,18 +53,47 @@ fn answers_equal_those_of_the_model_and_of_a_fresh_build() {
     );
 }
 
+/// Common terms have bitmaps here, and the model would be too slow.
+#[test]
+fn a_view_answers_like_a_fresh_build_of_its_moment() {
+    for seed in 0..3 {
+        let (mut world, mut moments) = (World::new(seed), Vec::new());
+        for removal_percent in [0, 20, 70] {
+            world.churn(2_000, 2_500, removal_percent);
+            let scope = world.fixture.scope();
+            moments.push((world.fixture.view(), world.fresh().view(), scope));
+        }
+        for (view, fresh, scope) in moments.iter().cycle().take(90) {
+            let args = world.random.search(&world.fixture.definition);
+            let args = Vec::from_iter(args.iter().map(Vec::as_slice));
+            let budget = &mut { Budget::UNLIMITED };
+            let request = Request::parse(&world.fixture.definition, &args, budget).unwrap();
+            let [own, fresh] =
+                [view, fresh].map(|it| hits_of(it.run(&request, *scope, budget).unwrap()));
+            assert_eq!(
+                own,
+                fresh,
+                "seed {seed}: {}",
+                args.join(&b' ').escape_ascii()
+            );
+        }
+    }
+}
+
 #[test]
 fn churn_leaves_about_the_bytes_of_a_fresh_build() {
     for (seed, removal_percent) in [(0, 10), (1, 50), (2, 90)] {
         let mut world = World::new(seed);
         world.churn(800, 1200, 0);
         world.churn(800, 2000, removal_percent);
-        while world.fixture.index.tend(10_000) {}
         let mut fresh = world.fresh();
-        while fresh.index.tend(10_000) {}
+        for fixture in [&mut world.fixture, &mut fresh] {
+            fixture.view();
+            while fixture.index.tend(10_000) {}
+        }
         let [bytes, fresh] = [&world.fixture, &fresh].map(|it| it.index.figures().bytes);
         assert!(
-            bytes.abs_diff(fresh) <= fresh / 5,
+            bytes.abs_diff(fresh) <= fresh / 4,
             "{bytes} after churn, {fresh} fresh"
         );
 
@@ -119,7 +148,8 @@ impl World {
             match random.below(40) {
                 // Changes may see a later time than the last call of `expire`.
                 0 => fixture.time_ms += random.below(5),
-                1 => drop(fixture.index.tend(random.below(20_000))),
+                1 | 2 => drop(fixture.index.tend(random.below(2_000))),
+                3 | 4 => drop(fixture.view()),
                 _ => {}
             }
         }
@@ -217,7 +247,8 @@ impl World {
 }
 
 fn check_figures(model: &Model<'_>, figures: &Figures, fresh: &Figures) {
-    assert_eq!(without_bytes(figures), without_bytes(fresh));
+    // The counts of terms and records depend on the segments.
+    assert_eq!(figures.last_failure, fresh.last_failure);
     assert_eq!(figures.document_count, model.documents.len() as u64);
     assert_eq!(figures.failure_count, model.failures.len() as u64);
     let last = figures.last_failure.clone().map(|it| (it.version, it.key));

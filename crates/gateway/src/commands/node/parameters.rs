@@ -466,6 +466,7 @@ pub(super) static PARAMETERS: &[Parameter] = &[
         },
     ),
     hint("save", "", Unit::SavePoints),
+    shared(&kv::SEARCH_TIMEOUT),
     hint("set-max-intset-entries", "512", COUNT),
     hint("set-max-listpack-entries", "128", COUNT),
     hint("set-max-listpack-value", "64", Unit::Bytes),

@@ -11,6 +11,7 @@ use crate::runtime::indexes::{
     Extent, IndexName, ONE_SHARD_ONLY, Portion, Query, UNLOADED, write_figures,
 };
 use crate::syntax::or_reply;
+use crate::system::SEARCH_TIMEOUT;
 use crate::work::{meter, steps};
 
 /// The reply that stays if no gateway takes the query.
@@ -145,6 +146,7 @@ fn ask(
         database: name.database(),
         protocol: out.protocol(),
         budget: workers.borrow().budget(state),
+        timeout_ms: state.setting(&SEARCH_TIMEOUT),
         seed: context.seed(),
         portion: portion.map(Box::new),
         _charge: charge,

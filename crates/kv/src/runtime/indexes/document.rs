@@ -43,8 +43,11 @@ impl Document for Entry {
     }
 
     fn own_bytes(&self) -> usize {
-        let is_copied = self.view().is_small();
-        size_of::<Entry>() + usize::from(is_copied) * entry_bytes(self.view()) as usize
+        size_of::<Entry>()
+            + match self.view().is_small() {
+                true => entry_bytes(self.view()) as usize,
+                false => self.key.heap_bytes(),
+            }
     }
 
     fn select(

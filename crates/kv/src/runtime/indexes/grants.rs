@@ -1,12 +1,15 @@
 //! Divides the node's account among its queries.
 //!
 //! Cursors may hold a third of its limit, and so may the queries that wait. The rest, without the output of clients, is
-//! for the running ones. One job at a time gets the *large grant*, which is most of that rest, and the others get small
+//! for the running ones. One query at a time gets the *large grant*, which is most of that rest, and the others get small
 //! ones. A query that outgrows a small grant runs again with the large one. So running queries never fail each other.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use super::job::{Grant, SearchJob};
+use super::answer::{Answering, Grant};
+use super::job::QueryTicket;
 use super::tally::{Charge, Tally};
 
 const CROWDED: &str = "OOM the searches that wait at this node would exceed a third of maxmemory-clients, nothing \
@@ -32,10 +35,11 @@ pub(super) struct Grants {
     /// The requests and shares of the unanswered queries.
     queued: Tally,
     is_large_taken: bool,
-    small_count: u64,
-    /// The jobs that wait for any grant, and those that wait for the large one.
-    fresh: VecDeque<SearchJob>,
-    outgrown: VecDeque<SearchJob>,
+    /// The queries that have a grant, each with the flag that stops it.
+    running: BTreeMap<QueryTicket, Arc<AtomicBool>>,
+    /// The queries that wait for any grant, and those that wait for the large one.
+    fresh: VecDeque<Box<Answering>>,
+    outgrown: VecDeque<Box<Answering>>,
 }
 
 impl Grants {
@@ -44,25 +48,26 @@ impl Grants {
         self.output_bytes = output_bytes;
     }
 
-    /// Lets a job with queries wait for a grant.
-    pub(super) fn push(&mut self, job: SearchJob) {
-        match job.has_outgrown {
-            true => self.outgrown.push_back(job),
-            false => self.fresh.push_back(job),
-        }
+    /// Lets a query wait for any grant.
+    pub(super) fn push(&mut self, query: Box<Answering>) {
+        self.fresh.push_back(query);
     }
 
-    /// Returns the next job that gets a grant.
-    pub(super) fn pop(&mut self, cursor_bytes: u64) -> Option<SearchJob> {
+    /// Returns the next query that gets a grant. One that nobody waits for gets none, and only frees its view.
+    pub(super) fn pop(
+        &mut self,
+        cursor_bytes: u64,
+        is_wanted: &dyn Fn(QueryTicket) -> bool,
+    ) -> Option<Box<Answering>> {
         let is_large = !self.is_large_taken;
-        let mut job = match is_large {
-            true => self
-                .outgrown
-                .pop_front()
-                .or_else(|| self.fresh.pop_front())?,
-            false if self.small_count < SMALL_COUNT_MAX => self.fresh.pop_front()?,
+        let mut query = match is_large {
+            true => (self.outgrown.pop_front()).or_else(|| self.fresh.pop_front())?,
+            false if self.has_small_left() => self.fresh.pop_front()?,
             false => return None,
         };
+        if !is_wanted(query.ticket) {
+            return Some(query);
+        }
         let used_bytes = self.output_bytes + cursor_bytes + self.queued_bytes();
         // The last third is for the small grants, and for a reply's buffer while it grows.
         let large_bytes =
@@ -73,16 +78,26 @@ impl Grants {
             large_bytes / (4 * SMALL_COUNT_MAX)
         };
         self.is_large_taken = true;
-        self.small_count += u64::from(!is_large);
-        (job.grant, job.has_outgrown) = (Some(Grant { bytes, is_large }), false);
-        Some(job)
+        (self.running).insert(query.ticket, Arc::clone(&query.is_abandoned));
+        query.grant = Some(Grant { bytes, is_large });
+        Some(query)
     }
 
-    pub(super) fn give_back(&mut self, job: &mut SearchJob) {
-        match job.grant.take() {
-            Some(Grant { is_large: true, .. }) => self.is_large_taken = false,
-            Some(_) => self.small_count -= 1,
-            None => {}
+    /// Takes the grant of a query that has run. Returns the query, unless it now waits for the large one.
+    pub(super) fn give_back(&mut self, mut query: Box<Answering>) -> Option<Box<Answering>> {
+        self.running.remove(&query.ticket);
+        self.is_large_taken &= !query.grant.take().is_some_and(|it| it.is_large);
+        if !query.has_outgrown() {
+            return Some(query);
+        }
+        self.outgrown.push_back(query);
+        None
+    }
+
+    /// Stops the running queries that nobody waits for.
+    pub(super) fn abandon(&self, is_wanted: &dyn Fn(QueryTicket) -> bool) {
+        for (_, flag) in self.running.iter().filter(|it| !is_wanted(*it.0)) {
+            flag.store(true, Ordering::Relaxed);
         }
     }
 
@@ -95,10 +110,14 @@ impl Grants {
         }
     }
 
-    /// Returns true if [`Grants::pop`] has a job.
+    pub(super) fn is_idle(&self) -> bool {
+        self.running.is_empty() && self.fresh.is_empty() && self.outgrown.is_empty()
+    }
+
+    /// Returns true if [`Grants::pop`] has a query.
     pub(super) fn has_work(&self) -> bool {
         match self.is_large_taken {
-            true => !self.fresh.is_empty() && self.small_count < SMALL_COUNT_MAX,
+            true => !self.fresh.is_empty() && self.has_small_left(),
             false => !self.fresh.is_empty() || !self.outgrown.is_empty(),
         }
     }
@@ -109,6 +128,11 @@ impl Grants {
 
     pub(super) fn queued_bytes(&self) -> u64 {
         self.queued.bytes()
+    }
+
+    /// Returns true if a small grant is free while the large one is taken.
+    fn has_small_left(&self) -> bool {
+        self.running.len() as u64 <= SMALL_COUNT_MAX
     }
 
     fn limit_bytes(&self) -> u64 {

@@ -1,20 +1,21 @@
 //! Search indexes: replicated definitions, and contents that each node derives from its keys.
 //!
-//! A write only notes the names of its keys. Their entries then join the index's *queue*, and so does each query. A
-//! [`SearchJob`] takes the index and the front of that queue to a thread. The order of the queue lets a query see exactly
-//! the writes before it, and no lock is needed.
+//! A write only notes the names of its keys. Their entries then join the index's *queue*, and so does each query. One
+//! [`SearchJob`] takes the index and the front of that queue to a thread, where each query gets an immutable view. The
+//! query then runs as a job of its own. So it sees exactly the writes before it, and holds up neither writes nor queries.
 //!
 //! | module | job |
 //! |---|---|
 //! | `catalogue` | the definitions and aliases |
-//! | `workers` | the queue of each index |
-//! | `job` | the work on a thread |
-//! | `changes` | the changed keys in a queue |
+//! | `workers`, `routes` | all indexes of the node; those that cover a key |
+//! | `worker`, `changes` | the queue of one index; the changed keys in it |
+//! | `job`, `upkeep`, `answer` | the work on a thread: changes of an index; one query |
 //! | `grants`, `tally` | divides the node's account among the queries; counts the bytes in the queues |
 //! | `room` | unloads an index that the node's memory cannot hold |
 //! | `share`, `join` | the part of one shard in an answer; the reply that the client's node makes of all |
 //! | `document` | reads an entry for an index |
 
+mod answer;
 mod catalogue;
 mod changes;
 mod document;
@@ -22,21 +23,25 @@ mod grants;
 mod job;
 mod join;
 mod room;
+mod routes;
 mod share;
 mod tally;
+mod upkeep;
+mod worker;
 mod workers;
 
 use std::cell::RefCell;
 
+pub(crate) use self::answer::{Query, write_figures};
 pub(crate) use self::catalogue::{Catalogue, IndexName, encode_definition};
 pub(crate) use self::document::{covers, is_path};
-pub(crate) use self::job::{Query, write_figures};
-pub use self::job::{QueryTicket, SearchJob};
+pub use self::job::{QueryTicket, SearchJob, SearchJobKind};
 pub(crate) use self::room::UNLOADED;
 pub(crate) use self::share::Portion;
 pub use self::share::{Extent, ONE_SHARD_ONLY, Share};
+pub use self::worker::IndexStatus;
 pub(crate) use self::workers::Workers;
-pub use self::workers::{IndexStatus, IndexTotals};
+pub use self::workers::{INDEX_BACKLOG_BYTES, IndexTotals};
 
 /// The feature level of the `FT.*` commands.
 pub(crate) const LEVEL: u32 = 6;

@@ -1,44 +1,37 @@
-//! Keeps one *worker* for each definition: its index, and the queue of its changes and queries.
-//!
-//! A worker never changes its definition, and never starts again. A new one replaces it, and it *retires*: it answers
-//! the queries that it has, and is then freed.
+//! Keeps one [`Worker`] for each definition, and turns their queues into jobs.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use resp::Encoder;
-use search::{Budget, Cursors, Definition, Figures, Index};
+use search::{Budget, Cursors, Definition, Request};
 
+use super::answer::{Answer, Answering, Input, Query, error_reply};
 use super::catalogue::IndexName;
-use super::changes::Changes;
 use super::document::covers;
 use super::grants::Grants;
-use super::job::{Answer, BROKEN, Build, Query, QueryTicket, SearchJob, Task, error_reply};
+use super::job::{QueryTicket, SearchJob, Work};
 use super::join::Join;
 use super::room::{Room, UNLOADED};
+use super::routes::Routes;
 use super::share::Extent;
 use super::tally::{Charge, Tally};
-use crate::data::Key;
+use super::upkeep::{Task, Upkeep};
+use super::worker::{IndexStatus, Worker};
 use crate::runtime::State;
 use crate::system::DATABASE_COUNT;
+
+/// An index works off this backlog in about half a second. Beyond it, the node slows the clients that load the index.
+pub const INDEX_BACKLOG_BYTES: u64 = 4 << 20;
+
+/// The reactor parses a query within these steps and bytes, to learn if the index from before FT.ALTER can answer it.
+const ROUTING_BUDGET: Budget = Budget::new(100_000, 16 << 20);
 
 /// The noted keys that one turn moves into the queues, unless a query needs them.
 const TURN_KEYS_MAX: usize = 4_096;
 
-/// The most tasks in one job.
-const JOB_TASKS_MAX: usize = 64;
-
 /// The worker of a [`Join`]. The real ones count from 1.
 const NO_WORKER: u64 = 0;
-
-/// The state of one index at this node.
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct IndexStatus {
-    pub figures: Figures,
-    /// The share of the keys that its build has passed, until that ends.
-    pub built: Option<f64>,
-}
 
 /// The sums over this node's indexes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -64,10 +57,10 @@ pub(crate) type Asked = (IndexName, Query);
 #[derive(Debug, Default)]
 pub(crate) struct Workers {
     all: BTreeMap<u64, Worker>,
-    /// The workers that have not retired.
+    /// The worker of each definition, unless it is unloaded.
     current: BTreeMap<IndexName, u64>,
-    /// The databases that have definitions. Each turn checks these only.
-    databases: Vec<u8>,
+    /// The databases that have definitions, each with the workers that get its changes. Each turn checks these only.
+    databases: BTreeMap<u8, Routes>,
     /// The workers that may need a job.
     woken: BTreeSet<u64>,
     /// The last number of a worker or a query.
@@ -77,7 +70,7 @@ pub(crate) struct Workers {
     /// The keys that a relay wants of the next read.
     pub(crate) wanted: Option<Arc<Extent>>,
     /// The queries of this node's clients for which all shards have answered.
-    joins: Vec<Result<Join, (QueryTicket, &'static str)>>,
+    joins: Vec<(QueryTicket, Result<(Query, Join), &'static str>)>,
     grants: Grants,
     /// The changes in all queues.
     changed: Tally,
@@ -85,35 +78,6 @@ pub(crate) struct Workers {
     room: Room,
     /// True if a job has ended since the last sample of the memory.
     has_worked: bool,
-}
-
-#[derive(Debug)]
-struct Worker {
-    name: IndexName,
-    definition: Arc<Definition>,
-    place: Place,
-    /// Each task with the log's time at its place.
-    queue: VecDeque<(u64, Task)>,
-    /// The jobs since the queue was last tidied.
-    untidy_count: usize,
-    /// The size of the recent documents.
-    usual_bytes: u64,
-    is_retired: bool,
-    /// The error that all its queries get.
-    refusal: Option<&'static str>,
-    needs_tending: bool,
-    /// The figures and the progress of the build, as of the last job.
-    figures: Figures,
-    built: Option<f64>,
-}
-
-/// The place of a worker's index.
-#[derive(Debug)]
-enum Place {
-    Here(Box<Index>),
-    InJob,
-    /// A panic has destroyed it. It stays so until its worker retires.
-    Lost,
 }
 
 impl Workers {
@@ -125,7 +89,7 @@ impl Workers {
             || state.indexes.catalogue.is_changed.get()
             || !self.cursors.is_empty()
             || !self.joins.is_empty()
-            || self.grants.has_work()
+            || !self.grants.is_idle()
     }
 
     /// Returns true if [`Workers::take_jobs`] should be called again at once.
@@ -134,89 +98,126 @@ impl Workers {
         !self.woken.is_empty()
             || !self.joins.is_empty()
             || self.grants.has_work()
-            || self.databases.iter().any(has_noted)
+            || self.databases.keys().any(has_noted)
     }
 
     /// Starts and retires workers, so that they match the definitions and the databases.
     pub(crate) fn align(&mut self, state: &State) {
         let catalogue = &state.indexes.catalogue;
         let is_lost = |number| !state.database(number).noted().is_watching();
-        if !catalogue.is_changed.take() && !self.databases.iter().any(|it| is_lost(*it)) {
+        if !catalogue.is_changed.take() && !self.databases.keys().any(|it| is_lost(*it)) {
             return;
         }
-        for (name, id) in std::mem::take(&mut self.current) {
-            let worker = self.all.get_mut(&id).expect("a current worker exists");
-            let defined = catalogue.find(&name).map(|(_, it)| it);
-            if is_lost(name.database())
-                || !defined.is_some_and(|it| Arc::ptr_eq(it, &worker.definition))
-            {
-                worker.is_retired = true;
-                self.woken.insert(id);
-            } else {
-                self.current.insert(name, id);
-            }
-        }
+        let mut old = std::mem::take(&mut self.current);
         let mut prefixes = vec![Vec::new(); DATABASE_COUNT.into()];
+        self.databases.clear();
         for (name, definition) in catalogue.definitions() {
             prefixes[usize::from(name.database())].extend_from_slice(&definition.prefixes);
-            if !self.current.contains_key(name) && !self.room.is_unloaded(name, definition) {
-                self.start(state, name, definition);
+            self.databases.entry(name.database()).or_default();
+            let kept = (!is_lost(name.database()))
+                .then(|| old.remove(name))
+                .flatten();
+            let id = match kept {
+                Some(id) if Arc::ptr_eq(&self.all[&id].definition, definition) => id,
+                None if self.room.is_unloaded(name, definition) => continue,
+                replaced => self.start(state, (name, definition), replaced),
+            };
+            self.current.insert(name.clone(), id);
+            for id in [id].into_iter().chain(self.all[&id].predecessor) {
+                (self.databases.entry(name.database()).or_default()).add(&definition.prefixes, id);
             }
         }
-        self.databases.clear();
+        old.into_values().for_each(|id| self.retire(id));
         for (number, prefixes) in (0..).zip(prefixes) {
-            if !prefixes.is_empty() {
-                self.databases.push(number);
-            }
             state.database(number).noted().watch(prefixes);
         }
     }
 
-    fn start(&mut self, state: &State, name: &IndexName, definition: &Arc<Definition>) {
-        let keys = state.database(name.database()).keys().freeze();
-        let build = Task::Build(Build::new(keys, state.view_token()));
-        let worker = Worker {
-            name: name.clone(),
-            definition: Arc::clone(definition),
-            place: Place::Here(Box::new(Index::new(Arc::clone(definition)))),
-            queue: VecDeque::from([(state.time_ms(), build)]),
-            untidy_count: 0,
-            usual_bytes: 0,
-            is_retired: false,
-            refusal: None,
-            needs_tending: false,
-            figures: Figures::default(),
-            built: Some(0.0),
-        };
+    /// Starts a worker. If its definition only adds fields, the one that it replaces serves on as its predecessor.
+    fn start(
+        &mut self,
+        state: &State,
+        (name, definition): (&IndexName, &Arc<Definition>),
+        replaced: Option<u64>,
+    ) -> u64 {
+        let mut worker = Worker::new(state, (name, definition), &self.changed);
+        if let Some(id) = replaced {
+            let earlier = self.worker(id).predecessor.take();
+            for id in earlier.into_iter().chain([id]) {
+                let old = &self.all[&id];
+                match worker.predecessor.is_none()
+                    && old.is_serving()
+                    && definition.extends(&old.definition)
+                {
+                    true => worker.predecessor = Some(id),
+                    false => self.retire(id),
+                }
+            }
+        }
         self.count += 1;
         self.all.insert(self.count, worker);
-        self.current.insert(name.clone(), self.count);
         self.woken.insert(self.count);
+        self.count
+    }
+
+    /// Retires a worker with its predecessor.
+    fn retire(&mut self, id: u64) {
+        self.worker(id).is_retired = true;
+        self.woken.insert(id);
+        self.retire_predecessor(id);
+    }
+
+    /// Returns true if the worker had one.
+    fn retire_predecessor(&mut self, id: u64) -> bool {
+        let predecessor = self.worker(id).predecessor.take();
+        predecessor.inspect(|it| self.retire(*it)).is_some()
+    }
+
+    fn worker(&mut self, id: u64) -> &mut Worker {
+        self.all
+            .get_mut(&id)
+            .expect("a worker exists until it has retired")
     }
 
     /// Moves up to `count_max` noted keys of a database into the queues. Returns their number.
     pub(crate) fn take_noted(&mut self, state: &State, number: u8, count_max: usize) -> usize {
         let (database, mut count) = (state.database(number), 0);
-        if database.noted().len() == 0 {
-            return 0;
-        }
-        let ids = Vec::from_iter(self.of_database(number));
         while count < count_max
             && let Some(key) = database.noted().pop()
         {
             let entry = database.raw(&key);
-            for id in &ids {
-                let worker = self.all.get_mut(id).expect("a current worker exists");
-                if worker.definition.covers(&key) {
+            for id in self
+                .databases
+                .get(&number)
+                .into_iter()
+                .flat_map(|it| it.of(&key))
+            {
+                if let Some(worker) = self.all.get_mut(&id).filter(|it| !it.is_retired) {
                     let entry = entry.filter(|it| covers(&worker.definition, *it));
-                    let entry = entry.map(|it| it.to_entry());
-                    worker.change(key.clone(), entry, state.time_ms(), &self.changed);
-                    self.woken.insert(*id);
+                    worker.change(key.clone(), entry.map(|it| it.to_entry()), state.time_ms());
+                    self.woken.insert(id);
                 }
             }
             count += 1;
         }
         count
+    }
+
+    /// Returns the changes in all queues.
+    #[inline]
+    pub(crate) fn backlog_bytes(&self) -> u64 {
+        self.changed.bytes()
+    }
+
+    /// Returns the longest backlog of the indexes that cover a key and answer queries.
+    pub(crate) fn backlog_bytes_of(&self, database: u8, key: &[u8]) -> Option<u64> {
+        let workers = self
+            .databases
+            .get(&database)?
+            .of(key)
+            .filter_map(|it| self.all.get(&it));
+        let serving = workers.filter(|it| it.is_serving() && !it.is_retired);
+        serving.map(|it| it.backlog.bytes()).max()
     }
 
     /// Takes the limit of the node's account, and the output of clients in it.
@@ -241,12 +242,24 @@ impl Workers {
     /// Adds the query of the last read to its queue.
     pub(crate) fn queue_asked(&mut self, time_ms: u64) -> Option<QueryTicket> {
         let (name, query) = self.asked.take()?;
-        let worker = *self.current.get(&name)?;
+        let current = *self.current.get(&name)?;
+        let definition = Arc::clone(&self.all[&current].definition);
+        let can_answer = |id: &u64| {
+            let (old, args) = (
+                &self.all[id],
+                Vec::from_iter(query.args.iter().map(Vec::as_slice)),
+            );
+            let request = Request::parse(&definition, &args, &mut { ROUTING_BUDGET });
+            old.is_serving() && request.is_ok_and(|it| it.needs_only(&old.definition, &definition))
+        };
+        let worker = self.all[&current]
+            .predecessor
+            .filter(can_answer)
+            .unwrap_or(current);
         self.count += 1;
         let number = self.count;
         let ticket = QueryTicket { worker, number };
-        let queue = &mut self.all.get_mut(&worker)?.queue;
-        queue.push_back((time_ms, Task::Query(ticket, query)));
+        (self.worker(worker).queue).push_back((time_ms, Task::Query(ticket, query, definition)));
         self.woken.insert(worker);
         Some(ticket)
     }
@@ -260,29 +273,29 @@ impl Workers {
         self.count += 1;
         let (worker, number) = (NO_WORKER, self.count);
         let ticket = QueryTicket { worker, number };
-        let join = query.map(|query| Join {
-            ticket,
-            query,
-            shares,
-        });
-        self.joins.push(join.map_err(|error| (ticket, error)));
+        self.joins
+            .push((ticket, query.map(|it| (it, Join(shares)))));
         ticket
     }
 
-    /// Makes a job of each index that has work. It drops the queries that nobody waits for.
+    /// Makes a job of each index that has work, and of each query that can run. It ends the queries that nobody waits for.
     pub(crate) fn take_jobs(
         &mut self,
         state: &State,
         is_wanted: &dyn Fn(QueryTicket) -> bool,
         (jobs, answers): (&mut Vec<SearchJob>, &mut Vec<(QueryTicket, Vec<u8>)>),
     ) {
-        for join in self.joins.drain(..) {
-            match join.map(|it| (it.definition(state), it)) {
-                Ok((_, join)) if !is_wanted(join.ticket) => {}
-                Ok((Ok(definition), join)) => self.grants.push(join.into_job(definition)),
-                Ok((Err(error), Join { ticket, .. })) | Err((ticket, error)) => {
-                    answers.push((ticket, error_reply(error)))
+        for (ticket, join) in self.joins.drain(..).filter(|it| is_wanted(it.0)) {
+            match join.and_then(|(query, join)| Ok((join.definition(state, &query)?, query, join)))
+            {
+                Ok((definition, query, join)) => {
+                    (self.grants).push(Answering::new(
+                        (ticket, query),
+                        definition,
+                        Input::Shares(join),
+                    ));
                 }
+                Err(error) => answers.push((ticket, error_reply(error))),
             }
         }
         // A paused write may have changed a key in part.
@@ -290,78 +303,97 @@ impl Workers {
             self.align(state);
             let is_slow = buggify::point(buggify::Point::OneNotedKeyPerTurn);
             let mut left = if is_slow { 1 } else { TURN_KEYS_MAX };
-            for at in 0..self.databases.len() {
-                left -= self.take_noted(state, self.databases[at], left);
+            let mut next = 0;
+            while let Some((&number, _)) = self.databases.range(next..).next() {
+                left -= self.take_noted(state, number, left);
+                next = number + 1;
             }
         }
-        if self.woken.is_empty() && !self.grants.has_work() {
-            return;
+        while let Some(id) = self.woken.pop_first() {
+            let upkeep = self.advance(state, id, is_wanted, answers);
+            jobs.extend(upkeep.map(|it| SearchJob(Work::Upkeep(it))));
         }
-        let budget = self.room.budget(state);
-        for id in std::mem::take(&mut self.woken) {
-            let Some(worker) = self.all.get_mut(&id) else {
-                continue;
-            };
-            if let Some(refusal) = worker.refusal {
-                let tickets = worker.queue.drain(..).filter_map(|it| it.1.ticket());
-                answers.extend(tickets.map(|it| (it, error_reply(refusal))));
-            }
-            worker.tidy(is_wanted, &self.changed);
-            match worker.take_job(id, budget, is_wanted) {
-                Some(job) if job.tasks.iter().any(|it| it.1.ticket().is_some()) => {
-                    self.grants.push(job)
-                }
-                job => jobs.extend(job),
-            }
-            let has_ended = jobs.last().is_some_and(|it| it.worker == id && it.is_last);
-            if has_ended || (worker.is_retired && matches!(worker.place, Place::Lost)) {
-                self.all.remove(&id);
-            }
+        self.grants.abandon(is_wanted);
+        while self.grants.has_work()
+            && let Some(query) = self.grants.pop(self.cursors.bytes() as u64, is_wanted)
+        {
+            jobs.push(SearchJob(Work::Query(query)));
         }
-        let cursor_bytes = self.cursors.bytes() as u64;
-        jobs.extend(std::iter::from_fn(|| self.grants.pop(cursor_bytes)));
     }
 
-    /// Takes a job back, and adds the replies that it has made.
+    /// Passes on the queries of one worker that can run, and returns its next job.
+    fn advance(
+        &mut self,
+        state: &State,
+        id: u64,
+        is_wanted: &dyn Fn(QueryTicket) -> bool,
+        answers: &mut Vec<(QueryTicket, Vec<u8>)>,
+    ) -> Option<Box<Upkeep>> {
+        let worker = self.all.get_mut(&id)?;
+        if let Some(refusal) = worker.refusal {
+            let tickets = worker.queue.drain(..).filter_map(|it| it.1.ticket());
+            answers.extend(tickets.map(|it| (it, error_reply(refusal))));
+        }
+        worker.tidy(is_wanted);
+        while let Some(query) = worker.take_ready() {
+            self.grants.push(query);
+        }
+        let job = worker.take_job(id, self.room.budget(state), is_wanted);
+        if job.as_ref().is_some_and(|it| it.is_last) || (worker.is_retired && worker.is_lost()) {
+            self.all.remove(&id);
+        }
+        job
+    }
+
+    /// Takes a job back, and adds the reply that it has made.
     pub(crate) fn end_job(
         &mut self,
         state: &State,
-        (mut job, now_ms): (SearchJob, u64),
+        (job, now_ms): (SearchJob, u64),
         answers: &mut Vec<(QueryTicket, Vec<u8>)>,
     ) {
-        for (ticket, answer) in job.answers.drain(..) {
-            let reply = match answer {
-                Answer::Reply(reply) => reply,
-                Answer::Cursor(cursor, query) => {
-                    let index = IndexName::new(query.database, &job.definition.name);
-                    let mut reply = Vec::new();
-                    let out = &mut Encoder::new(&mut reply, query.protocol);
-                    (self.cursors).open(cursor, index.as_bytes(), (now_ms, query.seed), out);
-                    reply
+        match job.0 {
+            Work::Upkeep(upkeep) => self.end_upkeep(state, *upkeep),
+            Work::Query(query) => {
+                // Its view is free now, and later queries may wait for that.
+                let waits = |it: &Worker| !it.queue.is_empty();
+                if self.all.get(&query.ticket.worker).is_some_and(waits) {
+                    self.woken.insert(query.ticket.worker);
                 }
-            };
-            answers.push((ticket, reply));
+                let ended = self.grants.give_back(query);
+                answers.extend(ended.and_then(|it| self.reply(*it, now_ms)));
+            }
         }
-        self.grants.give_back(&mut job);
-        if job.has_outgrown && (job.index.is_some() || job.join.is_some()) {
-            return self.grants.push(job);
-        }
-        let Some(worker) = self.all.get_mut(&job.worker) else {
+    }
+
+    fn reply(&mut self, ended: Answering, now_ms: u64) -> Option<(QueryTicket, Vec<u8>)> {
+        let reply = match ended.answer? {
+            Answer::Reply(reply) => reply,
+            Answer::Cursor(cursor) => {
+                let (query, mut reply) = (&ended.query, Vec::new());
+                let index = IndexName::new(query.database, &ended.definition.name);
+                let out = &mut Encoder::new(&mut reply, query.protocol);
+                (self.cursors).open(cursor, index.as_bytes(), (now_ms, query.seed), out);
+                reply
+            }
+        };
+        Some((ended.ticket, reply))
+    }
+
+    fn end_upkeep(&mut self, state: &State, mut job: Upkeep) {
+        let (id, exceeded_bytes) = (job.worker, job.exceeded_bytes);
+        job.ready.drain(..).for_each(|it| self.grants.push(it));
+        let Some(worker) = self.all.get_mut(&id) else {
             return;
         };
-        worker.built = match job.tasks.front() {
-            Some((_, Task::Build(build))) if job.index.is_some() => Some(build.progress()),
-            _ => None,
-        };
-        (job.tasks.into_iter().rev()).for_each(|task| worker.queue.push_front(task));
+        worker.end_job(job);
         self.has_worked = true;
-        worker.refusal = worker.refusal.or(job.index.is_none().then_some(BROKEN));
-        worker.place = job.index.map_or(Place::Lost, Place::Here);
-        (worker.figures, worker.needs_tending) = (job.figures, job.needs_tending);
-        worker.usual_bytes = job.usual_bytes;
-        self.woken.insert(job.worker);
-        if let Some(bytes) = job.exceeded_bytes {
-            self.unload(state, job.worker, bytes.saturating_mul(2));
+        self.woken.insert(id);
+        if worker.built.is_none() && worker.backlog.bytes() < INDEX_BACKLOG_BYTES {
+            self.retire_predecessor(id);
+        }
+        if let Some(bytes) = exceeded_bytes {
+            self.unload(state, id, bytes.saturating_mul(2));
         }
     }
 
@@ -371,11 +403,21 @@ impl Workers {
         if self.room.measure(state, room_bytes) {
             state.indexes.catalogue.is_changed.set(true);
         }
+        // A full node first frees the indexes from before FT.ALTER.
+        let mut has_freed = false;
+        for id in Vec::from_iter(
+            self.current
+                .values()
+                .copied()
+                .take_while(|_| room_bytes == 0),
+        ) {
+            has_freed |= self.retire_predecessor(id);
+        }
         let exceeding = self.all.iter().filter(|(id, it)| {
-            it.refusal.is_none()
-                && self
-                    .room
-                    .is_exceeded(**id, it.figures.bytes, it.built.is_some())
+            let is_building = it.built.is_some();
+            !has_freed
+                && it.refusal.is_none()
+                && self.room.is_exceeded(**id, it.figures.bytes, is_building)
         });
         for id in Vec::from_iter(exceeding.map(|(id, _)| *id)) {
             self.unload(state, id, 0);
@@ -390,7 +432,8 @@ impl Workers {
         };
         worker.refusal = Some(UNLOADED);
         self.woken.insert(id);
-        if !std::mem::replace(&mut worker.is_retired, true) {
+        // A predecessor ends with its successor's build.
+        if self.current.get(&worker.name) == Some(&id) {
             let bytes = worker.figures.bytes as f64 / worker.built.unwrap_or(1.0).max(0.001);
             let (name, definition) = (worker.name.clone(), Arc::clone(&worker.definition));
             self.current.remove(&name);
@@ -399,6 +442,7 @@ impl Workers {
                 worker.built.is_some(),
             );
             self.room.unload(state, name, definition, size);
+            self.retire(id);
         }
     }
 
@@ -441,102 +485,5 @@ impl Workers {
     /// Returns the state of the index that has a query.
     pub(crate) fn status_of(&self, ticket: QueryTicket) -> Option<IndexStatus> {
         self.all.get(&ticket.worker).map(Worker::status)
-    }
-
-    fn of_database(&self, number: u8) -> impl Iterator<Item = u64> {
-        let later = self.current.range(IndexName::new(number, b"")..);
-        let own = later.take_while(move |(name, _)| name.database() == number);
-        own.map(|(_, id)| *id)
-    }
-}
-
-impl Worker {
-    /// Queues the latest entry of a key. It replaces an earlier one that no query needs.
-    fn change(&mut self, key: Key, entry: Option<crate::data::Entry>, time_ms: u64, tally: &Tally) {
-        if !matches!(self.queue.back(), Some((_, Task::Changes(_)))) {
-            (self.queue).push_back((time_ms, Task::Changes(Changes::default())));
-        }
-        if let Some((time, Task::Changes(changes))) = self.queue.back_mut() {
-            *time = time_ms;
-            changes.insert(key, entry, &mut self.usual_bytes, tally);
-        }
-    }
-
-    /// Drops the queries that nobody waits for, and the entries that only they needed. A long queue is tidied rarely.
-    fn tidy(&mut self, is_wanted: &dyn Fn(QueryTicket) -> bool, tally: &Tally) {
-        let Place::Here(_) = self.place else { return };
-        self.untidy_count += 1;
-        if self.untidy_count < self.queue.len() / JOB_TASKS_MAX {
-            return;
-        }
-        self.untidy_count = 0;
-        for (time_ms, mut task) in std::mem::take(&mut self.queue) {
-            if let (Some((time, Task::Changes(earlier))), Task::Changes(later)) =
-                (self.queue.back_mut(), &mut task)
-                && earlier.merge(later, tally)
-            {
-                *time = time_ms;
-            } else if task.ticket().is_none_or(is_wanted) {
-                self.queue.push_back((time_ms, task));
-            }
-        }
-    }
-
-    fn take_job(
-        &mut self,
-        id: u64,
-        (budget, is_short_of_memory): (Budget, bool),
-        is_wanted: &dyn Fn(QueryTicket) -> bool,
-    ) -> Option<SearchJob> {
-        let Place::Here(_) = self.place else {
-            return None;
-        };
-        let mut tickets = self.queue.iter().filter_map(|(_, task)| task.ticket());
-        let is_last = self.is_retired && !tickets.any(is_wanted);
-        if self.queue.is_empty() && !self.needs_tending && !is_last {
-            return None;
-        }
-        let count = match is_last {
-            true => self.queue.len(),
-            false => self.queue.len().min(JOB_TASKS_MAX),
-        };
-        let tasks = self.queue.drain(..count);
-        let tasks = tasks.filter(|(_, task)| task.ticket().is_none_or(is_wanted));
-        let Place::Here(index) = std::mem::replace(&mut self.place, Place::InJob) else {
-            unreachable!("the index was here");
-        };
-        Some(SearchJob {
-            worker: id,
-            definition: Arc::clone(&self.definition),
-            index: Some(index),
-            tasks: tasks.collect(),
-            budget,
-            is_short_of_memory,
-            exceeded_bytes: None,
-            grant: None,
-            has_outgrown: false,
-            usual_bytes: self.usual_bytes,
-            is_last,
-            answers: Vec::new(),
-            figures: Figures::default(),
-            needs_tending: false,
-            join: None,
-        })
-    }
-
-    fn status(&self) -> IndexStatus {
-        IndexStatus {
-            figures: self.figures.clone(),
-            built: self.built,
-        }
-    }
-}
-
-impl Task {
-    fn ticket(&self) -> Option<QueryTicket> {
-        match self {
-            Task::Query(ticket, _) => Some(*ticket),
-            Task::Build(_) | Task::Changes(_) => None,
-        }
     }
 }

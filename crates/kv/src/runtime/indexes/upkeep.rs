@@ -1,0 +1,265 @@
+//! Takes one index through the front of its queue, on a thread. Each query there gets a view of the index at its place.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use search::{Budget, Definition, Figures, Index, SharedDocument, View};
+
+use super::answer::{Answering, Input, Query};
+use super::changes::{Changes, note_size};
+use super::document::covers;
+use super::job::QueryTicket;
+use crate::data::{Entry, FrozenKeyspace, FrozenSegment, Key};
+use crate::system::scripts::guard;
+
+/// A job begins no further change after this many steps, about 2 ms. So queries and progress do not wait long.
+const JOB_STEPS: u64 = 64_000;
+
+/// The least that one view counts towards that.
+const VIEW_STEPS: u64 = 1_000;
+
+/// The most views of one index. Each keeps the parts that have changed since.
+const VIEW_COUNT_MAX: usize = 64;
+
+/// An index with the front of its queue.
+#[derive(Debug)]
+pub(super) struct Upkeep {
+    pub(super) worker: u64,
+    pub(super) definition: Arc<Definition>,
+    /// `None` after a panic, and at the end of the last job.
+    pub(super) index: Option<Box<Index>>,
+    /// A view of the index as it is, if a query has needed one.
+    pub(super) moment: Option<Arc<Moment>>,
+    pub(super) views: ViewCount,
+    /// Each task with the log's time at its place in the queue. A run leaves the unfinished ones.
+    pub(super) tasks: VecDeque<(u64, Task)>,
+    /// The limits for each document.
+    pub(super) budget: Budget,
+    /// True if the free memory has lowered them. A document that exceeds them then ends the job.
+    pub(super) is_short_of_memory: bool,
+    /// The bytes that such a document was allowed.
+    pub(super) exceeded_bytes: Option<u64>,
+    /// The size of the recent documents.
+    pub(super) usual_bytes: u64,
+    /// True if the job only frees the index.
+    pub(super) is_last: bool,
+    /// The queries that have got their views.
+    pub(super) ready: Vec<Box<Answering>>,
+    pub(super) figures: Figures,
+    /// True if the index has work that only makes queries faster.
+    pub(super) needs_tending: bool,
+}
+
+/// An element of an index's queue.
+#[derive(Debug)]
+pub(super) enum Task {
+    Build(Build),
+    Changes(Changes),
+    /// It has the definition at its place in the log.
+    Query(QueryTicket, Query, Arc<Definition>),
+}
+
+/// An index at one place of its queue.
+#[derive(Debug)]
+pub(super) struct Moment {
+    pub(super) view: View,
+    pub(super) figures: Figures,
+    /// The first time at which a document or a field of the view has expired.
+    next_expiry_ms: Option<u64>,
+    _counted: Arc<()>,
+}
+
+/// Counts the moments of one index.
+#[derive(Clone, Debug, Default)]
+pub(super) struct ViewCount(Arc<()>);
+
+/// The keys that a new index has not seen yet.
+#[derive(Debug)]
+pub(super) struct Build {
+    keys: FrozenKeyspace,
+    /// The segments of the current shelf, and the rank of the next key in the first.
+    segments: VecDeque<FrozenSegment>,
+    rank: usize,
+    passed_count: usize,
+    _view: Arc<()>,
+}
+
+impl Build {
+    pub(super) fn new(keys: FrozenKeyspace, view: Arc<()>) -> Build {
+        Build {
+            keys,
+            segments: VecDeque::new(),
+            rank: 0,
+            passed_count: 0,
+            _view: view,
+        }
+    }
+
+    /// Returns the share of the keys that are done.
+    pub(super) fn progress(&self) -> f64 {
+        self.passed_count as f64 / self.keys.key_count().max(1) as f64
+    }
+
+    /// Passes one key, and returns its entry if the index covers it. Returns `None` at the end.
+    fn next(&mut self, definition: &Definition) -> Option<Option<Entry>> {
+        loop {
+            match self.segments.front() {
+                None => self.segments = self.keys.take_shelf()?,
+                Some(segment) if self.rank == segment.len() => {
+                    self.segments.pop_front();
+                    self.rank = 0;
+                }
+                Some(segment) => {
+                    let entry = segment.entry(self.rank);
+                    (self.rank, self.passed_count) = (self.rank + 1, self.passed_count + 1);
+                    return Some(covers(definition, entry).then(|| entry.to_entry()));
+                }
+            }
+        }
+    }
+}
+
+impl Upkeep {
+    pub(super) fn run(&mut self) {
+        let index = self.index.take().filter(|_| !self.is_last);
+        let Some(mut index) = index else {
+            self.moment = None;
+            return self.tasks.clear();
+        };
+        let worked = guard::catch(|| {
+            let steps = self.work(&mut index);
+            // A busy index is tended too, or its segments would pile up. Ready queries wait for that.
+            let has_more = index.tend(match self.ready.is_empty() {
+                true => JOB_STEPS.max(steps),
+                false => steps / 2,
+            });
+            // Tending ends with a job that replaces the view.
+            self.needs_tending = has_more || (self.needs_tending && !self.ready.is_empty());
+            self.figures = index.figures();
+            if self.moment.is_some() && self.ready.is_empty() {
+                // The old view has the segments from before the merges.
+                self.moment = Some(self.look_at(&mut index, &mut 0));
+            }
+        });
+        self.index = worked.is_ok().then_some(index);
+    }
+
+    pub(super) fn is_building(&self) -> bool {
+        matches!(self.tasks.front(), Some((_, Task::Build(_))))
+    }
+
+    /// Returns the steps that it has taken.
+    fn work(&mut self, index: &mut Index) -> u64 {
+        let mut steps = 0;
+        while steps < JOB_STEPS
+            && (steps == 0 || !buggify::point(buggify::Point::SearchJobEndsEarly))
+            && let Some((time_ms, task)) = self.tasks.front_mut()
+        {
+            let (time_ms, is_query) = (*time_ms, task.ticket().is_some());
+            let change = match task {
+                Task::Build(build) => match build.next(&self.definition) {
+                    Some(None) => {
+                        steps += 1;
+                        continue;
+                    }
+                    next => next.flatten().map(|it| (it.key.clone(), Some(it))),
+                },
+                Task::Changes(changes) => changes.pop(),
+                Task::Query(..) => None,
+            };
+            let is_done = change.is_none();
+            if let Some(change) = change {
+                steps = steps.saturating_add(self.apply(index, change, time_ms));
+            } else if is_query && !self.moment.as_ref().is_some_and(|it| it.holds_at(time_ms)) {
+                self.moment = None;
+                index.expire(time_ms, self.budget);
+            }
+            // Other nodes may have such a document, so no query may run without it.
+            self.exceeded_bytes = (index.take_exceeded_bytes()).filter(|_| self.is_short_of_memory);
+            if self.exceeded_bytes.is_some()
+                || (is_query && self.moment.is_none() && self.views.is_full())
+            {
+                break;
+            }
+            if is_done && let Some((_, task @ Task::Query(..))) = self.tasks.pop_front() {
+                let moment = self
+                    .moment
+                    .take()
+                    .unwrap_or_else(|| self.look_at(index, &mut steps));
+                self.ready.extend(task.into_answering(&moment, time_ms));
+                self.moment = Some(moment);
+            }
+        }
+        steps
+    }
+
+    /// Returns the steps that it has taken.
+    fn apply(
+        &mut self,
+        index: &mut Index,
+        (key, entry): (Key, Option<Entry>),
+        time_ms: u64,
+    ) -> u64 {
+        // Without other views, the index then copies nothing.
+        self.moment = None;
+        if let Some(entry) = &entry {
+            note_size(entry, &mut self.usual_bytes);
+        }
+        let mut budget = self.budget;
+        index.set(
+            &key,
+            entry.map(|it| Arc::new(it) as SharedDocument),
+            time_ms,
+            &mut budget,
+        );
+        budget.steps_taken()
+    }
+
+    fn look_at(&self, index: &mut Index, steps: &mut u64) -> Arc<Moment> {
+        let mut budget = Budget::UNLIMITED;
+        let view = index.view(&mut budget);
+        *steps += VIEW_STEPS.max(budget.steps_taken());
+        Arc::new(Moment {
+            view,
+            figures: index.figures(),
+            next_expiry_ms: index.next_expiry(),
+            _counted: Arc::clone(&self.views.0),
+        })
+    }
+}
+
+impl Task {
+    pub(super) fn ticket(&self) -> Option<QueryTicket> {
+        match self {
+            Task::Query(ticket, ..) => Some(*ticket),
+            Task::Build(_) | Task::Changes(_) => None,
+        }
+    }
+
+    /// Gives a query its view.
+    pub(super) fn into_answering(
+        self,
+        moment: &Arc<Moment>,
+        time_ms: u64,
+    ) -> Option<Box<Answering>> {
+        let Task::Query(ticket, query, definition) = self else {
+            return None;
+        };
+        let input = Input::View(Arc::clone(moment), time_ms);
+        Some(Answering::new((ticket, query), definition, input))
+    }
+}
+
+impl Moment {
+    /// Returns true if nothing in the view has expired at this time.
+    pub(super) fn holds_at(&self, time_ms: u64) -> bool {
+        self.next_expiry_ms.is_none_or(|it| time_ms < it)
+    }
+}
+
+impl ViewCount {
+    /// Returns true if a further view must wait for the end of a query.
+    pub(super) fn is_full(&self) -> bool {
+        Arc::strong_count(&self.0) > VIEW_COUNT_MAX
+    }
+}
