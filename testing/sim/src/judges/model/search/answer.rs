@@ -46,14 +46,17 @@ pub(super) fn check_search(
 
 /// Checks the count and the sum of `n` for each value of `t`.
 pub(super) fn check_groups(found: &Found<'_>, reply: &Reply) -> Result<usize, String> {
-    let mut groups: BTreeMap<Option<&[u8]>, (i64, i64)> = BTreeMap::new();
+    let mut groups: BTreeMap<Option<&[u8]>, (i64, Option<i64>)> = BTreeMap::new();
     for document in found.values() {
         let group = groups.entry(document.text(b"t")).or_default();
-        *group = (group.0 + 1, group.1 + document.number().unwrap_or(0));
+        let sum = document.number().map(|it| it + group.1.unwrap_or(0));
+        *group = (group.0 + 1, sum.or(group.1));
     }
-    let fields = |(tag, (count, sum)): (Option<&[u8]>, (i64, i64))| {
-        let numbers = [("count", count), ("sum", sum)];
-        let numbers = numbers.map(|(name, it)| (name.into(), it.to_string().into()));
+    let fields = |(tag, (count, sum)): (Option<&[u8]>, (i64, Option<i64>))| {
+        // The sum of no values is no number, as in Redis 8.
+        let sum = sum.map_or("nan".to_owned(), |it| it.to_string());
+        let numbers = [("count", count.to_string()), ("sum", sum)];
+        let numbers = numbers.map(|(name, it)| (name.into(), it.into()));
         let tag = tag.map(|it| (b"t".to_vec(), it.to_vec()));
         Fields::from_iter(numbers.into_iter().chain(tag))
     };
