@@ -19,6 +19,7 @@ mod feeds;
 mod intake;
 mod levels;
 mod limits;
+mod loaders;
 mod local;
 mod multi;
 mod relay;
@@ -50,6 +51,8 @@ use crate::outbox::plan::{Mark, Plan};
 use crate::session::CatchUp;
 use crate::settings::QUORATE_SET;
 use crate::stats::timing::RequestKind;
+
+pub(crate) use self::loaders::Load;
 
 type Request<'a> = SmallVec<[&'a [u8]; 8]>;
 
@@ -317,6 +320,8 @@ impl Node<'_> {
         };
         let refusal = match self.refusal(client, spec, args) {
             Some(refusal) => Some(refusal),
+            // With shards, this node's part of the index stands for the others.
+            None if self.outruns_index(client, spec, args) => return Taken::No,
             None => match self.check_state(client, run, spec, args) {
                 ControlFlow::Continue(refusal) => refusal,
                 ControlFlow::Break(taken) => return taken,

@@ -114,6 +114,7 @@ pub(crate) struct Session {
     has_quit: bool,
     /// The end of a DEBUG SLEEP that ran in a transaction. No request starts before it.
     asleep_until_us: u64,
+    pub(crate) load: crate::dispatch::Load,
     /// CLIENT PAUSE holds back the command that comes first in the input.
     pub(crate) is_paused: bool,
     /// The event that the client's command waits for. Only `BlockedClients` sets and clears it.

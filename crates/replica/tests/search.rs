@@ -203,7 +203,7 @@ fn a_long_build_shows_its_progress_and_keeps_the_writes_meanwhile() {
     let reply = ask(
         &mut world,
         client,
-        &format!("DEL doc:1;HSET doc:2 kind a;{FIND}"),
+        "DEL doc:1;HSET doc:2 kind a;FT.SEARCH i @more:{a}",
     );
     assert!(
         reply.starts_with("1;1;-LOADING this node is building"),
@@ -249,10 +249,9 @@ fn a_full_node_unloads_a_growing_index_until_it_fits() {
     let index_bytes = world.replica(client.node).metrics().search_index_bytes;
     // The cluster takes new data again once its log has the node's room.
     (0..2).for_each(|_| sample(&mut world, 1 << 29));
-    // One job frees the old index, and one begins the new.
-    world.node(client.node).search_jobs_left = 2;
-    let altered = ask(&mut world, client, "FT.ALTER i SCHEMA ADD more TAG");
-    assert_eq!(altered, "OK");
+    assert_eq!(ask(&mut world, client, "FT.DROPINDEX i"), "OK");
+    world.node(client.node).search_jobs_left = 1;
+    assert_eq!(ask(&mut world, client, CREATE), "OK");
     interrupt_build(&mut world);
     sample(&mut world, index_bytes);
     let metrics = world.replica(client.node).metrics();
@@ -273,6 +272,31 @@ fn a_full_node_unloads_a_growing_index_until_it_fits() {
     assert!(ask(&mut world, client, FIND).starts_with("-OOM this node lacks"));
     sample(&mut world, 1 << 29);
     assert_eq!(ask(&mut world, client, FIND), "[1 doc:1]");
+}
+
+#[test]
+fn a_backlog_slows_only_the_client_that_loads_the_index() {
+    let (mut world, loader) = indexed();
+    let other = world.client(loader.node);
+    world.node(loader.node).search_jobs_left = 0;
+    let body = "x".repeat(50_000);
+    let load = |world: &mut World, n: usize| {
+        send(world, loader, &format!("HSET doc:x{n} kind b body {body}"));
+        world.settle();
+        !world.replies(loader).is_empty()
+    };
+    let count = (0..200).take_while(|n| load(&mut world, *n)).count();
+    assert!((60..100).contains(&count), "{count}");
+    let began_us = world.now.mono_us;
+    let text = format!(
+        "HSET doc:2 kind a;HSET elsewhere body {body};SET doc:text {body};HSET doc:3 kind b"
+    );
+    assert_eq!(ask(&mut world, other, &text), "1;1;OK;1");
+    assert_eq!(world.now.mono_us, began_us);
+    assert!(world.replies(loader).is_empty());
+    world.node(loader.node).search_jobs_left = usize::MAX;
+    assert_eq!(replies(&mut world, loader, 1), "2");
+    assert!((200..400).all(|n| load(&mut world, n)));
 }
 
 #[test]
