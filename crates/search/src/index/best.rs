@@ -180,7 +180,7 @@ impl<'a> Best<'a> {
     #[inline]
     fn offer(&mut self, key: u64, of: Match) {
         if key <= self.limit.0 {
-            let age = self.view.ranks.at(of.number).version ^ self.age_mask;
+            let age = self.view.versions.at(of.number) ^ self.age_mask;
             if (key, age) <= self.limit {
                 self.kept.push(Candidate { key, age, of });
                 if self.kept.len() == 2 * self.count {

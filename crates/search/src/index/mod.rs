@@ -57,7 +57,7 @@ use self::contents::Contents;
 use self::fields::Lengths;
 use self::figures::{bitmap_bytes, tree_bytes};
 use self::matches::{Match, Matches};
-use self::view::{Rank, Slot};
+use self::view::Slot;
 use crate::budget::heap_bytes;
 use crate::document::Locked;
 use crate::{Budget, Definition, Document, Error, Part, Request, SharedDocument};
@@ -200,7 +200,8 @@ impl Index {
         }
         let count = slot_count(self) as usize;
         self.state.slots.truncate(count);
-        self.state.ranks.truncate(count);
+        self.state.versions.truncate(count);
+        self.state.lengths.truncate(count);
         self.state.fields.tend(count, left.max(steps / 2)) || is_sparse(self)
     }
 
@@ -214,7 +215,8 @@ impl Index {
         let (state, fields) = (&self.state, self.state.fields.figures());
         let own_bytes = self.held_bytes
             + state.slots.bytes()
-            + state.ranks.bytes()
+            + state.versions.bytes()
+            + state.lengths.bytes()
             + state.numbers.bytes()
             + tree_bytes::<(u64, u32)>(self.expiries.len())
             + tree_bytes::<(u64, Box<[u8]>, Box<str>)>(self.failures.len())
@@ -284,15 +286,13 @@ impl Index {
         }
         self.held_bytes += COUNTER_BYTES + document.own_bytes();
         self.state.length_total += u64::from(lengths.total);
-        *self.state.ranks.at_mut(number) = Rank {
-            version: document.version(),
-            length: lengths.total,
-            score,
-        };
+        *self.state.versions.at_mut(number) = document.version();
+        *self.state.lengths.at_mut(number) = lengths.total;
         *self.state.slots.at_mut(number) = Some(Slot {
             document,
             time_ms,
             frequency_max: lengths.frequency_max,
+            score,
         });
         work
     }
@@ -300,19 +300,19 @@ impl Index {
     /// Takes a document out of its slot, if there is one. The fields keep its values.
     fn vacate(&mut self, number: u32) -> Option<(Slot, Lengths)> {
         let slot = self.state.slots.at_mut(number).take()?;
-        let (document, rank) = (&*slot.document, *self.state.ranks.at(number));
+        let (document, total) = (&*slot.document, *self.state.lengths.at(number));
         if let Some(due_ms) = document.next_expiry(slot.time_ms) {
             self.expiries.remove(&(due_ms, number));
         }
         self.held_bytes -= COUNTER_BYTES + document.own_bytes();
-        self.state.length_total -= u64::from(rank.length);
+        self.state.length_total -= u64::from(total);
         if !self.state.indexed.contains(number) {
-            let name = (rank.version, document.key().into());
+            let name = (document.version(), document.key().into());
             let error = self.failures.remove(&name).expect("a failed document");
             self.held_bytes -= heap_bytes(name.1.len()) + heap_bytes(error.len());
         }
         let lengths = Lengths {
-            total: rank.length,
+            total,
             frequency_max: slot.frequency_max,
         };
         Some((slot, lengths))
@@ -360,7 +360,7 @@ impl Index {
                     self.expiries.remove(&(due_ms, last));
                     self.expiries.insert((due_ms, number));
                 }
-                *self.state.ranks.at_mut(number) = *self.state.ranks.at(last);
+                *self.state.lengths.at_mut(number) = 0;
                 *self.state.slots.at_mut(number) = self.state.slots.at_mut(last).take();
                 self.state.numbers.remove(last);
             }

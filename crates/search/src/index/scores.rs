@@ -39,7 +39,7 @@ struct Batch<'a> {
     /// The count at which a term gives each document half of its greatest share.
     saturations: Vec<f64>,
     /// The weighted counts of one term in several fields. They are 0 between terms.
-    counts: Vec<u64>,
+    counts: Vec<f64>,
 }
 
 /// Visits the documents of `found` in rising batches, with their scores. No score is NaN or -0.
@@ -76,7 +76,8 @@ impl Scoring<'_, '_> {
         numbers: &[u32],
         budget: &mut Budget,
     ) -> Result<Vec<f64>, Error> {
-        let bytes = Targets::bytes(numbers) + numbers.len() * (size_of::<f64>() + size_of::<u64>());
+        let bytes =
+            Targets::bytes(numbers) + numbers.len() * (2 * size_of::<f64>() + size_of::<u32>());
         budget.charge(numbers.len() / 4)?;
         budget.charge_bytes(bytes + numbers.len() * size_of::<f64>())?;
         let mut scores = vec![0.0; numbers.len()];
@@ -103,7 +104,7 @@ impl Scoring<'_, '_> {
         let (view, definition) = (self.view, &*self.view.definition);
         budget.charge(numbers.len() / 8)?;
         let own = |number| match definition.score_field {
-            Some(_) => f64::from(view.ranks.at(number).score),
+            Some(_) => f64::from(view.slot(number).score),
             None => f64::from(definition.score as f32),
         };
         // A norm of 0 gives the score 0.
@@ -114,11 +115,14 @@ impl Scoring<'_, '_> {
                 score / f64::from(norm)
             }
         };
-        for (&number, score) in numbers.iter().zip(&mut *scores) {
+        let keeps_sums = self.scorer == Scorer::Bm25Std
+            && definition.score_field.is_none()
+            && definition.score == 1.0;
+        for (&number, score) in numbers.iter().zip(&mut *scores).take_while(|_| !keeps_sums) {
             *score = match self.scorer {
                 Scorer::Bm25 | Scorer::Bm25Std => own(number) * *score,
                 Scorer::TfIdf => divide(own(number) * *score, view.slot(number).frequency_max),
-                Scorer::TfIdfDocNorm => divide(own(number) * *score, view.ranks.at(number).length),
+                Scorer::TfIdfDocNorm => divide(own(number) * *score, *view.lengths.at(number)),
                 Scorer::DisMax => *score,
                 Scorer::DocScore => own(number),
             };
@@ -172,7 +176,7 @@ impl Scoring<'_, '_> {
             _ => {
                 budget.charge(scores.len() / 4)?;
                 for (place, score) in scores.iter_mut().enumerate() {
-                    *score += weight * self.share(1.0, 1, batch.saturations[place]);
+                    *score += weight * self.share(1.0, 1.0, batch.saturations[place]);
                 }
                 Ok(())
             }
@@ -258,24 +262,28 @@ impl Scoring<'_, '_> {
         };
         let (targets, saturations) = (&batch.targets, &batch.saturations[..]);
         let counts_once = self.view.definition.flags.no_frequencies;
+        // The usual case gets a loop without other branches.
+        if self.scorer == Scorer::Bm25Std && !counts_once && term.is_in_one_field() {
+            return term.lists.iter().try_for_each(|list| {
+                visit_counts(list, targets, budget, |place, count| {
+                    scores[place] += weight * bm25(idf, count, saturations[place]);
+                })
+            });
+        }
         let mut add = |place: usize, count| {
-            let count = if counts_once { 1 } else { count };
+            let count = if counts_once { 1.0 } else { count };
             scores[place] += weight * self.share(idf, count, saturations[place]);
         };
-        if term.is_in_one_field() {
-            return (term.lists.iter())
-                .try_for_each(|it| visit_counts(it, targets, budget, &mut add));
-        }
         let (counts, mut places) = (&mut batch.counts, Vec::new());
-        counts.resize(saturations.len(), 0);
+        counts.resize(saturations.len(), 0.0);
         for is_searched in [true, false] {
             for list in term.lists.iter().filter(|it| it.is_searched == is_searched) {
                 visit_counts(list, targets, budget, |place, count| {
-                    if is_searched && counts[place] == 0 {
+                    if is_searched && counts[place] == 0.0 {
                         places.push(place as u32);
                     }
-                    if is_searched || counts[place] > 0 {
-                        counts[place] = counts[place].saturating_add(count);
+                    if is_searched || counts[place] > 0.0 {
+                        counts[place] += count;
                     }
                 })?;
             }
@@ -312,22 +320,24 @@ impl Scoring<'_, '_> {
     }
 
     fn saturations(&self, numbers: &[u32]) -> Vec<f64> {
-        let of_length = |number: &u32| {
-            let length = self.view.ranks.at(*number).length as f32;
-            K1 * (f64::from(1.0 - B) + f64::from(B * length) / self.length_mean)
-        };
+        let of_length =
+            |length| K1 * (f64::from(1.0 - B) + f64::from(B * length) / self.length_mean);
         match self.scorer {
-            Scorer::Bm25Std => numbers.iter().map(of_length).collect(),
+            Scorer::Bm25Std => {
+                // The second loop waits for no memory, and divides several numbers at once.
+                let lengths =
+                    Vec::from_iter(numbers.iter().map(|it| *self.view.lengths.at(*it) as f32));
+                lengths.into_iter().map(of_length).collect()
+            }
             _ => vec![K1 * (1.0 - OLD_B + OLD_B * self.length_mean); numbers.len()],
         }
     }
 
     /// Returns the share of a term that a document has `count` times.
     #[inline]
-    fn share(&self, idf: f64, count: u64, saturation: f64) -> f64 {
-        let count = count as f64;
+    fn share(&self, idf: f64, count: f64, saturation: f64) -> f64 {
         match self.scorer {
-            Scorer::Bm25Std => idf * count * K1_PLUS_ONE / (count + saturation),
+            Scorer::Bm25Std => bm25(idf, count, saturation),
             Scorer::Bm25 => idf * count / (count + saturation),
             Scorer::TfIdf | Scorer::TfIdfDocNorm => count * idf,
             Scorer::DisMax | Scorer::DocScore => count,
@@ -338,22 +348,28 @@ impl Scoring<'_, '_> {
 /// Adds the share of a union's part, which it gets by position.
 type AddPart<'a, S> = dyn FnMut(&mut S, usize, &mut [f64], &mut Budget) -> Result<(), Error> + 'a;
 
+#[inline]
+fn bm25(idf: f64, count: f64, saturation: f64) -> f64 {
+    idf * count * K1_PLUS_ONE / (count + saturation)
+}
+
 /// Visits the targets that are in a list, each with its weighted count.
 #[inline]
 fn visit_counts(
     list: &List<'_>,
     targets: &Targets<'_>,
     budget: &mut Budget,
-    mut visit: impl FnMut(usize, u64),
+    mut visit: impl FnMut(usize, f64),
 ) -> Result<(), Error> {
     let (postings, mut reader) = (list.postings, list.postings.reader());
     budget
         .charge(postings.visit_steps(targets) + postings.len().min(targets.numbers().len()) / 4)?;
+    let weight = f64::from(list.weight);
     postings.visit(targets, &mut |hits| {
         for hit in hits {
             visit(
                 hit.place as usize,
-                u64::from(reader.count(hit.rank)) * u64::from(list.weight),
+                f64::from(reader.count(hit.rank)) * weight,
             );
         }
     });

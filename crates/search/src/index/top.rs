@@ -138,7 +138,7 @@ impl<'a> Matches<'a> {
         let distance = nearest.and_then(|it| self.distance(of, it.distance));
         Ok(Row {
             key: key.to_vec(),
-            version: self.view.ranks.at(of.number).version,
+            version: *self.view.versions.at(of.number),
             score: of.score,
             distance: distance.unwrap_or(0.0),
             sort_value: ranked.value,

@@ -16,8 +16,10 @@ pub struct View {
     pub(super) definition: Arc<Definition>,
     /// All covered documents by their numbers, also the failed ones.
     pub(super) slots: Paged<Option<Slot>>,
-    /// The figures that a query needs of each match. They are apart from the slots, so more of them fit into a cache.
-    pub(super) ranks: Paged<Rank>,
+    /// The version of each document, and the weighted count of its words. A query reads them for each match, so they
+    /// are apart from the slots.
+    pub(super) versions: Paged<u64>,
+    pub(super) lengths: Paged<u32>,
     pub(super) numbers: Numbers,
     /// The numbers of the documents that are in `fields`.
     pub(super) indexed: Arc<RoaringBitmap>,
@@ -33,14 +35,7 @@ pub(super) struct Slot {
     pub(super) time_ms: u64,
     /// The weighted count of its most frequent word.
     pub(super) frequency_max: u32,
-}
-
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Rank {
-    pub(super) version: u64,
-    /// The weighted count of the document's words.
-    pub(super) length: u32,
-    /// The factor in the document's scores.
+    /// The factor in its scores.
     pub(super) score: f32,
 }
 
@@ -50,7 +45,8 @@ impl View {
             fields: Fields::new(&definition),
             definition,
             slots: Paged::new(None),
-            ranks: Paged::new(Rank::default()),
+            versions: Paged::new(0),
+            lengths: Paged::new(0),
             numbers: Numbers::new(secret),
             indexed: Arc::default(),
             length_total: 0,
@@ -75,7 +71,8 @@ impl View {
         View {
             definition: Arc::clone(&self.definition),
             slots: self.slots.clone(),
-            ranks: self.ranks.clone(),
+            versions: self.versions.clone(),
+            lengths: self.lengths.clone(),
             numbers: self.numbers.clone(),
             indexed: Arc::clone(&self.indexed),
             fields: self.fields.share(),
@@ -94,11 +91,7 @@ impl View {
     /// Orders documents that are otherwise equal: by version, and then by key.
     pub(super) fn cmp_age(&self, left: u32, right: u32) -> Ordering {
         let key = |number| self.slot(number).document.key();
-        (self
-            .ranks
-            .at(left)
-            .version
-            .cmp(&self.ranks.at(right).version))
-        .then_with(|| key(left).cmp(key(right)))
+        (self.versions.at(left).cmp(self.versions.at(right)))
+            .then_with(|| key(left).cmp(key(right)))
     }
 }

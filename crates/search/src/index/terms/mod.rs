@@ -202,7 +202,7 @@ impl Part {
 
     #[inline]
     pub(super) fn postings(&self, rank: usize) -> Postings<'_> {
-        Postings::new(self.segment.list(rank), &self.hidden)
+        Postings::new(self.segment.list(rank), &self.hidden, self.segment.last)
     }
 
     /// Returns the first of these ranks whose term is at least `term`, or else their end.

@@ -18,6 +18,8 @@ const TINY_MAX: usize = 16;
 pub(in crate::index) struct Postings<'a> {
     list: List<'a>,
     hidden: &'a RoaringBitmap,
+    /// The highest number in the segment.
+    last: u32,
 }
 
 /// Reads the counts and positions of a list, at rising ranks.
@@ -50,8 +52,8 @@ pub(in crate::index) struct Hit {
 
 impl<'a> Postings<'a> {
     #[inline]
-    pub(super) fn new(list: List<'a>, hidden: &'a RoaringBitmap) -> Postings<'a> {
-        Postings { list, hidden }
+    pub(super) fn new(list: List<'a>, hidden: &'a RoaringBitmap, last: u32) -> Postings<'a> {
+        Postings { list, hidden, last }
     }
 
     /// Returns true if both are the list of one term in one segment.
@@ -105,6 +107,7 @@ impl<'a> Postings<'a> {
     /// Returns the steps of [`Postings::visit`], without those of the visitor.
     pub(in crate::index) fn visit_steps(&self, targets: &Targets<'_>) -> usize {
         let passed = match self.list.long {
+            _ if self.misses(targets) => 0,
             Some(long) => long.documents.range_cardinality(targets.range()) as usize,
             None => 4 * self.len(),
         };
@@ -114,11 +117,18 @@ impl<'a> Postings<'a> {
     /// Visits the targets that have the term, in rising batches.
     pub(in crate::index) fn visit(&self, targets: &Targets<'_>, visit: &mut dyn FnMut(&[Hit])) {
         match self.list.long {
+            _ if self.misses(targets) => {}
             // Most terms of a pattern are this rare.
             None if self.len() <= TINY_MAX => self.visit_short::<TINY_MAX>(targets, visit),
             None => self.visit_short::<SHORT_MAX>(targets, visit),
             Some(long) => self.visit_long(&long.documents, targets, visit),
         }
+    }
+
+    /// Returns true if the targets are all before the list or behind its segment.
+    fn misses(&self, targets: &Targets<'_>) -> bool {
+        let is_before = |first| first > *targets.range().end();
+        self.last < targets.numbers[0] || self.short().next().is_some_and(is_before)
     }
 
     fn visit_short<const N: usize>(&self, targets: &Targets<'_>, visit: &mut dyn FnMut(&[Hit])) {

@@ -33,6 +33,8 @@ pub(super) struct Segment {
     long_lists: Vec<LongList>,
     pub(super) has_positions: bool,
     pub(super) documents: RoaringBitmap,
+    /// The highest of those numbers.
+    pub(super) last: u32,
     pub(super) posting_count: usize,
     /// All memory of a finished segment. Before that, it is the memory of the long lists.
     pub(super) bytes: usize,
@@ -108,6 +110,7 @@ impl Segment {
 impl Builder {
     pub(super) fn new(documents: RoaringBitmap, has_positions: bool) -> Builder {
         Builder(Segment {
+            last: documents.max().unwrap_or(0),
             documents,
             has_positions,
             ..Segment::default()
