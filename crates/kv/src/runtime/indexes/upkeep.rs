@@ -44,7 +44,7 @@ pub(super) struct Upkeep {
     /// True if the job only frees the index.
     pub(super) is_last: bool,
     /// The queries that have got their views.
-    pub(super) ready: Vec<Box<Answering>>,
+    pub(super) ready: VecDeque<Box<Answering>>,
     pub(super) figures: Figures,
     /// True if the index has work that only makes queries faster.
     pub(super) needs_tending: bool,

@@ -176,7 +176,7 @@ impl Worker {
             exceeded_bytes: None,
             usual_bytes: self.usual_bytes,
             is_last,
-            ready: Vec::new(),
+            ready: VecDeque::new(),
             figures: Figures::default(),
             needs_tending: self.needs_tending,
         }))

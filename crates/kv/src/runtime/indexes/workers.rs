@@ -54,6 +54,9 @@ pub struct IndexTotals {
 /// A query that a handler has accepted, and its index.
 pub(crate) type Asked = (IndexName, Query);
 
+/// A query with its shares, or its refusal.
+type Gathered = Result<(Query, Join), &'static str>;
+
 #[derive(Debug, Default)]
 pub(crate) struct Workers {
     all: BTreeMap<u64, Worker>,
@@ -70,7 +73,7 @@ pub(crate) struct Workers {
     /// The keys that a relay wants of the next read.
     pub(crate) wanted: Option<Arc<Extent>>,
     /// The queries of this node's clients for which all shards have answered.
-    joins: Vec<(QueryTicket, Result<(Query, Join), &'static str>)>,
+    joins: Vec<(QueryTicket, Gathered)>,
     grants: Grants,
     /// The changes in all queues.
     changed: Tally,
