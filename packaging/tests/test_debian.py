@@ -52,7 +52,7 @@ class Machine:
         wait_for_text(lambda: attempt(*self.enter, "quorate status").stdout, *parts)
 
 
-def guide(heading, page="starting/install.md"):
+def guide(heading, page="operating/production.md"):
     """Returns the shell commands under a heading of the manual."""
     section = (DOCS / page).read_text().split(f"# {heading}\n")[1].split("\n##")[0]
     return re.findall(r"```sh\n(.*?)```", section, re.S)
@@ -138,7 +138,7 @@ class Debian(Case):
         paths = {path[1:].replace("-", r"\x2d").replace("/", "-") + ".mount": path for path in set().union(*needs.values())}
         for unit, path in paths.items():
             (machine.root / "run/systemd/system" / unit).write_text(f"[Mount]\nWhat=disk\nWhere={path}\nType=tmpfs\n")
-        machine.sh(*guide("Disks"))
+        machine.sh(*guide("Disks", "starting/install.md"))
         for name, needed in needs.items():
             dump = machine.sh(f"SYSTEMD_LOG_LEVEL=debug systemd-analyze verify --man=no {name}.service 2>/dev/null")
             for relation in ("Requires", "After"):
@@ -191,7 +191,7 @@ class Debian(Case):
             shutil.copytree(first.root / "run/home/secrets", machine.root / "run/home/secrets")
         [configure] = guide("2. Configure each machine")
         for number, machine in enumerate(machines, 1):
-            machine.sh(configure.replace("id=1", f"id={number}"))
+            machine.sh(configure.replace("id=1 zone=eu-west-1a", f"id={number} zone=zone-{number}"))
         self.assertIn("3 of 3 voters answer", first.sh(*guide("3. Check the cluster")))
         self.assertEqual(first.sh(*guide("4. Add users")).split(), ["OK", "OK", "OK"])
         first.sh("REDISCLI_AUTH=$(cat secrets/monitor) quorate status --user monitor --wait caught-up")
@@ -211,7 +211,7 @@ class Debian(Case):
         first.wait_for_status("Serving", "quorate replace-node 3")
         first.sh(*guide("Replace a machine"))
         third.install("new")
-        third.sh(configure.replace("id=1", "id=3"))
+        third.sh(configure.replace("id=1 zone=eu-west-1a", "id=3 zone=zone-3"))
         self.assertRegex(first.sh("quorate status --wait caught-up"), r"(?s)4 +db3:6379.*3 of 3 voters answer")
         login = "quorate cli -h db3 --tls --cacert /etc/quorate/ca.crt --user shop"
         replies = attempt(*first.enter, f"REDISCLI_AUTH=$(cat secrets/shop) {login}", input="get shop:greeting\nget other\n")
@@ -219,5 +219,5 @@ class Debian(Case):
 
         self.assertIn("node-id = 5", first.sh(*guide("Add a machine")))
         shutil.copytree(first.root / "run/home/secrets", fourth.root / "run/home/secrets")
-        fourth.sh(configure.replace("id=1", "id=5").replace("3=db3:7379", "3=db3:7379,5=db4:7379"))
+        fourth.sh(configure.replace("id=1 zone=eu-west-1a", "id=5 zone=zone-4").replace("3=db3:7379", "3=db3:7379,5=db4:7379"))
         fourth.wait_for_status("4 of 4 voters answer")

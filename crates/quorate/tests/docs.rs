@@ -42,11 +42,12 @@ const ELSEWHERE: &[(&str, Elsewhere)] = &[
     ("bench/run", Test(LONG, "bench/run --smoke")),
     ("tests/apps/run", Test(CI, "tests/apps/run --quick")),
     ("tests/upgrade/run", Test(LONG, "tests/upgrade/run")),
-    ("apt install ./quorate_", Test(DEBIAN_TEST, "--install")),
+    ("examples/", Test(CI, "examples/run")),
     (
-        "echo 'new password' ",
-        Test(DEBIAN_TEST, "The password is lost"),
+        "cargo run -p quorate-raft --example",
+        Test(CI, "examples/run"),
     ),
+    ("apt install ./quorate_", Test(DEBIAN_TEST, "--install")),
     (
         "quorate import --follow --from redis://redis.internal",
         Test("crates/quorate/tests/following/import.rs", "--cutover"),
@@ -66,7 +67,7 @@ const CI: &str = ".ci/run";
 const LONG: &str = "tests/long";
 const EXPORT_TEST: &str = "crates/quorate/tests/export.rs";
 
-/// Runs sections of the installation guide, by heading, on simulated machines.
+/// Runs sections of the manual, by heading, on simulated machines.
 const DEBIAN_TEST: &str = "packaging/tests/test_debian.py";
 
 const BEGIN: &str = "<!-- commands: written from the command table; QUORATE_REWRITE=1 cargo test -p quorate docs:: -->\n";
@@ -279,11 +280,19 @@ fn follow(pages: &[String]) {
                 }
             } else if let Some(step) = line.strip_prefix("<!-- test: ") {
                 terminal.hidden_step(step.trim_end_matches(" -->"));
-            } else if line.starts_with('#') && page == "docs/starting/install.md" {
-                let heading = line.trim_start_matches(['#', ' ']);
-                runs_in_debian_test = debian_test.contains(&format!("guide({heading:?})"));
+            } else if line.starts_with('#') {
+                runs_in_debian_test = debian_test.contains(&debian_test_call(page, line));
             }
         }
+    }
+}
+
+/// Returns the call with which [`DEBIAN_TEST`] would run the section under a heading.
+fn debian_test_call(page: &str, heading: &str) -> String {
+    let title = heading.trim_start_matches(['#', ' ']);
+    match page.trim_start_matches("docs/") {
+        "operating/production.md" => format!("guide({title:?})"),
+        other => format!("guide({title:?}, {other:?})"),
     }
 }
 

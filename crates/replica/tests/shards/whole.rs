@@ -49,7 +49,7 @@ fn assert_has(text: &str, part: &str) {
 fn every_row_answers_for_the_cluster_or_the_manual_lists_it() {
     let page = concat!(
         env!("CARGO_MANIFEST_DIR"),
-        "/../../docs/developing/clients.md"
+        "/../../docs/developing/sharded-clients.md"
     );
     let page = std::fs::read_to_string(page).expect("the manual");
     let list = page.split("<!-- local").nth(1).expect("the list");
