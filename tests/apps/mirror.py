@@ -1,10 +1,9 @@
-"""Runs the manual's mirror of a change feed as it stands, while money moves between accounts and leaders are killed."""
+"""Runs examples/feed_mirror.py while money moves between accounts and leaders are killed."""
 
 import concurrent.futures
 import contextlib
 import pathlib
 import random
-import re
 import sqlite3
 import threading
 
@@ -12,7 +11,7 @@ from applications import HERE
 from cluster import NODES, Cluster, ask
 from nodes import PATIENCE_SECONDS, Failure, Process, request, wait_until
 
-PAGE = HERE.parents[1] / "docs/developing/change-feed.md"
+PROGRAM = HERE.parents[1] / "examples/feed_mirror.py"
 ACCOUNTS, BALANCE = 1500, 100
 # The test's own node, which is never killed.
 HOME = NODES[-1]
@@ -31,13 +30,11 @@ def run_script(script: str, *arguments: object) -> str:
 
 class Mirror:
     def __init__(self, folder: pathlib.Path) -> None:
-        (program,) = re.findall(r"^```python\n(.*?)^```$", PAGE.read_text(), re.MULTILINE | re.DOTALL)
-        self.program, self.database, self.log = folder / "program.py", folder / "users.db", folder / "mirror.log"
-        self.program.write_text(program)
+        self.database, self.log = folder / "users.db", folder / "mirror.log"
         self.start()
 
     def start(self) -> None:
-        self.process = Process(["python", self.program, self.database, *(f"redis://127.0.0.1:{node}" for node in NODES)], self.log)
+        self.process = Process(["python", PROGRAM, self.database, *(f"redis://127.0.0.1:{node}" for node in NODES)], self.log)
 
     def rows(self) -> dict[str, str]:
         self.process.check("the mirror")

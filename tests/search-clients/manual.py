@@ -1,4 +1,4 @@
-"""Runs the manual's LangGraph agent as it stands, and kills the leader between its two runs."""
+"""Runs examples/agent_memory.py as the manual shows it, and kills the leader between its two runs."""
 
 import os
 import re
@@ -9,17 +9,17 @@ from pathlib import Path
 from nodes import Failure, fields, request
 from suites import PORT, SUITE_SECONDS_MAX
 
-PAGE = Path(__file__).resolve().parents[2] / "docs/developing/agent-memory.md"
+ROOT = Path(__file__).resolve().parents[2]
+PAGE = ROOT / "docs/developing/agent-memory.md"
+PROGRAM = ROOT / "examples/agent_memory.py"
 
 
-def check(python: Path, folder: Path, environment: dict[str, str]) -> None:
+def check(python: Path, environment: dict[str, str]) -> None:
     """The caller has started the nodes, in its own namespaces."""
-    page, program = PAGE.read_text(), folder / "agent.py"
-    program.write_text(*re.findall(r"^```python\n(.*?)^```$", page, re.MULTILINE | re.DOTALL))
-    first, second = re.findall(r"^\$ python agent\.py \S+ (\w+)\n(.*)$", page, re.MULTILINE)
+    first, second = re.findall(r"^\$ python examples/agent_memory\.py \S+ (\w+)\n(.*)$", PAGE.read_text(), re.MULTILINE)
 
     def talk(port: int, wish: str, expected: str) -> None:
-        outcome = subprocess.run([python, program, f"redis://127.0.0.1:{port}", wish], env=os.environ | environment,
+        outcome = subprocess.run([python, PROGRAM, f"redis://127.0.0.1:{port}", wish], env=os.environ | environment,
                                  capture_output=True, text=True, timeout=SUITE_SECONDS_MAX)
         if outcome.stdout.strip() != expected:
             raise Failure(f"the agent of {PAGE.name} said {outcome.stdout!r} instead of {expected!r}: {outcome.stderr}")
