@@ -27,7 +27,7 @@ from adapter import LeftOut, Node, Trial
 from packaging.version import Version
 
 HERE = Path(__file__).resolve().parent
-MANUAL = HERE.parents[1] / "docs/developing/search.md"
+MANUAL = HERE.parents[1] / "docs/reference/differences.md"
 # The limits of one test: its own processor time, and the sum of its pauses.
 PROCESSOR_SECONDS_MAX = 3
 PAUSE_SECONDS_MAX = 5
@@ -41,12 +41,12 @@ def read_passes() -> dict[str, int]:
 
 def read_differences() -> set[str]:
     """Returns the names of the tests that may differ, and checks that the manual has their rows."""
-    subjects = re.findall(r"(?m)^\| (.*?) \| ", MANUAL.read_text().partition("## Differences from RediSearch")[2])
+    subjects = re.findall(r"(?m)^- \*\*(.*?):\*\* ", MANUAL.read_text().partition("## RediSearch")[2])
     names = set()
     for file in sorted((HERE / "differences").glob("*.toml")):
         for entry in tomllib.loads(file.read_text())["difference"]:
             if entry["row"] not in subjects:
-                sys.exit(f"{file}: the table of differences in {MANUAL} has no row {entry['row']!r}")
+                sys.exit(f"{file}: the list of differences in {MANUAL} has no row {entry['row']!r}")
             names.update(entry["tests"])
     return names
 
