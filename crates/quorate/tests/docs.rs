@@ -332,20 +332,11 @@ impl Terminal<'_> {
                 self.enter(line);
             }
             self.await_servers();
-        } else if language == "python" {
-            // `tests/apps/run --mirror` runs one such block, and `tests/search-clients/run` the other.
-            let is_agent = lines.contains(&"saver.setup()");
-            assert!(
-                is_agent || lines.contains(&"import sqlite3"),
-                "no test runs {lines:?}"
-            );
-            assert!(read(LONG).contains("tests/apps/run --mirror"));
-            assert!(read(CI).contains("tests/search-clients/run --quick"));
         } else if lines.first().is_some_and(|line| line.starts_with("> ")) {
             self.replay(lines);
         } else {
             assert!(
-                ["text", "toml", "yaml", "json", "lua", "mermaid"].contains(&language),
+                ["text", "toml", "yaml", "json", "lua"].contains(&language),
                 "mark this block as `sh` if it holds commands, or else as `text`: {lines:?}"
             );
         }
