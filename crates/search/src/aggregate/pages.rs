@@ -73,7 +73,7 @@ impl Pages {
         budget: &mut Budget,
     ) -> Result<(), Error> {
         let is_deferred = match row.origin {
-            Some(origin) if self.tables[0].bytes.len() >= ENCODED_BYTES_MIN => {
+            Some(origin) if self.tables[0].len() >= ENCODED_BYTES_MIN => {
                 self.defer(layout, row, origin, budget)?
             }
             _ => layout.complete(row, budget).map(|()| false)?,
@@ -82,13 +82,13 @@ impl Pages {
             (self.tables.iter_mut()).try_for_each(|it| it.add(layout, row, budget))?;
         }
         budget.charge_bytes(2 * size_of::<[usize; 2]>())?;
-        (self.offsets).push(self.tables.each_ref().map(|it| it.bytes.len()));
+        (self.offsets).push(self.tables.each_ref().map(Table::len));
         Ok(())
     }
 
     /// Frees the spare room after the last row.
     pub(super) fn close(&mut self) {
-        (self.tables.iter_mut()).for_each(|it| it.bytes.shrink_to_fit());
+        self.tables.iter_mut().for_each(Table::close);
         self.offsets.shrink_to_fit();
         self.deferred.shrink_to_fit();
     }
@@ -100,7 +100,7 @@ impl Pages {
         while self.sent_count < end {
             let next = self.deferred.front().map_or(end, |it| it.position.min(end));
             let range = self.offsets[self.sent_count][side]..self.offsets[next][side];
-            out.raw(&self.tables[side].bytes[range]);
+            self.tables[side].copy(range, out);
             self.sent_count = next;
             if next < end
                 && let (Some(row), Some(source)) = (self.deferred.pop_front(), &self.source)
@@ -146,12 +146,12 @@ impl Pages {
     }
 
     pub(super) fn bytes(&self) -> usize {
-        let tables = self.tables.iter().map(|it| it.bytes.capacity());
+        let tables = self.tables.iter().map(Table::bytes);
         let lists = [
             size_of_val(&self.offsets[..]),
             self.deferred.capacity() * size_of::<Deferred>(),
         ];
-        self.held_bytes + tables.chain(lists).map(heap_bytes).sum::<usize>()
+        self.held_bytes + tables.chain(lists.map(heap_bytes)).sum::<usize>()
     }
 
     /// Completes a row, and defers it if it is large and about as cheap to load as to copy.

@@ -1,17 +1,22 @@
 //! Encodes the rows of an aggregation.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use resp::{Encoder, Protocol};
 
 use super::load::Input;
 use super::steps::Row;
 use super::value::{Value, search_depth};
+use crate::budget::heap_bytes;
 use crate::{Budget, Error};
 
 /// The most bytes of a row beside its pairs, and of a pair beside its name and value.
 const ROW_BYTES: usize = 64;
 const PAIR_BYTES: usize = 32;
+
+/// The size up to which the chunks of a table grow, unless one row is larger.
+const CHUNK_BYTES: usize = 64 << 10;
 
 const STEP_NS: f64 = 30.0;
 
@@ -98,7 +103,11 @@ impl Layout {
 #[derive(Debug)]
 pub(crate) struct Table {
     protocol: Protocol,
-    pub(super) bytes: Vec<u8>,
+    /// Whole rows, and the offset of the first. One growing buffer would leave its earlier copies with the allocator,
+    /// which keeps them for a while: several times the bytes that the budget has seen.
+    chunks: Vec<(usize, Vec<u8>)>,
+    /// The memory of all chunks but the last.
+    full_bytes: usize,
     count: usize,
 }
 
@@ -106,7 +115,8 @@ impl Table {
     pub(super) fn new(protocol: Protocol) -> Table {
         Table {
             protocol,
-            bytes: Vec::new(),
+            chunks: Vec::new(),
+            full_bytes: 0,
             count: 0,
         }
     }
@@ -119,16 +129,59 @@ impl Table {
     ) -> Result<(), Error> {
         budget.charge(layout.steps_of(row))?;
         let needed = layout.bytes_of(row);
-        let spare = self.bytes.capacity() - self.bytes.len();
-        if spare < needed {
-            // A buffer that doubles would take up to twice the memory.
-            let growth = (needed - spare).max(self.bytes.len() / 4);
-            budget.charge_bytes(growth)?;
-            self.bytes.reserve_exact(spare + growth);
+        let len = self.len();
+        match self.chunks.last_mut() {
+            Some((_, last)) if last.capacity() - last.len() >= needed => {}
+            // A small table stays in one chunk.
+            Some((_, last)) if len + needed <= CHUNK_BYTES => {
+                let capacity = (len + needed).max(last.capacity() + len / 4);
+                budget.charge_bytes(capacity - last.capacity())?;
+                last.reserve_exact(capacity - len);
+            }
+            _ => {
+                let capacity = (len.min(CHUNK_BYTES) / needed).max(1) * needed;
+                budget.charge_bytes(capacity)?;
+                self.full_bytes += self.last_bytes();
+                self.chunks.push((len, Vec::with_capacity(capacity)));
+            }
         }
-        layout.write_row(row, &mut Encoder::new(&mut self.bytes, self.protocol));
+        let (_, chunk) = self.chunks.last_mut().expect("a chunk with room");
+        layout.write_row(row, &mut Encoder::new(chunk, self.protocol));
         self.count += 1;
         Ok(())
+    }
+
+    /// Frees the spare room after the last row.
+    pub(super) fn close(&mut self) {
+        if let Some((_, chunk)) = self.chunks.last_mut() {
+            chunk.shrink_to_fit();
+        }
+        self.chunks.shrink_to_fit();
+    }
+
+    /// Returns the length of the rows' encoding.
+    pub(super) fn len(&self) -> usize {
+        self.chunks.last().map_or(0, |it| it.0 + it.1.len())
+    }
+
+    /// Returns its memory.
+    pub(super) fn bytes(&self) -> usize {
+        let list = self.chunks.capacity() * size_of::<(usize, Vec<u8>)>();
+        heap_bytes(list) + self.full_bytes + self.last_bytes()
+    }
+
+    fn last_bytes(&self) -> usize {
+        self.chunks
+            .last()
+            .map_or(0, |it| heap_bytes(it.1.capacity()))
+    }
+
+    /// Writes a range of the rows' encoding.
+    pub(super) fn copy(&self, range: Range<usize>, out: &mut Encoder<'_>) {
+        let first = (self.chunks).partition_point(|it| it.0 + it.1.len() <= range.start);
+        for (start, chunk) in (self.chunks[first..].iter()).take_while(|it| it.0 < range.end) {
+            out.raw(&chunk[range.start.saturating_sub(*start)..chunk.len().min(range.end - start)]);
+        }
     }
 
     /// Writes the whole reply. Its total includes the rows that a limit has cut.
@@ -139,12 +192,14 @@ impl Table {
         budget: &mut Budget,
         out: &mut Encoder<'_>,
     ) -> Result<(), Error> {
-        budget.charge(self.bytes.len() / 64)?;
-        budget.charge_bytes(self.bytes.len())?;
+        budget.charge(self.len() / 64)?;
+        budget.charge_bytes(self.len())?;
         let total = self.count.saturating_add(cut_count);
         match layout.is_hybrid {
             true => self.write_hybrid(total, budget.steps_taken(), out),
-            false => write_frame(total, self.count, out, &mut |out| out.raw(&self.bytes)),
+            false => write_frame(total, self.count, out, &mut |out| {
+                self.copy(0..self.len(), out)
+            }),
         }
         Ok(())
     }
@@ -156,7 +211,7 @@ impl Table {
         out.integer(i64::try_from(total).unwrap_or(i64::MAX));
         out.simple("results");
         out.array(self.count);
-        out.raw(&self.bytes);
+        self.copy(0..self.len(), out);
         out.simple("warnings");
         out.array(0);
         out.simple("execution_time");
