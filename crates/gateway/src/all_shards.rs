@@ -29,9 +29,10 @@ use crate::session::Sessions;
 use crate::session::blocked::{Inquiry, Peer};
 use crate::watch::reported::Reported;
 
-pub(crate) use self::census::{Census, Counts, LEVEL};
+pub(crate) use self::census::{Census, Counts};
 use self::collector::Collector;
 pub(crate) use self::collector::Cut;
+pub use self::sources::MarkRequest;
 use self::sources::{Request, Sources};
 use self::subscribers::Announcer;
 pub(crate) use self::subscribers::FarSubscribers;
@@ -49,7 +50,7 @@ pub(crate) struct AllShards {
     pub(crate) links: Vec<(String, Vec<u8>)>,
     pub(crate) censuses: BTreeMap<ClientId, Census>,
     collectors: BTreeMap<ClientId, Collector>,
-    sources: Sources,
+    pub(crate) sources: Sources,
     pub(crate) announcer: Announcer,
     pub(crate) subscribers: FarSubscribers,
     /// The newest bulletin of each shard, until the shell takes it.
@@ -136,7 +137,7 @@ impl AllShards {
     /// Asks and answers the questions. `can_pause` is false while a long command holds requests.
     pub(crate) fn exchange(
         &mut self,
-        group: &mut Group,
+        group: &Group,
         (sessions, reported): (&Sessions, &Reported),
         now: Now,
         can_pause: bool,
@@ -149,6 +150,7 @@ impl AllShards {
             }
         }
         self.sources.poll(group, &mut post);
+        self.needs_turn |= !self.sources.requests.is_empty();
         let is_open = |client: &ClientId| sessions.find(*client).is_some_and(|it| !it.is_closing());
         let state = group.store().shards();
         self.censuses.retain(|client, _| is_open(client));
@@ -171,7 +173,7 @@ impl AllShards {
     /// Passes a message to its module, or returns it.
     fn take(
         &mut self,
-        group: &mut Group,
+        group: &Group,
         message: Message,
         can_pause: bool,
         post: &mut Post,
@@ -186,7 +188,7 @@ impl AllShards {
                     question,
                     can_pause,
                 };
-                self.needs_turn |= self.sources.take(group, request, post);
+                self.sources.take(group, request, post);
             }
             Body::Counts(counts) => {
                 let census = self.censuses.values_mut().find(|it| it.id() == id)?;

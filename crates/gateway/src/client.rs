@@ -62,6 +62,8 @@ pub struct ClientState {
     pub is_paused: bool,
     /// True if an unanswered request is blocked, or may block.
     pub may_block: bool,
+    /// True if the last request waits for a search.
+    pub waits_for_search: bool,
     /// True if the output has popped elements. They go back if the client is disconnected first.
     pub has_unsent_pops: bool,
     /// True if the client's own request closes the connection, so it gets the time to read all replies.

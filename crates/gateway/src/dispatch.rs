@@ -52,8 +52,6 @@ use crate::session::CatchUp;
 use crate::settings::QUORATE_SET;
 use crate::stats::timing::RequestKind;
 
-pub(crate) use self::loaders::Load;
-
 type Request<'a> = SmallVec<[&'a [u8]; 8]>;
 
 /// The most reads in a run that has a write. They cannot wait for their client to take the replies.

@@ -71,6 +71,7 @@ mod users;
 mod watch;
 
 pub use accounts::MemoryReport;
+pub use all_shards::MarkRequest;
 pub use attached::{FullCopy, Recording};
 pub use blocked::RECEIPT_BYTES_MAX;
 pub use client::{

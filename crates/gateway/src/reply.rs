@@ -105,6 +105,8 @@ pub struct Runner<'a> {
     partial: PartialReply,
     /// True if the current reply must wait for room in the account.
     is_starved: bool,
+    /// The wait that the current reply has asked for.
+    wait: Option<Box<kv::ReadWait>>,
 }
 
 impl<'a> Runner<'a> {
@@ -137,6 +139,7 @@ impl<'a> Runner<'a> {
             transaction: None,
             partial: PartialReply::default(),
             is_starved: false,
+            wait: None,
         };
         if let Some(paused) = paused {
             runner.resume(paused);
@@ -259,6 +262,9 @@ impl<'a> Runner<'a> {
             if let Some(session) = self.gateway.sessions.find_mut(client) {
                 session.reply_mode.begin();
                 self.is_silent = session.reply_mode.is_silent();
+                if group.store().index_count() > 0 {
+                    session.load.begin_command(group.store().noted_count());
+                }
             }
         }
         self.begun = Begun {
@@ -348,7 +354,9 @@ impl<'a> Runner<'a> {
         if !self.partial.is_plain() {
             self.complete_reply(group);
         }
-        self.begin_read_wait(group);
+        if let Some(wait) = self.wait.take() {
+            self.begin_read_wait(*wait);
+        }
         let client = self.client;
         let Some(session) = client.and_then(|client| self.gateway.sessions.find_mut(client)) else {
             // The client has disconnected, so its output is dropped.
@@ -357,9 +365,12 @@ impl<'a> Runner<'a> {
             return;
         };
         session.reply_mode.end();
+        if group.store().index_count() > 0 {
+            (session.load).end_command(group.store().noted_count(), self.gateway.now.mono_us);
+        }
         let mut start = self.begun.length;
         if let Some(capture) = &mut session.capture {
-            capture.take_reply(&mut self.out, start, group.store().take_payload());
+            capture.take_reply(&mut self.out, start);
         }
         let is_sent = self.out.len() > start;
         if !session.output.buffer.is_empty() {

@@ -6,6 +6,7 @@ mod capture;
 pub(crate) mod holdings;
 pub(crate) mod ids;
 mod input;
+pub(crate) mod load;
 pub(crate) mod login;
 mod output;
 pub(crate) mod output_limits;
@@ -114,7 +115,7 @@ pub(crate) struct Session {
     has_quit: bool,
     /// The end of a DEBUG SLEEP that ran in a transaction. No request starts before it.
     asleep_until_us: u64,
-    pub(crate) load: crate::dispatch::Load,
+    pub(crate) load: load::Load,
     /// CLIENT PAUSE holds back the command that comes first in the input.
     pub(crate) is_paused: bool,
     /// The event that the client's command waits for. Only `BlockedClients` sets and clears it.
@@ -510,6 +511,13 @@ impl Session {
     /// Returns true if a blocking command has found nothing, here or in another shard.
     pub(crate) fn has_begun_wait(&self) -> bool {
         self.waits_for_data() || self.is_blocked_in_shard
+    }
+
+    /// Returns true if the client's last request waits for a search, here or in other shards.
+    pub(crate) fn waits_for_search(&self) -> bool {
+        let is_relayed = self.sequel.as_ref().is_some_and(|it| it.spec.is_query());
+        (is_relayed || matches!(self.blocked, Some(Blocked::Queries(_))))
+            && self.input.pending().is_empty()
     }
 
     /// Returns true if the client is blocked, or if its last request is unanswered and may block.

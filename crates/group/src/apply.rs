@@ -19,11 +19,13 @@ use crate::entry::batch::{BatchHeader, BatchReader, HEADER_LENGTH, Record, Watch
 use crate::entry::bootstrap::Bootstrap;
 use crate::entry::command::{Command, MalformedCommand};
 use crate::entry::parts::Part;
-use crate::entry::relayed::{self, Relayed};
+use crate::entry::relayed::Relayed;
 use crate::group::Group;
 use crate::state::Admission;
 
-pub use self::routing::{misrouted, transaction_need};
+#[allow(deprecated)]
+pub use self::routing::misrouted;
+pub use self::routing::{misrouted_for, transaction_need};
 pub use self::sink::{Applied, Observer, Sink, Start};
 
 /// A transaction with this many writes left may overdraw its turn. A longer one pauses, so that reads pass it.
@@ -188,7 +190,7 @@ impl Group {
     #[inline(never)]
     fn begin_relayed(&mut self, relayed: &Relayed<'_>, observer: &mut impl Observer) -> bool {
         let Relayed { head, header, .. } = relayed;
-        if self.machine.feature_level() < relayed::LEVEL
+        if self.machine.feature_level() < levels::RELAYED_BATCHES
             || self.machine.admit(header) != Admission::Apply
         {
             return false;

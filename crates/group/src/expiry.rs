@@ -9,9 +9,6 @@
 use kv::{EXPIRE_PER_ENTRY_MAX, Store};
 use raft::EntryKind;
 
-/// The feature level from which a batch removes fewer keys than other entries.
-const LEVEL: u32 = 7;
-
 /// The keys and fields that a batch removes if it advances the log's time. Further batches of that
 /// millisecond remove none.
 const BATCH_KEYS: usize = 100;
@@ -52,7 +49,7 @@ impl ExpiryPace {
     ) {
         let mut keys = EXPIRE_PER_ENTRY_MAX;
         if kind == EntryKind::Batch {
-            if store.feature_level() >= LEVEL {
+            if store.feature_level() >= levels::BATCH_EXPIRY {
                 keys = BATCH_KEYS * usize::from(time_ms > store.time_ms());
             }
             self.batch_keys += keys as u64;

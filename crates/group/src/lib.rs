@@ -47,8 +47,10 @@ mod notice;
 mod replay;
 mod state;
 
+#[allow(deprecated)]
+pub use apply::misrouted;
 pub use apply::{
-    Applied, Cursor, Observer, Sink, Start, misrouted, transaction_need, watches_hold,
+    Applied, Cursor, Observer, Sink, Start, misrouted_for, transaction_need, watches_hold,
 };
 pub use compaction::{Compaction, LastSnapshot};
 pub use config::{Config, Disconnect, Membership, NodeInfo, Now, PeerInfo, SentinelConfig};

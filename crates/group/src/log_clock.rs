@@ -29,9 +29,6 @@ use raft::NodeId;
 
 use crate::config::Now;
 
-/// The first feature level whose releases answer clock requests.
-const ANSWERS_FROM_LEVEL: u32 = 2;
-
 /// Steering changes the rate of the log's time by at most one part in this many. This bounds the
 /// error of a time to live.
 const STEERED_PART: i64 = 100;
@@ -345,7 +342,7 @@ impl LogClock {
 
 /// Returns true if a release with this feature level answers clock requests.
 pub(crate) fn answers(feature_level: u32) -> bool {
-    feature_level >= ANSWERS_FROM_LEVEL
+    feature_level >= levels::CLOCK_ANSWERS
 }
 
 /// Returns a time's offset from the monotonic clock, in microseconds.

@@ -8,9 +8,6 @@ use raft::{NodeId, Signal};
 
 use crate::message::PeerMessage;
 
-/// A node that supports this feature level takes notices.
-pub(crate) const LEVEL: u32 = 7;
-
 const TAG: u8 = 0xFF;
 
 const SIGNAL: u8 = 1;

@@ -102,7 +102,8 @@ pub use runtime::{error_text, routing, users};
 pub use store::{
     Allocations, BLOCK_BYTES_TARGET, Blocks, CoverNote, DecodedBlock, FeedFigures, Frozen,
     LoadError, LoanFigures, LoanView, OldKeys, PARTS_KEPT_MS, PendingWrites, Prefetch, RangeCopy,
-    ReadStamp, SnapshotLoader, Stats, Store, Suspended, UnblockReply, WaitNote,
+    Read, ReadResult, ReadStamp, Sequel, SnapshotLoader, Stats, Store, Suspended, UnblockReply,
+    WaitNote,
 };
 #[allow(deprecated)]
 pub use store::{BulkWrite, all, lookup_full_name, lookup_subcommand};
@@ -113,8 +114,8 @@ pub use system::{
     COMMAND_BYTES_MAX, COMMAND_STEPS_MAX, CONFIGURED_PREFIX, CONFIRM_BLOCKING_POPS, DATABASE_COUNT,
     HeatChange, LFU_DECAY_TIME, LFU_LOG_FACTOR, MAXMEMORY, MAXMEMORY_POLICY, MEMORY_ROOM_LEVEL,
     MemoryRoom, NOTIFY_KEYSPACE_EVENTS, Notifications, PIPELINE_ORDER, READ_LEASE,
-    READ_LEASE_MS_MAX, REDIS_MODE, RELIEF_LEVEL, Relief, SCRIPT_STEPS_MAX, SEARCH_TIMEOUT,
-    SETTINGS, SPLIT_COMMANDS, Setting, VictimChange, Victims, WaitId, is_panic_caught,
+    READ_LEASE_MS_MAX, REDIS_MODE, Relief, SCRIPT_STEPS_MAX, SEARCH_TIMEOUT, SETTINGS,
+    SPLIT_COMMANDS, Setting, VictimChange, Victims, WaitId, is_panic_caught,
 };
 pub use system::{COUNTED_NAME_BYTES_MAX, SUBSCRIBERS_LEVEL, SubscriberCount, Topic};
 pub use system::{STREAM_IDMP_DURATION, STREAM_IDMP_MAXSIZE};

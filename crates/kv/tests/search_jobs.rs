@@ -1,4 +1,8 @@
 //! The jobs of search: queries that run side by side, their limits, and FT.ALTER.
+#![expect(
+    deprecated,
+    reason = "these tests also cover the reads of earlier releases"
+)]
 
 use kv::{QueryTicket, SearchJob, SearchJobKind};
 

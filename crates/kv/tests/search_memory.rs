@@ -1,4 +1,8 @@
 //! The memory of indexes and queries, compared with their real allocations.
+#![expect(
+    deprecated,
+    reason = "these tests also cover the reads of earlier releases"
+)]
 
 use kv::{QueryTicket, SearchJob};
 use resp::Protocol;
@@ -222,6 +226,10 @@ fn an_index_grows_evenly_levels_off_and_shrinks_as_it_reports() {
         }
         for n in (3 * COUNT..4 * COUNT).filter(|it| it % 10 != 0) {
             replica.run(&format!("DEL cache:{n:020}"));
+            // The list of noted keys keeps the room of its longest burst, which is no memory of the index.
+            if n % 200 == 1 {
+                settle(replica);
+            }
         }
         settle(replica);
         sizes.push((meter.bytes(), replica.store.index_totals().bytes));

@@ -1,4 +1,8 @@
 //! XADD IDMP, and the other parts of Redis 8.8's streams that depend on time or the feature level.
+#![expect(
+    deprecated,
+    reason = "these tests also cover the reads of earlier releases"
+)]
 
 use crate::support::Replica;
 

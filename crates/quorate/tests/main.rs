@@ -38,6 +38,7 @@ mod one_history;
 mod power;
 mod pressure;
 mod restore_point;
+mod search_threads;
 mod search_transfer;
 mod sentinel;
 mod serve;

@@ -12,7 +12,7 @@
 //!
 //! - **Order.** Replies keep the order of the requests, and effects keep it as the [`PipelineOrder`] says. A command
 //!   without keys, a transaction and a blocking command wait for all earlier requests, and hold the later ones.
-//! - **Any keys.** An operation whose keys are in several shards [borrows](shards::loans) them, and runs on the first.
+//! - **Any keys.** An operation whose keys are in several shards [borrows](shards::loans) them, and runs on one of them.
 //!   A read that treats each key separately asks their shards instead, and then has them confirm their replies.
 //! - **Exactly once.** A lane sends a batch again through another node, and the log applies it once. Waits and
 //!   watches belong to the relay. So the death of any other node is a pause, while each shard has its majority.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kv::{PopId, UnblockReply, WaitNote};
-use shards::loans::{BEHIND_MS_MAX, Credit};
+use shards::loans::BEHIND_MS_MAX;
 use shards::{Overview, ShardId, ShardView};
 
 use crate::channel::{self, Context, Control, Frame, Packet, Place};
@@ -159,12 +159,12 @@ impl<K: Copy + Ord> Relay<K> {
         let shards = overview.map_or(&[][..], |it| &it.shards);
         let borrower = shards.iter().find(|it| it.number == ShardId::FIRST);
         let is_early = |home: &&ShardView| {
-            home.level < Credit::LEVEL
+            home.level < levels::CREDITS
                 && borrower.is_some_and(|it| {
                     home.clock_off_ms.saturating_sub(it.clock_off_ms) > BEHIND_MS_MAX
                 })
         };
-        let has_credits = overview.is_some() && shards.iter().all(|it| it.level >= Credit::LEVEL);
+        let has_credits = overview.is_some() && shards.iter().all(|it| it.level >= levels::CREDITS);
         let silent = shards
             .iter()
             .filter(|it| !it.is_heard())

@@ -311,15 +311,14 @@ fn a_reply_counts_while_it_waits_for_searches() {
     add_documents(&mut world, client);
     // The index then has a view, so each query is one job.
     world.show(client, &["FT.SEARCH", "i", "*", "NOCONTENT"]);
-    world.node(1).search_jobs_left = 0;
     let find = ["FT.SEARCH", "i", "*"];
     world.send(
         client,
         &[&["MULTI"], &["HGET", "a", "body"], &find, &find, &["EXEC"]],
     );
-    for expected in [1, 5, 0] {
+    for (job_count, expected) in [(0, 1), (1, 5), (usize::MAX, 0)] {
+        world.node(1).search_jobs_left = job_count;
         world.settle();
         assert_eq!(counted_bytes(&mut world).div_ceil(MIB), expected);
-        world.node(1).search_jobs_left = 1;
     }
 }

@@ -300,6 +300,21 @@ fn a_backlog_slows_only_the_client_that_loads_the_index() {
 }
 
 #[test]
+fn a_backlog_slows_a_script_that_names_none_of_its_documents() {
+    let (mut world, loader) = indexed();
+    let other = world.client(loader.node);
+    world.node(loader.node).search_jobs_left = 0;
+    fill(&mut world, loader, 5_000);
+    let script = ["EVAL", "return redis.call('incr', 'count')", "0"];
+    world.send(loader, &[&script]);
+    world.settle();
+    assert_eq!(world.show(other, &script), "1");
+    assert!(world.replies(loader).is_empty());
+    world.node(loader.node).search_jobs_left = usize::MAX;
+    assert_eq!(replies(&mut world, loader, 1), "2");
+}
+
+#[test]
 fn a_node_without_the_memory_for_one_document_answers_no_query_without_it() {
     let (mut world, client) = indexed();
     let now = world.local_now(client.node);

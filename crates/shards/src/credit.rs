@@ -33,9 +33,6 @@ pub(crate) enum Trouble {
 }
 
 impl Credit {
-    /// The feature level from which homes keep credits, and `maxmemory` omits loans.
-    pub const LEVEL: u32 = 7;
-
     /// Returns the credit of a borrower of which the log says nothing.
     pub fn unlimited(borrower: ShardId) -> Credit {
         Credit {

@@ -13,16 +13,13 @@ const TAG: u8 = 0x81;
 pub enum Directive {
     /// A relay asks a shard to pass keys on. A home lends them, and another borrower returns them.
     Gather(Request),
-    /// Records that all shards have reported [`Directive::LEVEL`].
+    /// Records that all shards have reported [`levels::DIRECTIVES`].
     Begin,
     /// Ends a restored home's wait for a shard that is too old to have borrowed anything.
     Trust(ShardId),
 }
 
 impl Directive {
-    /// The feature level from which any shard borrows, and a home keeps a copy of each lent key.
-    pub const LEVEL: u32 = 7;
-
     /// Returns `None` if the bytes are no directive.
     pub fn decode(bytes: &[u8]) -> Option<Directive> {
         borsh::from_slice(bytes.strip_prefix(&[TAG])?).ok()

@@ -90,10 +90,7 @@ pub use state::{
 pub use terms::{ArchiveTerms, Protection, Terms};
 
 /// The feature level that sharding needs.
-pub const LEVEL: u32 = 5;
-
-/// The feature level at which a removal can be taken back, and notices outlast restores and removals.
-const LASTING_LEVEL: u32 = 6;
+pub const LEVEL: u32 = levels::SHARDS;
 
 fn encode(value: &impl borsh::BorshSerialize) -> Vec<u8> {
     borsh::to_vec(value).expect("a vector takes all bytes")

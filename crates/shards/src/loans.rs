@@ -45,7 +45,7 @@ pub use crate::credit::Credit;
 pub use crate::directive::{Access, Anchor, Directive, Request};
 
 /// The feature level that loans need.
-pub const LEVEL: u32 = 6;
+pub const LEVEL: u32 = levels::LOANS;
 
 /// The most bytes in a piece. It fits into an entry of the lowest `max-entry-size`.
 pub const PIECE_BYTES_MAX: usize = 4 << 10;
@@ -175,7 +175,7 @@ impl Shipment {
         state.standing() == Standing::Open
             && state.roster().is_current(self.from, self.life)
             && state.number() != Some(self.from)
-            && (has_first || level >= Directive::LEVEL)
+            && (has_first || level >= levels::DIRECTIVES)
     }
 }
 
@@ -302,7 +302,7 @@ pub fn takes_return(state: &State, slot: u16, is_in_doubt: bool, is_marked: bool
 pub(crate) enum Note {
     Shipment(Shipment),
     Receipt(Receipt),
-    /// A borrower states its [`Credit::bytes_max`] and [`Credit::growth_bytes_max`], to a home that has [`Credit::LEVEL`].
+    /// A borrower states its [`Credit::bytes_max`] and [`Credit::growth_bytes_max`], to a home that has [`levels::CREDITS`].
     Room([u64; 2]),
     /// A home names the slots in which replaced shards may have lost changes, for the roster with this hash.
     Lost(u64, SlotSet),

@@ -1,7 +1,7 @@
 //! The messages between shards. Each names its sender, so links need no state of their own.
 //!
 //! A shard may return at the old address of another. So a message that concerns only one shard ends with
-//! a *seal*: the identity of that shard. Releases before [`SEAL_LEVEL`] drop a sealed message.
+//! a *seal*: the identity of that shard. Releases before [`levels::SEALS`] drop a sealed message.
 
 use borsh::{BorshDeserialize, BorshSerialize};
 
@@ -13,9 +13,6 @@ use crate::slots::SlotSet;
 use crate::space::Space;
 use crate::state::{Catalog, Partner, Piece, Posting, Standing, Transfer};
 use crate::terms::Terms;
-
-/// The first feature level whose releases read a seal.
-pub(crate) const SEAL_LEVEL: u32 = 6;
 
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub(crate) struct Message {

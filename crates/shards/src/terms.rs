@@ -4,9 +4,6 @@
 
 use borsh::{BorshDeserialize, BorshSerialize};
 
-/// The first feature level whose releases tell their terms.
-pub(crate) const TERMS_LEVEL: u32 = 6;
-
 /// The settings that no shard may have weaker than the others.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Terms {

@@ -1,6 +1,5 @@
 //! Decides which shard gets each slot after a lost shard was replaced.
 
-use crate::loans::Directive;
 use crate::message::Report;
 use crate::roster::{ShardId, Status};
 use crate::slots::{SlotRange, SlotSet};
@@ -53,7 +52,7 @@ pub(crate) fn decide<'a>(
         let (_, granted) = grants.iter_mut().find(|(number, _)| *number == heir)?;
         granted.extend(free.ranges().iter().copied());
     } else {
-        let has_level = |it: &Report| it.figures.level >= Directive::LEVEL;
+        let has_level = |it: &Report| it.figures.level >= levels::DIRECTIVES;
         let is_told = state.number().and_then(&report_of).is_some_and(has_level);
         for (home, report) in &reports {
             if is_told && has_level(report) && report.standing == Standing::Open {

@@ -12,9 +12,6 @@ use shards::{Overview, SLOT_COUNT, ShardId, ShardView, SlotSet, Standing, State}
 
 use super::wire::{Body, Post, Question};
 
-/// The feature level from which every node of a shard answers these questions, and passes SPUBLISH on.
-pub(crate) const LEVEL: u32 = 6;
-
 /// The interval of repeated questions. Those go to all nodes of a shard, and the first only to its leader.
 const ASK_AGAIN_US: u64 = 20_000;
 
@@ -102,7 +99,7 @@ impl Census {
             let mut views = overview?.shards.iter();
             views.find(|it| it.number == number && it.is_heard())
         };
-        let is_old = |number: &ShardId| heard(*number).is_some_and(|it| it.level < LEVEL);
+        let is_old = |number: &ShardId| heard(*number).is_some_and(|it| it.level < levels::CENSUS);
         let (old, missing): (Vec<_>, Vec<_>) = self.unanswered(state).partition(is_old);
         let timeout_us = match missing.iter().any(|it| heard(*it).is_some()) {
             true => Census::TIMEOUT_US,

@@ -2,7 +2,7 @@
 //!
 //! A confirmed state no longer depends on the group, so a change of leader does not end its copy.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use group::{Group, MarkProgress, MarkStep};
 use kv::{Blocks, Frozen};
@@ -17,9 +17,21 @@ const SOURCES_MAX: usize = 4;
 /// The size of a piece. One turn encodes it, in about a millisecond.
 const PIECE_BYTES: usize = 256 << 10;
 
-/// The sources by the id of their attempt.
 #[derive(Debug, Default)]
-pub(super) struct Sources(BTreeMap<u64, Source>);
+pub(crate) struct Sources {
+    /// The sources by the id of their attempt.
+    all: BTreeMap<u64, Source>,
+    pub(crate) requests: VecDeque<MarkRequest>,
+}
+
+/// A change to the group's mark, for an attempt to copy all shards. The replica carries it out.
+#[derive(Debug)]
+pub enum MarkRequest {
+    /// Asks for [`Group::step_mark`], with the result for [`Gateway::mark_stepped`](crate::Gateway::mark_stepped).
+    Step(u64, MarkStep),
+    /// Asks for [`Group::take_mark`], with the result for [`Gateway::mark_taken`](crate::Gateway::mark_taken).
+    Take(u64, LogIndex),
+}
 
 /// A collector's question, as it has arrived.
 pub(super) struct Request {
@@ -43,8 +55,14 @@ struct Source {
 
 #[derive(Debug)]
 enum Stage {
+    /// A request waits for the replica. It is true if that releases the mark.
+    Asked {
+        releases: bool,
+    },
     Marked(LogIndex),
     Released(LogIndex),
+    /// The group has refused a request.
+    Void,
     Frozen(Box<Pieces>),
 }
 
@@ -63,18 +81,17 @@ struct Pieces {
 }
 
 impl Sources {
-    /// Takes a collector's question. Returns true if the group has new work.
-    pub(super) fn take(&mut self, group: &mut Group, request: Request, post: &mut Post) -> bool {
+    /// Takes a collector's question.
+    pub(super) fn take(&mut self, group: &Group, request: Request, post: &mut Post) {
         let id = request.id;
-        let Some(source) = self.0.get_mut(&id) else {
+        let Some(source) = self.all.get_mut(&id) else {
             return self.begin(group, request, post);
         };
         source.heard_us = post.now_us;
         match (request.question, &mut source.stage) {
             (Question::Release, &mut Stage::Marked(name)) => {
-                group.step_mark(MarkStep::Release(name));
-                (source.stage, source.is_asked) = (Stage::Released(name), true);
-                return true;
+                (self.requests).push_back(MarkRequest::Step(id, MarkStep::Release(name)));
+                (source.stage, source.is_asked) = (Stage::Asked { releases: true }, true);
             }
             (Question::Mark { .. } | Question::Release, _) => source.is_asked = true,
             (Question::Read(number), Stage::Frozen(pieces)) => {
@@ -84,20 +101,39 @@ impl Sources {
             }
             (Question::End, stage) => {
                 if let Stage::Marked(name) | Stage::Released(name) = *stage {
-                    group.take_mark(name);
+                    self.requests.push_back(MarkRequest::Take(id, name));
                 }
-                self.0.remove(&id);
-                return true;
+                self.all.remove(&id);
             }
             _ => {}
         }
-        false
+    }
+
+    /// Takes the result of [`MarkRequest::Step`].
+    pub(crate) fn stepped(&mut self, id: u64, name: Option<LogIndex>) {
+        let Some(source) = self.all.get_mut(&id) else {
+            // The collector has ended meanwhile.
+            return (self.requests).extend(name.map(|name| MarkRequest::Take(id, name)));
+        };
+        source.stage = match (name, &source.stage) {
+            (None, _) => Stage::Void,
+            (Some(name), Stage::Asked { releases: true }) => Stage::Released(name),
+            (Some(name), _) => Stage::Marked(name),
+        };
+    }
+
+    /// Takes the result of [`MarkRequest::Take`].
+    pub(crate) fn taken(&mut self, id: u64, frozen: Option<Frozen>) {
+        if let Some(source) = self.all.get_mut(&id) {
+            source.stage =
+                frozen.map_or(Stage::Void, |it| Stage::Frozen(Box::new(Pieces::new(it))));
+        }
     }
 
     /// Reports the steps that have ended, and drops the states of silent collectors.
-    pub(super) fn poll(&mut self, group: &mut Group, post: &mut Post) {
-        self.0.retain(|id, source| {
-            let answer = source.advance(group);
+    pub(super) fn poll(&mut self, group: &Group, post: &mut Post) {
+        self.all.retain(|id, source| {
+            let answer = source.advance(group, *id, &mut self.requests);
             let is_void = matches!(answer, Some(Answer::Void));
             if let Some(answer) = answer {
                 source.is_asked = false;
@@ -108,44 +144,45 @@ impl Sources {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.all.is_empty()
     }
 
     /// Takes a question of an attempt that has no source here.
-    fn begin(&mut self, group: &mut Group, request: Request, post: &mut Post) -> bool {
+    fn begin(&mut self, group: &Group, request: Request, post: &mut Post) {
         let (id, address, raft) = (request.id, request.address, group.raft());
         let can_mark = request.can_pause && raft.is_leader() && raft.has_applied_current_term();
-        let name = match request.question {
-            Question::Find if can_mark => {
-                post.send(&address, id, Body::Answer(Answer::Leads));
-                return false;
+        match request.question {
+            Question::Find if can_mark => post.send(&address, id, Body::Answer(Answer::Leads)),
+            Question::Count | Question::Find | Question::Keep | Question::End => {}
+            Question::Mark { hold_ms } if can_mark && self.all.len() < SOURCES_MAX => {
+                (self.requests).push_back(MarkRequest::Step(id, MarkStep::Set { hold_ms }));
+                let source = Source {
+                    address,
+                    heard_us: post.now_us,
+                    is_asked: true,
+                    stage: Stage::Asked { releases: false },
+                };
+                self.all.insert(id, source);
             }
-            Question::Count | Question::Find | Question::Keep | Question::End => return false,
-            Question::Mark { hold_ms } if can_mark && self.0.len() < SOURCES_MAX => {
-                group.step_mark(MarkStep::Set { hold_ms })
+            Question::Mark { .. } | Question::Release | Question::Read(_) => {
+                post.send(&address, id, Body::Answer(Answer::Void));
             }
-            Question::Mark { .. } | Question::Release | Question::Read(_) => None,
-        };
-        let Some(name) = name else {
-            post.send(&address, id, Body::Answer(Answer::Void));
-            return false;
-        };
-        let source = Source {
-            address,
-            heard_us: post.now_us,
-            is_asked: true,
-            stage: Stage::Marked(name),
-        };
-        self.0.insert(id, source);
-        true
+        }
     }
 }
 
 impl Source {
     /// Follows the mark, and returns the answer that is due.
-    fn advance(&mut self, group: &mut Group) -> Option<Answer> {
+    fn advance(
+        &mut self,
+        group: &Group,
+        id: u64,
+        requests: &mut VecDeque<MarkRequest>,
+    ) -> Option<Answer> {
         let name = match &self.stage {
             Stage::Marked(name) | Stage::Released(name) => *name,
+            Stage::Asked { .. } => return None,
+            Stage::Void => return Some(Answer::Void),
             Stage::Frozen(pieces) => {
                 let time_ms = pieces.frozen.time_ms();
                 return self.is_asked.then_some(Answer::Confirmed { time_ms });
@@ -159,10 +196,9 @@ impl Source {
                 self.is_asked.then(marked)
             }
             MarkProgress::Confirmed(_) => {
-                let frozen = group.take_mark(name)?;
-                let time_ms = frozen.time_ms();
-                self.stage = Stage::Frozen(Box::new(Pieces::new(frozen)));
-                Some(Answer::Confirmed { time_ms })
+                requests.push_back(MarkRequest::Take(id, name));
+                (self.stage, self.is_asked) = (Stage::Asked { releases: false }, true);
+                None
             }
             MarkProgress::Snapshot(_) | MarkProgress::Void => Some(Answer::Void),
         }

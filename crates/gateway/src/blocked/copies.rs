@@ -102,7 +102,8 @@ impl Blocking<'_> {
         let leader = self.group.consensus().leader;
         let leader = leader.and_then(|id| self.group.members().get(&id));
         // A leader of the first release cannot be asked.
-        let is_unanswerable = leader.is_some_and(|leader| leader.feature_level == 1);
+        let is_unanswerable =
+            leader.is_some_and(|leader| (1..levels::ASKED_LEADER).contains(&leader.feature_level));
         if wait.end.is_some() || is_unanswerable {
             return true;
         }

@@ -101,8 +101,10 @@ impl Blocking<'_> {
         let store = self.group.store();
         let last = &mut LastReplies::default();
         while let Some(client) = self.blocked.streams.changed.pop_first() {
-            store.set_reads_relayed(self.sessions.find(client).is_some_and(|it| it.uses_marks));
-            self.try_reply(client, last, |wait, out| store.read_again(wait, out));
+            let is_relayed = self.sessions.find(client).is_some_and(|it| it.uses_marks);
+            self.try_reply(client, last, |wait, out| {
+                store.read_again_for(is_relayed, wait, out)
+            });
         }
     }
 

@@ -89,7 +89,7 @@ impl Node<'_> {
         if bytes > limit {
             return Some(errors::too_large(bytes, limit));
         }
-        (bytes > ENTRY_BYTES_AT_LEVEL_1 && self.group.machine().feature_level() < 2).then(|| {
+        (bytes > ENTRY_BYTES_AT_LEVEL_1 && self.group.machine().feature_level() < levels::LARGE_ENTRIES).then(|| {
             "ERR a command of more than 32 MiB needs feature level 2, nothing was written; upgrade all nodes".to_owned()
         })
     }

@@ -7,23 +7,13 @@ use kv::{Bound, CommandFlags, CommandSpec, Group, INDEX_BACKLOG_BYTES, command_k
 
 use crate::client::ClientId;
 use crate::node::Node;
-
-/// During a backlog, a client may write so many bytes in each window. At thrice the backlog, it gets one write.
-const WINDOW_BYTES: u64 = 64 << 10;
-const WINDOW_US: u64 = 250_000;
+use crate::session::load::PERIOD_BYTES;
 
 /// The work of indexing one document, beyond that for its bytes.
 const DOCUMENT_BYTES: u64 = 256;
 
-/// A client's writes to indexes with a backlog.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Load {
-    window: u64,
-    bytes: u64,
-}
-
 impl Node<'_> {
-    /// Returns true if a request must wait until its index has caught up, or until the next window.
+    /// Returns true if a request must wait until its index has caught up, or until its client has rested.
     #[inline]
     pub(super) fn outruns_index(
         &mut self,
@@ -40,21 +30,20 @@ impl Node<'_> {
 
     #[cold]
     fn holds_loader(&mut self, client: ClientId, spec: &CommandSpec, args: &[&[u8]]) -> bool {
-        let adds_documents = match spec.group {
-            Group::Hash | Group::Json | Group::Generic => {
-                spec.flags.contains(CommandFlags::DENYOOM)
-            }
-            _ => matches!(spec.bound, Bound::Script) && spec.is_write(),
-        };
-        if !adds_documents {
+        let is_script = matches!(spec.bound, Bound::Script) && spec.is_write();
+        let has_documents = matches!(spec.group, Group::Hash | Group::Json | Group::Generic);
+        if !(is_script || has_documents && spec.flags.contains(CommandFlags::DENYOOM)) {
             return false;
         }
-        let (database, store) = (self.gateway.session(client).queued_db(), self.group.store());
+        let (store, now_us) = (self.group.store(), self.gateway.now.mono_us);
+        let session = self.gateway.session(client);
+        let (database, recent_bytes) = (session.queued_db(), session.load.bytes(now_us));
         let keys = command_keys(spec, args).unwrap_or_default().into_iter();
-        let Some(backlog) = keys
-            .filter_map(|at| store.index_backlog_bytes_of(database, args[at]))
-            .max()
-        else {
+        let named = keys.filter_map(|at| store.index_backlog_bytes_of(database, Some(args[at])));
+        // A script need not name its keys. It is taken for a load if the client's last ones were.
+        let is_load = is_script && recent_bytes > 0;
+        let unnamed = || is_load.then(|| store.index_backlog_bytes_of(database, None))?;
+        let Some(backlog) = named.max().or_else(unnamed) else {
             return false;
         };
         // The writes on their way through the log may all be documents.
@@ -62,18 +51,14 @@ impl Node<'_> {
         if backlog <= INDEX_BACKLOG_BYTES {
             return false;
         }
-        let allowed_bytes = WINDOW_BYTES * (3 * INDEX_BACKLOG_BYTES).saturating_sub(backlog)
-            / (2 * INDEX_BACKLOG_BYTES);
-        let window = self.gateway.now.mono_us / WINDOW_US;
-        let load = &mut self.session(client).load;
-        if load.window != window {
-            *load = Load { window, bytes: 0 };
-        }
-        if load.bytes > allowed_bytes {
+        // At thrice the backlog, each client gets one write at a time.
+        let room_bytes = (3 * INDEX_BACKLOG_BYTES).saturating_sub(backlog);
+        if recent_bytes > PERIOD_BYTES * room_bytes / (2 * INDEX_BACKLOG_BYTES) {
             self.gateway.sessions.stall(client);
             return true;
         }
-        load.bytes += DOCUMENT_BYTES + args.iter().map(|it| it.len() as u64).sum::<u64>();
+        let bytes = DOCUMENT_BYTES + args.iter().map(|it| it.len() as u64).sum::<u64>();
+        self.session(client).load.add(bytes, now_us);
         false
     }
 }

@@ -120,7 +120,7 @@ impl Node<'_> {
         };
         let session = self.session(client);
         if session.multi().is_some() && !session.watches().is_empty() {
-            // EXEC answers null if the slot is not here: see `group::misrouted`.
+            // EXEC answers null if the slot is not here: see `group::misrouted_for`.
             return Continue(None);
         }
         let store = self.group.store();

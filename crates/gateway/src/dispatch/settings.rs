@@ -41,7 +41,7 @@ impl Node<'_> {
         }
         let change = check_config(self, pairs).ok()?;
         // Feature level 1 has no such write, but accepts the values that are in force.
-        if level == 1 && change.of_cluster.is_none() {
+        if level < levels::LOGGED_SETTINGS && change.of_cluster.is_none() {
             return None;
         }
         Some((COMMANDS.by_id(QUORATE_SET)?, write))

@@ -4,7 +4,6 @@ use std::ops::ControlFlow::{self, Break, Continue};
 
 use kv::{CommandFlags, CommandSpec, ShardRule as Rule};
 
-use crate::all_shards::LEVEL;
 use crate::client::ClientId;
 use crate::commands::is_only_shard;
 use crate::node::Node;
@@ -49,9 +48,12 @@ impl Node<'_> {
     fn old_shard_error(&self) -> Option<String> {
         let old = self.gateway.old_shard()?;
         Some(format!(
-            "ERR sharded channels need feature level {LEVEL} on the ordinary port, and shard {} has {}, \
+            "ERR sharded channels need feature level {} on the ordinary port, and shard {} has {}, \
              nothing was done; upgrade it, or use a cluster client on the direct port, such as {}",
-            old.number, old.level, self.gateway.config.direct_addr
+            levels::CENSUS,
+            old.number,
+            old.level,
+            self.gateway.config.direct_addr
         ))
     }
 }

@@ -25,8 +25,6 @@ impl Runner<'_> {
         let (Some(session), Some(spec)) = (session, COMMANDS.by_id(command.id)) else {
             return true;
         };
-        store.set_no_touch(session.no_touch);
-        store.set_reads_relayed(session.uses_marks);
         if store.is_paused() || spec.flags.contains(CommandFlags::NO_AUTH) {
             return true;
         }

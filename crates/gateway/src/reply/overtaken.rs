@@ -39,7 +39,10 @@ impl Runner<'_> {
                 error == kv::ONE_SHARD_ONLY.as_bytes() && self.is_plain_client()
             }
             true => self.is_overtaken(store, error, Some(command)),
-            false => self.is_overtaken(store, error, None) && !is_script_error(store, command),
+            false => {
+                self.is_overtaken(store, error, None)
+                    && !is_script_error(store, self.is_relayed(), command)
+            }
         };
         if !is_overtaken {
             return false;

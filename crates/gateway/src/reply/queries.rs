@@ -1,8 +1,10 @@
 //! Leaves holes in a reply for the answers of searches.
 
+use std::sync::Arc;
+
 use group::Group;
 use group::entry::command::Command;
-use kv::{CommandSpec, ReadOutcome, ShardRule, Store};
+use kv::{CommandSpec, Extent, QueryTicket, ShardRule};
 use raft::LogIndex;
 
 use crate::session::blocked::{Hole, OpenReply};
@@ -11,14 +13,14 @@ use crate::stats::slowlog::shortened;
 use super::{PartialReply, Point, Runner};
 
 impl Runner<'_> {
-    /// Tells the store whether a relay wants a share of the next query. A transaction gets whole replies.
+    /// Returns the keys of which a relay wants a share. A transaction gets whole replies.
     #[cold]
-    pub(super) fn prepare_query(&mut self, spec: &CommandSpec, store: &Store) {
+    pub(super) fn prepare_query(&mut self, spec: &CommandSpec) -> Option<Arc<Extent>> {
         if let Some(transaction) = &mut self.transaction {
             transaction.has_read_cursor |= spec.shard_rule() == ShardRule::Cursor;
         }
         let session = self.session().filter(|_| self.transaction.is_none());
-        store.want_share(session.and_then(|it| it.wanted_share.clone()));
+        session?.wanted_share.clone()
     }
 
     /// Returns false if a reply has a cursor's page, which a second attempt would skip.
@@ -28,19 +30,9 @@ impl Runner<'_> {
             && !self.transaction.is_some_and(|it| it.has_read_cursor)
     }
 
-    /// Replaces the reply at `start` with a hole, if its read has left a query.
-    #[cold]
-    pub(super) fn leave_hole(
-        &mut self,
-        store: &Store,
-        (command, outcome): (&Command<'_>, ReadOutcome),
-        start: usize,
-    ) {
-        // The index drops a query that no client waits for.
-        let Some(ticket) = store.take_query() else {
-            return;
-        };
-        if outcome == ReadOutcome::Done && !self.is_silent && !self.partial.is_cut {
+    /// Replaces the reply at `start` with a hole for the answer to a query.
+    pub(super) fn leave_hole(&mut self, ticket: QueryTicket, command: &Command<'_>, start: usize) {
+        if !self.is_silent && !self.partial.is_cut {
             self.out.truncate(start);
             self.partial.holes.push(Hole {
                 offset: self.partial.bytes.len() + start - self.begun.length,

@@ -2,7 +2,7 @@
 
 use group::Group;
 use group::entry::command::{Command, Reader};
-use kv::{Extent, Footprint, ReadEnv, ReadOutcome, Store};
+use kv::{Extent, Footprint, Read, ReadEnv, ReadOutcome, ReadResult, ReadWait, Sequel, Store};
 use raft::LogIndex;
 use resp::Encoder;
 
@@ -145,8 +145,11 @@ impl<'a> Runner<'a> {
             wall_ms,
             seed: self.gateway.random.next_u64(),
         };
-        if spec.is_query() {
-            self.prepare_query(spec, group.store());
+        let share = spec.is_query().then(|| self.prepare_query(spec)).flatten();
+        let mut read = Read::new(spec, command.db, &command.args, env);
+        read.wanted_share = share.as_ref();
+        if let Some(session) = self.session() {
+            (read.is_no_touch, read.is_relayed) = (session.no_touch, session.uses_marks);
         }
         let wanted = self.wanted_cover(spec, group.store());
         let small_bytes_max = self
@@ -163,29 +166,27 @@ impl<'a> Runner<'a> {
             None => &mut 0,
         };
         let steps_before = *steps;
-        let mut outcome = match wanted.as_deref() {
-            Some(Extent::Keys(keys)) => {
-                store.list_held_keys(keys, (spec, &command.args), &env, &mut out)
-            }
-            _ => store.read_after(steps, spec, command.db, &command.args, &env, &mut out),
+        let ReadResult {
+            mut outcome,
+            mut sequel,
+            ..
+        } = match wanted.as_deref() {
+            Some(Extent::Keys(keys)) => store
+                .list_held_keys(keys, (spec, &command.args), &env, &mut out)
+                .into(),
+            _ => store.answer(&read, steps, &mut out),
         };
         let steps = steps.saturating_sub(steps_before);
         self.partial.is_cut |= out.is_cut();
         if small_bytes_max.is_some() && (self.partial.is_cut || self.out.len() > bytes_max) {
-            outcome = self.give_up_large_read(store, outcome);
+            (outcome, sequel) = (self.give_up_large_read(store, outcome), None);
         }
         let is_stopped = outcome == ReadOutcome::Stopped;
         if is_stopped {
-            let error = store.take_stop_error();
-            // A reply that was cut before has its own error.
-            if !self.partial.is_cut {
-                self.drop_command_reply(length);
-                self.encoder().error(error);
-            }
             outcome = ReadOutcome::Done;
         }
-        if spec.is_query() {
-            self.leave_hole(store, (&command, outcome), length);
+        if let Some(sequel) = sequel {
+            self.take_sequel(*sequel, &command, length);
         }
         if let (Some(wanted), ReadOutcome::Done) = (&wanted, outcome) {
             self.note_cover((store, &env), wanted, (spec, &command.args), length);
@@ -214,6 +215,33 @@ impl<'a> Runner<'a> {
             group.store(),
         );
         outcome
+    }
+
+    /// Completes the reply at `start`, or prepares its completion.
+    #[cold]
+    fn take_sequel(&mut self, sequel: Sequel, command: &Command<'_>, start: usize) {
+        match sequel {
+            // A reply that was cut before has its own error.
+            Sequel::Error(_) if self.partial.is_cut => {}
+            Sequel::Error(error) => {
+                self.drop_command_reply(start);
+                self.encoder().error(error);
+            }
+            // Reads in a transaction never block, and neither do those that pass a paused command.
+            Sequel::Wait(_) if self.transaction.is_some() || self.is_early() => {}
+            Sequel::Wait(wait) => self.wait = Some(Box::new(wait)),
+            Sequel::Query(ticket) => self.leave_hole(ticket, command, start),
+            Sequel::Payload(payload) => {
+                if let Some(capture) = self.session_mut().and_then(|it| it.capture.as_mut()) {
+                    capture.payload = Some(payload);
+                }
+            }
+        }
+    }
+
+    /// Returns true if the client is a relay.
+    pub(super) fn is_relayed(&self) -> bool {
+        self.session().is_some_and(|it| it.uses_marks)
     }
 
     /// Ends a read that has failed, or whose client has left.
@@ -251,10 +279,8 @@ impl<'a> Runner<'a> {
     /// Ends a read whose reply has no room. It starts again later, so its size need not be known beforehand.
     #[cold]
     fn give_up_large_read(&mut self, store: &Store, outcome: ReadOutcome) -> ReadOutcome {
-        match outcome {
-            ReadOutcome::Paused => store.give_up_read(),
-            ReadOutcome::Stopped => _ = store.take_stop_error(),
-            ReadOutcome::Done | ReadOutcome::DueByClock => {}
+        if outcome == ReadOutcome::Paused {
+            store.give_up_read();
         }
         self.out.truncate(self.begun.length);
         self.out.shrink_to_fit();
@@ -307,7 +333,10 @@ impl<'a> Runner<'a> {
         // The slot of WATCH or SSUBSCRIBE may have left since the request arrived.
         if needs_log
             && let Some(spec) = COMMANDS.by_id(command.id)
-            && let Some(error) = group.store().route_error(spec, command.db, &command.args)
+            && let Some(error) =
+                group
+                    .store()
+                    .route_error_for(self.is_relayed(), spec, command.db, &command.args)
             && !(spec.shard_rule() == kv::ShardRule::ShardChannels
                 && answers_for_cluster(&Node::new(self.gateway, group), client))
         {
@@ -344,15 +373,10 @@ impl<'a> Runner<'a> {
         is_push(command.id)
     }
 
-    /// Blocks a read that found nothing and asked to wait. Reads in a transaction never block.
-    pub(super) fn begin_read_wait(&mut self, group: &Group) {
-        if self.is_early() {
-            // A request to wait could only come from the paused transaction.
-            return;
-        }
-        let wait = group.store().take_read_wait();
-        let is_read = matches!(self.plan.steps[self.begun.step], Step::Read { .. });
-        if is_read && let (Some(client), Some(wait)) = (self.client, wait) {
+    /// Blocks a read that found nothing and asked to wait.
+    #[cold]
+    pub(super) fn begin_read_wait(&mut self, wait: ReadWait) {
+        if let Some(client) = self.client {
             self.out.truncate(self.begun.length);
             let now_us = self.gateway.now.mono_us;
             self.gateway.blocked.begin_read_wait(

@@ -23,8 +23,8 @@ impl Runner<'_> {
         command: &Command<'_>,
         start: usize,
     ) -> bool {
-        let is_hidden =
-            self.sends_relay_elsewhere(&self.out[start + 1..]) && !is_script_error(store, command);
+        let is_hidden = self.sends_relay_elsewhere(&self.out[start + 1..])
+            && !is_script_error(store, self.is_relayed(), command);
         if is_hidden {
             self.end_caching();
         }
@@ -47,7 +47,7 @@ impl Runner<'_> {
     pub(super) fn mark_script_error(&mut self, store: &Store, command: &Command<'_>, start: usize) {
         // The relay does not look into the reply to EXEC.
         let is_read = self.transaction.is_none() && self.session().is_some_and(|it| it.uses_marks);
-        if is_read && is_script_error(store, command) {
+        if is_read && is_script_error(store, self.is_relayed(), command) {
             self.out[start] = relay::SCRIPT_ERROR;
         }
     }
@@ -121,7 +121,7 @@ impl Node<'_> {
 /// Returns true if a command's error comes from its script, which can return any text, such as that of `MOVED`.
 /// Otherwise this shard lacks the script or a key. A script changes neither, so the state after it tells.
 #[cold]
-pub(super) fn is_script_error(store: &Store, command: &Command<'_>) -> bool {
+pub(super) fn is_script_error(store: &Store, is_relayed: bool, command: &Command<'_>) -> bool {
     let spec = COMMANDS.by_id(command.id);
     let Some(spec) = spec.filter(|it| matches!(it.bound, Bound::Script)) else {
         return false;
@@ -131,5 +131,7 @@ pub(super) fn is_script_error(store: &Store, command: &Command<'_>) -> bool {
         && digest.is_none_or(|it| store.script_source(&it).is_none());
     !lacks_script
         && !store.has_script_missed()
-        && store.route_error(spec, command.db, &command.args).is_none()
+        && store
+            .route_error_for(is_relayed, spec, command.db, &command.args)
+            .is_none()
 }

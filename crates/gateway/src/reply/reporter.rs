@@ -7,7 +7,8 @@ use group::{Group, Sink, Start};
 use kv::routing::{self, Misses, Need};
 use kv::users::{Context, Denial};
 use kv::{
-    CommandSpec, ReadEnv, ReadOutcome, SHARD_LOAN, ShardRule, Store, WAIT_NOTE, WriteOutcome,
+    CommandSpec, Read, ReadEnv, ReadOutcome, ReadResult, SHARD_LOAN, Sequel, ShardRule, Store,
+    WAIT_NOTE, WriteOutcome,
 };
 use resp::Encoder;
 use shards::{SlotSet, Standing};
@@ -79,9 +80,6 @@ impl<'a> Reporter<'a> {
     }
 
     fn before_command(&mut self, store: &Store) {
-        // Only one replica counts a read as a use of its key.
-        store.set_no_touch(self.replies.style.no_touch || self.client().is_none());
-        store.set_reads_relayed(true);
         if let Some(client) = self.client() {
             let gateway = &mut *self.gateway;
             (gateway.watchers).before_command(&gateway.sessions, Some(client), store);
@@ -100,10 +98,10 @@ impl<'a> Reporter<'a> {
         // The relay does not look into the reply to EXEC.
         let is_of_script = reply.starts_with(b"-")
             && replies.transaction.is_none()
-            && is_script_error(store, command);
+            && is_script_error(store, true, command);
         // The relay sends a command that has missed again, and it counts then.
-        let has_missed =
-            reply.strip_prefix(b"-").is_some_and(is_elsewhere) && !is_script_error(store, command);
+        let has_missed = reply.strip_prefix(b"-").is_some_and(is_elsewhere)
+            && !is_script_error(store, true, command);
         if let Some((client, arrived_us)) = replies.counted {
             if ![WAIT_NOTE, SHARD_LOAN.id].contains(&command.id)
                 && !has_missed
@@ -246,11 +244,17 @@ impl Sink for Reporter<'_> {
             wall_ms: store.time_ms(),
             seed: self.gateway.random.next_u64(),
         };
+        let mut read = Read::new(spec, command.db, &command.args, env);
+        // Only one replica counts a read as a use of its key.
+        read.is_no_touch = self.replies.style.no_touch || self.client().is_none();
+        read.is_relayed = true;
         let replies = &mut self.replies;
         let mut steps = replies.transaction.map_or(0, |(_, steps)| steps);
         let steps_before = steps;
         let out = &mut replies.encoder();
-        let outcome = store.read_after(&mut steps, spec, command.db, &command.args, &env, out);
+        let ReadResult {
+            outcome, sequel, ..
+        } = store.answer(&read, &mut steps, out);
         replies.is_cut |= out.is_cut();
         replies.transaction.iter_mut().for_each(|it| it.1 = steps);
         let (gateway, steps) = (&mut *self.gateway, steps.saturating_sub(steps_before));
@@ -261,13 +265,13 @@ impl Sink for Reporter<'_> {
         {
             gateway.note_foreign_call(command.id, &command.args, gateway.timing.origin);
         }
-        match outcome {
-            ReadOutcome::Paused => return false,
-            ReadOutcome::Stopped => replies.fail_command(store.take_stop_error().as_bytes()),
-            ReadOutcome::Done | ReadOutcome::DueByClock => {}
+        if outcome == ReadOutcome::Paused {
+            return false;
         }
         // A read in a transaction never blocks.
-        store.take_read_wait();
+        if let Some(Sequel::Error(error)) = sequel.as_deref() {
+            replies.fail_command(error.as_bytes());
+        }
         self.after_command(store, command);
         self.note_listing(store, spec, command);
         self.end_command();

@@ -2,7 +2,7 @@
 
 use group::entry::batch::{BatchReader, Record};
 use group::entry::command::{Command, Reader};
-use group::{Group, Start, misrouted, watches_hold};
+use group::{Group, Start, misrouted_for, watches_hold};
 
 use crate::commands::transaction::refused_exec;
 use crate::outbox::plan::Step;
@@ -27,11 +27,15 @@ pub(super) struct Transaction {
 impl Runner<'_> {
     /// Begins a transaction that no entry decides: it has no writes, or its batch has failed.
     pub(super) fn begin_local_exec(&mut self, group: &Group, step: Step) {
-        (group.store()).set_reads_relayed(self.session().is_some_and(|it| it.uses_marks));
         let step_bytes = self.step_bytes(step);
         let start = match BatchReader::at_record(step_bytes).next_record() {
             Ok(Some(Record::Transaction { watches, .. })) => {
-                match misrouted(group.store(), &watches, self.queued_reads(step)) {
+                match misrouted_for(
+                    self.is_relayed(),
+                    group.store(),
+                    &watches,
+                    self.queued_reads(step),
+                ) {
                     Some(start) => start,
                     None if watches_hold(group.store(), &watches) => Start::Runs,
                     None => Start::Overtaken,

@@ -15,6 +15,8 @@ pub(crate) struct Capture {
     replies: Vec<Vec<u8>>,
     /// For each reply, the large value that it has left out.
     payloads: Vec<Option<Payload>>,
+    /// That of the current reply.
+    pub(crate) payload: Option<Payload>,
     /// The size of the replies.
     bytes: usize,
     expected_count: usize,
@@ -27,7 +29,7 @@ pub(crate) struct Capture {
 impl Capture {
     /// Takes the reply at `start` out of a client's output. An error replaces one that exceeds the limit.
     #[cold]
-    pub(crate) fn take_reply(&mut self, out: &mut Vec<u8>, start: usize, payload: Option<Payload>) {
+    pub(crate) fn take_reply(&mut self, out: &mut Vec<u8>, start: usize) {
         let mut reply = match start {
             0 => std::mem::take(out),
             _ => out.split_off(start),
@@ -41,7 +43,7 @@ impl Capture {
         }
         self.bytes += reply.len();
         self.replies.push(reply);
-        self.payloads.push(payload);
+        self.payloads.push(self.payload.take());
     }
 
     pub(crate) fn byte_count(&self) -> usize {
@@ -55,6 +57,7 @@ impl Session {
         self.capture = Some(Box::new(Capture {
             replies: Vec::new(),
             payloads: Vec::new(),
+            payload: None,
             bytes: 0,
             expected_count: count,
             bytes_left: bytes_max,

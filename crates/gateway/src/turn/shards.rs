@@ -5,17 +5,33 @@ use std::collections::BTreeMap;
 use kv::{CommandId, SHARD_COMMON, SHARD_FEED, SHARD_LOAN, SHARD_STEP};
 use shards::{Output, Overview, ShardView};
 
-use crate::all_shards::{FOR_ALL_SHARDS, ForClients, LEVEL};
+use crate::all_shards::{FOR_ALL_SHARDS, ForClients, MarkRequest};
 use crate::node::{Gateway, Node};
 use crate::relaying::{FOR_AGENT, FOR_RELAY, Relaying};
 
 impl Gateway {
     /// Asks and answers the questions that concern all shards. Call it after the group has cut its snapshot.
     #[inline]
-    pub fn ask_all_shards(&mut self, group: &mut group::Group) {
+    pub fn ask_all_shards(&mut self, group: &group::Group) {
         if !self.all_shards.is_idle(self.now.mono_us) {
             self.exchange_with_all_shards(group);
         }
+    }
+
+    /// Returns the next change that [`Gateway::ask_all_shards`] has left for the group.
+    #[inline]
+    pub fn next_mark_request(&mut self) -> Option<MarkRequest> {
+        self.all_shards.sources.requests.pop_front()
+    }
+
+    /// Takes the result of [`MarkRequest::Step`].
+    pub fn mark_stepped(&mut self, id: u64, name: Option<raft::LogIndex>) {
+        self.all_shards.sources.stepped(id, name);
+    }
+
+    /// Takes the result of [`MarkRequest::Take`].
+    pub fn mark_taken(&mut self, id: u64, frozen: Option<kv::Frozen>) {
+        self.all_shards.sources.taken(id, frozen);
     }
 
     /// Sends a text about this shard to nodes of other shards, for their status.
@@ -86,10 +102,10 @@ impl Gateway {
     /// Returns a shard that may still have a node of an older release, as far as this node knows.
     pub(crate) fn old_shard(&self) -> Option<&ShardView> {
         let mut views = self.shards_overview()?.shards.iter();
-        views.find(|it| it.level < LEVEL)
+        views.find(|it| it.level < levels::CENSUS)
     }
 
-    fn exchange_with_all_shards(&mut self, group: &mut group::Group) {
+    fn exchange_with_all_shards(&mut self, group: &group::Group) {
         let (now, can_pause) = (self.now, !self.holds_requests());
         let clients = (&self.sessions, &self.watchers.pubsub.reported);
         for message in self.all_shards.exchange(group, clients, now, can_pause) {

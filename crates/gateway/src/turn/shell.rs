@@ -107,6 +107,7 @@ impl Gateway {
             waits_for_key: session.has_begun_wait(),
             is_paused: session.is_paused && !session.has_run_in_flight(),
             may_block: session.may_block(),
+            waits_for_search: session.waits_for_search(),
             has_unsent_pops: self.blocked.has_unsent_pops(client),
             has_quit: session.has_quit(),
         }

@@ -13,12 +13,23 @@ use crate::entry::command::Command;
 ///
 /// A transaction with watched keys is never redirected. Some clients would repeat it at the new owner
 /// without its WATCH.
+pub fn misrouted_for<'a>(
+    is_relayed: bool,
+    store: &Store,
+    watches: &Watches<'_>,
+    commands: impl Iterator<Item = Command<'a>>,
+) -> Option<Start> {
+    judge(store, (is_relayed, false), watches, commands)
+}
+
+#[deprecated(note = "use `misrouted_for`")]
+#[expect(deprecated)]
 pub fn misrouted<'a>(
     store: &Store,
     watches: &Watches<'_>,
     commands: impl Iterator<Item = Command<'a>>,
 ) -> Option<Start> {
-    judge(store, (store.are_reads_relayed(), false), watches, commands)
+    misrouted_for(store.are_reads_relayed(), store, watches, commands)
 }
 
 /// Does the same for a transaction of the current batch. A relay keeps the watches, so it may be redirected.

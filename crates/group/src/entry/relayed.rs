@@ -17,7 +17,7 @@ use crate::entry::command::{Reader, push_command};
 pub const RELAYED: CommandId = CommandId(0xFFFB);
 
 /// The feature level from which a shard takes relayed batches.
-pub const LEVEL: u32 = 6;
+pub const LEVEL: u32 = levels::RELAYED_BATCHES;
 
 /// The bit that is set in the gateway id of every relay.
 pub const RELAY_BIT: u64 = 1 << 63;

@@ -11,9 +11,6 @@ use crate::message::PeerMessage;
 
 use super::Group;
 
-/// The first feature level whose releases know [`PeerMessage::ArchiveReport`].
-const ARCHIVE_REPORT_LEVEL: u32 = 5;
-
 /// The longest interval between two entries of a shard that archives.
 const SHARD_TIME_MS: u64 = 1_000;
 
@@ -134,7 +131,7 @@ impl Group {
         }
         if let Some(report) = needs.report {
             for (&id, member) in &self.members {
-                let understands = member.feature_level >= ARCHIVE_REPORT_LEVEL;
+                let understands = member.feature_level >= levels::ARCHIVE_REPORTS;
                 if id != self.config.node && member.connected && understands {
                     let message = PeerMessage::ArchiveReport(report.clone());
                     self.messages.push((id, message));

@@ -14,9 +14,6 @@ use crate::storage;
 
 use super::Group;
 
-/// The first feature level whose releases exchange disk states.
-const DISK_STATE_LEVEL: u32 = 2;
-
 /// Heartbeats that a leader waits before it hands over. Equal disks fill together, and it must hear of that first.
 const HAND_OVER_HEARTBEATS: u64 = 2;
 
@@ -212,6 +209,6 @@ impl Group {
     fn tells_disk(&self, id: NodeId) -> bool {
         self.members
             .get(&id)
-            .is_some_and(|member| member.feature_level >= DISK_STATE_LEVEL)
+            .is_some_and(|member| member.feature_level >= levels::DISK_STATES)
     }
 }

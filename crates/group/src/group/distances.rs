@@ -7,8 +7,6 @@ use std::collections::{BTreeMap, VecDeque};
 
 use raft::NodeId;
 
-use crate::notice;
-
 use super::Group;
 
 /// A member is far if none of its last answers came within this time. A busy node delays most of them.
@@ -56,7 +54,7 @@ impl Group {
 
     /// Lets a far follower commit the batch that it has just forwarded.
     pub(super) fn announce_sync_to(&mut self, follower: NodeId) {
-        if self.distances.is_far(follower) && self.machine.feature_level() >= notice::LEVEL {
+        if self.distances.is_far(follower) && self.machine.feature_level() >= levels::NOTICES {
             self.raft.announce_sync_to(follower);
         }
     }

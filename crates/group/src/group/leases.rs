@@ -6,8 +6,6 @@
 use kv::READ_LEASE;
 use raft::{LogIndex, MembershipChange};
 
-use crate::notice;
-
 use super::Group;
 
 impl Group {
@@ -56,6 +54,6 @@ impl Group {
     /// Returns true if the log from before this start may have a roster with leases that is not applied yet.
     fn has_unread_rosters(&self) -> bool {
         let level = (self.config.feature_level_found).max(self.machine.feature_level());
-        self.consensus.applied < self.changes.unread_until && level >= notice::LEVEL
+        self.consensus.applied < self.changes.unread_until && level >= levels::NOTICES
     }
 }

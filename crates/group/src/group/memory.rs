@@ -11,7 +11,7 @@ mod sizes;
 
 use std::collections::BTreeMap;
 
-use kv::{MAXMEMORY, MEMORY_ROOM_LEVEL, MemoryRoom, RELIEF_LEVEL, Relief};
+use kv::{MAXMEMORY, MEMORY_ROOM_LEVEL, MemoryRoom, Relief};
 use raft::{LogIndex, NodeId, Term};
 
 use crate::message::PeerMessage;
@@ -208,7 +208,7 @@ impl Group {
         let is_current = is_current || self.raft.is_leader();
         if is_current || rung.pressure >= Pressure::Hold {
             self.report_memory(bytes);
-            if self.machine.feature_level() >= RELIEF_LEVEL {
+            if self.machine.feature_level() >= levels::RELIEF {
                 let demand = self.fit_smallest_member(rung.demand, sample, holdings);
                 self.report_memory(demand.unless_lagging(is_current).encode());
                 self.announce_size(sample);

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use raft::NodeId;
 
-use crate::notice::{self, Notice, Placement};
+use crate::notice::{Notice, Placement};
 
 use super::Group;
 
@@ -90,7 +90,7 @@ impl Group {
         let unreached = (self.members.iter()).filter(|(id, it)| **id != own && !it.connected);
         let unreached = Vec::from_iter(unreached.map(|(id, _)| *id));
         for (&id, member) in &self.members {
-            if id != own && member.connected && member.feature_level >= notice::LEVEL {
+            if id != own && member.connected && member.feature_level >= levels::NOTICES {
                 let notice = Notice::Placement(placement.clone(), unreached.clone());
                 self.messages.push((id, notice.into()));
             }

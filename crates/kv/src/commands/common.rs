@@ -11,7 +11,7 @@ use crate::runtime::row::subcommand;
 use crate::runtime::users::Context;
 use crate::runtime::{
     Bound, CommandId, CommandSpec, FEED_COMMAND, Handler, ShardRule, State, WriteContext,
-    error_text, indexes,
+    error_text,
 };
 use crate::syntax::{errors, parse_integer};
 use crate::system::{DATABASE_COUNT, tables};
@@ -19,7 +19,7 @@ use crate::system::{DATABASE_COUNT, tables};
 /// Applies the encoded [`Entry`] in its last argument. No client can send it, because it has only a number.
 pub static SHARD_COMMON: CommandSpec = subcommand(794, "shard", "common", 2)
     .flags(&[WRITE, ADMIN, NOSCRIPT, SKIP_MONITOR])
-    .level(shards::LEVEL)
+    .level(levels::SHARDS)
     .bound(Bound::Exempt)
     .writes(apply);
 
@@ -129,9 +129,9 @@ fn change_indexes(
 fn admit(state: &State, command: u16, args: &[&[u8]]) -> Result<&'static CommandSpec, String> {
     let spec = state.commands().by_id(CommandId(command));
     let spec = spec.filter(|it| it.accepts_argument_count(args.len()));
-    let merges_feeds = state.feature_level() >= shards::feeds::LEVEL;
+    let merges_feeds = state.feature_level() >= levels::MERGED_FEEDS;
     let spec = spec.filter(|it| match concerns_indexes(it) {
-        true => state.feature_level() >= indexes::LEVEL,
+        true => state.feature_level() >= levels::SEARCH,
         false => changes_common_state(it, args) || (it.id == FEED_COMMAND && merges_feeds),
     });
     let spec = spec.ok_or("ERR the first shard does not know this command; upgrade its nodes")?;

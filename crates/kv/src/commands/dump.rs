@@ -125,7 +125,7 @@ pub(crate) fn upload(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
     // The next XADD would put its entry out of order. Logs of earlier levels may hold such a piece.
     if let (Some(Value::Stream(before)), Some(Value::Stream(piece))) = (before, &piece)
         && piece.counters().last_id < before.counters().last_id
-        && context.feature_level() >= 5
+        && context.feature_level() >= levels::ORDERED_PIECES
     {
         return out.error("ERR the piece ends before the stream's last id, and was not added");
     }

@@ -13,7 +13,7 @@ use crate::system::{DATABASE_COUNT, FeedDefinition, SourceFeed, tables, tagged_s
 /// Applies the encoded [`Entry`] in its last argument. No client can send it, because it has only a number.
 pub static SHARD_FEED: CommandSpec = subcommand(797, "shard", "feed", 2)
     .flags(&[WRITE, ADMIN, NOSCRIPT, SKIP_MONITOR])
-    .level(shards::feeds::LEVEL)
+    .level(levels::MERGED_FEEDS)
     .bound(Bound::Exempt)
     .shards(ShardRule::Local)
     .writes(apply_entry);
@@ -24,10 +24,6 @@ const MERGED_MEANWHILE: &str = "TRYAGAIN this feed has just begun to cover all s
 
 const OF_ONE_SHARD: &str = "ERR this feed has a stream on each shard, so its key lacks the other shards' changes, \
     and nothing was changed; send the command to the direct ports, or delete the feed there and create it again";
-
-/// The feature level from which a feed shows only its creator's databases, and the ordinary port takes an equal
-/// CREATE of a feed that has a stream on each shard.
-const CREATOR_LEVEL: u32 = 7;
 
 /// The longest name of a feed. Every write is compared with the names.
 const NAME_BYTES_MAX: usize = 1 << 10;
@@ -134,8 +130,8 @@ fn repeat_own(
         return false;
     };
     definition.is_tagged = old.is_some_and(|it| it.is_tagged);
-    let is_repeated =
-        state.feature_level() >= CREATOR_LEVEL && limit_databases(state, old, &mut definition);
+    let is_repeated = state.feature_level() >= levels::FEED_CREATORS
+        && limit_databases(state, old, &mut definition);
     if is_repeated && old != Some(&definition) {
         define(&mut context.in_database(database), name, &definition);
     }
@@ -181,7 +177,7 @@ fn create(context: &mut WriteContext<'_>, name: &[u8], options: &[&[u8]], out: &
 fn limit_databases(state: &State, old: Option<&FeedDefinition>, new: &mut FeedDefinition) -> bool {
     new.databases = old.and_then(|it| it.databases);
     let is_repeated = old == Some(&*new);
-    if state.feature_level() >= CREATOR_LEVEL {
+    if state.feature_level() >= levels::FEED_CREATORS {
         // Every connection begins in database 0, and this one is in the stream's.
         let reaches = |it: &u8| [0, new.database].contains(it) || state.allows_select(*it);
         let shown = (0..DATABASE_COUNT)

@@ -8,7 +8,7 @@ use super::dump;
 use crate::data::KeyEvent;
 use crate::runtime::row::flag::{ADMIN, NOSCRIPT, READONLY, SKIP_SLOWLOG, WRITE};
 use crate::runtime::row::{access, keys, subcommand};
-use crate::runtime::{Bound, CommandSpec, ReadContext, WriteContext};
+use crate::runtime::{Bound, CommandSpec, ReadContext, Remainder, WriteContext};
 use crate::syntax::{errors, or_reply, parse_integer};
 
 /// The size above which a value is encoded only while it is sent.
@@ -16,7 +16,7 @@ const REPLIED_BYTES_MAX: usize = 16 << 10;
 
 /// `MIGRATE READ key`: replies with the key's version, the hash of its value, its expiry or 0, and its
 /// DUMP payload. The reply for an absent key is null. The payload of a large value is empty, and the
-/// caller gets it from [`Store::take_payload`](crate::Store::take_payload).
+/// caller gets it as [`Sequel::Payload`](crate::Sequel::Payload).
 ///
 /// The hash covers a stream's consumers and pending entries, which change without a new version.
 pub static MIGRATE_READ: CommandSpec = subcommand(790, "migrate", "read", 3)
@@ -42,10 +42,7 @@ fn read(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
         out.integer(entry.value.rolling_hash().cast_signed());
         out.integer(entry.expire_at().unwrap_or(0).cast_signed());
         if entry.value.data_bytes() > REPLIED_BYTES_MAX {
-            context
-                .state()
-                .migrated
-                .replace(Some(entry.value.unpack().into_owned()));
+            context.leave(Remainder::Value(entry.value.unpack().into_owned()));
             return out.bulk(b"");
         }
     }

@@ -21,7 +21,6 @@ use shards::{SlotRange, SlotSet};
 use crate::data::{EntryRef, Position, SLOT_COUNT};
 use crate::runtime::{CommandSpec, ReadContext, ShardRule};
 use crate::syntax::{errors, glob, or_reply, parse_integer};
-use crate::system::NEWER_OPTIONS_LEVEL;
 use crate::work::{Rows, steps};
 
 /// The lowest bits of a short cursor.
@@ -190,7 +189,7 @@ impl CursorForm {
 
     fn of(context: &ReadContext<'_>) -> CursorForm {
         match context.state().feature_level() {
-            NEWER_OPTIONS_LEVEL.. => CursorForm::SHORT,
+            levels::NEWER_OPTIONS.. => CursorForm::SHORT,
             _ => CursorForm::LONG,
         }
     }

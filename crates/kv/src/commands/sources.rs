@@ -5,14 +5,10 @@ use shards::{SlotRange, SlotSet};
 
 use super::{dump, functions};
 use crate::data::{Key, KeyEvent, Position};
-use crate::runtime::json_path::RULES_LEVEL;
 use crate::runtime::{DatabaseChange, ReadContext, State, WriteContext};
 use crate::syntax::{errors, or_reply, parse_integer};
 use crate::system::{DATABASE_COUNT, Link, Phase, Progress, Slots, Source, tables};
 use crate::work::meter;
-
-/// The lowest feature level at which a cluster can follow.
-pub(super) const LEVEL: u32 = 5;
 
 /// The settings with which links connect. CONFIG SET writes them into the log.
 pub const LOGIN_SETTINGS: [&str; 3] = ["masterauth", "masteruser", "tls-replication"];
@@ -147,7 +143,7 @@ pub(super) fn set_login(
     pairs: &[&[u8]],
     out: &mut Encoder<'_>,
 ) -> bool {
-    if context.feature_level() < LEVEL || !is_login(pairs) {
+    if context.feature_level() < levels::FOLLOWING || !is_login(pairs) {
         return false;
     }
     let changes = match parse_login(pairs) {
@@ -232,7 +228,7 @@ pub fn advance_args(index: usize, expected: u64, next: &Progress) -> [Vec<u8>; 5
 /// Returns the arguments of a [`STEP`](crate::following::STEP) that names the version of the
 /// source's JSON module. Returns `None` if a cluster of this feature level cannot use it.
 pub fn json_version_args(version: u32, level: u32) -> Option<[Vec<u8>; 3]> {
-    (level >= RULES_LEVEL).then(|| [vec![], b"JSON".into(), version.to_string().into()])
+    (level >= levels::JSON_PATH_RULES).then(|| [vec![], b"JSON".into(), version.to_string().into()])
 }
 
 /// Executes a [`REPORT`](crate::following::REPORT).
@@ -248,7 +244,7 @@ pub(crate) fn step(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enc
     match (open, args) {
         (Some(index), [_, b"CLEAR", _]) => clear(context, index),
         (Some(_), [_, b"EXTEND", key, payload]) => return dump::extend(context, key, payload, out),
-        (Some(_), [_, b"JSON", digits]) if context.feature_level() >= RULES_LEVEL => {
+        (Some(_), [_, b"JSON", digits]) if context.feature_level() >= levels::JSON_PATH_RULES => {
             let version = parse_integer(digits).and_then(|it| it.try_into().ok());
             context.state_mut().set_source_json_version(version);
         }

@@ -6,16 +6,10 @@
 use super::keyspace::EntryRef;
 use super::values::{Value, ValueRef};
 
-/// The lowest feature level at which [`Count::overhead_bytes`] counts.
-const OVERHEAD_LEVEL: u32 = 5;
-
-/// The lowest feature level at which a small key counts as the record that it is.
-const RECORD_LEVEL: u32 = 6;
-
 /// Bytes counted for a key's place in the keyspace.
 const KEY_BYTES: usize = 80;
 
-/// The same for a small key, from [`RECORD_LEVEL`] on.
+/// The same for a small key, from [`levels::RECORDS`] on.
 const SMALL_KEY_BYTES: usize = 40;
 
 /// The longest name of a small key.
@@ -69,7 +63,7 @@ impl Count {
     /// Returns the bytes that count at a feature level.
     pub(crate) fn at_level(self, feature_level: u32) -> u64 {
         match feature_level {
-            ..OVERHEAD_LEVEL => self.bytes,
+            ..levels::OVERHEAD => self.bytes,
             _ => self.bytes + self.overhead_bytes - self.small_count * saved_bytes(feature_level),
         }
     }
@@ -147,7 +141,7 @@ pub(crate) fn entry_bytes_at_level(entry: EntryRef<'_>, feature_level: u32) -> u
 #[inline]
 pub(crate) fn key_bytes_min(feature_level: u32) -> usize {
     match feature_level {
-        ..RECORD_LEVEL => KEY_BYTES,
+        ..levels::RECORDS => KEY_BYTES,
         _ => SMALL_KEY_BYTES,
     }
 }

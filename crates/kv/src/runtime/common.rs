@@ -78,9 +78,9 @@ impl WriteContext<'_> {
     fn replace_common(&mut self, Records(records): Records) {
         let mut old = self.state().common_records();
         // A node that lacks the level of merged feeds skips their record.
-        let skipped = (self.state().feature_level() < shards::feeds::LEVEL)
+        let skipped = (self.state().feature_level() < levels::MERGED_FEEDS)
             .then(|| tables::MERGED_FEEDS.name(&()).to_vec());
-        let has_indexes = self.state().feature_level() >= super::indexes::LEVEL;
+        let has_indexes = self.state().feature_level() >= levels::SEARCH;
         let changed = records.into_iter().filter(|(name, value)| {
             tables::is_common(name)
                 && skipped.as_ref() != Some(name)

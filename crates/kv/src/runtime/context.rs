@@ -6,12 +6,14 @@
 use std::any::Any;
 use std::cell::Cell;
 use std::ops::Range;
+use std::sync::Arc;
 
 use resp::Encoder;
 
 use super::budget::Budget;
 use super::changes::Change;
 use super::feeds::DatabaseChange;
+use super::indexes::{Asked, Extent};
 use super::state::State;
 use super::unpacked::{StateMut, Unpacked};
 use super::waits::{Pop, ReadWait, Request, WaitEvent, WaitingClient};
@@ -87,7 +89,7 @@ pub enum ReadOutcome {
     DueByClock,
     /// The reply is not complete: see [`WriteOutcome::Paused`].
     Paused,
-    /// The read has exceeded its budget. [`Store::take_stop_error`](crate::Store::take_stop_error) replaces its reply.
+    /// The read has exceeded its budget. [`Sequel::Error`](crate::Sequel::Error) replaces its reply.
     Stopped,
 }
 
@@ -126,6 +128,20 @@ pub struct ReadContext<'a> {
     budget: Option<&'a Budget>,
     due: Cell<bool>,
     may_pause: bool,
+    /// See [`Read::is_no_touch`](crate::Read::is_no_touch).
+    pub(crate) is_no_touch: bool,
+    /// See [`Read::wanted_share`](crate::Read::wanted_share).
+    pub(crate) wanted_share: Option<&'a Arc<Extent>>,
+    remainder: Cell<Option<Box<Remainder>>>,
+}
+
+/// The work that a handler leaves to the caller of its read. A script drops it.
+#[derive(Debug)]
+pub(crate) enum Remainder {
+    Wait(ReadWait),
+    Query(Asked),
+    /// A value that is too large to encode within the read.
+    Value(Value),
 }
 
 impl<'a> ReadContext<'a> {
@@ -144,6 +160,9 @@ impl<'a> ReadContext<'a> {
             budget,
             due: Cell::new(false),
             may_pause,
+            is_no_touch: false,
+            wanted_share: None,
+            remainder: Cell::new(None),
         }
     }
 
@@ -199,10 +218,15 @@ impl<'a> ReadContext<'a> {
     #[inline]
     pub(crate) fn entry(&self, key: &[u8]) -> Option<EntryRef<'a>> {
         let entry = self.peek(key);
-        if self.state.notes_use() && entry.is_some() && !self.state.is_no_touch() {
+        if self.state.notes_use() && entry.is_some() && self.counts_as_use() {
             self.touch(key);
         }
         entry
+    }
+
+    /// A script in the log runs on every replica, and only one of them knows its client.
+    fn counts_as_use(&self) -> bool {
+        !self.is_no_touch || self.state.is_in_script()
     }
 
     /// Notes a use of an existing key, for the LRU and LFU policies.
@@ -259,9 +283,12 @@ impl<'a> ReadContext<'a> {
         self.state.time_ms().max(self.env.wall_ms)
     }
 
-    /// Notes whether the read wants to wait.
-    pub(crate) fn set_wait(&self, wait: Option<ReadWait>) {
-        self.state.waits.read.replace(wait);
+    pub(crate) fn leave(&self, remainder: Remainder) {
+        self.remainder.set(Some(Box::new(remainder)));
+    }
+
+    pub(crate) fn into_remainder(self) -> Option<Box<Remainder>> {
+        self.remainder.into_inner()
     }
 
     pub(crate) fn seed(&self) -> u64 {
@@ -275,7 +302,8 @@ impl<'a> ReadContext<'a> {
         may_pause: bool,
         read: impl FnOnce(&ReadContext<'_>),
     ) {
-        let context = ReadContext::new(self.state, database, self.env, self.budget, may_pause);
+        let mut context = ReadContext::new(self.state, database, self.env, self.budget, may_pause);
+        context.is_no_touch = self.is_no_touch;
         read(&context);
         self.due.set(self.due.get() || context.due.get());
     }

@@ -59,6 +59,7 @@ pub use self::command::{
     WriteHandler, command_keys, command_keys_and_flags, error_text,
 };
 pub(crate) use self::command::{possible_keys, row};
+pub(crate) use self::context::Remainder;
 pub use self::context::{Effects, ReadContext, ReadEnv, ReadOutcome, WriteContext, WriteOutcome};
 pub(crate) use self::context::{Replied, typed};
 pub use self::feeds::FEED_REFUSAL;

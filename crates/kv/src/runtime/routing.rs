@@ -9,7 +9,7 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use shards::loans::{Access, Credit};
+use shards::loans::Access;
 use smallvec::SmallVec;
 use thiserror::Error;
 
@@ -209,7 +209,7 @@ impl<'a> Reach<'a> {
         database: u8,
         args: &[&'a [u8]],
     ) -> Result<(), Refusal> {
-        self.needs_memory |= spec.needs_memory(Credit::LEVEL);
+        self.needs_memory |= spec.needs_memory(levels::CREDITS);
         match (need(spec, database, args), spec.shard_rule()) {
             (Ok(Need::Nothing), _) => {}
             (Ok(Need::FirstShard), _) => self.needs_first = true,

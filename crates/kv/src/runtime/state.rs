@@ -44,7 +44,7 @@ pub const EXPIRE_PER_ENTRY_MAX: usize = 1_000;
 
 /// The highest feature level that this release supports. One level covers both commands and other
 /// kinds of entries.
-pub const FEATURE_LEVEL: u32 = 7;
+pub const FEATURE_LEVEL: u32 = levels::NEWEST;
 
 /// The number of flushes that a store remembers.
 const FLUSHES_MAX: usize = 8;
@@ -112,8 +112,6 @@ pub(crate) struct State {
     pub(crate) subscribers: Subscribers,
     /// The inner steps of the current command, if a client watches.
     pub(crate) trace: RefCell<Option<Trace>>,
-    /// The large value that MIGRATE has just read, until the gateway takes it. Not part of the state.
-    pub(crate) migrated: RefCell<Option<crate::data::Value>>,
 }
 
 impl State {
@@ -160,7 +158,6 @@ impl State {
             waits: Waits::default(),
             changes: Changes::default(),
             trace: RefCell::default(),
-            migrated: RefCell::default(),
         };
         state.follow_policy();
         state
@@ -444,7 +441,7 @@ impl State {
     /// Returns true if commands answer as in Redis 8.8, where that differs from 7.0. A script can
     /// store any reply, so even the correction of a read or of an error needs a feature level.
     pub(crate) fn answers_as_redis_8(&self) -> bool {
-        self.feature_level >= crate::system::NEWER_OPTIONS_LEVEL
+        self.feature_level >= levels::NEWER_OPTIONS
     }
 
     pub(crate) fn time_ms(&self) -> u64 {

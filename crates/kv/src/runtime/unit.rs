@@ -6,9 +6,6 @@ use super::journal::Journal;
 use super::state::State;
 use crate::work::steps;
 
-/// The feature level from which an undo refills the caches of the system tables. Older logs replay without that.
-const RELOAD_LEVEL: u32 = 6;
-
 /// The command, transaction or script that is being applied. Not part of the state.
 #[derive(Debug, Default)]
 pub(crate) struct Unit {
@@ -101,7 +98,7 @@ impl State {
         }
         let kept_count = self.flushes.len().saturating_sub(journal.flush_count);
         self.flushes.truncate(kept_count);
-        if journal.has_system_changes() && self.feature_level() >= RELOAD_LEVEL {
+        if journal.has_system_changes() && self.feature_level() >= levels::UNDO_RELOADS {
             self.reload_caches();
         }
         // Without a budget, a stopped script wakes the clients that wait for its keys.

@@ -8,7 +8,6 @@
 //! first shard writes them when all shards have risen. Until then, each shard keeps the old rules for users.
 
 use super::state::State;
-use super::users::EFFECTS_LEVEL;
 use crate::system::{Decimal, SPLIT_COMMANDS, tables};
 
 /// The log time for which a later shard waits for those records. None come if the first shard has had level 6.
@@ -16,7 +15,7 @@ const COPY_WAIT_MS: u64 = 60_000;
 
 impl State {
     pub(crate) fn raise_feature_level(&mut self, level: u32) {
-        let skips = self.feature_level() < EFFECTS_LEVEL && level > EFFECTS_LEVEL;
+        let skips = self.feature_level() < levels::EFFECTS && level > levels::EFFECTS;
         self.set_feature_level(level);
         if skips && self.shards().is_sharded() {
             self.set_record(&tables::OLD_RULES_END, &(), Some(&u64::MAX));

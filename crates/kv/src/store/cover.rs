@@ -13,9 +13,6 @@ use crate::runtime::indexes::Extent;
 use crate::runtime::{Budget, CommandSpec, ReadContext, ReadEnv, ReadOutcome};
 use crate::work::{Meter, meter};
 
-/// The feature level from which a shard names its lent keys. Below it, the shard recalls them.
-const LEVEL: u32 = 7;
-
 /// The note behind the reply to such a command. Release 0.4.0 sends only the first two fields.
 #[derive(Debug, Default, BorshSerialize, BorshDeserialize)]
 #[non_exhaustive]
@@ -31,7 +28,7 @@ pub struct CoverNote {
 impl Store {
     /// Returns true if this shard answers with a [`CoverNote`].
     pub fn names_lent_keys(&self) -> bool {
-        self.feature_level() >= LEVEL
+        self.feature_level() >= levels::COVERS
     }
 
     /// Runs in place of a command. Lists those of some keys that this shard has, and that the command selects.

@@ -17,12 +17,6 @@ impl Store {
         self.state.notes_use()
     }
 
-    /// Sets CLIENT NO-TOUCH for the reads that follow.
-    #[inline]
-    pub fn set_no_touch(&self, is_on: bool) {
-        self.state.set_no_touch(is_on);
-    }
-
     /// Returns a report of the reads since the last call, if there were any. Call it at every tick,
     /// and send the report to the other members.
     pub fn take_read_report(&self, now_ms: u64) -> Option<Vec<u8>> {

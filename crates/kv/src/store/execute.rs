@@ -1,19 +1,19 @@
-//! Executes commands: gives each handler its context, and reports how the command ended.
+//! Executes writes: gives each handler its context, and reports how the command ended.
 
 use resp::Encoder;
 
 use super::Store;
+use super::read::PausedRead;
 use super::unit::Ending;
 use crate::commands::{SHARD_LOAN, SHARD_STEP};
 use crate::runtime::routing::{Need, need};
 use crate::runtime::{
-    Bound, Budget, CommandFlags, CommandSpec, Effects, Estimate, FEATURE_LEVEL, Feed, Footprint,
-    Handler, LOADING, ReadContext, ReadEnv, ReadHandler, ReadOutcome, Trace, WriteOutcome,
-    argument_steps, error_text,
+    CommandSpec, Effects, Estimate, FEATURE_LEVEL, Feed, Footprint, Handler, Trace, WriteOutcome,
+    error_text,
 };
 use crate::syntax::errors;
 use crate::system::{DATABASE_COUNT, MAXMEMORY_POLICY};
-use crate::work::{Meter, PausedTask, meter};
+use crate::work::PausedTask;
 
 /// A paused native command, set aside while independent reads run.
 #[derive(Debug)]
@@ -22,13 +22,6 @@ pub struct Suspended {
     task: Option<PausedTask>,
     read: Option<Box<PausedRead>>,
     trace: Option<Trace>,
-}
-
-/// The inputs and the budget that a paused read keeps in all its turns.
-#[derive(Debug)]
-pub(super) struct PausedRead {
-    env: ReadEnv,
-    budget: Option<Budget>,
 }
 
 impl Store {
@@ -171,112 +164,6 @@ impl Store {
         self.begin_wait(spec, database, args, effects);
         self.state.allow_evictions(args);
         self.settle(effects)
-    }
-
-    /// Executes a command that only reads.
-    pub fn read(
-        &self,
-        spec: &CommandSpec,
-        database: u8,
-        args: &[&[u8]],
-        env: &ReadEnv,
-        out: &mut Encoder<'_>,
-    ) -> ReadOutcome {
-        self.read_after(&mut 0, spec, database, args, env, out)
-    }
-
-    /// Executes a read of a transaction. `steps` holds the steps of its earlier reads, which share
-    /// one budget.
-    pub fn read_after(
-        &self,
-        steps: &mut u64,
-        spec: &CommandSpec,
-        database: u8,
-        args: &[&[u8]],
-        env: &ReadEnv,
-        out: &mut Encoder<'_>,
-    ) -> ReadOutcome {
-        let Handler::Read(handler) = spec.handler else {
-            out.error(format!("ERR '{}' is not a command that reads", spec.name));
-            return ReadOutcome::Done;
-        };
-        if database >= DATABASE_COUNT {
-            out.error(errors::DATABASE_OUT_OF_RANGE);
-            return ReadOutcome::Done;
-        }
-        if self.state.is_loading() && !spec.flags.contains(CommandFlags::LOADING) {
-            out.error(LOADING);
-            return ReadOutcome::Done;
-        }
-        if let Some(error) = self.route_error(spec, database, args) {
-            out.error(error);
-            return ReadOutcome::Done;
-        }
-        let is_script = matches!(spec.bound, Bound::Script);
-        let read = match self.paused_read.take() {
-            // A script sees the clock of each turn.
-            Some(read) if is_script => PausedRead { env: *env, ..*read },
-            Some(read) => *read,
-            None => {
-                let budget = Budget::of_read(&self.state, is_script);
-                if let Some(budget) = &budget {
-                    budget.spend(*steps);
-                    budget.begin_command();
-                }
-                PausedRead { env: *env, budget }
-            }
-        };
-        let outcome = self.run_read(&read, is_script, (handler, database, args), out);
-        if outcome == ReadOutcome::Paused {
-            self.paused_read.replace(Some(Box::new(read)));
-        } else if let Some(budget) = &read.budget {
-            *steps = budget.steps_taken();
-        }
-        outcome
-    }
-
-    /// Runs or continues a read under its budget.
-    #[inline]
-    fn run_read(
-        &self,
-        read: &PausedRead,
-        is_script: bool,
-        (handler, database, args): (ReadHandler, u8, &[&[u8]]),
-        out: &mut Encoder<'_>,
-    ) -> ReadOutcome {
-        // A script meters its commands one by one.
-        let budget = read.budget.as_ref().filter(|_| !is_script);
-        let start = budget.map_or(Meter::UNLIMITED, Budget::command_start);
-        let resumed = self.state.work().has_task().then_some(Meter::UNLIMITED);
-        let context = ReadContext::new(&self.state, database, read.env, read.budget.as_ref(), true);
-        let ended = meter::run(resumed.unwrap_or(start), || {
-            meter::charge(argument_steps(args));
-            handler(&context, args, out);
-        });
-        if context.is_due() {
-            // The read starts again in the log.
-            self.state.work().take_task();
-            self.state.work().take_stop();
-            return ReadOutcome::DueByClock;
-        }
-        let steps = match (ended, budget) {
-            (Err(resource), Some(budget)) => {
-                self.state
-                    .work()
-                    .stop(budget.limit(resource).error("the command"));
-                budget.steps_left()
-            }
-            _ if self.state.is_paused() => return ReadOutcome::Paused,
-            _ => ended.map_or(0, |end| end.steps_since(start)),
-        };
-        self.state.work().spend(steps);
-        if let Some(budget) = budget {
-            budget.spend(steps);
-        }
-        match self.state.work().take_stop() {
-            true => ReadOutcome::Stopped,
-            false => ReadOutcome::Done,
-        }
     }
 
     /// Returns the error of the command that was just stopped.

@@ -17,6 +17,8 @@ mod monitoring;
 mod old_keys;
 mod parts;
 mod prefetch;
+mod read;
+mod read_cells;
 mod routing;
 mod scripts;
 mod search;
@@ -34,7 +36,7 @@ use std::hash::Hasher;
 use buggify::Point;
 use siphasher::sip::SipHasher13;
 
-use self::execute::PausedRead;
+use self::read::PausedRead;
 use self::shards::Transit;
 use self::unit::Ending;
 use self::waits::WaitIndex;
@@ -56,6 +58,7 @@ pub use self::monitoring::{Allocations, FeedFigures};
 pub use self::old_keys::OldKeys;
 pub use self::parts::PARTS_KEPT_MS;
 pub use self::prefetch::Prefetch;
+pub use self::read::{Read, ReadResult, Sequel};
 pub use self::shards::{LoanFigures, LoanView, RangeCopy};
 pub use self::snapshot::{
     BLOCK_BYTES_TARGET, BlockKeys, Blocks, DecodedBlock, Frozen, KeyReader, LoadError,
@@ -67,7 +70,7 @@ pub use self::waits::{UnblockReply, WaitNote};
 /// The data set of one replica. It changes only by applying log entries.
 ///
 /// Call [`Store::begin_entry`] for every log entry of any kind, in order. Then call
-/// [`Store::write`] for each of its commands. Call [`Store::read`] between entries.
+/// [`Store::write`] for each of its commands. Call [`Store::answer`] between entries.
 ///
 /// Replicas that have applied the same entries have equal replies, expiries and
 /// [`Store::state_hash`].
@@ -83,8 +86,7 @@ pub struct Store {
     paused_read: RefCell<Option<Box<PausedRead>>>,
     waits: WaitIndex,
     transit: Transit,
-    /// See [`Store::set_reads_relayed`].
-    are_reads_relayed: Cell<bool>,
+    read_cells: RefCell<read_cells::ReadCells>,
     /// True if the last transaction that has begun has a write.
     has_transaction_write: bool,
 }
@@ -104,7 +106,7 @@ impl Store {
             paused_read: RefCell::default(),
             waits: WaitIndex::default(),
             transit: Transit::default(),
-            are_reads_relayed: Cell::new(false),
+            read_cells: RefCell::default(),
             has_transaction_write: false,
         };
         store.index_waits();

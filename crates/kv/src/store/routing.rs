@@ -3,7 +3,6 @@
 //! Only the replicated state decides, so all replicas refuse the same writes. Below the feature level of loans, an
 //! operation must stay within one slot. From then on, it runs wherever all its keys are served.
 
-use shards::loans::{Directive, LEVEL};
 use shards::{Route, Standing};
 
 use super::Store;
@@ -22,18 +21,6 @@ const SHARDED_MEANWHILE: &str =
     "TRYAGAIN the cluster has just got its second shard, nothing was changed; repeat the command";
 
 impl Store {
-    /// Says whether a relay has sent the following reads. Only a relay understands a miss, and only its scripts
-    /// may leave their slot.
-    #[inline]
-    pub fn set_reads_relayed(&self, is_relayed: bool) {
-        self.are_reads_relayed.set(is_relayed);
-    }
-
-    #[inline]
-    pub fn are_reads_relayed(&self) -> bool {
-        self.are_reads_relayed.get()
-    }
-
     /// Returns true if a relay has sent the batch that is being applied.
     #[inline]
     pub fn is_batch_relayed(&self) -> bool {
@@ -43,16 +30,10 @@ impl Store {
     /// Returns true if operations may use several slots in this shard.
     #[inline]
     pub fn allows_crossing(&self) -> bool {
-        self.feature_level() >= LEVEL
+        self.feature_level() >= levels::LOANS
     }
 
-    /// Returns the reply to a read that this shard does not serve. An unsharded cluster serves all.
-    #[inline]
-    pub fn route_error(&self, spec: &CommandSpec, database: u8, args: &[&[u8]]) -> Option<String> {
-        self.route_error_for(self.are_reads_relayed.get(), spec, database, args)
-    }
-
-    /// Does the same for any command, which a relay has sent or not.
+    /// Returns the reply to a command that this shard does not serve. An unsharded cluster serves all.
     #[inline]
     pub fn route_error_for(
         &self,
@@ -93,7 +74,7 @@ impl Store {
         matches!(need, Need::Keyspace | Need::Flush)
             && self.shards().standing() == Standing::Retired
             && self.shards().slots().is_empty()
-            && self.feature_level() >= Directive::LEVEL
+            && self.feature_level() >= levels::DIRECTIVES
     }
 
     /// Returns the reply to an operation with these keys, unless this shard serves them all.

@@ -1,26 +1,12 @@
 //! Lets a node drive its search indexes: see [`SearchJob`].
 
-use std::sync::Arc;
-
 use resp::Protocol;
 
 use super::Store;
-use crate::runtime::indexes::{
-    Extent, IndexName, IndexStatus, IndexTotals, Query, QueryTicket, SearchJob,
-};
+use crate::runtime::indexes::{IndexName, IndexStatus, IndexTotals, Query, QueryTicket, SearchJob};
 use crate::system::SEARCH_TIMEOUT;
 
 impl Store {
-    /// Queues the query that the last read has accepted. Its answer replaces that read's reply.
-    pub fn take_query(&self) -> Option<QueryTicket> {
-        (self.state.indexes.workers.borrow_mut()).queue_asked(self.time_ms())
-    }
-
-    /// Makes the next query answer with a [`Share`](crate::Share) of these keys, or with its whole reply.
-    pub fn want_share(&self, wanted: Option<Arc<Extent>>) {
-        self.state.indexes.workers.borrow_mut().wanted = wanted;
-    }
-
     /// Queues a query with the shares of all shards, one after the other. `seed` is random.
     pub fn join_shares(
         &self,
@@ -72,9 +58,14 @@ impl Store {
         self.state.indexes.workers.borrow().backlog_bytes()
     }
 
-    /// Returns the bytes of the changes that a query on this key would wait for, if a finished index covers it.
-    pub fn index_backlog_bytes_of(&self, database: u8, key: &[u8]) -> Option<u64> {
+    /// Returns the longest backlog of a database's finished indexes: of those that cover a key, or of all.
+    pub fn index_backlog_bytes_of(&self, database: u8, key: Option<&[u8]>) -> Option<u64> {
         (self.state.indexes.workers.borrow()).backlog_bytes_of(database, key)
+    }
+
+    /// Returns the number of changed documents that have not yet joined the queues of their indexes.
+    pub fn noted_count(&self) -> usize {
+        self.state.indexes.workers.borrow().noted_count(&self.state)
     }
 
     /// Adds the jobs that should run now, and the answers that need none. Call it after each turn.

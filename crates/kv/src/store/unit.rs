@@ -10,9 +10,6 @@ use crate::runtime::{
 };
 use crate::work::{Meter, meter};
 
-/// The feature level of [`Store::applies_read`].
-const APPLIED_READS_LEVEL: u32 = 7;
-
 /// A step of the end of a unit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Ending {
@@ -50,7 +47,7 @@ impl Store {
         let may_undo = self.state.is_in_transaction()
             && self.has_transaction_write
             && self.is_batch_relayed()
-            && self.feature_level() >= APPLIED_READS_LEVEL;
+            && self.feature_level() >= levels::APPLIED_READS;
         may_undo.then(|| applied_form(spec))?
     }
 

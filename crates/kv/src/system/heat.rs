@@ -1,8 +1,5 @@
 //! The leader's change to the map of hot keys, as the log holds it.
 
-/// The lowest feature level that has the map, and evicts by samples when the victims run out.
-pub(crate) const HEAT_LEVEL: u32 = 6;
-
 /// The word that follows QUORATE SET in these entries.
 const NAME: &[u8] = b"memory-heat";
 

@@ -24,12 +24,11 @@ mod wait;
 
 pub(crate) use self::count::{counter_of, is_bookkeeping};
 pub(crate) use self::feed::{FeedDefinition, MergedFeed, SourceFeed, tagged_stream};
-pub(crate) use self::heat::HEAT_LEVEL;
 pub use self::heat::HeatChange;
 pub use self::notifications::Notifications;
 pub(crate) use self::parcel::{ELEMENT_BYTES, Moved, Parcel, Popped, PoppedMembers};
-pub(crate) use self::policy::{Order, Policy, USE_POLICY_LEVEL};
-pub use self::relief::{RELIEF_LEVEL, Relief};
+pub(crate) use self::policy::{Order, Policy};
+pub use self::relief::Relief;
 pub use self::room::{MEMORY_ROOM_LEVEL, MemoryRoom};
 pub use self::scripts::is_panic_caught;
 pub(crate) use self::scripts::{
@@ -37,7 +36,7 @@ pub(crate) use self::scripts::{
     digest_of_source, encode_library, parse_first_line, read_first_line, refusal, set_level,
     source_of,
 };
-pub(crate) use self::settings::{BUDGET_LEVEL, NEWER_OPTIONS_LEVEL, SettingValues};
+pub(crate) use self::settings::SettingValues;
 pub use self::settings::{
     COMMAND_BYTES_MAX, COMMAND_STEPS_MAX, CONFIGURED_PREFIX, CONFIRM_BLOCKING_POPS,
     FOLLOW_ALLOW_SKIPPED, LFU_DECAY_TIME, LFU_LOG_FACTOR, MAXMEMORY, MAXMEMORY_POLICY,

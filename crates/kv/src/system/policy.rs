@@ -1,11 +1,5 @@
 //! The values of `maxmemory-policy`.
 
-/// The lowest feature level that has the LRU and LFU policies.
-pub(crate) const USE_POLICY_LEVEL: u32 = 5;
-
-/// The lowest feature level that has the LRM policies.
-const LRM_LEVEL: u32 = 6;
-
 /// The names of the policies. The state holds the index of the name.
 pub(super) const POLICY_NAMES: &[&str] = &[
     "noeviction",
@@ -73,8 +67,8 @@ impl Policy {
     pub(super) fn level(self) -> Option<u32> {
         match self.order {
             Order::Expiry | Order::Random => None,
-            Order::Recency | Order::Frequency => Some(USE_POLICY_LEVEL),
-            Order::Modification => Some(LRM_LEVEL),
+            Order::Recency | Order::Frequency => Some(levels::USE_POLICIES),
+            Order::Modification => Some(levels::LRM_POLICIES),
         }
     }
 }

@@ -3,9 +3,6 @@
 use super::table::TableValue;
 use crate::data::{NewValue, StringValue};
 
-/// The lowest feature level at which the log holds a relief, and at which promised memory must fit into the room.
-pub const RELIEF_LEVEL: u32 = 7;
-
 /// The word that follows QUORATE SET in the entry of a relief.
 const NAME: &[u8] = b"memory-relief";
 

@@ -4,7 +4,7 @@
 //! numbers, so that commands read them without a lookup.
 
 use super::notifications::Notifications;
-use super::policy::{POLICY_NAMES, Policy, USE_POLICY_LEVEL};
+use super::policy::{POLICY_NAMES, Policy};
 use super::table::System;
 use super::tables;
 use crate::data::values::stream::{Limits, REDIS_8_LEVEL};
@@ -12,9 +12,6 @@ use crate::syntax::{parse_integer, parse_size};
 
 /// Marks a name in QUORATE SET whose value comes from a node's configuration.
 pub const CONFIGURED_PREFIX: &str = "configured:";
-
-/// The lowest feature level at which commands have a budget.
-pub(crate) const BUDGET_LEVEL: u32 = 5;
 
 /// A setting of the whole cluster.
 #[derive(Debug)]
@@ -29,10 +26,6 @@ pub struct Setting {
     index: usize,
     syntax: Syntax,
 }
-
-/// The feature level that brings the options of Redis 8.8 and Valkey 9.1. Below it, a handler treats
-/// them as release 0.2.0 does, because scripts see its reply.
-pub(crate) const NEWER_OPTIONS_LEVEL: u32 = 5;
 
 /// The way clients write a setting's value.
 #[derive(Debug)]
@@ -64,7 +57,7 @@ enum Syntax {
 pub const COMMAND_STEPS_MAX: Setting = Setting {
     name: "command-steps-max",
     default: 300_000_000,
-    feature_level: BUDGET_LEVEL,
+    feature_level: levels::BUDGET,
     index: 6,
     syntax: Syntax::Count { least: 1_000 },
 };
@@ -73,7 +66,7 @@ pub const COMMAND_STEPS_MAX: Setting = Setting {
 pub const COMMAND_BYTES_MAX: Setting = Setting {
     name: "command-bytes-max",
     default: 1 << 30,
-    feature_level: BUDGET_LEVEL,
+    feature_level: levels::BUDGET,
     index: 7,
     syntax: Syntax::Size { least: 1 << 10 },
 };
@@ -112,7 +105,7 @@ pub const MAXMEMORY_POLICY: Setting = Setting {
 pub const LFU_LOG_FACTOR: Setting = Setting {
     name: "lfu-log-factor",
     default: 10,
-    feature_level: USE_POLICY_LEVEL,
+    feature_level: levels::USE_POLICIES,
     index: 8,
     syntax: Syntax::Count { least: 0 },
 };
@@ -121,7 +114,7 @@ pub const LFU_LOG_FACTOR: Setting = Setting {
 pub const LFU_DECAY_TIME: Setting = Setting {
     name: "lfu-decay-time",
     default: 1,
-    feature_level: USE_POLICY_LEVEL,
+    feature_level: levels::USE_POLICIES,
     index: 9,
     syntax: Syntax::Count { least: 0 },
 };
@@ -198,7 +191,7 @@ pub const FOLLOW_ALLOW_SKIPPED: Setting = Setting {
 pub const SPLIT_COMMANDS: Setting = Setting {
     name: "split-commands",
     default: 0,
-    feature_level: shards::loans::LEVEL,
+    feature_level: levels::LOANS,
     index: 13,
     syntax: Syntax::Choice {
         words: &["no", "yes", "outside-multi"],
@@ -206,9 +199,8 @@ pub const SPLIT_COMMANDS: Setting = Setting {
     },
 };
 
-/// The value of [`SPLIT_COMMANDS`] that splits as feature level 5 does, and its own level.
+/// The value of [`SPLIT_COMMANDS`] that splits as feature level 5 does.
 const SPLIT_OUTSIDE_MULTI: u64 = 2;
-const OUTSIDE_MULTI_LEVEL: u32 = 7;
 
 /// The requests of a pipeline whose effects relays keep in order. The value 0 names the fewest, and 2 names all.
 pub const PIPELINE_ORDER: Setting = Setting {
@@ -314,9 +306,9 @@ impl Setting {
         let policy = Policy::of(value).filter(|_| is_policy);
         match policy.and_then(Policy::level) {
             Some(level) => level,
-            None if has_newer_letters => NEWER_OPTIONS_LEVEL,
+            None if has_newer_letters => levels::NEWER_OPTIONS,
             None if (self.index, value) == (SPLIT_COMMANDS.index, SPLIT_OUTSIDE_MULTI) => {
-                OUTSIDE_MULTI_LEVEL
+                levels::SPLIT_OUTSIDE_MULTI
             }
             None => self.feature_level,
         }

@@ -122,13 +122,12 @@ impl Report {
 
     /// Returns true if shards of this feature level serve DBSIZE and RANDOMKEY within a script or transaction.
     pub(super) fn has_counts(&self) -> bool {
-        const COUNTS_LEVEL: u64 = 7;
-        self.feature_level >= COUNTS_LEVEL
+        self.feature_level >= levels::LISTINGS.into()
     }
 
     /// Returns true if shards of this feature level serve operations over several slots.
     pub(super) fn has_loans(&self) -> bool {
-        self.feature_level >= shards::loans::LEVEL.into()
+        self.feature_level >= levels::LOANS.into()
     }
 
     /// Returns true if no command would be refused.
@@ -206,7 +205,7 @@ impl Report {
             lines.push(format!(
                 "The cluster runs at feature level {}. From level {} on, shards serve operations over several slots.",
                 self.feature_level,
-                shards::loans::LEVEL
+                levels::LOANS
             ));
         }
         lines.push(self.conclusion().to_owned());

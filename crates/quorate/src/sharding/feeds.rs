@@ -25,7 +25,7 @@ pub(super) fn refuse_if_split(seeds: &[Address], login: &Login) -> Result<(), Fa
         .lines()
         .find_map(|it| it.strip_prefix("feature_level:"));
     let level = level.and_then(|it| it.parse().ok());
-    if level.is_none_or(|it| !(shards::LEVEL..shards::feeds::LEVEL).contains(&it)) {
+    if level.is_none_or(|it| !(levels::SHARDS..levels::MERGED_FEEDS).contains(&it)) {
         return Ok(());
     }
     let list = ask(&["QUORATE", "FEED", "LIST"])?;
@@ -35,7 +35,7 @@ pub(super) fn refuse_if_split(seeds: &[Address], login: &Login) -> Result<(), Fa
         Some(name) => Err(Failure::usage(format!(
             "below feature level {}, the feed '{}' would lack the changes of the new shard; upgrade all \
              nodes first, or add --force and read each shard's stream. Nothing was changed",
-            shards::feeds::LEVEL,
+            levels::MERGED_FEEDS,
             name.escape_debug()
         ))),
     }

@@ -1,7 +1,6 @@
 //! Serves the connections of lanes, and tells each relay how this shard takes writes.
 
 use group::Group;
-use group::entry::relayed;
 
 use crate::channel::{Context, Control, Frame, Place};
 use crate::reports::Reports;
@@ -89,7 +88,7 @@ impl<S: Copy> Inbound<S> {
 
 fn offer(group: &Group, node: &impl Log) -> Offer {
     let (state, config) = (group.store().shards(), group.config());
-    match group.machine().feature_level() >= relayed::LEVEL {
+    match group.machine().feature_level() >= levels::RELAYED_BATCHES {
         true if node.has_users() => Offer::Lane(Terms {
             identity: state.identity(),
             epoch: state.epoch(),

@@ -3,7 +3,7 @@
 //! Requests come in, batches go to the leader, committed entries are applied, and replies go out.
 //! Every replica makes the same changes. The client's node also produces the replies.
 
-use gateway::{ClientId, GroupRequest, PausedPlan, Plan, Reporter, Runner};
+use gateway::{ClientId, GroupRequest, MarkRequest, PausedPlan, Plan, Reporter, Runner};
 use group::{Admission, Cursor, Now};
 use raft::{Entry, EntryKind, LogIndex};
 
@@ -59,7 +59,7 @@ impl Replica {
         if self.has_whole_state() {
             output.snapshot = self.group.cut_snapshot();
         }
-        self.gateway.ask_all_shards(&mut self.group);
+        self.ask_all_shards();
         if self.gateway.has_attached() {
             self.serve_attached(output);
         }
@@ -115,6 +115,18 @@ impl Replica {
     /// Returns the time at which the replica needs a turn without input, in [`Now::mono_us`].
     pub fn next_turn_us(&self) -> Option<u64> {
         self.group.next_message_us()
+    }
+
+    /// Lets the gateway talk to all shards, and passes its changes of the mark to the group.
+    fn ask_all_shards(&mut self) {
+        let (gateway, group) = (&mut self.gateway, &mut self.group);
+        gateway.ask_all_shards(group);
+        while let Some(request) = gateway.next_mark_request() {
+            match request {
+                MarkRequest::Step(id, step) => gateway.mark_stepped(id, group.step_mark(step)),
+                MarkRequest::Take(id, name) => gateway.mark_taken(id, group.take_mark(name)),
+            }
+        }
     }
 
     /// Exchanges published messages with other shards, unless a reply may be half finished.

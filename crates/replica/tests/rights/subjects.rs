@@ -1,4 +1,8 @@
 //! The servers on which the checks run. Each has an administrator, and a connection of the user `app`.
+#![expect(
+    deprecated,
+    reason = "these tests also cover the reads of earlier releases"
+)]
 
 use kv::users::{CHANGE, Context, UserId};
 use kv::{CommandTable, Handler, ReadEnv, Store};

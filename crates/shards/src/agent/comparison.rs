@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use crate::message::{Body, Offer, Sender};
 use crate::roster::ShardId;
-use crate::terms::{TERMS_LEVEL, Terms};
+use crate::terms::Terms;
 
 use super::Turn;
 use super::host::Host;
@@ -66,7 +66,7 @@ impl Comparison {
         for (number, _) in state.roster().shards() {
             let heard = peers.get(state, number);
             let can_answer = heard.is_some_and(|it| {
-                it.is_recent(turn.now_us) && it.report.figures.level_max >= TERMS_LEVEL
+                it.is_recent(turn.now_us) && it.report.figures.level_max >= levels::TERMS
             });
             if Some(number) == state.number() {
                 self.record(number, state.life(), self.own);

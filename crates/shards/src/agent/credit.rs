@@ -51,7 +51,7 @@ impl RoomNotes {
             .take_due(bytes.map(u64::checked_ilog2), REPEAT_US, turn.now_us)
         {
             let level = |home| peers.report(state, home).map(|it| it.figures.level);
-            for home in homes().filter(|it| level(*it) >= Some(Credit::LEVEL)) {
+            for home in homes().filter(|it| level(*it) >= Some(levels::CREDITS)) {
                 peers.send(turn, home, Body::Loan(Note::Room(bytes)));
             }
         }

@@ -8,7 +8,6 @@
 
 use std::collections::BTreeMap;
 
-use crate::LASTING_LEVEL;
 use crate::message::{Body, Removal, Search, Sender};
 use crate::roster::{Shard, ShardId, Status};
 use crate::state::{Catalog, Step};
@@ -72,7 +71,7 @@ pub(super) fn confirm(turn: &mut Turn<'_, impl Host>, sender: Sender, search: &S
 fn may_dismiss(turn: &Turn<'_, impl Host>) -> bool {
     turn.state.is_first()
         && turn.local.leads_in.is_some()
-        && turn.local.figures.level >= LASTING_LEVEL
+        && turn.local.figures.level >= levels::LASTING_NOTICES
 }
 
 /// The side of the removed shard's leader.
@@ -114,7 +113,7 @@ pub(super) fn follow(turn: &mut Turn<'_, impl Host>, catalog: Catalog) {
 pub(super) fn is_following(turn: &Turn<'_, impl Host>) -> bool {
     turn.state.is_removed()
         && turn.local.leads_in.is_some()
-        && turn.local.figures.level >= LASTING_LEVEL
+        && turn.local.figures.level >= levels::LASTING_NOTICES
 }
 
 fn addresses(shard: &Shard) -> impl Iterator<Item = &str> {

@@ -2,9 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::loans::{
-    BEHIND_MS_MAX, Credit, Directive, Entry, LEVEL, Note, Receipt, Shipment, Stored,
-};
+use crate::loans::{BEHIND_MS_MAX, Directive, Entry, Note, Receipt, Shipment, Stored};
 use crate::message::{Body, Sender};
 use crate::roster::ShardId;
 use crate::state::Standing;
@@ -90,7 +88,8 @@ impl<C: Default> Agent<C> {
         if let Some(leader) = &mut self.leader {
             leader.losses.poll(turn, &leader.peers, stored);
         }
-        let is_able = turn.state.standing() == Standing::Open && turn.local.figures.level >= LEVEL;
+        let is_able =
+            turn.state.standing() == Standing::Open && turn.local.figures.level >= levels::LOANS;
         let leader = self.leader.as_ref().filter(|_| is_able);
         let (term, inbox) = (leader.map(|it| it.term), std::mem::take(&mut loans.inbox));
         if loans.term != term {
@@ -133,7 +132,7 @@ impl Loans {
             .retain(|peer, it| roster.is_current(*peer, it.life));
         let senders = inbox.iter().map(|(sender, _)| sender.number);
         let (own, now_us) = (duty.turn.state.number(), duty.turn.now_us);
-        let rates = duty.turn.local.figures.level >= Credit::LEVEL
+        let rates = duty.turn.local.figures.level >= levels::CREDITS
             && self.ratings.take_due((), REST_US, now_us);
         let borrowers = roster.shards().take_while(|_| rates).map(|(it, _)| it);
         for peer in
@@ -203,16 +202,16 @@ impl<H: Host> Duty<'_, '_, H> {
         let is_doubted = |peer: &ShardId| self.stored.pair(*peer).is_some_and(|it| it.is_in_doubt);
         for peer in shards().filter(is_doubted) {
             let (level, entry) = match peer {
-                ShardId::FIRST => (LEVEL, Entry::Trust.encode()),
-                _ => (Directive::LEVEL, Directive::Trust(peer).encode()),
+                ShardId::FIRST => (levels::LOANS, Entry::Trust.encode()),
+                _ => (levels::DIRECTIVES, Directive::Trust(peer).encode()),
             };
             if self.has_level(peer, level) == Some(false) {
                 return Some(entry);
             }
         }
         match (self.stored.has_begun(), self.stored.may_any_borrow()) {
-            (false, _) => all_have(LEVEL).then(|| Entry::Begin.encode()),
-            (_, false) => all_have(Directive::LEVEL).then(|| Directive::Begin.encode()),
+            (false, _) => all_have(levels::LOANS).then(|| Entry::Begin.encode()),
+            (_, false) => all_have(levels::DIRECTIVES).then(|| Directive::Begin.encode()),
             _ => None,
         }
     }
@@ -294,7 +293,7 @@ impl Exchange {
             return;
         };
         let has_first = from == ShardId::FIRST || peer == ShardId::FIRST;
-        if !has_first && duty.has_level(peer, Directive::LEVEL) == Some(false) {
+        if !has_first && duty.has_level(peer, levels::DIRECTIVES) == Some(false) {
             return;
         }
         let heard = duty.peers.get(state, peer);

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::loans::{Directive, Note, Stored};
+use crate::loans::{Note, Stored};
 use crate::message::Body;
 use crate::roster::{ShardId, Status};
 use crate::slots::SlotSet;
@@ -40,7 +40,7 @@ impl Losses {
         let (state, hash) = (turn.state, turn.state.roster_hash());
         if state.roster().is_settled()
             || state.standing() != Standing::Open
-            || turn.local.figures.level < Directive::LEVEL
+            || turn.local.figures.level < levels::DIRECTIVES
             || !self.resend.take_due(hash, REPEAT_US, turn.now_us)
         {
             return;

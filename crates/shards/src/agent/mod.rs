@@ -43,7 +43,6 @@ mod window;
 
 use std::collections::BTreeMap;
 
-use crate::LEVEL;
 use crate::broadcast::Broadcast;
 use crate::common::Change;
 use crate::loans::Note;
@@ -443,7 +442,7 @@ fn follow_term<C: Default>(
     terms: Terms,
 ) -> bool {
     let figures = turn.local.figures;
-    let is_able = figures.time_ms != 0 && figures.level >= LEVEL;
+    let is_able = figures.time_ms != 0 && figures.level >= levels::SHARDS;
     let is_able = is_able && turn.state.standing() != Standing::Retired;
     let term = turn.local.leads_in.filter(|_| is_able);
     let is_new = leader.as_ref().map(|it| it.term) != term;

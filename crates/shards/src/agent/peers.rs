@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::map::Claim;
-use crate::message::{Addressee, Body, Figures, Message, Report, SEAL_LEVEL};
+use crate::message::{Addressee, Body, Figures, Message, Report};
 use crate::overview::ShardView;
 use crate::roster::{Shard, ShardId};
 use crate::slots::SlotSet;
@@ -99,7 +99,7 @@ impl Peers {
         // A report names its addressee, and a catalog suits any shard. Both must reach a shard whose
         // release is still unknown.
         let is_open = matches!(body, Body::Report(..) | Body::Catalog(_))
-            || heard.is_some_and(|it| it.report.figures.level_max < SEAL_LEVEL);
+            || heard.is_some_and(|it| it.report.figures.level_max < levels::SEALS);
         match is_open {
             true => turn.send(addresses, body),
             false => (turn.outbox).send_sealed(turn.host, addresses, body, shard.identity),

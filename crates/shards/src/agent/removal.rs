@@ -4,7 +4,6 @@
 
 use std::collections::BTreeMap;
 
-use crate::LASTING_LEVEL;
 use crate::message::{Body, Removal};
 use crate::overview::Overview;
 use crate::roster::{ShardId, Status};
@@ -116,10 +115,12 @@ pub(super) fn stay(
     };
     // A shard of a lower level could not read the roster. A silent one follows once it is upgraded.
     let mut views = overview.shards.iter();
-    if let Some(view) = views.find(|it| it.level < LASTING_LEVEL) {
+    if let Some(view) = views.find(|it| it.level < levels::LASTING_NOTICES) {
         return Err(format!(
-            "taking a removal back needs feature level {LASTING_LEVEL}, and shard {} runs at {}; upgrade all nodes",
-            view.number, view.level
+            "taking a removal back needs feature level {}, and shard {} runs at {}; upgrade all nodes",
+            levels::LASTING_NOTICES,
+            view.number,
+            view.level
         ));
     }
     Ok(Some(Step::restage(shard, listed, Status::Active)))

@@ -1,7 +1,7 @@
 //! Checks that a new shard has named this cluster, and that it has this cluster's [`Terms`].
 
 use crate::message::{Body, Introduction, Sender};
-use crate::terms::{TERMS_LEVEL, Terms};
+use crate::terms::Terms;
 
 use super::Turn;
 use super::host::Host;
@@ -66,7 +66,7 @@ impl Vetting {
             return Ok(true);
         }
         let Some((terms, shard_of)) = &self.theirs else {
-            return Ok(about.level < TERMS_LEVEL);
+            return Ok(about.level < levels::TERMS);
         };
         if !self.names_this_cluster(turn, shard_of.as_deref(), is_late)? {
             return Ok(false);

@@ -11,7 +11,6 @@ use std::collections::{BTreeMap, VecDeque};
 
 use borsh::{BorshDeserialize, BorshSerialize};
 
-use crate::LASTING_LEVEL;
 use crate::map::SlotMap;
 use crate::roster::{Contact, Roster, ShardId, Status};
 use crate::slots::SlotSet;
@@ -186,7 +185,7 @@ impl State {
 
     /// Applies a step by the rules of a feature level. The caller skips a step of a higher [`Step::level`].
     pub fn apply_at(&mut self, level: u32, step: Step, facts: &Facts) -> Effect {
-        let is_following = level >= LASTING_LEVEL && self.is_removed();
+        let is_following = level >= levels::LASTING_NOTICES && self.is_removed();
         let is_open = self.own.standing == Standing::Open;
         let effect = match step {
             Step::Found { identity, contact } => self.found(identity, contact),

@@ -15,7 +15,6 @@
 
 use borsh::{BorshDeserialize, BorshSerialize};
 
-use crate::LASTING_LEVEL;
 use crate::roster::{ShardId, Status};
 
 use super::{Effect, Partner, Posting, Record, Route, Standing, State};
@@ -114,7 +113,7 @@ impl State {
 
     fn is_late(&self, posting: &Posting, level: u32) -> bool {
         let sender = self.roster.get(posting.from);
-        level >= LASTING_LEVEL
+        level >= levels::LASTING_NOTICES
             && sender.is_some_and(|it| it.life == posting.life && it.status >= Status::Drained)
     }
 
@@ -122,7 +121,10 @@ impl State {
         if self.own.delivery != Delivery::Idle || number != self.own.last_notice + 1 {
             return None;
         }
-        let (slot, is_lasting) = (self.own.notices.front()?.slot, level >= LASTING_LEVEL);
+        let (slot, is_lasting) = (
+            self.own.notices.front()?.slot,
+            level >= levels::LASTING_NOTICES,
+        );
         let route = match is_lasting && self.is_drained() {
             true => Route::Elsewhere(ShardId::FIRST),
             false => self.route(slot),
@@ -200,7 +202,7 @@ impl State {
     pub(super) fn doubt_notices(&mut self, level: u32) {
         self.own.delivery = match self.own.delivery {
             doubt @ Delivery::InDoubt { .. } => doubt,
-            _ if level < LASTING_LEVEL || self.own.notices.is_empty() => Delivery::Idle,
+            _ if level < levels::LASTING_NOTICES || self.own.notices.is_empty() => Delivery::Idle,
             _ => Delivery::InDoubt {
                 life: self.own.life,
                 first_number: match self.posted_to() {

@@ -5,7 +5,6 @@ use borsh::{BorshDeserialize, BorshSerialize};
 use crate::map::SlotMap;
 use crate::roster::{Contact, Roster, Shard, ShardId, Status};
 use crate::slots::{SlotRange, SlotSet};
-use crate::{LASTING_LEVEL, LEVEL};
 
 /// A change of the [`State`](super::State). A repeated or outdated step has no effect.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
@@ -104,9 +103,11 @@ impl Step {
             shards.any(|(_, it)| it.stay_count > 0)
         };
         match self {
-            Step::Restage { .. } | Step::Resume { .. } | Step::Dismiss(_) => LASTING_LEVEL,
-            Step::Merge(catalog) if has_stayed(&catalog.roster) => LASTING_LEVEL,
-            _ => LEVEL,
+            Step::Restage { .. } | Step::Resume { .. } | Step::Dismiss(_) => {
+                levels::LASTING_NOTICES
+            }
+            Step::Merge(catalog) if has_stayed(&catalog.roster) => levels::LASTING_NOTICES,
+            _ => levels::SHARDS,
         }
     }
 

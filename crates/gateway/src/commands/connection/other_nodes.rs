@@ -14,7 +14,7 @@ use group::{AskSubscribers, PeerMessage};
 use kv::ShardRule;
 use raft::NodeId;
 
-use crate::all_shards::{self, LEVEL};
+use crate::all_shards::{self};
 use crate::commands::answers_for_cluster;
 use crate::commands::prelude::*;
 use crate::session::blocked::{Awaited, Blocked, Inquiry, Peer};
@@ -57,7 +57,7 @@ pub(super) fn ask(
     let id = node.gateway.random.next_u64();
     let (command, spans_shards) = (encode(spec, args), spans_shards(node, request));
     let own_shard = node.gateway.sessions.shard();
-    let may_be_old = node.group.machine().feature_level() < LEVEL;
+    let may_be_old = node.group.machine().feature_level() < levels::CENSUS;
     let mut unanswered = BTreeSet::new();
     for (&peer, member) in node.group.members() {
         let can_answer = member.connected && member.feature_level >= level_min;
@@ -127,7 +127,7 @@ pub(super) fn wait(node: &mut Node, request: Deferred, inquiry: Inquiry) {
 fn spans_shards(node: &Node, request: &Deferred) -> bool {
     request.spec.shard_rule() == ShardRule::Clients
         && answers_for_cluster(node, request.client)
-        && node.group.machine().feature_level() >= LEVEL
+        && node.group.machine().feature_level() >= levels::CENSUS
         && node.gateway.old_shard().is_none()
 }
 

@@ -19,9 +19,6 @@ use crate::node::GroupRequest;
 
 use self::view::{current_master, majority, master_name, serves_clients};
 
-/// A script or an ACL rule can name the command, and earlier releases do not know it.
-const LEVEL: u32 = 5;
-
 const NO_SUCH_MASTER: &str = "ERR No such master with that name";
 
 /// Clients ask the next Sentinel after an error with this code.
@@ -35,14 +32,14 @@ const fn row(id: u16, name: &'static str, arity: i32, since: &'static str) -> Co
         .in_group(Group::Cluster, since)
         .flags(&[NOSCRIPT, LOADING, STALE, NO_MULTI, ALLOW_BUSY])
         .shards(kv::ShardRule::Local)
-        .level(LEVEL)
+        .level(levels::SENTINEL)
 }
 
 const EACH_NODE: &str = "O(N), N being the number of nodes";
 
 pub(crate) static ROWS: &[CommandSpec] = &[command(1700, "sentinel", -2)
     .in_group(Group::Cluster, "2.8.4")
-    .level(LEVEL)
+    .level(levels::SENTINEL)
     .docs("Answers as a Sentinel.", "Depends on the subcommand", "")
     .subcommands(&[
         row(1701, "ckquorum", 3, "2.8.4")
@@ -60,7 +57,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[command(1700, "sentinel", -2)
         row(1703, "get-master-addr-by-name", 3, "2.8.4")
             .docs("Returns the host and port of the leader.", "O(1)", "name")
             .session(&after_election(master_address)),
-        help_row(1704, "sentinel", Group::Cluster, "6.2.0").level(LEVEL),
+        help_row(1704, "sentinel", Group::Cluster, "6.2.0").level(levels::SENTINEL),
         row(1705, "master", 3, "2.8.4")
             .docs("Describes the leader.", EACH_NODE, "name")
             .session(&after_election(master)),

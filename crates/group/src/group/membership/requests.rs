@@ -12,9 +12,6 @@ use super::intents::{intent_to_vote, next_change, set_intent};
 /// The most by which a requested id may exceed the next free one.
 const ID_LEAP_MAX: u64 = 1000;
 
-/// A node that supports this feature level takes [`PeerMessage::AskTransfer`].
-const ASKED_TRANSFER_LEVEL: u32 = 6;
-
 /// The numbers of voters and of live voters, which tell how many may still fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Spare {
@@ -52,7 +49,7 @@ impl Group {
         let takes_requests = |id: &NodeId| {
             let member = self.members.get(id);
             *id != self.config.node
-                && member.is_some_and(|it| it.feature_level >= ASKED_TRANSFER_LEVEL)
+                && member.is_some_and(|it| it.feature_level >= levels::ASKED_TRANSFER)
         };
         let Some(leader) = self.raft.leader().filter(takes_requests) else {
             return self.change_members(&MemberChange::Transfer(to));

@@ -12,7 +12,7 @@ use crate::data::values::bloom::BYTES_MAX;
 use crate::data::{BloomValue, Expiry, KeyEvent, StringValue, Value};
 use crate::runtime::WriteContext;
 use crate::syntax::{errors, or_reply};
-use crate::types::bloom::{LEVEL, TOO_LARGE};
+use crate::types::bloom::TOO_LARGE;
 use crate::work::meter;
 
 /// The bytes that a step decodes. They may be compressed.
@@ -20,7 +20,7 @@ const DECODED_BYTES_PER_STEP: usize = 16;
 
 /// Returns true for a filter or a piece of one. Lower levels refuse it as the payload of any module.
 pub(super) fn is_filter(context: &WriteContext<'_>, payload: &[u8]) -> bool {
-    context.feature_level() >= LEVEL && rdb::bloom::is_filter(payload)
+    context.feature_level() >= levels::BLOOM && rdb::bloom::is_filter(payload)
 }
 
 /// Builds the value of RESTORE. Returns `None` if the command pauses.

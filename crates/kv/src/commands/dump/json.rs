@@ -14,20 +14,17 @@ use crate::syntax::{errors, or_reply};
 use crate::types::string::STRING_BYTES_MAX;
 use crate::work::meter;
 
-/// The first feature level with JSON. Lower levels refuse its payloads as those of any module.
-const LEVEL: u32 = 5;
-
 /// The bytes of text that a step makes from a binary payload.
 const DECODED_BYTES_PER_STEP: usize = 8;
 
 /// Returns true if a payload claims to be a document or its last piece.
 pub(super) fn is_document(context: &WriteContext<'_>, payload: &[u8]) -> bool {
-    context.feature_level() >= LEVEL && rdb::json::is_document(payload)
+    context.feature_level() >= levels::JSON && rdb::json::is_document(payload)
 }
 
 /// Returns true if a payload claims to be any piece of a document.
 pub(super) fn is_piece(context: &WriteContext<'_>, payload: &[u8]) -> bool {
-    context.feature_level() >= LEVEL
+    context.feature_level() >= levels::JSON
         && (rdb::json::is_document(payload) || rdb::json::is_unfinished(payload))
 }
 

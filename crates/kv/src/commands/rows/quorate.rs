@@ -11,13 +11,13 @@ use crate::runtime::{Bound, CommandSpec, FEED_COMMAND, Group, Propagation, Shard
 /// number. It has no handler, because it needs the whole [`Store`](crate::Store).
 pub static SHARD_STEP: CommandSpec = subcommand(786, "shard", "step", 2)
     .flags(&[WRITE, ADMIN, NOSCRIPT])
-    .level(shards::LEVEL)
+    .level(levels::SHARDS)
     .bound(Bound::Exempt);
 
 /// Applies the encoded [`shards::loans::Entry`] in its last argument, in the same way.
 pub static SHARD_LOAN: CommandSpec = subcommand(798, "shard", "loan", 2)
     .flags(&[WRITE, ADMIN, NOSCRIPT, SKIP_MONITOR])
-    .level(shards::loans::LEVEL)
+    .level(levels::LOANS)
     .bound(Bound::Exempt)
     .shards(ShardRule::Local);
 

@@ -1,6 +1,6 @@
 //! The rows of the commands that make the cluster follow other servers.
 
-use crate::commands::sources::{self, LEVEL};
+use crate::commands::sources::{self};
 use crate::runtime::row::flag::{ADMIN, LOADING, NO_ASYNC_LOADING, NOSCRIPT, STALE, WRITE};
 use crate::runtime::row::{Equivalent, command, subcommand};
 use crate::runtime::{Bound, CommandSpec, Group, ShardRule};
@@ -19,7 +19,7 @@ pub(super) const FOLLOW: CommandSpec = subcommand(781, "quorate", "follow", -3)
         "O(N), N being the number of masters",
         "<ABORT | host port slots [host port slots ...]>",
     )
-    .level(LEVEL)
+    .level(levels::FOLLOWING)
     .bound(Bound::Exempt)
     .like(Equivalent::ReplicaOf)
     .shards(ShardRule::Follow)
@@ -33,7 +33,7 @@ pub(super) const SOURCES: CommandSpec = subcommand(782, "quorate", "sources", 2)
         "O(N), N being the number of sources",
         "",
     )
-    .level(LEVEL)
+    .level(levels::FOLLOWING)
     .like(Equivalent::Role)
     .reads(sources::list);
 
@@ -48,13 +48,13 @@ pub(super) const SOURCES: CommandSpec = subcommand(782, "quorate", "sources", 2)
 /// | [`json_version_args`](sources::json_version_args) | chooses the rules for the step's JSON commands |
 pub static STEP: CommandSpec = subcommand(783, "source", "step", -3)
     .flags(&[WRITE, ADMIN, NOSCRIPT])
-    .level(LEVEL)
+    .level(levels::FOLLOWING)
     .writes(sources::step);
 
 /// A step without writes. It needs no transaction, and no memory limit refuses it.
 pub static REPORT: CommandSpec = subcommand(784, "source", "report", 5)
     .flags(&[WRITE, ADMIN, NOSCRIPT])
-    .level(LEVEL)
+    .level(levels::FOLLOWING)
     .bound(Bound::Exempt)
     .writes(sources::report);
 
@@ -67,7 +67,7 @@ const fn replicaof(id: u16, name: &'static str, since: &'static str) -> CommandS
             "O(1)",
             "<host port | NO ONE>",
         )
-        .level(LEVEL)
+        .level(levels::FOLLOWING)
         .bound(Bound::Exempt)
         .shards(ShardRule::ReplicaOf)
         .writes(sources::replicaof)

@@ -25,9 +25,6 @@ const TOTAL_BYTES_MAX: usize = 16 << 20;
 /// Clients compare this text.
 const UNKNOWN: &str = "Unknown index name";
 
-/// The first feature level with `LANGUAGE greek`, and with stop words in any case beyond ASCII.
-const LANGUAGES_LEVEL: u32 = 7;
-
 /// Returns the feature level that the options of an FT.CREATE need.
 pub(super) fn create_level(args: &[&[u8]]) -> u32 {
     let mut args = Arguments::new(args.get(2..).unwrap_or_default());
@@ -37,7 +34,7 @@ pub(super) fn create_level(args: &[&[u8]]) -> u32 {
             _ = args.list("");
         } else if args.accept("LANGUAGE") {
             if args.accept("greek") {
-                return LANGUAGES_LEVEL;
+                return levels::LANGUAGES;
             }
         } else {
             // The name of a field may look like an option.
@@ -64,7 +61,7 @@ pub(super) fn create(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
     }
     charge_parsing(or_reply!(out, check_size(args)));
     let mut parsed = Definition::parse(&args[1..], is_path);
-    if state.feature_level() >= LANGUAGES_LEVEL {
+    if state.feature_level() >= levels::LANGUAGES {
         parsed.iter_mut().for_each(Definition::lower_stop_words);
     }
     store(context, name, args, parsed, out);

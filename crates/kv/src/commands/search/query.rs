@@ -7,6 +7,7 @@ use search::{Definition, Figures};
 
 use super::{check_rights, find};
 use crate::runtime::ReadContext;
+use crate::runtime::Remainder;
 use crate::runtime::indexes::{
     Extent, IndexName, ONE_SHARD_ONLY, Portion, Query, UNLOADED, write_figures,
 };
@@ -103,7 +104,7 @@ fn open(
 /// Returns the keys of which a relay wants a share. Without a relay, no shard may answer for database 0.
 fn wanted_extent(context: &ReadContext<'_>) -> Result<Option<Arc<Extent>>, &'static str> {
     let state = context.state();
-    match state.indexes.workers.borrow().wanted.clone() {
+    match context.wanted_share.cloned() {
         None if state.shards().is_sharded() && context.database_number() == 0 => {
             Err(ONE_SHARD_ONLY)
         }
@@ -119,7 +120,6 @@ fn ask(
     out: &mut Encoder<'_>,
 ) {
     let (state, workers) = (context.state(), &context.state().indexes.workers);
-    workers.borrow_mut().asked = None;
     if context.meets_any_due_key() {
         return;
     }
@@ -151,6 +151,6 @@ fn ask(
         portion: portion.map(Box::new),
         _charge: charge,
     };
-    workers.borrow_mut().asked = Some((name, query));
+    context.leave(Remainder::Query((name, query)));
     out.error(UNANSWERED);
 }

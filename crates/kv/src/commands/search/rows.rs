@@ -1,7 +1,6 @@
 //! The rows of the command table for search.
 
 use super::{define, query};
-use crate::runtime::indexes::LEVEL;
 use crate::runtime::row::flag::{DENYOOM, NOSCRIPT, READONLY, WRITE};
 use crate::runtime::row::{category, command};
 use crate::runtime::{CommandSpec, Group, ShardRule};
@@ -13,7 +12,7 @@ const fn row(id: u16, name: &'static str, arity: i32) -> CommandSpec {
         .categories(&[category::SEARCH])
         .flags(&[NOSCRIPT])
         .shards(ShardRule::IndexChange)
-        .level(LEVEL)
+        .level(levels::SEARCH)
 }
 
 /// Returns the row of a command that is left out.

@@ -21,9 +21,7 @@ use smallvec::SmallVec;
 use super::journal::Journal;
 use super::state::State;
 use crate::data::{EntryRef, rolling};
-use crate::system::{
-    BUDGET_LEVEL, COMMAND_BYTES_MAX, COMMAND_STEPS_MAX, MAXMEMORY, RELIEF_LEVEL, SCRIPT_STEPS_MAX,
-};
+use crate::system::{COMMAND_BYTES_MAX, COMMAND_STEPS_MAX, MAXMEMORY, SCRIPT_STEPS_MAX};
 use crate::work::{Meter, Resource, meter};
 
 pub use self::estimate::Estimate;
@@ -93,7 +91,7 @@ pub(crate) enum Limit {
     Room(u64),
     /// The fixed size of a script's heap.
     ScriptHeap(u64),
-    /// The bytes that a script may write below [`BUDGET_LEVEL`].
+    /// The bytes that a script may write below [`levels::BUDGET`].
     ScriptWrites(u64),
 }
 
@@ -107,15 +105,15 @@ struct Credit {
 }
 
 impl Budget {
-    /// Returns the budget of a read, or `None` below [`BUDGET_LEVEL`].
+    /// Returns the budget of a read, or `None` below [`levels::BUDGET`].
     #[inline]
     pub(crate) fn of_read(state: &State, has_script: bool) -> Option<Budget> {
         let room = state.measured_room().map(|room| room.bytes);
-        (state.feature_level() >= BUDGET_LEVEL).then(|| Budget::new(state, has_script, room))
+        (state.feature_level() >= levels::BUDGET).then(|| Budget::new(state, has_script, room))
     }
 
     /// Returns the budget of a write, or `None` if the write needs none: the estimate shows that it
-    /// stays within its limits, or the level is below [`BUDGET_LEVEL`].
+    /// stays within its limits, or the level is below [`levels::BUDGET`].
     #[inline(always)]
     pub(crate) fn of_write(
         state: &State,
@@ -124,7 +122,7 @@ impl Budget {
     ) -> Option<Budget> {
         let is_small = estimate.steps <= state.setting(&COMMAND_STEPS_MAX)
             && estimate.bytes <= state.setting(&COMMAND_BYTES_MAX).min(SLACK_BYTES_MIN);
-        match is_small || state.feature_level() < BUDGET_LEVEL {
+        match is_small || state.feature_level() < levels::BUDGET {
             true => None,
             false => Budget::of_large_write(state, estimate, first_version),
         }
@@ -135,7 +133,7 @@ impl Budget {
         let start_bytes = state.data_bytes();
         let room = state.measured_room().map(|room| room.left(start_bytes));
         let budget = Budget {
-            counts_promises: state.feature_level() >= RELIEF_LEVEL,
+            counts_promises: state.feature_level() >= levels::RELIEF,
             start_bytes,
             ceiling_bytes: match state.data_limit() {
                 0 => u64::MAX,

@@ -13,7 +13,6 @@ use resp::Encoder;
 
 use crate::runtime::{ReadContext, WriteContext};
 use crate::syntax::{KeySpec, names_of_bits, waits_for_entries};
-use crate::system::NEWER_OPTIONS_LEVEL;
 
 /// A command's number in the log and between nodes.
 ///
@@ -411,7 +410,7 @@ impl CommandSpec {
         /// HEXPIRE, HPEXPIRE, HEXPIREAT and HPEXPIREAT had the flag in release 0.2.0.
         const FIELD_EXPIRIES: RangeInclusive<u16> = 1017..=1020;
         self.flags.contains(CommandFlags::DENYOOM)
-            || (feature_level < NEWER_OPTIONS_LEVEL && FIELD_EXPIRIES.contains(&self.id.0))
+            || (feature_level < levels::NEWER_OPTIONS && FIELD_EXPIRIES.contains(&self.id.0))
     }
 
     /// Returns true if this request waits for data when there is none.

@@ -2,8 +2,7 @@
 
 use shards::SlotRange;
 use shards::feeds::{
-    Collector, Definitions, FeedId, LEVEL, Place, Progress, Role, Stored as _, handover,
-    handover_of_loans,
+    Collector, Definitions, FeedId, Place, Progress, Role, Stored as _, handover, handover_of_loans,
 };
 
 use super::Feed;
@@ -77,7 +76,7 @@ impl State {
 
     /// Takes the result of either, when its keys arrive.
     pub(crate) fn take_over_feeds(&mut self, handover: &[u8]) {
-        if self.feature_level() >= LEVEL && !handover.is_empty() {
+        if self.feature_level() >= levels::MERGED_FEEDS && !handover.is_empty() {
             let mut progress = self.progress().clone();
             progress.take_over(self.shards(), self, handover);
             self.store_progress(progress);
@@ -130,7 +129,7 @@ impl WriteContext<'_> {
     /// Makes the feeds of a cluster merged ones when it becomes the first shard. Their streams go on.
     pub(crate) fn merge_feeds(&mut self) {
         let state = self.state_mut();
-        if state.feature_level() < LEVEL {
+        if state.feature_level() < levels::MERGED_FEEDS {
             return;
         }
         let mut progress = state.progress().clone();

@@ -12,8 +12,6 @@ use crate::runtime::State;
 use crate::runtime::budget::slack_bytes;
 use crate::work::meter;
 
-const PRESSURE_LEVEL: u32 = 6;
-
 /// Values may fill this part of the slack beyond `maxmemory`. A cache is always at its limit, and
 /// its entries must keep their values.
 const VALUE_SLACK_PARTS: u64 = 4;
@@ -31,7 +29,7 @@ const EVICTED_PARTS: u64 = 4;
 impl State {
     /// Returns true if the feeds limit their own growth, so that no write is refused for it.
     pub(in crate::runtime) fn feeds_give_way(&self) -> bool {
-        self.feature_level() >= PRESSURE_LEVEL
+        self.feature_level() >= levels::FEED_PRESSURE
     }
 
     /// Returns true if the store cannot take this many more bytes of values in its feeds.

@@ -21,9 +21,6 @@ const STEPS_PER_KEY: u64 = 4_096;
 /// More than the events of a command for each of its arguments: an expiry, a change and a removal.
 const EVENTS_PER_ARGUMENT: u64 = 3;
 
-/// The feature level from which the entry of a removal has the key's last value.
-const OLD_VALUES_LEVEL: u32 = 6;
-
 /// The size of a unit's entries beyond which they omit old values.
 const WITH_OLD_VALUES_BYTES_MAX: u64 = 8 << 20;
 
@@ -141,7 +138,7 @@ impl State {
         let after = match (event, removed) {
             _ if feeds == 0 => return,
             _ if value_bytes_max == 0 => After::Unknown,
-            (_, Some(entry)) if self.feature_level() >= OLD_VALUES_LEVEL => {
+            (_, Some(entry)) if self.feature_level() >= levels::FEED_OLD_VALUES => {
                 let bytes = entry.value.data_bytes() as u64 * u64::from(feeds.count_ones());
                 let is_omitted = self.feeds.staged_bytes + bytes > self.old_value_bytes_max()
                     || (event == KeyEvent::Evicted && self.omits_evicted_value());

@@ -160,12 +160,12 @@ impl Limits {
 
     fn watch<R>(&self, timeout_ms: u64, work: impl FnOnce() -> R) -> R {
         let limits = self.clone();
-        let check = move || match limits.is_abandoned.load(Ordering::Relaxed) {
-            true => Err(Error::Abandoned),
-            false if timeout_ms > 0 && (limits.elapsed_ms)() > timeout_ms => {
+        let check = move || match (limits.elapsed_ms)() {
+            _ if limits.is_abandoned.load(Ordering::Relaxed) => Err(Error::Abandoned),
+            elapsed_ms if timeout_ms > 0 && elapsed_ms > timeout_ms => {
                 Err(Error::Timeout(timeout_ms))
             }
-            false => Ok(()),
+            _ => Ok(()),
         };
         search::watch(check, work)
     }

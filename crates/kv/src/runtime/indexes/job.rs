@@ -56,6 +56,8 @@ impl SearchJob {
     }
 
     /// Runs the job. `elapsed_ms` returns the time since this call.
+    ///
+    /// A query calls it several times a millisecond, so it can also make a long query wait for its turn.
     pub fn run_timed(&mut self, elapsed_ms: impl Fn() -> u64 + 'static) {
         match &mut self.0 {
             Work::Query(answering) => answering.run(Rc::new(elapsed_ms)),

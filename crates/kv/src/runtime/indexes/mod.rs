@@ -40,11 +40,9 @@ pub(crate) use self::room::UNLOADED;
 pub(crate) use self::share::Portion;
 pub use self::share::{Extent, ONE_SHARD_ONLY, Share};
 pub use self::worker::IndexStatus;
+pub(crate) use self::workers::Asked;
 pub(crate) use self::workers::Workers;
 pub use self::workers::{INDEX_BACKLOG_BYTES, IndexTotals};
-
-/// The feature level of the `FT.*` commands.
-pub(crate) const LEVEL: u32 = 6;
 
 #[derive(Debug, Default)]
 pub(crate) struct Indexes {

@@ -18,6 +18,10 @@ impl Routes {
         }
     }
 
+    pub(super) fn all(&self) -> impl Iterator<Item = u64> {
+        self.workers.values().flatten().copied()
+    }
+
     /// Returns a worker once for each of its prefixes that begins the key.
     pub(super) fn of(&self, key: &[u8]) -> impl Iterator<Item = u64> {
         let lengths = self.lengths.range(..=key.len());

@@ -14,7 +14,6 @@ use super::job::{QueryTicket, SearchJob, Work};
 use super::join::Join;
 use super::room::{Room, UNLOADED};
 use super::routes::Routes;
-use super::share::Extent;
 use super::tally::{Charge, Tally};
 use super::upkeep::{Task, Upkeep};
 use super::worker::{IndexStatus, Worker};
@@ -68,10 +67,6 @@ pub(crate) struct Workers {
     woken: BTreeSet<u64>,
     /// The last number of a worker or a query.
     count: u64,
-    /// The query of the last read, until the gateway takes it.
-    pub(crate) asked: Option<Asked>,
-    /// The keys that a relay wants of the next read.
-    pub(crate) wanted: Option<Arc<Extent>>,
     /// The queries of this node's clients for which all shards have answered.
     joins: Vec<(QueryTicket, Gathered)>,
     grants: Grants,
@@ -97,11 +92,10 @@ impl Workers {
 
     /// Returns true if [`Workers::take_jobs`] should be called again at once.
     pub(crate) fn has_work(&self, state: &State) -> bool {
-        let has_noted = |number: &u8| state.database(*number).noted().len() > 0;
         !self.woken.is_empty()
             || !self.joins.is_empty()
             || self.grants.has_work()
-            || self.databases.keys().any(has_noted)
+            || self.noted_count(state) > 0
     }
 
     /// Starts and retires workers, so that they match the definitions and the databases.
@@ -212,15 +206,25 @@ impl Workers {
         self.changed.bytes()
     }
 
-    /// Returns the longest backlog of the indexes that cover a key and answer queries.
-    pub(crate) fn backlog_bytes_of(&self, database: u8, key: &[u8]) -> Option<u64> {
-        let workers = self
+    /// Returns the longest backlog of the indexes that answer queries: of those that cover a key, or of all.
+    pub(crate) fn backlog_bytes_of(&self, database: u8, key: Option<&[u8]>) -> Option<u64> {
+        let backlog = |id| {
+            let worker: &Worker = self.all.get(&id)?;
+            (worker.is_serving() && !worker.is_retired).then(|| worker.backlog.bytes())
+        };
+        let routes = self.databases.get(&database)?;
+        match key {
+            Some(key) => routes.of(key).filter_map(backlog).max(),
+            None => routes.all().filter_map(backlog).max(),
+        }
+    }
+
+    pub(crate) fn noted_count(&self, state: &State) -> usize {
+        (self
             .databases
-            .get(&database)?
-            .of(key)
-            .filter_map(|it| self.all.get(&it));
-        let serving = workers.filter(|it| it.is_serving() && !it.is_retired);
-        serving.map(|it| it.backlog.bytes()).max()
+            .keys()
+            .map(|it| state.database(*it).noted().len()))
+        .sum()
     }
 
     /// Takes the limit of the node's account, and the output of clients in it.
@@ -242,9 +246,12 @@ impl Workers {
         self.grants.admit(bytes as u64)
     }
 
-    /// Adds the query of the last read to its queue.
-    pub(crate) fn queue_asked(&mut self, time_ms: u64) -> Option<QueryTicket> {
-        let (name, query) = self.asked.take()?;
+    /// Adds a query to its queue.
+    pub(crate) fn queue_asked(
+        &mut self,
+        (name, query): Asked,
+        time_ms: u64,
+    ) -> Option<QueryTicket> {
         let current = *self.current.get(&name)?;
         let definition = Arc::clone(&self.all[&current].definition);
         let can_answer = |id: &u64| {

@@ -17,7 +17,7 @@ use smallvec::SmallVec;
 use self::filter::Filter;
 use crate::data::values::json::Text;
 
-pub(crate) use self::rules::{RULES_LEVEL, Rules, VERSION_8_8};
+pub(crate) use self::rules::{Rules, VERSION_8_8};
 pub(crate) use self::search::Search;
 pub(crate) use self::selector::Selector;
 

@@ -6,9 +6,6 @@
 use crate::data::values::json::Stop;
 use crate::runtime::State;
 
-/// The first feature level with the [present rules](Rules::Own), and with those of a source.
-pub(crate) const RULES_LEVEL: u32 = 6;
-
 /// The version of RedisJSON 8.8, whose replies Quorate gives.
 pub(crate) const VERSION_8_8: u32 = 80_800;
 
@@ -25,7 +22,7 @@ pub(crate) enum Rules {
 impl Rules {
     pub(crate) fn of(state: &State) -> Rules {
         match state.feature_level() {
-            ..RULES_LEVEL => Rules::Level5,
+            ..levels::JSON_PATH_RULES => Rules::Level5,
             _ if state.repeats_redis() => Rules::Source(state.source_json_version()),
             _ => Rules::Own,
         }

@@ -14,9 +14,6 @@ use super::Misses;
 use crate::data::Random;
 use crate::runtime::State;
 
-/// The feature level from which attempts repeat their draws.
-pub(crate) const DRAWS_LEVEL: u32 = 7;
-
 /// The most bytes of members in the draws of a script. Further picks follow the seed.
 const MEMBER_BYTES_MAX: usize = 64 << 10;
 
@@ -105,7 +102,7 @@ impl State {
     /// Returns the seed of a script that begins, and its attempt if a relay can repeat it.
     pub(crate) fn begin_attempt(&self, only_reads: bool, seed: u64) -> (u64, Option<Box<Attempt>>) {
         let is_relayed = self.shards.is_sharded() && self.loans.is_relayed.get();
-        if !is_relayed || self.feature_level() < DRAWS_LEVEL {
+        if !is_relayed || self.feature_level() < levels::DRAWS {
             return (seed, None);
         }
         let Attempts { given, counts, .. } = &self.loans.attempts;

@@ -9,13 +9,10 @@ use borsh::{BorshDeserialize, BorshSerialize};
 use shards::loans::Access;
 use shards::{SLOT_COUNT, SlotSet, Standing};
 
-use super::{DRAWS_LEVEL, Misses};
+use super::Misses;
 use crate::runtime::State;
 use crate::runtime::routing::{Reach, Refusal, sort_options};
 use crate::syntax::{glob, split_pattern};
-
-/// The feature level from which DBSIZE, RANDOMKEY and SORT use listings.
-const LEVEL: u32 = 7;
 
 /// The note behind a shard's reply to a relay's KEYS.
 #[derive(Debug, BorshSerialize, BorshDeserialize)]
@@ -61,7 +58,7 @@ impl State {
         if encoded.is_empty() && self.loans.listed.patterns.is_empty() {
             return;
         }
-        let (mut rest, has_draws) = (encoded, self.feature_level() >= DRAWS_LEVEL);
+        let (mut rest, has_draws) = (encoded, self.feature_level() >= levels::DRAWS);
         let lists = <(Vec<Vec<u8>>, Vec<Vec<u8>>)>::deserialize(&mut rest).ok();
         let (patterns, keys) = lists
             .filter(|_| has_draws || rest.is_empty())
@@ -77,7 +74,7 @@ impl State {
 
     /// Refuses DBSIZE and RANDOMKEY below their level.
     pub(crate) fn check_counts(&self, reach: &Reach<'_>) -> Result<(), Refusal> {
-        match reach.counts_keys && self.feature_level() < LEVEL {
+        match reach.counts_keys && self.feature_level() < levels::LISTINGS {
             true => Err(Refusal::WholeKeyspace),
             false => Ok(()),
         }
@@ -89,7 +86,7 @@ impl State {
         args: &[&[u8]],
         misses: &mut Misses,
     ) -> Result<(), Refusal> {
-        if self.feature_level() < LEVEL {
+        if self.feature_level() < levels::LISTINGS {
             return Err(Refusal::SortPattern);
         }
         let patterns = sort_options(args).filter(|(is_pattern, _)| *is_pattern);

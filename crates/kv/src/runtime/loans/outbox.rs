@@ -14,9 +14,6 @@ use crate::system::{System, tables};
 pub(crate) const COUNT_GRACE_MS: u64 = 50;
 pub(crate) const LONG_GRACE_MS: u64 = 1_000;
 
-/// The feature level from which a departure ends its long grace.
-const SHORT_RECALL_LEVEL: u32 = 7;
-
 /// While counts follow each other, the log's time alternates between turns of this length for loans and for counts.
 const TURN_MS: u64 = 250;
 
@@ -169,7 +166,7 @@ impl State {
 
     /// Ends the long grace of a range that has departed. A count would otherwise extend it to all slots.
     pub(crate) fn shorten_recall(&mut self) {
-        if self.feature_level() >= SHORT_RECALL_LEVEL && self.recalled_slots().is_some() {
+        if self.feature_level() >= levels::SHORT_RECALLS && self.recalled_slots().is_some() {
             self.change_pair(ShardId::FIRST, |pair, _| {
                 pair.recall.grace_ms = COUNT_GRACE_MS
             });

@@ -1,6 +1,6 @@
 //! The sizes of loans, and their place in the memory limit.
 //!
-//! From [`Credit::LEVEL`] on, `maxmemory` counts a key at its home, with the size with which it was lent. Its borrower
+//! From [`levels::CREDITS`] on, `maxmemory` counts a key at its home, with the size with which it was lent. Its borrower
 //! counts only its growth. So only a write can make a shard evict or refuse, and a home has room for the return. A key
 //! that is lent for its deletion counts nowhere. The credits protect the real memory of both shards.
 
@@ -130,7 +130,7 @@ impl State {
     pub(crate) fn loan_bytes(&self, key: &[u8], entry: Option<EntryRef<'_>>) -> u64 {
         match entry {
             None => key.len() as u64,
-            Some(entry) if self.feature_level() < Credit::LEVEL => entry_bytes(entry),
+            Some(entry) if self.feature_level() < levels::CREDITS => entry_bytes(entry),
             Some(entry) => {
                 let mut count = Count::default();
                 count.add(entry, None);
@@ -151,7 +151,7 @@ impl State {
     #[inline]
     pub(crate) fn exempt_bytes(&self) -> u64 {
         let record_bytes = self.database(SYSTEM_DATABASE).keys().count().loan_bytes;
-        if record_bytes == 0 || self.feature_level() < Credit::LEVEL {
+        if record_bytes == 0 || self.feature_level() < levels::CREDITS {
             return 0;
         }
         // Otherwise a key could grow without end, by one `maxmemory` in each of its loans.
@@ -164,6 +164,6 @@ impl State {
     pub(crate) fn spares_borrowed(&self, database: u8, key: &[u8]) -> bool {
         database == 0
             && self.loans.borrowed.get(key).is_some()
-            && self.feature_level() >= Credit::LEVEL
+            && self.feature_level() >= levels::CREDITS
     }
 }

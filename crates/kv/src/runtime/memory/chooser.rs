@@ -11,7 +11,7 @@ use super::usage::{Mark, Usage};
 use crate::data::{EntryRef, Random};
 use crate::runtime::State;
 use crate::system::{
-    DATABASE_COUNT, HEAT_LEVEL, HeatChange, Policy, VICTIMS_MAX, Victim, VictimChange, Victims,
+    DATABASE_COUNT, HeatChange, Policy, VICTIMS_MAX, Victim, VictimChange, Victims,
 };
 
 /// The usual length of the list. Fast eviction raises it up to [`VICTIMS_MAX`].
@@ -227,7 +227,7 @@ impl<'a> Round<'a> {
         });
         // A burst evicts the whole list before its own keys. So the list omits keys in use, if the
         // fallback can choose among them.
-        let has_fallback = state.feature_level() >= HEAT_LEVEL;
+        let has_fallback = state.feature_level() >= levels::HEAT;
         let scale = state.heat_scale(now_ms);
         let ranked = ranked.filter(|(.., mark)| !(has_fallback && scale.is_in_use(*mark)));
         let mut ranked = Vec::from_iter(ranked);

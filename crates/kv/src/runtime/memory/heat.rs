@@ -6,7 +6,7 @@
 
 use super::usage::KeyHash;
 use crate::runtime::State;
-use crate::system::{HEAT_LEVEL, HeatChange, Policy, System, tables};
+use crate::system::{HeatChange, Policy, System, tables};
 use crate::work::meter;
 
 /// The number of parts. Each matches one shard of a node's marks.
@@ -65,7 +65,7 @@ impl State {
     /// Applies the change of [`HeatChange::to_args`]. Returns false for any other QUORATE SET.
     pub(crate) fn change_heat(&mut self, args: &[&[u8]]) -> bool {
         let change = HeatChange::of_args(args);
-        let Some(change) = change.filter(|_| self.feature_level() >= HEAT_LEVEL) else {
+        let Some(change) = change.filter(|_| self.feature_level() >= levels::HEAT) else {
             return false;
         };
         // The policy may have changed while the entry was on its way.

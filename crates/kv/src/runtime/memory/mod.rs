@@ -46,8 +46,8 @@ use super::feeds::Listed;
 use super::state::State;
 use crate::data::{Database, EntryRef, Key, KeyEvent, Keyspace, Position, Random, key_bytes_min};
 use crate::system::{
-    DATABASE_COUNT, HEAT_LEVEL, MAXMEMORY, MAXMEMORY_POLICY, MEMORY_ROOM_LEVEL, MemoryRoom, Order,
-    Policy, RELIEF_LEVEL, Relief, System, tables,
+    DATABASE_COUNT, MAXMEMORY, MAXMEMORY_POLICY, MEMORY_ROOM_LEVEL, MemoryRoom, Order, Policy,
+    Relief, System, tables,
 };
 
 pub use self::chooser::VictimChooser;
@@ -88,8 +88,6 @@ pub(crate) struct MemoryLimit {
     write_times: Option<WriteTimes>,
     /// Exists under an LRU or LFU policy.
     usage: Option<Box<RefCell<Usage>>>,
-    /// The client of the current read has set CLIENT NO-TOUCH.
-    is_no_touch: Cell<bool>,
     /// The room was not used up at the last check in this entry, and only SETs have run since.
     has_room: bool,
     /// A unit has begun and not ended.
@@ -290,7 +288,7 @@ impl State {
     fn evict_for_growth(&mut self, effects: &mut dyn Effects) {
         let has_grown =
             !self.memory.was_full && self.memory.entry_maxmemory == self.setting(&MAXMEMORY);
-        if !has_grown || self.feature_level() < RELIEF_LEVEL {
+        if !has_grown || self.feature_level() < levels::RELIEF {
             return;
         }
         self.memory.evictions_left = EVICT_FOR_GROWTH_MAX - self.memory.growth_evictions;
@@ -350,7 +348,7 @@ impl State {
         let draw = !(self.memory.evictions_left as u64);
         let random = &mut Random(self.seed(self.current_version(), draw));
         if policy.lists_victims()
-            && self.feature_level() >= HEAT_LEVEL
+            && self.feature_level() >= levels::HEAT
             && let Some(victim) = self.coldest_sample(policy, random)
         {
             return Some(victim);

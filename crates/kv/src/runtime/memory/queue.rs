@@ -6,7 +6,7 @@
 
 use crate::data::{EntryRef, Key, entry_bytes_at_level};
 use crate::runtime::{Footprint, State};
-use crate::system::{Policy, System, USE_POLICY_LEVEL, Victim, VictimChange, Victims, tables};
+use crate::system::{Policy, System, Victim, VictimChange, Victims, tables};
 use crate::work::meter;
 
 /// The most victims that [`State::add_victims`] visits. More would take longer than a read index.
@@ -57,7 +57,7 @@ impl State {
     /// Applies the change of [`VictimChange::to_args`]. Returns false for any other QUORATE SET.
     pub(crate) fn change_victims(&mut self, args: &[&[u8]]) -> bool {
         let change = VictimChange::of_args(args);
-        let Some(change) = change.filter(|_| self.feature_level() >= USE_POLICY_LEVEL) else {
+        let Some(change) = change.filter(|_| self.feature_level() >= levels::USE_POLICIES) else {
             return false;
         };
         // The policy may have changed while the entry was on its way.

@@ -1,7 +1,7 @@
 //! Eviction for the members' real memory, which can run short before the count reaches `maxmemory`.
 
 use crate::runtime::State;
-use crate::system::{RELIEF_LEVEL, Relief, tables};
+use crate::system::{Relief, tables};
 
 /// The count exceeds the real size of a key by at most this, unless its value has zeros or is a copy.
 const OVERCOUNT_BYTES_MAX: u64 = 24;
@@ -14,7 +14,7 @@ impl State {
 
     /// Stores the relief of [`Relief::to_args`]. Returns false for any other QUORATE SET.
     pub(crate) fn set_relief(&mut self, args: &[&[u8]]) -> bool {
-        let relief = Relief::of_args(args).filter(|_| self.feature_level() >= RELIEF_LEVEL);
+        let relief = Relief::of_args(args).filter(|_| self.feature_level() >= levels::RELIEF);
         let Some(relief) = relief else {
             return false;
         };

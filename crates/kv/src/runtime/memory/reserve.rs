@@ -7,9 +7,7 @@
 use super::groups::enlarges_group;
 use super::keys::enlarges_key;
 use crate::runtime::{CommandSpec, State};
-use crate::system::{RELIEF_LEVEL, tables};
-
-const RESERVE_LEVEL: u32 = 5;
+use crate::system::tables;
 
 /// Room for about 25,000 pending entries.
 const RESERVE_BYTES: u64 = 1 << 20;
@@ -61,7 +59,7 @@ impl State {
     fn is_overdrawn(&self) -> bool {
         let room = self
             .measured_room()
-            .filter(|_| self.feature_level() >= RELIEF_LEVEL);
+            .filter(|_| self.feature_level() >= levels::RELIEF);
         room.is_some_and(|it| {
             self.data_bytes().saturating_sub(it.data_bytes)
                 > it.bytes.saturating_add(OVERDRAFT_BYTES_MAX)
@@ -71,7 +69,7 @@ impl State {
     /// Sets the ceiling when the store has become full, and removes it when that is over.
     #[cold]
     pub(super) fn set_rationed(&mut self, is_full: bool) {
-        if self.feature_level() < RESERVE_LEVEL {
+        if self.feature_level() < levels::RESERVE {
             return;
         }
         self.memory.ceiling = is_full.then(|| self.reserve_bytes() + RESERVE_BYTES);

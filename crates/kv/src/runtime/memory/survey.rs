@@ -7,7 +7,7 @@ use super::chooser::check_interval_ms;
 use super::heat::{Heat, PART_COUNT, cells_of};
 use super::usage::{KeyHash, Usage};
 use crate::runtime::State;
-use crate::system::{HEAT_LEVEL, HeatChange, Policy};
+use crate::system::{HeatChange, Policy};
 
 /// The size of a part that has keys. Between these bounds it has a byte for each, so at most a
 /// quarter of its cells are taken.
@@ -50,7 +50,7 @@ impl Survey {
         let (usage, policy) = (state.memory.usage.as_deref()?.borrow(), state.policy()?);
         let is_due =
             now_ms.abs_diff(self.stepped_ms) >= self.pause_ms.max(check_interval_ms(state));
-        if !is_due || state.feature_level() < HEAT_LEVEL || state.follows() {
+        if !is_due || state.feature_level() < levels::HEAT || state.follows() {
             return None;
         }
         let seen = (policy, usage.change_count(), state.evicted_count().get());

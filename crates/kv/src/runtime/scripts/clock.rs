@@ -7,15 +7,14 @@
 //! The first shard can *reserve* a time for all further attempts of a script, which may then use a key of
 //! any shard. So with shards, reserved times are odd, and all others even.
 
-use crate::runtime::loans::DRAWS_LEVEL;
 use crate::runtime::{State, WriteContext};
-use crate::system::{BUDGET_LEVEL, tables};
+use crate::system::tables;
 use crate::work::meter;
 
 /// Returns the time for a run that every replica applies.
 pub(super) fn applied_time_us(state: &State) -> u64 {
     let time_us = later_than(state.time_ms(), last_time_us(state), state);
-    match state.shards().is_sharded() && state.feature_level() >= DRAWS_LEVEL {
+    match state.shards().is_sharded() && state.feature_level() >= levels::DRAWS {
         true => time_us.saturating_add(time_us % 2),
         false => time_us,
     }
@@ -41,7 +40,7 @@ pub(super) fn served_time_us(state: &State, now_ms: u64) -> u64 {
 
 /// Stores the time of an applied run that has ended.
 pub(super) fn keep(context: &mut WriteContext<'_>, time_us: u64) {
-    if context.feature_level() >= BUDGET_LEVEL {
+    if context.feature_level() >= levels::BUDGET {
         // Other runs may have passed a reserved time.
         let time_us = time_us.max(meter::free(|| last_time_us(context.state())));
         context.put(&tables::SCRIPT_TIME, &(), &time_us.cast_signed());
@@ -51,7 +50,7 @@ pub(super) fn keep(context: &mut WriteContext<'_>, time_us: u64) {
 fn later_than(now_ms: u64, last_us: u64, state: &State) -> u64 {
     let now_us = now_ms.saturating_mul(1_000);
     match state.feature_level() {
-        BUDGET_LEVEL.. => now_us.max(last_us.saturating_add(1)),
+        levels::BUDGET.. => now_us.max(last_us.saturating_add(1)),
         _ => now_us,
     }
 }

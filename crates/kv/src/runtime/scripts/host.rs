@@ -17,12 +17,12 @@ use crate::runtime::error_text;
 use crate::runtime::loans::Attempt;
 use crate::runtime::routing::{Misses, Refusal};
 use crate::runtime::{
-    Budget, CommandFlags, CommandSpec, Handler, READ_ONLY, ReadContext, ReadEnv, State,
-    WriteContext, argument_steps,
+    Budget, CommandSpec, Handler, READ_ONLY, ReadContext, ReadEnv, State, WriteContext,
+    argument_steps,
 };
 use crate::syntax::{errors, parse_integer};
+use crate::system::DATABASE_COUNT;
 use crate::system::scripts::guard;
-use crate::system::{DATABASE_COUNT, NEWER_OPTIONS_LEVEL};
 use crate::work::{Meter, Resource, meter};
 
 /// The context in which a script's commands run.
@@ -163,7 +163,7 @@ impl<T: Target> Commands<'_, T> {
                 Some(_) => out.error(errors::DATABASE_OUT_OF_RANGE),
                 None => out.error("ERR invalid DB index"),
             },
-            _ if self.target.state().feature_level() < NEWER_OPTIONS_LEVEL => {
+            _ if self.target.state().feature_level() < levels::NEWER_OPTIONS => {
                 out.error(NOT_ALLOWED)
             }
             _ => reports::answer(self.target.state(), spec, args, out),
@@ -216,10 +216,6 @@ impl<T: Target> Commands<'_, T> {
         });
         self.swap_attempt();
         self.is_executing = false;
-        if spec.flags.contains(CommandFlags::BLOCKING) {
-            // An XREAD that has found nothing asks to wait, which a script never does.
-            self.target.state().waits.read.take();
-        }
         if out.is_cut() && reply.len() <= bytes_max {
             // This node lacks memory that the others may have, and it must not differ from them.
             handle_alloc_error(Layout::for_value(&reply[..]));

@@ -4,7 +4,6 @@
 
 use crate::runtime::users::is_later_name;
 use crate::runtime::{CommandFlags, CommandSpec, Handler, State, error_text};
-use crate::system::NEWER_OPTIONS_LEVEL;
 
 pub(super) const NOT_ALLOWED: &str = "ERR This Redis command is not allowed from script";
 
@@ -36,7 +35,7 @@ pub(super) fn find(
         return Err("ERR Wrong number of args calling Redis command from script".into());
     }
     state.authorize_in_script(spec, args)?;
-    if level < NEWER_OPTIONS_LEVEL && spec.waits(args) {
+    if level < levels::NEWER_OPTIONS && spec.waits(args) {
         let name = String::from_utf8_lossy(args[0]);
         return Err(format!(
             "ERR {name} command is not allowed with BLOCK option from scripts"
@@ -59,7 +58,7 @@ pub(super) fn lookup(state: &State, args: &[&[u8]]) -> Option<&'static CommandSp
 }
 
 fn is_refused(spec: &CommandSpec, level: u32, is_replicated: bool) -> bool {
-    let is_old_level = level < NEWER_OPTIONS_LEVEL;
+    let is_old_level = level < levels::NEWER_OPTIONS;
     match (spec.container, spec.name) {
         // They return at once in a script.
         (

@@ -7,7 +7,7 @@ use smallvec::SmallVec;
 use super::change::CHANGE;
 use super::denial::{Context, Denial, Reason};
 use super::password::Sha256;
-use super::{EFFECTS_LEVEL, User, UserId, Users};
+use super::{User, UserId, Users};
 use crate::runtime::{CommandSpec, CommandTable, State};
 
 /// The most refusals of one script that are kept for ACL LOG.
@@ -252,12 +252,12 @@ impl State {
         })
     }
 
-    /// Runs a check, which gets the command table from [`EFFECTS_LEVEL`] on.
+    /// Runs a check, which gets the command table from [`levels::EFFECTS`] on.
     fn check_at_level(
         &self,
         check: impl Fn(Option<&CommandTable>) -> Result<(), Denial>,
     ) -> Result<(), Denial> {
-        match check((self.feature_level() >= EFFECTS_LEVEL).then(|| self.commands())) {
+        match check((self.feature_level() >= levels::EFFECTS).then(|| self.commands())) {
             Err(_) if self.has_old_rules() => check(None),
             checked => checked,
         }

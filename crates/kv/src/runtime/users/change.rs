@@ -15,7 +15,7 @@ use resp::Encoder;
 use super::file::UsersFile;
 use super::password::Sha256;
 use super::user::{RuleError, User, join_selectors, level_of};
-use super::{DEFAULT_NAME, EFFECTS_LEVEL, UserId, Users, digests_of, is_one_word};
+use super::{DEFAULT_NAME, UserId, Users, digests_of, is_one_word};
 use crate::runtime::row::flag::{ADMIN, NOSCRIPT, SKIP_MONITOR, WRITE};
 use crate::runtime::row::subcommand;
 use crate::runtime::{Bound, CommandSpec, CommandTable, ShardRule, State, WriteContext};
@@ -87,7 +87,7 @@ impl Users {
 }
 
 impl State {
-    /// Lets each user keep the rights that it has below [`EFFECTS_LEVEL`]. Those levels did not store a grant
+    /// Lets each user keep the rights that it has below [`levels::EFFECTS`]. Those levels did not store a grant
     /// that other rules include, so any of these commands may have been granted by name.
     pub(in crate::runtime) fn grant_old_rights(&mut self) {
         let table = self.commands();
@@ -316,7 +316,7 @@ impl Editor<'_, '_> {
 
     /// Returns the stored form of a user at the cluster's feature level.
     fn record(&self, user: &mut User) -> Vec<u8> {
-        if self.0.feature_level() < EFFECTS_LEVEL {
+        if self.0.feature_level() < levels::EFFECTS {
             user.drop_redundant_rules();
         }
         user.encode()

@@ -2,11 +2,8 @@
 //! Valkey 9 that release 0.2.0 lacks.
 //!
 //! Such a rule has no effect until Quorate gains the command, and then it holds. A gateway keeps it
-//! out of the log below [`LEVEL`], because older nodes cannot read it. For the same reason these
+//! out of the log below [`levels::LATER_NAMES`], because older nodes cannot read it. For the same reason these
 //! lists grow only with a new level, and never shrink.
-
-/// The feature level from which the log may hold these names.
-pub(super) const LEVEL: u32 = 5;
 
 const CATEGORIES: &str =
     "@array @bloom @cms @cuckoo @json @ratelimit @search @tdigest @timeseries @topk";

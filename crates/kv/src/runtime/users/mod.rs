@@ -40,10 +40,6 @@ pub use user::{RuleError, User};
 /// The name of a new connection's user.
 pub const DEFAULT_NAME: &[u8] = b"default";
 
-/// The feature level from which a request is judged by its effects: the equivalents of its command, the
-/// databases that it names, and the command that a [`supplied`] script stands for.
-pub(super) const EFFECTS_LEVEL: u32 = 6;
-
 /// A user's number. It is never reused, so connections of a deleted user gain nothing when its name comes back.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct UserId(u64);

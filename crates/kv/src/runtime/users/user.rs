@@ -221,7 +221,7 @@ impl User {
         self.check_with(None, spec, args)
     }
 
-    /// Checks a request. With a `table`, the rules of [`EFFECTS_LEVEL`](super::EFFECTS_LEVEL) apply.
+    /// Checks a request. With a `table`, the rules of [`levels::EFFECTS`](levels::EFFECTS) apply.
     pub(super) fn check_with(
         &self,
         table: Option<&CommandTable>,
@@ -423,7 +423,7 @@ pub(super) fn level_of(rule: &[u8]) -> u32 {
         word => word.eq_ignore_ascii_case(b"alldbs"),
     };
     match parts_of(rule).iter().any(is_later) {
-        true => later_names::LEVEL,
+        true => levels::LATER_NAMES,
         false => 0,
     }
 }

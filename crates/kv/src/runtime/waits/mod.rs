@@ -4,7 +4,6 @@
 
 mod pop;
 
-use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 
@@ -96,8 +95,6 @@ pub(crate) struct Waits {
     pub(crate) parcel: Option<Parcel>,
     /// The next wait to try in each lane of the changed keys. Empty between commands.
     cursors: BTreeSet<Cursor>,
-    /// The read that was executed last wants to wait. Not part of the state.
-    pub(crate) read: RefCell<Option<ReadWait>>,
 }
 
 /// The waits for one key.

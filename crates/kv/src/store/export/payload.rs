@@ -6,11 +6,10 @@ use rdb::{FileWriter, KeyHead, Sink};
 
 use super::value;
 use crate::data::Value;
-use crate::store::Store;
 
 /// A value that is not encoded yet. It shares its memory with the key from which it was read.
 #[derive(Clone, Debug)]
-pub struct Payload(Value);
+pub struct Payload(pub(in crate::store) Value);
 
 impl Payload {
     /// Produces the bytes that RESTORE takes. Each call produces the same ones.
@@ -23,12 +22,5 @@ impl Payload {
         // As in DUMP, the reader decides which fields have expired.
         value::write_whole(&mut file, key, &self.0, 0);
         file.finish()
-    }
-}
-
-impl Store {
-    /// Takes the value that the last [`MIGRATE_READ`](crate::MIGRATE_READ) has left out of its reply.
-    pub fn take_payload(&self) -> Option<Payload> {
-        self.state.migrated.take().map(Payload)
     }
 }

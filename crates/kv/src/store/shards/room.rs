@@ -9,9 +9,6 @@ use crate::runtime::Effects;
 use crate::store::Store;
 use crate::work::steps;
 
-/// The lowest feature level at which a step evicts.
-const EVICTION_LEVEL: u32 = 6;
-
 /// The eviction at the end of a step.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Eviction {
@@ -41,7 +38,7 @@ impl Store {
 
     /// Notes the size of the data before a step changes it.
     pub(super) fn plan_eviction(&mut self) {
-        self.transit.eviction = (self.feature_level() >= EVICTION_LEVEL).then(|| Eviction {
+        self.transit.eviction = (self.feature_level() >= levels::MOVE_EVICTION).then(|| Eviction {
             bytes_max: self.state.limited_bytes(),
             evicted_count: 0,
         });

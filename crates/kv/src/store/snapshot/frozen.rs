@@ -7,9 +7,6 @@ use std::sync::Arc;
 use super::block::{BlockWriter, Encoding, compress};
 use crate::data::{Compressor, EntryRef, FrozenKeyspace, FrozenSegment, state_hash};
 
-/// The first feature level at which all members read compressed blocks.
-const COMPRESSION_LEVEL: u32 = 3;
-
 /// An immutable view of all keys at one log position. See [`Store::freeze`](crate::Store::freeze).
 ///
 /// It can move to another thread. While it lives, the store must copy shared data before changing
@@ -105,7 +102,7 @@ impl Frozen {
 
     /// Like [`Frozen::blocks`], but compresses the blocks that shrink, if the feature level allows it.
     pub fn compressed_blocks(self) -> Blocks {
-        let compressor = (self.feature_level >= COMPRESSION_LEVEL).then(Compressor::default);
+        let compressor = (self.feature_level >= levels::COMPRESSION).then(Compressor::default);
         Blocks {
             compressor,
             ..self.blocks()

@@ -13,7 +13,7 @@ use crate::system::{DATABASE_COUNT, Record, WaitId, tables};
 impl Store {
     /// Returns true if dropped waits stay in the state at the current feature level.
     pub fn keeps_dropped_waits(&self) -> bool {
-        self.feature_level() >= 3
+        self.feature_level() >= levels::DROPPED_WAITS
     }
 
     /// Returns the nodes that have dropped waits.

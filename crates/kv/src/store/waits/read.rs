@@ -9,19 +9,16 @@ use crate::types::stream;
 use crate::work::{Meter, meter};
 
 impl Store {
-    /// Takes the last read's request to wait. That read has replied as if it had timed out.
-    pub fn take_read_wait(&self) -> Option<ReadWait> {
-        self.state.waits.read.take()
-    }
-
     /// Runs a waiting read again. Returns false if it keeps waiting, and writes nothing then.
-    pub fn read_again(&self, wait: &ReadWait, out: &mut Encoder<'_>) -> bool {
+    pub fn read_again_for(&self, is_relayed: bool, wait: &ReadWait, out: &mut Encoder<'_>) -> bool {
         if self.is_loading() {
             return false;
         }
         let args: Vec<&[u8]> = wait.args.iter().map(Vec::as_slice).collect();
         let spec = lookup_request(&args);
-        if let Some(error) = spec.and_then(|spec| self.route_error(spec, wait.database, &args)) {
+        if let Some(error) =
+            spec.and_then(|spec| self.route_error_for(is_relayed, spec, wait.database, &args))
+        {
             out.error(error);
             return true;
         }

@@ -11,9 +11,7 @@ use crate::runtime::{
     WaitingClient, WriteContext,
 };
 use crate::store::Store;
-use crate::system::{
-    BUDGET_LEVEL, CONFIRM_BLOCKING_POPS, DATABASE_COUNT, Parcel, Record, WaitId, tables,
-};
+use crate::system::{CONFIRM_BLOCKING_POPS, DATABASE_COUNT, Parcel, Record, WaitId, tables};
 use crate::types::{list, zset};
 
 /// The maximum number of waits that time out in one entry. Later entries end the rest.
@@ -189,7 +187,7 @@ impl Store {
         let Some(request) = self.state.waits.request.take() else {
             return;
         };
-        if self.feature_level() >= BUDGET_LEVEL {
+        if self.feature_level() >= levels::BUDGET {
             // XREADGROUP may have created its consumer. That gives older waits nothing.
             self.state.waits.forget_changes(0);
         }
@@ -245,7 +243,7 @@ impl Store {
                     return false;
                 }
                 // Older levels try every wait, which updates the times of its consumer.
-                Tried::FoundNothing if self.feature_level() >= BUDGET_LEVEL => {}
+                Tried::FoundNothing if self.feature_level() >= levels::BUDGET => {}
                 Tried::FoundNothing | Tried::Ended => self.state.waits.advance(attempt.cursor),
             }
             self.state.work().finish_write(ATTEMPT_STEPS);

@@ -3,7 +3,7 @@
 use script::{Engine, Flags, Function, Rules, is_function_name};
 
 use super::guard::catch;
-use super::{ENGINE_FAILED, UNIFORM_NAN_LEVEL, rules_of};
+use super::{ENGINE_FAILED, rules_of};
 use crate::system::fields::Fields;
 use crate::system::{System, tables};
 use crate::work::meter;
@@ -54,7 +54,7 @@ impl Library {
             Rules::Metered => LOAD_STEPS_MAX,
         });
         meter::charge_read(program.len());
-        let load = || match feature_level >= UNIFORM_NAN_LEVEL {
+        let load = || match feature_level >= levels::UNIFORM_NAN {
             true => Engine::load_library_with_uniform_nan(program, steps_max, LOAD_MEMORY_MAX),
             false => Engine::load_library(program, rules, steps_max, LOAD_MEMORY_MAX),
         };

@@ -14,7 +14,6 @@ use std::fmt;
 use script::{Engine, Flags, Program, Rules};
 
 use self::guard::catch;
-use super::settings::{BUDGET_LEVEL, NEWER_OPTIONS_LEVEL};
 
 pub(crate) use self::catalogue::Catalogue;
 pub use self::guard::is_panic_caught;
@@ -32,13 +31,10 @@ const PROGRAM_BYTES: usize = 512;
 /// The reply if the engine panics while it compiles a program.
 pub(crate) const ENGINE_FAILED: &str = "ERR the script engine has failed: nothing was kept";
 
-/// The feature level from which scripts see the same bits in every NaN.
-const UNIFORM_NAN_LEVEL: u32 = 7;
-
 /// Returns the rules by which the engine counts at a feature level.
 fn rules_of(feature_level: u32) -> Rules {
     match feature_level {
-        BUDGET_LEVEL.. => Rules::Metered,
+        levels::BUDGET.. => Rules::Metered,
         _ => Rules::Coarse,
     }
 }
@@ -46,8 +42,8 @@ fn rules_of(feature_level: u32) -> Rules {
 /// Gives an engine the rules and the library of a feature level.
 pub(crate) fn set_level(engine: &mut Engine, feature_level: u32) {
     engine.set_rules(rules_of(feature_level));
-    engine.set_uniform_nan(feature_level >= UNIFORM_NAN_LEVEL);
-    if feature_level >= NEWER_OPTIONS_LEVEL {
+    engine.set_uniform_nan(feature_level >= levels::UNIFORM_NAN);
+    if feature_level >= levels::NEWER_OPTIONS {
         engine.add_newer_names();
     }
 }

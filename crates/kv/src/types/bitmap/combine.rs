@@ -9,7 +9,6 @@ use super::commands::batches;
 use crate::data::{Expiry, KeyEvent, StringValue};
 use crate::runtime::{Propagation, WriteContext};
 use crate::syntax::{errors, or_reply, or_return};
-use crate::system::NEWER_OPTIONS_LEVEL;
 
 /// `BITOP <AND | OR | XOR | NOT | DIFF | DIFF1 | ANDOR | ONE> destkey key [key ...]`
 ///
@@ -94,7 +93,7 @@ impl Operation {
         match self {
             Operation::And | Operation::Or | Operation::Xor | Operation::Not => 1,
             Operation::Diff | Operation::Diff1 | Operation::AndOr | Operation::One => {
-                NEWER_OPTIONS_LEVEL
+                levels::NEWER_OPTIONS
             }
         }
     }

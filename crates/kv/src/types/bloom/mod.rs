@@ -10,7 +10,7 @@ use crate::data::values::bloom::ItemHash;
 use crate::types::hyperloglog::murmur;
 use crate::work::meter;
 
-pub(crate) use self::rows::{LEVEL, ROWS};
+pub(crate) use self::rows::ROWS;
 
 const NOT_FOUND: &str = "ERR not found";
 

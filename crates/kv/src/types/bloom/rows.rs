@@ -5,9 +5,6 @@ use crate::runtime::row::flag::{DENYOOM, FAST};
 use crate::runtime::row::{category, command, key};
 use crate::runtime::{CommandSpec, Group, Propagation};
 
-/// The first feature level with Bloom filters.
-pub(crate) const LEVEL: u32 = 6;
-
 const EACH_ITEM: &str = "O(K) for each item, K being the number of hashes of all layers";
 const LAYERS: &str = "O(L), L being the number of layers";
 const CHUNK: &str = "O(N), N being the size of the chunk";
@@ -17,7 +14,7 @@ const fn row(id: u16, name: &'static str, arity: i32) -> CommandSpec {
     command(id, name, arity)
         .in_group(Group::Bloom, "8.0.0")
         .categories(&[category::BLOOM])
-        .level(LEVEL)
+        .level(levels::BLOOM)
 }
 
 /// The rows of this family. No write has a `Bound`: one short item can add a large layer.

@@ -7,7 +7,6 @@ use super::polygon::Polygon;
 use super::position::Position;
 use crate::data::ZSetValue;
 use crate::syntax::{errors, parse_double, parse_integer};
-use crate::system::NEWER_OPTIONS_LEVEL;
 use crate::work::{meter, steps};
 
 /// The syntax of a search command.
@@ -82,7 +81,7 @@ impl<'a> Request<'a> {
             feature_level: level,
         };
         let mut parts = Parts {
-            has_polygons: level >= NEWER_OPTIONS_LEVEL,
+            has_polygons: level >= levels::NEWER_OPTIONS,
             ..Parts::default()
         };
         let options = match form {
@@ -269,7 +268,7 @@ pub(super) fn search_store_level(args: &[&[u8]]) -> u32 {
     let mut options = &args[3..];
     while let [name, rest @ ..] = options {
         if name.eq_ignore_ascii_case(b"bypolygon") {
-            return NEWER_OPTIONS_LEVEL;
+            return levels::NEWER_OPTIONS;
         }
         // A member may have any name.
         let skipped = usize::from(name.eq_ignore_ascii_case(b"frommember"));

@@ -14,9 +14,6 @@ use crate::syntax::or_return;
 use crate::types::zset::store;
 use crate::work::{Rows, Task, meter, steps};
 
-/// The feature level from which no distance of a search is NaN.
-const ANTIPODE_LEVEL: u32 = 7;
-
 /// Finds the members that a request asks for, and returns their number: they are the first rows of `found`. A row's
 /// score is the distance from the centre in metres, and its tag holds the bits of the member's own score.
 fn search(
@@ -63,7 +60,7 @@ fn search(
 /// Rounding can make the distance to the antipode NaN. That is no score, and its place in a sort
 /// depends on the processor.
 fn without_nan(distance: f64, feature_level: u32) -> f64 {
-    match distance.is_nan() && feature_level >= ANTIPODE_LEVEL {
+    match distance.is_nan() && feature_level >= levels::ANTIPODES {
         true => PI * EARTH_RADIUS,
         false => distance,
     }

@@ -10,7 +10,6 @@ use super::expire::{HEXPIRE, HPERSIST, Unit, expire_field, parse_time};
 use crate::data::HashValue;
 use crate::runtime::{Replied, WriteContext};
 use crate::syntax::{errors, or_reply, or_return, parse_integer};
-use crate::system::NEWER_OPTIONS_LEVEL;
 use crate::work::steps;
 
 /// The change that a command makes to its fields' expiries.
@@ -93,7 +92,7 @@ struct Setting<'a> {
 impl<'a> Setting<'a> {
     fn parse(args: &'a [&'a [u8]], now_ms: u64, level: u32) -> Result<Setting<'a>, Vec<u8>> {
         let (mut key_must_exist, mut must_exist, mut expiry) = (None, None, Expiry::Default);
-        let (mut pairs, is_any_order) = (None, level >= NEWER_OPTIONS_LEVEL);
+        let (mut pairs, is_any_order) = (None, level >= levels::NEWER_OPTIONS);
         let mut rest = args;
         while let [option, behind @ ..] = rest {
             let is = |name: &str| option.eq_ignore_ascii_case(name.as_bytes());
@@ -105,7 +104,7 @@ impl<'a> Setting<'a> {
                     (None, true) => any_order::take_fields("hsetex", &mut rest, 2)?,
                     (None, false) => parse_pairs(std::mem::take(&mut rest))?,
                 });
-            } else if (is("nx") || is("xx")) && level >= NEWER_OPTIONS_LEVEL {
+            } else if (is("nx") || is("xx")) && level >= levels::NEWER_OPTIONS {
                 if key_must_exist.replace(is("xx")) == Some(is("nx")) {
                     return Err(errors::SYNTAX.into());
                 }
@@ -161,8 +160,8 @@ fn parse_pairs<'a>(args: &'a [&'a [u8]]) -> Result<&'a [&'a [u8]], String> {
 
 /// Returns the feature level that the options of an HSETEX need.
 pub(super) fn hsetex_level(args: &[&[u8]]) -> u32 {
-    match Setting::parse(&args[2..], 0, NEWER_OPTIONS_LEVEL) {
-        Ok(setting) if setting.key_must_exist.is_some() => NEWER_OPTIONS_LEVEL,
+    match Setting::parse(&args[2..], 0, levels::NEWER_OPTIONS) {
+        Ok(setting) if setting.key_must_exist.is_some() => levels::NEWER_OPTIONS,
         _ => 1,
     }
 }

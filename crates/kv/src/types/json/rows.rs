@@ -5,8 +5,6 @@ use crate::runtime::row::flag::{DENYOOM, READONLY, WRITE};
 use crate::runtime::row::{access, category, command, help_row, key, keys, subcommand};
 use crate::runtime::{CommandSpec, Group, Propagation, ShardRule};
 
-const LEVEL: u32 = 5;
-
 /// The first Redis that has these commands without a separate module.
 const SINCE: &str = "8.0.0";
 
@@ -19,7 +17,7 @@ const fn row(id: u16, name: &'static str, arity: i32) -> CommandSpec {
 const fn of_family(row: CommandSpec) -> CommandSpec {
     row.in_group(Group::Json, SINCE)
         .categories(&[category::JSON])
-        .level(LEVEL)
+        .level(levels::JSON)
 }
 
 /// The rows of this family. No write has a `Bound`: a short path can have any number of matches.

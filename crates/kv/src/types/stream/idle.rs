@@ -20,9 +20,6 @@ use crate::work::{Task, meter, steps};
 /// The least time after which a waiting consumer looks for idle entries again, unless it knows of one.
 const RETRY_MS_MIN: u64 = 100;
 
-/// The feature level from which a request searches. Below it, each request scans.
-const SEARCH_LEVEL: u32 = 7;
-
 /// The number of entries that a scan visits for the price of one entry of a search.
 const SCANNED_PER_SEARCHED: usize = 64;
 
@@ -82,7 +79,7 @@ impl Idle {
             idle_ms_min,
             count,
         };
-        let places = match context.feature_level() >= SEARCH_LEVEL {
+        let places = match context.feature_level() >= levels::IDLE_SEARCH {
             true => self.search(task, stream, group, wanted),
             false => groups.pending_places(group, StreamId::MIN, StreamId::MAX),
         };

@@ -5,14 +5,13 @@ use resp::{Encoder, Protocol};
 use super::ranges::reply_in_parts;
 use crate::data::values::stream::StreamId;
 use crate::data::{Stream, Variant};
-use crate::runtime::{ReadContext, ReadWait, Replied};
+use crate::runtime::{ReadContext, ReadWait, Remainder, Replied};
 use crate::syntax::{StreamRequest, or_reply, unbalanced};
 
 /// `XREAD [COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]`
 ///
 /// This handles the case in which the client does not wait.
 pub(super) fn xread(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    context.set_wait(None);
     let level = context.state().feature_level();
     let request = StreamRequest::parse(args).map_err(|error| unbalanced(error, false, level));
     let request = or_reply!(out, request);
@@ -20,7 +19,9 @@ pub(super) fn xread(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder
         && !read(context, &request, &after, out)
     {
         out.null_array();
-        context.set_wait(wait_of(context, &request, &after, args));
+        if let Some(wait) = wait_of(context, &request, &after, args) {
+            context.leave(Remainder::Wait(wait));
+        }
     }
 }
 

@@ -189,7 +189,7 @@ pub(crate) fn getex(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut En
                 .entry(key)
                 .is_some_and(|it| it.expire_at().is_some());
             // The release before gives the key a new version in any case.
-            if expires || context.feature_level() < 2 {
+            if expires || context.feature_level() < levels::IDLE_PERSIST {
                 context.set_expire_at(key, None);
             }
         }

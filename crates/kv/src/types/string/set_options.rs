@@ -2,7 +2,6 @@
 
 use crate::data::Expiry;
 use crate::syntax::{errors, parse_integer};
-use crate::system::NEWER_OPTIONS_LEVEL;
 
 /// The expiry option of SET or GETEX.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -114,7 +113,7 @@ impl<'a> Condition<'a> {
     /// Returns the feature level that brought the condition.
     pub(super) fn level(self) -> u32 {
         match self {
-            Condition::DigestEqual(_) | Condition::DigestNotEqual(_) => NEWER_OPTIONS_LEVEL,
+            Condition::DigestEqual(_) | Condition::DigestNotEqual(_) => levels::NEWER_OPTIONS,
             Condition::NotEqual(_) => 2,
             _ => 1,
         }

@@ -12,7 +12,6 @@ use crate::data::values::zset::ZSetBuilder;
 use crate::data::{DataType, SetValue, Value, ZSetValue};
 use crate::runtime::{ReadContext, WriteContext};
 use crate::syntax::{errors, parse_double, parse_integer};
-use crate::system::NEWER_OPTIONS_LEVEL;
 use crate::types::set::is_union_cheaper;
 use crate::work::{Row, Task, meter, steps};
 
@@ -143,7 +142,7 @@ impl Aggregate {
             _ if name.eq_ignore_ascii_case(b"sum") => Aggregate::Sum,
             _ if name.eq_ignore_ascii_case(b"min") => Aggregate::Min,
             _ if name.eq_ignore_ascii_case(b"max") => Aggregate::Max,
-            _ if name.eq_ignore_ascii_case(b"count") && level >= NEWER_OPTIONS_LEVEL => {
+            _ if name.eq_ignore_ascii_case(b"count") && level >= levels::NEWER_OPTIONS => {
                 Aggregate::Count
             }
             _ => return None,
@@ -406,7 +405,7 @@ fn combine(
 
 /// Returns the feature level that the options of a ZUNIONSTORE or ZINTERSTORE need.
 pub(super) fn store_level(args: &[&[u8]]) -> u32 {
-    let (level, operation) = (NEWER_OPTIONS_LEVEL, Operation::Union);
+    let (level, operation) = (levels::NEWER_OPTIONS, Operation::Union);
     match Request::parse(&args[2..], "", operation, Reply::Stored, level, |_| None) {
         Ok(request) if matches!(request.aggregate, Aggregate::Count) => level,
         _ => 1,

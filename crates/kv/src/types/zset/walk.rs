@@ -6,7 +6,6 @@ use super::range::{begin_members, reply_member};
 use crate::data::ZSetValue;
 use crate::runtime::ReadContext;
 use crate::syntax::{existing, or_reply, or_return, parse_pick_count};
-use crate::system::NEWER_OPTIONS_LEVEL;
 use crate::types::collection::{Pickable, Picker, Picks, Scan, reply_page};
 
 /// `ZSCAN key cursor [MATCH pattern] [COUNT count] [NOSCORES]`
@@ -17,7 +16,8 @@ pub(crate) fn zscan(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder
         context.lookup::<ZSetValue>(args[1], out),
         reply_page(out, 0, 0)
     );
-    let no_scores = (context.state().feature_level() >= NEWER_OPTIONS_LEVEL).then_some("noscores");
+    let no_scores =
+        (context.state().feature_level() >= levels::NEWER_OPTIONS).then_some("noscores");
     let is_redis_8 = context.state().answers_as_redis_8();
     let scan = or_reply!(out, Scan::parse(&args[3..], no_scores, is_redis_8));
     let width = if scan.no_values { 1 } else { 2 };

@@ -23,12 +23,14 @@ use crate::ports::listener::Origin;
 
 /// The longest time without progress for a client that has quit or half-closed.
 const LINGER_US: u64 = 60_000_000;
+/// The same while its last request is a search. The node cannot tell a client that only half-closes from one that has left.
+const SEARCH_LINGER_US: u64 = 1_000_000;
 /// The same for a client whose connection is broken, or full in both directions.
 const STUCK_US: u64 = 10_000_000;
 /// The time for the last output of a client that the node disconnects.
 const CLOSE_TIMEOUT_US: u64 = 2_000_000;
 
-/// A client that half-closes this long after a blocking request has given up. Its machine may answer no probe.
+/// A client that half-closes this long after a blocking request or a search has given up. Its machine may answer no probe.
 const GIVEN_UP_US: u64 = 250_000;
 
 /// The number of probes and their interval. Each proxy on the way can swallow two, and any pop's reply has more bytes.
@@ -253,8 +255,9 @@ impl Connection {
     pub(super) fn half_close(&mut self, replica: &Replica, now: Now, open_us: u64) -> Fate {
         let mut has_given_up = false;
         if self.phase == Phase::Open {
+            let state = replica.client_state(self.id);
             has_given_up = open_us >= self.progress_us + GIVEN_UP_US
-                && replica.client_state(self.id).may_block
+                && (state.may_block || state.waits_for_search)
                 && self.is_flushed(replica);
             (self.phase, self.progress_us) = (Phase::HalfClosed, now.mono_us);
         }
@@ -352,7 +355,7 @@ impl Connection {
     /// Returns true if nothing remains to be done for a client that leaves.
     fn is_finished(&self, replica: &Replica) -> bool {
         let state = replica.client_state(self.id);
-        if self.is_broken() && state.may_block {
+        if self.is_broken() && (state.may_block || state.waits_for_search) {
             return true;
         }
         // As in Redis, such a client leaves by closing its sending side.
@@ -394,6 +397,10 @@ impl Connection {
                 bytes = self.unread.len(),
                 "a client sends more requests than fit before it reads, and is disconnected; those that wait did \
                  not run: shorten its pipelines, or raise maxmemory-clients"
+            ),
+            Phase::HalfClosed if state.waits_for_search && silent_us >= SEARCH_LINGER_US => debug!(
+                client,
+                "the search of a client that has closed its connection is stopped"
             ),
             Phase::HalfClosed | Phase::Closing { .. } if silent_us >= LINGER_US => {
                 info!(

@@ -1,4 +1,4 @@
-//! Bounds for the size of values, as `maxmemory` counts it (docs/operating/memory.md).
+//! Bounds for the size of values, as `maxmemory` counts it (crates/kv/MEMORY.md).
 //! A string counts exactly. The packing of elements is the server's choice.
 
 use std::iter::Sum;

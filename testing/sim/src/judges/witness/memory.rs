@@ -1,4 +1,4 @@
-//! Decides which writes a full store refuses, and checks evictions (docs/operating/memory.md).
+//! Decides which writes a full store refuses, and checks evictions (crates/kv/MEMORY.md).
 //!
 //! The replicas report their count of the data before each record. That count must lie within the
 //! model's bounds. It then decides exactly whether the store is full.

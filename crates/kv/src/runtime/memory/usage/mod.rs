@@ -117,18 +117,6 @@ impl State {
         self.memory.usage.is_some()
     }
 
-    /// Sets CLIENT NO-TOUCH for the reads that follow.
-    #[inline]
-    pub(crate) fn set_no_touch(&self, is_on: bool) {
-        self.memory.is_no_touch.set(is_on);
-    }
-
-    /// Returns true if the current read must not count as a use. A script in the log runs on every
-    /// replica, and only one of them knows its client.
-    pub(crate) fn is_no_touch(&self) -> bool {
-        self.memory.is_no_touch.get() && !self.is_in_script()
-    }
-
     /// Notes the read of an existing key. `seed` must differ between reads.
     #[inline(never)]
     pub(crate) fn note_read(&self, database: u8, key: &[u8], now_ms: u64, seed: u64) {

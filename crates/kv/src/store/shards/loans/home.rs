@@ -1,6 +1,6 @@
 //! A home lends keys, and takes them back.
 
-use shards::loans::{self, Access, Anchor, Directive, LEVEL, Lives, Pair, Stored as _};
+use shards::loans::{self, Access, Anchor, Lives, Pair, Stored as _};
 use shards::{ShardId, SlotRange, SlotSet, Step};
 
 use crate::data::{Entry, EntryRef, key_slot};
@@ -101,7 +101,7 @@ impl Store {
         }
         let unchanged = loan.filter(|it| head.is_unchanged && it.version != 0);
         self.serve_again(key, entry, unchanged.map(|it| it.version));
-        if is_in_doubt && self.feature_level() >= Directive::LEVEL {
+        if is_in_doubt && self.feature_level() >= levels::DIRECTIVES {
             let home = self.shards().number().unwrap_or(ShardId::FIRST);
             let trace = Loan::returned(home, borrower, sent_ms);
             self.state.set_loan(key, Some(trace));
@@ -190,7 +190,7 @@ impl Store {
     /// Returns the reply to a flush of database 0 that must wait for lent keys. It recalls them.
     pub(in crate::store) fn hold_flush(&mut self, is_relayed: bool) -> Option<String> {
         let slots = SlotSet::from(SlotRange::ALL);
-        if self.feature_level() < LEVEL || !self.has_lent(&slots) {
+        if self.feature_level() < levels::LOANS || !self.has_lent(&slots) {
             self.state.end_recall();
             return None;
         }

@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use resp::Encoder;
 use shards::loans::{
-    self, Access, Anchor, Credit, Directive, Entry as LoanEntry, LEVEL, Lives, Request, Shipment,
+    self, Access, Anchor, Credit, Directive, Entry as LoanEntry, Lives, Request, Shipment,
     Stored as _,
 };
 use shards::{ShardId, Standing};
@@ -56,21 +56,21 @@ impl Store {
             self.feature_level(),
         );
         let is_able = |needed| level >= needed && self.shards().is_sharded();
-        if let Some(credit) = Credit::decode(bytes).filter(|_| is_able(Credit::LEVEL)) {
+        if let Some(credit) = Credit::decode(bytes).filter(|_| is_able(levels::CREDITS)) {
             self.state.count_operations(1);
             self.state.set_credit(credit);
             out.ok();
             return WriteOutcome::Done;
         }
-        let entry = LoanEntry::decode(bytes).filter(|_| is_able(LEVEL));
-        let directive = Directive::decode(bytes).filter(|_| is_able(Directive::LEVEL));
+        let entry = LoanEntry::decode(bytes).filter(|_| is_able(levels::LOANS));
+        let directive = Directive::decode(bytes).filter(|_| is_able(levels::DIRECTIVES));
         if entry.is_none() && directive.is_none() {
             out.error("ERR this shard lends no keys, nothing was read or written");
             return WriteOutcome::Done;
         }
         self.state.count_operations(1);
         // A key that has shrunk takes more exempt bytes away than it has, so that must count as growth too.
-        if level >= Credit::LEVEL {
+        if level >= levels::CREDITS {
             self.plan_eviction();
         }
         let mut error = entry.and_then(|it| self.apply_entry_of_loans(it, effects));
@@ -88,7 +88,7 @@ impl Store {
             Some(error) => out.error(error),
             None => out.ok(),
         }
-        if level < Credit::LEVEL {
+        if level < levels::CREDITS {
             self.plan_eviction();
         }
         self.transit.chores = vec![Chore::Bundles];
@@ -137,7 +137,7 @@ impl Store {
     /// Follows a step of the shard, which had the standing `before`.
     pub(super) fn align_loans(&mut self, before: Standing, effects: &mut dyn Effects) {
         let (level, shards) = (self.feature_level(), self.shards());
-        if level < LEVEL {
+        if level < levels::LOANS {
             return;
         }
         let (own, is_open) = (shards.number(), shards.standing() == Standing::Open);
@@ -145,7 +145,7 @@ impl Store {
         let doubted = borrowers.filter(|it| {
             loans::has_reopened(before, shards)
                 && Some(*it) != own
-                && (*it == ShardId::FIRST || level >= Directive::LEVEL)
+                && (*it == ShardId::FIRST || level >= levels::DIRECTIVES)
         });
         for peer in Vec::from_iter(doubted) {
             (self.state).change_pair(peer, |pair, _| pair.is_in_doubt = true);
@@ -153,7 +153,7 @@ impl Store {
         // A new shard needs the level of the first, so a cluster that is sharded at this level has no older one.
         if before == Standing::Unsharded && self.shards().is_sharded() {
             self.state.begin_loans();
-            if level >= Directive::LEVEL && self.shards().is_first() {
+            if level >= levels::DIRECTIVES && self.shards().is_first() {
                 self.state.let_any_borrow();
             }
         }
@@ -176,7 +176,7 @@ impl Store {
 
     /// Returns true if this shard can have a role at its feature level.
     fn has_role(&self, role: Role) -> bool {
-        self.feature_level() >= Directive::LEVEL
+        self.feature_level() >= levels::DIRECTIVES
             || (role == Role::Borrower) == self.shards().is_first()
     }
 

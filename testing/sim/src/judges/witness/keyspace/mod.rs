@@ -27,7 +27,7 @@ const VERSION_OPERATION_BITS: u32 = 20;
 const DATABASES: usize = 16;
 
 /// The bytes that a key and a time to live count, each beside the key's name
-/// (docs/operating/memory.md).
+/// (crates/kv/MEMORY.md).
 const KEY_BYTES: usize = 80;
 const EXPIRY_BYTES: usize = 48;
 

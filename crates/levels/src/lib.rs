@@ -1,0 +1,196 @@
+//! The table of feature levels.
+//!
+//! Nodes of two releases apply the same log, and must reach the same state. So the log stores a level, which rises
+//! when all members support the next one. Each constant is the lowest level at which its sentence holds. Below it,
+//! the code keeps the old behaviour, because old logs replay with it.
+//!
+//! A released constant never changes. Commands, arguments and settings give their levels in their own rows.
+
+#![no_std]
+
+/// The highest level that this release supports.
+pub const NEWEST: u32 = 7;
+
+// Level 2
+
+/// Nodes exchange the states of their disks.
+pub const DISK_STATES: u32 = 2;
+
+/// Nodes answer requests for their clock.
+pub const CLOCK_ANSWERS: u32 = 2;
+
+/// A leader answers the questions of a client that waits for copies.
+pub const ASKED_LEADER: u32 = 2;
+
+/// An entry may exceed 32 MiB.
+pub const LARGE_ENTRIES: u32 = 2;
+
+/// CONFIG SET of a cluster's setting is a write in the log.
+pub const LOGGED_SETTINGS: u32 = 2;
+
+/// `GETEX PERSIST` leaves the version of a key that has no expiry.
+pub const IDLE_PERSIST: u32 = 2;
+
+// Level 3
+
+/// Snapshots may have compressed blocks.
+pub const COMPRESSION: u32 = 3;
+
+/// Dropped waits stay in the state.
+pub const DROPPED_WAITS: u32 = 3;
+
+// Level 5, of release 0.3.0
+
+/// Nodes exchange reports about the archive.
+pub const ARCHIVE_REPORTS: u32 = 5;
+
+/// Each command has a budget.
+pub const BUDGET: u32 = 5;
+
+/// The cluster can follow a Redis.
+pub const FOLLOWING: u32 = 5;
+
+/// JSON documents exist. Lower levels refuse their payloads as those of any module.
+pub const JSON: u32 = 5;
+
+/// The rules of a user may name commands and categories that older nodes cannot read.
+pub const LATER_NAMES: u32 = 5;
+
+/// The log holds the memory by which the state may grow.
+pub const MEMORY_ROOM: u32 = 5;
+
+/// Commands take the options of Redis 8.8 and Valkey 9.1. Below it, a handler treats them as release 0.2.0
+/// does, because scripts see its reply.
+pub const NEWER_OPTIONS: u32 = 5;
+
+/// A piece of a stream that ends before the stream's last id is refused.
+pub const ORDERED_PIECES: u32 = 5;
+
+/// `maxmemory` counts the overhead of values.
+pub const OVERHEAD: u32 = 5;
+
+/// A full store rations the writes that it still takes.
+pub const RESERVE: u32 = 5;
+
+/// SENTINEL exists. It needs a level because a script or an ACL rule can name it.
+pub const SENTINEL: u32 = 5;
+
+/// The cluster can have shards.
+pub const SHARDS: u32 = 5;
+
+/// Nodes report their subscribers.
+pub const SUBSCRIBERS: u32 = 5;
+
+/// Eviction has the LRU and LFU policies.
+pub const USE_POLICIES: u32 = 5;
+
+// Level 6, of release 0.4.0
+
+/// A leader takes the request of a follower to transfer the lead.
+pub const ASKED_TRANSFER: u32 = 6;
+
+/// Bloom filters exist.
+pub const BLOOM: u32 = 6;
+
+/// Every node answers questions to all shards, and passes SPUBLISH on.
+pub const CENSUS: u32 = 6;
+
+/// A user's request is judged by its effects: the equivalents of its command, the databases that it names, and
+/// the command that a supplied script stands for.
+pub const EFFECTS: u32 = 6;
+
+/// A feed's entry for a removal has the key's last value.
+pub const FEED_OLD_VALUES: u32 = 6;
+
+/// Feeds limit their own growth, so that no write is refused for it.
+pub const FEED_PRESSURE: u32 = 6;
+
+/// The state has a map of heat, and evicts by samples when the victims run out.
+pub const HEAT: u32 = 6;
+
+/// JSON paths follow today's rules, or those of a followed Redis.
+pub const JSON_PATH_RULES: u32 = 6;
+
+/// The removal of a shard can be taken back, and notices outlast restores and removals.
+pub const LASTING_NOTICES: u32 = 6;
+
+/// Shards lend keys, so an operation may use several slots.
+pub const LOANS: u32 = 6;
+
+/// Eviction has the LRM policies.
+pub const LRM_POLICIES: u32 = 6;
+
+/// One feed can have the changes of all shards.
+pub const MERGED_FEEDS: u32 = 6;
+
+/// A step of a move evicts keys to make room.
+pub const MOVE_EVICTION: u32 = 6;
+
+/// A small key counts as the record that it is.
+pub const RECORDS: u32 = 6;
+
+/// A shard takes relayed batches.
+pub const RELAYED_BATCHES: u32 = 6;
+
+/// Shards read the seal of a message.
+pub const SEALS: u32 = 6;
+
+/// The `FT.*` commands exist.
+pub const SEARCH: u32 = 6;
+
+/// Shards tell their terms.
+pub const TERMS: u32 = 6;
+
+/// An undo refills the caches of the system tables.
+pub const UNDO_RELOADS: u32 = 6;
+
+// Level 7, of release 0.5.0
+
+/// No distance of a geographic search is NaN.
+pub const ANTIPODES: u32 = 7;
+
+/// In a relayed transaction with writes, the reads that can miss a lent key run on every replica.
+pub const APPLIED_READS: u32 = 7;
+
+/// A batch removes fewer expired keys than other entries.
+pub const BATCH_EXPIRY: u32 = 7;
+
+/// A shard names its lent keys to a count, scan or search. Below it, the shard recalls them.
+pub const COVERS: u32 = 7;
+
+/// Homes keep credits, and `maxmemory` omits loans.
+pub const CREDITS: u32 = 7;
+
+/// Any shard borrows, and a home keeps a copy of each lent key.
+pub const DIRECTIVES: u32 = 7;
+
+/// The attempts of an operation repeat their random draws.
+pub const DRAWS: u32 = 7;
+
+/// A feed shows only its creator's databases, and the ordinary port takes an equal CREATE of a feed that has a
+/// stream on each shard.
+pub const FEED_CREATORS: u32 = 7;
+
+/// A claim searches for idle entries. Below it, each claim scans.
+pub const IDLE_SEARCH: u32 = 7;
+
+/// An index takes `LANGUAGE greek`, and stop words in any case beyond ASCII.
+pub const LANGUAGES: u32 = 7;
+
+/// DBSIZE, RANDOMKEY and SORT use listings within a script or transaction.
+pub const LISTINGS: u32 = 7;
+
+/// Nodes take notices about leases, distances and priorities.
+pub const NOTICES: u32 = 7;
+
+/// The log holds a relief, and promised memory must fit into the room.
+pub const RELIEF: u32 = 7;
+
+/// A departure ends the long grace of lent keys.
+pub const SHORT_RECALLS: u32 = 7;
+
+/// `split-commands` has the value that splits as level 5 does.
+pub const SPLIT_OUTSIDE_MULTI: u32 = 7;
+
+/// Scripts see the same bits in every NaN.
+pub const UNIFORM_NAN: u32 = 7;
