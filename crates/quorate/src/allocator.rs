@@ -1,7 +1,5 @@
 //! The allocator: mimalloc, with a count of its live bytes and the answers that compaction needs.
 
-#[cfg(target_os = "linux")]
-mod huge_pages;
 mod live;
 mod purge;
 mod sparse;
@@ -121,23 +119,9 @@ impl kv::Allocator for Allocator {
 /// Starts the return of free memory, and lends the allocator to the node. Call this before any other
 /// thread starts.
 pub(crate) fn prepare_for_serving() {
-    #[cfg(all(target_os = "linux", target_env = "gnu"))]
-    share_libc_arena();
+    platform::share_libc_arena();
     purge::start();
     server::set_allocator(&ALLOCATOR);
-}
-
-/// Keeps glibc from reserving 64 MiB for each thread's few blocks. Those count against `ulimit -v`.
-#[cfg(all(target_os = "linux", target_env = "gnu"))]
-fn share_libc_arena() {
-    use std::ffi::c_int;
-
-    const M_ARENA_MAX: c_int = -8;
-    unsafe extern "C" {
-        fn mallopt(parameter: c_int, value: c_int) -> c_int;
-    }
-    // SAFETY: The call takes any numbers, and no other thread allocates yet.
-    unsafe { mallopt(M_ARENA_MAX, 1) };
 }
 
 #[cfg(test)]

@@ -34,8 +34,6 @@
 mod lossy;
 mod mem;
 mod std_vfs;
-#[cfg(target_os = "linux")]
-mod uncached;
 
 use std::ffi::OsString;
 use std::io;

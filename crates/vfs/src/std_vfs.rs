@@ -6,6 +6,8 @@ use std::io::{self, IoSlice};
 use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::Path;
 
+use platform::UncachedReads;
+
 use crate::{File, Lock, Vfs};
 
 /// New files and directories are for their owner only.
@@ -14,10 +16,6 @@ const DIRECTORY_MODE: u32 = 0o700;
 
 /// Zeros are written in pieces of this size where a file system cannot allocate.
 const ZERO_CHUNK_BYTES: usize = 1 << 20;
-
-/// The most buffers in one call on Linux (`IOV_MAX`).
-#[cfg(not(target_vendor = "apple"))]
-const VECTOR_MAX: usize = 1024;
 
 /// The real files of this machine.
 ///
@@ -41,24 +39,22 @@ impl Vfs for StdVfs {
             .create_new(true)
             .mode(FILE_MODE)
             .open(path)?;
-        Ok(Box::new(StdFile { file }))
+        Ok(StdFile::boxed(file))
     }
 
     fn open(&self, path: &Path) -> io::Result<Box<dyn File>> {
         let file = fs::File::options().read(true).write(true).open(path)?;
-        Ok(Box::new(StdFile { file }))
+        Ok(StdFile::boxed(file))
     }
 
     fn open_read(&self, path: &Path) -> io::Result<Box<dyn File>> {
-        Ok(Box::new(StdFile {
-            file: fs::File::open(path)?,
-        }))
+        Ok(StdFile::boxed(fs::File::open(path)?))
     }
 
-    #[cfg(target_os = "linux")]
     fn open_uncached(&self, path: &Path) -> io::Result<Box<dyn File>> {
         let file = fs::File::open(path)?;
-        Ok(Box::new(crate::uncached::UncachedFile::new(file)))
+        let uncached = Some(UncachedReads::of(&file));
+        Ok(Box::new(StdFile { file, uncached }))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -115,20 +111,15 @@ impl Vfs for StdVfs {
 
 struct StdFile {
     file: fs::File,
+    uncached: Option<UncachedReads>,
 }
 
 impl StdFile {
-    /// Turns copy-on-write off for an empty file on Btrfs, where each overwrite would need new space.
-    #[cfg(target_os = "linux")]
-    fn overwrite_in_place(&self) {
-        use rustix::fs::{IFlags, fstatfs, ioctl_getflags, ioctl_setflags};
-        const BTRFS_MAGIC: u32 = 0x9123_683e;
-        if fstatfs(&self.file).is_ok_and(|stat| stat.f_type as u32 == BTRFS_MAGIC)
-            && let Ok(flags) = ioctl_getflags(&self.file)
-        {
-            // Without the flag a write may find no space, which callers handle.
-            let _ = ioctl_setflags(&self.file, flags | IFlags::NOCOW);
-        }
+    fn boxed(file: fs::File) -> Box<dyn File> {
+        Box::new(StdFile {
+            file,
+            uncached: None,
+        })
     }
 
     /// Emulates [`File::allocate`] by writing zeros. A failure can leave a longer file, which the
@@ -147,48 +138,29 @@ impl StdFile {
 
 impl File for StdFile {
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
-        self.file.read_at(buffer, offset)
+        match &self.uncached {
+            Some(reads) => reads.read_at(&self.file, offset, buffer),
+            None => self.file.read_at(buffer, offset),
+        }
     }
 
     fn write_at(&mut self, offset: u64, bytes: &[u8]) -> io::Result<usize> {
         self.file.write_at(bytes, offset)
     }
 
-    #[cfg(not(target_vendor = "apple"))]
     fn write_vectored_at(&mut self, offset: u64, buffers: &[IoSlice<'_>]) -> io::Result<usize> {
-        let accepted = buffers.len().min(VECTOR_MAX);
-        Ok(rustix::io::pwritev(
-            &self.file,
-            &buffers[..accepted],
-            offset,
-        )?)
-    }
-
-    #[cfg(target_vendor = "apple")]
-    fn write_vectored_at(&mut self, offset: u64, buffers: &[IoSlice<'_>]) -> io::Result<usize> {
-        let first = buffers.iter().find(|buffer| !buffer.is_empty());
-        first.map_or(Ok(0), |buffer| self.file.write_at(buffer, offset))
+        platform::write_vectored_at(&self.file, offset, buffers)
     }
 
     fn sync_data(&mut self) -> io::Result<()> {
         self.file.sync_data()
     }
 
-    #[cfg(target_os = "linux")]
     fn allocate(&mut self, len: u64) -> io::Result<()> {
-        use rustix::fs::{FallocateFlags, fallocate};
-        use rustix::io::{Errno, retry_on_intr};
-        self.overwrite_in_place();
-        match retry_on_intr(|| fallocate(&self.file, FallocateFlags::empty(), 0, len)) {
-            Ok(()) => Ok(()),
-            Err(Errno::OPNOTSUPP | Errno::NOSYS) => self.write_zeros_to(len),
-            Err(error) => Err(error.into()),
+        match platform::allocate(&self.file, len)? {
+            true => Ok(()),
+            false => self.write_zeros_to(len),
         }
-    }
-
-    #[cfg(not(target_os = "linux"))]
-    fn allocate(&mut self, len: u64) -> io::Result<()> {
-        self.write_zeros_to(len)
     }
 
     fn truncate(&mut self, len: u64) -> io::Result<()> {
@@ -198,11 +170,8 @@ impl File for StdFile {
         }
     }
 
-    #[cfg(target_os = "linux")]
     fn forget_cached(&self, offset: u64, len: u64) -> io::Result<()> {
-        let len = std::num::NonZeroU64::new(len);
-        rustix::fs::fadvise(&self.file, offset, len, rustix::fs::Advice::DontNeed)?;
-        Ok(())
+        platform::forget_cached(&self.file, offset, len)
     }
 
     fn len(&self) -> io::Result<u64> {

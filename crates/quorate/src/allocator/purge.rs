@@ -62,8 +62,7 @@ pub(super) fn waste_bytes() -> i64 {
 fn run(interval: Duration, purges: bool) {
     // mimalloc ignores a thread that has never allocated.
     black_box(Box::new(0_u8));
-    #[cfg(target_os = "linux")]
-    let mut huge_pages = super::huge_pages::HugePages::new();
+    let mut huge_pages = platform::HugePages::new();
     loop {
         thread::park_timeout(interval);
         let is_hurried = IS_HURRIED.swap(false, Relaxed);
@@ -71,10 +70,9 @@ fn run(interval: Duration, purges: bool) {
             // SAFETY: Any thread may call this at any time.
             unsafe { mi_collect(true) };
         }
-        if let Some(resident_bytes) = resident_bytes() {
+        if let Some(resident_bytes) = platform::anonymous_bytes() {
             let live_bytes = live::bytes();
             WASTE_BYTES.store(resident_bytes as i64 - live_bytes as i64, Relaxed);
-            #[cfg(target_os = "linux")]
             if let Some(huge_pages) = &mut huge_pages {
                 huge_pages.update(resident_bytes, live_bytes, is_hurried);
             }
@@ -83,13 +81,6 @@ fn run(interval: Duration, purges: bool) {
             thread::sleep(HURRIED_INTERVAL);
         }
     }
-}
-
-/// Returns the resident memory that no file backs.
-fn resident_bytes() -> Option<u64> {
-    let status = std::fs::read_to_string("/proc/self/status").ok()?;
-    let kib = status.split_once("RssAnon:")?.1.split_whitespace().next()?;
-    Some(kib.parse::<u64>().ok()? << 10)
 }
 
 fn purge_delay_ms() -> c_long {

@@ -32,11 +32,7 @@ pub(super) fn io_threads_for(cores: usize) -> u32 {
 
 /// Returns this machine's node id by its host name.
 pub(super) fn node_id_of_host() -> Result<u64, String> {
-    let name = std::fs::read_to_string("/proc/sys/kernel/hostname");
-    node_id_of(
-        name.map_err(|error| format!("cannot read the host name: {error}"))?
-            .trim(),
-    )
+    node_id_of(&crate::os::host::name())
 }
 
 /// Returns the number that ends the first label, plus one: a StatefulSet counts from 0, and ids from 1.

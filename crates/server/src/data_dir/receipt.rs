@@ -17,8 +17,9 @@ use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
 use memmap2::{MmapMut, MmapOptions};
+use platform::{BOOT_ID_BYTES, make_writable};
 use replica::{Now, Output, RECEIPT_BYTES_MAX, Replica};
-use tracing::warn;
+use tracing::{info, warn};
 
 use super::write_probe::WriteProbe;
 
@@ -28,8 +29,6 @@ const VERSION: u32 = 1;
 const FILE_BYTES: usize = 4096;
 /// The size of the fields that tie the file to its boot and its inode.
 const ORIGIN_BYTES: usize = 80;
-const BOOT_ID_BYTES: usize = 36;
-const BOOT_ID_PATH: &str = "/proc/sys/kernel/random/boot_id";
 
 // The last byte belongs to the probe.
 const _: () = assert!(ORIGIN_BYTES + 4 + RECEIPT_BYTES_MAX + 4 < FILE_BYTES);
@@ -42,17 +41,19 @@ impl Receipts {
     /// Opens the file in a locked data directory, and passes a valid receipt to the replica.
     pub(crate) fn open(data_dir: &Path, directory_id: u64, replica: &mut Replica) -> Receipts {
         let path = data_dir.join(NAME);
-        let mut boot_id = [0; BOOT_ID_BYTES];
-        let opened = File::open(BOOT_ID_PATH)
-            .and_then(|file| file.read_exact_at(&mut boot_id, 0))
-            .map_err(|error| io::Error::other(format!("{BOOT_ID_PATH}: {error}")))
-            .and_then(|()| ReceiptFile::open(&path, &boot_id, directory_id));
+        let opened = platform::boot_id().and_then(|id| ReceiptFile::open(&path, &id, directory_id));
         match opened {
             Ok((file, found)) => {
                 if let Some(receipt) = found {
                     replica.receipt_recovered(&receipt);
                 }
                 Receipts(Some(file))
+            }
+            Err(error) if error.kind() == io::ErrorKind::Unsupported => {
+                info!(
+                    "this system keeps no receipts, so a kill may lose the elements of unanswered blocking pops"
+                );
+                Receipts(None)
             }
             Err(error) => {
                 // An old file may stay. It does not list this run, so it applies to none of this run's pops.
@@ -169,18 +170,6 @@ impl ReceiptFile {
         }
         Ok(())
     }
-}
-
-/// Takes the page fault in advance. Returns false where a store would raise SIGBUS, as on a full
-/// copy-on-write file system, and before Linux 5.14.
-#[cfg(target_os = "linux")]
-fn make_writable(map: &MmapMut) -> bool {
-    map.advise(memmap2::Advice::PopulateWrite).is_ok()
-}
-
-#[cfg(not(target_os = "linux"))]
-fn make_writable(_: &MmapMut) -> bool {
-    false
 }
 
 /// Returns the bytes that a valid file begins with.

@@ -4,15 +4,8 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use platform::monotonic;
 use replica::Now;
-use rustix::time::{ClockId, clock_gettime};
-
-/// A clock that never jumps. On Linux it includes suspension, during which keys age and clients
-/// time out.
-#[cfg(target_os = "linux")]
-const MONOTONIC: ClockId = ClockId::Boottime;
-#[cfg(not(target_os = "linux"))]
-const MONOTONIC: ClockId = ClockId::Monotonic;
 
 /// Reads wall and monotonic time.
 #[derive(Debug, Clone, Copy)]
@@ -40,11 +33,6 @@ impl Clock {
         let passed = monotonic().saturating_sub(self.origin);
         u64::try_from(passed.as_micros()).unwrap_or(u64::MAX)
     }
-}
-
-fn monotonic() -> Duration {
-    let now = clock_gettime(MONOTONIC);
-    Duration::new(now.tv_sec as u64, now.tv_nsec as u32)
 }
 
 /// Milliseconds since 1970 by the wall clock.

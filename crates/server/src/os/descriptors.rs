@@ -17,15 +17,17 @@ const LEFT_BY_PEERS: u64 = 16;
 /// Descriptors that clients and admin requests leave, for peers as well.
 const LEFT_BY_CLIENTS: u64 = 32;
 
+/// macOS reports no maximum, but can refuse more than this.
+const OPEN_MAX: u64 = 10_240;
+
 /// Raises the limit of open files as far as the system allows.
 pub(crate) fn raise_limit() {
     let limit = getrlimit(Resource::Nofile);
-    let raised = Rlimit {
-        current: limit.maximum,
-        ..limit
-    };
-    // If this is refused, the old limit stays and bounds the clients.
-    let _ = setrlimit(Resource::Nofile, raised);
+    let raise = |current| setrlimit(Resource::Nofile, Rlimit { current, ..limit });
+    if raise(limit.maximum).is_err() && limit.current.is_some_and(|it| it < OPEN_MAX) {
+        // If this is refused too, the old limit stays and bounds the clients.
+        let _ = raise(Some(OPEN_MAX));
+    }
 }
 
 /// Returns the number of clients that the limit of open files allows.

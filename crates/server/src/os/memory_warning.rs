@@ -2,8 +2,6 @@
 
 use replica::Metrics;
 
-use crate::os::host;
-
 /// Compares the cluster's `maxmemory` with this node's memory, at the start and after each change.
 #[derive(Debug, Default)]
 pub(crate) struct MemoryWarning {
@@ -18,7 +16,7 @@ impl MemoryWarning {
         if !is_known || self.checked_bytes.replace(limit) == Some(limit) {
             return;
         }
-        if let Some(text) = warning(limit, host::system_memory_bytes(), host::cgroup_bytes()) {
+        if let Some(text) = warning(limit, platform::machine_bytes(), platform::cgroup_bytes()) {
             tracing::warn!("{text}");
         }
     }

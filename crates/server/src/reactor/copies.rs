@@ -64,7 +64,7 @@ impl Copies {
             ControlFlow::Continue(())
         };
         let started = thread::Builder::new().name("rdb".into()).spawn(move || {
-            crate::snapshots::lower_priority();
+            crate::os::lower_priority();
             let mut fetch = || {
                 let _ = send(Message::WantsInput);
                 (fetched.recv()).unwrap_or_else(|_| Err("its client has left".to_owned()))

@@ -189,8 +189,8 @@ impl Reactor {
             memory_warning: MemoryWarning::default(),
             replay: ReplayProgress::default(),
             host: HostStats {
-                system_memory_bytes: host::system_memory_bytes(),
-                usable_memory_bytes: host::usable_memory_bytes(),
+                system_memory_bytes: platform::machine_bytes(),
+                usable_memory_bytes: platform::usable_bytes(),
                 ..HostStats::default()
             },
             turns: 0,
@@ -417,7 +417,7 @@ impl Reactor {
         }
         let tick_us = self.parts.tick.as_micros() as u64;
         let late = (now.mono_us - self.next_tick_us) / tick_us;
-        let measure = || host::memory::sample(self.parts.memory_reserve_bytes);
+        let measure = || host::memory_sample(self.parts.memory_reserve_bytes);
         self.parts.replica.sample_memory(now, measure);
         for _ in 0..(late + 1).min(TICKS_PER_TURN_MAX) {
             self.parts.replica.tick(now);

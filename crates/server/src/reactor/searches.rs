@@ -154,7 +154,7 @@ impl Crew {
 
     fn serve(self: Arc<Crew>) {
         if self.has_low_priority {
-            crate::snapshots::lower_priority();
+            crate::os::lower_priority();
         }
         let next = || self.jobs.lock().ok()?.recv().ok();
         while let Some(mut job) = next() {

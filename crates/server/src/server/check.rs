@@ -1,10 +1,8 @@
 //! `quorate serve --check`: finds the reasons not to start, without starting.
 
-use std::fs;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
-use rustix::fs::{Access, access, major, minor};
+use rustix::fs::{Access, access};
 
 use super::{Bound, Options};
 use crate::archive::open_bucket;
@@ -36,25 +34,9 @@ pub fn check_certificate_files(config: &Config) -> Vec<ServeError> {
     errors.into_iter().flatten().collect()
 }
 
-/// Returns true if a process holds the data directory's lock. Reads the kernel's list of locks,
-/// because taking the lock even briefly could make a starting node fail.
+/// Returns true if a process holds the data directory's lock.
 pub fn is_running(config: &Config) -> bool {
-    let Ok(file) = fs::metadata(config.data_dir.join("LOCK")) else {
-        return false;
-    };
-    let inode = format!(":{}", file.ino());
-    let device = format!("{:02x}:{:02x}", major(file.dev()), minor(file.dev()));
-    let program = |process: &str| fs::read(format!("/proc/{process}/comm")).ok();
-    let locks = fs::read_to_string("/proc/locks").unwrap_or_default();
-    locks.lines().any(|line| {
-        let fields: Vec<&str> = line.split_whitespace().collect();
-        let [_, "FLOCK", _, _, process, locked, ..] = fields[..] else {
-            return false;
-        };
-        // Btrfs gives `stat` another device number, so the holder's name counts too.
-        let listed = locked.strip_suffix(&inode);
-        listed.is_some_and(|listed| listed == device || program(process) == program("self"))
-    })
+    platform::is_locked(&config.data_dir.join("LOCK"))
 }
 
 fn check_data_dir(config: &Config) -> Result<(), ServeError> {

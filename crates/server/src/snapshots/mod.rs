@@ -169,11 +169,6 @@ pub(crate) struct SnapshotStatistics {
     pub(crate) damage_found: u64,
 }
 
-/// Gives the calling thread the priority of the snapshot threads.
-pub(crate) fn lower_priority() {
-    Writing::lower_priority();
-}
-
 /// Carries completions from the threads to the reactor.
 #[derive(Debug)]
 struct Outbox {
@@ -285,7 +280,7 @@ impl Snapshots {
         let writer = thread::Builder::new()
             .name("snapshots".into())
             .spawn(move || {
-                Writing::lower_priority();
+                crate::os::lower_priority();
                 let directory = writing.directory.clone();
                 let rate = settings.scrub_bytes_per_second;
                 writing.serve(&todo, Scrub::new(directory, rate, Instant::now()));

@@ -21,9 +21,6 @@ use super::scrub::Scrub;
 use super::{Completion, MEASURE_INTERVAL, Outbox};
 use crate::peer::codec::Scope;
 
-/// The thread's nice(1) value, which gives the reactor and the disk thread priority.
-const NICENESS: i32 = 10;
-
 /// The longest sleep between checks of the stop flag.
 const REST_MAX: Duration = Duration::from_millis(50);
 
@@ -58,14 +55,6 @@ pub(super) struct Writing {
 }
 
 impl Writing {
-    /// Lowers this thread's priority, if the system lets it.
-    pub(super) fn lower_priority() {
-        let thread = rustix::thread::gettid();
-        if let Err(error) = rustix::process::setpriority_process(Some(thread), NICENESS) {
-            warn!(%error, "cannot lower the priority of the snapshot thread");
-        }
-    }
-
     /// Runs jobs until the channel closes. Scrubs files while idle.
     pub(super) fn serve(&mut self, todo: &Receiver<Job>, mut scrub: Scrub) {
         loop {

@@ -1,6 +1,6 @@
 //! The standard `process_` metrics of Prometheus, read from the system at each scrape.
 
-use std::{fmt, fs};
+use std::fmt;
 
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
@@ -34,10 +34,10 @@ impl Collector for ProcessCollector {
             /// Start time in seconds since 1970
             Gauge process_start_time_seconds: self.started_seconds,
         }
-        if let Ok(files) = fs::read_dir("/proc/self/fd") {
+        if let Some(count) = platform::descriptor_count() {
             figures! { encoder,
                 /// Open file descriptors
-                Gauge process_open_fds: files.count(),
+                Gauge process_open_fds: count,
             }
         }
         if let Some(limit) = getrlimit(Resource::Nofile).current {
@@ -48,7 +48,7 @@ impl Collector for ProcessCollector {
         }
         figures! { encoder,
             /// Memory that the machine, the cgroup or ulimit allows
-            Gauge quorate_memory_limit_bytes: host::usable_memory_bytes(),
+            Gauge quorate_memory_limit_bytes: platform::usable_bytes(),
         }
         Ok(())
     }

@@ -38,7 +38,9 @@ unsafe extern "C" {
     fn madvise(start: *mut c_void, bytes: usize, advice: c_int) -> c_int;
 }
 
-pub(super) struct HugePages {
+/// Watches the huge pages of the heap.
+#[derive(Debug)]
+pub struct HugePages {
     huge_bytes: usize,
     /// The addresses of the huge pages that had holes at the last search, ascending.
     broken: Vec<usize>,
@@ -52,7 +54,7 @@ pub(super) struct HugePages {
 
 impl HugePages {
     /// Returns `None` if the kernel lacks huge pages, or the operator has turned them off.
-    pub(super) fn new() -> Option<HugePages> {
+    pub fn new() -> Option<HugePages> {
         transparent_huge_pages_are_disabled()
             .ok()
             .filter(|are_disabled| !are_disabled)?;
@@ -69,7 +71,7 @@ impl HugePages {
     }
 
     /// Call this after each return of free memory.
-    pub(super) fn update(&mut self, resident_bytes: u64, live_bytes: u64, is_short: bool) {
+    pub fn update(&mut self, resident_bytes: u64, live_bytes: u64, is_short: bool) {
         let now = Instant::now();
         if is_short {
             self.is_short_until = now + SHORTAGE;

@@ -3,10 +3,9 @@
 use std::fs;
 use std::path::Path;
 
-use replica::MemorySample;
 use rustix::process::{Resource, getrlimit};
 
-use super::kib_field;
+use crate::Memory;
 
 /// The files of one version of cgroups.
 struct Version {
@@ -43,8 +42,8 @@ struct Limit {
     free_bytes: u64,
 }
 
-/// Measures the limit that leaves the least memory. `reserve_bytes` is `memory-reserve`.
-pub(crate) fn sample(reserve_bytes: Option<u64>) -> MemorySample {
+/// Measures the limit that leaves the least memory.
+pub fn memory() -> Memory {
     let status = read(Path::new("/proc/self/status")).unwrap_or_default();
     let resident_bytes = kib_field(&status, "VmRSS:");
     let machine = machine(&read);
@@ -64,24 +63,60 @@ pub(crate) fn sample(reserve_bytes: Option<u64>) -> MemorySample {
     });
     let limits = machine.into_iter().chain(cgroups).chain(resources);
     let tightest = limits.min_by_key(|limit| limit.free_bytes);
-    MemorySample {
+    Memory {
         total_bytes: tightest.map_or(0, |it| it.total_bytes),
         free_bytes: tightest.map_or(0, |it| it.free_bytes),
         resident_bytes,
-        reserve_bytes,
     }
 }
 
 /// Returns the lowest memory limit of this process's cgroup and its parents.
-pub(crate) fn cgroup_bytes() -> Option<u64> {
+pub fn cgroup_bytes() -> Option<u64> {
     let limits = cgroups(u64::MAX, &read).into_iter();
     limits.map(|limit| limit.total_bytes).min()
 }
 
-/// Returns the lower of `ulimit -v` and `ulimit -d`.
-pub(super) fn resource_bytes() -> Option<u64> {
-    let limits = [Resource::As, Resource::Data].into_iter();
-    limits.filter_map(|it| getrlimit(it).current).min()
+/// Returns the memory of the machine.
+pub fn machine_bytes() -> u64 {
+    read(Path::new("/proc/meminfo")).map_or(0, |text| kib_field(&text, "MemTotal:"))
+}
+
+/// Returns the memory of the machine, or this process's cgroup or resource limit if that is less.
+pub fn usable_bytes() -> u64 {
+    let resources = [Resource::As, Resource::Data].map(|it| getrlimit(it).current);
+    let limits = resources.into_iter().chain([cgroup_bytes()]).flatten();
+    limits.fold(machine_bytes(), u64::min)
+}
+
+/// Returns the resident memory that no file backs.
+pub fn anonymous_bytes() -> Option<u64> {
+    let status = read(Path::new("/proc/self/status"))?;
+    Some(kib_field(&status, "RssAnon:")).filter(|bytes| *bytes > 0)
+}
+
+/// Keeps glibc from reserving 64 MiB for each thread's few blocks. Those count against `ulimit -v`.
+/// Call this before any other thread starts.
+pub fn share_libc_arena() {
+    #[cfg(target_env = "gnu")]
+    {
+        use std::ffi::c_int;
+
+        const M_ARENA_MAX: c_int = -8;
+        unsafe extern "C" {
+            // The call takes any numbers, and the lock of the main arena.
+            safe fn mallopt(parameter: c_int, value: c_int) -> c_int;
+        }
+        mallopt(M_ARENA_MAX, 1);
+    }
+}
+
+/// Parses a line such as `Name: 1234 kB` into bytes.
+pub(super) fn kib_field(text: &str, name: &str) -> u64 {
+    text.lines()
+        .find_map(|line| line.strip_prefix(name))
+        .and_then(|rest| rest.split_whitespace().next())
+        .and_then(|number| number.parse::<u64>().ok())
+        .map_or(0, |kib| kib.saturating_mul(1024))
 }
 
 fn read(path: &Path) -> Option<String> {
@@ -162,6 +197,14 @@ mod tests {
     }
 
     #[test]
+    fn memory_is_read_in_bytes() {
+        let status = "Name:\tquorate\nVmHWM:\t   2048 kB\nVmRSS:\t   1024 kB\n";
+        assert_eq!(kib_field(status, "VmRSS:"), 1024 * 1024);
+        assert_eq!(kib_field(status, "VmHWM:"), 2048 * 1024);
+        assert_eq!(kib_field(status, "VmSwap:"), 0);
+    }
+
+    #[test]
     fn a_parent_cgroup_counts_and_its_page_cache_is_free() {
         assert_eq!(limits("0::/a/b\n"), [(500, 135)]);
         assert_eq!(limits("3:cpu:/a\n2:memory:/x\n"), [(700, 80)]);
@@ -182,7 +225,7 @@ mod tests {
 
     #[test]
     fn this_process_has_free_memory() {
-        let sample = sample(None);
+        let sample = memory();
         assert!((1..sample.total_bytes).contains(&sample.free_bytes));
         assert!((1..sample.total_bytes).contains(&sample.resident_bytes));
     }

@@ -1,0 +1,15 @@
+//! The form for Linux.
+
+mod files;
+mod huge_pages;
+mod memory;
+mod process;
+mod uncached;
+
+pub use files::{allocate, forget_cached, is_locked, make_writable, write_vectored_at};
+pub use huge_pages::HugePages;
+pub use memory::{
+    anonymous_bytes, cgroup_bytes, machine_bytes, memory, share_libc_arena, usable_bytes,
+};
+pub use process::{boot_id, descriptor_count, lower_thread_priority, monotonic, usage};
+pub use uncached::UncachedReads;

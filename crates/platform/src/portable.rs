@@ -1,0 +1,128 @@
+//! The form for any Unix.
+
+use std::fs::{self, File};
+use std::io::{self, IoSlice};
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+use std::time::Duration;
+
+use memmap2::MmapMut;
+use rustix::time::{ClockId, clock_gettime};
+
+use crate::{BOOT_ID_BYTES, Memory, Usage};
+
+/// Reads a clock that never jumps.
+pub fn monotonic() -> Duration {
+    read_clock(ClockId::Monotonic)
+}
+
+/// Reports all processor time as user time.
+pub fn usage() -> Usage {
+    Usage {
+        cpu_user_us: read_clock(ClockId::ProcessCPUTime).as_micros() as u64,
+        ..Usage::default()
+    }
+}
+
+/// Reports that the memory is unknown.
+pub fn memory() -> Memory {
+    Memory::default()
+}
+
+/// Reports that the resident memory is unknown.
+pub fn anonymous_bytes() -> Option<u64> {
+    None
+}
+
+/// Returns 0, because the machine's memory is unknown.
+pub fn machine_bytes() -> u64 {
+    0
+}
+
+/// Returns 0, because the usable memory is unknown.
+pub fn usable_bytes() -> u64 {
+    0
+}
+
+/// Reports that there is no cgroup.
+pub fn cgroup_bytes() -> Option<u64> {
+    None
+}
+
+/// Counts the open file descriptors.
+pub fn descriptor_count() -> Option<usize> {
+    Some(fs::read_dir("/dev/fd").ok()?.count())
+}
+
+/// Fails with [`io::ErrorKind::Unsupported`].
+pub fn boot_id() -> io::Result<[u8; BOOT_ID_BYTES]> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
+/// Does nothing, because POSIX would lower the priority of the whole process.
+pub fn lower_thread_priority() -> io::Result<()> {
+    Ok(())
+}
+
+/// Returns true if a process holds the file's lock. A process that asks for the lock during this call is refused.
+pub fn is_locked(path: &Path) -> bool {
+    File::open(path)
+        .is_ok_and(|it| matches!(it.try_lock_shared(), Err(fs::TryLockError::WouldBlock)))
+}
+
+/// Returns false, because a store might raise SIGBUS.
+pub fn make_writable(_: &MmapMut) -> bool {
+    false
+}
+
+/// Returns false, so the caller writes zeros.
+pub fn allocate(_: &File, _len: u64) -> io::Result<bool> {
+    Ok(false)
+}
+
+/// Writes from the first buffer that has bytes.
+pub fn write_vectored_at(file: &File, offset: u64, buffers: &[IoSlice<'_>]) -> io::Result<usize> {
+    let first = buffers.iter().find(|buffer| !buffer.is_empty());
+    first.map_or(Ok(0), |buffer| file.write_at(buffer, offset))
+}
+
+/// Leaves the page cache as it is.
+pub fn forget_cached(_: &File, _offset: u64, _len: u64) -> io::Result<()> {
+    Ok(())
+}
+
+/// Leaves the allocator of libc as it is.
+pub fn share_libc_arena() {}
+
+/// Reads a file through the page cache.
+#[derive(Debug)]
+pub struct UncachedReads(());
+
+impl UncachedReads {
+    pub fn of(_: &File) -> UncachedReads {
+        UncachedReads(())
+    }
+
+    pub fn read_at(&self, file: &File, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
+        file.read_at(buffer, offset)
+    }
+}
+
+/// Never exists, because this form knows no huge pages.
+#[derive(Debug)]
+pub enum HugePages {}
+
+impl HugePages {
+    pub fn new() -> Option<HugePages> {
+        None
+    }
+
+    pub fn update(&mut self, _resident_bytes: u64, _live_bytes: u64, _is_short: bool) {
+        match *self {}
+    }
+}
+
+fn read_clock(clock: ClockId) -> Duration {
+    let now = clock_gettime(clock);
+    Duration::new(now.tv_sec as u64, now.tv_nsec as u32)
+}
