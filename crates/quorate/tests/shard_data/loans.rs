@@ -204,8 +204,11 @@ fn a_lost_shard_returns_with_the_keys_that_it_had_lent_and_an_import_reaches_len
     succeed(&["export", &file, "--cluster", &cluster]);
     fill(&mut client, "2-0");
     succeed(&["import", &file, "--replace", "--cluster", &cluster]);
+    // The large key drives slots out of its shard. They must be back before the backup, or that would lack them.
+    shards.await_rest_with(|first_count| first_count > 8_700);
     let deleted = client.call(&[&["XDEL", large], &ids[..]].concat());
     assert_eq!(deleted.as_integer(), Some(3));
+    shards.await_rest_with(|first_count| first_count <= 8_700);
     // The large key may have drawn the wait to its own shard.
     drop(waiter);
     wait_until("all keys are at home", || {
