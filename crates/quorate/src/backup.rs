@@ -37,10 +37,10 @@ use crate::{
     client::{ClientError, Connection},
     cluster::Cluster,
     failure::Failure,
-    local::ClusterArguments,
     outcome::{Format, cluster_id},
     progress::{Progress, bytes_text, grouped, per_second},
     status,
+    target::ClusterArguments,
 };
 
 /// The timeout for finding a node and for short requests.

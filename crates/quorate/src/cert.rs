@@ -36,7 +36,12 @@ const LOCAL_HOSTS: [&str; 2] = ["localhost", "127.0.0.1"];
 #[derive(Debug, Args)]
 pub(crate) struct CertArguments {
     /// Output directory. An existing authority (ca.crt, ca.key) is reused.
-    #[arg(long, value_name = "DIR", default_value = "quorate-certs")]
+    #[arg(
+        long,
+        visible_alias = "certs-dir",
+        value_name = "DIR",
+        default_value = "quorate-certs"
+    )]
     dir: PathBuf,
     /// The nodes, as in the setting `cluster`: each gets node-ID.crt and node-ID.key. Without it, all nodes share
     /// node.crt and node.key.
@@ -109,7 +114,7 @@ pub(crate) fn run(arguments: &CertArguments) -> Result<ExitCode, Failure> {
         warn_of_early_end(&pair, &authority, arguments.days);
     }
     eprintln!(
-        "give each node its own two files as peer-tls-cert and peer-tls-key, and ca.crt as peer-tls-ca; \
+        "give each node ca.crt and its own two files, and name their directory in certs-dir; \
          no node needs ca.key"
     );
     if arguments.format.json {

@@ -53,7 +53,7 @@ pub(crate) fn run(arguments: &CliArguments) -> Result<ExitCode, Failure> {
     let reply_timeout = Some(arguments.pipe_timeout).filter(|timeout| !timeout.is_zero());
     let session = &mut Session::new(
         arguments.cluster()?,
-        arguments.names_one_node(),
+        arguments.target.names_one_node(),
         arguments.style(),
         reply_timeout,
     );

@@ -21,10 +21,10 @@ use crate::{
         stored::{self, Found},
     },
     failure::Failure,
-    local::ClusterArguments,
     outcome::Format,
     progress::{Progress, bytes_text, grouped},
     saved::{Backup, Snapshots, mention_lone_shard},
+    target::ClusterArguments,
 };
 
 /// Arguments of `quorate export`.

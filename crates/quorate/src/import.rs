@@ -18,7 +18,6 @@ mod selection;
 mod tally;
 mod target;
 mod upload;
-pub(crate) mod url;
 mod valkey_bloom;
 
 use std::{
@@ -38,15 +37,15 @@ use self::{
     selection::Selection,
     tally::Tally,
     target::{Existing, Target, run_id},
-    url::RedisUrl,
 };
 use crate::{
     archived::PointArguments,
     cluster::Cluster,
     failure::Failure,
-    local::ClusterArguments,
     progress::{Progress, grouped, per_second},
     saved::{Saved, is_backup},
+    target::ClusterArguments,
+    url::RedisUrl,
 };
 
 const NO_PAST: &str =

@@ -150,7 +150,7 @@ impl JoinArguments {
 
     /// Falls back to this node's client password, which is usually the same on all nodes.
     fn login(&self, config: &Config) -> Result<Login, Failure> {
-        let mut login = self.login.login()?;
+        let mut login = self.login.login(None, config.certs_dir.as_deref())?;
         if login.password.is_none() {
             let own = config.requirepass.as_ref();
             login.password = own.map(|password| password.expose().as_bytes().to_vec());

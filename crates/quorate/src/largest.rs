@@ -13,9 +13,9 @@ use clap::{Args, value_parser};
 use self::{ranking::Ranking, report::Omitted, walk::Walk};
 use crate::{
     failure::Failure,
-    local::ClusterArguments,
     outcome::Format,
     progress::{Progress, bytes_text, grouped},
+    target::ClusterArguments,
 };
 
 #[derive(Debug, Args)]

@@ -5,60 +5,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use clap::Args;
 use server::config::{Address, Config, TlsClientAuth};
 
-use crate::{
-    failure::Failure,
-    login::{Login, LoginArguments},
-};
+use crate::{failure::Failure, login::Login};
 
 /// The configuration file of the Debian package.
 const PACKAGE_CONFIG: &str = "/etc/quorate/quorate.toml";
-
-/// Stands in for `--cluster`. It is read here because clap takes an empty variable for a value.
-const ADDRESSES_VARIABLE: &str = "QUORATE_CLUSTER_ADDRESSES";
-
-/// The flags that name a cluster and log in to it.
-#[derive(Debug, Args)]
-pub(crate) struct ClusterArguments {
-    /// Nodes to connect to; the others are discovered [default: QUORATE_CLUSTER_ADDRESSES, else the
-    /// node of --config, else 127.0.0.1:6379]
-    #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',')]
-    cluster: Vec<Address>,
-    /// Without --cluster: take address, password and certificates from a node's settings [default:
-    /// QUORATE_CONFIG, else /etc/quorate/quorate.toml]
-    #[arg(long, value_name = "FILE")]
-    config: Option<PathBuf>,
-    #[command(flatten)]
-    login: LoginArguments,
-}
-
-impl ClusterArguments {
-    /// Returns the addresses and the login. The local node's password is never sent to addresses
-    /// that `--cluster` names, since they may belong to another cluster.
-    pub(crate) fn resolve(&self) -> Result<(Vec<Address>, Login), Failure> {
-        let mut login = self.login.login()?;
-        if !self.cluster.is_empty() {
-            return Ok((self.cluster.clone(), login));
-        }
-        if let Some(listed) = variable(ADDRESSES_VARIABLE) {
-            let addresses = listed.split(',').map(|one| one.trim().parse());
-            let addresses: Result<_, String> = addresses.collect();
-            let refuse = |error| Failure::usage(format!("{ADDRESSES_VARIABLE}: {error}"));
-            return Ok((addresses.map_err(refuse)?, login));
-        }
-        Ok((vec![node(self.config.as_deref(), &mut login)?], login))
-    }
-
-    /// Returns the local node's admin port, unless the addresses of a cluster are given.
-    pub(crate) fn local_admin(&self) -> Option<Address> {
-        if !self.cluster.is_empty() || variable(ADDRESSES_VARIABLE).is_some() {
-            return None;
-        }
-        config(self.config.as_deref()).ok()?.admin_bind
-    }
-}
 
 /// Returns the local node's address, and fills the gaps in `login` from its settings. An error
 /// leaves `login` unchanged.
@@ -100,6 +52,6 @@ pub(crate) fn config(file: Option<&Path>) -> Result<Config, Failure> {
 }
 
 /// Reads an environment variable. An empty one counts as not set.
-fn variable(name: &str) -> Option<String> {
+pub(crate) fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }

@@ -1,6 +1,7 @@
 //! Connection options that the command-line tools share.
 
 use std::{
+    fs::File,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -10,7 +11,7 @@ use rustls::ClientConfig;
 use server::ClientTlsNames;
 use server::config::text_file::{self, MARK};
 
-use crate::failure::Failure;
+use crate::{failure::Failure, url::RedisUrl};
 
 const TLS_FLAGS: ClientTlsNames = ClientTlsNames {
     ca: "--cacert",
@@ -106,36 +107,65 @@ pub(crate) struct LoginArguments {
 }
 
 impl LoginArguments {
-    /// The login that the flags and the environment give.
-    pub(crate) fn login(&self) -> Result<Login, Failure> {
-        self.login_with(false, None)
-    }
-
-    /// The same with the scheme and the password of a URI, which wins over the environment.
-    pub(crate) fn login_with(
+    /// Returns the login. A flag wins over the URL and the directory of certificates, and those over the environment.
+    pub(crate) fn login(
         &self,
-        is_tls: bool,
-        password: Option<Vec<u8>>,
+        url: Option<&RedisUrl>,
+        certs_dir: Option<&Path>,
     ) -> Result<Login, Failure> {
         let of_environment = || password_variable("REDISCLI_AUTH", self.user.is_some());
         let of_file = self.pass_file.as_deref().map(read_password).transpose()?;
         let of_flag = self.pass.clone().map(String::into_bytes);
         let of_flag = of_flag.filter(|password| self.user.is_some() || !password.is_empty());
+        let user = self.user.clone().map(String::into_bytes);
         let mut login = Login {
             tls_name: self.sni.clone(),
-            user: self.user.clone().map(String::into_bytes),
-            password: of_flag.or(password).or_else(of_environment),
+            user: user.or_else(|| url?.user.clone()),
+            password: (of_flag.or_else(|| url?.password.clone())).or_else(of_environment),
+            database: url.and_then(|it| it.database).unwrap_or(0),
             ..Login::default()
         };
-        if is_tls || self.tls || self.cacert.is_some() {
-            let identity = self.cert.as_deref().zip(self.key.as_deref());
-            login.load_tls(self.cacert.as_deref(), identity)?;
+        let authority = match (&self.cacert, certs_dir) {
+            (None, Some(dir)) => Some(authority_in(dir)?),
+            (given, _) => given.clone(),
+        };
+        if self.tls || authority.is_some() || url.is_some_and(|it| it.is_tls) {
+            let identity = self.cert.clone().zip(self.key.clone());
+            let identity = identity.or_else(|| identity_in(certs_dir?));
+            let identity = identity.as_ref().map(|it| (&*it.0, &*it.1));
+            login.load_tls(authority.as_deref(), identity)?;
         }
         if let Some(line) = of_file {
             login.set_password_line(line.as_bytes());
         }
         Ok(login)
     }
+}
+
+fn authority_in(certs_dir: &Path) -> Result<PathBuf, Failure> {
+    let path = certs_dir.join("ca.crt");
+    match File::open(&path) {
+        Ok(_) => Ok(path),
+        Err(error) => Err(Failure::usage(format!(
+            "--certs-dir: {}: {error}; name a directory that `quorate cert` has written",
+            path.display()
+        ))),
+    }
+}
+
+/// Returns the first certificate of a client or a node whose key this user can read, with that key.
+fn identity_in(certs_dir: &Path) -> Option<(PathBuf, PathBuf)> {
+    let names = certs_dir
+        .read_dir()
+        .ok()?
+        .filter_map(|it| it.ok()?.file_name().into_string().ok());
+    let names =
+        names.filter(|it| it == "client.crt" || (it.starts_with("node") && it.ends_with(".crt")));
+    let pairs = names
+        .map(|it| certs_dir.join(it))
+        .map(|cert| (cert.with_extension("key"), cert));
+    let (key, cert) = pairs.filter(|it| File::open(&it.0).is_ok()).min()?;
+    Some((cert, key))
 }
 
 /// Reads a password from the environment. An empty one counts only for a named user, who would

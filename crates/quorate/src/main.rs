@@ -25,6 +25,7 @@ mod export;
 mod failure;
 mod generate;
 mod health;
+mod help;
 mod import;
 mod join;
 mod largest;
@@ -43,8 +44,11 @@ mod serve;
 mod shard_check;
 mod sharding;
 mod status;
+mod target;
+mod url;
 mod wal_tools;
 
+use std::ffi::OsString;
 use std::process::ExitCode;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
@@ -137,7 +141,8 @@ const _: () = assert!(
 fn main() -> ExitCode {
     end_at_first_panic();
     server::set_commit(env!("BUILD_COMMIT"));
-    let matches = paths::expanding_home(Arguments::command()).try_get_matches();
+    let words = Vec::from_iter(std::env::args_os());
+    let matches = program(&words).try_get_matches_from(&words);
     let arguments = match matches.and_then(|matches| Arguments::from_arg_matches(&matches)) {
         Ok(arguments) => arguments,
         Err(error) => return refuse(&error),
@@ -170,12 +175,17 @@ fn main() -> ExitCode {
         Command::Archive(command) => archive_tools::run(&command),
         Command::Recover(arguments) => recover::run(&arguments),
         Command::Wal(command) => wal_tools::run(&command),
-        Command::Generate(command) => generate::run(&command, Arguments::command()),
+        Command::Generate(command) => generate::run(&command, program(&[])),
     };
     match outcome {
         Ok(code) => code,
         Err(failure) => failure.report(),
     }
+}
+
+/// Returns the parser for a command line.
+fn program(words: &[OsString]) -> clap::Command {
+    help::arranged(paths::expanding_home(Arguments::command()), words)
 }
 
 /// Makes a panic in any thread end the process, because its memory can no longer be trusted. No
@@ -258,7 +268,7 @@ mod tests {
 
     #[test]
     fn every_subcommand_with_a_result_has_json() {
-        Arguments::command().debug_assert();
+        program(&[]).debug_assert();
         let program = Arguments::command();
         let with_result = program
             .get_subcommands()
@@ -269,6 +279,18 @@ mod tests {
                 has_json || ["archive", "wal"].contains(&command.get_name()),
                 "{command}"
             );
+        }
+    }
+
+    #[test]
+    fn every_short_help_fits_one_screen() {
+        for tool in Arguments::command().get_subcommands() {
+            let words = ["quorate", tool.get_name(), "-h"].map(OsString::from);
+            let help = program(&words)
+                .try_get_matches_from(&words)
+                .expect_err("help");
+            assert_eq!(help.kind(), ErrorKind::DisplayHelp, "{help}");
+            assert!(help.to_string().lines().count() <= 36, "{help}");
         }
     }
 

@@ -17,8 +17,8 @@ use server::config::Address;
 use crate::{
     admin::{Admin, Members},
     failure::Failure,
-    local::ClusterArguments,
     outcome::Format,
+    target::ClusterArguments,
 };
 
 /// The interval for polling progress.

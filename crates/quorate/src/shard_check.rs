@@ -25,7 +25,7 @@ use server::config::{Address, value::Value};
 use signal_hook::consts::{SIGINT, SIGTERM};
 
 use self::watch::Nodes;
-use crate::{failure::Failure, local::ClusterArguments, login::Login, outcome::Format};
+use crate::{failure::Failure, login::Login, outcome::Format, target::ClusterArguments};
 
 /// The length of the check before the first `add-shard`.
 const SHORT_CHECK: Duration = Duration::from_secs(3);

@@ -19,10 +19,10 @@ use self::removal::Removal;
 use self::view::{FIRST, View};
 use crate::{
     failure::Failure,
-    local::ClusterArguments,
     outcome::Format,
     progress::{Progress, grouped},
     shard_check::refuse_if_unfit,
+    target::ClusterArguments,
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);

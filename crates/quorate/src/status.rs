@@ -20,8 +20,8 @@ pub(crate) use self::survey::{ask, survey};
 use crate::{
     failure::Failure,
     health,
-    local::ClusterArguments,
     progress::{CLEAR_SCREEN, Progress, terminal_width},
+    target::ClusterArguments,
 };
 
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);

@@ -560,3 +560,49 @@ fn a_founder_that_waits_says_so_and_takes_new_certificates() {
     harness::signal(second.child.id(), harness::Signal::HUP);
     second.wait_for("new, empty cluster founded");
 }
+
+#[test]
+fn one_directory_of_certificates_serves_a_node_and_every_way_to_name_it() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let tool = |line: &str| {
+        let mut tool = quorate();
+        tool.current_dir(directory.path()).args(line.split(' '));
+        tool
+    };
+    assert_eq!(output(&mut tool("cert --certs-dir certs")).code, 0);
+    let port = harness::free_ports(1)[0];
+    let _node = Running::start(&mut tool(&format!(
+        "serve --bind 127.0.0.1:{port} --certs-dir certs --tls-client-auth required --requirepass secret"
+    )));
+    let url = format!("rediss://:secret@127.0.0.1:{port}");
+    let ready = format!("status --certs-dir certs --cluster {url}");
+    wait_until("the node serves", || output(&mut tool(&ready)).code == 0);
+    for (name, end) in [("cli", " ping"), ("status", ""), ("largest", "")] {
+        for flags in [
+            format!("--cluster 127.0.0.1:{port} -a secret"),
+            format!("--cluster {url},rediss://localhost:{port}"),
+            format!("-h localhost -p {port} -a secret"),
+            format!("-u {url}"),
+        ] {
+            let run = output(&mut tool(&format!("{name} --certs-dir certs {flags}{end}")));
+            assert_eq!(run.code, 0, "{name} {flags}: {run:?}");
+        }
+        let variables = [
+            ("QUORATE_CLUSTER_ADDRESSES", &*url),
+            ("QUORATE_CERTS_DIR", "certs"),
+        ];
+        let run = output(tool(&format!("{name}{end}")).envs(variables));
+        assert_eq!(run.code, 0, "{name}: {run:?}");
+    }
+    for (line, said) in [
+        (format!("status --certs-dir none -u {url}"), "none/ca.crt"),
+        (format!("largest --certs-dir certs -u {url}/2"), "remove /2"),
+        ("serve --certs-dir none".into(), "certs-dir"),
+    ] {
+        let run = output(&mut tool(&line));
+        assert!(
+            run.code == 2 && run.stderr.contains(said),
+            "{line}: {run:?}"
+        );
+    }
+}

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use clap::{ArgAction, ArgGroup, Args};
+use clap::{ArgGroup, Args};
 use server::config::{Address, text_file};
 
 use super::{
@@ -16,45 +16,21 @@ use super::{
     password,
 };
 use crate::{
-    cluster::Cluster,
-    failure::Failure,
-    import::url::RedisUrl,
-    local,
-    login::{Login, LoginArguments},
+    cluster::Cluster, failure::Failure, help::HOST, local, login::Login, target::ClusterArguments,
 };
 
 /// The arguments of `quorate cli`.
 #[derive(Debug, Args)]
 #[command(
-    disable_help_flag = true,
+    mut_arg("config", |config| config.conflicts_with_all(["cluster", HOST, "port", "socket", "uri"])),
     args_override_self = true,
     group = ArgGroup::new("tool").conflicts_with_all(["command", "eval"]),
     after_help = "Without COMMAND, opens a prompt or reads one command per line from a pipe.\n\
                   The exit code is 1 if a command got an error or no reply, and 2 if an option is wrong."
 )]
 pub(crate) struct CliArguments {
-    /// Nodes to connect to; the others are discovered [default: QUORATE_CLUSTER_ADDRESSES, else the
-    /// node of --config, else 127.0.0.1:6379].
-    #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', value_parser = node)]
-    cluster: Vec<Address>,
-    /// Host of one node.
-    #[arg(short = 'h', long, value_name = "HOST", conflicts_with = "cluster")]
-    host: Option<String>,
-    /// Port of one node.
-    #[arg(short, long, value_name = "PORT", conflicts_with = "cluster")]
-    port: Option<u16>,
-    /// Unix socket of one node.
-    #[arg(short, long, value_name = "PATH", conflicts_with = "cluster")]
-    socket: Option<PathBuf>,
-    /// One node and the login, as `redis://USER:PASSWORD@HOST:PORT/DB`; rediss for TLS.
-    #[arg(short, long, value_name = "URI", conflicts_with = "cluster")]
-    uri: Option<String>,
-    /// Take the address, password and certificates from a node's settings [default: QUORATE_CONFIG, else
-    /// /etc/quorate/quorate.toml]
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["cluster", "host", "port", "socket", "uri"])]
-    config: Option<PathBuf>,
     #[command(flatten)]
-    login: LoginArguments,
+    pub(super) target: ClusterArguments,
     /// Read the password from standard input, without showing it.
     #[arg(long)]
     askpass: bool,
@@ -171,9 +147,6 @@ pub(crate) struct CliArguments {
 
     #[command(flatten)]
     foreign: ForeignArguments,
-    /// Print help.
-    #[arg(long, action = ArgAction::Help)]
-    help: Option<bool>,
     /// Print the version.
     #[arg(short, long)]
     pub(super) version: bool,
@@ -257,6 +230,14 @@ impl CliArguments {
                 "--intrinsic-latency: use redis-cli, which measures it without a server, or try --latency",
             ),
         ];
+        if let Some(advice) = self
+            .target
+            .listed()
+            .iter()
+            .find_map(|it| advice_for_task(it))
+        {
+            return Err(Failure::usage(format!("--cluster: {advice}")));
+        }
         let refused = advice.into_iter().find(|(is_given, _)| *is_given);
         refused.map_or(Ok(()), |(_, advice)| Err(Failure::usage(advice)))
     }
@@ -271,7 +252,7 @@ impl CliArguments {
         if before_command.is_some_and(|word| word == "--") {
             return None;
         }
-        let mut names = Vec::new();
+        let mut names = vec!["-h".to_owned(), "--help".to_owned()];
         for option in Self::augment_args(clap::Command::new("cli")).get_arguments() {
             let aliases = option.get_all_aliases().unwrap_or_default();
             let longs = option.get_long().into_iter().chain(aliases);
@@ -284,27 +265,22 @@ impl CliArguments {
         words.find(|word| names.iter().any(|name| name == word))
     }
 
-    /// The cluster and the login. An option wins over the same part of the URI.
+    /// Returns the cluster with its login.
     pub(super) fn cluster(&self) -> Result<Cluster, Failure> {
-        // Parsed here because clap's error would repeat the password.
-        let uri = self.uri.as_deref().map(str::parse::<RedisUrl>).transpose();
-        let uri = uri.map_err(|error| Failure::usage(format!("-u: {error}")))?;
-        let uri = uri.as_ref();
-        let is_tls = uri.is_some_and(|uri| uri.is_tls);
+        let (mut addresses, login) = self.target.named(self.target.config().is_none())?;
         let mut login = Login {
             prefers_ipv6: (self.ipv4 || self.ipv6).then_some(self.ipv6),
             is_password_optional: true,
             is_resp3: self.resp3 || ((self.json || self.quoted_json) && !self.resp2),
-            database: self.database.or_else(|| uri?.database).unwrap_or(0),
-            ..self
-                .login
-                .login_with(is_tls, uri.and_then(|uri| uri.password.clone()))?
+            database: self.database.unwrap_or(login.database),
+            ..login
         };
-        login.user = login.user.or_else(|| uri?.user.clone());
         if self.askpass {
             login.set_password_line(&password::ask().map_err(unreadable_input)?);
         }
-        let addresses = self.addresses(uri.map(|uri| &uri.address), &mut login)?;
+        if addresses.is_empty() {
+            addresses.push(self.local_node(&mut login)?);
+        }
         let mut cluster = Cluster::new(addresses, login);
         cluster.keep_port();
         if let Some(timeout) = self.timeout {
@@ -317,50 +293,15 @@ impl CliArguments {
         Ok(cluster)
     }
 
-    /// Returns true if the options name one node, as those of redis-cli do.
-    pub(super) fn names_one_node(&self) -> bool {
-        self.host.is_some() || self.port.is_some() || self.socket.is_some() || self.uri.is_some()
-    }
-
-    /// Returns the nodes to try. Only the local node gets the password from its settings.
-    fn addresses(
-        &self,
-        of_uri: Option<&Address>,
-        login: &mut Login,
-    ) -> Result<Vec<Address>, Failure> {
-        const VARIABLE: &str = "QUORATE_CLUSTER_ADDRESSES";
-        if !self.cluster.is_empty() {
-            return Ok(self.cluster.clone());
-        }
-        if let Some(file) = &self.config {
-            return Ok(vec![local::node(Some(file), login)?]);
-        }
-        if let Some(path) = &self.socket {
-            let path = std::path::absolute(path)
-                .map_err(|error| Failure::usage(format!("-s: {error}")))?;
-            return Ok(vec![Address::new(&path.to_string_lossy(), 0)]);
-        }
-        let host = self.host.as_deref().or(of_uri.map(|uri| uri.host.as_str()));
-        let port = self.port.or(of_uri.map(|uri| uri.port));
-        let listed = std::env::var(VARIABLE).unwrap_or_default();
-        if host.is_none() && port.is_none() && !listed.is_empty() {
-            let addresses: Result<_, String> =
-                listed.split(',').map(|one| one.trim().parse()).collect();
-            return addresses.map_err(|error| Failure::usage(format!("{VARIABLE}: {error}")));
-        }
-        if host.is_none() && port.is_none() {
-            match local::node(None, login) {
-                // Scripts for redis-cli must also run for a user who cannot read the node's files.
-                Err(Failure::Usage(line)) => {
-                    eprintln!("quorate: ignoring the local settings: {line}")
-                }
-                address => return Ok(vec![address?]),
+    fn local_node(&self, login: &mut Login) -> Result<Address, Failure> {
+        match local::node(self.target.config(), login) {
+            // Scripts for redis-cli must also run for a user who cannot read the node's files.
+            Err(Failure::Usage(line)) if self.target.config().is_none() => {
+                eprintln!("quorate: ignoring the local settings: {line}");
+                Ok(Address::new("127.0.0.1", 6379))
             }
+            address => address,
         }
-        Ok(vec![Address::new(
-            host.unwrap_or("127.0.0.1"),
-            port.unwrap_or(6379),
-        )])
     }
 
     /// The command on the command line; empty if there is none.
@@ -449,8 +390,8 @@ fn seconds(text: &str) -> Result<Duration, &'static str> {
         .ok_or("write seconds, such as 2 or 0.1")
 }
 
-/// Reads an address. In redis-cli `--cluster` is followed by a task, which another command does here.
-fn node(text: &str) -> Result<Address, String> {
+/// In redis-cli, `--cluster` is followed by a task, which another command does here.
+fn advice_for_task(text: &str) -> Option<String> {
     let command = match text {
         "create" => "serve --cluster",
         "check" | "info" => "status",
@@ -459,11 +400,11 @@ fn node(text: &str) -> Result<Address, String> {
         "set-timeout" => "serve --election-timeout",
         "add-node" | "import" | "backup" | "help" => text,
         "reshard" | "rebalance" | "fix" => {
-            return Err("every node holds all keys, so there are no slots to move".into());
+            return Some("shards balance themselves, so there are no slots to move".into());
         }
-        _ => return text.parse(),
+        _ => return None,
     };
-    Err(format!("use `quorate {command}` for that"))
+    Some(format!("use `quorate {command}` for that"))
 }
 
 fn unquote(text: &[u8]) -> Result<Vec<u8>, Failure> {

@@ -5,7 +5,7 @@ use std::{path::PathBuf, time::Duration};
 use clap::Args;
 use server::{ClientTlsNames, config::Address};
 
-use super::url::RedisUrl;
+use crate::url::RedisUrl;
 use crate::{
     client::{ClientError, Connection},
     failure::Failure,

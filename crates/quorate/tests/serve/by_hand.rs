@@ -35,7 +35,10 @@ fn a_tilde_is_the_home_directory_in_every_path() {
     let keys: Vec<&str> = paths.map(|setting| setting.key).collect();
     let mut settings = "max-clients-file = '~/count'\n".to_owned();
     for key in &keys {
-        write(key, "user ann on\n");
+        match *key {
+            "certs-dir" => _ = run(here, "cert --dir=~/certs-dir"),
+            _ => write(key, "user ann on\n"),
+        }
         settings.push_str(&format!("{key} = '~/{key}'\n"));
     }
     write("count", "77\n");

@@ -13,6 +13,7 @@
 //! such as `QUORATE_PORT`, for a service of that name.
 
 mod archive;
+mod certs_dir;
 mod check;
 mod cluster;
 mod derive;
@@ -123,6 +124,10 @@ settings! {
     /// Refuse to listen on a network address without authentication. Clients need a password or a
     /// certificate, and peers need a certificate.
     "protected-mode" protected_mode: bool, "yes|no", "yes";
+
+    /// Directory with the files of `quorate cert`. Enables TLS for clients and peers, with ca.crt and node-ID.crt,
+    /// node.crt or the only node's certificate there. `tls-cert` and `peer-tls-cert` override it.
+    "certs-dir" certs_dir: Option<PathBuf>, "DIR", "";
 
     /// Certificate chain (PEM) presented to clients. Enables TLS on `bind`.
     "tls-cert" tls_cert: Option<PathBuf>, "FILE", "";
@@ -423,6 +428,7 @@ impl Config {
             errors.extend(set.err());
         }
         errors.extend(config.read_password_file().err());
+        errors.extend(config.read_certs_dir().err());
         if errors.is_empty() {
             derive::fit_large_entries(&mut config);
             errors = check::check(&config);

@@ -6,7 +6,7 @@ use super::Config;
 const GROUPS: &[(&str, &str)] = &[
     ("Node and addresses", "node-id"),
     ("Passwords and users", "requirepass"),
-    ("TLS", "tls-cert"),
+    ("TLS", "certs-dir"),
     ("Timeouts and restarts", "election-timeout"),
     ("Data and memory", "max-entry-size"),
     ("Clients", "notify-keyspace-events"),

@@ -1,0 +1,190 @@
+//! The ways to name a cluster, which all tools share.
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use server::config::Address;
+
+use crate::{
+    failure::Failure,
+    local::{self, variable},
+    login::{Login, LoginArguments},
+    url::RedisUrl,
+};
+
+/// Stands in for `--cluster`. It is read here because clap takes an empty variable for a value.
+const ADDRESSES_VARIABLE: &str = "QUORATE_CLUSTER_ADDRESSES";
+
+/// Stands in for `--certs-dir`. A node reads it too.
+const CERTS_VARIABLE: &str = "QUORATE_CERTS_DIR";
+
+/// The flags that name a cluster and log in to it.
+#[derive(Debug, Args)]
+pub(crate) struct ClusterArguments {
+    /// Nodes to try, as HOST:PORT or as URLs. The others are discovered [default:
+    /// QUORATE_CLUSTER_ADDRESSES, else the node of --config, else 127.0.0.1:6379]
+    // The values are parsed later, because clap's error would repeat a password.
+    #[arg(long, value_name = "NODE,...", value_delimiter = ',')]
+    cluster: Vec<String>,
+    /// Host of one node. Without a value, -h prints help.
+    // `help::arranged` gives it the letter.
+    #[arg(id = crate::help::HOST, long = "host", value_name = "HOST", conflicts_with = "cluster")]
+    host: Option<String>,
+    /// Port of one node.
+    #[arg(short, long, value_name = "PORT", conflicts_with = "cluster")]
+    port: Option<u16>,
+    /// Unix socket of one node.
+    #[arg(short, long, value_name = "PATH", conflicts_with = "cluster")]
+    socket: Option<PathBuf>,
+    /// One node and the login, as `redis://USER:PASSWORD@HOST:PORT/DB`. Use rediss for TLS.
+    #[arg(short, long, value_name = "URL", conflicts_with = "cluster")]
+    uri: Option<String>,
+    /// Take the address, password and certificates from a node's settings [default: QUORATE_CONFIG, else
+    /// /etc/quorate/quorate.toml]
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// Use TLS with the files of `quorate cert`. The tool trusts ca.crt, and shows client.crt or else a node's
+    /// certificate [default: QUORATE_CERTS_DIR]
+    #[arg(long, value_name = "DIR")]
+    certs_dir: Option<PathBuf>,
+    #[command(flatten)]
+    login: LoginArguments,
+}
+
+impl ClusterArguments {
+    /// Returns the addresses and the login, for a tool that works on all databases.
+    pub(crate) fn resolve(&self) -> Result<(Vec<Address>, Login), Failure> {
+        let (addresses, mut login) = self.named(true)?;
+        if login.database != 0 {
+            let database = login.database;
+            return Err(Failure::usage(format!(
+                "this command works on all databases: remove /{database} from the URL"
+            )));
+        }
+        match addresses.is_empty() {
+            true => Ok((vec![local::node(self.config(), &mut login)?], login)),
+            false => Ok((addresses, login)),
+        }
+    }
+
+    /// Returns the addresses that the flags or else the environment name, and the login. A flag wins over the same
+    /// part of a URL. These addresses may belong to another cluster, so they never get the local node's password.
+    pub(crate) fn named(&self, reads_variable: bool) -> Result<(Vec<Address>, Login), Failure> {
+        let listed =
+            variable(ADDRESSES_VARIABLE).filter(|_| reads_variable && !self.names_one_node());
+        let (source, texts) = match (&self.uri, &listed) {
+            (Some(uri), _) => ("-u", vec![uri.as_str()]),
+            (None, Some(listed)) if self.cluster.is_empty() => {
+                (ADDRESSES_VARIABLE, listed.split(',').collect())
+            }
+            _ => (
+                "--cluster",
+                self.cluster.iter().map(String::as_str).collect(),
+            ),
+        };
+        let (mut addresses, url) =
+            parse_nodes(&texts).map_err(|error| Failure::usage(format!("{source}: {error}")))?;
+        if let Some(path) = &self.socket {
+            let path = std::path::absolute(path)
+                .map_err(|error| Failure::usage(format!("-s: {error}")))?;
+            addresses = vec![Address::new(&path.to_string_lossy(), 0)];
+        } else if self.names_one_node() {
+            let given = (addresses.pop()).unwrap_or_else(|| Address::new("127.0.0.1", 6379));
+            let host = self.host.as_deref().unwrap_or(&given.host);
+            addresses = vec![Address::new(host, self.port.unwrap_or(given.port))];
+        }
+        // A unix socket has no TLS, and `redis://` asks for none.
+        let is_plain = self.socket.is_some() || url.as_ref().is_some_and(|it| !it.is_tls);
+        let of_environment = variable(CERTS_VARIABLE).filter(|_| !is_plain);
+        let certs_dir = (self.certs_dir.clone()).or(of_environment.map(PathBuf::from));
+        Ok((
+            addresses,
+            self.login.login(url.as_ref(), certs_dir.as_deref())?,
+        ))
+    }
+
+    /// Returns true if the flags name one node, as those of redis-cli do.
+    pub(crate) fn names_one_node(&self) -> bool {
+        self.host.is_some() || self.port.is_some() || self.socket.is_some() || self.uri.is_some()
+    }
+
+    /// Returns the words of `--cluster`.
+    pub(crate) fn listed(&self) -> &[String] {
+        &self.cluster
+    }
+
+    pub(crate) fn config(&self) -> Option<&Path> {
+        self.config.as_deref()
+    }
+
+    /// Returns the local node's admin port, unless the addresses of a cluster are given.
+    pub(crate) fn local_admin(&self) -> Option<Address> {
+        let is_named = self.names_one_node() || !self.cluster.is_empty();
+        if is_named || variable(ADDRESSES_VARIABLE).is_some() {
+            return None;
+        }
+        local::config(self.config()).ok()?.admin_bind
+    }
+}
+
+/// Parses addresses and URLs. The first URL gives the login, and no other may contradict it.
+fn parse_nodes(texts: &[&str]) -> Result<(Vec<Address>, Option<RedisUrl>), String> {
+    let (mut addresses, mut urls) = (Vec::new(), Vec::<RedisUrl>::new());
+    // A piece of a password must not appear in the error.
+    let has_login = texts.iter().any(|it| it.contains('@'));
+    let hide = |error| {
+        match has_login {
+        true => "write redis://USER:PASSWORD@HOST:PORT, with %2C for a comma and %25 for a % in the password".into(),
+        false => error,
+    }
+    };
+    for text in texts.iter().map(|it| it.trim()) {
+        if text.contains("://") || text.contains('@') {
+            let url: RedisUrl = text.parse().map_err(hide)?;
+            addresses.push(url.address.clone());
+            urls.push(url);
+        } else {
+            addresses.push(text.parse().map_err(hide)?);
+        }
+    }
+    let contradicts = |first: &RedisUrl, other: &RedisUrl| {
+        let has_login = other.user.is_some() || other.password.is_some();
+        first.is_tls != other.is_tls
+            || (has_login && (&first.user, &first.password) != (&other.user, &other.password))
+            || other.database.is_some_and(|it| first.database != Some(it))
+    };
+    match urls.iter().any(|it| contradicts(&urls[0], it)) {
+        true => Err(
+            "the URLs differ in scheme, login or database: give those in the first URL only".into(),
+        ),
+        false => Ok((addresses, urls.into_iter().next())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_url_of_a_list_gives_the_login() {
+        let (addresses, url) =
+            parse_nodes(&["a:1", " rediss://me:p%2Cw@b:2", "rediss://c"]).expect("nodes");
+        let shown = Vec::from_iter(addresses.iter().map(Address::to_string));
+        assert_eq!(shown, ["a:1", "b:2", "c:6379"]);
+        let url = url.expect("a URL");
+        assert_eq!((url.is_tls, url.password), (true, Some(b"p,w".to_vec())));
+    }
+
+    #[test]
+    fn a_wrong_list_is_refused_without_its_password() {
+        for list in [
+            "redis://me:sec,ret@a:1",
+            "me:secret@a:1",
+            "redis://a:1,rediss://:secret@b:1",
+            "redis://:other@a:1,redis://:secret@b:1",
+        ] {
+            let error = parse_nodes(&Vec::from_iter(list.split(','))).expect_err(list);
+            assert!(!error.contains("sec") && !error.contains("ret"), "{error}");
+        }
+    }
+}
