@@ -8,10 +8,10 @@ import tempfile
 import unittest
 from pathlib import Path
 
-from comparison import churn, clusters, memory, neighbours, pages, passages, reader, searches, threads
+from comparison import churn, clusters, memory, neighbours, pages, passages, ratios, reader, searches, threads
 from comparison.machine import ROOT
 
-PAGES = (pages.PAGE, pages.README)
+PAGES = pages.PAGES
 SYSTEMS = ("quorate", "redis", "valkey")
 
 
@@ -20,7 +20,7 @@ def stored():
 
 
 def rendered(results):
-    """Returns the page and the README for these results."""
+    """Returns the two pages and the README for these results."""
     with tempfile.TemporaryDirectory() as folder:
         for page in PAGES:
             (Path(folder) / page).parent.mkdir(parents=True, exist_ok=True)
@@ -115,24 +115,34 @@ class Pages(unittest.TestCase):
 
     def test_each_ratio_of_any_run_follows_from_its_figures(self):
         for seed in range(20):
-            page, readme = rendered(invented(seed))
-            self.assertEqual(reader.mistakes(page) + reader.mistakes(readme), [], f"seed {seed}")
-            # Three nodes, processor time, memory, the peaks, compaction and expiry, and threads.
-            self.assertEqual(len(list(reader.claims(page.partition("## Shards")[0]))), 16 + 8 + 11 + 4 + 6 + 24)
-            self.assertEqual(len(list(reader.claims(readme))), 8)
+            page, node_page, readme = rendered(invented(seed))
+            self.assertEqual(reader.mistakes(page + node_page + readme), [], f"seed {seed}")
+            # Three nodes and memory. Then processor time, the peaks, compaction and expiry, and threads.
+            self.assertEqual(len(list(reader.claims(page.partition("## Shards")[0]))), 16 + 11)
+            self.assertEqual(len(list(reader.claims(node_page))), 8 + 4 + 6 + 24)
+            rates = re.findall(r"^\|[^|]*\| (?!Quorate)[^|]*\| [^|]*±[^|]*\| (\S+) \|", page.partition("## Shards")[0], re.MULTILINE)
+            self.assertEqual((len(rates), sorted(re.findall(r"\d \((\S+)\) \|", readme))), (8, sorted(rates)))
+
+    def test_figures_whose_ranges_overlap_are_equal(self):
+        self.assertEqual([ratios.compared("100 ±5%", other) for other in ("110 ±5%", "112 ±5%", "94")], ["equal", "0.89", "1.06"])
+        table = "| workload | system | rate | Quorate ÷ this |\n|---|\n| SET | Quorate | 100 ±5% |  |\n|  | Redis | {} | equal |\n"
+        self.assertEqual([len(reader.mistakes(table.format(other))) for other in ("110 ±5%", "112 ±5%")], [0, 1])
 
     def test_the_readme_repeats_the_means_of_the_page(self):
-        page, readme = rendered(invented(0))
-        means = [cell for line in page.splitlines() if "**geometric mean**" in line for cell in line.split("**")[3::2]]
-        self.assertEqual(len(means), 3)
+        page, node_page, readme = rendered(invented(0))
+        means = [line.split("**")[3] for line in (page + node_page).splitlines() if "**geometric mean**" in line]
+        self.assertEqual(len(means), 2)
         for mean in means:
-            self.assertIn(f" {mean} times ", readme.replace("\n", " "))
+            self.assertIn(f" {mean} times ", " ".join(readme.split()))
 
     def test_the_readme_repeats_the_worst_ratios_of_the_page(self):
-        page, readme = rendered(invented(0))
-        for begin, end in [("## Processor time", "## Memory"), ("## Memory", "part: peaks")]:
-            worst, _ = max(reader.claims(page.partition(begin)[2].partition(end)[0]), key=lambda claim: claim[1])
-            self.assertIn(f"the worst ratio is {worst} (", readme.replace("\n", " "))
+        page, node_page, readme = rendered(invented(0))
+        times, sizes = (list(reader.claims(text.partition(f"part: {name}")[2].partition("<!--")[0]))
+                        for text, name in [(node_page, "cpu"), (page, "memory")])
+        # The first column of times is that of Redis.
+        for claims in (times[: len(times) // 2], sizes):
+            worst, _ = max(claims, key=lambda claim: claim[1])
+            self.assertIn(f"the worst ratio is {worst} (", " ".join(readme.split()))
 
     def test_the_reader_finds_a_wrong_ratio_in_each_kind_of_table(self):
         tables = {
@@ -149,13 +159,13 @@ class Pages(unittest.TestCase):
 
     def test_the_page_names_each_later_run_of_memory_once(self):
         first, second = (stored()["machine"] | {"date": date} for date in ("2030-01-01", "2030-01-02"))
-        page, _ = rendered(invented(0) | {"memory_machines": {"deleted": first, "grown": second, "expiry": first}})
+        _, page, _ = rendered(invented(0) | {"memory_machines": {"deleted": first, "grown": second, "expiry": first}})
         runs = re.findall(r"`bench/run memory ([a-z ]+)` measured .*? on (2030-01-0.)", page.replace("\n", " "))
         self.assertEqual(runs, [("deleted expiry", "2030-01-01"), ("grown", "2030-01-02")])
 
     def test_a_run_whose_parts_failed_still_has_its_pages(self):
-        page, _ = rendered(stored() | {part: {} for part in ("clusters", "cpu", "memory", "peaks", "churn", "threads", "failover")})
-        self.assertEqual(page.count("The run has no figures for this part."), 7)
+        page, node_page, _ = rendered(stored() | {part: {} for part in ("clusters", "cpu", "memory", "peaks", "churn", "threads", "failover")})
+        self.assertEqual((page + node_page).count("The run has no figures for this part."), 7)
 
 
 if __name__ == "__main__":

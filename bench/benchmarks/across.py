@@ -23,7 +23,7 @@ from pathlib import Path
 
 from comparison import machine, pages, report, works
 from comparison.ratios import paired
-from comparison.sharded import PAGE, Cluster, started
+from comparison.sharded import Cluster, started
 from comparison.systems import NODES, Quorate
 from nodes import Failure, request, wait_until
 
@@ -157,7 +157,7 @@ def main() -> None:
         return queue_turns(name, cluster, folder, seconds) if name in APPLICATIONS else command_turns(name, cluster, keys, seconds)
 
     try:
-        origin = report.origin(machine.describe(folder, [], Quorate.program), "bench/run across")
+        described = machine.describe(folder, [], Quorate.program)
         with started(1, folder, generator) as one, started(SHARDS, folder, generator) as three:
             three.add(SHARDS)
             for name in names:
@@ -172,7 +172,7 @@ def main() -> None:
         f"pipelines sent the other commands, on {keys:,} keys; a transfer was a script. A figure is the median of {rounds} rounds."
     )
     head = ["operations a second", "three shards", "unsharded", "three ÷ unsharded"]
-    part = [*report.paragraph(" ".join([*origin[:-1], method])), *report.table(head, rows)]
+    part = [*report.paragraph(pages.origin(described, "bench/run across") + " " + method), *report.table(head, rows)]
     print(*part, sep="\n")
     if not options.smoke and not options.rows:
-        pages.replace_parts(PAGE, {"across": part})
+        pages.publish_part("across", part, described, [row[-1] for row in rows])

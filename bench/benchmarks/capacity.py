@@ -19,7 +19,7 @@ from pathlib import Path
 
 from comparison import machine, pages, report, works
 from comparison.ratios import ratio, rotated, with_spread
-from comparison.sharded import PAGE, started
+from comparison.sharded import started
 from comparison.systems import Quorate, System, Valkey
 from nodes import Failure, fields, request, wait_until
 
@@ -168,7 +168,7 @@ def main() -> None:
     Quorate.program, generator = machine.build(False)
     folder, lines = machine.work_folder(options.dir), []
     try:
-        origin = report.origin(machine.describe(folder, options.rows, Quorate.program), "bench/run capacity")
+        described = machine.describe(folder, options.rows, Quorate.program)
         for is_valkey in (True, False):
             rows = [row for name, row in ROWS.items() if name in options.rows and (name == "valkey") == is_valkey]
             with contextlib.ExitStack() as stack:
@@ -188,7 +188,9 @@ def main() -> None:
         f"{VALUE_BYTES} bytes. A figure is the median of {options.rounds} rounds."
     )
     head = ["processor µs for one operation", "shards", "unsharded node", "all nodes", "busiest node", "unsharded ÷ busiest"]
-    part = [*report.paragraph(" ".join([*origin[:-1], method])), *report.table(head, lines)]
+    part = [*report.paragraph(pages.origin(described, "bench/run capacity") + " " + method), *report.table(head, lines)]
     print(*part, sep="\n")
     if options.publish:
-        pages.replace_parts(PAGE, {"capacity": part})
+        # Each row has a line for each number of shards.
+        most = lines[len(SHARD_COUNTS) - 1 :: len(SHARD_COUNTS)]
+        pages.publish_part("capacity", part, described, {name: line[-1] for name, line in zip(options.rows, most, strict=True)})

@@ -15,8 +15,8 @@ and the README's table, also if some rows have failed. A run of named workloads 
   bench/run --render           writes the docs again from the stored results
   bench/run --smoke            tests this script in seconds, with the installed systems; writes no docs
 
-The other benchmarks are subcommands, each with its own --help: archive, cpu, failover, instructions, memory, profile, relay, shards,
-start and threads.
+The other benchmarks are subcommands, each with its own --help: across, all, archive, capacity, cpu, failover, instructions, memory,
+profile, search, shards, start, threads, vectors and zones.
 
 Redis and Valkey come from testing/harness/install-references. etcd and protoc are installed from Debian if they are missing. QUORATE
 and QUORATE_LOAD name programs that are built already; for etcd, the load generator needs its feature `etcd`. Run nothing else on the
@@ -245,20 +245,21 @@ class Run:
 
 def check_smoke(results: Results, copy: Path) -> None:
     """Writes the docs into a copy, and checks the results."""
-    for page in (pages.PAGE, pages.README):
+    for page in pages.PAGES:
         (copy / page).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(ROOT / page, copy / page)
     pages.save(copy / pages.RESULTS, results)
     pages.write(copy, load(copy / pages.RESULTS))
     for plot in copy.rglob("*.svg"):
         xml.dom.minidom.parse(str(plot))
-    if wrong := [line for page in (pages.PAGE, pages.README) for line in reader.mistakes((copy / page).read_text())]:
+    if wrong := [line for page in pages.PAGES for line in reader.mistakes((copy / page).read_text())]:
         raise Failure(f"a ratio does not follow from its figures: {wrong[0]}")
     if any(turn["faults"] for turns in results["clusters"].values() for own in turns.values() for turn in own):
         raise Failure(clusters.faults(results["clusters"]))
 
 
 def publish(results: Results) -> None:
+    results.setdefault("others", pages.stored().get("others", {}))
     pages.save(ROOT / pages.RESULTS, results)
     pages.write(ROOT, results)
     say(f"written: {pages.PAGE}, its plots and results, and {pages.README}")

@@ -147,7 +147,7 @@ def main() -> None:
     uses: Uses = {}
     command = "bench/run shards" + (f" --keys {extent.keys}" if extent.keys != KEYS else "")
     try:
-        origin = report.origin(machine.describe(folder, [], Quorate.program), command)
+        described = machine.describe(folder, [], Quorate.program)
         machine.say("a move under load")
         with started(2, folder, generator) as cluster:
             move = measure_move(cluster, extent)
@@ -161,7 +161,7 @@ def main() -> None:
         f"Each shard had three nodes, all on that machine. {CONNECTIONS} connections to each shard wrote {extent.keys:,} keys with values "
         f"of {VALUE_BYTES} bytes, in pipelines of {PIPELINE}. A figure is that of the busiest node; memory is its resident set at the end."
     )
-    parts = {"shards": [*report.paragraph(" ".join([*origin[:-1], method])), *table(uses)]}
+    parts = {"shards": [*report.paragraph(pages.origin(described, command) + " " + method), *table(uses)]}
     print(*parts["shards"], "", *move[:-1], sep="\n")
     picture = plot(uses)
     if not options.smoke:

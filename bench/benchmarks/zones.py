@@ -14,9 +14,8 @@ import shutil
 import statistics
 from pathlib import Path
 
-from comparison import machine, pages, report, works
+from comparison import machine, pages, report, summary, works
 from comparison.ratios import ratio, rotated
-from comparison.sharded import PAGE
 from comparison.systems import Etcd, Quorate, Redis, RedisWithWaitAof, System
 from nodes import Failure, fields, request, wait_until
 
@@ -155,7 +154,7 @@ def main() -> None:
     kinds += [Etcd] if shutil.which("etcd") else []
     folder = machine.work_folder(options.dir)
     try:
-        origin = report.origin(machine.describe(folder, [kind.name for kind in kinds], Quorate.program), "bench/run zones")
+        described = machine.describe(folder, [kind.name for kind in kinds], Quorate.program)
         with contextlib.ExitStack() as stack:
             systems = [start(stack, kind, folder, generator, options.keys) for kind in kinds]
             figures = {row.title: measure(row, systems, generator, options) for row in ROWS}
@@ -178,8 +177,8 @@ def main() -> None:
         f"With sessions, a follower answered {plain} of its reads by its lease. In a full cache under `allkeys-lru`, where each of "
         f"those writes adds a key, it answered {evicting}."
     )
-    part = [*report.paragraph(" ".join([*origin[:-1], method])), *lines(systems, figures), ""]
+    part = [*report.paragraph(pages.origin(described, "bench/run zones") + " " + method), *lines(systems, figures), ""]
     part += report.paragraph(f"{page_sentence(figures[ROWS[0].title])} {shares}")[:-1]
     print(*part, sep="\n")
     if options.publish:
-        pages.replace_parts(PAGE, {"zones": part})
+        pages.publish_part("zones", part, described, {title: figures[title] for title in summary.ZONE_ROWS})

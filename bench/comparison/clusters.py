@@ -10,7 +10,7 @@ from typing import Literal
 
 from . import disks, works
 from .machine import say
-from .ratios import rate, ratio, rotated, with_spread
+from .ratios import compared, rate, rotated, with_spread
 from .report import milliseconds, number, table
 from .systems import SYSTEMS
 from .works import Turn, Work
@@ -87,8 +87,8 @@ def lines(results: dict[str, Turns]) -> list[str]:
             tail = "" if name == "waitaof" else milliseconds(median(own, "p99_us"))
             rows.append([
                 works.BY_NAME[work].title if is_ours else "", SYSTEMS[name].label,
-                rates[name], "" if is_ours else ratio(rates["quorate"], rates[name]),
-                times[name], "" if is_ours else ratio(times["quorate"], times[name]),
+                rates[name], "" if is_ours else compared(rates["quorate"], rates[name]),
+                times[name], "" if is_ours else compared(times["quorate"], times[name]),
                 milliseconds(median(own, "p50_us")), tail,
             ])  # fmt: skip
     head = ["workload", "system", "commands a second", "Quorate ÷ this", "processor µs", "Quorate ÷ this", "p50 ms", "p99 ms"]

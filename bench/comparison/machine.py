@@ -196,6 +196,8 @@ def describe(folder, systems, quorate):
         "sync_us": round(sync_microseconds(folder)),
         "load_average": round(os.getloadavg()[0], 2),
         "versions": versions,
+        # Cargo names the program's folder after its profile.
+        "build": next((name for name in ("release", "dist") if pathlib.Path(quorate).parent.name == name), None),
         "date": time.strftime("%Y-%m-%d", time.gmtime()),
     }
 

@@ -9,7 +9,7 @@ from typing import Any, TypedDict
 from . import plots, report
 from .ratios import figure, rate, ratio, with_spread
 
-PAGE, RESULTS, PLOT = "docs/reference/vector-benchmarks.md", "docs/reference/bench/vectors.json", "docs/reference/bench/vectors.svg"
+PAGE, RESULTS, PLOT = "bench/results/vectors.md", "bench/results/vectors.json", "bench/results/vectors.svg"
 LABELS = {"hnsw": "Quorate HNSW", "hnswlib": "hnswlib", "redis": "Redis", "flat": "Quorate FLAT", "faiss": "faiss flat"}
 COLOURS = {"hnsw": "#0072b2", "hnswlib": "#009e73", "redis": "#d55e00", "flat": "#56b4e9", "faiss": "#cc79a7"}
 RECALL = 0.95

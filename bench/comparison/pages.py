@@ -2,17 +2,16 @@
 
 import json
 import re
-import statistics
 from pathlib import Path
 from typing import Any, NotRequired, TypedDict
 
 from nodes import Failure
 
-from . import churn, clusters, cpu, failover, memory, plots, report, threads, works
-from .ratios import figure, printed, rate, ratio
-from .systems import SYSTEMS
+from . import churn, clusters, cpu, failover, memory, plots, report, summary, threads
+from .machine import ROOT
 
-PAGE, README = "docs/reference/benchmarks.md", "README.md"
+PAGE, NODE_PAGE, README = summary.PAGE, "bench/results/node.md", "README.md"
+PAGES = (PAGE, NODE_PAGE, README)
 RESULTS = "docs/reference/bench/results.json"
 # Fewer rounds give quartiles that mean little.
 ROUNDS_MIN = 9
@@ -44,6 +43,8 @@ class Results(TypedDict):
     failover_origin: NotRequired[list[str]]
     # The machines of later runs of `bench/run memory`, by its argument.
     memory_machines: NotRequired[dict[str, dict[str, Any]]]
+    # The figures that the README takes from other subcommands, each with its machine.
+    others: NotRequired[dict[str, dict[str, Any]]]
 
 
 def save(path: Path, results: Results) -> None:
@@ -64,14 +65,36 @@ def write(root: Path, results: Results) -> None:
     replace_parts(root / PAGE, {
         "run": run_paragraphs(results),
         "clusters": [*clusters.lines(results["clusters"]), *([""] + report.paragraph(faults)[:-1] if faults else [])],
-        "cpu": cpu.lines(results["cpu"]),
         "memory": with_origins(results, ["fresh"], memory.lines(results["memory"], keys)),
+        "failover": [*results.get("failover_origin", []), *failover.lines(results["failover"])] if results["failover"] else [],
+    })  # fmt: skip
+    replace_parts(root / NODE_PAGE, {
+        "cpu": cpu.lines(results["cpu"]),
         "peaks": with_origins(results, ["peaks"], memory.peak_lines(results["peaks"], keys)),
         "churn": with_origins(results, list(churn.EVENTS), churn.lines(results["churn"], keys)),
         "threads": threads.lines(results["threads"]),
-        "failover": [*results.get("failover_origin", []), *failover.lines(results["failover"])] if results["failover"] else [],
     })  # fmt: skip
-    replace_parts(root / README, {"speed": summary(results)})
+    replace_parts(root / README, {"speed": summary.lines(results, trial_note(results["form"]))})
+
+
+def stored() -> Results:
+    results: Results = json.loads((ROOT / RESULTS).read_text())
+    return results
+
+
+def origin(machine: dict[str, Any], command: str) -> str:
+    """Returns the sentences that say where a part comes from. They are short if the head of the page describes it."""
+    is_described = summary.is_same_run(machine, stored()["machine"])
+    return f"`{command}` measures this part." if is_described else " ".join(report.origin(machine, command)[:-1])
+
+
+def publish_part(name: str, lines: list[str], machine: dict[str, Any], figures: object) -> None:
+    """Writes the part of a subcommand, and passes its figures to the README."""
+    replace_parts(ROOT / PAGE, {name: lines})
+    results = stored()
+    results.setdefault("others", {})[name] = {"machine": machine, "figures": figures}
+    save(ROOT / RESULTS, results)
+    write(ROOT, results)
 
 
 def with_origins(results: Results, names: list[str], lines: list[str]) -> list[str]:
@@ -114,54 +137,4 @@ def rounds_sentence(results: Results) -> str:
         "threads": [len(setups[0]["main_us"]["GET"]) for setups in results["threads"].values()],
     }
     parts = [f"{own[0]} for {part}" for part, own in counts.items() if own]
-    return f" The number of rounds was {', '.join(parts)}." if parts else ""
-
-
-def summary(results: Results) -> list[str]:
-    """Returns the README's table, which has every workload and system of the page, and the sentences below it."""
-    systems = [name for name in SYSTEMS if any(name in turns for turns in results["clusters"].values())]
-    head = [with_release(SYSTEMS[name].label, results["machine"]["versions"]) for name in systems]
-    rows = [[works.BY_NAME[work].title, *(summary_cell(turns, name) for name in systems)] for work, turns in results["clusters"].items()]
-    sentences = [
-        f"These are medians of one run of Quorate {results['machine']['versions']['Quorate']} on {results['machine']['cores']} shared "
-        f"cores.{trial_note(results['form'])} The brackets hold Quorate's rate divided by the other system's."
-    ]
-    if peers := cpu.peers_of(times := results["cpu"]):
-        means = " and ".join(f"{cpu.geometric_mean(times, peer)} times that of {SYSTEMS[peer].label}" for peer in peers)
-        worst, name = max((printed(cell), name) for peer in peers for name, cell in cpu.ratios(times, peer).items())
-        sentences.append(
-            f"On one node, Quorate's processor time for a command is {means}. That is the geometric mean of "
-            f"[{len(cpu.ratios(times, peers[0]))} workloads]({PAGE}#processor-time); the worst ratio is {figure(worst)} "
-            f"({cpu.TITLES[name]})."
-        )
-    if column := memory.ratios(results["memory"]):
-        worst, name = max((printed(cell), name) for name, cell in column.items())
-        sentences.append(
-            f"A node needs {memory.geometric_mean(results['memory'])} times the memory of the better of Redis and Valkey. That is the "
-            f"geometric mean of [{len(column)} kinds of data]({PAGE}#memory); the worst ratio is {figure(worst)} "
-            f"({memory.ROWS[name].title})."
-        )
-        if later := results.get("memory_machines", {}).get("fresh"):
-            sentences.append(f"Those sizes come from Quorate {later['versions']['Quorate']}.")
-    if results["failover"]:
-        pause = statistics.median(trial["pause_ms"] for trial in results["failover"]["kill"]["quorate"])
-        if "failover_origin" in results:
-            sentences.append("The failovers come from a later run, with its own version and machine.")
-        sentences.append(f"After `kill -9` of the leader, writes paused for a median of {figure(pause)} ms.")
-    if vanished := results["failover"].get("vanish"):
-        medians = {name: statistics.median(trial["pause_ms"] for trial in own) for name, own in vanished.items()}
-        pauses = " and ".join(f"{figure(median)} ms in {SYSTEMS[name].label}" for name, median in medians.items())
-        sentences.append(f"When the leader [vanished without closing its sockets]({PAGE}#when-the-leader-goes), they paused for {pauses}.")
-    return [*report.table(["commands a second", *head], rows), "", *report.paragraph(" ".join(sentences))[:-1]]
-
-
-def with_release(label: str, versions: dict[str, str]) -> str:
-    """Returns, for example, "Redis 8.8" for "Redis"."""
-    return f"{label} {'.'.join(versions[label].split('.')[:2])}" if label in versions and label != "Quorate" else label
-
-
-def summary_cell(turns: clusters.Turns, system: str) -> str:
-    if system not in turns:
-        return ""
-    ours, theirs = (rate(clusters.median(turns[name], "throughput")) for name in ("quorate", system))
-    return ours if system == "quorate" else f"{theirs} ({ratio(ours, theirs)})"
+    return f" The rounds were {', '.join(parts)}." if parts else ""

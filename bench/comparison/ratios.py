@@ -43,6 +43,12 @@ def ratio(dividend: str, divisor: str) -> str:
     return figure(printed(dividend) / printed(divisor))
 
 
+def compared(dividend: str, divisor: str) -> str:
+    """Returns the ratio of two figures with their spreads, or "equal" if their ranges overlap."""
+    margins = [printed(it) * float(it.partition("±")[2].rstrip("%") or 0) / 100 for it in (dividend, divisor)]
+    return "equal" if abs(printed(dividend) - printed(divisor)) <= sum(margins) else ratio(dividend, divisor)
+
+
 def with_spread(values: list[float], form: Callable[[float], str] = figure) -> str:
     """Returns the median, and half the distance between the quartiles as a share of it."""
     low, median, high = quartiles(values)

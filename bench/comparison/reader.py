@@ -26,7 +26,7 @@ def claims(page: str) -> Iterator[Claim]:
             for column, cell in enumerate(row):
                 if head[0] == "shards" and (share := re.search(r"\((.*) %\)", cell)):
                     yield share[1], 100 * number(cell) / number(rows[0][column])
-                if head[:2] == ["commands a second", "Quorate"] and (bracket := re.search(r"\((.*)\)", cell)):
+                if head[:2] == ["commands a second", "Quorate"] and (bracket := re.search(r"\((\d.*)\)", cell)):
                     yield bracket[1], number(row[1]) / number(cell)
 
 
@@ -37,6 +37,9 @@ def column_claims(head: Row, rows: list[Row], column: int) -> Iterator[Claim]:
     for row in rows:
         ours = row if row[0] else ours
         if not row[column]:
+            continue
+        if row[column] == "equal":
+            yield "1", 1 if overlap(ours[column - 1], row[column - 1]) else math.inf
             continue
         if row[0] == "geometric mean":
             value = math.prod(above) ** (1 / len(above))
@@ -52,6 +55,12 @@ def column_claims(head: Row, rows: list[Row], column: int) -> Iterator[Claim]:
             value = number(first) / number(second)
         above.append(number(row[column]))
         yield row[column], value
+
+
+def overlap(*cells: str) -> bool:
+    """Returns true if the ranges of figures such as "120 ±5%" share a value."""
+    ranges = [(number(cell), float(spread[1]) / 100 if (spread := re.search(r"±(\d+)%", cell)) else 0) for cell in cells]
+    return max(value * (1 - share) for value, share in ranges) <= min(value * (1 + share) for value, share in ranges) + 1e-9
 
 
 def number(cell: str) -> float:

@@ -8,6 +8,7 @@ from typing import Any
 from .ratios import figure
 
 LINE_WIDTH = 150
+BUILDS = {"release": "cargo build --release", "dist": "cargo build --profile dist"}
 
 
 def number(value: float) -> str:
@@ -39,4 +40,5 @@ def origin(machine: Mapping[str, Any], command: str) -> list[str]:
         f"`{command}` measured {versions} on {machine['date']}. The machine had {machine['cores']} cores ({machine['processor']}), "
         f"{machine['memory_gib']} GiB and Linux {machine['kernel']}. Its disk had {machine['file_system']}, where `fdatasync` of 4 KiB "
         f"took {machine['sync_us']} µs. The load average before the run was {machine['load_average']}."
+        + (f" Quorate was built with `{build}`." if (build := BUILDS.get(machine.get("build", ""))) else "")
     )

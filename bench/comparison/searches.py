@@ -11,7 +11,7 @@ from .neighbours import RECALL, Point, median, rate_at_recall
 from .passages import ABSENT, ROWS
 from .ratios import figure, printed, rate, ratio
 
-PAGE, RESULTS = "docs/reference/search-benchmarks.md", "docs/reference/bench/search.json"
+PAGE, RESULTS = "bench/results/search.md", "bench/results/search.json"
 SYSTEMS = {"text": ("quorate", "tantivy"), "vectors": ("quorate", "hnswlib")}
 # The default of `EF_RUNTIME`.
 EFFORT = 10
