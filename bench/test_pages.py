@@ -164,7 +164,8 @@ class Pages(unittest.TestCase):
         self.assertEqual(runs, [("deleted expiry", "2030-01-01"), ("grown", "2030-01-02")])
 
     def test_a_run_whose_parts_failed_still_has_its_pages(self):
-        page, node_page, _ = rendered(stored() | {part: {} for part in ("clusters", "cpu", "memory", "peaks", "churn", "threads", "failover")})
+        parts = ("clusters", "cpu", "memory", "peaks", "churn", "threads", "failover")
+        page, node_page, _ = rendered(stored() | {part: {} for part in parts})
         self.assertEqual((page + node_page).count("The run has no figures for this part."), 7)
 
 

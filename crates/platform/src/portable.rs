@@ -64,6 +64,11 @@ pub fn lower_thread_priority() -> io::Result<()> {
     Ok(())
 }
 
+/// Returns false, because POSIX has no such error.
+pub fn is_off_network(_: &io::Error) -> bool {
+    false
+}
+
 /// Returns true if a process holds the file's lock. A process that asks for the lock during this call is refused.
 pub fn is_locked(path: &Path) -> bool {
     File::open(path)

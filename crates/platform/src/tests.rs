@@ -78,6 +78,7 @@ macro_rules! tests_of {
                 if let Some(mut pages) = form::HugePages::new() {
                     pages.update(0, 0, false);
                 }
+                assert!(!form::is_off_network(&io::ErrorKind::TimedOut.into()));
                 form::share_libc_arena();
                 form::lower_thread_priority()
             }

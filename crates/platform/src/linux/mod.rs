@@ -11,5 +11,7 @@ pub use huge_pages::HugePages;
 pub use memory::{
     anonymous_bytes, cgroup_bytes, machine_bytes, memory, share_libc_arena, usable_bytes,
 };
-pub use process::{boot_id, descriptor_count, lower_thread_priority, monotonic, usage};
+pub use process::{
+    boot_id, descriptor_count, is_off_network, lower_thread_priority, monotonic, usage,
+};
 pub use uncached::UncachedReads;

@@ -1,10 +1,11 @@
-//! The clock, the statistics and the priorities of this process.
+//! The clock, the statistics, the priorities and the errors of this process.
 
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::time::Duration;
 
+use rustix::io::Errno;
 use rustix::time::{ClockId, clock_gettime};
 
 use super::memory::kib_field;
@@ -65,6 +66,11 @@ pub fn boot_id() -> io::Result<[u8; BOOT_ID_BYTES]> {
         .and_then(|file| file.read_exact_at(&mut id, 0))
         .map_err(|error| io::Error::other(format!("{BOOT_ID_PATH}: {error}")))?;
     Ok(id)
+}
+
+/// Returns true for `ENONET`, which `accept` passes on from a single connection.
+pub fn is_off_network(error: &io::Error) -> bool {
+    Errno::from_io_error(error) == Some(Errno::NONET)
 }
 
 /// Gives all other threads priority over the calling one.

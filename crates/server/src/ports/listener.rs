@@ -268,9 +268,8 @@ fn is_of_one_connection(error: &io::Error) -> bool {
             Errno::HOSTDOWN,
             Errno::HOSTUNREACH,
             Errno::OPNOTSUPP,
-            Errno::NONET,
         ],
-    )
+    ) || platform::is_off_network(error)
 }
 
 /// Returns true if the machine lacks the address or its address family.

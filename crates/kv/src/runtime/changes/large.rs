@@ -88,11 +88,11 @@ impl LargeChange {
         match &self.value {
             Value::String(string) => {
                 let last = (string.length() - 1).to_string();
-                encode_request(out, &[b"SETRANGE", key, last.as_bytes(), b"\0"]);
+                encode_request(out, &[&b"SETRANGE"[..], key, last.as_bytes(), b"\0"]);
             }
             Value::Bloom(filter) => {
                 let header = filter.header().encode();
-                encode_request(out, &[b"BF.LOADCHUNK", key, b"1", &header]);
+                encode_request(out, &[&b"BF.LOADCHUNK"[..], key, b"1", &header]);
             }
             // No command makes a deleted entry pending, so RESTORE brings the groups first.
             Value::Stream(stream) => {
@@ -104,7 +104,7 @@ impl LargeChange {
                 });
                 encode_request(
                     out,
-                    &[b"RESTORE", key, b"0", &Value::from(groups).payload()],
+                    &[&b"RESTORE"[..], key, b"0", &Value::from(groups).payload()],
                 );
             }
             _ => {}
@@ -189,7 +189,7 @@ fn string_piece(
     let start = Some(string.skip_zeros(first)).filter(|start| *start < string.length())?;
     let end = string.length().min(start + PIECE_BYTES);
     let (offset, bytes) = (start.to_string(), string.copy(start..end));
-    encode_request(out, &[b"SETRANGE", key, offset.as_bytes(), &bytes]);
+    encode_request(out, &[&b"SETRANGE"[..], key, offset.as_bytes(), &bytes]);
     Some(end).filter(|end| *end < string.length())
 }
 
@@ -197,7 +197,10 @@ fn bloom_piece(key: &[u8], filter: &BloomValue, first: usize, out: &mut Vec<u8>)
     let rest = filter.rest_of_layer(filter.bits().skip_zeros(first))?;
     let end = rest.end.min(rest.start + PIECE_BYTES);
     let (iterator, bytes) = ((end + 1).to_string(), filter.bits().copy(rest.start..end));
-    encode_request(out, &[b"BF.LOADCHUNK", key, iterator.as_bytes(), &bytes]);
+    encode_request(
+        out,
+        &[&b"BF.LOADCHUNK"[..], key, iterator.as_bytes(), &bytes],
+    );
     Some(end).filter(|end| *end < filter.bits().length())
 }
 
