@@ -23,6 +23,8 @@ def answer(state: State) -> dict[str, str]:
     return {"reply": "You have asked for " + " and ".join(state["wishes"])}
 
 
+if len(sys.argv) != 3:
+    sys.exit(__doc__)
 url, wish = sys.argv[1:]
 saver = RedisSaver(redis_client=Redis.from_url(url))
 saver.setup()

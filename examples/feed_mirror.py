@@ -64,6 +64,8 @@ def follow(server: redis.Redis, db: sqlite3.Connection, last: bytes, scan_end: b
                 last, is_whole = entry_id, entry[b"end"] == b"1"
 
 
+if len(sys.argv) < 3:
+    sys.exit(__doc__)
 db = sqlite3.connect(sys.argv[1])
 db.executescript("""PRAGMA journal_mode = WAL;
     CREATE TABLE IF NOT EXISTS strings (key BLOB PRIMARY KEY, value BLOB);

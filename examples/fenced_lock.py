@@ -41,6 +41,8 @@ def write(db: sqlite3.Connection, token: int, text: str) -> bool:
         return db.execute("UPDATE report SET token = ?, text = ? WHERE token <= ?", (token, text, token)).rowcount == 1
 
 
+if len(sys.argv) != 4:
+    sys.exit(__doc__)
 url, path, text = sys.argv[1:]
 server, db = redis.Redis.from_url(url, socket_timeout=10), sqlite3.connect(path)
 db.executescript("""CREATE TABLE IF NOT EXISTS report (id INTEGER PRIMARY KEY, token INTEGER, text TEXT);

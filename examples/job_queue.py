@@ -51,6 +51,8 @@ def work(server: redis.Redis, worker: str) -> None:
                 call(server, "XACKDEL", STREAM, GROUP, "ACKED", "IDS", 1, job_id)
 
 
+if len(sys.argv) != 4:
+    sys.exit(__doc__)
 addresses, action, name = sys.argv[1:]
 nodes = [(host, int(port)) for host, port in (address.split(":") for address in addresses.split(","))]
 # Every node answers as a Sentinel, so this client finds another node when its own dies.

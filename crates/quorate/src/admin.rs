@@ -140,6 +140,11 @@ impl Admin {
                         self.prefer(address);
                         return Ok(value);
                     }
+                    Some(Refusal::Never(text)) if text.starts_with("NOAUTH") => {
+                        return Err(Failure::running(format!(
+                            "{address} answers {text} Give the password with --pass-file"
+                        )));
+                    }
                     Some(Refusal::Never(text)) => return Err(Failure::running(text)),
                     Some(Refusal::NotNow(text)) => last_refusal.insert(text).clone(),
                     Some(Refusal::Elsewhere(leader)) => {

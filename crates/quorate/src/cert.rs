@@ -86,6 +86,12 @@ pub(crate) fn run(arguments: &CertArguments) -> Result<ExitCode, Failure> {
         .map(|(id, address)| (format!("node-{id}"), Some(address.host.as_str())))
         .collect();
     if nodes.is_empty() {
+        if arguments.renew && !dir.join("node.crt").exists() && has_numbered_nodes(dir) {
+            return Err(Failure::usage(format!(
+                "{} has a certificate for each node: list those nodes with --cluster; nothing was renewed",
+                dir.display()
+            )));
+        }
         nodes.push(("node".to_owned(), None));
     }
     let mut files = Vec::new();
@@ -96,6 +102,11 @@ pub(crate) fn run(arguments: &CertArguments) -> Result<ExitCode, Failure> {
         files.push(json!({"cert": cert, "key": key, "kept": is_kept}));
         if is_kept {
             eprintln!("kept {}; --renew replaces it", pair.cert.display());
+            if let Some(host) = own_host.filter(|host| !names_host(&pair.cert, host)) {
+                eprintln!(
+                    "warning: {cert} does not name {host}; for another shard, copy ca.crt and ca.key into a new directory"
+                );
+            }
             continue;
         }
         let hosts = arguments.host.iter().map(String::as_str);
@@ -122,6 +133,20 @@ pub(crate) fn run(arguments: &CertArguments) -> Result<ExitCode, Failure> {
         writeln!(std::io::stdout(), "{json}")?;
     }
     Ok(ExitCode::SUCCESS)
+}
+
+fn has_numbered_nodes(dir: &Path) -> bool {
+    let mut entries = fs::read_dir(dir).into_iter().flatten().flatten();
+    entries.any(|it| it.file_name().to_string_lossy().starts_with("node-"))
+}
+
+fn names_host(cert: &Path, host: &str) -> bool {
+    let check = || {
+        let cert = server::pem_item::<CertificateDer<'_>>(cert).ok()?;
+        let parsed = rustls::server::ParsedCertificate::try_from(&cert).ok()?;
+        rustls::client::verify_server_name(&parsed, &ServerName::try_from(host).ok()?).ok()
+    };
+    check().is_some()
 }
 
 /// Warns if the authority ends more than a day before a certificate that was just made.

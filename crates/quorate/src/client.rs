@@ -46,10 +46,12 @@ pub(crate) enum ClientError {
     #[error("{address} wants a password: give it with -a or REDISCLI_AUTH")]
     NeedsPassword { address: Address },
     /// The node speaks TLS, and this side does not.
-    #[error("{address} speaks TLS: add --tls --cacert FILE")]
+    #[error("{address} speaks TLS: add --certs-dir DIR, or --tls --cacert FILE")]
     NeedsTls { address: Address },
     /// This side speaks TLS, and what came back is not TLS.
-    #[error("{address} does not seem to speak TLS ({reason}): try without --tls and --cacert")]
+    #[error(
+        "{address} does not seem to speak TLS ({reason}): try without rediss://, QUORATE_CERTS_DIR and the flags for TLS"
+    )]
     NotTls { address: Address, reason: String },
     /// The connection broke, or what came over it was not a reply.
     #[error("connection to {address} lost: {reason}")]

@@ -47,26 +47,27 @@ impl Failure {
 
     /// Prints the message and returns the exit code.
     pub(crate) fn report(self) -> ExitCode {
-        match self {
-            Self::Usage(line) => {
-                eprintln!("quorate: {line}");
-                ExitCode::from(2)
-            }
-            Self::Running(line) => {
-                eprintln!("quorate: {line}");
-                ExitCode::FAILURE
-            }
-            Self::Removed(line) => {
-                eprintln!("quorate: {line}");
-                ExitCode::from(3)
-            }
-            Self::TooEarly(line, code) => {
-                eprintln!("quorate: {line}");
-                ExitCode::from(code)
-            }
-            Self::OutputClosed => ExitCode::SUCCESS,
+        let code = match &self {
+            Self::Running(_) => 1,
+            Self::Usage(_) => 2,
+            Self::Removed(_) => 3,
+            Self::TooEarly(_, code) => *code,
+            Self::OutputClosed => return ExitCode::SUCCESS,
+        };
+        eprintln!("quorate: {}", without_logins(self.into_line()));
+        ExitCode::from(code)
+    }
+}
+
+/// Hides the user and password of each URL on the command line, because a message may repeat any argument.
+fn without_logins(mut line: String) -> String {
+    for word in std::env::args_os() {
+        let word = word.to_string_lossy();
+        if let Some((login, _)) = word.split_once("://").and_then(|it| it.1.rsplit_once('@')) {
+            line = line.replace(&format!("://{login}@"), "://…@");
         }
     }
+    line
 }
 
 /// For standard output only. Other I/O errors need a message that names the file or socket.

@@ -31,14 +31,18 @@ const SHORT_LISTS: &[(&str, &str)] = &[
 const USUAL: &str = "cluster host port certs-dir user pass-file";
 const RARE: &str = "socket uri config pass tls cacert sni cert key";
 
-/// Returns the program with its help arranged for this command line.
+/// Returns true if the command line has `-h` without a value.
 ///
 /// redis-cli names a host with `-h`, and releases print help for it. So the letter means the host if a value
 /// follows, and else the help.
-pub(crate) fn arranged(program: Command, words: &[OsString]) -> Command {
+pub(crate) fn has_bare_letter(words: &[OsString]) -> bool {
     let first = words.iter().position(|it| it == "-h");
     let is_value = |word: &OsString| !word.as_encoded_bytes().starts_with(b"-");
-    let asks_for_help = first.is_some_and(|at| !words.get(at + 1).is_some_and(is_value));
+    first.is_some_and(|at| !words.get(at + 1).is_some_and(is_value))
+}
+
+/// Returns the program with its help arranged.
+pub(crate) fn arranged(program: Command, asks_for_help: bool) -> Command {
     program.mut_subcommands(|tool| shortened(with_letter(tool, asks_for_help)))
 }
 

@@ -27,6 +27,7 @@ pub(crate) fn node(file: Option<&Path>, login: &mut Login) -> Result<Address, Fa
         let identity = Some(cert).zip(config.tls_key.as_deref());
         let identity = identity.filter(|_| config.tls_client_auth == TlsClientAuth::Required);
         login.load_tls(authority.or(Some(cert)), identity)?;
+        login.has_certs_dir = config.certs_dir.is_some();
     }
     if login.password.is_none() && login.user.is_none() {
         let password = config.requirepass.as_ref();

@@ -24,6 +24,8 @@ const TLS_FLAGS: ClientTlsNames = ClientTlsNames {
 pub(crate) struct Login {
     /// TLS, if the node speaks it.
     pub(crate) tls: Option<Arc<ClientConfig>>,
+    /// True if the certificates come from a directory of `quorate cert`.
+    pub(crate) has_certs_dir: bool,
     /// The name in the nodes' certificates, if it is not their host.
     pub(crate) tls_name: Option<String>,
     /// The flags that errors about TLS name, if they are not those of [`LoginArguments`].
@@ -119,6 +121,7 @@ impl LoginArguments {
         let of_flag = of_flag.filter(|password| self.user.is_some() || !password.is_empty());
         let user = self.user.clone().map(String::into_bytes);
         let mut login = Login {
+            has_certs_dir: certs_dir.is_some(),
             tls_name: self.sni.clone(),
             user: user.or_else(|| url?.user.clone()),
             password: (of_flag.or_else(|| url?.password.clone())).or_else(of_environment),

@@ -142,8 +142,7 @@ fn main() -> ExitCode {
     end_at_first_panic();
     server::set_commit(env!("BUILD_COMMIT"));
     let words = Vec::from_iter(std::env::args_os());
-    let matches = program(&words).try_get_matches_from(&words);
-    let arguments = match matches.and_then(|matches| Arguments::from_arg_matches(&matches)) {
+    let arguments = match parse(&words) {
         Ok(arguments) => arguments,
         Err(error) => return refuse(&error),
     };
@@ -175,7 +174,7 @@ fn main() -> ExitCode {
         Command::Archive(command) => archive_tools::run(&command),
         Command::Recover(arguments) => recover::run(&arguments),
         Command::Wal(command) => wal_tools::run(&command),
-        Command::Generate(command) => generate::run(&command, program(&[])),
+        Command::Generate(command) => generate::run(&command, program(false)),
     };
     match outcome {
         Ok(code) => code,
@@ -183,9 +182,20 @@ fn main() -> ExitCode {
     }
 }
 
-/// Returns the parser for a command line.
-fn program(words: &[OsString]) -> clap::Command {
-    help::arranged(paths::expanding_home(Arguments::command()), words)
+fn parse(words: &[OsString]) -> Result<Arguments, clap::Error> {
+    let matches = match program(help::has_bare_letter(words)).try_get_matches_from(words) {
+        // The word after `-h` was no host, as in `quorate backup -h verify`.
+        Err(error) if error.kind() == ErrorKind::MissingRequiredArgument => {
+            program(true).try_get_matches_from(words)
+        }
+        matches => matches,
+    };
+    Arguments::from_arg_matches(&matches?)
+}
+
+/// Returns the parser, in which `-h` either prints help or names a host.
+fn program(asks_for_help: bool) -> clap::Command {
+    help::arranged(paths::expanding_home(Arguments::command()), asks_for_help)
 }
 
 /// Makes a panic in any thread end the process, because its memory can no longer be trusted. No
@@ -216,17 +226,13 @@ fn refuse(error: &clap::Error) -> ExitCode {
     let reason = text.lines().take_while(|line| !line.trim().is_empty());
     let reason = reason.map(str::trim).collect::<Vec<_>>().join(" ");
     let reason = reason.strip_prefix("error: ").unwrap_or(&reason);
-    match (redis_advice(error), suggestion(error)) {
-        (Some(advice), Some(meant)) => {
-            eprintln!("quorate: {reason}; {advice}; did you mean '{meant}'?")
-        }
-        (Some(advice), _) => eprintln!("quorate: {reason}; {advice}"),
-        (None, Some(meant)) => eprintln!("quorate: {reason}; did you mean '{meant}'?"),
-        (None, None) => {
-            eprintln!("quorate: {reason}; see 'quorate help' or add --help after the subcommand")
-        }
-    }
-    ExitCode::from(2)
+    let advice = match (redis_advice(error), suggestion(error)) {
+        (Some(advice), Some(meant)) => format!("{advice}; did you mean '{meant}'?"),
+        (Some(advice), _) => advice,
+        (None, Some(meant)) => format!("did you mean '{meant}'?"),
+        (None, None) => "see 'quorate help' or add --help after the subcommand".to_owned(),
+    };
+    failure::Failure::usage(format!("{reason}; {advice}")).report()
 }
 
 /// Returns advice for a command line that was meant for redis-server.
@@ -268,7 +274,7 @@ mod tests {
 
     #[test]
     fn every_subcommand_with_a_result_has_json() {
-        program(&[]).debug_assert();
+        program(false).debug_assert();
         let program = Arguments::command();
         let with_result = program
             .get_subcommands()
@@ -286,11 +292,28 @@ mod tests {
     fn every_short_help_fits_one_screen() {
         for tool in Arguments::command().get_subcommands() {
             let words = ["quorate", tool.get_name(), "-h"].map(OsString::from);
-            let help = program(&words)
-                .try_get_matches_from(&words)
-                .expect_err("help");
+            let help = parse(&words).expect_err("help");
             assert_eq!(help.kind(), ErrorKind::DisplayHelp, "{help}");
             assert!(help.to_string().lines().count() <= 36, "{help}");
+        }
+    }
+
+    #[test]
+    fn the_letter_h_names_a_host_only_in_a_whole_command_line() {
+        for (line, is_help) in [
+            ("quorate status -h db1", false),
+            ("quorate status -h --json", true),
+            ("quorate remove-node -h db1 3", false),
+            ("quorate remove-node -h 3", true),
+            ("quorate backup -h verify", true),
+            ("quorate cli set k -h", false),
+        ] {
+            let parsed = parse(&Vec::from_iter(line.split(' ').map(OsString::from)));
+            assert_eq!(
+                parsed.err().map(|it| it.kind()),
+                is_help.then_some(ErrorKind::DisplayHelp),
+                "{line}"
+            );
         }
     }
 

@@ -159,7 +159,7 @@ fn await_node(
     no_wait: bool,
 ) -> Result<String, Failure> {
     eprintln!(
-        "node {id} is expected at {address}; start it there with {settings}, or with\n  {}",
+        "node {id} is expected at {address}; start it there with {settings}, or with this command and the other nodes' settings, such as zone and archive:\n  {}",
         start_line::start_line(admin.seed(), address, admin.login())
     );
     if no_wait {

@@ -61,6 +61,12 @@ impl ClusterArguments {
                 "this command works on all databases: remove /{database} from the URL"
             )));
         }
+        if let (Some(file), false) = (self.config(), addresses.is_empty()) {
+            eprintln!(
+                "quorate: warning: {} is not read, because a flag or {ADDRESSES_VARIABLE} names the nodes",
+                file.display()
+            );
+        }
         match addresses.is_empty() {
             true => Ok((vec![local::node(self.config(), &mut login)?], login)),
             false => Ok((addresses, login)),
@@ -72,8 +78,14 @@ impl ClusterArguments {
     pub(crate) fn named(&self, reads_variable: bool) -> Result<(Vec<Address>, Login), Failure> {
         let listed =
             variable(ADDRESSES_VARIABLE).filter(|_| reads_variable && !self.names_one_node());
-        let (source, texts) = match (&self.uri, &listed) {
-            (Some(uri), _) => ("-u", vec![uri.as_str()]),
+        // People also give -h a whole address or URL. An IPv6 address has several colons.
+        let is_whole = |host: &&str| {
+            host.contains("://") || host.contains("]:") || host.matches(':').count() == 1
+        };
+        let whole_host = self.host.as_deref().filter(is_whole);
+        let one = (whole_host.map(|it| ("-h", it))).or(self.uri.as_deref().map(|it| ("-u", it)));
+        let (source, texts) = match (one, &listed) {
+            (Some((flag, text)), _) => (flag, vec![text]),
             (None, Some(listed)) if self.cluster.is_empty() => {
                 (ADDRESSES_VARIABLE, listed.split(',').collect())
             }
@@ -85,12 +97,18 @@ impl ClusterArguments {
         let (mut addresses, url) =
             parse_nodes(&texts).map_err(|error| Failure::usage(format!("{source}: {error}")))?;
         if let Some(path) = &self.socket {
+            if path.to_string_lossy().contains("://") {
+                return Err(Failure::usage(
+                    "-s takes the path of a unix socket: give a URL with -u",
+                ));
+            }
             let path = std::path::absolute(path)
                 .map_err(|error| Failure::usage(format!("-s: {error}")))?;
             addresses = vec![Address::new(&path.to_string_lossy(), 0)];
         } else if self.names_one_node() {
             let given = (addresses.pop()).unwrap_or_else(|| Address::new("127.0.0.1", 6379));
-            let host = self.host.as_deref().unwrap_or(&given.host);
+            let host =
+                (self.host.as_deref().filter(|_| whole_host.is_none())).unwrap_or(&given.host);
             addresses = vec![Address::new(host, self.port.unwrap_or(given.port))];
         }
         // A unix socket has no TLS, and `redis://` asks for none.

@@ -101,7 +101,7 @@ fn the_tools_speak_tls_and_trust_only_the_authority_they_are_given() {
     );
     let clear = output(quorate().args(["cli", "--cluster", &address, "ping"]));
     assert_eq!((clear.code, clear.stdout.as_str()), (1, ""), "{clear:?}");
-    let advice = format!("{address} speaks TLS: add --tls --cacert FILE");
+    let advice = format!("{address} speaks TLS: add --certs-dir DIR, or --tls --cacert FILE");
     assert_eq!(clear.stderr, format!("quorate: {advice}\n"), "{clear:?}");
     for command in ["replace-node", "promote"] {
         let run = output(quorate().args([command, "1", "--cluster", &address]));
@@ -116,7 +116,7 @@ fn the_tools_speak_tls_and_trust_only_the_authority_they_are_given() {
     assert!(
         status
             .stdout
-            .contains("one speaks TLS: add --tls --cacert FILE"),
+            .contains("one speaks TLS: add --certs-dir DIR, or --tls --cacert FILE"),
         "{status:?}"
     );
     drop(node);
@@ -157,7 +157,7 @@ fn a_node_that_wants_a_password_or_no_tls_is_said_to() {
 
     let ca = pki.ca.display().to_string();
     let flags = ["-a", "secret", "--tls", "--cacert", ca.as_str()];
-    let advice = "try without --tls and --cacert\n";
+    let advice = "try without rediss://, QUORATE_CERTS_DIR and the flags for TLS\n";
     let status = tool("status", &flags);
     assert!(status.stdout.contains(advice), "{status:?}");
     for flags in [&flags[..], &flags[2..]] {
@@ -583,6 +583,8 @@ fn one_directory_of_certificates_serves_a_node_and_every_way_to_name_it() {
             format!("--cluster {url},rediss://localhost:{port}"),
             format!("-h localhost -p {port} -a secret"),
             format!("-u {url}"),
+            format!("-h {url}"),
+            format!("-h localhost:{port} -a secret"),
         ] {
             let run = output(&mut tool(&format!("{name} --certs-dir certs {flags}{end}")));
             assert_eq!(run.code, 0, "{name} {flags}: {run:?}");
@@ -605,4 +607,58 @@ fn one_directory_of_certificates_serves_a_node_and_every_way_to_name_it() {
             "{line}: {run:?}"
         );
     }
+}
+
+#[test]
+fn no_error_repeats_the_password_of_a_url() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let url = format!(
+        "redis://ann:hunter%zz@127.0.0.1:{}",
+        harness::free_ports(1)[0]
+    );
+    for line in [
+        "import --from",
+        "status",
+        "status -p",
+        "status -h",
+        "cli -s",
+        "serve --join",
+        "add-node",
+    ] {
+        let run = output(
+            quorate()
+                .current_dir(directory.path())
+                .args(line.split(' '))
+                .arg(&url),
+        );
+        assert!(
+            run.code == 2 && !run.stderr.contains("hunter"),
+            "{line}: {run:?}"
+        );
+    }
+}
+
+#[test]
+fn the_tool_for_certificates_notices_a_list_that_does_not_fit_its_directory() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let cert = |flags: &str| {
+        output(
+            quorate()
+                .current_dir(directory.path())
+                .arg("cert")
+                .args(flags.split(' ')),
+        )
+    };
+    assert_eq!(cert("--cluster 1=db1:7379").code, 0);
+    assert!(!cert("--cluster 1=db1:7379").stderr.contains("warning"));
+    assert!(
+        cert("--cluster 1=db4:7379")
+            .stderr
+            .contains("node-1.crt does not name db4")
+    );
+    let renewal = cert("--renew");
+    assert!(
+        renewal.code == 2 && renewal.stderr.contains("nothing was renewed"),
+        "{renewal:?}"
+    );
 }

@@ -29,6 +29,11 @@ pub(super) fn start_line(seed: &Address, peer: &str, login: &Login) -> String {
         let user = String::from_utf8_lossy(user);
         groups.push(format!("--user {user} --pass-file USER_PASSWORD_FILE"));
     }
+    if login.has_certs_dir {
+        groups.push("--certs-dir CERTS_DIR".to_owned());
+        groups.extend(login.tls_name.iter().map(|name| format!("--sni {name}")));
+        return groups.join(" \\\n    ");
+    }
     if let Some(tls) = &login.tls {
         groups.push("--tls-cert CERT --tls-key KEY --cacert CA".to_owned());
         groups.extend(login.tls_name.iter().map(|name| format!("--sni {name}")));

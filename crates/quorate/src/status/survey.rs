@@ -199,10 +199,12 @@ fn absence(error: ClientError) -> Absence {
         ClientError::NeedsPassword { .. } => {
             ("wants a password", "give it with -a or REDISCLI_AUTH")
         }
-        ClientError::NeedsTls { .. } => ("speaks TLS", "add --tls --cacert FILE"),
+        ClientError::NeedsTls { .. } => {
+            ("speaks TLS", "add --certs-dir DIR, or --tls --cacert FILE")
+        }
         ClientError::NotTls { .. } => (
             "does not seem to speak TLS",
-            "try without --tls and --cacert",
+            "try without rediss://, QUORATE_CERTS_DIR and the flags for TLS",
         ),
     };
     Absence::Unwilling { wish, advice }
