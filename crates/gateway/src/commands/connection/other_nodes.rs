@@ -14,7 +14,7 @@ use group::{AskSubscribers, PeerMessage};
 use kv::ShardRule;
 use raft::NodeId;
 
-use crate::all_shards::{self};
+use crate::all_shards;
 use crate::commands::answers_for_cluster;
 use crate::commands::prelude::*;
 use crate::session::blocked::{Awaited, Blocked, Inquiry, Peer};

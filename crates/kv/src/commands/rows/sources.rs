@@ -1,6 +1,6 @@
 //! The rows of the commands that make the cluster follow other servers.
 
-use crate::commands::sources::{self};
+use crate::commands::sources;
 use crate::runtime::row::flag::{ADMIN, LOADING, NO_ASYNC_LOADING, NOSCRIPT, STALE, WRITE};
 use crate::runtime::row::{Equivalent, command, subcommand};
 use crate::runtime::{Bound, CommandSpec, Group, ShardRule};

@@ -6,11 +6,10 @@ use resp::Encoder;
 use search::{Definition, Figures};
 
 use super::{check_rights, find};
-use crate::runtime::ReadContext;
-use crate::runtime::Remainder;
 use crate::runtime::indexes::{
     Extent, IndexName, ONE_SHARD_ONLY, Portion, Query, UNLOADED, write_figures,
 };
+use crate::runtime::{ReadContext, Remainder};
 use crate::syntax::or_reply;
 use crate::system::SEARCH_TIMEOUT;
 use crate::work::{meter, steps};

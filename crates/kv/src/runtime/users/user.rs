@@ -221,7 +221,7 @@ impl User {
         self.check_with(None, spec, args)
     }
 
-    /// Checks a request. With a `table`, the rules of [`levels::EFFECTS`](levels::EFFECTS) apply.
+    /// Checks a request. With a `table`, the rules of [`levels::EFFECTS`] apply.
     pub(super) fn check_with(
         &self,
         table: Option<&CommandTable>,
