@@ -29,3 +29,37 @@ fn a_node_that_does_not_hear_the_leader_goes_on_with_its_time() {
     let steered_ms = world.now.wall_ms.abs_diff(time_ms(leader));
     assert!((500..=700).contains(&steered_ms), "{steered_ms} ms");
 }
+
+#[test]
+fn a_node_that_returns_takes_the_time_of_the_new_leader_at_once() {
+    // The node also asks once a second, so it returns at two points of that period.
+    for away_ms in [30_000, 30_500] {
+        let mut world = World::ready(3);
+        let away = world.leader();
+        world.run_ms(2_000);
+        for id in (1..=3).filter(|id| *id != away) {
+            world.nodes[id as usize - 1].clock_offset_ms = -3_600_000;
+            world.cut.extend([(id, away), (away, id)]);
+        }
+        world.run_ms(away_ms);
+        let apart_ms = |world: &World| {
+            let times = (world.nodes.iter()).filter_map(|it| it.replica.as_ref()?.log_time_ms());
+            times
+                .clone()
+                .max()
+                .zip(times.min())
+                .map(|(late, early)| late - early)
+        };
+        assert!(apart_ms(&world) > Some(200));
+        world.cut.clear();
+        while world.replica(away).raft().leader().is_none() {
+            world.run_ms(10);
+        }
+        world.run_ms(30);
+        assert!(
+            apart_ms(&world) <= Some(20),
+            "{:?} ms apart",
+            apart_ms(&world)
+        );
+    }
+}

@@ -54,6 +54,14 @@ impl Group {
         }
     }
 
+    /// Asks a new leader at once. Its time may differ from this node's, and it may soon hand over to this node.
+    pub(super) fn ask_leader_for_clock(&mut self) {
+        let leader = self.raft.leader().filter(|id| *id != self.config.node);
+        if let Some((&id, member)) = leader.and_then(|id| self.members.get_key_value(&id)) {
+            self.ask_for_clock(id, member.feature_level);
+        }
+    }
+
     pub fn on_clock_request(&mut self, from: NodeId, request: ClockRequest) {
         let response = self.log_clock.answer(request);
         self.send(from, PeerMessage::ClockResponse(response));

@@ -118,6 +118,7 @@ impl Group {
         after.leader_changes = before.leader_changes;
         if after.leader.is_some() && (after.leader, after.term) != (before.leader, before.term) {
             after.leader_changes += 1;
+            self.ask_leader_for_clock();
         }
         if (after.role, after.leader) != (before.role, before.leader) {
             log_role(&after);
