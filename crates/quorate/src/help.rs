@@ -53,9 +53,9 @@ fn with_letter(tool: Command, asks_for_help: bool) -> Command {
     let help = Arg::new("help")
         .long("help")
         .action(ArgAction::Help)
-        .global(true)
         .help("Print help");
-    let tool = tool.disable_help_flag(true);
+    // The setting reaches the tool's own subcommands, where the letter stays the help.
+    let tool = (tool.disable_help_flag(true)).mut_subcommands(|it| it.arg(help.clone().short('h')));
     match asks_for_help {
         true => tool
             .arg(help.short('h'))
