@@ -154,7 +154,7 @@ impl<K: Copy + Ord> Relay<K> {
         self
     }
 
-    /// Takes the shards' clocks. A home without a [`Credit`] is asked for no loan while the borrower is far behind it.
+    /// Takes the shards' clocks. A home without a credit is asked for no loan while the borrower is far behind it.
     pub fn follow_clocks(&mut self, overview: Option<&Overview>) {
         let shards = overview.map_or(&[][..], |it| &it.shards);
         let borrower = shards.iter().find(|it| it.number == ShardId::FIRST);

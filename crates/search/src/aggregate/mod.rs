@@ -1,6 +1,6 @@
 //! FT.AGGREGATE and FT.HYBRID: rows of columns, which pass through steps.
 //!
-//! The matches enter a [`Pipeline`] in the order of their age, or of the distance of KNN. So the answer depends neither on
+//! The matches enter a `Pipeline` in the order of their age, or of the distance of KNN. So the answer depends neither on
 //! the node nor on the sharding. A value is loaded just before a step or the reply needs it.
 //!
 //! A shard runs the first steps, and sends the remaining [`Rows`] as they were loaded. [`Aggregation::finish`] orders

@@ -71,7 +71,7 @@ struct Duty<'a, 'b, H> {
 }
 
 impl<C: Default> Agent<C> {
-    /// Returns encoded [`Entry`]s, [`Directive`]s and [`Credit`]s for the log. Call it after each [`Agent::poll`], and
+    /// Returns encoded [`Entry`]s, [`Directive`]s and credits for the log. Call it after each [`Agent::poll`], and
     /// when the loans have changed.
     pub fn poll_loans<H: Host<Copy = C>>(
         &mut self,
