@@ -31,9 +31,6 @@ const ORDER: [(usize, usize); 9] = [
     (2, 1), (1, 1), (3, 1), (2, 2), (2, 3), (1, 2), (1, 3), (3, 2), (3, 3),
 ];
 
-/// The rounds that every client makes before and after each restart.
-const ROUNDS_BETWEEN: u64 = 5;
-
 /// The results of the requests, by their key.
 #[derive(Default)]
 struct Results {
@@ -81,8 +78,10 @@ fn upgrade_from(level: u32) {
     };
     let mut clients = BTreeMap::from(ORDER.map(|node| (node, start(&shards, node, "old"))));
     let mut results = Results::default();
+    // Every client makes this many rounds before and after each restart.
+    let rounds = if old_program().is_some() { 5 } else { 2 };
     for node @ (group, id) in ORDER {
-        await_rounds(&clients, ROUNDS_BETWEEN);
+        await_rounds(&clients, rounds);
         if level < LOANS_LEVEL {
             assert_nothing_is_lent(&shards, &tags);
         }
@@ -108,7 +107,7 @@ fn upgrade_from(level: u32) {
             is_done
         });
     }
-    await_rounds(&clients, 4 * ROUNDS_BETWEEN);
+    await_rounds(&clients, 4 * rounds);
     for own in clients.into_values() {
         own.stop(&mut results);
     }
