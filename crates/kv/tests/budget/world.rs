@@ -171,6 +171,8 @@ impl World {
         }
         self.run("FT.CREATE narrow PREFIX 2 doc hash SCHEMA m1 TAG");
         self.run("FT.CREATE documents SCHEMA m1 AS first TEXT");
+        // A schema may have 1,024 fields, and FT.ALTER needs room.
+        let size = size.min(1_000);
         let prefixes = String::from_iter((0..size).map(|n| format!(" doc{n}")));
         let head = format!("FT.CREATE wide PREFIX {size}{prefixes} SCHEMA");
         self.run_each(&head, size, |n| format!("m{n} NUMERIC"));
