@@ -180,6 +180,9 @@ pub const LANGUAGES: u32 = 7;
 /// DBSIZE, RANDOMKEY and SORT use listings within a script or transaction.
 pub const LISTINGS: u32 = 7;
 
+/// PFDEBUG DECODE pays for its text, FT.DROPINDEX for the definition, and RESTORE for the names in a stream.
+pub const MORE_CHARGES: u32 = 7;
+
 /// Nodes take notices about leases, distances and priorities.
 pub const NOTICES: u32 = 7;
 

@@ -60,10 +60,11 @@ const LIMITS: steps::Limits = steps::Limits {
 /// The mean steps of a turn of 1,000. A part of a loop overdraws it.
 const TURN_STEPS_MAX: u64 = 20_000;
 
-/// Commands that handle a whole value in one turn.
+/// Commands that handle a whole value in one turn. That of FT.CREATE is a definition of at most 256 KiB.
 const UNPAUSED: &[&str] = &[
     "debug|digest",
     "debug|digest-value",
+    "ft.create",
     "pfselftest",
     "quorate|upload",
 ];

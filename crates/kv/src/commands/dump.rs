@@ -26,6 +26,9 @@ const WRONG_FOOTER: &str = "ERR DUMP payload version or checksum are wrong";
 const VALUE_BYTES_MAX: u64 = STRING_BYTES_MAX + 16;
 const BAD_FORMAT: &str = "ERR Bad data format";
 
+/// The search for the name of a restored group or consumer.
+const NAME_STEPS: usize = 32;
+
 /// The cost of a checksum, as a multiple of copying the bytes.
 const CHECKSUM_PASSES: u64 = 2;
 
@@ -303,6 +306,11 @@ impl Reader {
             match element {
                 Element::String(_) => meter::charge_stored(bytes as usize),
                 _ => meter::charge(8 + bytes as usize / meter::READ_BYTES_PER_STEP),
+            }
+            if matches!(element, Element::Group { .. } | Element::Consumer { .. })
+                && self.level >= levels::MORE_CHARGES
+            {
+                meter::charge(NAME_STEPS);
             }
             if self.unpacked_bytes > VALUE_BYTES_MAX {
                 return Err(Malformed::Elements("the value is too large"));

@@ -162,6 +162,9 @@ pub(super) fn drop_index(context: &mut WriteContext<'_>, args: &[&[u8]], out: &m
             out,
             check_rights(context.state(), args, &definition, deletes)
         );
+        if context.feature_level() >= levels::MORE_CHARGES {
+            meter::charge(definition.fields.len() + definition.prefixes.len());
+        }
     }
     let (mut task, mut deletion) = context.task::<Deletion>();
     let keys = context.state().database(number).keys();

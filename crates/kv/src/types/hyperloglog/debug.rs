@@ -35,7 +35,13 @@ pub(crate) fn pfdebug(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut 
         }
     } else if is("decode") {
         match encoding {
-            Encoding::Sparse => out.bulk(string.with_bytes(describe).as_bytes()),
+            Encoding::Sparse => {
+                let text = string.with_bytes(describe);
+                if context.feature_level() >= levels::MORE_CHARGES {
+                    meter::charge(text.len() / 2);
+                }
+                out.bulk(text.as_bytes());
+            }
             Encoding::Dense => out.error("ERR HLL encoding is not sparse"),
         }
     } else if is("encoding") {
