@@ -1,4 +1,4 @@
-# A tag such as v0.5.0 makes a draft release with tarballs and Debian packages.
+# A tag such as v0.6.0 makes a draft release with tarballs and Debian packages.
 # To publish the image too, set the variables IMAGE and REGISTRY_USER, and the secret REGISTRY_PASSWORD.
 name: Release
 

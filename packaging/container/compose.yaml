@@ -3,7 +3,7 @@
 name: quorate
 
 x-container: &container
-  image: ${QUORATE_IMAGE:-quorate:0.5.0}
+  image: ${QUORATE_IMAGE:-quorate:0.6.0}
   read_only: true
   cap_drop: [ALL]
 

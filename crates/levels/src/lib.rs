@@ -9,7 +9,7 @@
 #![no_std]
 
 /// The highest level that this release supports.
-pub const NEWEST: u32 = 7;
+pub const NEWEST: u32 = 8;
 
 // Level 2
 

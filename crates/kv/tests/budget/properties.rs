@@ -147,6 +147,11 @@ fn charges_are_those_of_level_6() {
     check_charges(6);
 }
 
+#[test]
+fn charges_are_those_of_level_7() {
+    check_charges(7);
+}
+
 /// Replicas of different releases must stop a write at the same point.
 fn check_charges(level: u32) {
     let mut found = String::new();
