@@ -1,15 +1,17 @@
 """Starts, asks and awaits local nodes, for the benchmarks and for the tests of applications and packages."""
 
+import contextlib
 import ctypes
 import os
 import signal
 import socket
+import ssl
 import subprocess
 import time
 import urllib.request
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import TypeVar
+from typing import Any, TypeVar
 
 PATIENCE_SECONDS = 120
 # Ignores a proxy that the environment names.
@@ -21,6 +23,14 @@ Seen = TypeVar("Seen")
 
 class Failure(Exception):
     """A one-line message for the user."""
+
+
+class Refusal(Failure):
+    """An error reply."""
+
+
+class Closed(Failure, ConnectionError):
+    """The server has closed the connection."""
 
 
 class Process(subprocess.Popen[bytes]):
@@ -67,17 +77,86 @@ def wait_until(what: str, look: Callable[[], Seen], is_good: Callable[[Seen], ob
     return seen
 
 
+def encoded(*words: object) -> bytes:
+    """Returns a request in RESP."""
+    parts = [word if isinstance(word, bytes) else str(word).encode() for word in words]
+    return b"*%d\r\n" % len(parts) + b"".join([b"$%d\r\n%b\r\n" % (len(part), part) for part in parts])
+
+
+class Connection:
+    """A client that speaks RESP2. With `authority`, a certificate, it uses TLS. `label` names the server in errors."""
+
+    def __init__(self, port: int, label: str = "the server", *, host: str = "127.0.0.1", seconds: float | None = PATIENCE_SECONDS,
+                 authority: Path | None = None) -> None:
+        self.label = label
+        self.socket = socket.create_connection((host, port), seconds)
+        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, True)
+        if authority:
+            self.socket = ssl.create_default_context(cafile=authority).wrap_socket(self.socket, server_hostname=host)
+        self.replies = self.socket.makefile("rb")
+
+    def close(self) -> None:
+        self.replies.close()
+        self.socket.close()
+
+    def call(self, *words: object) -> Any:
+        return self.ask(encoded(*words))
+
+    def info(self, *sections: str) -> dict[str, str]:
+        return fields(self.call("INFO", *sections))
+
+    def ask(self, request: bytes) -> Any:
+        self.socket.sendall(request)
+        return self.read()
+
+    def pipeline(self, requests: Sequence[bytes]) -> None:
+        self.socket.sendall(b"".join(requests))
+        for _ in requests:
+            self.read()
+
+    def read(self) -> Any:
+        """Returns the next reply as a text, a number, a list or None. Raises a Refusal for an error."""
+        line = self.replies.readline().decode()
+        match line[:1], line[1:-2]:
+            case ":", number:
+                return int(number)
+            case "$", length:
+                return None if length == "-1" else self.replies.read(int(length) + 2)[:-2].decode("utf-8", "surrogateescape")
+            case "*", count:
+                return [self.read() for _ in range(int(count))]
+            case "-", message:
+                raise Refusal(f"{self.label} replied {message}")
+            case "", _:
+                raise Closed(f"{self.label} has closed the connection")
+            case _, text:
+                return text
+
+    def send_batch(self, requests: bytes) -> None:
+        """Sends requests whose replies `await_batch` will skip. A PING marks their end."""
+        self.socket.sendall(requests + b"*1\r\n$4\r\nPING\r\n")
+
+    def await_batch(self) -> None:
+        """Only looks for errors in the replies, because parsing them would be slower than the server."""
+        replies = b"\r\n"
+        while not replies.endswith(b"+PONG\r\n"):
+            if not (more := self.socket.recv(1 << 16)):
+                raise Closed(f"{self.label} has closed the connection")
+            replies += more
+            # An error may also be the reply to the PING.
+            if error := replies.partition(b"\r\n-")[2]:
+                raise Refusal(f"{self.label} replied {error.splitlines()[0].decode()}")
+
+
 def request(port: int, *words: str, seconds: float = 5, host: str = "127.0.0.1", database: int = 0) -> str:
     """Returns the content of a bulk reply, or the first line of any other reply. Raises OSError if none comes."""
-    with socket.create_connection((host, port), seconds) as connection, connection.makefile("rb") as stream:
+    with contextlib.closing(Connection(port, host=host, seconds=seconds)) as connection:
         if database:
-            connection.sendall(f"SELECT {database}\r\n".encode())
-            stream.readline()
-        connection.sendall((f"*{len(words)}\r\n" + "".join(f"${len(word.encode())}\r\n{word}\r\n" for word in words)).encode())
-        line = stream.readline()
+            connection.call("SELECT", database)
+        connection.socket.sendall(encoded(*words))
+        line = connection.replies.readline()
         if not line.endswith(b"\r\n"):
-            raise ConnectionError("the server closed the connection")
-        return (stream.read(max(int(line[1:]), 0)) if line.startswith(b"$") else line.strip()).decode()
+            raise Closed("the server has closed the connection")
+        return (connection.replies.read(max(int(line[1:]), 0)) if line.startswith(b"$") else line.strip()).decode()
 
 
 def fields(reply: str) -> dict[str, str]:

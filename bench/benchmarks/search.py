@@ -31,11 +31,11 @@ from comparison.machine import ROOT, TARGET, say
 from comparison.neighbours import DIMENSION, VECTOR_BYTES, Point
 from comparison.passages import QUERY_COUNT, Row
 from comparison.ratios import rotated
-from comparison.search_node import Node, encoded, search
+from comparison.search_node import Node, search
 from comparison.searches import EFFORT, Figures, Results, Text, Vectors
 from comparison.systems import Quorate
 from comparison.workers import PYTHON, Worker
-from nodes import Failure
+from nodes import Failure, encoded
 
 FOLDER = TARGET / "search"
 ROWS = passages.ROWS | {"absent": passages.ABSENT}

@@ -66,7 +66,7 @@ class Trial:
     def grow(self) -> Outcome:
         """Fills a cache, and then writes larger values. A tenth of the old keys stay in use, so few old pages become free."""
         limit = cache_bytes(self.keys)
-        self.connection.ask("CONFIG", "SET", "maxmemory", str(limit), "maxmemory-policy", "allkeys-lru")
+        self.connection.call("CONFIG", "SET", "maxmemory", str(limit), "maxmemory-policy", "allkeys-lru")
         old, new = limit // 1000, limit // 2000
         self.feed(memory.string("", 1, 900).pipelines(0, old))
         touch = template("TOUCH", *(memory.KEY[0] % n for n in range(0, old, 10)))
@@ -89,7 +89,7 @@ class Trial:
             lead_seconds = 2 * (time.time() - began)
         time.sleep(left_seconds)
         began, meanwhile = time.monotonic(), self.probe(LOOK_SECONDS)
-        while self.connection.ask("DBSIZE") != ":1\r\n":
+        while self.connection.call("DBSIZE") != 1:
             if time.monotonic() > began + EXPIRY_SECONDS_MAX:
                 raise Failure(f"{self.connection.label} still has expired keys after {EXPIRY_SECONDS_MAX} s")
             meanwhile += self.probe(LOOK_SECONDS)
@@ -122,8 +122,8 @@ class Trial:
         latencies: list[float] = []
         end = time.monotonic() + seconds
         while (began := time.monotonic()) < end or not latencies:
-            self.connection.send(PROBE)
-            self.connection.receive()
+            self.connection.send_batch(PROBE)
+            self.connection.await_batch()
             latencies.append((time.monotonic() - began) * 1000)
             time.sleep(PAUSE_SECONDS)
         return latencies

@@ -9,13 +9,13 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
-from nodes import OPENER, PATIENCE_SECONDS, request, serve_command, wait_until
+from nodes import OPENER, PATIENCE_SECONDS, Connection, request, serve_command, wait_until
 
 from . import machine, single, works
 from .machine import say
 from .ratios import figure, printed, ratio
 from .report import number, table
-from .single import Connection, Server, template, text
+from .single import Server, template, text
 from .systems import SYSTEMS, Quorate
 
 KEYS, SMOKE_KEYS = 2_000_000, 2_000
@@ -93,7 +93,7 @@ def finish_background_work(connection: Connection, is_quorate: bool, keys: int) 
     if is_quorate:
         wait_until("a snapshot to end", lambda: not single.is_saving(connection))
         for _ in range(keys // MERGED_KEYS):
-            connection.ask("DEL", "absent")
+            connection.call("DEL", "absent")
         return
 
     def has_rehashed() -> bool:
@@ -102,7 +102,7 @@ def finish_background_work(connection: Connection, is_quorate: bool, keys: int) 
         return connection.info("memory").get("mem_overhead_db_hashtable_rehashing", "0") == "0"
 
     wait_until(f"{connection.label} to rehash", has_rehashed)
-    connection.ask("MEMORY", "PURGE")
+    connection.call("MEMORY", "PURGE")
 
 
 def resting_bytes(pids: Sequence[int]) -> dict[int, int]:
@@ -138,8 +138,8 @@ def measure_peaks(folder: str, keys: int) -> Peaks:
         leader, follower = cluster.place(cluster.leader), cluster.place(cluster.follower)
         port = cluster.ports[leader]
         leader_pid, follower_pid = cluster.processes[leader].pid, cluster.processes[follower].pid
-        connection = Connection(cluster.label, port)
-        stack.callback(connection.socket.close)
+        connection = Connection(port, cluster.label)
+        stack.callback(connection.close)
         say("memory: three nodes get their keys")
         single.feed([connection], row.pipelines(0, keys))
         cluster.wait_until_saved()

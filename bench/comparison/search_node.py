@@ -3,7 +3,6 @@
 import contextlib
 import itertools
 import os
-import socket
 import statistics
 import threading
 import time
@@ -12,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
-from nodes import Failure, fields, wait_until
+from nodes import Connection, Failure, Refusal, encoded, wait_until
 
 from . import machine, works
 from .searches import Load
@@ -25,60 +24,15 @@ LOAD_BATCH_COUNT, WRITE_BATCH_COUNT = 1_000, 10
 RATE_CONNECTION_COUNT = 4
 
 
-class Refusal(Failure):
-    """An error reply."""
-
-
-def encoded(*words: object) -> bytes:
-    parts = [word if isinstance(word, bytes) else str(word).encode() for word in words]
-    return b"*%d\r\n" % len(parts) + b"".join(b"$%d\r\n%b\r\n" % (len(part), part) for part in parts)
-
-
 def search(query: str, *options: object) -> bytes:
     """Returns the request for the first ten keys and the total count."""
     return encoded("FT.SEARCH", INDEX, query, "NOCONTENT", *options, "LIMIT", 0, 10, "TIMEOUT", 60_000, "DIALECT", 2)
 
 
-class Client:
-    """A connection that speaks RESP2."""
-
-    def __init__(self, port: int) -> None:
-        self.socket = socket.create_connection(("127.0.0.1", port), PATIENCE_SECONDS)
-        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self.replies = self.socket.makefile("rb")
-
-    def ask(self, request: bytes) -> Any:
-        self.socket.sendall(request)
-        return self.read()
-
-    def pipeline(self, requests: Sequence[bytes]) -> None:
-        self.socket.sendall(b"".join(requests))
-        for _ in requests:
-            self.read()
-
-    def close(self) -> None:
-        self.replies.close()
-        self.socket.close()
-
-    def read(self) -> Any:
-        line = self.replies.readline().decode()
-        match line[:1], line[1:-2]:
-            case "", _:
-                raise Failure("the node has closed the connection")
-            case "-", message:
-                raise Refusal(f"the node has answered {message}")
-            case "*", count:
-                return [self.read() for _ in range(int(count))]
-            case "$", length:
-                return None if length == "-1" else self.replies.read(int(length) + 2)[:-2].decode()
-            case kind, text:
-                return int(text) if kind == ":" else text
-
-
 class Node:
     """`write(key, source)` returns the request that gives a key the content of the document `source`."""
 
-    def __init__(self, system: System, client: Client, count: int, write: Callable[[int, int], bytes]) -> None:
+    def __init__(self, system: System, client: Connection, count: int, write: Callable[[int, int], bytes]) -> None:
         self.system, self.client, self.count, self.write = system, client, count, write
         self.pid: int = system.processes[0].pid
         self.written_count = 0
@@ -88,7 +42,7 @@ class Node:
         self.load(self.write(key, key) for key in range(self.count))
         self.wait_until_idle()
         seconds, resident_bytes = self.system.cpu_seconds(), machine.resident_bytes(self.pid)
-        self.client.ask(encoded("FT.CREATE", INDEX, "PREFIX", 1, "passage:", "SCHEMA", *schema))
+        self.client.call("FT.CREATE", INDEX, "PREFIX", 1, "passage:", "SCHEMA", *schema)
         wait_until("the index", self.is_built, seconds=PATIENCE_SECONDS, pause_seconds=0.2)
         self.wait_until_idle()
         if (indexed_count := int(self.info()["num_docs"])) != self.count:
@@ -113,7 +67,7 @@ class Node:
         with contextlib.ExitStack() as stack:
             stack.callback(self.confine, cores)
             self.confine(cores[:core_count])
-            clients = [stack.enter_context(self.connected()) for _ in range(RATE_CONNECTION_COUNT)]
+            clients = [stack.enter_context(connected(self.system)) for _ in range(RATE_CONNECTION_COUNT)]
             pool, start = stack.enter_context(ThreadPoolExecutor(len(clients))), time.monotonic()
             return sum(pool.map(lambda client: repeat(client, [request], seconds), clients)) / (time.monotonic() - start)
 
@@ -162,16 +116,16 @@ class Node:
         return round(float(self.info()["total_index_memory_sz_mb"]) * 2**20)
 
     def data_bytes(self) -> int:
-        return int(fields(self.client.ask(encoded("INFO", "memory")))["used_memory"])
+        return int(self.client.info("memory")["used_memory"])
 
     def info(self) -> dict[str, Any]:
-        reply = self.client.ask(encoded("FT.INFO", INDEX))
+        reply = self.client.call("FT.INFO", INDEX)
         return dict(zip(reply[::2], reply[1::2], strict=True))
 
     def load(self, writes: Iterable[bytes]) -> float:
         """Returns the seconds until the last write is acknowledged."""
         rest, start = iter(writes), time.monotonic()
-        with self.connected() as client:
+        with connected(self.system) as client:
             while batch := list(itertools.islice(rest, LOAD_BATCH_COUNT)):
                 client.pipeline(batch)
         return time.monotonic() - start
@@ -180,7 +134,7 @@ class Node:
         """Gives one document after the other the content of another."""
         if not rate:
             return
-        with self.connected() as client:
+        with connected(self.system) as client:
             due = time.monotonic()
             while not stop.is_set():
                 numbers = range(self.written_count + 1, self.written_count + WRITE_BATCH_COUNT + 1)
@@ -198,17 +152,18 @@ class Node:
     def threads(self) -> list[Path]:
         return list(Path(f"/proc/{self.pid}/task").iterdir())
 
-    def connected(self) -> contextlib.closing[Client]:
-        return contextlib.closing(Client(self.system.ports[0]))
+
+def connected(system: System) -> contextlib.closing[Connection]:
+    return contextlib.closing(Connection(system.ports[0], "the node", seconds=PATIENCE_SECONDS))
 
 
 @contextlib.contextmanager
 def started(folder: str, count: int, write: Callable[[int, int], bytes]) -> Iterator[Node]:
-    with works.started(Quorate, folder, nodes=1) as system, contextlib.closing(Client(system.ports[0])) as client:
+    with works.started(Quorate, folder, nodes=1) as system, connected(system) as client:
         yield Node(system, client, count, write)
 
 
-def repeat(client: Client, requests: Sequence[bytes], seconds: float) -> int:
+def repeat(client: Connection, requests: Sequence[bytes], seconds: float) -> int:
     """Sends all requests at least once, and returns the number of replies."""
     asked_count, deadline = 0, time.monotonic() + seconds
     while not asked_count or time.monotonic() < deadline:

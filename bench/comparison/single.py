@@ -1,14 +1,12 @@
-"""One server of Quorate, Redis or Valkey with chosen flags, and a connection that sends long pipelines."""
+"""One server of Quorate, Redis or Valkey with chosen flags, and the long pipelines that fill it."""
 
 import contextlib
 import random
-import socket
-import ssl
 import tempfile
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
-from nodes import PATIENCE_SECONDS, Failure, Process, fields, wait_until
+from nodes import Connection, Failure, Process, wait_until
 
 from . import machine
 from .systems import SYSTEMS, Quorate
@@ -31,47 +29,16 @@ def template(*words: str | tuple[str, int]) -> bytes:
     return (f"*{len(pairs)}\r\n" + "".join(f"${length}\r\n{word}\r\n" for word, length in pairs)).encode()
 
 
-class Connection:
-    def __init__(self, label: str, port: int, authority: Path | None = None) -> None:
-        self.label = label
-        self.socket = socket.create_connection(("127.0.0.1", port), PATIENCE_SECONDS)
-        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, True)
-        if authority:
-            self.socket = ssl.create_default_context(cafile=authority).wrap_socket(self.socket, server_hostname="127.0.0.1")
-
-    def send(self, requests: bytes) -> None:
-        self.socket.sendall(requests + template("PING"))
-
-    def receive(self) -> bytes:
-        """Returns the replies to the last `send`. Raises if one is an error."""
-        replies, end = b"", b"+PONG\r\n"
-        while not replies.endswith(end):
-            if not (more := self.socket.recv(1 << 16)):
-                raise Failure(f"{self.label} has closed the connection")
-            replies += more
-            # An error may also be the reply to the PING.
-            if error := (b"\r\n" + replies).partition(b"\r\n-")[2]:
-                raise Failure(f"{self.label} replied {error.splitlines()[0].decode()}")
-        return replies.removesuffix(end)
-
-    def ask(self, *words: str) -> str:
-        self.send(template(*words))
-        return self.receive().decode()
-
-    def info(self, *sections: str) -> dict[str, str]:
-        return fields(self.ask("INFO", *sections))
-
-
 def feed(connections: Sequence[Connection], pipelines: Iterable[bytes]) -> None:
     """Sends each pipeline on all connections. It builds the next one while the servers work."""
     waiting: Sequence[Connection] = ()
     for pipeline in pipelines:
         for connection in waiting:
-            connection.receive()
+            connection.await_batch()
         for connection in (waiting := connections):
-            connection.send(pipeline)
+            connection.send_batch(pipeline)
     for connection in waiting:
-        connection.receive()
+        connection.await_batch()
 
 
 def batches(start: int, end: int) -> Iterator[range]:
@@ -97,7 +64,7 @@ class Server:
         connection = wait_until(f"{self.label} to be ready", self.connect)
         assert connection
         self.connection = connection
-        stack.callback(connection.socket.close)
+        stack.callback(connection.close)
 
     def command(self, own: Path, certificates: Path | None) -> list[object]:
         if program := quorate_program(self.system):
@@ -112,9 +79,9 @@ class Server:
     def connect(self) -> Connection | None:
         self.process.check(self.label)
         try:
-            connection = Connection(self.label, self.port, self.authority)
+            connection = Connection(self.port, self.label, authority=self.authority)
             # A write waits for the first election.
-            connection.ask("DEL", "absent")
+            connection.call("DEL", "absent")
         except (OSError, Failure):
             return None
         return connection

@@ -6,66 +6,61 @@ client.py -p PORT COMMAND [ARG...]   one command
 """
 
 import shlex
-import socket
 import sys
 import threading
+from collections.abc import Iterable
+from pathlib import Path
+
+sys.dont_write_bytecode = True
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+
+from nodes import Connection, Failure, Refusal, encoded  # noqa: E402
+
+MARKER = "end-of-data"
 
 
-def request(words):
-    parts = [b"*%d\r\n" % len(words)]
-    for word in words:
-        parts.append(b"$%d\r\n%s\r\n" % (len(word), word))
-    return b"".join(parts)
-
-
-def reply(stream):
-    """One RESP2 reply, as a list of its texts, and whether it is an error."""
-    line = stream.readline()
-    if not line.endswith(b"\r\n"):
-        sys.exit("the server closed the connection")
-    kind, rest = line[:1], line[1:-2]
-    if kind == b"$":
-        length = int(rest)
-        return ([b""] if length < 0 else [stream.read(length + 2)[:-2]]), False
-    if kind == b"*":
-        return [text for _ in range(int(rest)) for text in reply(stream)[0]], False
-    return [rest], kind == b"-"
-
-
-def pipe(connection, stream):
-    marker = b"end-of-data"
-    replies = errors = 0
-
-    def send():
+def pipe(connection: Connection) -> int:
+    def send() -> None:
         while chunk := sys.stdin.buffer.read(1 << 16):
-            connection.sendall(chunk)
-        connection.sendall(request([b"ECHO", marker]))
+            connection.socket.sendall(chunk)
+        connection.socket.sendall(encoded("ECHO", MARKER))
 
     threading.Thread(target=send, daemon=True).start()
+    replies = errors = 0
     while True:
-        texts, is_error = reply(stream)
-        if texts == [marker]:
-            break
+        try:
+            if connection.read() == MARKER:
+                break
+        except Refusal as refusal:
+            print(refusal, file=sys.stderr)
+            errors += 1
         replies += 1
-        errors += is_error
     print(f"errors: {errors}, replies: {replies}")
     return 1 if errors else 0
 
 
-def main(arguments):
+def show(reply: object) -> None:
+    if isinstance(reply, list):
+        for element in reply:
+            show(element)
+    else:
+        sys.stdout.buffer.write(f"{'' if reply is None else reply}\n".encode(errors="surrogateescape"))
+
+
+def main(arguments: list[str]) -> int:
     assert arguments[0] == "-p", __doc__
-    connection = socket.create_connection(("127.0.0.1", int(arguments[1])))
-    stream = connection.makefile("rb")
+    connection = Connection(int(arguments[1]), seconds=None)
     words = [word for word in arguments[2:] if word != "--raw"]
     if words == ["--pipe"]:
-        return pipe(connection, stream)
-    lines = [words] if words else (shlex.split(line) for line in sys.stdin)
-    for words in lines:
-        connection.sendall(request([word.encode() for word in words]))
-        for text in reply(stream)[0]:
-            sys.stdout.buffer.write(text + b"\n")
+        return pipe(connection)
+    commands: Iterable[list[str]] = [words] if words else map(shlex.split, sys.stdin)
+    for command in commands:
+        show(connection.call(*command))
     return 0
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:]))
+    try:
+        sys.exit(main(sys.argv[1:]))
+    except Failure as failure:
+        sys.exit(str(failure))
