@@ -9,7 +9,7 @@ import ssl
 import subprocess
 import time
 import urllib.request
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -162,3 +162,50 @@ def request(port: int, *words: str, seconds: float = 5, host: str = "127.0.0.1",
 def fields(reply: str) -> dict[str, str]:
     """Parses the reply to INFO."""
     return dict(line.split(":", 1) for line in reply.split("\r\n") if ":" in line)
+
+
+class Node:
+    """A node that a test starts, asks and kills. A question waits at most `seconds`."""
+
+    def __init__(self, name: str, command: list[object], log: Path, port: int, host: str = "127.0.0.1", seconds: float = 5) -> None:
+        self.name, self.command, self.log = name, command, log
+        self.host, self.port, self.seconds = host, port, seconds
+        # None before its start, and after a kill.
+        self.process: Process | None = None
+
+    def __repr__(self) -> str:
+        return self.name
+
+    def start(self) -> None:
+        self.process = Process(self.command, self.log)
+
+    def kill(self) -> None:
+        process, self.process = self.process, None
+        if process:
+            process.end()
+
+    def check(self) -> None:
+        """Fails if the node has exited by itself."""
+        if self.process:
+            self.process.check(self.name)
+
+    def ask(self, *words: str, port: int | None = None) -> str:
+        """Returns the reply as `request` does, or an empty text if the node does not answer."""
+        try:
+            return request(port or self.port, *words, host=self.host, seconds=self.seconds)
+        except OSError:
+            return ""
+
+    def info(self, section: str = "raft") -> dict[str, str]:
+        return fields(self.ask("INFO", section))
+
+
+AnyNode = TypeVar("AnyNode", bound=Node)
+
+
+def leaders(nodes: Iterable[AnyNode]) -> list[AnyNode]:
+    return [node for node in nodes if node.info().get("raft_role") == "leader"]
+
+
+def await_leader(nodes: Collection[AnyNode], seconds: float = PATIENCE_SECONDS, pause_seconds: float = 0.03) -> AnyNode:
+    return wait_until(f"a leader among {list(nodes)}", lambda: leaders(nodes), seconds=seconds, pause_seconds=pause_seconds)[0]

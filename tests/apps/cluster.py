@@ -4,15 +4,16 @@ import fcntl
 import os
 import socket
 import struct
+from pathlib import Path
 
-from nodes import PATIENCE_SECONDS, Failure, Process, fields, request, serve_command, wait_until
+from nodes import PATIENCE_SECONDS, Failure, Node, await_leader, fields, leaders, request, serve_command, wait_until
 
 # A node is named by its client port.
 NODES = (7001, 7002, 7003)
 PEER_PORTS = (8001, 8002, 8003)
 
 
-def ask(node, command):
+def ask(node: int, command: str) -> str:
     """Returns the reply, or an empty text if the node is down."""
     try:
         return request(node, *command.split(), seconds=PATIENCE_SECONDS)
@@ -20,11 +21,11 @@ def ask(node, command):
         return ""
 
 
-def info(node, section):
+def info(node: int, section: str) -> dict[str, str]:
     return fields(ask(node, f"INFO {section}"))
 
 
-def node_id(node):
+def node_id(node: int) -> int:
     return NODES.index(node) + 1
 
 
@@ -33,27 +34,28 @@ def sentinel_port(node: int) -> int:
 
 
 class Cluster:
-    def __init__(self, folder, has_sentinel_ports=False):
+    def __init__(self, folder: Path, has_sentinel_ports: bool = False) -> None:
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as any_socket:
             set_flags, up = 0x8914, 1
             fcntl.ioctl(any_socket, set_flags, struct.pack("16sH14x", b"lo", up))
         self.folder = folder
-        self.has_sentinel_ports = has_sentinel_ports
-        self.processes = {}
+        self.nodes: dict[int, Node] = {}
+        for node in NODES:
+            # An overloaded machine must not look like a lost quorum.
+            flags = [*self.flags(node), "--request-timeout", "60s"]
+            if has_sentinel_ports:
+                flags += ["--sentinel-bind", f"127.0.0.1:{sentinel_port(node)}"]
+            command = serve_command(os.environ["QUORATE"], node_id(node), node, PEER_PORTS, folder / f"data-{node}", *flags)
+            self.nodes[node] = Node(f"node {node}", command, folder / f"node-{node}.log", node, seconds=PATIENCE_SECONDS)
         self.kills = 0
         self.start(*NODES)
 
-    def start(self, *nodes):
+    def start(self, *nodes: int) -> None:
         """Starts nodes and waits until they serve reads."""
         for node in nodes:
-            command = serve_command(os.environ["QUORATE"], node_id(node), node, PEER_PORTS, self.folder / f"data-{node}")
-            if self.has_sentinel_ports:
-                command += ["--sentinel-bind", f"127.0.0.1:{sentinel_port(node)}"]
-            # An overloaded machine must not look like a lost quorum.
-            self.processes[node] = Process([*command, *self.flags(node), "--request-timeout", "60s"], self.folder / f"node-{node}.log")
+            self.nodes[node].start()
         self.join()
-        for node in nodes:
-            wait_until(f"node {node} to serve", lambda: ask(node, "DBSIZE").startswith(":"))
+        wait_until(f"the nodes {nodes} to serve", lambda: all(ask(node, "DBSIZE").startswith(":") for node in nodes))
 
     def flags(self, node: int) -> list[str]:
         return []
@@ -64,30 +66,30 @@ class Cluster:
     def summary(self) -> str:
         return ""
 
-    def kill(self, node):
+    def kill(self, node: int) -> None:
         self.check()
-        self.processes.pop(node).end()
+        self.nodes[node].kill()
         self.kills += 1
 
-    def wait_for_leader(self):
-        wait_until("a leader", lambda: any(info(node, "raft").get("raft_role") == "leader" for node in self.processes))
+    def wait_for_leader(self) -> int:
+        return await_leader(self.nodes.values()).port
 
-    def elect(self, wanted):
+    def elect(self, wanted: int) -> None:
         """Makes a node the leader."""
 
-        def leads():
-            leaders = [node for node in NODES if info(node, "raft").get("raft_role") == "leader"]
-            if leaders and wanted not in leaders:
-                ask(leaders[0], f"QUORATE TRANSFER {node_id(wanted)}")
-            return leaders == [wanted]
+        def leads() -> bool:
+            ports = [node.port for node in leaders(self.nodes.values())]
+            if ports and wanted not in ports:
+                ask(ports[0], f"QUORATE TRANSFER {node_id(wanted)}")
+            return ports == [wanted]
 
         wait_until(f"node {wanted} to lead", leads)
 
-    def check(self):
+    def check(self) -> None:
         """Fails if a node has exited, or has sent an error that a library may have hidden by a retry."""
-        for node, process in self.processes.items():
-            process.check(f"node {node}")
-            errors = info(node, "errorstats")
+        for node in self.nodes.values():
+            node.check()
+            errors = info(node.port, "errorstats")
             for code in ("NOQUORUM", "UNCERTAIN", "BUSY", "WRONGTYPE"):
                 if f"errorstat_{code}" in errors:
-                    raise Failure(f"node {node} answered {code}")
+                    raise Failure(f"{node} answered {code}")

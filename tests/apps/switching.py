@@ -10,7 +10,7 @@ import subprocess
 import time
 
 from applications import HERE
-from cluster import NODES, Cluster, ask, info
+from cluster import NODES, Cluster, ask
 from nodes import Failure, Process, wait_until
 
 PAGE = HERE.parents[1] / "docs/starting/switching.md"
@@ -87,7 +87,7 @@ def switch(folder: pathlib.Path) -> str:
         if measured:
             pauses.append(f"{measured} paused writes for {queue.longest_pause(began):.2f} s")
             measured = None
-    wait_until("all nodes to stop", lambda: all(process.poll() is not None for process in cluster.processes.values()))
+    wait_until("all nodes to stop", lambda: all(node.process and node.process.poll() is not None for node in cluster.nodes.values()))
     return ", ".join([f"{queue.finish()} jobs, none lost", *pauses])
 
 
@@ -102,7 +102,7 @@ def start_redis(folder: pathlib.Path) -> None:
 
 
 def restart_leader(cluster: Cluster) -> None:
-    leader = wait_until("a leader", lambda: [node for node in NODES if info(node, "raft").get("raft_role") == "leader"])[0]
+    leader = cluster.wait_for_leader()
     cluster.kill(leader)
     cluster.wait_for_leader()
     cluster.start(leader)

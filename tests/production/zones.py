@@ -9,8 +9,9 @@ import urllib.error
 from pathlib import Path
 from typing import Any
 
+import nodes
 from bed import Bed
-from nodes import OPENER, Failure, Process, fields, request, serve_command, wait_until
+from nodes import OPENER, Failure, await_leader, request, serve_command
 
 MIB = 1 << 20
 ROUND_TRIP_MS, SYNC_MS = 1.5, 2
@@ -27,33 +28,25 @@ def at(port: int) -> str:
     return f"127.0.0.1:{port}"
 
 
-class Node:
+class Node(nodes.Node):
     """A member of a shard. Its id is the number of its zone."""
 
     def __init__(self, bed: Bed, folder: Path, shard: int, zone: int) -> None:
         self.shard, self.zone = shard, zone
         self.data = folder / f"node-{shard}-{zone}"
-        self.port, self.peer_port, self.admin_port, self.direct_port = (bed.free_port() for _ in range(4))
+        port, self.peer_port, self.admin_port, self.direct_port = (bed.free_port() for _ in range(4))
         self.proxy, self.machine = bed.proxy(self.peer_port), bed.machine(self.data)
-        self.command: list[object] = []
-        self.process: Process | None = None
+        # Linux shares the processors among sessions. In one session, the nodes would starve together beside other work.
+        super().__init__(f"node {shard}-{zone}", ["setsid", *self.machine.launcher], self.data.with_suffix(".log"), port, seconds=3)
         # The bits that were flipped since its start.
         self.flip_count = 0
         self.was_damaged = False
         # No fault ends this node, so that a leak adds up.
         self.is_spared = False
 
-    def __repr__(self) -> str:
-        return f"node {self.shard}-{self.zone}"
-
     def start(self) -> None:
-        # Linux shares the processors among sessions. In one session, the nodes would starve together beside other work.
-        self.process, self.flip_count = Process(["setsid", *self.machine.launcher, *self.command], self.data.with_suffix(".log")), 0
-
-    def kill(self) -> None:
-        process, self.process = self.process, None
-        if process:
-            process.end()
+        super().start()
+        self.flip_count = 0
 
     def tool(self, *words: str) -> subprocess.CompletedProcess[str]:
         try:
@@ -63,12 +56,6 @@ class Node:
 
     def status(self) -> dict[str, Any]:
         return dict(json.loads(self.tool("status", "--json").stdout or "{}"))
-
-    def info(self, section: str = "raft") -> dict[str, str]:
-        try:
-            return fields(request(self.port, "INFO", section, seconds=3))
-        except OSError:
-            return {}
 
     def readiness(self) -> int | None:
         """Returns the code of /readyz, or None without an answer."""
@@ -114,7 +101,7 @@ class Zones:
                 settings["shard-of"] = at(self.nodes[0].proxy.port)
             peers = [peer.proxy.port for peer in self.shards[node.shard - 1]]
             flags = (f"--{name}={value}" for name, value in settings.items())
-            node.command = serve_command(os.environ["QUORATE"], node.zone, node.port, peers, node.data, *flags)
+            node.command += serve_command(os.environ["QUORATE"], node.zone, node.port, peers, node.data, *flags)
 
     def start(self) -> None:
         self.heal()
@@ -154,5 +141,5 @@ class Zones:
         self.bed.close()
 
 
-def leader_among(nodes: list[Node]) -> Node:
-    return wait_until("a leader", lambda: [it for it in nodes if it.info().get("raft_role") == "leader"], seconds=30, pause_seconds=0.2)[0]
+def leader_among(members: list[Node]) -> Node:
+    return await_leader(members, seconds=30, pause_seconds=0.2)

@@ -6,7 +6,8 @@ import subprocess
 from collections.abc import Iterable
 from pathlib import Path
 
-from nodes import Failure, Process, fields, request, wait_until
+import nodes
+from nodes import Failure, await_leader, wait_until
 
 CLIENT_PORT, PEER_PORT, DIRECT_PORT = 6379, 7379, 9379
 # The last part of a node's address is ten times its shard's number, plus its id.
@@ -36,9 +37,11 @@ def host_of(shard: int, node_id: int) -> str:
     return f"{NETWORK}.{shard * 10 + node_id}"
 
 
-class Node:
+class Node(nodes.Node):
+    """A node in its own namespace. A kill or a question fails if it has exited by itself."""
+
     def __init__(self, shard: int, node_id: int, folder: Path) -> None:
-        self.name, self.host, self.log = f"node{shard}-{node_id}", host_of(shard, node_id), folder / f"node{shard}-{node_id}.log"
+        super().__init__(f"node{shard}-{node_id}", [], folder / f"node{shard}-{node_id}.log", CLIENT_PORT, host_of(shard, node_id))
         cable = f"link add {self.name} up master hub type veth peer eth0 netns {self.name}"
         run("ip", "-batch", "-", lines=[f"netns add {self.name}", cable])
         self.enter = ["nsenter", f"--net=/run/netns/{self.name}"]
@@ -51,31 +54,17 @@ class Node:
             "--request-timeout", "60s", "--wal-segment-size", "4MiB", "--max-entry-size", "1MiB", "--snapshot-log-size-min", "4MiB",
             *(["--shard-of", f"{host_of(1, 1)}:{PEER_PORT}"] if shard > 1 else []),
         ]  # fmt: skip
-        self.process: Process | None = None
 
     def configure(self, lines: Iterable[str]) -> None:
         run(*self.enter, "ip", "-batch", "-", lines=lines)
 
-    def start(self) -> None:
-        self.process = Process(self.command, self.log)
-
     def kill(self) -> None:
-        if self.process:
-            self.process.check(self.name)
-            self.process.end()
-        self.process = None
+        self.check()
+        super().kill()
 
-    def ask(self, *words: str, port: int = CLIENT_PORT) -> str:
-        """Returns the reply, or an empty text if the node does not answer. Fails if it has exited by itself."""
-        if self.process:
-            self.process.check(self.name)
-        try:
-            return request(port, *words, host=self.host)
-        except OSError:
-            return ""
-
-    def raft(self) -> dict[str, str]:
-        return fields(self.ask("INFO", "raft"))
+    def ask(self, *words: str, port: int | None = None) -> str:
+        self.check()
+        return super().ask(*words, port=port)
 
 
 class Shard:
@@ -93,7 +82,7 @@ class Shard:
                 node.start()
 
         def leaders() -> set[str]:
-            return {node.raft().get("raft_leader_id", "0") for node in self.nodes}
+            return {node.info().get("raft_leader_id", "0") for node in self.nodes}
 
         wait_until(f"shard {self.number} to agree on a leader", leaders, lambda seen: len(seen) == 1 and seen != {"0"})
 
@@ -102,10 +91,7 @@ class Shard:
             node.kill()
 
     def leader(self, other_than: Node | None = None) -> Node:
-        def leaders() -> list[Node]:
-            return [node for node in self.nodes if node is not other_than and node.raft().get("raft_role") == "leader"]
-
-        return wait_until(f"a leader of shard {self.number}", leaders)[0]
+        return await_leader([node for node in self.nodes if node is not other_than])
 
 
 def cut(these: list[Node], those: list[Node]) -> None:
@@ -115,6 +101,6 @@ def cut(these: list[Node], those: list[Node]) -> None:
             node.configure(f"neighbour replace {it.host} lladdr {NOWHERE} dev eth0 nud permanent" for it in other)
 
 
-def mend(nodes: list[Node]) -> None:
-    for node in nodes:
+def mend(members: list[Node]) -> None:
+    for node in members:
         node.configure(["neighbour flush dev eth0 nud permanent"])
