@@ -228,6 +228,9 @@ fn no_session_command_keeps_an_argument_outside_the_accounts() {
 
 #[test]
 fn unfinished_requests_and_writes_that_wait_for_the_disk_are_counted() {
+    if harness::lacks(harness::Need::Bed) {
+        return;
+    }
     let cluster = Cluster::start(&Plan::of(1).for_large_writes().on_bed());
     let node = cluster.node(1);
     let (before, mut client) = (accounts(node), node.connect());

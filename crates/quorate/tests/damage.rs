@@ -227,52 +227,35 @@ fn damage_before_the_snapshot_heals_and_a_lone_node_is_sent_to_its_backup() {
 }
 
 /// A loop-mounted file system. While it is frozen, every write blocks.
-struct FrozenDisk {
-    path: PathBuf,
-    is_mounted: bool,
-}
+struct FrozenDisk(harness::SmallDisk);
 
 impl FrozenDisk {
-    /// Returns `None` if mounting is not possible.
+    /// Records a skip and returns `None` if this machine cannot mount or freeze it.
     fn mount(directory: &Path) -> Option<FrozenDisk> {
-        let image = directory.join("disk.img");
-        let path = directory.join("disk");
-        fs::create_dir_all(&path).expect("a directory");
-        let file = fs::File::create(&image).expect("a file");
-        file.set_len(64 << 20).expect("a sparse file");
-        let has_run = |command: &mut Command| {
-            let output = command.output();
-            output.is_ok_and(|output| output.status.success())
-        };
-        let is_mounted = has_run(Command::new("mkfs.ext4").arg("-q").arg(&image))
-            && has_run(Command::new("fsfreeze").arg("--help"))
-            && has_run(
-                Command::new("mount")
-                    .args(["-o", "loop"])
-                    .arg(&image)
-                    .arg(&path),
-            );
-        is_mounted.then_some(FrozenDisk { path, is_mounted })
+        let disk = harness::SmallDisk::mount_image(&directory.join("disk"), "ext4", 64 << 20)?;
+        (!harness::lacks(harness::Need::Program("fsfreeze"))).then(|| FrozenDisk(disk))
     }
 
     fn freeze(&self) {
-        let frozen = Command::new("fsfreeze").arg("-f").arg(&self.path).output();
+        let frozen = Command::new("fsfreeze")
+            .arg("-f")
+            .arg(&self.0.path)
+            .output();
         assert!(frozen.is_ok_and(|output| output.status.success()));
     }
 
     fn thaw(&self) {
         // It may not be frozen.
-        let _ = Command::new("fsfreeze").arg("-u").arg(&self.path).output();
+        let _ = Command::new("fsfreeze")
+            .arg("-u")
+            .arg(&self.0.path)
+            .output();
     }
 }
 
 impl Drop for FrozenDisk {
     fn drop(&mut self) {
         self.thaw();
-        if self.is_mounted {
-            // Unmount lazily, because a failed test may have left a node running.
-            let _ = Command::new("umount").arg("-l").arg(&self.path).output();
-        }
     }
 }
 
@@ -283,14 +266,13 @@ fn a_leader_whose_disk_does_not_answer_hands_over() {
     // frozen disk cannot be killed.
     let mut cluster = Cluster::start(&small_files());
     let Some(disk) = FrozenDisk::mount(directory.path()) else {
-        harness::skip("a file system can be mounted and frozen by root only");
         return;
     };
     // Its data moves to the disk that will be frozen.
     let moved = cluster.leader();
     let node = cluster.node_mut(moved);
     node.kill();
-    let to = disk.path.join("data");
+    let to = disk.0.path.join("data");
     let copied = Command::new("cp")
         .arg("-a")
         .arg(node.data_dir())

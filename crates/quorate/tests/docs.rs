@@ -373,12 +373,10 @@ impl Terminal<'_> {
         match words[..] {
             [] | ["#", ..] => {}
             ["redis-cli", flag, ..] if flag != "-p" => panic!("name the port first: {shown}"),
-            [tool @ ("redis-cli" | "curl"), ..] if !is_installed(tool) => {
-                harness::skip(&format!("{tool} is not installed: {shown}"));
+            [tool @ ("redis-cli" | "curl"), ..] if harness::lacks(harness::Need::Program(tool)) => {
             }
-            _ if self.redis.is_none() && (shown.contains("import") || shown.contains("6379")) => {
-                harness::skip(&format!("Redis is not installed: {shown}"));
-            }
+            // `Redis::start` has recorded the skip.
+            _ if self.redis.is_none() && (shown.contains("import") || shown.contains("6379")) => {}
             ["quorate", "dev"] | ["quorate", "dev", "--shards", "2"] => {
                 let mut dev = self.start(&format!("{command} --port {}", self.base_port));
                 dev.0.wait_for("Ctrl-C stops");
@@ -489,13 +487,6 @@ impl Terminal<'_> {
         };
         command.split_inclusive(is_separator).map(replace).collect()
     }
-}
-
-fn is_installed(tool: &str) -> bool {
-    let found = Command::new("sh")
-        .args(["-c", &format!("command -v {tool}")])
-        .output();
-    found.is_ok_and(|output| output.status.success())
 }
 
 /// A server that shuts down gracefully when dropped, so that `dev` stops its children.

@@ -100,6 +100,9 @@ fn succeed(cluster: &Cluster, line: &str) -> Output {
 
 #[test]
 fn redis_loads_the_files_of_a_node_a_cluster_and_a_backup() {
+    if harness::lacks(harness::Need::Program("redis-cli")) {
+        return;
+    }
     let strict = ["--sanitize-dump-payload", "yes"];
     let (Some(redis), Some(expected)) = (Redis::start(&strict), Redis::start(&[])) else {
         return;

@@ -48,6 +48,9 @@ fn plan() -> Plan {
 
 #[test]
 fn a_pop_waits_for_its_receipt_and_the_node_answers() {
+    if harness::lacks(harness::Need::Bed) {
+        return;
+    }
     let cluster = Cluster::start(&plan());
     let leader = cluster.leader();
     pop_while_frozen(
@@ -59,6 +62,9 @@ fn a_pop_waits_for_its_receipt_and_the_node_answers() {
 
 #[test]
 fn a_relayed_pop_waits_for_its_receipt() {
+    if harness::lacks(harness::Need::Bed) {
+        return;
+    }
     let shards = Shards::of(2, &Plan::of(1).on_bed().set("request-timeout", "60s"));
     let (node, other) = (shards.node((1, 1)), shards.node((2, 1)));
     let mut direct = harness::Connection::open(other.direct_port()).expect("a direct port");
@@ -69,6 +75,9 @@ fn a_relayed_pop_waits_for_its_receipt() {
 
 #[test]
 fn a_popped_element_waits_for_its_receipt() {
+    if harness::lacks(harness::Need::Bed) {
+        return;
+    }
     let cluster = Cluster::start(&plan());
     let id = cluster.others(cluster.leader())[0];
     let (node, others) = (cluster.node(id), cluster.others(id));
@@ -103,6 +112,9 @@ fn a_popped_element_waits_for_its_receipt() {
 
 #[test]
 fn a_restarted_peer_is_admitted_only_after_the_thaw() {
+    if harness::lacks(harness::Need::Bed) {
+        return;
+    }
     let mut cluster = Cluster::start(&plan());
     let [frozen, restarted] = cluster.others(cluster.leader())[..] else {
         panic!("two followers");

@@ -19,6 +19,9 @@ fn await_log(cluster: &Cluster, id: usize, part: &str) {
 
 #[test]
 fn hung_disks_count_as_failures() {
+    if harness::lacks(harness::Need::Bed) {
+        return;
+    }
     let cluster = Cluster::start(&Plan::of(3).on_bed());
     let leader = cluster.leader();
     let followers = cluster.others(leader);
@@ -60,6 +63,9 @@ fn a_slow_link_and_a_silent_one_are_named() {
 
 #[test]
 fn a_hung_disk_does_not_hold_up_a_stop() {
+    if harness::lacks(harness::Need::Bed) {
+        return;
+    }
     let mut cluster = Cluster::start(&Plan::of(1).on_bed().set("shutdown-timeout", "1s"));
     cluster.node(1).machine().set_disk(Disk::Hung);
     cluster.node(1).ask(&["INCR", "count"]);

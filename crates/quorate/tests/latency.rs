@@ -57,6 +57,9 @@ fn await_writes(cluster: &Cluster, part: &str) {
 
 #[test]
 fn slow_disks_of_the_followers_show_as_sync() {
+    if harness::lacks(harness::Need::Bed) {
+        return;
+    }
     let cluster = Cluster::start(&Plan::of(3).on_bed());
     for id in cluster.others(cluster.leader()) {
         cluster.node(id).machine().set_disk(Disk::Slow(DELAY));

@@ -29,10 +29,7 @@ fn on_small_disks(
 ) -> Option<OnSmallDisks> {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let disks = (0..nodes).map(|number| mount(&directory.path().join(number.to_string())));
-    let Some(disks) = disks.collect::<Option<Vec<_>>>() else {
-        harness::skip("this file system cannot be mounted here");
-        return None;
-    };
+    let disks = disks.collect::<Option<Vec<_>>>()?;
     let mut cluster = Cluster::start(&small_segments(nodes));
     for (node, disk) in cluster.nodes.iter_mut().zip(&disks) {
         node.set_data_dir(&disk.path.join("data"));

@@ -110,10 +110,8 @@ fn the_replies_have_the_fields_of_real_sentinels() {
     std::thread::scope(|scope| {
         for start in [Redis::reference, Redis::valkey] {
             let (our_up, our_down, our_info) = (&our_up, &our_down, &our_info);
+            let Some(master) = start(&[]) else { continue };
             scope.spawn(move || {
-                let Some(master) = start(&[]) else {
-                    return;
-                };
                 let replica = start(&["--replicaof", "127.0.0.1", &master.port.to_string()]);
                 wait_until("the master lists its replica", || {
                     text(&master.connect().call(&["INFO", "replication"])).contains("slave0:")

@@ -310,8 +310,8 @@ fn data_files_are_for_their_owner_only_also_those_of_an_earlier_release() {
 #[test]
 fn a_directory_of_another_owner_is_refused_with_the_command_that_helps() {
     use std::os::unix::process::CommandExt as _;
-    if !rustix::process::geteuid().is_root() {
-        return harness::skip("only root can run a node as another user");
+    if harness::lacks(harness::Need::Root) {
+        return;
     }
     let directory = tempfile::tempdir().expect("a temporary directory");
     let path = directory.path();

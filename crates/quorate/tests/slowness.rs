@@ -120,6 +120,9 @@ fn large_values_cross_narrow_links_between_shards_once() {
 
 #[test]
 fn slow_disks_keep_their_leader_and_elect_the_next() {
+    if harness::lacks(harness::Need::Bed) {
+        return;
+    }
     let mut cluster = Cluster::start(&Plan::of(3).on_bed().set("request-timeout", "20s"));
     await_equal(&cluster);
     let leader = cluster.leader();
@@ -142,6 +145,9 @@ fn slow_disks_keep_their_leader_and_elect_the_next() {
 
 #[test]
 fn a_transfer_allows_for_slow_disks() {
+    if harness::lacks(harness::Need::Bed) {
+        return;
+    }
     let cluster = Cluster::start(&Plan::of(3).on_bed().set("request-timeout", "20s"));
     await_equal(&cluster);
     let leader = cluster.leader();

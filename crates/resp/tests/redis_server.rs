@@ -1,5 +1,5 @@
 //! The same bytes to a real Redis 8.8, where one is installed: protocol errors, words of inline requests and the
-//! text of doubles must be equal byte for byte. Without `redis-server` in the path these tests say so and pass.
+//! text of doubles must be equal byte for byte. Without it, these tests are skipped.
 
 #![cfg(unix)]
 

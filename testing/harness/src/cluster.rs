@@ -49,7 +49,8 @@ impl Plan {
         self
     }
 
-    /// Puts the nodes' links, disks and memory under the test's control.
+    /// Puts the nodes' links, disks and memory under the test's control. The test first asks for
+    /// [`Need::Bed`](crate::Need::Bed).
     pub fn on_bed(mut self) -> Plan {
         self.has_machines = true;
         self.proxied()

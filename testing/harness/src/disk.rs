@@ -6,37 +6,57 @@ use std::{
     process::Command,
 };
 
+use crate::{Need, lacks, output, skip};
+
 /// A small temporary file system, unmounted on drop.
 pub struct SmallDisk {
     pub path: PathBuf,
 }
 
 impl SmallDisk {
+    /// Mounts a tmpfs. Records a skip and returns `None` if that is not allowed.
     pub fn mount(path: &Path, size: &str) -> Option<SmallDisk> {
-        fs::create_dir_all(path).expect("a directory");
-        let mounted = Command::new("mount")
-            .args(["-t", "tmpfs", "-o", &format!("size={size}"), "quorate-test"])
-            .arg(path)
-            .output();
-        let is_mounted = mounted.is_ok_and(|output| output.status.success());
-        is_mounted.then(|| SmallDisk {
-            path: path.to_owned(),
-        })
+        if lacks(Need::Root) {
+            return None;
+        }
+        SmallDisk::mount_source(
+            path,
+            "tmpfs",
+            &format!("size={size}"),
+            Path::new("quorate-test"),
+        )
     }
 
-    /// Mounts a Btrfs image. Returns `None` without `mkfs.btrfs` or a kernel that mounts it.
+    /// Mounts a Btrfs image. Records a skip and returns `None` if this machine cannot.
     pub fn mount_btrfs(path: &Path) -> Option<SmallDisk> {
+        SmallDisk::mount_image(path, "btrfs", 128 << 20)
+    }
+
+    /// Mounts a new file system of this kind. Records a skip and returns `None` if this machine cannot.
+    pub fn mount_image(path: &Path, kind: &str, bytes: u64) -> Option<SmallDisk> {
+        let mkfs = format!("mkfs.{kind}");
+        if lacks(Need::Root) || lacks(Need::Program(&mkfs)) {
+            return None;
+        }
         let image = path.with_extension("image");
-        fs::create_dir_all(path).expect("a directory");
         fs::File::create(&image)
-            .and_then(|file| file.set_len(128 << 20))
+            .and_then(|file| file.set_len(bytes))
             .expect("an image");
-        let run = |command: &mut Command| command.output().ok().filter(|it| it.status.success());
-        run(Command::new("mkfs.btrfs").arg(&image))?;
-        run(Command::new("mount")
-            .args(["-o", "loop"])
-            .arg(&image)
-            .arg(path))?;
+        let made = output(Command::new(mkfs).arg(&image));
+        assert_eq!(made.code, 0, "{}", made.stderr);
+        SmallDisk::mount_source(path, kind, "loop", &image)
+    }
+
+    fn mount_source(path: &Path, kind: &str, options: &str, source: &Path) -> Option<SmallDisk> {
+        fs::create_dir_all(path).expect("a directory");
+        let mounted = Command::new("mount")
+            .args(["-t", kind, "-o", options])
+            .args([source, path])
+            .output();
+        if !mounted.is_ok_and(|output| output.status.success()) {
+            skip(&format!("this machine does not mount {kind}"));
+            return None;
+        }
         Some(SmallDisk {
             path: path.to_owned(),
         })

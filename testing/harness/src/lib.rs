@@ -6,7 +6,7 @@
 //! - [`Redis`] runs a real Redis, and [`FakeServer`] a scripted one.
 //! - [`S3`] runs a real S3 server that a test can stop, slow down and fill.
 //! - [`poll`] and [`wait_until`] wait for a condition, and fail the test after [`PATIENCE`].
-//! - [`skip`] says that a test needs root or a tool.
+//! - [`lacks`] probes for root, the bed or a tool, and [`skip`] records any other missing need.
 //!
 //! Every child process is killed when its handle is dropped.
 
@@ -44,7 +44,7 @@ pub use self::{
     redis::Redis,
     s3::S3,
     shards::Shards,
-    skip::skip,
+    skip::{Need, lacks, skip},
     slot_client::SlotClient,
     wait::{PATIENCE, poll, wait_until},
 };

@@ -1,7 +1,7 @@
 //! The disk and the memory of one process, under a test's control.
 //!
 //! The launcher in `machine.c` runs any program, and obeys a small file that both sides share. It
-//! needs `cc` and Linux 5.19, and no root.
+//! needs `cc` and Linux 5.19, and no root. A test first asks for [`Need::Bed`](crate::Need::Bed).
 
 use std::{
     env,
@@ -17,9 +17,13 @@ use std::{
 
 use tempfile::NamedTempFile;
 
-use crate::output_with_input;
+use crate::{output, output_with_input};
 
-static LAUNCHER: LazyLock<PathBuf> = LazyLock::new(build_launcher);
+/// The launcher's path, or the reason why this machine cannot run it.
+pub(crate) static LAUNCHER: LazyLock<Result<PathBuf, String>> = LazyLock::new(probe_launcher);
+
+/// The first release of Linux whose seccomp filter can hold a call against signals.
+const LINUX_MIN: [u32; 2] = [5, 19];
 
 /// A machine for one process at a time. Its state outlasts restarts.
 pub struct Machine {
@@ -72,8 +76,11 @@ impl Machine {
     pub fn launcher(&self, data_dir: &Path) -> [OsString; 4] {
         assert!(data_dir.is_absolute(), "{data_dir:?} must be absolute");
         let calls = if self.can_freeze { "all" } else { "syncs" };
+        let launcher = LAUNCHER
+            .as_ref()
+            .unwrap_or_else(|reason| panic!("{reason}; a test must return if `lacks(Need::Bed)`"));
         [
-            LAUNCHER.as_path().into(),
+            launcher.into(),
             self.control.path().into(),
             data_dir.into(),
             calls.into(),
@@ -135,20 +142,47 @@ impl Machine {
     }
 }
 
+fn probe_launcher() -> Result<PathBuf, String> {
+    let system = output(Command::new("uname").arg("-sr")).stdout;
+    let release = system.strip_prefix("Linux ").unwrap_or_default();
+    let numbers = release.split(|it: char| !it.is_ascii_digit());
+    if numbers.map_while(|it| it.parse::<u32>().ok()).lt(LINUX_MIN) {
+        return Err("the bed needs Linux 5.19 or later".into());
+    }
+    let launcher = build_launcher()?;
+    // A sandbox may refuse the filter.
+    let machine = Machine::healthy();
+    let mut trial = Command::new(&launcher);
+    trial.arg(machine.control.path());
+    match output(trial.args(["/", "syncs", "true"])) {
+        ended if ended.code == 0 => Ok(launcher),
+        ended => Err(format!(
+            "the bed does not start: {}",
+            ended.stderr.lines().next().unwrap_or_default()
+        )),
+    }
+}
+
 /// Compiles the launcher beside the running program, once for each version of its source.
-fn build_launcher() -> PathBuf {
+fn build_launcher() -> Result<PathBuf, String> {
     let source = include_str!("machine.c");
     let version = BuildHasherDefault::<DefaultHasher>::new().hash_one(source);
     let program = env::current_exe().expect("the path of the test");
     let path = program.with_file_name(format!("quorate-machine-{version:x}"));
     if !path.exists() {
+        if Command::new("cc").arg("--version").output().is_err() {
+            return Err("cc is not installed".into());
+        }
         // Other tests may build it at the same time.
         let own = path.with_extension(process::id().to_string());
         let mut compiler = Command::new("cc");
         compiler.args(["-O", "-x", "c", "-", "-o"]).arg(&own);
         let output = output_with_input(&mut compiler, source);
+        if output.code != 0 && output.stderr.contains("SECCOMP_") {
+            return Err("the bed needs the headers of Linux 5.19 or later".into());
+        }
         assert_eq!(output.code, 0, "cc machine.c: {}", output.stderr);
         fs::rename(own, &path).expect("the launcher can be renamed");
     }
-    path
+    Ok(path)
 }

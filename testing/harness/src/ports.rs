@@ -1,17 +1,13 @@
 //! Finds free ports.
 //!
 //! Tests run side by side in many processes, and a node does not hold its port while it restarts.
-//! So a process first claims a block of ports, by an abstract Unix socket with the block's name.
-//! The kernel frees that name when the process ends.
+//! So a process first claims a block of ports, by binding a UDP port that stands for the block.
+//! The kernel frees that port when the process ends.
 
 use std::{
     hash::{BuildHasher, RandomState},
-    net::TcpListener,
+    net::{TcpListener, UdpSocket},
     ops::Range,
-    os::{
-        linux::net::SocketAddrExt,
-        unix::net::{SocketAddr, UnixDatagram},
-    },
     sync::{Mutex, PoisonError},
 };
 
@@ -62,9 +58,10 @@ fn claim(distances: &[u16]) -> u16 {
 }
 
 /// Returns `None` if another test has the block, or another program one of its ports.
-fn claim_block(first: u16) -> Option<UnixDatagram> {
-    let name = SocketAddr::from_abstract_name(format!("quorate-test-ports-{first}"));
-    let claim = UnixDatagram::bind_addr(&name.expect("a short name")).ok()?;
+fn claim_block(first: u16) -> Option<UdpSocket> {
+    // The claim lies above the range, so a test may also use its ports for UDP.
+    let port = RANGE.end + (first - RANGE.start) / BLOCK_LENGTH;
+    let claim = UdpSocket::bind(("127.0.0.1", port)).ok()?;
     let is_free = |port| TcpListener::bind(("127.0.0.1", port)).is_ok();
     (first..first + BLOCK_LENGTH).all(is_free).then_some(claim)
 }

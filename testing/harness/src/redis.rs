@@ -20,7 +20,7 @@ pub struct Redis {
 
 impl Redis {
     /// Starts the `redis-server` of the PATH in any version, with DEBUG enabled. CI has Debian's
-    /// 7.0, the oldest server that Quorate imports from, follows and feeds. Prints a reason and
+    /// 7.0, the oldest server that Quorate imports from, follows and feeds. Records a skip and
     /// returns `None` if Redis is not installed.
     pub fn start(settings: &[&str]) -> Option<Redis> {
         let program = Path::new("redis-server");
@@ -32,14 +32,14 @@ impl Redis {
         Some(Redis::spawn(program, &settings))
     }
 
-    /// Starts Redis 8.8, the reference for exact replies. Prints a reason and returns `None` if
+    /// Starts Redis 8.8, the reference for exact replies. Records a skip and returns `None` if
     /// `testing/harness/install-references` has not installed it.
     pub fn reference(settings: &[&str]) -> Option<Redis> {
         Some(Redis::spawn(&reference("redis", "8.8")?, settings))
     }
 
-    /// Starts Valkey 9.1, the reference for the commands and options that Redis lacks. Prints a
-    /// reason and returns `None` if `testing/harness/install-references` has not installed it.
+    /// Starts Valkey 9.1, the reference for the commands and options that Redis lacks. Records a
+    /// skip and returns `None` if `testing/harness/install-references` has not installed it.
     pub fn valkey(settings: &[&str]) -> Option<Redis> {
         Some(Redis::spawn(&reference("valkey", "9.1")?, settings))
     }
@@ -138,8 +138,7 @@ fn reference(name: &str, release: &str) -> Option<PathBuf> {
     let program = references.join(format!("{name}/bin/{name}-server"));
     if !version(&program).is_some_and(|text| text.contains(&format!("v={release}."))) {
         crate::skip(&format!(
-            "{} is missing or not version {release}: run testing/harness/install-references",
-            program.display()
+            "the reference {name} {release} is not installed: run testing/harness/install-references"
         ));
         return None;
     }

@@ -54,7 +54,7 @@ struct Faults {
 }
 
 impl S3 {
-    /// Prints a reason and returns `None` if no rclone that serves S3 is installed.
+    /// Records a skip and returns `None` if no rclone that serves S3 is installed.
     pub fn start() -> Option<S3> {
         let help = rclone().args(["serve", "s3", "--help"]).output();
         if !help.is_ok_and(|help| String::from_utf8_lossy(&help.stdout).contains("--auth-key")) {

@@ -9,7 +9,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use harness::{Disk, Link, Machine, Network, PATIENCE, Running, free_ports, wait_until};
+use harness::{
+    Disk, Link, Machine, Need, Network, PATIENCE, Running, free_ports, lacks, wait_until,
+};
 
 const DELAY: Duration = Duration::from_millis(200);
 
@@ -76,6 +78,9 @@ fn a_silent_direction_holds_bytes_and_the_close_until_it_heals() {
 
 #[test]
 fn a_hung_disk_holds_only_syncs_and_a_slow_one_delays_them() {
+    if lacks(Need::Bed) {
+        return;
+    }
     let (machine, directory) = (Machine::healthy(), tempfile::tempdir().unwrap());
     machine.set_disk(Disk::Hung);
     let mut script = run(&machine, directory.path(), "echo a >$0/a; sync $0/a $0/a");
@@ -90,6 +95,9 @@ fn a_hung_disk_holds_only_syncs_and_a_slow_one_delays_them() {
 
 #[test]
 fn a_frozen_disk_holds_writes_opens_and_renames_only_in_its_directory() {
+    if lacks(Need::Bed) {
+        return;
+    }
     let (machine, directory) = (Machine::healthy(), tempfile::tempdir().unwrap());
     let data = directory.path().join("data");
     let text = "mkdir $0; exec 3>$0/a; echo open; until [ -e $0-frozen ]; do sleep 0.02; done
@@ -108,6 +116,9 @@ fn a_frozen_disk_holds_writes_opens_and_renames_only_in_its_directory() {
 
 #[test]
 fn a_program_sees_its_memory_and_dies_above_it() {
+    if lacks(Need::Bed) {
+        return;
+    }
     let (machine, directory) = (Machine::for_benchmarks(), tempfile::tempdir().unwrap());
     machine.limit_memory(16 << 20);
     let text = "cat /proc/meminfo; exec dd if=/dev/zero of=/dev/null bs=32M";

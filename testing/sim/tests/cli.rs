@@ -1,7 +1,6 @@
 //! The program, as people call it.
 
 use std::fs;
-use std::io::ErrorKind;
 use std::path::Path;
 use std::process::{Command, Output};
 
@@ -112,18 +111,11 @@ fn lists_are_there_to_choose_from() {
 
 #[test]
 fn every_patch_applies() {
-    match Command::new("python3")
-        .args(["mistakes/run", "--check"])
-        .output()
-    {
-        Err(error) if error.kind() == ErrorKind::NotFound => {
-            harness::skip("python3 is not installed")
-        }
-        output => {
-            let output = output.unwrap();
-            assert!(output.status.success(), "{}", text(&output.stderr));
-        }
+    if harness::lacks(harness::Need::Program("python3")) {
+        return;
     }
+    let output = harness::output(Command::new("python3").args(["mistakes/run", "--check"]));
+    assert_eq!(output.code, 0, "{}", output.stderr);
 }
 
 #[test]

@@ -15,8 +15,6 @@ mod planted;
 mod steps;
 mod values;
 
-use std::process::Command;
-
 use kv::{CommandSpec, Group};
 
 use self::copies::Target;
@@ -116,8 +114,7 @@ fn check_steps(name: &str, plan: &Plan) -> Option<Vec<String>> {
         steps::run_counted(plan, steps::prepare);
         return None;
     }
-    if Command::new("valgrind").arg("--version").output().is_err() {
-        harness::skip("valgrind is not installed");
+    if harness::lacks(harness::Need::Program("valgrind")) {
         return None;
     }
     let requests = steps::worst(plan, &STEP_LIMITS, 2, allocations);

@@ -35,8 +35,8 @@ fn shapes() -> FakeServer {
 
 #[test]
 fn output_is_that_of_redis_cli() {
-    if Command::new("redis-cli").arg("--version").output().is_err() {
-        return harness::skip("redis-cli is not installed");
+    if harness::lacks(harness::Need::Program("redis-cli")) {
+        return;
     }
     let server = shapes();
     let theirs = |line| {

@@ -12,8 +12,7 @@ use super::{cli, node, store};
 
 /// Returns a command that runs the program on a terminal of 60 columns. `None` skips the test.
 pub(super) fn on_terminal(arguments: &str) -> Option<Command> {
-    if Command::new("script").arg("--version").output().is_err() {
-        harness::skip("script is not installed");
+    if harness::lacks(harness::Need::Program("script")) {
         return None;
     }
     let line = format!("stty cols 60 rows 24; exec \"$PROGRAM\" {arguments}");

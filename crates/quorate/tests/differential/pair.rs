@@ -21,12 +21,12 @@ enum Quorate {
 }
 
 impl Servers {
-    /// Prints a reason and returns `None` if Redis 8.8 is not installed.
+    /// Records a skip and returns `None` if Redis 8.8 is not installed.
     pub fn start() -> Option<Servers> {
         Redis::reference(&[]).map(Servers::beside)
     }
 
-    /// Puts Valkey 9.1 in Redis's place. Prints a reason and returns `None` if it is not installed.
+    /// Puts Valkey 9.1 in Redis's place. Records a skip and returns `None` if it is not installed.
     pub fn with_valkey() -> Option<Servers> {
         Redis::valkey(&[]).map(Servers::beside)
     }

@@ -192,6 +192,9 @@ fn what_clients_see_of_killed_and_frozen_nodes_is_linearizable() {
 
 /// Cuts off or stops a node that reads by its lease, and judges what all clients see.
 fn judge_leases(is_leader: bool, is_cut: bool) {
+    if harness::lacks(harness::Need::Bed) {
+        return;
+    }
     let plan = Plan::of(3).set("read-lease", "200ms").on_bed();
     let mut cluster = Cluster::start(&plan);
     let history = record(&mut cluster, |cluster, quota| {

@@ -60,6 +60,9 @@ const LONG: Form = Form {
 
 #[test]
 fn it_outlives_every_row_starts_again_and_accepts_deletions() {
+    if harness::lacks(harness::Need::Bed) {
+        return;
+    }
     let form = env::var_os("QUORATE_TEST_LONG").map_or(SHORT, |_| LONG);
     let mut groups = BTreeMap::<Group, Vec<_>>::new();
     for spec in loads::rows() {
