@@ -4,10 +4,18 @@ use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 
 thread_local! {
-    static BYTES: Cell<isize> = const { Cell::new(0) };
-    static BLOCK_COUNT: Cell<isize> = const { Cell::new(0) };
-    static PEAK_BYTES: Cell<isize> = const { Cell::new(0) };
-    static ALLOCATION_COUNT: Cell<usize> = const { Cell::new(0) };
+    /// One variable holds all counts, because each access is slow without optimization.
+    static COUNTS: Cell<Counts> = const {
+        Cell::new(Counts { bytes: 0, block_count: 0, peak_bytes: 0, allocation_count: 0 })
+    };
+}
+
+#[derive(Clone, Copy)]
+struct Counts {
+    bytes: isize,
+    block_count: isize,
+    peak_bytes: isize,
+    allocation_count: usize,
 }
 
 struct Counting;
@@ -18,17 +26,25 @@ static ALLOCATOR: Counting = Counting;
 // SAFETY: Every call goes to `System` unchanged. The counters allocate nothing.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        BYTES.set(BYTES.get() + block_bytes(layout.size()));
-        PEAK_BYTES.set(PEAK_BYTES.get().max(BYTES.get()));
-        BLOCK_COUNT.set(BLOCK_COUNT.get() + 1);
-        ALLOCATION_COUNT.set(ALLOCATION_COUNT.get() + 1);
+        COUNTS.with(|counts| {
+            let mut new = counts.get();
+            new.bytes += block_bytes(layout.size());
+            new.peak_bytes = new.peak_bytes.max(new.bytes);
+            new.block_count += 1;
+            new.allocation_count += 1;
+            counts.set(new);
+        });
         // SAFETY: The caller's promises are those that `System` needs.
         unsafe { System.alloc(layout) }
     }
 
     unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
-        BYTES.set(BYTES.get() - block_bytes(layout.size()));
-        BLOCK_COUNT.set(BLOCK_COUNT.get() - 1);
+        COUNTS.with(|counts| {
+            let mut new = counts.get();
+            new.bytes -= block_bytes(layout.size());
+            new.block_count -= 1;
+            counts.set(new);
+        });
         // SAFETY: `System` made this allocation.
         unsafe { System.dealloc(pointer, layout) }
     }
@@ -45,7 +61,7 @@ fn block_bytes(size: usize) -> isize {
 
 /// Counts the live blocks of this thread.
 pub(crate) fn block_count() -> isize {
-    BLOCK_COUNT.get()
+    COUNTS.get().block_count
 }
 
 /// Measures the allocations of this thread since its creation.
@@ -56,23 +72,25 @@ pub(crate) struct Meter {
 
 impl Meter {
     pub(crate) fn start() -> Meter {
-        PEAK_BYTES.set(BYTES.get());
+        let mut counts = COUNTS.get();
+        counts.peak_bytes = counts.bytes;
+        COUNTS.set(counts);
         Meter {
-            bytes: BYTES.get(),
-            allocation_count: ALLOCATION_COUNT.get(),
+            bytes: counts.bytes,
+            allocation_count: counts.allocation_count,
         }
     }
 
     pub(crate) fn bytes(&self) -> u64 {
-        (BYTES.get() - self.bytes).max(0) as u64
+        (COUNTS.get().bytes - self.bytes).max(0) as u64
     }
 
     /// Returns the peak since the newest meter started.
     pub(crate) fn peak_bytes(&self) -> u64 {
-        (PEAK_BYTES.get() - self.bytes).max(0) as u64
+        (COUNTS.get().peak_bytes - self.bytes).max(0) as u64
     }
 
     pub(crate) fn allocation_count(&self) -> usize {
-        ALLOCATION_COUNT.get() - self.allocation_count
+        COUNTS.get().allocation_count - self.allocation_count
     }
 }
