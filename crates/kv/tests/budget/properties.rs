@@ -132,24 +132,10 @@ fn state(world: &World) -> impl PartialEq + use<> {
     (blocks, store.data_bytes(), store.next_expiry())
 }
 
+/// One test checks all levels, because generating the cases takes as long as running them.
 #[test]
-fn charges_are_those_of_the_feature_level() {
-    check_charges(kv::FEATURE_LEVEL);
-}
-
-#[test]
-fn charges_are_those_of_level_5() {
-    check_charges(5);
-}
-
-#[test]
-fn charges_are_those_of_level_6() {
-    check_charges(6);
-}
-
-#[test]
-fn charges_are_those_of_level_7() {
-    check_charges(7);
+fn charges_are_those_of_each_feature_level() {
+    (5..=kv::FEATURE_LEVEL).for_each(check_charges);
 }
 
 /// Replicas of different releases must stop a write at the same point.
