@@ -376,7 +376,8 @@ impl Terminal<'_> {
             [tool @ ("redis-cli" | "curl"), ..] if harness::lacks(harness::Need::Program(tool)) => {
             }
             // `Redis::start` has recorded the skip.
-            _ if self.redis.is_none() && (shown.contains("import") || shown.contains("6379")) => {}
+            _ if self.redis.is_none() && (shown.contains("6379") || shown.contains("dump.rdb")) => {
+            }
             ["quorate", "dev"] | ["quorate", "dev", "--shards", "2"] => {
                 let mut dev = self.start(&format!("{command} --port {}", self.base_port));
                 dev.0.wait_for("Ctrl-C stops");
