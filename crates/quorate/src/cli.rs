@@ -87,6 +87,10 @@ pub(crate) fn run(arguments: &CliArguments) -> Result<ExitCode, Failure> {
         return Ok(ExitCode::SUCCESS);
     } else {
         run_pipe(session)?;
+        // With an empty variable, `-h $HOST ping` names the host `ping` and no command.
+        if arguments.target.names_host() {
+            session.check_reached()?;
+        }
     }
     Ok(if session.has_failed() {
         ExitCode::FAILURE

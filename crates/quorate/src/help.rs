@@ -31,14 +31,24 @@ const SHORT_LISTS: &[(&str, &str)] = &[
 const USUAL: &str = "cluster host port certs-dir user pass-file";
 const RARE: &str = "socket uri config pass tls cacert sni cert key";
 
-/// Returns true if the command line has `-h` without a value.
+/// Returns true if the command line has only the names of a tool, and then `-h`.
 ///
-/// redis-cli names a host with `-h`, and releases print help for it. So the letter means the host if a value
-/// follows, and else the help.
-pub(crate) fn has_bare_letter(words: &[OsString]) -> bool {
-    let first = words.iter().position(|it| it == "-h");
-    let is_value = |word: &OsString| !word.as_encoded_bytes().starts_with(b"-");
-    first.is_some_and(|at| !words.get(at + 1).is_some_and(is_value))
+/// redis-cli names a host with `-h`, so a script can leave the letter bare through a variable that is not set.
+/// Help exits with 0, which would tell such a script that its command has run.
+pub(crate) fn is_lone_letter(words: &[OsString], program: fn() -> Command) -> bool {
+    let [_, names @ .., last] = words else {
+        return false;
+    };
+    last == "-h"
+        && (names.iter())
+            .try_fold(&program(), |tool, name| tool.find_subcommand(name))
+            .is_some()
+}
+
+/// Returns true if a command line that gives help does so through `-h`, and not through `--help` or `help`.
+pub(crate) fn has_only_letter(words: &[OsString]) -> bool {
+    let is_flag = |word: &OsString| word.as_encoded_bytes().starts_with(b"-");
+    words.iter().any(is_flag) && !words.iter().any(|it| it == "--help")
 }
 
 /// Returns the program with its help arranged.

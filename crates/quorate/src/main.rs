@@ -183,14 +183,20 @@ fn main() -> ExitCode {
 }
 
 fn parse(words: &[OsString]) -> Result<Arguments, clap::Error> {
-    let matches = match program(help::has_bare_letter(words)).try_get_matches_from(words) {
-        // The word after `-h` was no host, as in `quorate backup -h verify`.
-        Err(error) if error.kind() == ErrorKind::MissingRequiredArgument => {
-            program(true).try_get_matches_from(words)
+    let is_lone = help::is_lone_letter(words, Arguments::command);
+    match program(is_lone).try_get_matches_from(words) {
+        Err(error)
+            if error.kind() == ErrorKind::DisplayHelp
+                && !is_lone
+                && help::has_only_letter(words) =>
+        {
+            Err(clap::Error::raw(
+                ErrorKind::ArgumentConflict,
+                "-h names no host here, and prints help only without other arguments; nothing was done",
+            ))
         }
-        matches => matches,
-    };
-    Arguments::from_arg_matches(&matches?)
+        matches => Arguments::from_arg_matches(&matches?),
+    }
 }
 
 /// Returns the parser, in which `-h` either prints help or names a host.
@@ -298,22 +304,51 @@ mod tests {
         }
     }
 
+    fn refusal(line: &str) -> Option<ErrorKind> {
+        let parsed = parse(&Vec::from_iter(line.split(' ').map(OsString::from)));
+        parsed.err().map(|it| it.kind())
+    }
+
+    #[test]
+    fn the_letter_h_is_help_only_without_other_arguments() {
+        let program = Arguments::command();
+        let mut tools = vec![("quorate".to_owned(), &program)];
+        while let Some((name, tool)) = tools.pop() {
+            let inner = tool.get_subcommands();
+            tools.extend(inner.map(|it| (format!("{name} {}", it.get_name()), it)));
+            for words in ["-h", "--help"] {
+                let line = format!("{name} {words}");
+                assert_eq!(refusal(&line), Some(ErrorKind::DisplayHelp), "{line}");
+            }
+            for words in ["-h -p 1 x", "-h --json", "--json -h", "-h -h"] {
+                let line = format!("{name} {words}");
+                assert!(
+                    refusal(&line).is_some_and(|it| it != ErrorKind::DisplayHelp),
+                    "{line}"
+                );
+            }
+        }
+    }
+
     #[test]
     fn the_letter_h_names_a_host_only_in_a_whole_command_line() {
-        for (line, is_help) in [
-            ("quorate status -h db1", false),
-            ("quorate status -h --json", true),
-            ("quorate remove-node -h db1 3", false),
-            ("quorate remove-node -h 3", true),
-            ("quorate backup -h verify", true),
-            ("quorate cli set k -h", false),
+        for (line, kind) in [
+            ("quorate status -h db1", None),
+            ("quorate remove-node -h db1 3", None),
+            ("quorate cli set k -h", None),
+            ("quorate cli -h -p 1 set k v", Some(ErrorKind::InvalidValue)),
+            ("quorate cli --host= ping", Some(ErrorKind::InvalidValue)),
+            (
+                "quorate remove-node -h 3",
+                Some(ErrorKind::MissingRequiredArgument),
+            ),
+            ("quorate health -h db1", Some(ErrorKind::ArgumentConflict)),
+            ("quorate health -hdb1", Some(ErrorKind::ArgumentConflict)),
+            ("quorate -h status", Some(ErrorKind::ArgumentConflict)),
+            ("quorate status --json --help", Some(ErrorKind::DisplayHelp)),
+            ("quorate help status", Some(ErrorKind::DisplayHelp)),
         ] {
-            let parsed = parse(&Vec::from_iter(line.split(' ').map(OsString::from)));
-            assert_eq!(
-                parsed.err().map(|it| it.kind()),
-                is_help.then_some(ErrorKind::DisplayHelp),
-                "{line}"
-            );
+            assert_eq!(refusal(line), kind, "{line}");
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use clap::Args;
+use clap::{Args, builder::NonEmptyStringValueParser};
 use server::config::Address;
 
 use crate::{
@@ -26,9 +26,9 @@ pub(crate) struct ClusterArguments {
     // The values are parsed later, because clap's error would repeat a password.
     #[arg(long, value_name = "NODE,...", value_delimiter = ',')]
     cluster: Vec<String>,
-    /// Host of one node. Without a value, -h prints help.
+    /// Host of one node. Without any other argument, -h prints help.
     // `help::arranged` gives it the letter.
-    #[arg(id = crate::help::HOST, long = "host", value_name = "HOST", conflicts_with = "cluster")]
+    #[arg(id = crate::help::HOST, long = "host", value_name = "HOST", conflicts_with = "cluster", value_parser = NonEmptyStringValueParser::new())]
     host: Option<String>,
     /// Port of one node.
     #[arg(short, long, value_name = "PORT", conflicts_with = "cluster")]
@@ -124,6 +124,10 @@ impl ClusterArguments {
     /// Returns true if the flags name one node, as those of redis-cli do.
     pub(crate) fn names_one_node(&self) -> bool {
         self.host.is_some() || self.port.is_some() || self.socket.is_some() || self.uri.is_some()
+    }
+
+    pub(crate) fn names_host(&self) -> bool {
+        self.host.is_some()
     }
 
     /// Returns the words of `--cluster`.

@@ -120,6 +120,29 @@ fn redis_cli_flags_for_host_and_port_are_taken() {
 }
 
 #[test]
+fn a_missing_host_is_an_error_in_one_line() {
+    let server = store();
+    let (open, closed) = (server.port, harness::free_ports(1)[0]);
+    for (line, code, reason) in [
+        (format!("cli -h -p {open} set k v"), 2, "'--host <HOST>'"),
+        (format!("cli -p {open} -h"), 2, "'--host <HOST>'"),
+        (format!("status -h -p {open}"), 2, "'--host <HOST>'"),
+        ("health -h 127.0.0.1".to_owned(), 2, "-h names no host"),
+        // A command can have taken the host's place.
+        (format!("cli -p {closed} -h 127.0.0.1"), 1, "127.0.0.1"),
+    ] {
+        let run = output_with_input(quorate().args(line.split(' ')), "");
+        assert_eq!((run.code, run.stderr.lines().count()), (code, 1), "{run:?}");
+        assert!(
+            run.stderr.contains(reason) && run.stdout.is_empty(),
+            "{run:?}"
+        );
+    }
+    let reachable = ["cli", "-h", "127.0.0.1", "-p", &open.to_string()];
+    assert_eq!(output_with_input(quorate().args(reachable), "").code, 0);
+}
+
+#[test]
 fn plain_words_are_understood() {
     let server = store();
     let input =

@@ -181,6 +181,16 @@ impl Session {
         &mut self.cluster
     }
 
+    /// Fails if no command has tried the node, and it cannot be reached.
+    pub(super) fn check_reached(&mut self) -> Result<(), Failure> {
+        match self.was_connected || self.has_failed {
+            true => Ok(()),
+            false => {
+                (self.connect()).map_err(|error| Failure::running(self.unreachable_text(&error)))
+            }
+        }
+    }
+
     /// Connects, and tells the user if the node has changed.
     pub(super) fn connect(&mut self) -> Result<(), ClientError> {
         let before = self.cluster.address().clone();
