@@ -18,6 +18,10 @@
 //! a removed value in a feed, and the new rules and settings. Their shards have lent keys, which are
 //! in flight in `backup-6-shards`. A node ignores a copied `RECEIPT`, so `gateway` tests its body.
 //!
+//! Release 0.5.0 (94c03f2a) wrote those with a 7. Their one state has leases, a relief, Greek indexes and a
+//! feed of some databases. Their shards have skipped level 6. Each has lent keys to the other, both before and
+//! after its snapshot, and only the borrower has the new values.
+//!
 //! `fixtures/data-1` is in the format of release 0.1.0. It holds an identity, a snapshot, and a log
 //! that continues after it. Never rewrite it. When a disk format changes, add a new directory.
 //! `QUORATE_WRITE_FIXTURES=1` creates a missing one.
@@ -305,6 +309,22 @@ fn a_backup_and_an_archive_of_level_6_give_their_state() {
     restore_each("backup-6.snapshot", "archive-6", check_level_6);
 }
 
+fn check_level_7(data: &Path) {
+    check_level("7", data, include_str!("fixtures/data-7.txt"), "4227");
+}
+
+#[test]
+fn a_data_directory_of_level_7_gives_its_state() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    copy(&fixture().with_file_name("data-7"), directory.path());
+    check_level_7(directory.path());
+}
+
+#[test]
+fn a_backup_and_an_archive_of_level_7_give_their_state() {
+    restore_each("backup-7.snapshot", "archive-7", check_level_7);
+}
+
 /// The stored shards hold `key:0` to `key:49`.
 const SHARDED_KEY_COUNT: usize = 50;
 
@@ -354,6 +374,34 @@ fn shards_of_level_6_return_their_lent_keys_and_keep_their_index_and_feed() {
     });
 }
 
+#[test]
+fn shards_of_level_7_return_the_keys_that_they_have_lent_each_other() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let first = start_shard("data-7-shards", 1, directory.path(), plan());
+    let plan = plan().set("shard-of", first.peer_address());
+    let second = start_shard("data-7-shards", 2, directory.path(), plan);
+    let mut homes =
+        [&first, &second].map(|it| Connection::open(it.direct_port()).expect("a direct port"));
+    wait_until("each key is at home, with its new value", || {
+        (0..SHARDED_KEY_COUNT).all(|number| {
+            let (key, value) = (format!("key:{number}"), format!("value-{number}"));
+            homes
+                .iter_mut()
+                .any(|it| text(&it.ask(&["GET", &key]).expect("a reply")) == value)
+        }) && [&first, &second].map(Node::own_key_count) == [26, 24]
+    });
+    let mut connection = second.connect();
+    check_sharded_keys(&mut connection);
+    assert_eq!(
+        connection.call(&["DBSIZE"]),
+        Value::Integer(SHARDED_KEY_COUNT as i64)
+    );
+    for (name, value) in [("read-lease", "200ms"), ("split-commands", "outside-multi")] {
+        let setting = connection.call(&["CONFIG", "GET", name]);
+        assert_eq!(text(&setting.as_slice().expect("a pair")[1]), value);
+    }
+}
+
 /// Starts the only node of a stored shard, on new ports.
 fn start_shard(name: &str, shard: usize, directory: &Path, plan: Plan) -> Node {
     let data = directory.join(shard.to_string());
@@ -382,6 +430,12 @@ fn a_backup_of_shards_of_level_5_gives_their_keys() {
 fn a_backup_and_an_archive_of_shards_of_level_6_give_their_lent_keys() {
     check_import("backup-6-shards");
     check_import("archive-6-shards");
+}
+
+#[test]
+fn a_backup_and_an_archive_of_shards_of_level_7_give_their_lent_keys() {
+    check_import("backup-7-shards");
+    check_import("archive-7-shards");
 }
 
 fn check_import(name: &str) {
