@@ -407,11 +407,21 @@ impl Group {
     /// Handles the bytes of a [`PeerMessage::ArchiveReport`], which may be a notice.
     pub fn on_report(&mut self, from: NodeId, bytes: &[u8]) {
         match Notice::decode(bytes) {
-            Some(Notice::Signal(signal)) => self.raft.signal(from, signal),
-            Some(Notice::Placement(placement, unreached)) => {
+            Some(notice) => self.on_notice(from, notice),
+            None => self.on_archive_report(from, bytes),
+        }
+    }
+
+    /// Handles a peer's notice.
+    #[doc(hidden)]
+    pub fn on_notice(&mut self, from: NodeId, notice: Notice) {
+        match notice {
+            Notice::Signal(signal) => self.raft.signal(from, signal),
+            Notice::Placement(placement, unreached) => {
                 self.on_placement(from, placement, unreached)
             }
-            None => self.on_archive_report(from, bytes),
+            Notice::Demand(demand) => self.on_demand(from, demand),
+            Notice::MemorySize(bytes) => self.on_memory_size(from, bytes),
         }
     }
 

@@ -18,8 +18,8 @@
 //! | [`admission`] | the handshake accepts or refuses a peer |
 //! | [`storage`] | Raft's entries as records of the log on disk |
 //! | `state/` | the state machine, which applies a batch exactly once, and its snapshots |
-//! | `notice` | the messages that feature level 7 has added |
-//! | `message` | the messages between nodes |
+//! | `notice` | all messages since feature level 7, and their bytes |
+//! | `message` | the older messages between nodes |
 //! | `compaction/` | decides when to take a snapshot, and how far to cut the log |
 //! | `consistency` | compares the members' state hashes |
 //! | `log_clock/` | the log's time, by which keys expire |
@@ -71,3 +71,9 @@ pub use state::snapshot::{
     LoadedSnapshot, Retired, Snapshot, SnapshotError, SnapshotLoader, key_loader,
 };
 pub use state::{Admission, LastBatch, Machine};
+
+/// Items for Quorate's own crates. No release offers them.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::notice::{Demand, Received};
+}

@@ -6,7 +6,7 @@ use raft::{LogIndex, NodeId, Term};
 use crate::consistency::StateHash;
 use crate::log_clock::{ClockRequest, ClockResponse};
 
-/// A message between two nodes.
+/// A message between two nodes. This enum is closed: each later message is a [`Notice`](crate::Notice).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PeerMessage {
     /// A message of the Raft algorithm.
@@ -24,8 +24,7 @@ pub enum PeerMessage {
     /// The sender's disk is full, or the sender is not ready, or that has ended.
     DiskState(DiskState),
     /// A member tells the leader the bytes by which its data may still grow. 0 means that it is full.
-    /// From feature level 7, a number that begins with the bits `10` is its demand for relief. One that
-    /// begins with `110` is the size of its memory, and goes to all members.
+    /// The number can also be a [`Notice`](crate::Notice).
     MemoryRoom(u64),
     /// A [report](kv::Store::take_read_report) of the keys that the sender's clients have read.
     ReadReport(Bytes),

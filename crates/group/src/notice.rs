@@ -1,7 +1,11 @@
-//! The messages between replicas that feature level 7 has added.
+//! The messages between replicas that [`PeerMessage`] has no variant for.
 //!
-//! [`PeerMessage`] is a released enum, which cannot gain a variant. So a *notice* travels as the bytes of
-//! [`PeerMessage::ArchiveReport`], behind a first byte that no such report has. A second byte names its kind.
+//! That enum is released, and cannot gain a variant. So each later message is a [`Notice`], and only this file knows
+//! how one is packed. Its bytes take the place of a [`PeerMessage::ArchiveReport`], behind a first byte that no such
+//! report has. A second byte names its kind. Release 0.5.0 packs two notices into a [`PeerMessage::MemoryRoom`] instead.
+//!
+//! **To add a message**, give [`Notice`] a hidden variant, and give its bytes to `decode` and `from`. Handle it in
+//! [`Group::on_notice`](crate::Group::on_notice). Send it only to members that support its feature level.
 
 use bytes::Bytes;
 use raft::{NodeId, Signal};
@@ -13,6 +17,36 @@ const TAG: u8 = 0xFF;
 const SIGNAL: u8 = 1;
 const PLACEMENT: u8 = 2;
 
+/// The first three bits of the numbers in a [`PeerMessage::MemoryRoom`] that are no room.
+const DEMAND: u64 = 0b100;
+const HOLDING_DEMAND: u64 = 0b101;
+const MEMORY_SIZE: u64 = 0b110;
+
+/// The other bits hold a size, or a growth plus [`Demand::GROWTH_BYTES_MAX`].
+const NUMBER_BITS: u32 = 61;
+const NUMBER_MAX: u64 = (1 << NUMBER_BITS) - 1;
+
+/// A peer's message, unpacked.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Received {
+    /// The message means what its variant says.
+    Plain(PeerMessage),
+    Notice(Notice),
+    /// A notice that is damaged, or comes from a newer release.
+    Unknown,
+}
+
+impl From<PeerMessage> for Received {
+    #[inline]
+    fn from(message: PeerMessage) -> Received {
+        match (Notice::of(&message), message) {
+            (Some(notice), _) => Received::Notice(notice),
+            (None, PeerMessage::ArchiveReport(it)) if it.starts_with(&[TAG]) => Received::Unknown,
+            (None, message) => Received::Plain(message),
+        }
+    }
+}
+
 /// A message that [`PeerMessage`] has no variant for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -21,6 +55,38 @@ pub enum Notice {
     /// The sender's placement, and the members to which it has no link. The bytes are the priority as a `u32`, the
     /// number of those members as a `u8`, each as a `u64`, and the zone. Numbers are little-endian.
     Placement(Placement, Vec<NodeId>),
+    /// A member asks the leader for relief.
+    #[doc(hidden)]
+    Demand(Demand),
+    /// A member tells all others the bytes of its memory.
+    #[doc(hidden)]
+    MemorySize(u64),
+}
+
+/// A member's request to the leader about the size of the data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Demand {
+    /// The bytes by which a cache may grow, or must shrink.
+    pub(crate) growth_bytes: i64,
+    pub(crate) holds_producers: bool,
+}
+
+impl Demand {
+    /// The growth that a member allows if it does not measure its memory.
+    pub(crate) const GROWTH_BYTES_MAX: i64 = 1 << 59;
+
+    pub(crate) const NONE: Demand = Demand {
+        growth_bytes: Demand::GROWTH_BYTES_MAX,
+        holds_producers: false,
+    };
+
+    pub(crate) fn new(growth_bytes: i128, holds_producers: bool) -> Demand {
+        let most = i128::from(Demand::GROWTH_BYTES_MAX);
+        Demand {
+            growth_bytes: growth_bytes.clamp(-most, most) as i64,
+            holds_producers,
+        }
+    }
 }
 
 /// The settings that say where a node runs, and whether it should lead.
@@ -49,11 +115,13 @@ impl Placement {
 
 impl Notice {
     /// Returns the notice that a message carries, if it is one of a known kind.
+    #[inline]
     pub fn of(message: &PeerMessage) -> Option<Notice> {
-        let PeerMessage::ArchiveReport(bytes) = message else {
-            return None;
-        };
-        Notice::decode(bytes)
+        match message {
+            PeerMessage::ArchiveReport(bytes) => Notice::decode(bytes),
+            PeerMessage::MemoryRoom(number) => Notice::decode_number(*number),
+            _ => None,
+        }
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Option<Notice> {
@@ -70,10 +138,22 @@ impl Notice {
             _ => None,
         }
     }
+
+    pub(crate) fn decode_number(number: u64) -> Option<Notice> {
+        let (kind, rest) = (number >> NUMBER_BITS, number & NUMBER_MAX);
+        let growth_bytes = i128::from(rest) - i128::from(Demand::GROWTH_BYTES_MAX);
+        match kind {
+            DEMAND => Some(Notice::Demand(Demand::new(growth_bytes, false))),
+            HOLDING_DEMAND => Some(Notice::Demand(Demand::new(growth_bytes, true))),
+            MEMORY_SIZE => Some(Notice::MemorySize(rest)),
+            _ => None,
+        }
+    }
 }
 
 impl From<Notice> for PeerMessage {
     fn from(notice: Notice) -> PeerMessage {
+        let number = |kind: u64, rest: u64| PeerMessage::MemoryRoom(kind << NUMBER_BITS | rest);
         let mut out = Vec::with_capacity(64);
         match notice {
             Notice::Signal(signal) => {
@@ -88,6 +168,14 @@ impl From<Notice> for PeerMessage {
                 out.extend((unreached.iter().take(count.into())).flat_map(|it| it.0.to_le_bytes()));
                 out.extend(placement.zone.as_bytes());
             }
+            Notice::Demand(demand) => {
+                let rest = (demand.growth_bytes + Demand::GROWTH_BYTES_MAX).cast_unsigned();
+                return match demand.holds_producers {
+                    true => number(HOLDING_DEMAND, rest),
+                    false => number(DEMAND, rest),
+                };
+            }
+            Notice::MemorySize(bytes) => return number(MEMORY_SIZE, bytes.min(NUMBER_MAX)),
         }
         PeerMessage::ArchiveReport(Bytes::from(out))
     }
@@ -107,6 +195,34 @@ mod tests {
         let bytes = Bytes::from_static(b"\xff\x02\x02\x01\0\0\x01\x03\0\0\0\0\0\0\0eu-1a");
         assert_eq!(message, PeerMessage::ArchiveReport(bytes));
         assert_eq!(Notice::of(&message), Some(notice));
+    }
+
+    #[test]
+    fn demands_and_sizes_have_fixed_numbers() {
+        let demand = |bytes, holds| Notice::Demand(Demand::new(bytes, holds));
+        for (notice, number) in [
+            (Notice::Demand(Demand::NONE), 0x9000_0000_0000_0000),
+            (demand(5, false), 0x8800_0000_0000_0005),
+            (demand(-1, true), 0xa7ff_ffff_ffff_ffff),
+            (demand(i128::MIN, false), 0x8000_0000_0000_0000),
+            (Notice::MemorySize(5), 0xc000_0000_0000_0005),
+        ] {
+            let message = PeerMessage::from(notice.clone());
+            assert_eq!(message, PeerMessage::MemoryRoom(number));
+            assert_eq!(Received::from(message), Received::Notice(notice));
+        }
+        let unmeasured = PeerMessage::from(Notice::MemorySize(u64::MAX));
+        assert_eq!(unmeasured, PeerMessage::MemoryRoom(0xdfff_ffff_ffff_ffff));
+    }
+
+    #[test]
+    fn rooms_and_reports_are_plain_and_a_newer_notice_is_neither() {
+        let report = |bytes| PeerMessage::ArchiveReport(Bytes::from_static(bytes));
+        let rooms = [0, u64::MAX / 2, u64::MAX].map(PeerMessage::MemoryRoom);
+        for message in rooms.into_iter().chain([report(b""), report(&[0; 32])]) {
+            assert_eq!(Received::from(message.clone()), Received::Plain(message));
+        }
+        assert_eq!(Received::from(report(b"\xff\xfe")), Received::Unknown);
     }
 
     #[test]

@@ -19,6 +19,7 @@ use std::collections::VecDeque;
 
 use buggify::Point;
 use gateway::{COMMANDS, ClusterSetting, Gateway, HostStats, Metrics, Node, Traffic, UserNews};
+use group::internal::Received;
 use group::{
     Config, Disconnect, Group, LoadedSnapshot, Now, PeerInfo, PeerMessage, Placement, StartError,
 };
@@ -138,14 +139,19 @@ impl Replica {
     /// Handles a peer's message. Invalid messages are dropped.
     pub fn peer_message(&mut self, now: Now, from: NodeId, message: PeerMessage) {
         self.set_now(now);
+        let message = match Received::from(message) {
+            Received::Plain(message) => message,
+            Received::Notice(notice) => return self.group.on_notice(from, notice),
+            Received::Unknown => return,
+        };
         match message {
             PeerMessage::Raft(message) => self.group.step(from, message),
             PeerMessage::Forward(forward) => self.group.forwarded(from, forward),
             PeerMessage::StateHash(told) => self.group.on_state_hash(from, told),
             PeerMessage::DiskState(state) => self.group.on_disk_state(from, state),
-            PeerMessage::MemoryRoom(bytes) => self.group.on_memory_report(from, bytes),
+            PeerMessage::MemoryRoom(bytes) => self.group.on_room(from, bytes),
             PeerMessage::ReadReport(report) => self.group.store().merge_read_report(&report),
-            PeerMessage::ArchiveReport(report) => self.group.on_report(from, &report),
+            PeerMessage::ArchiveReport(report) => self.group.on_archive_report(from, &report),
             PeerMessage::AskSubscribers(ask) => self.node().on_ask_subscribers(from, &ask),
             PeerMessage::Subscribers(answer) => self.node().on_subscribers(from, &answer),
             PeerMessage::Stopping(stopping) => self.group.peer_stops(from, stopping),

@@ -15,9 +15,10 @@ use kv::{MAXMEMORY, MEMORY_ROOM_LEVEL, MemoryRoom, Relief};
 use raft::{LogIndex, NodeId, Term};
 
 use crate::message::PeerMessage;
+use crate::notice::{Demand, Notice};
 
 use self::ladder::{Holdings, Ladder};
-use self::relief::{Demand, Demands};
+use self::relief::Demands;
 use self::sizes::Sizes;
 use super::Group;
 
@@ -207,10 +208,10 @@ impl Group {
         let is_current = consensus.applied >= consensus.commit && !self.is_emptied();
         let is_current = is_current || self.raft.is_leader();
         if is_current || rung.pressure >= Pressure::Hold {
-            self.report_memory(bytes);
+            self.report_room(bytes);
             if self.machine.feature_level() >= levels::RELIEF {
                 let demand = self.fit_smallest_member(rung.demand, sample, holdings);
-                self.report_memory(demand.unless_lagging(is_current).encode());
+                self.report_demand(demand.unless_lagging(is_current));
                 self.announce_size(sample);
             }
         }
@@ -237,41 +238,61 @@ impl Group {
     fn announce_size(&mut self, sample: MemorySample) {
         let bytes = sample.is_in_force().then_some(sample.total_bytes);
         if self.machine.store.evictable_bytes().is_some()
-            && let Some(number) = self.memories.sizes.announce(bytes, self.now.mono_us)
+            && self.memories.sizes.begin_announcement(self.now.mono_us)
         {
+            let notice = Notice::MemorySize(bytes.unwrap_or(u64::MAX));
             let peers =
                 (self.members.iter()).filter(|(id, it)| **id != self.config.node && it.connected);
-            (self.messages).extend(peers.map(|(id, _)| (*id, PeerMessage::MemoryRoom(number))));
+            (self.messages).extend(peers.map(|(id, _)| (*id, notice.clone().into())));
         }
     }
 
-    fn report_memory(&mut self, number: u64) {
+    fn report_room(&mut self, bytes: u64) {
         match self.consensus.leader {
-            Some(leader) if leader == self.config.node => self.on_memory_report(leader, number),
+            Some(leader) if leader == self.config.node => self.on_room(leader, bytes),
             // At this feature level every member knows the message.
-            Some(leader) => self.send(leader, PeerMessage::MemoryRoom(number)),
+            Some(leader) => self.send(leader, PeerMessage::MemoryRoom(bytes)),
             None => {}
         }
     }
 
-    /// Takes the number of a [`PeerMessage::MemoryRoom`].
-    pub fn on_memory_report(&mut self, from: NodeId, bytes: u64) {
-        if !self.members.contains_key(&from)
-            || self.memories.sizes.note(from, bytes)
-            || !self.raft.is_leader()
-        {
-            return;
+    fn report_demand(&mut self, demand: Demand) {
+        match self.consensus.leader {
+            Some(leader) if leader == self.config.node => self.on_demand(leader, demand),
+            Some(leader) => self.send(leader, Notice::Demand(demand).into()),
+            None => {}
         }
-        let (data_bytes, now_us) = (self.machine.store.data_bytes(), self.now.mono_us);
-        match Demand::decode(bytes) {
-            Some(demand) => {
-                let demand = demand.unless_lagging(self.copy_delay_us(from) < LAG_US_MAX);
-                self.memories.demands.note(from, demand, data_bytes, now_us);
-            }
-            None => {
-                let report = (MemoryRoom { bytes, data_bytes }, now_us);
-                self.memories.reports.insert(from, report);
-            }
+    }
+
+    /// Takes the number of a [`PeerMessage::MemoryRoom`], which may be a notice.
+    pub fn on_memory_report(&mut self, from: NodeId, bytes: u64) {
+        match Notice::decode_number(bytes) {
+            Some(notice) => self.on_notice(from, notice),
+            None => self.on_room(from, bytes),
+        }
+    }
+
+    /// As the leader, notes the bytes by which a member's data may still grow.
+    #[doc(hidden)]
+    pub fn on_room(&mut self, from: NodeId, bytes: u64) {
+        if self.members.contains_key(&from) && self.raft.is_leader() {
+            let data_bytes = self.machine.store.data_bytes();
+            let report = (MemoryRoom { bytes, data_bytes }, self.now.mono_us);
+            self.memories.reports.insert(from, report);
+        }
+    }
+
+    pub(super) fn on_demand(&mut self, from: NodeId, demand: Demand) {
+        if self.members.contains_key(&from) && self.raft.is_leader() {
+            let demand = demand.unless_lagging(self.copy_delay_us(from) < LAG_US_MAX);
+            let (data_bytes, now_us) = (self.machine.store.data_bytes(), self.now.mono_us);
+            self.memories.demands.note(from, demand, data_bytes, now_us);
+        }
+    }
+
+    pub(super) fn on_memory_size(&mut self, from: NodeId, bytes: u64) {
+        if self.members.contains_key(&from) {
+            self.memories.sizes.note(from, bytes);
         }
     }
 

@@ -220,6 +220,11 @@ pub(super) fn operation_text(operation: &Operation) -> String {
 
 /// A message in a few words.
 pub(super) fn message_text(message: &PeerMessage) -> String {
+    match Notice::of(message) {
+        Some(Notice::Signal(signal)) => return signal.to_string(),
+        Some(notice) => return format!("{notice:?}"),
+        None => {}
+    }
     match message {
         PeerMessage::Raft(message) => message.to_string(),
         PeerMessage::Forward(forward) => {
@@ -238,11 +243,7 @@ pub(super) fn message_text(message: &PeerMessage) -> String {
             false => "Stopping".to_owned(),
         },
         PeerMessage::MemoryRoom(bytes) => format!("MemoryRoom {bytes}"),
-        PeerMessage::ArchiveReport(_) => match Notice::of(message) {
-            Some(Notice::Signal(signal)) => signal.to_string(),
-            Some(notice) => format!("{notice:?}"),
-            None => "ArchiveReport".to_owned(),
-        },
+        PeerMessage::ArchiveReport(_) => "ArchiveReport".to_owned(),
         PeerMessage::ReadReport(report) => format!("ReadReport of {} bytes", report.len()),
         PeerMessage::AskTransfer(to) => format!("AskTransfer {to}"),
         PeerMessage::KillScript(script) => format!("KillScript {script}"),

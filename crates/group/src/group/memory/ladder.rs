@@ -5,8 +5,9 @@
 
 use kv::MemoryRoom;
 
+use crate::notice::Demand;
+
 use super::gauge::{Gauge, MemorySample};
-use super::relief::Demand;
 
 /// The last step that a node's memory calls for. Each includes the earlier ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 use kv::Relief;
 use raft::NodeId;
 
+use crate::notice::Demand;
+
 /// One step evicts at most this part of the data.
 const STEP_PARTS: u64 = 16;
 
@@ -17,36 +19,7 @@ const STEP_INTERVAL_US: u64 = 250_000;
 const NOISE_PARTS: u64 = 512;
 const NOISE_BYTES_MAX: u64 = 8 << 20;
 
-/// The first two bits of a demand in a [`MemoryRoom`](crate::PeerMessage::MemoryRoom) message. No room has them.
-/// The next bit holds producers back, and the others are the growth plus [`GROWTH_BYTES_MAX`].
-const TAG: u64 = 0b10;
-const HOLD_BIT: u64 = 1 << 61;
-
-/// The growth that a member allows if it does not measure its memory.
-const GROWTH_BYTES_MAX: i64 = 1 << 59;
-
-/// A member's request to the leader.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Demand {
-    /// The bytes by which a cache may grow, or must shrink.
-    growth_bytes: i64,
-    holds_producers: bool,
-}
-
 impl Demand {
-    pub(super) const NONE: Demand = Demand {
-        growth_bytes: GROWTH_BYTES_MAX,
-        holds_producers: false,
-    };
-
-    pub(super) fn new(growth_bytes: i128, holds_producers: bool) -> Demand {
-        let most = i128::from(GROWTH_BYTES_MAX);
-        Demand {
-            growth_bytes: growth_bytes.clamp(-most, most) as i64,
-            holds_producers,
-        }
-    }
-
     /// Takes back the evictions of a member that lags: it has not seen the effect of the earlier ones.
     pub(super) fn unless_lagging(mut self, is_current: bool) -> Demand {
         if !is_current {
@@ -58,17 +31,6 @@ impl Demand {
     pub(super) fn at_most(self, growth_bytes: u64) -> Demand {
         let growth_bytes = i128::from(self.growth_bytes).min(growth_bytes.into());
         Demand::new(growth_bytes, self.holds_producers)
-    }
-
-    pub(super) fn encode(self) -> u64 {
-        let hold = if self.holds_producers { HOLD_BIT } else { 0 };
-        TAG << 62 | hold | (self.growth_bytes + GROWTH_BYTES_MAX).cast_unsigned()
-    }
-
-    /// Returns `None` for a room.
-    pub(super) fn decode(number: u64) -> Option<Demand> {
-        let growth_bytes = i128::from(number % HOLD_BIT) - i128::from(GROWTH_BYTES_MAX);
-        (number >> 62 == TAG).then(|| Demand::new(growth_bytes, number & HOLD_BIT != 0))
     }
 }
 
@@ -91,7 +53,7 @@ impl Demands {
         let may_step = now_us >= self.next_step_us && data_bytes <= last_limit + noise_bytes;
         let bytes = demand.growth_bytes.unsigned_abs();
         let limit = match demand.growth_bytes {
-            GROWTH_BYTES_MAX => None,
+            Demand::GROWTH_BYTES_MAX => None,
             1.. => Some(data_bytes + bytes),
             ..=-1 if may_step => {
                 self.next_step_us = now_us + STEP_INTERVAL_US;
@@ -142,22 +104,6 @@ fn noise_bytes(data_bytes: u64) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_demand_has_a_fixed_number_that_no_room_has() {
-        for (demand, number) in [
-            (Demand::NONE, 0x9000_0000_0000_0000),
-            (Demand::new(5, false), 0x8800_0000_0000_0005),
-            (Demand::new(-1, true), 0xa7ff_ffff_ffff_ffff),
-            (Demand::new(i128::MIN, false), 0x8000_0000_0000_0000),
-        ] {
-            assert_eq!(
-                (demand.encode(), Demand::decode(number)),
-                (number, Some(demand))
-            );
-        }
-        assert_eq!([0, u64::MAX / 2, u64::MAX].map(Demand::decode), [None; 3]);
-    }
 
     #[test]
     fn a_step_is_bounded_and_awaits_the_effect_of_the_last() {

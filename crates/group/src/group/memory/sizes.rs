@@ -7,13 +7,6 @@ use std::collections::BTreeMap;
 
 use raft::NodeId;
 
-/// The first three bits of a size in a [`MemoryRoom`](crate::PeerMessage::MemoryRoom) message. No room or demand has them.
-const TAG: u64 = 0b110;
-const TAG_SHIFT: u32 = 61;
-
-/// The size of a member that does not measure its memory.
-const BYTES_MAX: u64 = (1 << TAG_SHIFT) - 1;
-
 const ANNOUNCEMENT_INTERVAL_US: u64 = 1_000_000;
 
 /// The last size that each peer has announced.
@@ -24,21 +17,17 @@ pub(super) struct Sizes {
 }
 
 impl Sizes {
-    /// Returns the number that announces this node's size, if that is due.
-    pub(super) fn announce(&mut self, bytes: Option<u64>, now_us: u64) -> Option<u64> {
-        (now_us >= self.next_announcement_us).then(|| {
+    /// Returns true if this node must announce its size now.
+    pub(super) fn begin_announcement(&mut self, now_us: u64) -> bool {
+        let is_due = now_us >= self.next_announcement_us;
+        if is_due {
             self.next_announcement_us = now_us + ANNOUNCEMENT_INTERVAL_US;
-            TAG << TAG_SHIFT | bytes.map_or(BYTES_MAX, |it| it.min(BYTES_MAX))
-        })
+        }
+        is_due
     }
 
-    /// Takes a peer's number. Returns false if it is no size.
-    pub(super) fn note(&mut self, from: NodeId, number: u64) -> bool {
-        let is_size = number >> TAG_SHIFT == TAG;
-        if is_size {
-            self.peers.insert(from, number & BYTES_MAX);
-        }
-        is_size
+    pub(super) fn note(&mut self, from: NodeId, bytes: u64) {
+        self.peers.insert(from, bytes);
     }
 
     /// Forgets the peers that were removed, and returns the smallest size of the others.
