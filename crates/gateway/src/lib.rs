@@ -99,3 +99,9 @@ pub use stats::timing::{RequestTimes, Timing};
 pub use stats::{ACL_REASONS, Latencies, Traffic};
 pub use turn::steps::{SentStep, SourceWrites, Step, StepOutcome};
 pub use users::sources::UserNews;
+
+/// Items for Quorate's own crates. No release offers them.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::metrics::AllMetrics;
+}

@@ -1,5 +1,7 @@
 //! Figures for monitoring, as plain numbers. The shell gives them a format.
 
+use std::ops::{Deref, DerefMut};
+
 use group::Group;
 use raft::Role;
 
@@ -8,13 +10,20 @@ use crate::node::Gateway;
 /// A metric's name without the prefix, its help text, and its value.
 pub type Figure = (&'static str, &'static str, u64);
 
-/// Declares [`Metrics`]. A gauge or counter begins with its name in /metrics, and its doc comment is
-/// its help text. The other fields have no metric, or one that the shell derives.
+/// Declares [`AllMetrics`], and the [`Metrics`] in it. A gauge or counter begins with its name in /metrics, and its doc
+/// comment is its help text. The other fields have no metric, or one that the shell derives.
+///
+/// [`Metrics`] is released, and cannot gain a field. **A new metric is one row of `later`.**
 macro_rules! metrics {
     (
         fn of($gateway:ident, $group:ident) { $(let $local:pat = $value:expr;)* }
         $($kind:ident { $(#[doc = $help:literal] $name:literal $figure:ident: $number:ty = $count:expr;)* })*
         ; { $($(#[$doc:meta])* $field:ident: $type:ty = $source:expr;)* }
+        later {
+            $($later_kind:ident {
+                $(#[doc = $later_help:literal] $later_name:literal $later:ident: $later_number:ty = $later_count:expr;)*
+            })*
+        }
     ) => {
         /// A replica's metrics. Counters start at 0 with the process.
         #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -25,14 +34,35 @@ macro_rules! metrics {
 
         impl Metrics {
             /// Collects the figures of a node.
-            pub fn of($gateway: &Gateway, $group: &Group) -> Self {
-                $(let $local = $value;)*
-                Metrics { $($($figure: $count,)*)* $($field: $source,)* }
+            pub fn of(gateway: &Gateway, group: &Group) -> Self {
+                AllMetrics::of(gateway, group).released
             }
 
             $(/// Returns the metrics of this kind, in the order of /metrics.
             pub fn $kind(&self) -> Vec<Figure> {
                 vec![$(($name, $help.trim_start(), self.$figure.into())),*]
+            })*
+        }
+
+        /// The released [`Metrics`], to which it dereferences, and all later ones.
+        #[derive(Clone, Copy, Debug, Default)]
+        pub struct AllMetrics {
+            released: Metrics,
+            $($(#[doc = $later_help] pub $later: $later_number,)*)*
+        }
+
+        impl AllMetrics {
+            /// Collects the figures of a node.
+            pub fn of($gateway: &Gateway, $group: &Group) -> Self {
+                $(let $local = $value;)*
+                let released = Metrics { $($($figure: $count,)*)* $($field: $source,)* };
+                AllMetrics { released, $($($later: $later_count,)*)* }
+            }
+
+            $(/// Returns the metrics of this kind, in the order of /metrics.
+            pub fn $later_kind(&self) -> Vec<Figure> {
+                let later = [$(($later_name, $later_help.trim_start(), self.$later.into())),*];
+                [&self.released.$later_kind()[..], &later].concat()
             })*
         }
     };
@@ -207,6 +237,31 @@ metrics! {
         members_differing: u64 = group.consistency().differing().len() as u64;
         /// The offset of this node's wall clock from the voters' median, or 0 if it is unknown.
         clock_off_ms: i64 = group.clock_off_ms(gateway.config.node).unwrap_or(0);
+    }
+    later {
+        gauges {}
+        counters {
+            /// Bytes of data that the compaction of memory has moved
+            "defrag_moved_bytes" defrag_moved_bytes: u64 = gateway.defrag_moved_bytes();
+            /// Reads that this node has answered by its lease, without a round trip
+            "reads_leased" reads_leased: u64 = stats.reads_leased;
+            /// Reads that needed a round trip although read-lease was on
+            "reads_unleased" reads_unleased: u64 = stats.reads_unleased;
+        }
+    }
+}
+
+impl Deref for AllMetrics {
+    type Target = Metrics;
+
+    fn deref(&self) -> &Metrics {
+        &self.released
+    }
+}
+
+impl DerefMut for AllMetrics {
+    fn deref_mut(&mut self) -> &mut Metrics {
+        &mut self.released
     }
 }
 

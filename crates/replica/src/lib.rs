@@ -76,6 +76,12 @@ pub use apply_position::ApplyPosition;
 pub use output::Output;
 pub use replica::Replica;
 
+/// Items for Quorate's own crates. No release offers them.
+#[doc(hidden)]
+pub mod internal {
+    pub use gateway::internal::AllMetrics;
+}
+
 /// Begins to replay an archived log on a snapshot, with the commands that a node has.
 pub fn replay(snapshot: LoadedSnapshot, point: archive::Point) -> Result<Replay, ReplayError> {
     Replay::new(snapshot, point, &COMMANDS)

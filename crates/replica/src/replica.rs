@@ -18,6 +18,7 @@ mod turn;
 use std::collections::VecDeque;
 
 use buggify::Point;
+use gateway::internal::AllMetrics;
 use gateway::{COMMANDS, ClusterSetting, Gateway, HostStats, Metrics, Node, Traffic, UserNews};
 use group::internal::Received;
 use group::{
@@ -250,6 +251,12 @@ impl Replica {
     /// Returns figures for monitoring.
     pub fn metrics(&self) -> Metrics {
         Metrics::of(&self.gateway, &self.group)
+    }
+
+    /// Also returns the figures that [`Metrics`] has no field for.
+    #[doc(hidden)]
+    pub fn all_metrics(&self) -> AllMetrics {
+        AllMetrics::of(&self.gateway, &self.group)
     }
 
     /// Returns a handle that follows this replica.

@@ -159,12 +159,6 @@ fn counters(encoder: &mut DescriptorEncoder<'_>, snapshot: &Snapshot) -> fmt::Re
         Counter cpu_user_microseconds: host.cpu_user_us,
         /// Deprecated: use process_cpu_seconds_total
         Counter cpu_system_microseconds: host.cpu_sys_us,
-        /// Bytes of data that the compaction of memory has moved
-        Counter defrag_moved_bytes: snapshot.defrag_moved_bytes,
-        /// Reads that this node has answered by its lease, without a round trip
-        Counter reads_leased: snapshot.reads_leased,
-        /// Reads that needed a round trip although read-lease was on
-        Counter reads_unleased: snapshot.reads_unleased,
         /// Turns of the reactor
         Counter reactor_turns: snapshot.turns,
         /// Snapshots written

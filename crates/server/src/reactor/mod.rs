@@ -539,7 +539,7 @@ impl Reactor {
         }
         self.next_publish_us = now.mono_us + PUBLISH_INTERVAL_US;
         self.judge_urgency();
-        let mut metrics = self.parts.replica.metrics();
+        let mut metrics = self.parts.replica.all_metrics();
         self.reclaim_space(now, metrics.applied_index);
         self.judge_readiness(now, &mut metrics);
         if now.mono_us >= self.next_host_us {
@@ -568,7 +568,6 @@ impl Reactor {
                     .set_peer_queue(raft::NodeId(peer.node), peer.queued_bytes);
             }
         }
-        let (reads_leased, reads_unleased) = self.parts.replica.leased_read_counts();
         let mut snapshot = Snapshot {
             replica: metrics,
             peers: self.parts.peers.statistics(),
@@ -576,9 +575,6 @@ impl Reactor {
             snapshots: self.parts.snapshots.statistics(),
             host: self.host,
             turns: self.turns,
-            defrag_moved_bytes: self.parts.replica.defrag_moved_bytes(),
-            reads_leased,
-            reads_unleased,
             is_stopping: self.stop_by_us.is_some(),
             has_bad_users: self.parts.user_files.has_failed(),
             has_bad_settings: self.parts.reload.iter().any(Reload::has_failed),

@@ -17,15 +17,12 @@ const STALE_AFTER: Duration = Duration::from_secs(2);
 /// One publication of the reactor.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Snapshot {
-    pub(crate) replica: replica::Metrics,
+    pub(crate) replica: replica::internal::AllMetrics,
     pub(crate) peers: Vec<PeerStatistics>,
     pub(crate) links: LinkStatistics,
     pub(crate) snapshots: SnapshotStatistics,
     pub(crate) host: HostStats,
     pub(crate) turns: u64,
-    pub(crate) defrag_moved_bytes: u64,
-    pub(crate) reads_leased: u64,
-    pub(crate) reads_unleased: u64,
     /// True while the node stops, so that load balancers avoid it.
     pub(crate) is_stopping: bool,
     /// True while `acl-file` or `requirepass-file` cannot be used.
