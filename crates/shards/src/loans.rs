@@ -141,6 +141,34 @@ impl Entry {
     }
 }
 
+/// Any entry of a shard's log that concerns loans. [`Entry`] is released and closed, so a new one is a hidden variant
+/// of [`Directive`].
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum AnyEntry {
+    Entry(Entry),
+    Directive(Directive),
+    Credit(Credit),
+}
+
+impl AnyEntry {
+    /// Returns `None` if the bytes are malformed. Their first byte tells the three forms apart.
+    pub fn decode(bytes: &[u8]) -> Option<AnyEntry> {
+        (Entry::decode(bytes).map(AnyEntry::Entry))
+            .or_else(|| Directive::decode(bytes).map(AnyEntry::Directive))
+            .or_else(|| Credit::decode(bytes).map(AnyEntry::Credit))
+    }
+
+    /// Returns the lowest feature level at which a shard applies it.
+    pub fn level(&self) -> u32 {
+        match self {
+            AnyEntry::Entry(_) => levels::LOANS,
+            AnyEntry::Directive(_) => levels::DIRECTIVES,
+            AnyEntry::Credit(_) => levels::CREDITS,
+        }
+    }
+}
+
 /// A part of a *bundle*: the bytes that one entry of the log sends to one shard.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Piece {

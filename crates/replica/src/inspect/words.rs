@@ -8,7 +8,7 @@ use gateway::COMMANDS;
 use kv::users::CHANGE;
 use kv::{CommandId, SHARD_COMMON, SHARD_LOAN, WAIT_NOTE, WaitNote};
 use shards::common::Entry;
-use shards::loans::{Credit, Directive, Entry as LoanEntry};
+use shards::loans::{AnyEntry, Credit, Directive, Entry as LoanEntry};
 
 use super::{BatchRecord, LoggedCommand, Remark};
 
@@ -55,16 +55,13 @@ impl<'a> LoggedCommand<'a> {
             return common_words(entry).into_iter().map(Cow::Owned).collect();
         }
         if self.id == SHARD_LOAN.id {
-            let entry = self.args.last().and_then(|bytes| LoanEntry::decode(bytes));
-            let credit = self.args.last().and_then(|bytes| Credit::decode(bytes));
-            let directive = self.args.last().and_then(|bytes| Directive::decode(bytes));
-            return entry
-                .into_iter()
-                .flat_map(loan_words)
-                .chain(credit.into_iter().flat_map(credit_words))
-                .chain(directive.into_iter().flat_map(directive_words))
-                .map(Cow::Owned)
-                .collect();
+            let words = match self.args.last().and_then(|bytes| AnyEntry::decode(bytes)) {
+                Some(AnyEntry::Entry(entry)) => loan_words(entry),
+                Some(AnyEntry::Directive(directive)) => directive_words(directive),
+                Some(AnyEntry::Credit(credit)) => credit_words(credit),
+                None => Vec::new(),
+            };
+            return words.into_iter().map(Cow::Owned).collect();
         }
         let words = words.skip(name.split(' ').count());
         let is_password = |word: &&[u8]| word.eq_ignore_ascii_case(b"masterauth");

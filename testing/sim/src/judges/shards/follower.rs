@@ -10,7 +10,7 @@ use raft::{Entry, EntryId, EntryKind, LogIndex};
 use replica::inspect::Batch;
 use replica::{COMMANDS, LoadedSnapshot, Replay, ReplayStep};
 use shards::Step;
-use shards::loans::{Directive, Entry as LoanEntry};
+use shards::loans::{AnyEntry, Directive, Entry as LoanEntry};
 
 use crate::judges::shadow::Ledger;
 
@@ -92,14 +92,17 @@ impl Summary {
                 summary.has_depart |= matches!(step, Some(Step::Depart { .. }));
             } else if command.id == kv::SHARD_LOAN.id {
                 let bytes = command.args.last().copied().unwrap_or_default();
-                if let Some(Directive::Gather(request)) = Directive::decode(bytes) {
-                    (summary.leaving).extend(request.keys.into_iter().map(|(key, _)| key));
-                }
-                match LoanEntry::decode(bytes) {
-                    Some(LoanEntry::Lend { keys, .. } | LoanEntry::Return(keys)) => {
+                match AnyEntry::decode(bytes) {
+                    Some(AnyEntry::Directive(Directive::Gather(request))) => {
+                        (summary.leaving).extend(request.keys.into_iter().map(|(key, _)| key));
+                    }
+                    Some(AnyEntry::Entry(
+                        LoanEntry::Lend { keys, .. } | LoanEntry::Return(keys),
+                    )) => {
                         summary.leaving.extend(keys);
                     }
-                    entry => summary.has_take |= matches!(entry, Some(LoanEntry::Take(_))),
+                    Some(AnyEntry::Entry(LoanEntry::Take(_))) => summary.has_take = true,
+                    _ => {}
                 }
             } else {
                 let arguments = command.args.into_iter().map(<[u8]>::to_vec);

@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use resp::Encoder;
 use shards::loans::{
-    self, Access, Anchor, Credit, Directive, Entry as LoanEntry, Lives, Request, Shipment,
+    self, Access, Anchor, AnyEntry, Directive, Entry as LoanEntry, Lives, Request, Shipment,
     Stored as _,
 };
 use shards::{ShardId, Standing};
@@ -55,34 +55,32 @@ impl Store {
             args.last().copied().unwrap_or_default(),
             self.feature_level(),
         );
-        let is_able = |needed| level >= needed && self.shards().is_sharded();
-        if let Some(credit) = Credit::decode(bytes).filter(|_| is_able(levels::CREDITS)) {
-            self.state.count_operations(1);
-            self.state.set_credit(credit);
-            out.ok();
-            return WriteOutcome::Done;
-        }
-        let entry = LoanEntry::decode(bytes).filter(|_| is_able(levels::LOANS));
-        let directive = Directive::decode(bytes).filter(|_| is_able(levels::DIRECTIVES));
-        if entry.is_none() && directive.is_none() {
+        let entry = AnyEntry::decode(bytes).filter(|it| level >= it.level());
+        let Some(entry) = entry.filter(|_| self.shards().is_sharded()) else {
             out.error("ERR this shard lends no keys, nothing was read or written");
             return WriteOutcome::Done;
-        }
+        };
         self.state.count_operations(1);
         // A key that has shrunk takes more exempt bytes away than it has, so that must count as growth too.
-        if level >= levels::CREDITS {
+        if level >= levels::CREDITS && !matches!(entry, AnyEntry::Credit(_)) {
             self.plan_eviction();
         }
-        let mut error = entry.and_then(|it| self.apply_entry_of_loans(it, effects));
-        match directive {
-            Some(Directive::Gather(request)) => error = self.gather(&request, true, effects),
-            Some(Directive::Begin) => self.state.let_any_borrow(),
-            Some(Directive::Trust(peer)) if self.doubts(peer) => {
+        let mut error = None;
+        match entry {
+            AnyEntry::Credit(credit) => {
+                self.state.set_credit(credit);
+                out.ok();
+                return WriteOutcome::Done;
+            }
+            AnyEntry::Entry(entry) => error = self.apply_entry_of_loans(entry, effects),
+            AnyEntry::Directive(Directive::Gather(it)) => error = self.gather(&it, true, effects),
+            AnyEntry::Directive(Directive::Begin) => self.state.let_any_borrow(),
+            AnyEntry::Directive(Directive::Trust(peer)) if self.doubts(peer) => {
                 // A release that is too old has ignored the question.
                 (self.state).change_pair(peer, |pair, _| pair.asked = Lives::default());
                 self.end_loans_to(peer);
             }
-            _ => {}
+            AnyEntry::Directive(_) => {}
         }
         match error {
             Some(error) => out.error(error),
