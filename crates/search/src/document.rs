@@ -4,6 +4,7 @@ use std::any::Any;
 use std::fmt::Debug;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
+use crate::schema::Extension;
 use crate::{Budget, Error};
 
 /// A key with its value at one moment. Later writes do not change it.
@@ -149,8 +150,7 @@ pub enum Item<'a> {
 #[derive(Clone, Debug)]
 pub struct Path {
     text: Vec<u8>,
-    /// True for the fields of a Greek index. See [`crate::schema::Stemming`].
-    pub(crate) is_greek: bool,
+    pub(crate) extension: Extension,
     compiled: OnceLock<Arc<dyn Any + Send + Sync>>,
 }
 
@@ -158,7 +158,7 @@ impl Path {
     pub fn new(text: &[u8]) -> Path {
         Path {
             text: text.to_vec(),
-            is_greek: false,
+            extension: Extension::default(),
             compiled: OnceLock::new(),
         }
     }
@@ -179,6 +179,6 @@ impl Path {
 
 impl PartialEq for Path {
     fn eq(&self, other: &Path) -> bool {
-        self.text == other.text && self.is_greek == other.is_greek
+        self.text == other.text && self.extension == other.extension
     }
 }

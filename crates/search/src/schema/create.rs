@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use resp::format_double;
 
-use super::{Definition, Field, FieldKind, Flags, Language, Source, Stemming};
+use super::{Definition, Extension, Field, FieldKind, Flags, Language, Source, Stemming};
 use crate::arguments::{Arguments, is, number, shown};
 use crate::{Error, Path};
 
@@ -35,7 +35,8 @@ impl Definition {
             return Err(Error::invalid("Unknown action passed to ALTER SCHEMA"));
         }
         let mut altered = self.clone();
-        altered.read_fields(args, self.stemming())?;
+        altered.read_fields(args)?;
+        altered.set_extension(self.extension());
         altered.checked(is_path)
     }
 
@@ -93,22 +94,23 @@ impl Definition {
             flags: Flags::default(),
             fields: Vec::new(),
         };
-        let mut stemming = Stemming::default();
+        let mut extension = Extension::default();
         while !args.accept("SCHEMA") {
-            match args.accept("LANGUAGE") {
-                true => stemming = Stemming::parse(args.value("LANGUAGE")?, "Invalid language")?,
-                false => definition.read_option(&mut args)?,
-            }
+            definition.read_option(&mut args, &mut extension)?;
         }
-        definition.language = stemming.language();
         if definition.prefixes.is_empty() {
             definition.prefixes.push(Vec::new());
         }
-        definition.read_fields(args, stemming)?;
+        definition.read_fields(args)?;
+        definition.set_extension(extension);
         Ok(definition)
     }
 
-    fn read_option(&mut self, args: &mut Arguments<'_>) -> Result<(), Error> {
+    fn read_option(
+        &mut self,
+        args: &mut Arguments<'_>,
+        extension: &mut Extension,
+    ) -> Result<(), Error> {
         args.refuse(&["FILTER", "PAYLOAD_FIELD", "SKIPINITIALSCAN", "TEMPORARY"])?;
         let option = args.take().ok_or(Error::invalid("No schema found"))?;
         match &option.to_ascii_uppercase()[..] {
@@ -122,6 +124,11 @@ impl Definition {
             }
             b"PREFIX" => {
                 self.prefixes = args.list("PREFIX")?.iter().map(|it| it.to_vec()).collect()
+            }
+            b"LANGUAGE" => {
+                let stemming = Stemming::parse(args.value("LANGUAGE")?, "Invalid language")?;
+                self.language = stemming.language();
+                extension.stemming = Some(stemming).filter(|it| *it != Stemming::Of(self.language));
             }
             b"LANGUAGE_FIELD" => {
                 self.language_field = Some(Path::new(args.value("LANGUAGE_FIELD")?))
@@ -157,7 +164,7 @@ impl Definition {
     }
 
     /// Adds at least one field.
-    fn read_fields(&mut self, mut args: Arguments<'_>, stemming: Stemming) -> Result<(), Error> {
+    fn read_fields(&mut self, mut args: Arguments<'_>) -> Result<(), Error> {
         if args.peek().is_none() {
             return Err(Error::invalid("Fields arguments are missing"));
         }
@@ -167,9 +174,7 @@ impl Definition {
                     "Schema is limited to {FIELDS_MAX} fields"
                 )));
             }
-            let mut field = Field::read(path, self.source, &mut args)?;
-            field.path.is_greek = stemming == Stemming::Greek;
-            self.fields.push(field);
+            self.fields.push(Field::read(path, self.source, &mut args)?);
         }
         let (mut names, mut text_count) = (BTreeSet::new(), 0);
         for Field { name, kind, .. } in &mut self.fields {

@@ -48,7 +48,7 @@ const NAMES: [(&str, Language); 17] = [
 /// A [`Language`], or Greek.
 ///
 /// Release 0.4.0 exported `Language`, `Definition` and `Query` as exhaustive types, so none of them can name Greek.
-/// A Greek definition has the default `language`, and a private mark on the paths of its fields.
+/// A Greek definition has the default `language`, and names Greek in its [`Extension`](super::Extension).
 /// A query needs no mark, because no other language stems Greek letters: the parser lets either the Greek words
 /// have stems or all others, and [`is_greek`] tells the index which stemmer a word needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

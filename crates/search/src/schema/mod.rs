@@ -1,6 +1,7 @@
 //! The definition of an index: the keys that it covers, and its fields.
 
 mod create;
+mod extension;
 mod field;
 mod field_options;
 mod language;
@@ -11,6 +12,7 @@ use std::collections::BTreeSet;
 
 use crate::Path;
 
+pub(crate) use self::extension::Extension;
 pub use self::field::{Field, FieldKind, TagOptions, TextOptions, VectorOptions};
 pub use self::language::Language;
 pub(crate) use self::language::{Stemming, is_greek};
@@ -79,10 +81,7 @@ impl Definition {
 
     /// Returns the language of documents that name none, and of queries.
     pub(crate) fn stemming(&self) -> Stemming {
-        match self.fields.first().is_some_and(|it| it.path.is_greek) {
-            true => Stemming::Greek,
-            false => Stemming::Of(self.language),
-        }
+        (self.extension().stemming).unwrap_or(Stemming::Of(self.language))
     }
 
     /// Returns true for the names of LANGUAGE_FIELD and SCORE_FIELD. A reply has no field of such a name.
