@@ -20,7 +20,7 @@ def names(program: Path, source: Path) -> set[tuple[str, str]]:
         # The program names the variable as the source of a value, or in its refusal.
         if variable in output(program, "serve", "--print-config", **{variable: "?"}):
             found.add(("variables", variable))
-    return found | {("variables", name) for name in re.findall(r'"((?:QUORATE|REDISCLI|AWS|NO)_[A-Z_]+)"', tools)}
+    return found | {("variables", name) for name in re.findall(r'"((?:QUORATE|REDISCLI|AWS)_[A-Z_]+|NO_COLOR)"', tools)}
 
 
 def subcommand(program: Path, words: list[str], hidden: dict[str, list[str]], aliases: list[str]) -> Iterator[tuple[str, str]]:

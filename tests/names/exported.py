@@ -50,7 +50,9 @@ def members(page: Path) -> Iterator[str]:
     yield from (f"+{name}" for name in re.findall(r' id="impl-(\w+)', traits) if name != "StructuralPartialEq")
 
     declaration = own.partition('class="rust item-decl"')[2].partition("</pre>")[0]
-    is_open = "non_exhaustive" in declaration.partition("pub ")[0] or re.search(r"private fields|[( ]_[,)]", declaration)
+    # A hidden member breaks a user's literal or `match` as any other does, so a type that has one loses its count.
+    has_unseen = re.search(r"private fields|variants omitted|[( ]_[,)]", declaration)
+    is_open = "non_exhaustive" in declaration.partition("pub ")[0] or has_unseen
     kinds = [kind for kind, name in parts if "." not in name]
     match page.name.partition(".")[0]:
         case "struct" if not is_open:
