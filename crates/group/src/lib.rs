@@ -27,8 +27,8 @@
 //! | `config` | the settings, and the facts that come with each input |
 //! | [`entry`] | the payload of each kind of entry |
 //!
-//! **To add a kind of entry**, name it in [`raft::EntryKind`] and encode its payload in `entry/`. Propose
-//! it from a duty in `group/`, and apply it in [`Group::begin_entry`]. It needs a new feature level.
+//! **To add a message**, see `notice`. [`raft::EntryKind`] is released and closed, so a new kind of entry is a command
+//! without a name in a batch, such as [`kv::SHARD_FEED`]. Both need a new feature level.
 
 pub mod admission;
 pub mod entry;
