@@ -22,6 +22,7 @@ mod holdings;
 mod jobs;
 mod json;
 mod leases;
+mod ledger;
 mod long_scripts;
 mod marks;
 mod membership;

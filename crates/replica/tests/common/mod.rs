@@ -2,6 +2,8 @@
 
 #![allow(unreachable_pub, reason = "nothing of a test is public")]
 
+mod timed;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::Path;
 use std::sync::Arc;
@@ -15,6 +17,8 @@ use resp::{ReplyBuffer, Value};
 use vfs::{Crash, MemVfs};
 use wal::data_dir::DataDir;
 use wal::{Options, Wal};
+
+use timed::Syncs;
 
 pub const TICK_MS: u64 = 10;
 const GROUP: u64 = 1;
@@ -34,6 +38,12 @@ pub struct World {
     pub cut: BTreeSet<(u64, u64)>,
     /// How long a message travels.
     pub latency_ms: u64,
+    /// Added to `latency_ms`. Only [`World::advance_to`] moves the clock by less than a tick.
+    pub latency_us: u64,
+    /// The estimated size of all messages that were sent to running nodes.
+    pub sent_bytes: u64,
+    /// Nodes that have had input since their last turn in [`World::run_woken`].
+    pub woken: BTreeSet<u64>,
     /// Decides what becomes of each message when it is sent.
     pub fate: Judge,
     pub config: fn(&mut Config),
@@ -117,6 +127,7 @@ pub struct Node {
     pub pending: VecDeque<Write>,
     /// Nothing becomes durable while set.
     pub disk_stalled: bool,
+    pub syncs: Syncs,
     /// Its newest snapshot, which outlives the process.
     pub stored: Option<Stored>,
     /// Its last receipt, which outlives a kill but not a power loss.
@@ -197,7 +208,15 @@ impl World {
     }
 
     pub fn on_host(host: u8, levels: FeatureLevels, count: u64, config: fn(&mut Config)) -> World {
-        let mut world = World {
+        let mut world = World::stopped(host, levels, count, config);
+        for id in 1..=count {
+            world.start(id);
+        }
+        world
+    }
+
+    fn stopped(host: u8, levels: FeatureLevels, count: u64, config: fn(&mut Config)) -> World {
+        World {
             host,
             links: Vec::new(),
             nodes: (1..=count).map(|id| Node::new(id, levels)).collect(),
@@ -210,17 +229,16 @@ impl World {
             network: VecDeque::new(),
             cut: BTreeSet::new(),
             latency_ms: 0,
+            latency_us: 0,
+            sent_bytes: 0,
+            woken: BTreeSet::new(),
             fate: Box::new(|_, _, _| Fate::Arrives),
             config,
             transfers: VecDeque::new(),
             segment_bytes: 256 << 10,
             transfers_stalled: false,
             frozen: BTreeSet::new(),
-        };
-        for id in 1..=count {
-            world.start(id);
         }
-        world
     }
 
     /// A cluster that has a leader and has applied its bootstrap record everywhere.
@@ -359,6 +377,7 @@ impl World {
         node.log = None;
         node.receipt = None;
         node.pending.clear();
+        node.syncs.abort();
         node.writing = None;
         node.searches.clear();
         node.archive.clear();
@@ -491,7 +510,10 @@ impl World {
             Fate::ArrivesTwice => (2, 0),
             Fate::IsLate { ms } => (1, ms),
         };
-        let due_us = self.now.mono_us + (self.latency_ms + late_ms) * 1000;
+        if self.node(to).replica.is_some() {
+            self.sent_bytes += timed::estimated_bytes(&message);
+        }
+        let due_us = self.now.mono_us + (self.latency_ms + late_ms) * 1000 + self.latency_us;
         for _ in 0..copies {
             let message = message.clone();
             self.network.push_back(Packet {
@@ -605,7 +627,8 @@ impl World {
         node.resumed.extend(output.resumed.drain(..));
         node.pending.extend(output.writes.drain(..));
         if !node.disk_stalled {
-            while let Some(write) = node.pending.pop_front() {
+            let count = node.syncs.finished_count(now.mono_us, &node.pending);
+            for write in node.pending.drain(..count) {
                 log.append(&write.records).expect("room");
                 if write.sync {
                     log.sync().expect("a disk that works");
@@ -795,6 +818,7 @@ impl Node {
             log: None,
             pending: VecDeque::new(),
             disk_stalled: false,
+            syncs: Syncs::default(),
             stored: None,
             receipt: None,
             writing: None,

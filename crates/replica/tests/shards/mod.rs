@@ -262,12 +262,17 @@ impl Shards {
         panic!("a minute passed, and not: {what}");
     }
 
-    fn deliver(&mut self, (from, sender): (usize, u64), address: String, bytes: Vec<u8>) {
+    /// Returns the group and the node that have a peer address.
+    pub fn place_of(address: &str) -> (usize, u64) {
         let place = address
             .strip_prefix("127.0.0.")
             .and_then(|it| it.split_once(":800"));
-        let (to, id) = place.expect("a peer address");
-        let (to, id) = (to.parse().expect("a group"), id.parse().expect("a node"));
+        let (group, id) = place.expect("a peer address");
+        (group.parse().expect("a group"), id.parse().expect("a node"))
+    }
+
+    fn deliver(&mut self, (from, sender): (usize, u64), address: String, bytes: Vec<u8>) {
+        let (to, id) = Shards::place_of(&address);
         if to <= self.groups.len() && !self.cut.contains(&(from, to)) {
             let now = self.group(to).local_now(id);
             if let Some(replica) = &mut self.group(to).node(id).replica {
