@@ -96,6 +96,7 @@ pub struct Group {
     changes: Changes,
     /// The log's time, by which keys expire, and the members' clocks.
     log_clock: LogClock,
+    skew_change: clocks::SkewChange,
     /// Decides when to take a snapshot, and how far to cut the log.
     pub(crate) compaction: Compaction,
     /// The repairs of this node's log.
@@ -197,6 +198,7 @@ impl Group {
             last_leader_us: 0,
             members: start::members(&config),
             log_clock: LogClock::new(config.node, now),
+            skew_change: Default::default(),
             compaction: Compaction::default(),
             repairs: Repairs::default(),
             consistency: Consistency::default(),

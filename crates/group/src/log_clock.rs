@@ -6,6 +6,12 @@
 //! it slowly towards the wall clocks of a majority of the voters. One faulty wall clock therefore
 //! cannot change a time to live, and absolute expiries follow the majority's time.
 //!
+//! # Clocks that are set
+//! If the clocks of a majority jump, the log's time does not follow. The leader appends an entry
+//! with the difference, the [`Skew`]. It maps each wall time to a log time, and shrinks to nothing
+//! at a rate that steering can keep. That map is the aim of steering, the point from which a
+//! restarted cluster continues, and the meaning of an absolute expiry. Right clocks need no entry.
+//!
 //! # How clocks are compared
 //! Each member asks the others for their clocks once a second. The round trip bounds the other
 //! clock to a range (Cristian, "Probabilistic clock synchronization", 1989). An estimate changes
@@ -21,10 +27,14 @@
 //! # Starts
 //! A process that has just started does not know the log's time. It learns it from any member that
 //! does. If no member does, the whole cluster was down, and keys have aged meanwhile: the first
-//! leader continues from the majority's wall clocks. It stamps no commands before it knows them.
+//! leader continues from the majority's wall clocks. It stamps no commands before it knows them,
+//! and before it has applied the log's last skew.
+
+mod agreement;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use kv::Skew;
 use raft::NodeId;
 
 use crate::config::Now;
@@ -45,10 +55,6 @@ const OFF_US: i64 = 1_000_000;
 
 /// The time that the first leader waits for another member's clock, if the known ones disagree.
 const DECISION_US: u64 = 1_000_000;
-
-/// If the log's time lags by this much, it jumps, because steering would never catch up. This
-/// happens if the first leader's clocks were unset: a machine without a battery boots in 1970.
-const UNSET_US: i64 = 365 * 24 * 3_600 * 1_000_000;
 
 /// A member's clock is ignored after three unanswered requests. Otherwise a wrong last reading
 /// would keep steering the log's time.
@@ -89,6 +95,8 @@ pub struct LogClock {
     /// True once this node has led or heard from a leader. Until then, any member's answer may
     /// correct the log's time, because the first answers may have been slow.
     is_settled: bool,
+    /// A copy of the skew in the applied state.
+    skew: Skew,
     /// The wall clocks of the other members.
     walls: BTreeMap<NodeId, Wall>,
     /// The times of recent requests, oldest first.
@@ -101,6 +109,8 @@ pub struct LogClock {
     undecided_us: Option<u64>,
     /// Members whose clocks were logged as wrong.
     named: BTreeSet<NodeId>,
+    /// True if the log's time was logged as differing from the clocks.
+    is_lead_named: bool,
 }
 
 /// The wall clock of another member.
@@ -119,12 +129,14 @@ impl LogClock {
             now,
             ahead_us: None,
             is_settled: false,
+            skew: Skew::default(),
             walls: BTreeMap::new(),
             asked_us: VecDeque::new(),
             steered_us: now.mono_us,
             hastened_us: 0,
             undecided_us: None,
             named: BTreeSet::new(),
+            is_lead_named: false,
         }
     }
 
@@ -137,6 +149,11 @@ impl LogClock {
     pub fn time_ms(&self) -> Option<u64> {
         let time_us = self.now.mono_us.saturating_add_signed(self.ahead_us?);
         Some(time_us / 1_000)
+    }
+
+    /// Takes the skew of the applied state.
+    pub(crate) fn set_skew(&mut self, skew: Skew) {
+        self.skew = skew;
     }
 
     /// Raises the log's time to at least that of an entry.
@@ -153,10 +170,29 @@ impl LogClock {
         // Many small jumps could follow a wrong clock for ever, or end times to live early.
         let jump_us = distance(time_ms, self.now.mono_us).saturating_sub(ahead_us);
         let jumps = (1..=HASTENED_MS_MAX as i64 * 1_000 - self.hastened_us).contains(&jump_us)
-            && time_ms <= self.now.wall_ms + HASTENED_MS_MAX;
+            && time_ms <= self.skew.to_log(self.now.wall_ms) + HASTENED_MS_MAX;
         if jumps {
             self.hastened_us += jump_us;
             self.at_least(time_ms);
+        }
+        jumps
+    }
+
+    /// Jumps to the clocks of a majority if the log's time lags by more than `lag_seconds_max`. Returns true
+    /// if it has jumped. A machine without a battery boots in 1970, and steering would never catch up.
+    pub(crate) fn catch_up(&mut self, voters: &BTreeSet<NodeId>, lag_seconds_max: u64) -> bool {
+        let (Some((low, _)), Some(ahead_us)) = (self.majority(voters), self.ahead_us) else {
+            return false;
+        };
+        let lag_us = u64::try_from(low.saturating_sub(ahead_us)).unwrap_or(0);
+        let jumps = lag_us > lag_seconds_max.saturating_mul(1_000_000);
+        if jumps {
+            tracing::warn!(
+                seconds = lag_us / 1_000_000,
+                "the log's time lags by more than clock-lag-max, and jumps to the clocks: times to \
+                 live end that much earlier"
+            );
+            self.ahead_us = Some(low);
         }
         jumps
     }
@@ -168,16 +204,9 @@ impl LogClock {
         let most_us = passed_us.min(STEERED_US_MAX) as i64 / STEERED_PART;
         let repaid_us = self.hastened_us.min(most_us);
         self.hastened_us -= repaid_us;
-        if let Some((low, high)) = self.majority(voters)
+        if let Some((low, high)) = self.majority(voters).map(|it| self.aim_us(it))
             && let Some(ahead_us) = &mut self.ahead_us
         {
-            if low.saturating_sub(*ahead_us) > UNSET_US {
-                tracing::warn!(
-                    "the clocks jumped forward by more than a year: keys with an earlier time to \
-                     live expire now"
-                );
-                *ahead_us = low;
-            }
             let aim_us = (*ahead_us).clamp(low, high);
             let slowest_us = ahead_us.saturating_sub(most_us);
             *ahead_us = aim_us.clamp(slowest_us, ahead_us.saturating_add(most_us - repaid_us));
@@ -200,15 +229,23 @@ impl LogClock {
         let now_us = self.now.mono_us;
         let waits_us = now_us - *self.undecided_us.get_or_insert(now_us);
         let last_us = distance(last_ms, now_us);
-        let time_us = match self.majority(voters) {
+        let (low, high) = match self.majority(voters) {
             // The quorum that has elected this node is about to answer.
             None if answering > voters.len() / 2 => return,
             // Most members run the first release, whose leaders use their own clocks.
-            None => distance(self.now.wall_ms, now_us),
+            None => [distance(self.now.wall_ms, now_us); 2].into(),
             Some((low, high)) if high.saturating_sub(low) > OFF_US && waits_us < DECISION_US => {
                 return;
             }
-            Some((low, high)) => last_us.clamp(low, high),
+            Some(range) => range,
+        };
+        let (aim_low, aim_high) = self.aim_us((low, high));
+        let (skewed_us, plain_us) = (last_us.clamp(aim_low, aim_high), last_us.clamp(low, high));
+        // Clocks that were wrong may have been put right while the cluster was down. The skew would
+        // then count that step as downtime, and end times to live early.
+        let time_us = match skewed_us.abs_diff(last_us) <= plain_us.abs_diff(last_us) {
+            true => skewed_us,
+            false => plain_us,
         };
         self.ahead_us = Some(time_us.max(last_us));
         self.is_settled = true;
@@ -290,6 +327,7 @@ impl LogClock {
 
     /// Logs once when a member's clock goes wrong, and once when it recovers.
     pub(crate) fn name(&mut self, voters: &BTreeSet<NodeId>) {
+        self.name_lead(voters);
         let nodes: Vec<NodeId> = self.walls.keys().copied().chain([self.node]).collect();
         for node in nodes {
             let Some(off_ms) = self.off_ms(node, voters) else {

@@ -81,6 +81,8 @@ pub use commands::{
     DATA_COMMANDS, MIGRATE_DELETE, MIGRATE_READ, SHARD_STEP, by_id, lookup, lookup_request,
 };
 pub use commands::{SHARD_COMMON, SHARD_FEED, SHARD_LOAN, changes_common_state};
+#[doc(hidden)]
+pub use data::Skew;
 pub use data::{Allocator, DefragPass};
 pub use data::{Key, KeyEvent, SLOT_COUNT, key_hash, key_slot};
 pub use data::{compression, tree};
@@ -109,6 +111,8 @@ pub use store::{
 pub use store::{BulkWrite, all, lookup_full_name, lookup_subcommand};
 pub use syntax::{BeginSearch, FindKeys, KeyFlags, KeySpec};
 pub use syntax::{glob, number};
+#[doc(hidden)]
+pub use system::CLOCK_LAG_MAX;
 pub use system::scripts::{Digest as ScriptDigest, digest_of, digest_of_source};
 pub use system::{
     COMMAND_BYTES_MAX, COMMAND_STEPS_MAX, CONFIGURED_PREFIX, CONFIRM_BLOCKING_POPS, DATABASE_COUNT,

@@ -38,6 +38,7 @@ mod search_memory;
 mod sets;
 mod shards;
 mod sharing;
+mod skew;
 mod snapshot;
 mod sort;
 mod sorted_sets;

@@ -197,3 +197,9 @@ pub const SPLIT_OUTSIDE_MULTI: u32 = 7;
 
 /// Scripts see the same bits in every NaN.
 pub const UNIFORM_NAN: u32 = 7;
+
+// Level 8
+
+/// The log stores the difference between its time and the wall clocks.
+#[doc(hidden)]
+pub const SKEW: u32 = 8;

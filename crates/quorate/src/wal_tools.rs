@@ -200,6 +200,7 @@ fn meaning(record: &DumpRecord) -> Option<String> {
         DiskKind::Truncate | DiskKind::State | DiskKind::Carry => return None,
     }
     Some(match EntryKind::try_from(record.tag) {
+        Ok(EntryKind::Noop) if !record.preview.is_empty() => "skew of the clocks".to_owned(),
         Ok(EntryKind::Noop) => "noop".to_owned(),
         Ok(EntryKind::Bootstrap) => "bootstrap".to_owned(),
         Ok(EntryKind::Membership) => "membership".to_owned(),

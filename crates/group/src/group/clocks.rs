@@ -1,13 +1,36 @@
 //! The clocks of the members, and the times of entries: see [`crate::log_clock`].
 
-use raft::NodeId;
+use kv::{CLOCK_LAG_MAX, Skew};
+use raft::{EntryKind, LogIndex, NodeId};
 
 use crate::log_clock::{self, ClockRequest, ClockResponse};
 use crate::message::PeerMessage;
 
 use super::Group;
 
+/// The leader's work on the skew.
+#[derive(Debug, Default)]
+pub(super) struct SkewChange {
+    /// True if the last tick has found the skew wrong. One reading is not enough, because a process
+    /// can be interrupted between its two clocks.
+    is_suspected: bool,
+    /// This leader's last entry with a skew. No other is proposed before it is applied.
+    entry: Option<LogIndex>,
+}
+
 impl Group {
+    /// Returns the time of the wall clocks as the cluster knows it.
+    #[doc(hidden)]
+    pub fn wall_ms(&self) -> u64 {
+        self.log_clock.wall_ms()
+    }
+
+    /// Returns the lead of the log's time over the clocks of a majority, if both are known.
+    #[doc(hidden)]
+    pub fn log_time_off_ms(&self) -> Option<i64> {
+        self.log_clock.lead_ms(&self.raft.conf().voters)
+    }
+
     /// Lets the log's time reach that of keys from another shard, if it is nearly there. Returns true if it has jumped.
     pub fn hasten_time(&mut self, time_ms: u64) -> bool {
         self.raft.is_leader() && self.log_clock.hasten(time_ms)
@@ -16,15 +39,27 @@ impl Group {
     /// Returns the leader's time for an entry with commands. While this is `None`, such entries
     /// must wait.
     pub fn stamp_ms(&mut self) -> Option<u64> {
-        let clock = &mut self.log_clock;
-        if !clock.is_settled() && self.raft.is_leader() {
-            let voters = &self.raft.conf().voters;
-            let members = voters.iter().filter_map(|id| self.members.get(id));
-            let answering = members
-                .filter(|member| member.connected && log_clock::answers(member.feature_level));
-            clock.decide(voters, self.raft.last_time_ms(), answering.count());
+        if !self.log_clock.is_settled() && self.raft.is_leader() {
+            self.decide_time();
         }
-        clock.time_ms()
+        self.log_clock.time_ms()
+    }
+
+    /// Settles the log's time on a leader that has just started.
+    #[cold]
+    fn decide_time(&mut self) {
+        let (clock, last_ms) = (&mut self.log_clock, self.raft.last_time_ms());
+        // An unapplied entry may hold the skew. A log without a time has none.
+        if clock.time_ms().is_none() && last_ms > 0 && !self.raft.has_applied_current_term() {
+            return;
+        }
+        let voters = &self.raft.conf().voters;
+        let members = voters.iter().filter_map(|id| self.members.get(id));
+        let answering =
+            members.filter(|member| member.connected && log_clock::answers(member.feature_level));
+        clock.set_skew(self.machine.store.skew());
+        clock.decide(voters, last_ms, answering.count());
+        self.propose_skew(true);
     }
 
     /// Advances the log's time, and asks the others for their clocks.
@@ -32,6 +67,11 @@ impl Group {
         let clock = &mut self.log_clock;
         let voters = &self.raft.conf().voters;
         clock.at_least(self.raft.last_time_ms());
+        let store = &self.machine.store;
+        clock.set_skew(store.skew());
+        // A follower may have applied an old value of the setting.
+        let has_jumped =
+            self.raft.is_leader() && clock.catch_up(voters, store.setting(&CLOCK_LAG_MAX));
         clock.steer(voters);
         clock.name(voters);
         if let Some(request) = clock.ask() {
@@ -42,6 +82,39 @@ impl Group {
                         .push((peer, PeerMessage::ClockRequest(request)));
                 }
             }
+        }
+        self.propose_skew(has_jumped);
+    }
+
+    /// As the leader, appends a new skew if the clocks have left the present one. `is_certain` skips
+    /// the second reading, so that no command comes before the entry.
+    fn propose_skew(&mut self, is_certain: bool) {
+        if !self.raft.is_leader() || self.machine.feature_level() < levels::SKEW {
+            self.skew_change = SkewChange::default();
+            return;
+        }
+        let change = &mut self.skew_change;
+        let is_under_way = change.entry.is_some_and(|it| it > self.consensus.applied);
+        if self.consensus.disk_full || (is_under_way && !is_certain) {
+            return;
+        }
+        let skew = self.log_clock.new_skew(&self.raft.conf().voters);
+        let is_confirmed = std::mem::replace(&mut change.is_suspected, skew.is_some());
+        if let (Some(skew), Some(time_ms)) = (skew, self.log_clock.time_ms())
+            && (is_confirmed || is_certain)
+            && let Ok(id) = (self.raft).propose(EntryKind::Noop, skew.encode().into(), time_ms)
+        {
+            (change.is_suspected, change.entry) = (false, Some(id.index));
+        }
+    }
+
+    /// Applies an entry that advances the log's time. Its payload is empty, or the new skew.
+    pub(crate) fn apply_time_entry(&mut self, payload: &[u8]) {
+        if let Some(skew) = Skew::decode(payload)
+            && self.machine.feature_level() >= levels::SKEW
+        {
+            self.machine.store.set_skew(skew);
+            self.log_clock.set_skew(skew);
         }
     }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use kv::{CLOCK_LAG_MAX, Skew};
 use raft::NodeId;
 
 use crate::config::Now;
@@ -31,6 +32,9 @@ struct Cluster {
     leader: usize,
     /// The time of the last entry.
     last_ms: u64,
+    /// The last skew in the log, and the number of such entries.
+    skew: Skew,
+    skew_count: usize,
 }
 
 const START_MS: u64 = 1_700_000_000_000;
@@ -67,6 +71,8 @@ impl Cluster {
             latency_us: 300,
             leader: 0,
             last_ms: 0,
+            skew: Skew::default(),
+            skew_count: 0,
         }
     }
 
@@ -98,10 +104,17 @@ impl Cluster {
         let clock = &mut member.clock;
         clock.set_now(now);
         clock.at_least(self.last_ms);
+        clock.set_skew(self.skew);
+        if is_leader {
+            clock.catch_up(&self.voters, CLOCK_LAG_MAX.default);
+        }
         clock.steer(&self.voters);
         if is_leader {
             clock.decide(&self.voters, self.last_ms, answering);
             self.last_ms = self.last_ms.max(clock.time_ms().unwrap_or(0));
+            if let Some(skew) = clock.new_skew(&self.voters) {
+                (self.skew, self.skew_count) = (skew, self.skew_count + 1);
+            }
         }
         if let Some(request) = clock.ask() {
             self.answer(index, request);
@@ -124,6 +137,18 @@ impl Cluster {
             member.clock.set_now(now);
             member.clock.answered(from, response, index == self.leader);
         }
+    }
+
+    /// Ends all processes, and starts them after `ms`.
+    fn restart(&mut self, ms: u64) {
+        self.real_us += ms * 1_000;
+        for member in &mut self.members {
+            member.clock = LogClock::new(member.id, member.now(self.real_us));
+        }
+    }
+
+    fn set_clocks(&mut self, off_ms: i64) {
+        (self.members.iter_mut()).for_each(|it| it.off_ms = off_ms);
     }
 
     /// The time of an entry that the leader stamps now.
@@ -160,6 +185,7 @@ fn one_clock_of_three_decides_nothing() {
             let moved_ms = cluster.lasts_ms(10_000, |it| it.members[jumps].off_ms = off_ms);
             assert!(moved_ms.abs() <= 2, "{moved_ms}");
             cluster.lasts_ms(10_000, |it| it.members[jumps].off_ms = 0);
+            assert_eq!(cluster.skew_count, 0);
             assert!(cluster.ahead_ms().abs() <= 5, "{}", cluster.ahead_ms());
         }
     }
@@ -177,7 +203,7 @@ fn a_node_alone_is_steered_by_its_clock_and_never_follows_a_jump() {
         let before_ms = cluster.ahead_ms();
         cluster.run_ms(100_000);
         let moved_ms = (cluster.ahead_ms() - before_ms) * off_ms.signum();
-        assert!((900..=1_000).contains(&moved_ms), "{moved_ms}");
+        assert!((800..=850).contains(&moved_ms), "{moved_ms}");
     }
 }
 
@@ -263,6 +289,42 @@ fn a_log_whose_time_is_ahead_goes_on_and_comes_back_to_the_right_time() {
         cluster.lasts_ms(1_000, |_| {});
         cluster.run_ms(600_000);
         assert!(cluster.ahead_ms().abs() <= 5, "{}", cluster.ahead_ms());
+        assert_eq!((cluster.skew, cluster.skew_count), (Skew::default(), 2));
+    }
+}
+
+#[test]
+fn a_restart_counts_the_downtime_and_no_step_of_the_clocks() {
+    // The clocks take the first step while the cluster runs. Some take it back while it is down.
+    let steps_ms = [120_000, -120_000, HOUR_MS, -HOUR_MS, -(START_MS as i64)];
+    for (step_ms, is_taken_back) in steps_ms.iter().flat_map(|it| [(*it, false), (*it, true)]) {
+        for count in [1, 3] {
+            let mut cluster = Cluster::running(&[0; 3][..count]);
+            cluster.lasts_ms(5_000, |it| it.set_clocks(step_ms));
+            assert_eq!(cluster.skew_count, 1);
+            let before_ms = cluster.stamp_ms();
+            cluster.set_clocks(if is_taken_back { 0 } else { step_ms });
+            cluster.restart(30_000);
+            cluster.run_ms(1_000);
+            let passed_ms = cluster.stamp_ms() - before_ms;
+            let case = format!("{step_ms}, {is_taken_back}, {count}: {passed_ms} ms");
+            assert!((30_690..=31_310).contains(&passed_ms), "{case}");
+            assert_eq!(cluster.skew == Skew::default(), is_taken_back, "{case}");
+        }
+    }
+}
+
+#[test]
+fn one_skew_holds_until_it_ends_although_the_clocks_drift() {
+    for (step_ms, drift_ppm) in [(3_000, 1_000), (3_000, -1_000), (-3_000, 1_000)] {
+        let mut cluster = Cluster::running(&[0]);
+        for seconds in 0..400 {
+            // Only the wall clock drifts.
+            cluster.set_clocks(step_ms + seconds * drift_ppm / 1_000);
+            cluster.run_ms(1_000);
+        }
+        assert_eq!((cluster.skew, cluster.skew_count), (Skew::default(), 2));
+        assert!((cluster.ahead_ms() - cluster.members[0].off_ms).abs() <= 5);
     }
 }
 
@@ -287,6 +349,7 @@ fn drift_does_no_harm() {
     cluster.lasts_ms(10_000, |it| it.leader = 1);
     cluster.lasts_ms(10_000, |it| it.leader = 0);
     assert!(cluster.ahead_ms().abs() <= 100, "{}", cluster.ahead_ms());
+    assert_eq!(cluster.skew_count, 0);
 }
 
 #[test]

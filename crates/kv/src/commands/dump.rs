@@ -8,7 +8,7 @@ use rdb::{Completeness, Decoder, Element, Malformed, Writer, crc64};
 use resp::Encoder;
 
 use crate::data::values::stream::REDIS_8_LEVEL;
-use crate::data::{Expiry, KeyEvent, Value};
+use crate::data::{Expiry, KeyEvent, Skew, Value};
 use crate::runtime::{
     ChangeWriter, FEATURE_LEVEL, Propagation, ReadContext, StatedUse, WriteContext,
 };
@@ -39,7 +39,7 @@ pub(crate) fn dump(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<
     };
     let (mut task, (mut writer, mut payload, mut sum)) = context.task::<(Writer, Vec<u8>, u64)>();
     task.once(|| meter::charge_bytes(value.data_bytes()));
-    value.dump(&mut task, &mut writer);
+    value.dump(&mut task, context.state().skew(), &mut writer);
     task.once(|| {
         payload = std::mem::take(&mut writer).finish_without_sum();
         out.begin_bulk(payload.len() + size_of_val(&sum));
@@ -79,7 +79,7 @@ pub(crate) fn restore(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut 
         0 => Expiry::Clear,
         // An overflowing sum is negative and counts as expired, as in Redis.
         _ if !options.is_absolute => Expiry::At(now_ms.saturating_add(ttl as u64)),
-        _ => Expiry::At(ttl as u64),
+        _ => Expiry::At(context.state().skew().to_log(ttl as u64)),
     };
     match expiry {
         Expiry::At(time) if time <= context.expired_by_ms() || time > i64::MAX as u64 => {
@@ -114,7 +114,8 @@ pub(crate) fn upload(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
     let payload = or_reply!(out, payload::open(payload).ok_or(WRONG_FOOTER));
     // Elements may repeat, because a scan of a changing set returns some twice.
     let (mut piece, level) = (None, context.feature_level());
-    if !add_elements(payload, &mut piece, level) {
+    let skew = context.state().skew();
+    if !add_elements(payload, &mut piece, level, skew) {
         return out.error(BAD_FORMAT);
     }
     let before = context.get(key);
@@ -136,7 +137,7 @@ pub(crate) fn upload(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
     let mut value = context.take(event, key).map(|entry| entry.value);
     match &mut value {
         // The payload was validated above.
-        Some(_) => drop(add_elements(payload, &mut value, level)),
+        Some(_) => drop(add_elements(payload, &mut value, level, skew)),
         None => value = piece,
     }
     if let Some(value) = value {
@@ -172,7 +173,8 @@ pub(super) fn extend(
     context.state_mut().begin_changes(Propagation::Stated);
     let mut value = context.take(KeyEvent::Hidden, key).map(|entry| entry.value);
     let count = value.as_ref().map_or(0, Value::element_count);
-    let is_added = add_elements(payload, &mut value, context.feature_level());
+    let (level, skew) = (context.feature_level(), context.state().skew());
+    let is_added = add_elements(payload, &mut value, level, skew);
     match value.filter(|_| is_added) {
         Some(value) => context.set(KeyEvent::Generic("restore"), key, value, Expiry::Clear),
         // The error undoes the step.
@@ -187,7 +189,7 @@ pub(super) fn extend(
 fn propagate_piece(changes: &mut ChangeWriter<'_>, key: &[u8], payload: Payload<'_>, count: usize) {
     let mut piece = None;
     if count > 0 {
-        add_elements(payload, &mut piece, FEATURE_LEVEL);
+        add_elements(payload, &mut piece, FEATURE_LEVEL, changes.skew);
     }
     let Some(piece) = &piece else {
         return changes.value(key);
@@ -228,7 +230,7 @@ fn restore_value(
         false
     });
     let mut is_done = Ok(false);
-    reader.level = context.feature_level();
+    (reader.level, reader.skew) = (context.feature_level(), context.state().skew());
     task.repeat_until(0..usize::MAX, steps::VISIT, |part| {
         let payload = payload::open_with_sum(bytes, sum).ok_or(WRONG_FOOTER);
         is_done = payload.and_then(|payload| {
@@ -256,9 +258,10 @@ enum Duplicates {
 }
 
 /// Merges a whole payload into a value. Returns false if it is damaged or has another type.
-fn add_elements(payload: Payload<'_>, value: &mut Option<Value>, level: u32) -> bool {
+fn add_elements(payload: Payload<'_>, value: &mut Option<Value>, level: u32, skew: Skew) -> bool {
     let mut reader = Reader {
         level,
+        skew,
         ..Reader::default()
     };
     reader.read(payload, u64::MAX, value, Duplicates::Merged) == Ok(true)
@@ -269,6 +272,7 @@ fn add_elements(payload: Payload<'_>, value: &mut Option<Value>, level: u32) -> 
 struct Reader {
     /// The cluster's feature level.
     level: u32,
+    skew: Skew,
     decoder: Option<Decoder>,
     offset: usize,
     /// The sum of [`byte_count`] over the elements so far.
@@ -315,6 +319,7 @@ impl Reader {
             if self.unpacked_bytes > VALUE_BYTES_MAX {
                 return Err(Malformed::Elements("the value is too large"));
             }
+            let element = self.skew.element_to_log(element);
             match value.restore(element) || duplicates == Duplicates::Merged {
                 true => Ok(()),
                 false => Err(Malformed::Elements("an element occurs twice")),

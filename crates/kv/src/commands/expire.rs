@@ -2,7 +2,7 @@
 
 use resp::Encoder;
 
-use crate::data::{EntryRef, KeyEvent};
+use crate::data::{EntryRef, KeyEvent, Origin};
 use crate::runtime::{ReadContext, WriteContext};
 use crate::syntax::{errors, or_reply, parse_integer};
 
@@ -19,24 +19,26 @@ enum Unit {
 
 /// `EXPIRE key seconds [NX | XX | GT | LT]`
 pub(crate) fn expire(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let base_ms = context.now_ms();
-    expire_generic("expire", context, args, base_ms, Unit::Seconds, out);
+    let origin = context.clock().now();
+    expire_generic("expire", context, args, origin, Unit::Seconds, out);
 }
 
 /// `PEXPIRE key milliseconds [NX | XX | GT | LT]`
 pub(crate) fn pexpire(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let base_ms = context.now_ms();
-    expire_generic("pexpire", context, args, base_ms, Unit::Milliseconds, out);
+    let origin = context.clock().now();
+    expire_generic("pexpire", context, args, origin, Unit::Milliseconds, out);
 }
 
 /// `EXPIREAT key unix-time-seconds [NX | XX | GT | LT]`
 pub(crate) fn expireat(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    expire_generic("expireat", context, args, 0, Unit::Seconds, out);
+    let origin = context.clock().epoch();
+    expire_generic("expireat", context, args, origin, Unit::Seconds, out);
 }
 
 /// `PEXPIREAT key unix-time-milliseconds [NX | XX | GT | LT]`
 pub(crate) fn pexpireat(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    expire_generic("pexpireat", context, args, 0, Unit::Milliseconds, out);
+    let origin = context.clock().epoch();
+    expire_generic("pexpireat", context, args, origin, Unit::Milliseconds, out);
 }
 
 /// `PERSIST key`
@@ -52,38 +54,42 @@ pub(crate) fn persist(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut 
 
 /// `TTL key`
 pub(crate) fn ttl(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    time_generic(context, args, context.now_ms(), Unit::Seconds, out);
+    let origin = context.clock().now();
+    time_generic(context, args, origin, Unit::Seconds, out);
 }
 
 /// `PTTL key`
 pub(crate) fn pttl(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    time_generic(context, args, context.now_ms(), Unit::Milliseconds, out);
+    let origin = context.clock().now();
+    time_generic(context, args, origin, Unit::Milliseconds, out);
 }
 
 /// `EXPIRETIME key`
 pub(crate) fn expiretime(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    time_generic(context, args, 0, Unit::Seconds, out);
+    let origin = context.clock().epoch();
+    time_generic(context, args, origin, Unit::Seconds, out);
 }
 
 /// `PEXPIRETIME key`
 pub(crate) fn pexpiretime(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    time_generic(context, args, 0, Unit::Milliseconds, out);
+    let origin = context.clock().epoch();
+    time_generic(context, args, origin, Unit::Milliseconds, out);
 }
 
-/// Sets an expiry, given in `unit` after `base_ms`. A time in the past deletes the key and counts
+/// Sets an expiry, given in `unit` after `origin`. A time in the past deletes the key and counts
 /// as success.
 fn expire_generic(
     command: &str,
     context: &mut WriteContext<'_>,
     args: &[&[u8]],
-    base_ms: u64,
+    origin: Origin,
     unit: Unit,
     out: &mut Encoder<'_>,
 ) {
     let key = args[1];
     let condition = or_reply!(out, Condition::parse(&args[3..]));
     let time = or_reply!(out, parse_integer(args[2]).ok_or(errors::NOT_AN_INTEGER));
-    let Some(expire_at) = absolute_ms(time, unit, base_ms) else {
+    let Some(expire_at) = absolute_ms(time, unit, origin) else {
         return out.error(errors::invalid_expire_time(command));
     };
     let Some(entry) = context.entry(key) else {
@@ -106,21 +112,21 @@ fn expire_generic(
     out.integer(1);
 }
 
-/// The point in time of an argument, in milliseconds since the epoch; `None` when it does not fit.
-fn absolute_ms(time: i64, unit: Unit, base_ms: u64) -> Option<i64> {
+/// The log time of an argument; `None` when it does not fit.
+fn absolute_ms(time: i64, unit: Unit, origin: Origin) -> Option<i64> {
     let time_ms = match unit {
         Unit::Seconds => time.checked_mul(1_000)?,
         Unit::Milliseconds => time,
     };
-    time_ms.checked_add_unsigned(base_ms)
+    origin.signed_log_ms(time_ms)
 }
 
-/// Replies with a key's expiry relative to `base_ms`, -1 if it has none, or -2 if the key is
+/// Replies with a key's expiry relative to `origin`, -1 if it has none, or -2 if the key is
 /// missing. Seconds are rounded to the nearest, as in Redis.
 fn time_generic(
     context: &ReadContext<'_>,
     args: &[&[u8]],
-    base_ms: u64,
+    origin: Origin,
     unit: Unit,
     out: &mut Encoder<'_>,
 ) {
@@ -130,7 +136,7 @@ fn time_generic(
     let Some(expire_at) = entry.expire_at() else {
         return out.integer(-1);
     };
-    let time_ms = expire_at.saturating_sub(base_ms);
+    let time_ms = origin.count_ms(expire_at);
     let time = match unit {
         Unit::Seconds => time_ms.saturating_add(500) / 1_000,
         Unit::Milliseconds => time_ms,

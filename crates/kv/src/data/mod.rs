@@ -20,6 +20,7 @@ mod pool;
 mod random;
 mod recent;
 pub(crate) mod rolling;
+mod skew;
 pub mod tree;
 pub(crate) mod values;
 
@@ -41,6 +42,8 @@ pub(crate) use self::pool::Pool;
 pub(crate) use self::random::Random;
 pub(crate) use self::recent::Bookmark;
 pub use self::recent::key_hash;
+pub use self::skew::Skew;
+pub(crate) use self::skew::{Clock, Origin};
 pub(crate) use self::tree::Garbage;
 pub(crate) use self::values::{
     BloomValue, DataType, HashValue, JsonValue, List, MalformedPiece, NewValue, SetValue, Stream,

@@ -18,7 +18,7 @@ use super::state::State;
 use super::unpacked::{StateMut, Unpacked};
 use super::waits::{Pop, ReadWait, Request, WaitEvent, WaitingClient};
 use crate::data::{
-    DataType, Database, Entry, EntryRef, Expiry, Garbage, KeyEvent, NewValue, Updated, Value,
+    Clock, DataType, Database, Entry, EntryRef, Expiry, Garbage, KeyEvent, NewValue, Updated, Value,
 };
 use crate::syntax::{errors, parse_cursor, parse_integer};
 use crate::system::{NOTIFY_KEYSPACE_EVENTS, Notifications, Parcel, WaitId};
@@ -281,6 +281,13 @@ impl<'a> ReadContext<'a> {
     /// Returns the time from which TTLs are measured: the later of log time and the node's clock.
     pub(crate) fn now_ms(&self) -> u64 {
         self.state.time_ms().max(self.env.wall_ms)
+    }
+
+    /// Returns the time by which arguments and replies are converted.
+    #[inline]
+    pub(crate) fn clock(&self) -> Clock {
+        let (now_ms, skew) = (self.now_ms(), self.state.skew());
+        Clock { now_ms, skew }
     }
 
     pub(crate) fn leave(&self, remainder: Remainder) {
@@ -777,6 +784,13 @@ impl<'a> WriteContext<'a> {
     /// Returns the log time. Writes must use no other clock.
     pub(crate) fn now_ms(&self) -> u64 {
         self.state.time_ms()
+    }
+
+    /// Returns the time by which arguments and replies are converted.
+    #[inline]
+    pub(crate) fn clock(&self) -> Clock {
+        let (now_ms, skew) = (self.now_ms(), self.state.skew());
+        Clock { now_ms, skew }
     }
 
     /// Returns the time by which keys and fields have expired. It is the log time, except that

@@ -21,11 +21,11 @@ use super::users::{Acting, Users};
 use super::waits::Waits;
 use crate::data::{
     Allocator, Database, DefragPass, Garbage, Key, KeyEvent, Keyspace, Mover, Placement, Position,
-    entry_bytes,
+    Skew, entry_bytes,
 };
 use crate::system::{
     Catalogue, DATABASE_COUNT, SYSTEM_DATABASE, Scripts, Setting, SettingValues, Subscribers,
-    System, TRANSIT_DATABASE, counter_of,
+    System, TRANSIT_DATABASE, counter_of, tables,
 };
 use crate::work::{Work, meter};
 
@@ -76,6 +76,8 @@ pub(crate) struct State {
     time_ms: u64,
     /// The time by which keys have expired for a write: the log time, or 0 for a write of a source.
     pub(super) expired_by_ms: u64,
+    /// A copy of the skew in the system database.
+    skew: Skew,
     /// The index of the last entry begun.
     applied: u64,
     /// The number of commands executed in the current entry.
@@ -135,6 +137,7 @@ impl State {
             feeds: Feeds::of(system),
             shards: super::shard::load(system),
             loans: Loans::of(system, (applied, time_ms)),
+            skew: tables::SKEW.get(system, &()).unwrap_or_default(),
             databases,
             secret,
             time_ms,
@@ -188,6 +191,20 @@ impl State {
         self.operation = 0;
         self.time_ms = self.time_ms.max(time_ms);
         self.expired_by_ms = self.time_ms;
+    }
+
+    /// Returns the difference between the wall clocks and the log time.
+    #[inline]
+    pub(crate) fn skew(&self) -> Skew {
+        self.skew
+    }
+
+    /// Replaces the skew, between two commands.
+    pub(crate) fn set_skew(&mut self, skew: Skew) {
+        self.skew = skew;
+        let record = (skew != Skew::default()).then_some(&skew);
+        self.set_record(&tables::SKEW, &(), record);
+        super::scripts::follow_skew(self);
     }
 
     /// Counts operations of the current entry, or takes one back. They number its versions.

@@ -1,9 +1,23 @@
-//! The cluster's settings and its memory limit, as the store's caller reads them.
+//! The cluster's settings, its skew and its memory limit, as the store's caller reads them.
 
 use super::Store;
+use crate::data::Skew;
 use crate::system::{MemoryRoom, NOTIFY_KEYSPACE_EVENTS, Notifications, Relief, Setting, tables};
 
 impl Store {
+    /// Returns the difference between the wall clocks and the log time.
+    #[doc(hidden)]
+    #[inline]
+    pub fn skew(&self) -> Skew {
+        self.state.skew()
+    }
+
+    /// Applies an entry that replaces the skew.
+    #[doc(hidden)]
+    pub fn set_skew(&mut self, skew: Skew) {
+        self.state.set_skew(skew);
+    }
+
     /// Returns the value of a setting at this position of the log.
     #[inline]
     pub fn setting(&self, setting: &Setting) -> u64 {

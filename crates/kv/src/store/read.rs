@@ -103,7 +103,7 @@ impl Store {
     pub(super) fn sequel_of(&self, remainder: Remainder) -> Option<Sequel> {
         match remainder {
             Remainder::Wait(wait) => Some(Sequel::Wait(wait)),
-            Remainder::Value(value) => Some(Sequel::Payload(Payload(value))),
+            Remainder::Value(value) => Some(Sequel::Payload(Payload(value, self.skew()))),
             Remainder::Query(asked) => {
                 let mut workers = self.state.indexes.workers.borrow_mut();
                 workers

@@ -12,7 +12,8 @@ pub(crate) fn counter_of(database: u8) -> Option<RecordCounter> {
     (database == SYSTEM_DATABASE).then_some(count)
 }
 
-/// Returns true if a record holds the memory limit's own state, or counts subscribers. No count includes it.
+/// Returns true if a record holds the memory limit's own state or the skew, or counts subscribers. No count
+/// includes it.
 pub(crate) fn is_bookkeeping(name: &[u8]) -> bool {
     tables::MEMORY_ROOM.owns(name)
         || tables::MEMORY_RELIEF.owns(name)
@@ -21,6 +22,7 @@ pub(crate) fn is_bookkeeping(name: &[u8]) -> bool {
         || tables::NEXT_VICTIM.owns(name)
         || tables::HEAT.owns(name)
         || tables::HAND.owns(name)
+        || tables::SKEW.owns(name)
         || tables::SUBSCRIBERS.owns(name)
 }
 

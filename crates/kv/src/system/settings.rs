@@ -232,6 +232,17 @@ pub const SEARCH_TIMEOUT: Setting = Setting {
     syntax: Syntax::Count { least: 0 },
 };
 
+/// The seconds by which the log's time may lag behind the clocks. It jumps forward if it lags by more.
+/// The default is a year, which only clocks that were unset exceed.
+#[doc(hidden)]
+pub const CLOCK_LAG_MAX: Setting = Setting {
+    name: "clock-lag-max",
+    default: 365 * 24 * 3_600,
+    feature_level: levels::SKEW,
+    index: 17,
+    syntax: Syntax::Count { least: 1 },
+};
+
 /// A shorter lease would lapse between two ticks.
 const READ_LEASE_MS_MIN: u32 = 50;
 
@@ -257,6 +268,7 @@ pub const SETTINGS: &[Setting] = &[
     PIPELINE_ORDER,
     READ_LEASE,
     SEARCH_TIMEOUT,
+    CLOCK_LAG_MAX,
 ];
 
 impl Setting {

@@ -6,7 +6,7 @@ use smallvec::SmallVec;
 
 use super::SYSTEM_DATABASE;
 use super::wait::WaitId;
-use crate::data::{Database, EntryRef, NewValue, StringValue, entry_bytes};
+use crate::data::{Database, EntryRef, NewValue, Skew, StringValue, entry_bytes};
 
 /// Records with keys of type `K` and values of type `V`, in the scope `S`.
 ///
@@ -165,6 +165,18 @@ impl TableValue for i64 {
 
     fn encode(&self, store: impl FnOnce(NewValue<'_>)) {
         store(StringValue::from_integer(*self).into());
+    }
+}
+
+impl TableValue for Skew {
+    type Owned = Skew;
+
+    fn decode(stored: &StringValue) -> Option<Skew> {
+        stored.with_bytes(Skew::decode)
+    }
+
+    fn encode(&self, store: impl FnOnce(NewValue<'_>)) {
+        store(Skew::encode(*self)[..].into());
     }
 }
 

@@ -10,6 +10,7 @@ use super::sources::Source;
 use super::table::{Decimal, Table};
 use super::victims::Victims;
 use super::wait::WaitId;
+use crate::data::Skew;
 
 /// The scope of records that apply to the whole cluster.
 pub(crate) enum Cluster {}
@@ -24,6 +25,9 @@ pub(crate) enum Gateway {}
 pub(crate) const SETTINGS: Table<Cluster, [u8], Decimal> = Table::new("setting:");
 /// The last value of each setting that came from a node's configuration.
 pub(crate) const CONFIGURED: Table<Cluster, [u8], Decimal> = Table::new(CONFIGURED_PREFIX);
+
+/// The difference between the wall clocks and the log's time. It exists while there is one.
+pub(crate) const SKEW: Table<Slot, (), Skew> = Table::new("skew");
 
 /// The last measurement of the members' free memory.
 pub(crate) const MEMORY_ROOM: Table<Cluster, (), MemoryRoom> = Table::new("memory:room");

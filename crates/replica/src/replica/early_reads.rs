@@ -84,7 +84,8 @@ impl Lookahead {
                 continue;
             }
             self.is_stopped = match entry.kind {
-                EntryKind::Noop => false,
+                // A payload is a skew, which changes the absolute times of all keys.
+                EntryKind::Noop => !entry.payload.is_empty(),
                 EntryKind::Batch => self.add_batch(&entry.payload).is_none(),
                 _ => true,
             };

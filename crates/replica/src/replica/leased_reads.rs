@@ -60,7 +60,8 @@ fn footprint(store: &Store, entries: &[Entry], time_ms: u64) -> Option<Footprint
     let mut writes = store.pending_writes();
     for entry in entries {
         match entry.kind {
-            EntryKind::Noop => {}
+            // A payload is a skew, which changes the absolute times of all keys.
+            EntryKind::Noop if entry.payload.is_empty() => {}
             EntryKind::Batch => add_batch(&mut writes, &entry.payload)?,
             _ => return None,
         }

@@ -6,6 +6,7 @@ mod anchors;
 mod backup;
 mod caching;
 mod clients;
+mod clocks;
 mod common;
 mod counts;
 mod cuts;

@@ -159,6 +159,7 @@ impl Status {
                 "feature_level": node.raft.level,
                 "feature_level_known": node.raft.level_known,
                 "clock_off_ms": node.raft.clock_off_ms,
+                "log_time_off_ms": node.raft.log_time_off_ms,
                 "disk_free_bytes": node.shell.disk_free_bytes,
                 "memory_bytes": node.shell.memory_bytes,
                 "memory_full": node.shell.is_memory_full,

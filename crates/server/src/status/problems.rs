@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::text::size_text;
+use super::text::{duration_text, size_text};
 use super::{Absence, LongScript, NodeInfo, Row, Status, node_list};
 
 // These limits equal those of the alerts in packaging/monitoring.
@@ -82,6 +82,7 @@ impl Status {
             problems.extend(self.certificate(node));
             problems.extend(clock(node));
         }
+        problems.extend(self.authority().and_then(log_time));
         problems.extend(self.authority().and_then(memory));
         problems.extend(self.authority().and_then(failed_source));
         problems.extend(self.authority().and_then(unspread_voters));
@@ -343,6 +344,28 @@ fn clock(node: &NodeInfo) -> Option<Problem> {
         ),
         "On its machine",
         "timedatectl set-ntp true",
+    ))
+}
+
+fn log_time(node: &NodeInfo) -> Option<Problem> {
+    let off_ms = (node.raft.log_time_off_ms).filter(|it| it.unsigned_abs() > CLOCK_OFF_MS_MAX)?;
+    let side = if off_ms > 0 { "ahead of" } else { "behind" };
+    let seconds = off_ms.unsigned_abs() as f64 / 1_000.0;
+    let text = format!("the log's time is {seconds:.1} s {side} the clocks");
+    let Some(left_ms) = node.raft.log_time_meets_ms else {
+        return Some(Severity::Alarm.problem(
+            format!("{text}, so absolute expiries are off by as much"),
+            "The log allows for this at feature level 8, if the disks have room. Until then, a restart \
+             of all nodes can end times to live early. Check the clock on each machine",
+            "timedatectl status",
+        ));
+    };
+    let left = duration_text(left_ms / 1_000);
+    Some(Severity::Warning.problem(
+        format!("{text}, and meets them in {left}"),
+        "The clocks were set. If they are right now, do nothing: expiries allow for the difference, \
+         but the archive's times do not. Check them on each machine",
+        "timedatectl status",
     ))
 }
 

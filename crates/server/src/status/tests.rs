@@ -125,6 +125,14 @@ fn each_fault_is_one_problem() {
             "ALARM: the clock of node 1 is 3600.1 s behind",
         ),
         (
+            "log_time_off_ms:-120000\nlog_time_meets_ms:14400000",
+            "WARNING: the log's time is 120.0 s behind the clocks, and meets them in 4h00m",
+        ),
+        (
+            "log_time_off_ms:7200000",
+            "ALARM: the log's time is 7200.0 s ahead of the clocks, so absolute expiries are off",
+        ),
+        (
             "member_1:zone=a\nmember_2:zone=b\nmember_3:zone=a",
             "WARNING: the loss of zone a would stop the cluster",
         ),
@@ -185,6 +193,7 @@ fn each_fault_is_one_problem() {
     }
     for harmless in [
         "clock_off_ms:-1000",
+        "log_time_off_ms:1000",
         "member_1:zone=a\nmember_2:zone=b\nmember_3:zone=c",
         "member_1:zone=a",
         "node_data_bytes:90\nnode_max_memory_bytes:100\nnode_keys_evicted:1",

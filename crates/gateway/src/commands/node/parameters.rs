@@ -285,6 +285,7 @@ pub(super) static PARAMETERS: &[Parameter] = &[
         |settings, text| Ok(settings.class_limits.set(text)?),
     ),
     hint("client-query-buffer-limit", "1073741824", Unit::Bytes),
+    shared(&kv::CLOCK_LAG_MAX),
     fixed("cluster-announce-ip", announced_host),
     fixed("cluster-announce-port", announced_port),
     fixed("cluster-enabled", |node| {

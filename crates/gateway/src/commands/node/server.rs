@@ -92,9 +92,9 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .session(&in_place(lolwut)),
 ];
 
-/// `TIME`: seconds and microseconds of this node's clock, which is read in milliseconds.
+/// `TIME`: seconds and microseconds of the clock that absolute expiries go by. It is read in milliseconds.
 fn time(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    let wall_ms = node.gateway.now.wall_ms;
+    let wall_ms = node.group.wall_ms();
     out.array(2);
     out.bulk_i64((wall_ms / 1_000) as i64);
     out.bulk_i64((wall_ms % 1_000 * 1_000) as i64);

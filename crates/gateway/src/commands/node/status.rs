@@ -90,6 +90,13 @@ record! {
     /// The lead of the node's wall clock over the median of the voters.
     "clock_off_ms" pub clock_off_ms: Option<i64> =
         group.log_clock().off_ms(gateway.config.node, &group.ids(true).collect());
+    /// The lead of the log's time over the clocks of a majority.
+    #[doc(hidden)]
+    "log_time_off_ms" pub log_time_off_ms: Option<i64> = group.log_time_off_ms();
+    /// The time until they meet, while the log allows for their difference.
+    #[doc(hidden)]
+    "log_time_meets_ms" pub log_time_meets_ms: Option<u64> =
+        group.store().skew().end_ms().checked_sub(group.due_ms());
     /// The newest entry after which a majority was found to have this node's data.
     "state_agreed_index" pub agreed: u64 = group.consistency().agreed().0;
     /// Nodes with different data, and the entry after which the difference was first seen.

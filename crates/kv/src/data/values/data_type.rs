@@ -4,7 +4,7 @@ use std::fmt::Debug;
 use std::hash::Hasher;
 
 use super::Value;
-use crate::data::{Garbage, Pool};
+use crate::data::{Garbage, Pool, Skew};
 use crate::work::Task;
 
 /// A type of values.
@@ -96,8 +96,8 @@ pub(crate) trait DataType: Variant + Clone + Default {
     /// Returns the number of elements, or 1 for a type without elements.
     fn element_count(&self) -> usize;
 
-    /// Writes the contents for DUMP, into a new `writer`.
-    fn dump(&self, task: &mut Task, writer: &mut rdb::Writer);
+    /// Writes the contents for DUMP, into a new `writer`. Its times become wall times.
+    fn dump(&self, task: &mut Task, skew: Skew, writer: &mut rdb::Writer);
 
     /// Adds an element for RESTORE. Returns false for a duplicate or an element of another type.
     fn restore(&mut self, element: rdb::Element<'_>) -> bool;

@@ -26,6 +26,7 @@ pub(crate) mod zset;
 use self::data_type::{Decoder, FORM_BITS};
 use super::pool::Pool;
 use super::tree::Garbage;
+use crate::data::Skew;
 use crate::data::defrag::{Defrag, Mover};
 use crate::work::{Task, Work};
 
@@ -128,14 +129,14 @@ impl Value {
         each_type!(self, it => it.element_count())
     }
 
-    pub(crate) fn dump(&self, task: &mut Task, writer: &mut rdb::Writer) {
-        each_type!(self, it => it.dump(task, writer))
+    pub(crate) fn dump(&self, task: &mut Task, skew: Skew, writer: &mut rdb::Writer) {
+        each_type!(self, it => it.dump(task, skew, writer))
     }
 
     /// Returns the payload of DUMP, without a pause.
-    pub(crate) fn payload(&self) -> Vec<u8> {
+    pub(crate) fn payload(&self, skew: Skew) -> Vec<u8> {
         let (mut task, mut writer) = Task::resume::<rdb::Writer>(&Work::default(), false);
-        self.dump(&mut task, &mut writer);
+        self.dump(&mut task, skew, &mut writer);
         writer.finish()
     }
 

@@ -6,7 +6,7 @@
 use resp::{encode_request, format_double};
 
 use crate::data::values::stream::Counters;
-use crate::data::{BloomValue, HashValue, Stream, StringValue, Value};
+use crate::data::{BloomValue, HashValue, Skew, Stream, StringValue, Value};
 use crate::work::meter;
 
 /// The size above which a value is sent in pieces.
@@ -25,6 +25,7 @@ pub struct LargeChange {
     value: Value,
     /// The time by which fields of a hash have expired.
     time_ms: u64,
+    skew: Skew,
     has_field_times: bool,
     /// The place of the next element or byte. `None` before the first piece.
     next: Option<usize>,
@@ -36,7 +37,7 @@ impl LargeChange {
     pub(super) fn of(
         key: &[u8],
         value: &Value,
-        time_ms: u64,
+        (time_ms, skew): (u64, Skew),
         has_field_times: bool,
     ) -> Option<Self> {
         let bytes = match value {
@@ -54,6 +55,7 @@ impl LargeChange {
             key: key.to_vec(),
             value: value.clone(),
             time_ms,
+            skew,
             has_field_times,
             next: None,
             bytes: key.len() + bytes,
@@ -102,10 +104,8 @@ impl LargeChange {
                     entries_added: stream.counters().entries_added,
                     ..Counters::default()
                 });
-                encode_request(
-                    out,
-                    &[&b"RESTORE"[..], key, b"0", &Value::from(groups).payload()],
-                );
+                let payload = Value::from(groups).payload(self.skew);
+                encode_request(out, &[&b"RESTORE"[..], key, b"0", &payload]);
             }
             _ => {}
         }
@@ -157,7 +157,7 @@ impl LargeChange {
         );
         for run in fields.chunk_by(|left, right| left.2 == right.2) {
             if let Some(time) = run[0].2.filter(|_| self.has_field_times) {
-                let (time, count) = (time.to_string(), run.len().to_string());
+                let (time, count) = (self.skew.to_wall(time).to_string(), run.len().to_string());
                 let head = [
                     b"HPEXPIREAT",
                     key,

@@ -232,10 +232,11 @@ impl State {
     /// Lets `write` add commands, if this node records. No replica has the system database.
     pub(super) fn record(&mut self, database: u8, write: impl FnOnce(&mut ChangeWriter<'_>)) {
         if self.changes.is_recording && database != SYSTEM_DATABASE {
+            let skew = self.skew();
             let writer = &mut ChangeWriter::new(
                 &mut self.changes.buffer,
                 (database, &self.databases[usize::from(database)]),
-                self.expired_by_ms,
+                (self.expired_by_ms, skew),
                 self.changes.has_field_times,
             );
             meter::free(|| write(writer));

@@ -7,7 +7,7 @@ use resp::format_double;
 use super::buffer::Buffer;
 use super::large::LargeChange;
 use crate::data::values::json::Json;
-use crate::data::{DataType, Database, HashValue, Stream, Value, ZSetValue};
+use crate::data::{DataType, Database, HashValue, Skew, Stream, Value, ZSetValue};
 
 /// Adds commands on one database to the recorded changes, and shows that database after the change.
 pub(crate) struct ChangeWriter<'a> {
@@ -16,6 +16,8 @@ pub(crate) struct ChangeWriter<'a> {
     database: &'a Database,
     /// The time by which keys and fields have expired for the running write.
     time_ms: u64,
+    /// Replicas get wall times.
+    pub(crate) skew: Skew,
     has_field_times: bool,
 }
 
@@ -23,7 +25,7 @@ impl<'a> ChangeWriter<'a> {
     pub(super) fn new(
         buffer: &'a mut Buffer,
         (number, database): (u8, &'a Database),
-        time_ms: u64,
+        (time_ms, skew): (u64, Skew),
         has_field_times: bool,
     ) -> Self {
         ChangeWriter {
@@ -31,6 +33,7 @@ impl<'a> ChangeWriter<'a> {
             number,
             database,
             time_ms,
+            skew,
             has_field_times,
         }
     }
@@ -64,7 +67,8 @@ impl<'a> ChangeWriter<'a> {
             return self.command(&[b"DEL", key]);
         };
         let value = entry.value.unpack();
-        if let Some(large) = LargeChange::of(key, &value, self.time_ms, self.has_field_times) {
+        let times = (self.time_ms, self.skew);
+        if let Some(large) = LargeChange::of(key, &value, times, self.has_field_times) {
             if !self.has_field_times && entry.value.next_expiry(self.time_ms).is_some() {
                 self.buffer.omit_times(key);
             }
@@ -79,7 +83,8 @@ impl<'a> ChangeWriter<'a> {
             return;
         }
         let mut digits = itoa::Buffer::new();
-        let time = digits.format(entry.expire_at().unwrap_or(0)).as_bytes();
+        let time_ms = self.skew.to_wall(entry.expire_at().unwrap_or(0));
+        let time = digits.format(time_ms).as_bytes();
         match &*value {
             Value::String(string) => string.with_bytes(|bytes| match entry.expire_at {
                 Some(_) => self.command(&[b"SET", key, bytes, b"PXAT", time]),
@@ -113,7 +118,7 @@ impl<'a> ChangeWriter<'a> {
             b"RESTORE",
             key,
             time,
-            &value.payload(),
+            &value.payload(self.skew),
             b"REPLACE",
             b"ABSTTL",
         ]);
@@ -121,7 +126,8 @@ impl<'a> ChangeWriter<'a> {
 
     /// Sends a key's expiry.
     pub(crate) fn expiry(&mut self, key: &[u8]) {
-        match self.database.raw(key).and_then(|entry| entry.expire_at()) {
+        let time = self.database.raw(key).and_then(|entry| entry.expire_at());
+        match time.map(|it| self.skew.to_wall(it)) {
             Some(time) => self.command(&[b"PEXPIREAT", key, time.to_string().as_bytes()]),
             None => self.command(&[b"PERSIST", key]),
         }
@@ -209,7 +215,10 @@ impl<'a> ChangeWriter<'a> {
         for run in present.chunk_by(|left, right| hash.expiry(left) == hash.expiry(right)) {
             let count = run.len().to_string();
             let count = count.as_bytes();
-            match hash.expiry(run[0]).map(|time| time.to_string()) {
+            match hash
+                .expiry(run[0])
+                .map(|it| self.skew.to_wall(it).to_string())
+            {
                 Some(time) => {
                     let time = time.as_bytes();
                     self.command_with(&[b"HPEXPIREAT", key, time, b"FIELDS", count], run);

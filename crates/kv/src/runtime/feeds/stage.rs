@@ -3,7 +3,7 @@
 use shards::SlotRange;
 
 use super::{FeedSet, Feeds, members};
-use crate::data::{Entry, EntryRef, Key, KeyEvent, StringValue, Value};
+use crate::data::{Entry, EntryRef, Key, KeyEvent, Skew, StringValue, Value};
 use crate::runtime::{Estimate, State};
 use crate::system::{COMMAND_BYTES_MAX, COMMAND_STEPS_MAX, SYSTEM_DATABASE, SourceFeed};
 use crate::work::{Meter, STORED_BYTES_PER_STEP, meter};
@@ -79,21 +79,21 @@ pub(crate) enum DatabaseChange {
 
 impl Content {
     /// Copies a value of up to `bytes_max` bytes. An omitted one costs nothing.
-    fn of(entry: EntryRef<'_>, bytes_max: u64, is_omitted: bool) -> Content {
+    fn of(entry: EntryRef<'_>, bytes_max: u64, is_omitted: bool, skew: Skew) -> Content {
         let mut bytes = entry.value.data_bytes();
         let value = match (!is_omitted).then(|| entry.value.unpack().into_owned()) {
             None => None,
             Some(Value::String(string)) => Some(Copied::String(string)),
             Some(collection) => {
                 meter::charge(bytes / DUMPED_BYTES_PER_STEP);
-                let payload = meter::free(|| collection.payload());
+                let payload = meter::free(|| collection.payload(skew));
                 bytes = bytes.max(payload.len());
                 (bytes as u64 <= bytes_max).then_some(Copied::Payload(payload))
             }
         };
         Content {
             type_name: entry.true_type_name(),
-            expiry_ms: entry.expire_at().unwrap_or(0),
+            expiry_ms: skew.to_wall(entry.expire_at().unwrap_or(0)),
             bytes,
             value,
         }
@@ -133,7 +133,7 @@ impl State {
                 || entry.is_stub()
                 || bytes > value_bytes_max
                 || self.omits_value(bytes * u64::from(feeds.count_ones()));
-            Content::of(entry, value_bytes_max, is_omitted)
+            Content::of(entry, value_bytes_max, is_omitted, self.skew())
         };
         let after = match (event, removed) {
             _ if feeds == 0 => return,

@@ -121,8 +121,8 @@ impl MemoryLimit {
 }
 
 impl State {
-    /// Returns the number of keys that hold the limit's state. Counts of keys omit them, because no client
-    /// has made them.
+    /// Returns the number of keys that hold the limit's state or the skew. Counts of keys omit them,
+    /// because no client has made them.
     pub(crate) fn bookkeeping_key_count(&self) -> usize {
         usize::from(self.memory.room.is_some())
             + usize::from(self.memory.relief != Relief::default())
@@ -130,6 +130,7 @@ impl State {
             + self.memory.queue.record_count()
             + self.memory.heat.record_count()
             + usize::from(self.memory.hand.is_some())
+            + usize::from(self.skew().end_ms() > 0)
     }
 
     pub(crate) fn evicted_count(&self) -> &Cell<u64> {

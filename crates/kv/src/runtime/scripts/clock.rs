@@ -1,4 +1,4 @@
-//! The time that a script sees.
+//! The time that a script sees. It is a wall time.
 //!
 //! Rate limiters name each request by the reply to TIME, so two runs must not share a microsecond.
 //! Many runs share the millisecond of an entry. So each takes the microsecond after the last one
@@ -10,6 +10,24 @@
 use crate::runtime::{State, WriteContext};
 use crate::system::tables;
 use crate::work::meter;
+
+/// The longest that the time of scripts waits for clocks that were set back.
+const WAIT_US_MAX: u64 = 1_000_000;
+
+/// Lets the time of scripts go back with the clocks. It would otherwise stand still until they have caught up.
+pub(in crate::runtime) fn follow_skew(state: &mut State) {
+    let now_us = state.skew().to_wall(state.time_ms()).saturating_mul(1_000);
+    let is_ahead = |time_us: u64| time_us.saturating_sub(now_us) > WAIT_US_MAX;
+    if is_ahead(last_time_us(state)) {
+        state.set_record(&tables::SCRIPT_TIME, &(), None);
+    }
+    if (tables::RESERVED_TIME.get(state.system(), &())).is_some_and(is_ahead) {
+        state.set_record(&tables::RESERVED_TIME, &(), None);
+    }
+    if is_ahead(state.served_time_us.get()) {
+        state.served_time_us.set(0);
+    }
+}
 
 /// Returns the time for a run that every replica applies.
 pub(super) fn applied_time_us(state: &State) -> u64 {
@@ -48,7 +66,7 @@ pub(super) fn keep(context: &mut WriteContext<'_>, time_us: u64) {
 }
 
 fn later_than(now_ms: u64, last_us: u64, state: &State) -> u64 {
-    let now_us = now_ms.saturating_mul(1_000);
+    let now_us = state.skew().to_wall(now_ms).saturating_mul(1_000);
     match state.feature_level() {
         levels::BUDGET.. => now_us.max(last_us.saturating_add(1)),
         _ => now_us,

@@ -19,6 +19,7 @@ mod permitted;
 mod reports;
 mod run;
 
+pub(super) use self::clock::follow_skew;
 pub use self::kill::{KillableScript, Verdict};
 pub use self::run::{Kill, PausedCommand};
 pub(crate) use self::run::{Limits, PausedScript, Run, Runner};

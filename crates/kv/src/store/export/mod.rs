@@ -27,7 +27,7 @@ use std::ops::ControlFlow;
 use rdb::{FileWriter, KeyHead, Sink, Target};
 
 use super::snapshot::{BlockKeys, Frozen};
-use crate::data::{EntryRef, List, Value, ZSetValue};
+use crate::data::{EntryRef, List, Skew, Value, ZSetValue};
 use crate::system::Parcel;
 
 pub use self::in_flight::{CutError, InFlight, LoanRecords};
@@ -66,6 +66,8 @@ pub struct Export<'a> {
     key_count: u64,
     /// The number of parts that have begun.
     part_count: usize,
+    /// The skew of the present part.
+    skew: Skew,
     is_for_import: bool,
 }
 
@@ -76,7 +78,8 @@ impl<'a> Export<'a> {
     /// Panics if the file would lack lent keys, because [`Survey::end_parts`] was not called.
     pub fn new(survey: &'a Survey, target: Target, sink: Sink<'a>) -> Self {
         assert!(!survey.has_unread_pieces(), "the survey has not ended");
-        let mut file = FileWriter::new(target, survey.time_ms(), sink);
+        let skew = survey.skew(0);
+        let mut file = FileWriter::new(target, skew.to_wall(survey.time_ms()), sink);
         survey.libraries().for_each(|source| file.library(source));
         let mut parcels: BTreeMap<_, BTreeMap<_, Vec<_>>> = BTreeMap::new();
         for (database, key, parcel) in survey.parcels() {
@@ -90,6 +93,7 @@ impl<'a> Export<'a> {
             database: None,
             key_count: 0,
             part_count: 0,
+            skew,
             is_for_import: false,
         }
     }
@@ -105,6 +109,7 @@ impl<'a> Export<'a> {
     /// Begins the next part of the [`Survey`].
     pub fn begin_part(&mut self) {
         self.part_count += 1;
+        self.skew = self.survey.skew(self.part_count);
     }
 
     /// Writes the keys of a state, and releases each part of it as soon as that is written.
@@ -159,7 +164,7 @@ impl<'a> Export<'a> {
         }
         let key = KeyHead {
             name: entry.key,
-            expires_at_ms: entry.expire_at(),
+            expires_at_ms: entry.expire_at().map(|it| self.skew.to_wall(it)),
         };
         let keys = self.parcels.get_mut(&database);
         match keys.and_then(|keys| keys.remove(key.name)) {
@@ -179,9 +184,10 @@ impl<'a> Export<'a> {
             let Counts { keys, expiries } = self.survey.counts(database);
             self.file.database(database, keys, expiries);
         }
+        let time_ms = self.survey.time_ms();
         match self.is_for_import {
-            true => value::write_whole(&mut self.file, key, value, self.survey.time_ms()),
-            false => value::write(&mut self.file, key, value, self.survey.time_ms()),
+            true => value::write_whole(&mut self.file, key, value, time_ms, self.skew),
+            false => value::write(&mut self.file, key, value, time_ms, self.skew),
         }
         self.key_count += 1;
     }

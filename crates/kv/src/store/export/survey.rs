@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use rdb::{SearchIndex, Target};
 
 use super::{Contents, CutError, InFlight, LoanRecords};
-use crate::data::{EntryRef, Stream, Value, ValueRef};
+use crate::data::{EntryRef, Skew, Stream, Value, ValueRef};
 use crate::store::snapshot::{BlockKeys, Frozen};
 use crate::syntax::glob;
 use crate::system::scripts::source_in;
@@ -30,6 +30,8 @@ pub struct Survey {
     parts: Vec<Option<bool>>,
     /// The shard's state of a part that began with `None`.
     lone_shard: Option<shards::State>,
+    /// The skew of each part that has one, by the number of parts up to it.
+    skews: BTreeMap<usize, Skew>,
     /// The loans of each part, until [`Survey::end_parts`] finds the keys in flight.
     loans: Vec<LoanRecords>,
     in_flight: InFlight,
@@ -70,6 +72,7 @@ impl Survey {
             parcels: BTreeMap::new(),
             parts: Vec::new(),
             lone_shard: None,
+            skews: BTreeMap::new(),
             loans: Vec::new(),
             in_flight: InFlight::default(),
             missing_loan_count: 0,
@@ -282,6 +285,12 @@ impl Survey {
         self.time_ms
     }
 
+    /// Returns the skew of the last of `part_count` parts.
+    pub(super) fn skew(&self, part_count: usize) -> Skew {
+        let number = part_count.max(usize::from(!self.parts.is_empty()));
+        self.skews.get(&number).copied().unwrap_or_default()
+    }
+
     fn selects(&self, key: &[u8]) -> bool {
         self.patterns.is_empty() || self.patterns.iter().any(|it| glob::matches(it, key))
     }
@@ -294,6 +303,9 @@ impl Survey {
                 self.add_parcel(wait, &record);
             }
             self.add_shard(entry);
+            if let Some((_, skew)) = tables::SKEW.record(entry) {
+                self.skews.insert(self.parts.len(), skew);
+            }
         }
         if let Some(loans) = self.loans.last_mut() {
             loans.add(database, entry);

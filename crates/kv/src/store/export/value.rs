@@ -3,10 +3,17 @@
 use rdb::{ConsumerHead, FileWriter, GroupHead, KeyHead, PendingEntry, ProducerState, StreamState};
 
 use crate::data::values::stream::{Group, Groups, Producers, StreamId};
-use crate::data::{Stream, Value};
+use crate::data::{Skew, Stream, Value};
 
-/// Writes a key, without the hash fields that have expired at `time_ms`.
-pub(super) fn write(file: &mut FileWriter<'_>, key: KeyHead<'_>, value: &Value, time_ms: u64) {
+/// Writes a key, without the hash fields that have expired at the log time `time_ms`. The file gets
+/// wall times.
+pub(super) fn write(
+    file: &mut FileWriter<'_>,
+    key: KeyHead<'_>,
+    value: &Value,
+    time_ms: u64,
+    skew: Skew,
+) {
     match value {
         Value::String(string) => {
             file.string(key, string.length());
@@ -18,10 +25,11 @@ pub(super) fn write(file: &mut FileWriter<'_>, key: KeyHead<'_>, value: &Value, 
         Value::Hash(hash) => {
             let hash = hash.at(time_ms);
             let fields = hash.iter();
-            let fields = fields.map(|(name, value)| (name, value, hash.expiry(name)));
-            file.hash(key, hash.len(), value.next_expiry(time_ms), fields);
+            let to_wall = |time_ms: Option<u64>| time_ms.map(|it| skew.to_wall(it));
+            let fields = fields.map(|(name, value)| (name, value, to_wall(hash.expiry(name))));
+            file.hash(key, hash.len(), to_wall(value.next_expiry(time_ms)), fields);
         }
-        Value::Stream(stream) => write_stream(file, key, &stream.for_redis_7(), false),
+        Value::Stream(stream) => write_stream(file, key, &stream.for_redis_7(), skew, false),
         Value::Json(json) => file.json_in_parts(key, json.root().text_length(), |file| {
             json.root().write_text(&mut |part| file.extend(part));
         }),
@@ -38,14 +46,23 @@ pub(super) fn write_whole(
     key: KeyHead<'_>,
     value: &Value,
     time_ms: u64,
+    skew: Skew,
 ) {
     match value {
-        Value::Stream(stream) if stream.needs_redis_8() => write_stream(file, key, stream, true),
-        _ => write(file, key, value, time_ms),
+        Value::Stream(stream) if stream.needs_redis_8() => {
+            write_stream(file, key, stream, skew, true)
+        }
+        _ => write(file, key, value, time_ms, skew),
     }
 }
 
-fn write_stream(file: &mut FileWriter<'_>, key: KeyHead<'_>, stream: &Stream, is_whole: bool) {
+fn write_stream(
+    file: &mut FileWriter<'_>,
+    key: KeyHead<'_>,
+    stream: &Stream,
+    skew: Skew,
+    is_whole: bool,
+) {
     let (counters, groups) = (stream.counters(), stream.groups());
     let entries = || {
         let entries = stream.range(0..stream.len());
@@ -61,7 +78,7 @@ fn write_stream(file: &mut FileWriter<'_>, key: KeyHead<'_>, stream: &Stream, is
         false => file.stream(key, entries, state, groups.len()),
     }
     for (name, group) in groups.iter_from(0) {
-        write_group(file, groups, name, group);
+        write_group(file, groups, name, group, skew);
         if is_whole {
             let released = groups.released(group.number);
             file.released(released.iter().map(|(id, _)| id.to_rdb()));
@@ -87,7 +104,7 @@ fn write_producers(file: &mut FileWriter<'_>, producers: &Producers) {
     file.producers(state, producers.names().count(), all);
 }
 
-fn write_group(file: &mut FileWriter<'_>, groups: &Groups, name: &[u8], group: Group) {
+fn write_group(file: &mut FileWriter<'_>, groups: &Groups, name: &[u8], group: Group, skew: Skew) {
     let consumers = groups.consumers(groups.consumer_places(group.number));
     let head = GroupHead {
         name,
@@ -98,15 +115,15 @@ fn write_group(file: &mut FileWriter<'_>, groups: &Groups, name: &[u8], group: G
     let pending = groups.pending(groups.pending_places(group.number, StreamId::MIN, StreamId::MAX));
     let pending = pending.map(|(_, id, delivery)| PendingEntry {
         id: id.to_rdb(),
-        delivered_ms: delivery.delivered_ms(),
+        delivered_ms: skew.to_wall(delivery.delivered_ms()),
         deliveries: delivery.count,
     });
     file.group(head, pending);
     for (_, name, consumer) in consumers {
         let head = ConsumerHead {
             name,
-            seen_ms: consumer.seen_ms,
-            active_ms: consumer.active_ms,
+            seen_ms: skew.to_wall(consumer.seen_ms),
+            active_ms: consumer.active_ms.map(|it| skew.to_wall(it)),
         };
         let owned = groups.owned_places(group.number, consumer.number, StreamId::MIN);
         file.consumer(head, groups.owned(owned).map(StreamId::to_rdb));

@@ -4,6 +4,7 @@
 
 use super::expire::{Condition, parse_time};
 use super::get_set_expire::{Expiry, unit_of};
+use crate::data::Clock;
 use crate::syntax::{errors, parse_integer};
 
 type Words<'a> = &'a [&'a [u8]];
@@ -40,11 +41,11 @@ pub(super) fn parse_expire(mut args: Words<'_>) -> Result<(Option<Condition>, Wo
 }
 
 /// Reads the expiry and the fields of HGETEX.
-pub(super) fn parse_get(mut args: Words<'_>, now_ms: u64) -> Result<(Expiry, Words<'_>), Vec<u8>> {
+pub(super) fn parse_get(mut args: Words<'_>, clock: Clock) -> Result<(Expiry, Words<'_>), Vec<u8>> {
     let (mut expiry, mut fields) = (Expiry::Default, None);
     while let [option, rest @ ..] = args {
         args = rest;
-        let unit = unit_of(option, now_ms);
+        let unit = unit_of(option, clock);
         if option.eq_ignore_ascii_case(b"fields") {
             if fields.is_some() {
                 return Err(FIELDS_TWICE.into());
@@ -55,9 +56,9 @@ pub(super) fn parse_get(mut args: Words<'_>, now_ms: u64) -> Result<(Expiry, Wor
         } else if expiry != Expiry::Default {
             let options = "EX, PX, EXAT, PXAT or PERSIST";
             return Err(format!("ERR Only one of {options} arguments can be specified").into());
-        } else if let Some((unit, base_ms)) = unit {
+        } else if let Some((unit, origin)) = unit {
             let time = args.split_off_first().ok_or("ERR missing expire time")?;
-            expiry = Expiry::At(parse_time("hgetex", time, unit, base_ms)?);
+            expiry = Expiry::At(parse_time("hgetex", time, unit, origin)?);
         } else {
             expiry = Expiry::End;
         }

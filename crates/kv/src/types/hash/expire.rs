@@ -5,7 +5,7 @@ use resp::Encoder;
 use super::any_order;
 use super::commands::{HDEL, NOT_A_FIELD_COUNT, look_up, named_fields, update_fields};
 use crate::data::values::hash::TIME_MAX;
-use crate::data::{HashValue, KeyEvent};
+use crate::data::{HashValue, KeyEvent, Origin};
 use crate::runtime::{ReadContext, WriteContext};
 use crate::syntax::{errors, or_reply, or_return, parse_integer};
 
@@ -26,12 +26,12 @@ pub(super) enum Unit {
     Milliseconds,
 }
 
-/// Reads a time that is counted from `base_ms`, in milliseconds since the epoch. `command` is the name for errors.
+/// Reads a time that is counted from `origin`, and returns its log time. `command` is the name for errors.
 pub(super) fn parse_time(
     command: &str,
     text: &[u8],
     unit: Unit,
-    base_ms: u64,
+    origin: Origin,
 ) -> Result<u64, String> {
     let time = parse_integer(text).ok_or(errors::NOT_AN_INTEGER)?;
     let time = u64::try_from(time).map_err(|_| "ERR invalid expire time, must be >= 0")?;
@@ -39,57 +39,62 @@ pub(super) fn parse_time(
         Unit::Seconds => time.checked_mul(1_000),
         Unit::Milliseconds => Some(time),
     };
-    let time_ms = time_ms.and_then(|time_ms| time_ms.checked_add(base_ms));
-    let time_ms = time_ms.filter(|time_ms| *time_ms <= TIME_MAX);
+    let time_ms = time_ms.and_then(|time_ms| origin.log_ms(time_ms, TIME_MAX));
     time_ms.ok_or_else(|| errors::invalid_expire_time(command))
 }
 
 /// `HEXPIRE key seconds [NX | XX | GT | LT] FIELDS numfields field [field ...]`
 pub(crate) fn hexpire(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let base_ms = context.now_ms();
-    expire("hexpire", context, args, (Unit::Seconds, base_ms), out);
+    let origin = context.clock().now();
+    expire("hexpire", context, args, (Unit::Seconds, origin), out);
 }
 
 /// `HPEXPIRE key milliseconds [NX | XX | GT | LT] FIELDS numfields field [field ...]`
 pub(crate) fn hpexpire(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let base_ms = context.now_ms();
-    expire(
-        "hpexpire",
-        context,
-        args,
-        (Unit::Milliseconds, base_ms),
-        out,
-    );
+    let origin = context.clock().now();
+    expire("hpexpire", context, args, (Unit::Milliseconds, origin), out);
 }
 
 /// `HEXPIREAT key unix-time-seconds [NX | XX | GT | LT] FIELDS numfields field [field ...]`
 pub(crate) fn hexpireat(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    expire("hexpireat", context, args, (Unit::Seconds, 0), out);
+    let origin = context.clock().epoch();
+    expire("hexpireat", context, args, (Unit::Seconds, origin), out);
 }
 
 /// `HPEXPIREAT key unix-time-milliseconds [NX | XX | GT | LT] FIELDS numfields field [field ...]`
 pub(crate) fn hpexpireat(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    expire("hpexpireat", context, args, (Unit::Milliseconds, 0), out);
+    let origin = context.clock().epoch();
+    expire(
+        "hpexpireat",
+        context,
+        args,
+        (Unit::Milliseconds, origin),
+        out,
+    );
 }
 
 /// `HTTL key FIELDS numfields field [field ...]`
 pub(crate) fn httl(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    reply_times(context, args, (Unit::Seconds, context.now_ms()), out);
+    let origin = context.clock().now();
+    reply_times(context, args, (Unit::Seconds, origin), out);
 }
 
 /// `HPTTL key FIELDS numfields field [field ...]`
 pub(crate) fn hpttl(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    reply_times(context, args, (Unit::Milliseconds, context.now_ms()), out);
+    let origin = context.clock().now();
+    reply_times(context, args, (Unit::Milliseconds, origin), out);
 }
 
 /// `HEXPIRETIME key FIELDS numfields field [field ...]`
 pub(crate) fn hexpiretime(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    reply_times(context, args, (Unit::Seconds, 0), out);
+    let origin = context.clock().epoch();
+    reply_times(context, args, (Unit::Seconds, origin), out);
 }
 
 /// `HPEXPIRETIME key FIELDS numfields field [field ...]`
 pub(crate) fn hpexpiretime(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    reply_times(context, args, (Unit::Milliseconds, 0), out);
+    let origin = context.clock().epoch();
+    reply_times(context, args, (Unit::Milliseconds, origin), out);
 }
 
 /// `HPERSIST key FIELDS numfields field [field ...]`
@@ -124,11 +129,11 @@ fn expire(
     command: &str,
     context: &mut WriteContext<'_>,
     args: &[&[u8]],
-    (unit, base_ms): (Unit, u64),
+    (unit, origin): (Unit, Origin),
     out: &mut Encoder<'_>,
 ) {
     or_return!(context.lookup::<HashValue>(args[1], out));
-    let time = or_reply!(out, parse_time(command, args[2], unit, base_ms));
+    let time = or_reply!(out, parse_time(command, args[2], unit, origin));
     let options = match context.state().answers_as_redis_8() {
         true => any_order::parse_expire(&args[3..]),
         false => parse_in_order(&args[3..]).map_err(Vec::from),
@@ -178,7 +183,7 @@ pub(super) fn expire_field(hash: &mut HashValue, field: &[u8], time: u64, now_ms
 fn reply_times(
     context: &ReadContext<'_>,
     args: &[&[u8]],
-    (unit, base_ms): (Unit, u64),
+    (unit, origin): (Unit, Origin),
     out: &mut Encoder<'_>,
 ) {
     let live = or_return!(look_up(context, args[1], out));
@@ -187,7 +192,7 @@ fn reply_times(
         let time = match live.filter(|live| live.get(field).is_some()) {
             None => NO_FIELD,
             Some(live) => live.expiry(field).map_or(NO_EXPIRY, |time| {
-                let time_ms = time.saturating_sub(base_ms);
+                let time_ms = origin.count_ms(time);
                 match unit {
                     Unit::Seconds => time_ms.div_ceil(1_000) as i64,
                     Unit::Milliseconds => time_ms as i64,

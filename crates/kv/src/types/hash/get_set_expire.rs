@@ -7,7 +7,7 @@ use resp::Encoder;
 use super::any_order;
 use super::commands::{HDEL, HSET, named_fields, reply, update_fields};
 use super::expire::{HEXPIRE, HPERSIST, Unit, expire_field, parse_time};
-use crate::data::HashValue;
+use crate::data::{Clock, HashValue, Origin};
 use crate::runtime::{Replied, WriteContext};
 use crate::syntax::{errors, or_reply, or_return, parse_integer};
 use crate::work::steps;
@@ -25,12 +25,12 @@ pub(super) enum Expiry {
 }
 
 /// The unit of EX, PX, EXAT and PXAT, and the point in time that they are counted from.
-pub(super) fn unit_of(option: &[u8], now_ms: u64) -> Option<(Unit, u64)> {
+pub(super) fn unit_of(option: &[u8], clock: Clock) -> Option<(Unit, Origin)> {
     match option.to_ascii_lowercase().as_slice() {
-        b"ex" => Some((Unit::Seconds, now_ms)),
-        b"px" => Some((Unit::Milliseconds, now_ms)),
-        b"exat" => Some((Unit::Seconds, 0)),
-        b"pxat" => Some((Unit::Milliseconds, 0)),
+        b"ex" => Some((Unit::Seconds, clock.now())),
+        b"px" => Some((Unit::Milliseconds, clock.now())),
+        b"exat" => Some((Unit::Seconds, clock.epoch())),
+        b"pxat" => Some((Unit::Milliseconds, clock.epoch())),
         _ => None,
     }
 }
@@ -41,8 +41,8 @@ pub(crate) fn hgetex(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
     or_return!(context.lookup::<HashValue>(args[1], out));
     let now_ms = context.expired_by_ms();
     let options = match context.state().answers_as_redis_8() {
-        true => any_order::parse_get(&args[2..], context.now_ms()),
-        false => parse_get_in_order(&args[2..], context.now_ms()).map_err(Vec::from),
+        true => any_order::parse_get(&args[2..], context.clock()),
+        false => parse_get_in_order(&args[2..], context.clock()).map_err(Vec::from),
     };
     let (expiry, fields) = or_reply!(out, options);
     let event = match expiry {
@@ -67,10 +67,10 @@ pub(crate) fn hgetex(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
 /// Reads at most one option of HGETEX, and then its fields.
 fn parse_get_in_order<'a>(
     args: &'a [&'a [u8]],
-    now_ms: u64,
+    clock: Clock,
 ) -> Result<(Expiry, &'a [&'a [u8]]), String> {
-    let (expiry, first) = match unit_of(args[0], now_ms) {
-        Some((unit, base_ms)) => (Expiry::At(parse_time("hgetex", args[1], unit, base_ms)?), 2),
+    let (expiry, first) = match unit_of(args[0], clock) {
+        Some((unit, origin)) => (Expiry::At(parse_time("hgetex", args[1], unit, origin)?), 2),
         None if args[0].eq_ignore_ascii_case(b"persist") => (Expiry::End, 1),
         None => (Expiry::Default, 0),
     };
@@ -90,13 +90,13 @@ struct Setting<'a> {
 }
 
 impl<'a> Setting<'a> {
-    fn parse(args: &'a [&'a [u8]], now_ms: u64, level: u32) -> Result<Setting<'a>, Vec<u8>> {
+    fn parse(args: &'a [&'a [u8]], clock: Clock, level: u32) -> Result<Setting<'a>, Vec<u8>> {
         let (mut key_must_exist, mut must_exist, mut expiry) = (None, None, Expiry::Default);
         let (mut pairs, is_any_order) = (None, level >= levels::NEWER_OPTIONS);
         let mut rest = args;
         while let [option, behind @ ..] = rest {
             let is = |name: &str| option.eq_ignore_ascii_case(name.as_bytes());
-            let unit = unit_of(option, now_ms);
+            let unit = unit_of(option, clock);
             rest = behind;
             if is("fields") {
                 pairs = Some(match (pairs, is_any_order) {
@@ -120,11 +120,11 @@ impl<'a> Setting<'a> {
                     return Err(error.into());
                 }
                 expiry = Expiry::Keep;
-                if let Some((unit, base_ms)) = unit {
+                if let Some((unit, origin)) = unit {
                     let [time, behind @ ..] = behind else {
                         return Err("ERR missing expire time".into());
                     };
-                    expiry = Expiry::At(parse_time("hsetex", time, unit, base_ms)?);
+                    expiry = Expiry::At(parse_time("hsetex", time, unit, origin)?);
                     rest = behind;
                 }
             } else {
@@ -160,7 +160,7 @@ fn parse_pairs<'a>(args: &'a [&'a [u8]]) -> Result<&'a [&'a [u8]], String> {
 
 /// Returns the feature level that the options of an HSETEX need.
 pub(super) fn hsetex_level(args: &[&[u8]]) -> u32 {
-    match Setting::parse(&args[2..], 0, levels::NEWER_OPTIONS) {
+    match Setting::parse(&args[2..], Clock::default(), levels::NEWER_OPTIONS) {
         Ok(setting) if setting.key_must_exist.is_some() => levels::NEWER_OPTIONS,
         _ => 1,
     }
@@ -172,7 +172,7 @@ pub(crate) fn hsetex(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
     let now_ms = context.expired_by_ms();
     let setting = or_reply!(
         out,
-        Setting::parse(&args[2..], context.now_ms(), context.feature_level())
+        Setting::parse(&args[2..], context.clock(), context.feature_level())
     );
     let (pairs, _) = setting.pairs.as_chunks::<2>();
     let (mut task, ()) = context.task();

@@ -2,8 +2,8 @@
 //!
 //! Ids, trims and deliveries depend on the time and on the implementation, so all are explicit.
 
-use crate::data::Stream;
 use crate::data::values::stream::{Counters, Delivery, StreamId};
+use crate::data::{Skew, Stream};
 use crate::runtime::ChangeWriter;
 
 /// Sends a new entry, and the trim that came with it.
@@ -137,7 +137,8 @@ pub(super) fn deliveries(
             Some(delivery) => {
                 let consumer = groups.name_of(group.number, delivery.consumer);
                 let head = [b"XCLAIM", key, name, consumer.unwrap_or_default(), b"0"];
-                changes.command_with(&head, ids.chain(claim_options(delivery)));
+                let options = claim_options(delivery, changes.skew);
+                changes.command_with(&head, ids.chain(options));
             }
             None => changes.command_with(&[b"XACK", key, name], ids),
         }
@@ -145,8 +146,9 @@ pub(super) fn deliveries(
 }
 
 /// Returns the options with which XCLAIM makes exactly this delivery.
-fn claim_options(delivery: Delivery) -> [String; 6] {
-    let [time, count] = [delivery.delivered_ms(), delivery.count].map(|it| it.min(i64::MAX as u64));
+fn claim_options(delivery: Delivery, skew: Skew) -> [String; 6] {
+    let time_ms = skew.to_wall(delivery.delivered_ms());
+    let [time, count] = [time_ms, delivery.count].map(|it| it.min(i64::MAX as u64));
     let (time, count) = (time.to_string(), count.to_string());
     ["TIME", &time, "RETRYCOUNT", &count, "FORCE", "JUSTID"].map(String::from)
 }

@@ -7,7 +7,7 @@ use super::xgroup::CONSUMER_CREATED;
 use crate::data::values::stream::{
     Consumer, Delivery, Group, REDIS_8_LEVEL, StreamId, reply_entry,
 };
-use crate::data::{KeyEvent, Stream};
+use crate::data::{Clock, KeyEvent, Stream};
 use crate::runtime::{Replied, WriteContext};
 use crate::syntax::{errors, or_reply, or_return, parse_integer};
 use crate::work::{Task, steps};
@@ -130,7 +130,8 @@ impl Claim {
     }
 
     /// Reads the options of XCLAIM.
-    fn parse_options(&mut self, options: &[&[u8]], now_ms: u64) -> Result<(), Vec<u8>> {
+    fn parse_options(&mut self, options: &[&[u8]], clock: Clock) -> Result<(), Vec<u8>> {
+        let Clock { now_ms, skew } = clock;
         let mut options = options.iter();
         while let Some(&option) = options.next() {
             let is_named = |name: &[u8]| option.eq_ignore_ascii_case(name);
@@ -157,7 +158,8 @@ impl Claim {
                     self.time_ms = valid(u64::try_from(time_ms).ok());
                 }
                 () if is_named(b"time") => {
-                    self.time_ms = valid(u64::try_from(integer("TIME")?).ok());
+                    let wall_ms = u64::try_from(integer("TIME")?).ok();
+                    self.time_ms = valid(wall_ms.map(|it| skew.to_log(it)));
                 }
                 () if is_named(b"retrycount") => {
                     self.count = u64::try_from(integer("RETRYCOUNT")?).ok();
@@ -290,7 +292,10 @@ pub(super) fn xclaim(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
     let (mut task, (mut ids, mut claimed)) = context.task::<(Vec<StreamId>, Vec<StreamId>)>();
     task.once(|| ids.extend(args[5..].iter().map_while(|id| StreamId::parse(id, 0).ok())));
     let mut claim = Claim::new(idle_ms_min, context);
-    or_reply!(out, claim.parse_options(&args[5 + ids.len()..], now_ms));
+    or_reply!(
+        out,
+        claim.parse_options(&args[5 + ids.len()..], context.clock())
+    );
     // The consumer is created even if there are no ids.
     task.repeat(0..ids.len().max(1), 3 * steps::CHANGE, |part| {
         update_as_consumer(context, args, group.number, |stream, consumer| {

@@ -57,7 +57,7 @@ fn add(
     fields: &[&[u8]],
     out: &mut Encoder<'_>,
 ) -> Added {
-    let now_ms = context.now_ms();
+    let now_ms = context.clock().wall_ms();
     let stream = match context.lookup::<Stream>(key, out) {
         Ok(None) if options.needs_stream => {
             out.null();

@@ -135,7 +135,7 @@ fn parse_limits(options: &[&[u8]]) -> Result<[Option<u64>; 2], String> {
 
 /// `XIDMPRECORD key pid iid stream-id`
 pub(super) fn xidmprecord(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let (producer, own_id, now_ms) = (args[2], args[3], context.now_ms());
+    let (producer, own_id, now_ms) = (args[2], args[3], context.clock().wall_ms());
     let id = or_reply!(out, StreamId::parse(args[4], 0));
     if producer.is_empty() {
         return out.error("ERR producer ID must be non-empty");

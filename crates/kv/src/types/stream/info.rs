@@ -8,10 +8,10 @@ use super::idempotence::default_limits;
 use super::ranges::reply_in_parts;
 use super::trim::BLOCK_ENTRIES_MAX;
 use super::xgroup::{no_group, syntax_error};
-use crate::data::Stream;
 use crate::data::values::stream::{
     Consumer, Group, Groups, Progress, REDIS_8_LEVEL, StreamId, reply_entry,
 };
+use crate::data::{Skew, Stream};
 use crate::runtime::{ReadContext, Replied};
 use crate::syntax::{errors, or_reply, or_return, parse_integer};
 use crate::work::{Task, steps};
@@ -52,7 +52,13 @@ pub(super) fn stream(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encode
     }
     match full {
         None => task.once(|| reply_summary(stream, out)),
-        Some(count) => reply_full(&mut task, stream, count, level, out),
+        Some(count) => reply_full(
+            &mut task,
+            stream,
+            count,
+            (level, context.state().skew()),
+            out,
+        ),
     }
     task.finish(context.work(), counted);
 }
@@ -73,7 +79,7 @@ fn reply_producers(
     counted: &mut Counted,
     out: &mut Encoder<'_>,
 ) {
-    let (producers, now_ms) = (stream.producers(), context.now_ms());
+    let (producers, now_ms) = (stream.producers(), context.clock().wall_ms());
     if let Some(producers) = producers {
         task.repeat_until(0..usize::MAX, 3 * steps::LOOKUP, |part| {
             for _ in part {
@@ -160,7 +166,13 @@ fn reply_summary(stream: &Stream, out: &mut Encoder<'_>) {
     }
 }
 
-fn reply_full(task: &mut Task, stream: &Stream, count: usize, level: u32, out: &mut Encoder<'_>) {
+fn reply_full(
+    task: &mut Task,
+    stream: &Stream,
+    count: usize,
+    (level, skew): (u32, Skew),
+    out: &mut Encoder<'_>,
+) {
     let (groups, progress) = (stream.groups(), Progress::of(stream, level));
     task.once(|| out.bulk(b"entries"));
     reply_in_parts(task, stream, 0..stream.len(), count, false, out);
@@ -191,7 +203,7 @@ fn reply_full(task: &mut Task, stream: &Stream, count: usize, level: u32, out: &
                 out.array(4);
                 id.reply(out);
                 out.bulk(name.unwrap_or_default());
-                out.integer(delivery.delivered_ms() as i64);
+                out.integer(skew.to_wall(delivery.delivered_ms()) as i64);
                 out.integer(delivery.count as i64);
             }
         });
@@ -204,7 +216,7 @@ fn reply_full(task: &mut Task, stream: &Stream, count: usize, level: u32, out: &
             if task.has_paused() {
                 return;
             }
-            reply_consumer(task, groups, group, name, &consumer, count, out);
+            reply_consumer(task, groups, group, name, &consumer, (count, skew), out);
         }
     }
 }
@@ -215,7 +227,7 @@ fn reply_consumer(
     group: u64,
     name: &[u8],
     consumer: &Consumer,
-    count: usize,
+    (count, skew): (usize, Skew),
     out: &mut Encoder<'_>,
 ) {
     let places = groups.owned_places(group, consumer.number, StreamId::MIN);
@@ -225,9 +237,9 @@ fn reply_consumer(
         out.bulk(b"name");
         out.bulk(name);
         out.bulk(b"seen-time");
-        out.integer(consumer.seen_ms as i64);
+        out.integer(skew.to_wall(consumer.seen_ms) as i64);
         out.bulk(b"active-time");
-        out.integer(consumer.active_ms.map_or(-1, |time_ms| time_ms as i64));
+        out.integer(consumer.active_ms.map_or(-1, |it| skew.to_wall(it) as i64));
         out.bulk(b"pel-count");
         out.integer(places.len() as i64);
         out.bulk(b"pending");
@@ -239,7 +251,7 @@ fn reply_consumer(
             let (time_ms, count) = delivery.map_or((0, 0), |it| (it.time_ms, it.count));
             out.array(3);
             id.reply(out);
-            out.integer(time_ms as i64);
+            out.integer(skew.to_wall(time_ms) as i64);
             out.integer(count as i64);
         }
     });

@@ -57,7 +57,7 @@ pub(crate) fn set(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enco
     if looks && options.condition.level() > context.feature_level().max(1) {
         return out.error(errors::SYNTAX);
     }
-    let expiry = or_reply!(out, options.expiry.resolve(context.now_ms(), "set"));
+    let expiry = or_reply!(out, options.expiry.resolve(context.clock(), "set"));
     let sets = match looks {
         false => true,
         true => match examine_old(context, key, options, out) {
@@ -132,7 +132,7 @@ fn set_expiring(
     command: &str,
     out: &mut Encoder<'_>,
 ) {
-    match unit.resolve(args[2], context.now_ms(), command) {
+    match unit.resolve(args[2], context.clock(), command) {
         Ok(time) => {
             context.set(KeyEvent::SET, args[1], args[3], Expiry::At(time));
             context.notify_expiry(args[1]);
@@ -168,9 +168,8 @@ pub(crate) fn getex(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut En
         reply_string(value, out);
         return;
     }
-    let now_ms = context.now_ms();
     let time = match expiry {
-        ExpiryOption::At(unit, text) => match unit.resolve(text, now_ms, "getex") {
+        ExpiryOption::At(unit, text) => match unit.resolve(text, context.clock(), "getex") {
             Ok(time) => Some(time),
             Err(error) => return out.error(error),
         },
@@ -240,7 +239,7 @@ pub(crate) fn msetex(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
         Condition::Present => Some(true),
         _ => return out.error(errors::SYNTAX),
     };
-    let expiry = or_reply!(out, options.expiry.resolve(context.now_ms(), "msetex"));
+    let expiry = or_reply!(out, options.expiry.resolve(context.clock(), "msetex"));
     if let Some(is_set) = set_all(context, pairs, wanted, expiry) {
         out.integer(i64::from(is_set));
     }

@@ -270,7 +270,7 @@ fn count(
     };
     let expire_at = match increment.expiry {
         ExpiryOption::At(unit, time) => Some(
-            unit.resolve(time, context.now_ms(), "increx")
+            unit.resolve(time, context.clock(), "increx")
                 .map_err(Some)?,
         ),
         _ if increment.keeps_expiry => return Err(told("ERR ENX flag requires an expiration")),

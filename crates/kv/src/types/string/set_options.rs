@@ -1,6 +1,6 @@
 //! The options that SET and GETEX share: conditions and expiry.
 
-use crate::data::Expiry;
+use crate::data::{Clock, Expiry};
 use crate::syntax::{errors, parse_integer};
 
 /// The expiry option of SET or GETEX.
@@ -17,12 +17,12 @@ pub(super) enum ExpiryOption<'a> {
 }
 
 impl ExpiryOption<'_> {
-    /// Returns the expiry of a key that is set at `now_ms`. An invalid time gives an error that
+    /// Returns the expiry of a key that is set now. An invalid time gives an error that
     /// names `command`.
-    pub(super) fn resolve(self, now_ms: u64, command: &str) -> Result<Expiry, String> {
+    pub(super) fn resolve(self, clock: Clock, command: &str) -> Result<Expiry, String> {
         match self {
             ExpiryOption::Keep => Ok(Expiry::Keep),
-            ExpiryOption::At(unit, text) => unit.resolve(text, now_ms, command).map(Expiry::At),
+            ExpiryOption::At(unit, text) => unit.resolve(text, clock, command).map(Expiry::At),
             ExpiryOption::Unspecified | ExpiryOption::Persist => Ok(Expiry::Clear),
         }
     }
@@ -60,21 +60,23 @@ impl TimeUnit {
         matches!(self, TimeUnit::UnixSeconds | TimeUnit::UnixMilliseconds)
     }
 
-    /// Converts `text` to Unix milliseconds. A malformed, non-positive or overflowing time gives an
+    /// Converts `text` to a log time. A malformed, non-positive or overflowing time gives an
     /// error that names `command`.
-    pub(super) fn resolve(self, text: &[u8], now_ms: u64, command: &str) -> Result<u64, String> {
+    pub(super) fn resolve(self, text: &[u8], clock: Clock, command: &str) -> Result<u64, String> {
         let number = parse_integer(text).ok_or_else(|| errors::NOT_AN_INTEGER.to_owned())?;
         let scale = match self {
             TimeUnit::Seconds | TimeUnit::UnixSeconds => 1000,
             TimeUnit::Milliseconds | TimeUnit::UnixMilliseconds => 1,
         };
-        let base = if self.is_absolute() { 0 } else { now_ms };
+        let origin = match self.is_absolute() {
+            true => clock.epoch(),
+            false => clock.now(),
+        };
         u64::try_from(number)
             .ok()
             .filter(|&number| number > 0)
             .and_then(|number| number.checked_mul(scale))
-            .and_then(|duration| duration.checked_add(base))
-            .filter(|&time| i64::try_from(time).is_ok())
+            .and_then(|count_ms| origin.log_ms(count_ms, i64::MAX as u64))
             .ok_or_else(|| errors::invalid_expire_time(command))
     }
 }
@@ -250,7 +252,10 @@ mod tests {
     #[test]
     fn times_that_are_not_positive_or_overflow_are_refused() {
         let invalid = Err("ERR invalid expire time in 'set' command".to_owned());
-        let now = 1_000_000;
+        let now = Clock {
+            now_ms: 1_000_000,
+            skew: Default::default(),
+        };
         assert_eq!(TimeUnit::Seconds.resolve(b"10", now, "set"), Ok(1_010_000));
         assert_eq!(
             TimeUnit::Milliseconds.resolve(b"10", now, "set"),

@@ -241,7 +241,8 @@ fn clocks(table: &ShardTable) -> Option<Problem> {
                 "the clock of shard {ahead} is {:.1} s ahead of shard {behind}, so no slots move between them",
                 spread_ms as f64 / 1_000.0
             ),
-            "Set the clocks right, unless a slow link between these shards only makes them seem apart. On the machines of both",
+            "A slow link can make them seem apart. A shard that lags behind right clocks catches up slowly, or at once with \
+             clock-lag-max. Set the clocks right on the machines of both",
             "timedatectl set-ntp true",
         )
     })

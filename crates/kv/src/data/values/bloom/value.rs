@@ -11,7 +11,7 @@ use super::encoding::{self, BloomDecoder};
 use super::sizes::{self, BYTES_MAX, Unmade};
 use crate::data::defrag::{Defrag, Mover, defrag_fields};
 use crate::data::values::{DataType, StringValue};
-use crate::data::{Garbage, Pool, rolling};
+use crate::data::{Garbage, Pool, Skew, rolling};
 use crate::work::{Task, meter};
 
 /// The bytes that RedisBloom counts for a filter and for each layer, beside the bits.
@@ -268,7 +268,7 @@ impl DataType for BloomValue {
         1
     }
 
-    fn dump(&self, task: &mut Task, writer: &mut Writer) {
+    fn dump(&self, task: &mut Task, _: Skew, writer: &mut Writer) {
         let frame = |index, writer: &mut Writer| {
             meter::charge(8);
             writer.extend_string(&bloom::frame(self.header(), index));

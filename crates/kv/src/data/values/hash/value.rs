@@ -14,7 +14,7 @@ use crate::data::defrag::{Defrag, Mover};
 use crate::data::tree::{Fields, Pairs, Spot, Strip, StripRange, Tree, TreeIter};
 use crate::data::values::DataType;
 use crate::data::values::member::{charge_hash, is_same_member, member_hash};
-use crate::data::{Garbage, Pool};
+use crate::data::{Garbage, Pool, Skew};
 use crate::work::{Task, meter, steps};
 
 /// The limits of a small hash, which are Redis's defaults. A larger hash is a tree.
@@ -353,10 +353,11 @@ impl DataType for HashValue {
         self.untimed_len()
     }
 
-    fn dump(&self, task: &mut Task, writer: &mut Writer) {
+    fn dump(&self, task: &mut Task, skew: Skew, writer: &mut Writer) {
         task.once(|| {
             *writer = self
                 .next_expiry(0)
+                .map(|it| skew.to_wall(it))
                 .map_or_else(|| Writer::new(Kind::Hash), Writer::hash_with_times)
         });
         task.repeat(0..self.untimed_len(), steps::REPLY, |part| {
@@ -365,7 +366,7 @@ impl DataType for HashValue {
                 writer.push(Element::Field {
                     name,
                     value,
-                    expires_at_ms,
+                    expires_at_ms: expires_at_ms.map(|it| skew.to_wall(it)),
                 });
             }
         });

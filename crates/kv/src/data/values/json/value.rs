@@ -12,7 +12,7 @@ use super::sequence::Element;
 use super::walk::{Event, Walk};
 use crate::data::defrag::defrag_fields;
 use crate::data::values::{DataType, piece};
-use crate::data::{Garbage, Pool};
+use crate::data::{Garbage, Pool, Skew};
 use crate::work::{Task, meter, steps};
 
 /// A document. The default stands for an absent key.
@@ -134,7 +134,7 @@ impl DataType for JsonValue {
         1
     }
 
-    fn dump(&self, task: &mut Task, writer: &mut Writer) {
+    fn dump(&self, task: &mut Task, _: Skew, writer: &mut Writer) {
         task.once(|| *writer = Writer::new(rdb::Kind::Json));
         let mut add = |text: &[u8], is_last| writer.push(rdb::Element::Json { text, is_last });
         self.print(task, |text| add(text, false));

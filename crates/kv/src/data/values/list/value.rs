@@ -16,7 +16,7 @@ use crate::data::count::COLLECTION_BYTES;
 use crate::data::defrag::{Defrag, Mover};
 use crate::data::tree::{Builder, Items, Strip, StripRange, Tree, TreeIter};
 use crate::data::values::DataType;
-use crate::data::{Garbage, KeyEvent, Pool};
+use crate::data::{Garbage, KeyEvent, Pool, Skew};
 use crate::work::{Task, meter};
 
 /// The size above which a list of several elements becomes a tree. It bounds the bytes that a
@@ -335,7 +335,7 @@ impl DataType for List {
         self.len()
     }
 
-    fn dump(&self, task: &mut Task, writer: &mut Writer) {
+    fn dump(&self, task: &mut Task, _: Skew, writer: &mut Writer) {
         task.once(|| *writer = Writer::new(Kind::List));
         task.walk(
             0..self.len(),

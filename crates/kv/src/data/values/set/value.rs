@@ -14,7 +14,7 @@ use crate::data::pool::SHARED_BYTES_MIN;
 use crate::data::tree::{Items, Members, Strip, Tree};
 use crate::data::values::member::{is_same_member, member_hash};
 use crate::data::values::{DataType, capacity};
-use crate::data::{Garbage, Pool, rolling};
+use crate::data::{Garbage, Pool, Skew, rolling};
 use crate::syntax::parse_integer;
 use crate::work::{Task, steps};
 
@@ -414,7 +414,7 @@ impl DataType for SetValue {
         self.len()
     }
 
-    fn dump(&self, task: &mut Task, writer: &mut Writer) {
+    fn dump(&self, task: &mut Task, _: Skew, writer: &mut Writer) {
         task.once(|| *writer = Writer::new(Kind::Set));
         task.repeat(0..self.len(), steps::REPLY, |part| {
             for member in self.iter_from(part.start).take(part.len()) {

@@ -6,10 +6,11 @@ use super::groups::{Consumer, Delivery, Group, Groups};
 use super::id::StreamId;
 use super::producers::{Limits, Producers, Receipt};
 use super::value::{Counters, Stream};
+use crate::data::Skew;
 use crate::work::{Task, meter, steps};
 
 /// Writes a stream, in the layout of Redis 7.0 if that holds all of it.
-pub(super) fn dump(stream: &Stream, task: &mut Task, writer: &mut Writer) {
+pub(super) fn dump(stream: &Stream, task: &mut Task, skew: Skew, writer: &mut Writer) {
     task.once(|| {
         // The loop over the groups pays for this look at them.
         *writer = match meter::free(|| stream.needs_redis_8()) {
@@ -29,7 +30,7 @@ pub(super) fn dump(stream: &Stream, task: &mut Task, writer: &mut Writer) {
             });
         }
     });
-    dump_groups(stream, task, writer);
+    dump_groups(stream, task, skew, writer);
     if let Some(producers) = stream.producers() {
         dump_producers(producers, task, writer);
     }
@@ -56,7 +57,7 @@ fn dump_producers(producers: &Producers, task: &mut Task, writer: &mut Writer) {
 }
 
 /// Writes the counters and the groups, which follow the entries.
-fn dump_groups(stream: &Stream, task: &mut Task, writer: &mut Writer) {
+fn dump_groups(stream: &Stream, task: &mut Task, skew: Skew, writer: &mut Writer) {
     let counters = stream.counters();
     task.once(|| {
         writer.push(Element::Stream(StreamState {
@@ -74,7 +75,7 @@ fn dump_groups(stream: &Stream, task: &mut Task, writer: &mut Writer) {
                 entries_read: group.entries_read,
             });
         });
-        dump_consumers(groups, name, group.number, task, writer);
+        dump_consumers(groups, name, group.number, task, skew, writer);
         task.once(|| {
             if meter::free(|| groups.released_count(group.number)) == 0 {
                 return;
@@ -96,6 +97,7 @@ fn dump_consumers(
     group: &[u8],
     number: u64,
     task: &mut Task,
+    skew: Skew,
     writer: &mut Writer,
 ) {
     for (_, name, consumer) in groups.consumers(groups.consumer_places(number)) {
@@ -106,8 +108,8 @@ fn dump_consumers(
             writer.push(Element::Consumer {
                 group,
                 name,
-                seen_ms: consumer.seen_ms,
-                active_ms: consumer.active_ms,
+                seen_ms: skew.to_wall(consumer.seen_ms),
+                active_ms: consumer.active_ms.map(|it| skew.to_wall(it)),
             });
         });
         let owned = groups.owned_places(number, consumer.number, StreamId::MIN);
@@ -121,7 +123,7 @@ fn dump_consumers(
                         group,
                         consumer: name,
                         id: id.to_rdb(),
-                        delivered_ms: delivery.time_ms,
+                        delivered_ms: skew.to_wall(delivery.time_ms),
                         deliveries: delivery.count,
                     });
                 }

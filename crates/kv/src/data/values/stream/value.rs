@@ -16,7 +16,7 @@ use crate::data::count::COLLECTION_BYTES;
 use crate::data::defrag::defrag_fields;
 use crate::data::tree::{Tree, TreeIter};
 use crate::data::values::DataType;
-use crate::data::{Garbage, Pool, rolling};
+use crate::data::{Garbage, Pool, Skew, rolling};
 use crate::work::Task;
 
 /// Entries in the order of their ids. A stream stays when its last entry goes.
@@ -351,8 +351,8 @@ impl DataType for Stream {
         self.len()
     }
 
-    fn dump(&self, task: &mut Task, writer: &mut rdb::Writer) {
-        dump::dump(self, task, writer);
+    fn dump(&self, task: &mut Task, skew: Skew, writer: &mut rdb::Writer) {
+        dump::dump(self, task, skew, writer);
     }
 
     fn restore(&mut self, element: rdb::Element<'_>) -> bool {

@@ -21,7 +21,7 @@ use crate::data::cache::prefetch_shared;
 use crate::data::defrag::{Defrag, Mover};
 use crate::data::pool::SHARED_BYTES_MIN;
 use crate::data::values::{Buffer, DataType, Packing, capacity};
-use crate::data::{Garbage, Pool, rolling};
+use crate::data::{Garbage, Pool, Skew, rolling};
 use crate::syntax::{integer_text_len, parse_integer};
 use crate::work::{Task, meter};
 
@@ -505,7 +505,7 @@ impl DataType for StringValue {
         1
     }
 
-    fn dump(&self, task: &mut Task, writer: &mut Writer) {
+    fn dump(&self, task: &mut Task, _: Skew, writer: &mut Writer) {
         let Repr::Rope(rope) = &self.0 else {
             return task.once(|| {
                 *writer = Writer::new(Kind::String);

@@ -15,7 +15,7 @@ use crate::data::tree::{
 };
 use crate::data::values::DataType;
 use crate::data::values::member::{charge_hash, is_same_member, member_hash};
-use crate::data::{Garbage, Pool};
+use crate::data::{Garbage, Pool, Skew};
 use crate::work::Task;
 
 /// The limits of a small sorted set, which are Redis's defaults. A larger one is two trees.
@@ -495,7 +495,7 @@ impl DataType for ZSetValue {
         self.len()
     }
 
-    fn dump(&self, task: &mut Task, writer: &mut Writer) {
+    fn dump(&self, task: &mut Task, _: Skew, writer: &mut Writer) {
         task.once(|| *writer = Writer::new(Kind::SortedSet));
         // Redis writes the greatest member first.
         task.walk(
