@@ -2,13 +2,13 @@
 
 /// Declares the canaries: description, name and row.
 macro_rules! canaries {
-    ($($(#[doc = $doc:literal])+ $name:ident = $row:literal;)+) => {
+    ($($(#[doc = $doc:literal])+ $name:ident = $row:literal $(, $hidden:ident)?;)+) => {
         /// A known mistake, added by `testing/sim/mistakes/NAME.patch`.
         /// Mistakes of one kind share a row number.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[non_exhaustive]
         pub enum Canary {
-            $($(#[doc = $doc])+ $name,)+
+            $($(#[doc = $doc])+ $(#[doc($hidden)])? $name,)+
             /// Has no effect, and is not in `ALL`. Release 0.2.0 had it for lazy writes.
             KeyNotForced,
         }
@@ -189,6 +189,8 @@ canaries! {
     TimeReadAtApply = 56;
     /// Entries have the time of the leader's wall clock, or that of the entry before if it is later.
     StampedByWallClock = 56;
+    /// After a restart of all nodes, the log's time jumps to clocks that were set before it.
+    SkewCountsAsDowntime = 56, hidden;
     /// A new leader's slow clock turns the time of the log back.
     LogTimeGoesBack = 56;
     /// A read hides a key that is due by the clock of the node, though not by the log.

@@ -170,6 +170,10 @@ impl Focus {
                     SlowNetwork,
                 ],
             ),
+            Canary::SkewCountsAsDowntime => {
+                Focus::new(30, &[Every(10, F::ClockJump), Without(F::ClockDrift)])
+                    .caught_by("time_to_live")
+            }
             Canary::WipedNodeTakenBack => {
                 Focus::new(20, &[Nodes(3), FixedMembers, Every(8, F::WipedDisk)])
                     .caught_by("one_history")

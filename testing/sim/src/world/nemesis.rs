@@ -593,6 +593,9 @@ impl World {
             return;
         }
         let jump_ms = [500, -500, 30_000, -30_000, 3_600_000, -3_600_000][self.below(class, 6)];
+        if self.below(class, 3) == 2 {
+            return self.set_all_clocks(jump_ms);
+        }
         self.nodes[node].clock.offset_ms += jump_ms;
         // The clock is corrected eventually.
         let mean_us = [1_000_000, 10_000_000, 60_000_000][self.below(class, 3)];
@@ -601,6 +604,27 @@ impl World {
             format!("by {jump_ms} ms for {lasts_us} us")
         });
         self.undo_later(lasts_us, Undo::Jump { node, jump_ms });
+        self.show_clocks();
+    }
+
+    /// A time service sets all clocks. Mostly, all nodes then restart before it sets them back.
+    fn set_all_clocks(&mut self, jump_ms: i64) {
+        let class = FaultClass::ClockJump;
+        let restart_us = self.lasts_us(class, 1_000_000, 1_500_000);
+        let lasts_us = self.lasts_us(class, 100_000, 20_000_000);
+        let restarts = self.below(class, 4) > 0;
+        self.show_clocks();
+        let nodes = Vec::from_iter(0..self.nodes.len());
+        for &node in &nodes {
+            self.nodes[node].clock.offset_ms += jump_ms;
+            self.undo_later(lasts_us, Undo::Jump { node, jump_ms });
+            if restarts {
+                self.undo_later(restart_us, Undo::Kill(node));
+            }
+        }
+        self.struck(class, &nodes, || {
+            format!("by {jump_ms} ms for {lasts_us} us")
+        });
         self.show_clocks();
     }
 

@@ -32,6 +32,11 @@ pub struct Mark {
 }
 
 impl Held {
+    /// Returns the skew that the entry sets, if it sets one.
+    pub(crate) fn skew(&self) -> Option<kv::Skew> {
+        kv::Skew::decode(&self.payload).filter(|_| self.kind() == Some(EntryKind::Noop))
+    }
+
     /// The entry in a record. If it is the same as `known`, it shares its payload, and need not be
     /// hashed: comparing is cheaper.
     pub(super) fn of(record: &Record, known: Option<&Held>) -> Held {

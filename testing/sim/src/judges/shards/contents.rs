@@ -34,7 +34,7 @@ impl Contents {
             if !selects(&key) || is_queue(&key) || key == feed::NAME.as_bytes() {
                 continue;
             }
-            let key_ms = expiry_ms(&ask(store, &[b"PEXPIRETIME", &key]));
+            let key_ms = expiry_ms(store, &ask(store, &[b"PTTL", &key]));
             for (field, value, field_ms) in parts(store, &key) {
                 let expiries_ms = [key_ms, field_ms];
                 items.insert((key.clone(), field), Item { value, expiries_ms });
@@ -114,8 +114,10 @@ fn parts(store: &Store, key: &[u8]) -> Vec<(Vec<u8>, Value, Option<u64>)> {
             let fields = texts(&ask(store, &[b"HKEYS", key])).into_iter();
             let part = |field: Vec<u8>| {
                 let value = ask(store, &[b"HGET", key, &field]);
-                let times = ask(store, &[b"HPEXPIRETIME", key, b"FIELDS", b"1", &field]);
-                let field_ms = times.as_slice().and_then(|times| expiry_ms(times.first()?));
+                let times = ask(store, &[b"HPTTL", key, b"FIELDS", b"1", &field]);
+                let field_ms = times
+                    .as_slice()
+                    .and_then(|times| expiry_ms(store, times.first()?));
                 (field, value, field_ms)
             };
             return fields.map(part).collect();
@@ -155,6 +157,7 @@ pub(super) fn texts(value: &Value) -> Vec<Vec<u8>> {
     items.filter_map(Value::as_bytes).map(Vec::from).collect()
 }
 
-fn expiry_ms(value: &Value) -> Option<u64> {
-    value.as_integer()?.try_into().ok()
+/// Returns the log time at which a time to live ends. Wall times can differ between shards.
+fn expiry_ms(store: &Store, left_ms: &Value) -> Option<u64> {
+    Some(store.time_ms() + u64::try_from(left_ms.as_integer()?).ok()?)
 }

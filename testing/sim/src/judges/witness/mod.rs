@@ -95,7 +95,10 @@ pub fn check(
         applied: applied.get(&LogIndex(index)).map_or(&[], Vec::as_slice),
     });
     let skipped = |node, index| shadow.has_skipped(node, LogIndex(index));
-    let checked = check_log(history, searches, log, &skipped, excuses)?;
+    let mut checked = check_log(history, searches, log, &skipped, excuses)?;
+    let committed = (1..).zip(shadow.ledger().entries());
+    let skews = committed.filter_map(|(index, it)| Some((index, it.held.skew()?)));
+    checked.feeds.skews = skews.collect();
     let feeds = checked.feeds.check(readings)?;
     for (op, position) in checked.found {
         history.operations[op].position = Some(position);

@@ -74,8 +74,8 @@ impl Cluster {
 
     /// Restarts all shards with equal clocks that are later than every log, if a clock was wrong.
     ///
-    /// A log's time never goes back, and returns from a jump at a hundredth of its speed. No slot moves until
-    /// then, and a run cannot wait that long.
+    /// A log's time never goes back, and returns from a jump at a 120th of its speed. No slot moves until
+    /// then, and a run cannot wait that long. So the shards are down until every skew has ended.
     pub(super) fn outwait_clocks(&mut self) {
         let count = |class| -> u64 {
             let worlds = self.groups.iter().map(|it| &it.world);
@@ -85,7 +85,8 @@ impl Cluster {
             return;
         }
         // No clock drifts by as much as the run has lasted.
-        let offset_ms = count(FaultClass::ClockJump) * JUMP_MS_MAX + self.now_us / 1_000;
+        let off_ms = count(FaultClass::ClockJump) * JUMP_MS_MAX + self.now_us / 1_000;
+        let offset_ms = kv::Skew::between(off_ms, 3 * off_ms).end_ms();
         for group in 0..self.groups.len() {
             if self.groups[group].stage == Stage::Gone {
                 continue;

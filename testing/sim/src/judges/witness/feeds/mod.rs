@@ -37,6 +37,8 @@ pub(super) struct Feeds {
     known: BTreeMap<Name, Rc<Image>>,
     /// The size of a unit's entries beyond which they omit old values. No unit reaches the default.
     pub(super) old_values_bytes_max: Option<u64>,
+    /// The skews in the log, by the index of their entries. A feed shows expiries as wall times.
+    pub(super) skews: BTreeMap<u64, kv::Skew>,
 }
 
 impl Feeds {

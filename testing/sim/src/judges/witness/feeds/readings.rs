@@ -1,7 +1,9 @@
 //! Compares the followers' reads with the model's feeds.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
+use kv::Skew;
 use rdb::{Completeness, Decoder, Element, Malformed};
 
 use crate::clients::feeds::{Id, Reading, Way};
@@ -49,7 +51,8 @@ impl Feeds {
             };
         }
         for (id, fields) in reading.entries.iter().filter(|(_, it)| !it.is_empty()) {
-            check_entry(feed, *id, fields).map_err(|what| format!("number {} {what}", id.1))?;
+            check_entry(feed, &self.skews, *id, fields)
+                .map_err(|what| format!("number {} {what}", id.1))?;
         }
         check_numbers(reading, feed.held_at(position).unwrap_or(1..1))
     }
@@ -81,7 +84,12 @@ fn check_numbers(reading: &Reading, held: Range<u64>) -> Result<(), String> {
     ))
 }
 
-fn check_entry(feed: &Feed, (time_ms, number): Id, fields: &[Vec<u8>]) -> Result<(), String> {
+fn check_entry(
+    feed: &Feed,
+    skews: &BTreeMap<u64, Skew>,
+    (time_ms, number): Id,
+    fields: &[Vec<u8>],
+) -> Result<(), String> {
     let entry = feed.entry(number).ok_or("is not in the log")?;
     let fields: Vec<&[u8]> = fields.iter().map(Vec::as_slice).collect();
     let head = head(entry);
@@ -93,13 +101,16 @@ fn check_entry(feed: &Feed, (time_ms, number): Id, fields: &[Vec<u8>]) -> Result
             "is `{found}` at {time_ms} ms, by the log it is `{head}` at {expected_ms} ms"
         ));
     }
+    let skew = skews.range(..entry.position).next_back();
+    let skew = skew.map_or(Skew::default(), |(_, skew)| *skew);
     let is_right = match (&entry.change, feed.values_bytes) {
         (Change::Key(_, _, states), Some(bytes_max)) => {
             let old_at = rest.chunks(2).position(|it| it[0] == b"old-type");
             let (new, old) = rest.split_at(old_at.map_or(rest.len(), |at| 2 * at));
             // Without a state, a later entry of the unit replaces this value.
-            let shows_old = |image| shows_old(old, states.may_omit_before, image, bytes_max);
-            (states.after.as_ref()).map_or(!new.is_empty(), |image| shows(new, image, bytes_max))
+            let shows_old = |image| shows_old(old, states.may_omit_before, image, bytes_max, skew);
+            (states.after.as_ref())
+                .map_or(!new.is_empty(), |image| shows(new, image, bytes_max, skew))
                 && states.before.as_deref().is_none_or(shows_old)
         }
         _ => rest.is_empty(),
@@ -130,7 +141,7 @@ fn head(entry: &Entry) -> Vec<Vec<u8>> {
 }
 
 /// Returns true if the fields of VALUES describe this state of a key.
-fn shows(fields: &[&[u8]], image: &Image, bytes_max: u64) -> bool {
+fn shows(fields: &[&[u8]], image: &Image, bytes_max: u64, skew: Skew) -> bool {
     let (kind, expires, value) = match *fields {
         [b"type", b"none"] => return matches!(image.value, Value::Absent | Value::Unknown),
         [b"type", kind, b"expires", ms, b"value", value] => (kind, ms, Some(value)),
@@ -151,17 +162,18 @@ fn shows(fields: &[&[u8]], image: &Image, bytes_max: u64) -> bool {
             kind == name.as_bytes() && value.is_none_or(is_equal)
         }
     };
-    is_size_right && is_value_right && expires == image.expires_ms.to_string().as_bytes()
+    let expires_ms = skew.to_wall(image.expires_ms);
+    is_size_right && is_value_right && expires == expires_ms.to_string().as_bytes()
 }
 
 /// Returns true if the fields with the prefix `old-` are absent, or describe this state of a key.
-fn shows_old(fields: &[&[u8]], may_omit: bool, image: &Image, bytes_max: u64) -> bool {
+fn shows_old(fields: &[&[u8]], may_omit: bool, image: &Image, bytes_max: u64, skew: Skew) -> bool {
     let mut fields = fields.to_vec();
     for name in fields.iter_mut().step_by(2) {
         *name = name.strip_prefix(b"old-").unwrap_or_default();
     }
     let is_spared = may_omit && fields.ends_with(&[b"omitted", b"1"]);
-    fields.is_empty() || is_spared || shows(&fields, image, bytes_max)
+    fields.is_empty() || is_spared || shows(&fields, image, bytes_max, skew)
 }
 
 /// Reads a payload of DUMP into the form of [`Value::Elements`].
