@@ -59,8 +59,8 @@ pub struct Config {
     pub election_timeout_ms: u64,
     /// The period of the leader's heartbeats, in milliseconds.
     pub heartbeat_ms: u64,
-    /// The longest time for which the leader's notice of a commit waits for the next append. Unless
-    /// it is 0, the shell must heed `Replica::next_turn_us`.
+    /// The longest time for which the leader's notice of a commit waits for the next append. The shell
+    /// must heed `Replica::next_turn_us`.
     pub notice_delay_us: u64,
     /// Seeds every random choice of this replica that need not agree with the other replicas'.
     pub seed: u64,

@@ -315,6 +315,7 @@ impl Group {
     /// Moves the messages that leave in this turn to `out`.
     #[inline]
     pub fn take_messages(&mut self, out: &mut Vec<(NodeId, PeerMessage)>) {
+        self.time_announcement();
         for (to, signal) in self.raft.take_signals() {
             self.messages.push((to, Notice::Signal(signal).into()));
         }
@@ -325,7 +326,11 @@ impl Group {
     /// Returns the time at which a delayed message must leave, in [`Now::mono_us`].
     #[inline]
     pub fn next_message_us(&self) -> Option<u64> {
-        self.commit_notices.deadline_us()
+        let deadlines_us = [
+            self.commit_notices.deadline_us(),
+            self.distances.deadline_us(),
+        ];
+        deadlines_us.into_iter().flatten().min()
     }
 
     /// Takes the proof that this node has lost entries that it acknowledged.

@@ -2,6 +2,7 @@
 //! visited.
 
 use std::hash::{Hash, Hasher};
+use std::num::NonZeroU64;
 
 use crate::lease::Grantor;
 use crate::raft::{Raft, State};
@@ -14,7 +15,7 @@ impl Raft {
     /// Replicas with equal fingerprints react alike to all inputs, as long as no timeout expires. A
     /// search models timeouts as calls of [`Raft::campaign`].
     ///
-    /// The hash omits timers, the random generator, and the ids of disk requests. Unless `resets`
+    /// The hash omits timers, random values, and the ids of disk requests. Unless `resets`
     /// is true, it also omits state that only [`Raft::peer_reset`] uses. New fields are included
     /// automatically, which can make a search longer but never wrong.
     pub fn fingerprint(&self, resets: bool, hasher: &mut impl Hasher) {
@@ -28,6 +29,7 @@ impl Raft {
         raft.campaign_count = 0;
         raft.random = Random::for_node(0, raft.config.id);
         raft.config.seed = 0;
+        raft.process = NonZeroU64::MIN;
         raft.writes.rename();
         raft.read_back.rename();
         match &mut raft.state {

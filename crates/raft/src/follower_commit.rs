@@ -8,12 +8,47 @@
 //! 3. Every read index is at least the highest announced index. The follower may have acknowledged
 //!    that entry to a client, although the leader has not committed it.
 //!
+//! By rule 3, reads would wait for the follower's disk. So a follower whose sync is late *declines*:
+//!
+//! 4. It promises to use no announcement up to some index, and reports the end of its durable log.
+//!    The leader lowers all read indexes to that, and announces no more until the follower has caught up.
+//! 5. The promise cannot be stored, because the disk may hang. So an announcement names one process of
+//!    the follower, and a later process declines it. The leader learns the name from a decline.
+//! 6. Either signal may be lost. While the follower acknowledges nothing, each heartbeat brings it an
+//!    announcement that names no process.
+//!
 //! Such a commit waits for no holder of a lease, so a leader with leases announces nothing.
+
+use std::num::NonZeroU64;
 
 use crate::quorum;
 use crate::raft::{Leader, Raft, State};
-use crate::signal::Body;
+use crate::signal::{Addressee, Body};
 use crate::types::{LogIndex, NodeId};
+
+/// The leader's announcements to one follower.
+#[derive(Clone, Debug, Default, Hash)]
+pub(crate) struct Announcements {
+    /// The last entry whose commit the follower waits for, until its sync is announced.
+    awaited: LogIndex,
+    /// The last announced index. Invariant: each announcement has a higher one.
+    last: LogIndex,
+    /// The last entry that the follower may have committed by itself, or still may.
+    reach: LogIndex,
+    /// The highest index that it has declined.
+    declined: LogIndex,
+    /// The process that has declined last.
+    process: Option<NonZeroU64>,
+}
+
+/// The announcements that a follower has received.
+#[derive(Clone, Debug, Default, Hash)]
+pub(crate) struct Announced {
+    /// The highest index that it may commit once its own sync has ended.
+    synced: LogIndex,
+    /// It uses no announcement up to this index.
+    declined: LogIndex,
+}
 
 impl Raft {
     /// Tells the leader that `follower` waits for the commit of the last entry, and takes
@@ -23,7 +58,25 @@ impl Raft {
             && let State::Leader(leader) = &mut self.state
             && let Some(progress) = leader.progress.get_mut(&follower)
         {
-            progress.awaited = self.log.last().index;
+            progress.announcements.awaited = self.log.last().index;
+        }
+    }
+
+    /// Returns the announced index that waits for this follower's disk. All reads of the group wait too.
+    #[doc(hidden)]
+    #[inline]
+    pub fn open_announcement(&self) -> Option<LogIndex> {
+        match &self.state {
+            State::Follower(it) => Some(it.announced.synced).filter(|it| *it > self.log.commit()),
+            _ => None,
+        }
+    }
+
+    /// Declines the open announcement. The follower then waits for the leader's commit.
+    #[doc(hidden)]
+    pub fn decline_announcement(&mut self) {
+        if let Some(index) = self.open_announcement() {
+            self.decline(index);
         }
     }
 
@@ -33,20 +86,24 @@ impl Raft {
         let State::Leader(leader) = &self.state else {
             return;
         };
-        let waiting = (leader.progress.iter()).filter(|(_, it)| it.awaited > commit);
-        for (node, awaited) in Vec::from_iter(waiting.map(|(node, it)| (*node, it.awaited))) {
+        let awaited = (leader.progress.iter()).map(|(node, it)| (*node, it.announcements.awaited));
+        for (node, awaited) in Vec::from_iter(awaited.filter(|it| it.1 > commit)) {
             let (index, may_announce) = (awaited.min(durable), self.may_announce_to(node));
             let State::Leader(leader) = &mut self.state else {
                 return;
             };
-            if may_announce && index > commit {
+            let Some(progress) = leader.progress.get_mut(&node) else {
+                continue;
+            };
+            let sent = &mut progress.announcements;
+            if may_announce && index > commit.max(sent.last) {
+                (sent.last, sent.reach) = (index, index);
                 leader.announced = leader.announced.max(index);
-                self.outbox.signal(node, self.term, Body::Synced(index));
+                let to = sent.process.map_or(Addressee::Nobody, Addressee::Process);
+                self.outbox.signal(node, self.term, Body::Synced(index, to));
             }
-            if let Some(progress) = leader.progress.get_mut(&node)
-                && index == awaited
-            {
-                progress.awaited = LogIndex(0);
+            if index == awaited {
+                sent.awaited = LogIndex(0);
             }
         }
     }
@@ -56,27 +113,101 @@ impl Raft {
             return false;
         };
         let is_of_pair = |voter| voter == self.config.id || voter == follower;
+        let has_caught_up = (leader.progress.get(&follower))
+            .is_some_and(|it| it.match_index >= it.announcements.declined);
         // Until its first commit, a leader may be bound by the leases of earlier terms.
         self.log.commit() >= leader.term_start
+            && has_caught_up
             && !self.has_leases()
             && quorum::reached(self.confs.latest(), is_of_pair)
     }
 
-    pub(crate) fn on_synced(&mut self, index: LogIndex) {
-        if let State::Follower(follower) = &mut self.state {
-            follower.synced = follower.synced.max(index);
+    /// Makes the followers decline that have acknowledged nothing since the last heartbeat.
+    pub(crate) fn recall_announcements(&mut self) {
+        let State::Leader(leader) = &self.state else {
+            return;
+        };
+        for (&node, progress) in &leader.progress {
+            let sent = &progress.announcements;
+            if sent.reach > self.log.commit().max(progress.match_index) && progress.is_stalled() {
+                let recall = Body::Synced(sent.last, Addressee::Nobody);
+                self.outbox.signal(node, self.term, recall);
+            }
+        }
+    }
+
+    pub(crate) fn on_synced(&mut self, index: LogIndex, to: Addressee) {
+        let is_own = to == Addressee::Anybody || to == Addressee::Process(self.process);
+        let State::Follower(follower) = &mut self.state else {
+            return;
+        };
+        let announced = &mut follower.announced;
+        if is_own && index > announced.declined {
+            announced.synced = announced.synced.max(index);
             self.commit_synced();
+        } else {
+            self.decline(index);
         }
     }
 
     /// Commits the entries that the disks of this follower and of its leader both have.
     pub(crate) fn commit_synced(&mut self) {
         if let State::Follower(follower) = &self.state
-            && let index = follower.synced.min(self.log.durable())
+            && let index = follower.announced.synced.min(self.log.durable())
             && index > self.log.commit()
             && self.log.term(index) == Some(self.term)
         {
             self.log.commit_to(index);
+        }
+    }
+
+    /// Declines the announcement of `index`, and all others that have arrived.
+    fn decline(&mut self, index: LogIndex) {
+        let State::Follower(follower) = &mut self.state else {
+            return;
+        };
+        let (announced, Some(leader)) = (&mut follower.announced, follower.leader) else {
+            return;
+        };
+        let synced = std::mem::take(&mut announced.synced);
+        announced.declined = announced.declined.max(synced).max(index);
+        // The commit index would not do, because an earlier process may have had a higher one.
+        let durable = Some(self.log.durable()).filter(|it| self.log.term(*it) == Some(self.term));
+        let body = Body::Declined {
+            index: announced.declined,
+            durable: durable.unwrap_or_default(),
+            process: self.process,
+        };
+        self.outbox.signal(leader, self.term, body);
+    }
+
+    pub(crate) fn on_declined(
+        &mut self,
+        from: NodeId,
+        index: LogIndex,
+        durable: LogIndex,
+        process: NonZeroU64,
+    ) {
+        let State::Leader(leader) = &mut self.state else {
+            return;
+        };
+        let Some(progress) = leader.progress.get_mut(&from) else {
+            return;
+        };
+        let sent = &mut progress.announcements;
+        sent.process = Some(process);
+        sent.declined = sent.declined.max(index.min(sent.last));
+        if index == sent.last {
+            sent.reach = sent.reach.min(durable);
+            // If the acceptance was lost, a hung disk would hold back the next one.
+            let stored = durable.min(index);
+            if stored > progress.match_index {
+                progress.accepted(stored, self.log.base().index);
+            }
+            let reaches = leader.progress.values().map(|it| it.announcements.reach);
+            leader.announced = reaches.max().unwrap_or_default();
+            self.advance_commit();
+            self.lower_read_indexes();
         }
     }
 }
@@ -84,6 +215,6 @@ impl Raft {
 impl Leader {
     /// Returns true if a follower waits for the announcement of an uncommitted entry.
     pub(crate) fn owes_announcement(&self, commit: LogIndex) -> bool {
-        self.progress.values().any(|it| it.awaited > commit)
+        (self.progress.values()).any(|it| it.announcements.awaited > commit)
     }
 }

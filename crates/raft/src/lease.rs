@@ -15,7 +15,8 @@
 //! 4. Members report entries before they sync them. A commit needs a durable quorum, and the receipts
 //!    of all members to which the leader is bound.
 //! 5. A new leader is bound to each member until that member answers in the new term, or the bound
-//!    has lapsed. A closed connection releases nothing, because a proxy can close it.
+//!    has lapsed. A closed connection releases nothing, because a proxy can close it. The leader of the
+//!    previous term also releases the members to which it was not bound, as it steps down.
 //! 6. A membership entry ends the lease of each member that receives it, and the leader grants none
 //!    until it is committed. So a new leader knows all holders from the configurations since its
 //!    commit index. The caller changes the length of leases with such an entry, for the same reason.
@@ -31,7 +32,7 @@ use std::collections::{BTreeSet, VecDeque};
 use crate::progress::Progress;
 use crate::raft::{Leader, Raft, State};
 use crate::signal::{Body, LeaseRequest};
-use crate::types::{Entry, EntryId, LogIndex, NodeId};
+use crate::types::{Entry, EntryId, LogIndex, NodeId, Term};
 
 /// A member asks this often within one lease, so that it survives lost messages.
 const REQUESTS_PER_LEASE: u64 = 4;
@@ -57,6 +58,8 @@ pub(crate) struct Lease {
     asked_us: Option<u64>,
     /// The lease is valid before this time.
     end_us: u64,
+    /// A term in which this member stood for election, and the members without a lease from before it.
+    unbound: (Term, BTreeSet<NodeId>),
 }
 
 /// A leader's obligations, apart from those in each [`Holder`].
@@ -210,6 +213,34 @@ impl Raft {
         }
     }
 
+    /// Tells the next term's candidate which members hold no lease. This leader must then step down.
+    pub(crate) fn name_unbound_members(&mut self, candidate: NodeId) {
+        let leader = match &self.state {
+            State::Leader(leader) if self.has_leases() => leader,
+            _ => return,
+        };
+        for (&member, progress) in &leader.progress {
+            if progress.holder.bound.is_none() && !leader.grantor.inherited.contains(&member) {
+                (self.outbox).signal(candidate, self.term.next(), Body::Unbound(member));
+            }
+        }
+    }
+
+    pub(crate) fn on_unbound(&mut self, member: NodeId) {
+        match &mut self.state {
+            State::Candidate(_) if self.confs.latest().contains(member) => {
+                let mut members = self.lease.take_unbound(self.term);
+                members.insert(member);
+                self.lease.unbound = (self.term, members);
+            }
+            State::Leader(leader) => {
+                leader.release_inherited(member);
+                self.advance_commit();
+            }
+            _ => {}
+        }
+    }
+
     /// Ends the bounds that have lapsed, and times the receipts.
     fn end_bounds(&mut self) {
         let State::Leader(leader) = &mut self.state else {
@@ -281,6 +312,17 @@ impl Raft {
     }
 }
 
+impl Lease {
+    /// Takes the members that hold no lease from before `term`.
+    pub(crate) fn take_unbound(&mut self, term: Term) -> BTreeSet<NodeId> {
+        let (named_in, members) = std::mem::take(&mut self.unbound);
+        match named_in == term {
+            true => members,
+            false => BTreeSet::new(),
+        }
+    }
+}
+
 impl Grantor {
     pub(crate) fn new(inherited: impl Iterator<Item = NodeId>) -> Grantor {
         Grantor {
@@ -337,8 +379,7 @@ impl Leader {
         }
     }
 
-    /// Notes that a member is in this leader's term, which has ended its older leases. Returns true if
-    /// that is new.
+    /// Notes that a member holds no lease of an earlier term. Returns true if that is new.
     pub(crate) fn release_inherited(&mut self, member: NodeId) -> bool {
         self.grantor.inherited.remove(&member)
     }

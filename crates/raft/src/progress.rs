@@ -23,6 +23,7 @@ use std::collections::VecDeque;
 
 use buggify::Point;
 
+use crate::follower_commit::Announcements;
 use crate::lease::Holder;
 use crate::types::{LogIndex, ReadRequestId, Round, Session};
 
@@ -62,8 +63,7 @@ pub(crate) struct Progress {
     /// The last probe left its entries out. The window holds one append until the follower has
     /// stored one, because a follower with a full disk accepts only the probe.
     pub(crate) is_on_trial: bool,
-    /// The last entry whose commit the follower waits for, until its sync is announced.
-    pub(crate) awaited: LogIndex,
+    pub(crate) announcements: Announcements,
     pub(crate) holder: Holder,
     /// `match_index` when the last heartbeat was sent.
     match_at_heartbeat: LogIndex,
@@ -174,7 +174,7 @@ impl Progress {
             on_heartbeat_response: OnHeartbeatResponse::Nothing,
             check_due: false,
             is_on_trial: false,
-            awaited: LogIndex(0),
+            announcements: Announcements::default(),
             holder: Holder::default(),
             match_at_heartbeat: LogIndex(0),
         }
@@ -304,7 +304,7 @@ impl Progress {
             ProgressState::Probe { .. } => OnHeartbeatResponse::Probe,
             ProgressState::Replicate(_) => {
                 let in_flight = self.match_index.next() < self.next_index;
-                if in_flight && self.match_index == self.match_at_heartbeat {
+                if in_flight && self.is_stalled() {
                     OnHeartbeatResponse::Check
                 } else {
                     OnHeartbeatResponse::Nothing
@@ -313,6 +313,11 @@ impl Progress {
             ProgressState::Snapshot(_) => OnHeartbeatResponse::Nothing,
         };
         self.match_at_heartbeat = self.match_index;
+    }
+
+    /// Returns true if the follower has acknowledged nothing since the last heartbeat.
+    pub(crate) fn is_stalled(&self) -> bool {
+        self.match_index == self.match_at_heartbeat
     }
 
     /// Records a response to `round`. `latest` is the leader's current round.

@@ -4,6 +4,7 @@
 //! `read_index` and `transfer`. `drain` produces the outputs.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroU64;
 
 use buggify::Point;
 use bytes::Bytes;
@@ -12,6 +13,7 @@ use crate::conf_history::ConfHistory;
 use crate::config::{Config, ConfigError, Recovered};
 use crate::election::Votes;
 use crate::error::StepError;
+use crate::follower_commit::Announced;
 use crate::invariants;
 use crate::lease::{Grantor, Lease};
 use crate::log::Log;
@@ -63,6 +65,8 @@ pub struct Raft {
     /// The id of the next read index request. It starts at a random value, so that responses from
     /// before a restart do not match. That value is below 2^63, so the id never wraps.
     pub(crate) next_read_request: u64,
+    /// A random name of this process. Its next one must not take the announcements for this one.
+    pub(crate) process: NonZeroU64,
     /// See [`Raft::overlap_reads`].
     pub(crate) open_rounds_max: u64,
     pub(crate) lease: Lease,
@@ -106,8 +110,7 @@ pub(crate) struct Follower {
     pub(crate) response_elapsed: u32,
     /// The highest index for which an acceptance was queued to wait for the disk.
     pub(crate) acceptance_said: LogIndex,
-    /// The highest index that the leader has announced as synced.
-    pub(crate) synced: LogIndex,
+    pub(crate) announced: Announced,
     /// The end of the appends since the last receipt.
     pub(crate) unreported: Option<LogIndex>,
     pub(crate) reads: ForwardedReads,
@@ -134,7 +137,7 @@ pub(crate) struct Leader {
     pub(crate) transfer: Option<Transfer>,
     /// This leader is no longer a voter and has begun to transfer its leadership.
     pub(crate) is_resigning: bool,
-    /// The highest index that was announced as synced. A follower may have committed it.
+    /// The last announced entry that is not declined. A follower may have committed it.
     pub(crate) announced: LogIndex,
     pub(crate) grantor: Grantor,
     pub(crate) reads: ReadQueue,
@@ -186,6 +189,7 @@ impl Raft {
             reads_ready: Vec::new(),
             reads_failed: Vec::new(),
             next_read_request,
+            process: NonZeroU64::MIN.saturating_add(next_read_request),
             open_rounds_max: 1,
             lease: Lease::default(),
             snapshot: recovered.snapshot.unwrap_or_default(),
@@ -207,7 +211,9 @@ impl Raft {
         match &mut self.state {
             State::Leader(_) => self.tick_leader(),
             State::Follower(follower) => {
-                follower.reads.tick(self.config.heartbeat_ticks);
+                let is_held_up =
+                    (self.reads_ready.last()).is_some_and(|it| it.1 > self.log.commit());
+                follower.reads.tick(self.config.heartbeat_ticks, is_held_up);
                 follower.response_elapsed = follower.response_elapsed.saturating_add(1);
                 self.tick_election();
             }
@@ -386,6 +392,9 @@ impl Raft {
         }
         self.refuse_impossible(from, &envelope.message)?;
         if term > self.term {
+            if term == self.term.next() {
+                self.name_unbound_members(from);
+            }
             self.become_follower(term, None);
         }
         self.dispatch(from, envelope.message)
@@ -510,7 +519,8 @@ impl Raft {
             // The old leader insisted on a transfer to a stopping node, so it must be stopping too.
             peer.is_stopping = true;
         }
-        let grantor = Grantor::new(progress.keys().copied());
+        let unbound = self.lease.take_unbound(self.term);
+        let grantor = Grantor::new(progress.keys().copied().filter(|it| !unbound.contains(it)));
         self.change_state(State::Leader(Box::new(Leader {
             term_start,
             progress,

@@ -21,6 +21,9 @@
 //! answer. A response also covers all earlier requests. The request itself proves that the follower
 //! was in the leader's term after the reads arrived. In a group of three, that makes a majority, so
 //! the leader needs no round.
+//!
+//! A read index can fall when a follower [declines](crate::follower_commit) an announcement. So a follower
+//! asks again at each tick while it cannot serve a confirmed read, and uses the lower answer.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -138,14 +141,18 @@ pub(crate) struct ForwardedReads {
     asked: BTreeMap<u64, Vec<ReadToken>>,
     /// Ticks since a request was sent or answered.
     ticks: u32,
-    /// The last request, or the answer to it, seems to be lost.
+    /// The last request or its answer seems to be lost, or the answer may be lower by now.
     ask_again: bool,
 }
 
 impl ForwardedReads {
-    pub(crate) fn tick(&mut self, patience_ticks: u32) {
+    /// Advances the timer. `is_held_up` is true if a confirmed read waits for a commit.
+    pub(crate) fn tick(&mut self, patience_ticks: u32, is_held_up: bool) {
         self.ticks = self.ticks.saturating_add(1);
-        self.ask_again = !self.asked.is_empty() && self.ticks > patience_ticks;
+        self.ask_again = match self.asked.is_empty() {
+            true => is_held_up,
+            false => self.ticks > patience_ticks,
+        };
     }
 
     /// Returns true if `open_max` requests are unanswered, and the last is from this tick. New reads
@@ -159,19 +166,17 @@ impl ForwardedReads {
         self.ticks = 0;
     }
 
-    /// Takes the reads of `request` and of all earlier requests. Returns none for an unknown
+    /// Takes the reads of `request` and of all earlier requests. Returns `None` for an unknown
     /// request, because a stale response proves nothing.
-    fn answered(&mut self, request: u64) -> Vec<ReadToken> {
+    fn answered(&mut self, request: u64) -> Option<Vec<ReadToken>> {
         if !self.asked.contains_key(&request) {
-            return Vec::new();
+            return None;
         }
         self.ticks = 0;
         self.ask_again = false;
         let later = self.asked.split_off(&(request + 1));
-        std::mem::replace(&mut self.asked, later)
-            .into_values()
-            .flatten()
-            .collect()
+        let answered = std::mem::replace(&mut self.asked, later);
+        Some(answered.into_values().flatten().collect())
     }
 
     pub(crate) fn waiting(&self) -> usize {
@@ -266,10 +271,26 @@ impl Raft {
     pub(crate) fn on_read_index_response(&mut self, from: NodeId, message: ReadIndexResponse) {
         if let State::Follower(follower) = &mut self.state
             && follower.leader == Some(from)
+            && let Some(tokens) = follower.reads.answered(message.request)
         {
-            let tokens = follower.reads.answered(message.request);
+            // These reads also arrived before the request.
+            for (_, index) in &mut self.reads_ready {
+                *index = message.index.min(*index);
+            }
             self.reads_ready
                 .extend(tokens.into_iter().map(|token| (token, message.index)));
+        }
+    }
+
+    /// As the leader, gives no waiting read a higher index than a new read would get.
+    pub(crate) fn lower_read_indexes(&mut self) {
+        if let State::Leader(leader) = &mut self.state
+            && let Some(known) = leader.known_commit(self.log.commit())
+        {
+            let unconfirmed = leader.reads.groups.iter_mut().flat_map(|it| &mut it.index);
+            for index in unconfirmed.chain(self.reads_ready.iter_mut().map(|it| &mut it.1)) {
+                *index = known.min(*index);
+            }
         }
     }
 

@@ -148,6 +148,7 @@ impl Raft {
 
     /// Sends the periodic heartbeat to all followers.
     pub(crate) fn send_heartbeats(&mut self) {
+        self.recall_announcements();
         let State::Leader(leader) = &mut self.state else {
             return;
         };

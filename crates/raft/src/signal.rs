@@ -5,6 +5,7 @@
 //! terms are equal. The network may lose, duplicate, reorder and delay signals.
 
 use std::fmt;
+use std::num::NonZeroU64;
 
 use crate::raft::Raft;
 use crate::types::{LogIndex, NodeId, Term};
@@ -19,7 +20,13 @@ pub struct Signal {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Body {
     /// The leader's disk has its log up to this index, and forms a quorum with the receiver's.
-    Synced(LogIndex),
+    Synced(LogIndex, Addressee),
+    /// The follower uses no announcement up to `index`. Its disk has the leader's log up to `durable`.
+    Declined {
+        index: LogIndex,
+        durable: LogIndex,
+        process: NonZeroU64,
+    },
     /// The follower's log matches the leader's up to this index, but may not be durable.
     Received(LogIndex),
     LeaseRequest(LeaseRequest),
@@ -29,6 +36,18 @@ pub(crate) enum Body {
         length_us: u64,
         last: LogIndex,
     },
+    /// The sender led the previous term, and has left no lease with this member.
+    Unbound(NodeId),
+}
+
+/// The process of a follower that may use an announcement.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Addressee {
+    Process(NonZeroU64),
+    /// The leader only wants a decline.
+    Nobody,
+    /// The leader runs release 0.5.0, which ignores declines.
+    Anybody,
 }
 
 /// Names one request for a lease. The grant repeats it, so the follower need not remember it.
@@ -44,7 +63,7 @@ impl Signal {
     /// Appends the signal's kind, its term and its fields, each as a little-endian `u64`.
     pub fn encode(&self, out: &mut Vec<u8>) {
         let (kind, fields): (u64, &[u64]) = match self.body {
-            Body::Synced(index) => (1, &[index.0]),
+            Body::Synced(index, Addressee::Anybody) => (1, &[index.0]),
             Body::Received(index) => (2, &[index.0]),
             Body::LeaseRequest(it) => (3, &[it.process, it.asked_us]),
             Body::LeaseGrant {
@@ -52,6 +71,14 @@ impl Signal {
                 length_us,
                 last,
             } => (4, &[request.process, request.asked_us, length_us, last.0]),
+            Body::Synced(index, Addressee::Process(it)) => (5, &[index.0, it.get()]),
+            Body::Synced(index, Addressee::Nobody) => (5, &[index.0, 0]),
+            Body::Declined {
+                index,
+                durable,
+                process,
+            } => (6, &[index.0, durable.0, process.get()]),
+            Body::Unbound(member) => (7, &[member.0]),
         };
         for number in [kind, self.term.0].iter().chain(fields) {
             out.extend_from_slice(&number.to_le_bytes());
@@ -69,7 +96,7 @@ impl Signal {
             asked_us: number(asked),
         };
         let body = match (number(kind), fields) {
-            (1, [index]) => Body::Synced(LogIndex(number(index))),
+            (1, [index]) => Body::Synced(LogIndex(number(index)), Addressee::Anybody),
             (2, [index]) => Body::Received(LogIndex(number(index))),
             (3, [process, asked]) => Body::LeaseRequest(request(process, asked)),
             (4, [process, asked, length, last]) => Body::LeaseGrant {
@@ -77,6 +104,16 @@ impl Signal {
                 length_us: number(length),
                 last: LogIndex(number(last)),
             },
+            (5, [index, process]) => {
+                let to = NonZeroU64::new(number(process)).map(Addressee::Process);
+                Body::Synced(LogIndex(number(index)), to.unwrap_or(Addressee::Nobody))
+            }
+            (6, [index, durable, process]) => Body::Declined {
+                index: LogIndex(number(index)),
+                durable: LogIndex(number(durable)),
+                process: NonZeroU64::new(number(process))?,
+            },
+            (7, [member]) => Body::Unbound(NodeId(number(member))),
             _ => return None,
         };
         let term = Term(number(term));
@@ -88,13 +125,20 @@ impl fmt::Display for Signal {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let term = self.term;
         match self.body {
-            Body::Synced(index) => write!(formatter, "Synced {term} index={index}"),
+            Body::Synced(index, Addressee::Nobody) => {
+                write!(formatter, "Synced {term} index={index} for nobody")
+            }
+            Body::Synced(index, _) => write!(formatter, "Synced {term} index={index}"),
+            Body::Declined { index, durable, .. } => {
+                write!(formatter, "Declined {term} index={index} durable={durable}")
+            }
             Body::Received(index) => write!(formatter, "Received {term} index={index}"),
             Body::LeaseRequest(it) => write!(formatter, "LeaseRequest {term} at={}", it.asked_us),
             Body::LeaseGrant { request, last, .. } => {
                 let asked_us = request.asked_us;
                 write!(formatter, "LeaseGrant {term} at={asked_us} last={last}")
             }
+            Body::Unbound(member) => write!(formatter, "Unbound {term} member={member}"),
         }
     }
 }
@@ -107,7 +151,12 @@ impl Raft {
         }
         let is_from_leader = self.leader() == Some(from);
         match signal.body {
-            Body::Synced(index) if is_from_leader => self.on_synced(index),
+            Body::Synced(index, to) if is_from_leader => self.on_synced(index, to),
+            Body::Declined {
+                index,
+                durable,
+                process,
+            } => self.on_declined(from, index, durable, process),
             Body::Received(index) => self.on_received(from, index),
             Body::LeaseRequest(request) => self.on_lease_request(from, request),
             Body::LeaseGrant {
@@ -115,7 +164,8 @@ impl Raft {
                 length_us,
                 last,
             } if is_from_leader => self.on_lease_grant(request, length_us, last),
-            Body::Synced(_) | Body::LeaseGrant { .. } => {}
+            Body::Unbound(member) => self.on_unbound(member),
+            Body::Synced(..) | Body::LeaseGrant { .. } => {}
         }
         self.check();
     }
@@ -141,11 +191,22 @@ mod tests {
             length_us: 9,
             last: LogIndex(5),
         };
+        let process = NonZeroU64::new(7).expect("above 0");
+        let synced = |to| Body::Synced(LogIndex(5), to);
+        let declined = Body::Declined {
+            index: LogIndex(5),
+            durable: LogIndex(4),
+            process,
+        };
         for (body, numbers) in [
-            (Body::Synced(LogIndex(5)), &[1_u64, 6, 5][..]),
+            (synced(Addressee::Anybody), &[1_u64, 6, 5][..]),
             (Body::Received(LogIndex(5)), &[2, 6, 5]),
             (Body::LeaseRequest(request), &[3, 6, 7, 8]),
             (grant, &[4, 6, 7, 8, 9, 5]),
+            (synced(Addressee::Process(process)), &[5, 6, 5, 7]),
+            (synced(Addressee::Nobody), &[5, 6, 5, 0]),
+            (declined, &[6, 6, 5, 4, 7]),
+            (Body::Unbound(NodeId(3)), &[7, 6, 3]),
         ] {
             let (term, mut bytes) = (Term(6), Vec::new());
             Signal { term, body }.encode(&mut bytes);

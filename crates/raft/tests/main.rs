@@ -1,5 +1,6 @@
 //! The crate's integration tests. They form one program, because each program costs a link.
 
+mod announcements;
 mod bounds;
 mod common;
 mod connectivity;

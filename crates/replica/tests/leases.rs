@@ -292,6 +292,34 @@ fn a_transfer_a_change_of_members_and_a_stop_pause_nothing() {
 }
 
 #[test]
+fn a_handover_waits_only_for_an_absent_member_that_can_hold_a_lease() {
+    for cause in [
+        "QUORATE TRANSFER 2",
+        "QUORATE DEMOTE 1 FORCE",
+        "QUORATE REMOVE-NODE 1 FORCE",
+        "stop",
+    ] {
+        for absent_ms in [0, 2 * LEASE_MS] {
+            let (mut world, leader, _) = leased(5);
+            assert_eq!(ask(&mut world, leader, "QUORATE TRANSFER 1"), "OK");
+            world.run_ms(LEASE_MS);
+            await_leases(&mut world, &[1, 2, 3, 4, 5]);
+            world.isolate(5);
+            world.run_ms(absent_ms);
+            let now = world.now;
+            match cause {
+                "stop" => world.replica(1).begin_shutdown(now),
+                _ => _ = send(&mut world, 1, cause),
+            }
+            world.run_until("node 1 has handed over", |it| it.leader() != 1);
+            let paused_ms = write_ms(&mut world, 3);
+            assert!(!holds_lease(&mut world, 5), "{cause}");
+            assert!(absent_ms == 0 || paused_ms == 0, "{cause}: {paused_ms} ms");
+        }
+    }
+}
+
+#[test]
 fn a_removed_holder_pauses_no_later_change_of_members() {
     let (mut world, leader, follower) = leased(4);
     let removal = format!("QUORATE REMOVE-NODE {follower}");

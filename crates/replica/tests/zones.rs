@@ -7,13 +7,15 @@ use crate::common::{Fate, TICK_MS, World};
 /// A message takes two ticks.
 const ROUND_TRIP_MS: u64 = 4 * TICK_MS;
 
-/// Returns a cluster whose nodes know that they are far apart, with its leader and a follower.
+/// Returns a cluster whose nodes know that they are far apart, with its leader and a follower that has written.
 fn far(levels: FeatureLevels) -> (World, u64, u64) {
     let mut world = World::of_release(levels, 3, |config| config.election_timeout_ms = 500);
     world.await_ready();
     world.latency_ms = ROUND_TRIP_MS / 2;
     world.run_ms(10_000);
     let (leader, follower) = (world.leader(), world.follower());
+    wait_ms(&mut world, follower, &["SET", "written", "1"]);
+    world.run_ms(ROUND_TRIP_MS);
     (world, leader, follower)
 }
 
@@ -92,6 +94,7 @@ fn a_read_outlives_an_announced_entry_that_is_lost_with_its_leader() {
         replica::PeerMessage::Raft(raft::Message::AppendEntries(it)) if !it.entries.is_empty() => {
             Fate::IsLost
         }
+        _ if Notice::of(message).is_some() => Fate::IsLost,
         _ => Fate::Arrives,
     });
     for _ in 0..5 {
@@ -109,6 +112,98 @@ fn a_read_outlives_an_announced_entry_that_is_lost_with_its_leader() {
     world.crash(follower);
     world.start(follower);
     assert_eq!(crate::common::show(&world.pipeline_rest(reader, 1)[0]), "0");
+}
+
+/// Hangs both followers' disks, and sends a script that can change any key through one of them.
+fn write_to_hung_disks(world: &mut World, leader: u64, follower: u64) {
+    for id in (1..=3).filter(|it| *it != leader) {
+        world.node(id).disk_stalled = true;
+    }
+    let writer = world.client(follower);
+    world.send(writer, &[&["EVAL", "redis.call('INCR', 'written')", "0"]]);
+}
+
+#[test]
+fn a_read_waits_for_no_disk_of_a_follower() {
+    let (mut world, leader, follower) = far(FeatureLevels::OF_THIS_RELEASE);
+    // The grace and the repeated request each take a tick here.
+    let wait_ms_max = 2 * ROUND_TRIP_MS + 2 * TICK_MS;
+    for (node, after_ms) in
+        (1..=3).flat_map(|it| [1, 2, 3, 6, 12].map(|ticks| (it, ticks * TICK_MS)))
+    {
+        (1..=3).for_each(|id| world.node(id).disk_stalled = false);
+        world.run_ms(4 * ROUND_TRIP_MS);
+        write_to_hung_disks(&mut world, leader, follower);
+        world.run_ms(after_ms);
+        let first_ms = wait_ms(&mut world, node, &["GET", "written"]);
+        assert!(
+            first_ms <= wait_ms_max,
+            "{first_ms} ms at node {node}, after {after_ms} ms"
+        );
+        world.run_ms(2 * ROUND_TRIP_MS);
+        assert_eq!(
+            wait_ms(&mut world, node, &["GET", "written"]),
+            ROUND_TRIP_MS
+        );
+    }
+}
+
+#[test]
+fn reads_go_on_after_the_follower_with_the_hung_write_has_died() {
+    let (mut world, leader, follower) = far(FeatureLevels::OF_THIS_RELEASE);
+    write_to_hung_disks(&mut world, leader, follower);
+    world.run_ms(2 * ROUND_TRIP_MS);
+    world.crash(follower);
+    world.run_ms(2 * ROUND_TRIP_MS);
+    for node in [leader, 6 - leader - follower] {
+        let reader = world.client(node);
+        assert_eq!(world.show(reader, &["GET", "written"]), "1");
+    }
+}
+
+#[test]
+fn a_writers_death_stops_no_read_while_the_other_followers_disk_hangs() {
+    let (mut world, leader, follower) = far(FeatureLevels::OF_THIS_RELEASE);
+    world.node(6 - leader - follower).disk_stalled = true;
+    wait_ms(&mut world, follower, &["SET", "a", "1"]);
+    world.run_ms(1_000);
+    let writer = world.client(follower);
+    world.send(writer, &[&["SET", "a", "2"]]);
+    world.settle();
+    world.run_ms(ROUND_TRIP_MS / 2);
+    world.crash(follower);
+    let reader = world.client(leader);
+    assert_eq!(world.show(reader, &["GET", "a"]), "1");
+}
+
+#[test]
+fn a_follower_commits_by_itself_again_after_a_hang_and_after_a_restart() {
+    let (mut world, leader, follower) = far(FeatureLevels::OF_THIS_RELEASE);
+    write_to_hung_disks(&mut world, leader, follower);
+    world.run_ms(2 * ROUND_TRIP_MS);
+    (1..=3).for_each(|id| world.node(id).disk_stalled = false);
+    world.run_ms(2 * ROUND_TRIP_MS);
+    assert_eq!(
+        wait_ms(&mut world, follower, &["SET", "a", "1"]),
+        ROUND_TRIP_MS
+    );
+    world.crash(follower);
+    world.start(follower);
+    world.run_ms(1_000);
+    let waits_ms = [(); 2].map(|()| wait_ms(&mut world, follower, &["SET", "a", "1"]));
+    assert_eq!(waits_ms, [2 * ROUND_TRIP_MS, ROUND_TRIP_MS]);
+}
+
+#[test]
+fn a_follower_that_cannot_decline_gets_no_announcement() {
+    let (mut world, _, follower) = far(FeatureLevels {
+        least: 1,
+        newest: 7,
+    });
+    assert_eq!(
+        wait_ms(&mut world, follower, &["SET", "a", "1"]),
+        2 * ROUND_TRIP_MS
+    );
 }
 
 #[test]

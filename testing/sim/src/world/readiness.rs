@@ -11,7 +11,7 @@ use crate::world::World;
 const PROPERTY: &str = "readiness";
 
 impl World {
-    /// Its requests are in no history, so it must be the last phase.
+    /// Its requests are in no history, so only phases without clients may follow.
     pub(super) fn demand_readiness(&mut self, core: &[usize]) {
         if !self.leaders_stay() || self.swarm.points.contains(&Point::ForwardRefusedFull) {
             return;
@@ -47,14 +47,16 @@ impl World {
         });
     }
 
-    /// Nodes with hung disks neither serve nor count. The others are ready if they can commit.
+    /// Nodes with hung disks neither serve nor count. The others are ready if they can commit. All answer reads.
     fn hang_disks(&mut self, core: &[usize], leader: usize, hung: &[usize]) {
         let overdue_us = self.overdue_us();
         for &node in hung {
             self.nodes[node].hung_until_us = self.now_us + overdue_us + 1;
         }
-        self.visit(leader, &["DEL", "readiness"]);
-        self.wait_for(overdue_us, |_| false);
+        let until_us = self.now_us + overdue_us;
+        self.visit(hung[0], &["DEL", "readiness"]);
+        self.demand_reads(core);
+        self.wait_for(until_us.saturating_sub(self.now_us), |_| false);
         let rest = Vec::from_iter(core.iter().copied().filter(|it| !hung.contains(it)));
         let commits = self.form_quorum(&rest);
         for &node in core {
@@ -70,6 +72,24 @@ impl World {
                 });
             }
         }
+    }
+
+    /// Reads at each node, once the leader has synced a write that is under way.
+    fn demand_reads(&mut self, core: &[usize]) {
+        self.wait_for(self.swarm.election_timeout_max_us(), |_| false);
+        let readers = core
+            .iter()
+            .map(|it| (*it, self.visit(*it, &["GET", "unwritten"])));
+        let readers = Vec::from_iter(readers);
+        self.demand(self.swarm.request_timeout_ms * 1_000, |world| {
+            let is_answered = |(node, client): &&(usize, Option<ClientId>)| {
+                let reply =
+                    |it: &Replica| client.is_some_and(|id| it.client_output(id) == b"$-1\r\n");
+                world.holds_on(*node, reply)
+            };
+            let (node, _) = readers.iter().find(|it| !is_answered(it))?;
+            Some(format!("a read at n{} waits for a disk", node + 1))
+        });
     }
 
     /// A node that stays cut off is not ready, and sends its subscriber away.
