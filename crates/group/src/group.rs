@@ -390,6 +390,7 @@ impl Group {
 
     /// Handles a message of the Raft algorithm.
     pub fn step(&mut self, from: NodeId, message: Message) {
+        self.note_handover(&message);
         let message = self.admit_while_emptied(message);
         let envelope = Envelope {
             cluster: self.config.cluster,

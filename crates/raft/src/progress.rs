@@ -46,6 +46,8 @@ pub(crate) struct Progress {
     pub(crate) quiet_ticks: u32,
     /// The follower has announced its shutdown, so it must not become the leader.
     pub(crate) is_stopping: bool,
+    /// See [`Raft::rank_successor`](crate::Raft::rank_successor).
+    pub(crate) rank: u32,
     /// The latest round the follower has answered.
     pub(crate) round: Round,
     /// The follower was among the fastest in the last round that asked everybody. Later rounds ask
@@ -167,6 +169,7 @@ impl Progress {
             leaving: None,
             quiet_ticks: 0,
             is_stopping: false,
+            rank: 0,
             round: Round(0),
             is_near: false,
             reading: None,

@@ -297,7 +297,7 @@ impl Raft {
             && let Some(progress) = leader.progress.get_mut(&peer)
         {
             progress.probe_from(progress.match_index);
-            progress.is_stopping = false;
+            (progress.is_stopping, progress.rank) = (false, 0);
         }
         self.check();
     }

@@ -44,6 +44,17 @@ impl Raft {
         self.check();
     }
 
+    /// Tells the leader how much it should prefer `peer` as its successor. A new leader or connection
+    /// resets the rank to 0.
+    #[doc(hidden)]
+    pub fn rank_successor(&mut self, peer: NodeId, rank: u32) {
+        if let State::Leader(leader) = &mut self.state
+            && let Some(progress) = leader.progress.get_mut(&peer)
+        {
+            progress.rank = rank;
+        }
+    }
+
     /// Returns true after [`Raft::begin_stop`].
     pub fn is_stopping(&self) -> bool {
         self.is_stopping
@@ -89,7 +100,7 @@ impl Raft {
                 .iter()
                 .filter(|(node, peer)| conf.voters.contains(node) && !peer.is_stopping)
                 .filter(|(_, peer)| peer.quiet_ticks < self.config.election_timeout_ticks_min)
-                .max_by_key(|(node, peer)| (peer.match_index, std::cmp::Reverse(**node)))
+                .max_by_key(|(node, peer)| (peer.rank, peer.match_index, std::cmp::Reverse(**node)))
                 .map(|(node, _)| *node)
                 .ok_or(TransferError::NobodyReachable)?,
         };

@@ -270,16 +270,78 @@ fn a_voter_that_lacks_a_link_gets_no_leadership() {
     world.run_until("node 2 leads", |it| it.leader() == 2);
 }
 
-#[test]
-fn a_voter_that_does_not_keep_the_leadership_waits_longer_each_time() {
+/// Returns the seconds that node 2 waits for the leadership, each time after `depose` has taken it away.
+fn trials(depose: fn(&mut World)) -> [u64; 3] {
     let mut world = placed([("", 0), ("", 1), ("", 0)]);
-    let waits = [(); 3].map(|()| {
-        make_leader(&mut world, 1);
+    make_leader(&mut world, 1);
+    [(); 3].map(|()| {
         let began_us = world.now.mono_us;
         world.run_until("node 2 leads", |it| it.leader() == 2);
-        (world.now.mono_us - began_us) / 1_000_000
-    });
-    assert_eq!(waits, [10, 20, 40]);
+        let seconds = (world.now.mono_us - began_us) / 1_000_000;
+        depose(&mut world);
+        assert_eq!(world.leader(), 1);
+        seconds
+    })
+}
+
+fn restart_node_2(world: &mut World) {
+    world.crash(2);
+    world.leader();
+    world.start(2);
+    let placement = Placement::new("", 1).expect("valid");
+    world.replica(2).set_placement(placement);
+}
+
+#[test]
+fn only_a_failed_handover_lengthens_the_next_wait() {
+    assert_eq!(trials(restart_node_2), [10, 20, 40]);
+    assert_eq!(trials(|it| make_leader(it, 1)), [10; 3]);
+    let fails_later = |world: &mut World| {
+        world.run_ms(11_000);
+        restart_node_2(world);
+    };
+    assert_eq!(trials(fails_later), [10; 3]);
+}
+
+#[test]
+fn every_handover_goes_to_the_highest_priority_that_keeps_up() {
+    let causes: [fn(&mut World); 5] = [
+        |world| {
+            let now = world.now;
+            world.replica(2).begin_shutdown(now);
+        },
+        |world| {
+            let now = world.now;
+            world.replica(2).disk_space(now, true);
+        },
+        |world| send(world, 2, &["QUORATE", "DEMOTE", "2", "FORCE"]),
+        |world| send(world, 2, &["QUORATE", "REMOVE-NODE", "2", "FORCE"]),
+        |world| send(world, 2, &["SENTINEL", "FAILOVER", "mymaster"]),
+    ];
+    fn send(world: &mut World, node: u64, request: &[&str]) {
+        let client = world.client(node);
+        world.send(client, &[request]);
+    }
+    for (at, cause) in causes.into_iter().enumerate() {
+        for (preferred, other) in [(1, 3), (3, 1)] {
+            let mut priorities = [("", 0), ("", 2), ("", 0)];
+            priorities[preferred as usize - 1].1 = 1;
+            let mut world = placed(priorities);
+            make_leader(&mut world, 2);
+            world.run_ms(2_000);
+            cause(&mut world);
+            world.run_ms(1_000);
+            assert_eq!(world.leader(), preferred, "cause {at}, beside {other}");
+        }
+    }
+    let mut world = placed([("", 0), ("", 2), ("", 1)]);
+    make_leader(&mut world, 2);
+    world.node(3).disk_stalled = true;
+    send(&mut world, 2, &["SET", "a", "1"]);
+    world.run_ms(2_000);
+    causes[0](&mut world);
+    world.run_ms(TICK_MS);
+    assert!(world.replica(1).raft().is_leader());
 }
 
 #[test]

@@ -176,7 +176,7 @@ impl Group {
         let fit = self.members.iter().filter(|(id, member)| {
             member.votes && member.stopping.is_none() && self.has_space(**id)
         });
-        if let Some((&to, _)) = fit.max_by_key(|(_, member)| member.matched)
+        if let Some((&to, _)) = fit.max_by_key(|(id, it)| (self.successor_rank(**id), it.matched))
             && self.raft.transfer_leadership(Some(to)).is_ok()
         {
             tracing::warn!(

@@ -1,10 +1,12 @@
 //! Knows the members' zones, and moves the leadership to the voter with the highest priority.
 //!
-//! A priority never affects a vote, so any voter can win an election. The winner later hands over.
+//! A priority never affects a vote, so any voter can win an election. The winner later hands over. A leader that
+//! hands over for another reason also chooses by priority.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use raft::NodeId;
+use raft::{Message, NodeId, RequestVote};
 
 use crate::notice::{Notice, Placement};
 
@@ -13,8 +15,9 @@ use super::Group;
 /// The interval at which a node repeats its placement, because messages may be lost.
 const ANNOUNCEMENT_INTERVAL_US: u64 = 1_000_000;
 
-/// The time for which a voter must keep up before it gets the leadership. Each attempt doubles it, so that a node
-/// that fails as the leader causes few elections.
+/// The time for which a voter must keep up before it gets the leadership. Each failed attempt doubles it, so that a
+/// node that fails as the leader causes few elections. An attempt succeeds if the voter leads this much later, or
+/// hands over by itself.
 const TRIAL_US: u64 = 10_000_000;
 const DOUBLINGS_MAX: u32 = 6;
 
@@ -30,7 +33,7 @@ pub(super) struct Placements {
     next_announcement_us: u64,
     /// On the leader, its successor and the time since which that voter has kept up.
     successor: Option<(NodeId, u64)>,
-    /// The number of recent transfers to each voter, and the time of the last.
+    /// The number of recent transfers to each voter since the last that succeeded, and the time of the last.
     attempts: BTreeMap<NodeId, (u32, u64)>,
 }
 
@@ -49,6 +52,21 @@ impl Group {
 
     pub fn leader_priority(&self, id: NodeId) -> u32 {
         (self.placements.known.get(&id)).map_or(0, |it| it.leader_priority)
+    }
+
+    /// Returns a member's priority if it is fit to take over, or else 0.
+    #[doc(hidden)]
+    pub fn successor_rank(&self, id: NodeId) -> u32 {
+        let is_fit = self.members.get(&id).is_some_and(|member| {
+            member.votes
+                && member.is_alive
+                && member.stopping.is_none()
+                && self.serves(id)
+                && !self.would_lose_member(id)
+                // A slower disk would not save its own vote before the others start an election.
+                && self.copies_promptly(id)
+        });
+        if is_fit { self.leader_priority(id) } else { 0 }
     }
 
     pub(super) fn on_placement(
@@ -74,7 +92,29 @@ impl Group {
         if self.now.mono_us >= self.placements.next_announcement_us {
             self.announce_placement();
         }
+        let (leader, now_us) = (self.raft.leader(), self.now.mono_us);
+        (self.placements.attempts)
+            .retain(|id, (_, at_us)| Some(*id) != leader || now_us < *at_us + TRIAL_US);
+        self.rank_successors();
         self.hand_over_by_priority();
+    }
+
+    /// Passes the ranks to Raft, which chooses the successor of a leader that stops or loses its vote.
+    pub(super) fn rank_successors(&mut self) {
+        for &id in self.placements.known.keys() {
+            self.raft.rank_successor(id, self.successor_rank(id));
+        }
+    }
+
+    /// Forgets the attempts of a leader if a message shows that it hands over.
+    #[inline]
+    pub(super) fn note_handover(&mut self, message: &Message) {
+        if let Message::TimeoutNow(_) | Message::RequestVote(RequestVote { transfer: true, .. }) =
+            message
+            && let Some(leader) = self.raft.leader()
+        {
+            self.placements.attempts.remove(&leader);
+        }
     }
 
     fn announce_placement(&mut self) {
@@ -132,19 +172,11 @@ impl Group {
             return None;
         }
         let own_priority = self.leader_priority(self.config.node);
-        // A slower disk would not save its own vote before the others start an election.
-        let sync_us_max = self.config.election_timeout_ms * 1_000;
-        let fit = self.members.iter().filter(|&(&id, member)| {
-            self.leader_priority(id) > own_priority
-                && member.votes
-                && member.is_alive
-                && member.stopping.is_none()
-                && self.serves(id)
-                && !self.would_lose_member(id)
-                && !self.is_full(id)
-                && self.copy_delay_us(id) < self.distances.round_trip_us(id) + sync_us_max
-        });
-        let best = fit.map(|(id, _)| *id);
-        best.max_by_key(|id| (self.leader_priority(*id), std::cmp::Reverse(*id)))
+        let ranks = self
+            .members
+            .keys()
+            .map(|id| (self.successor_rank(*id), Reverse(*id)));
+        let (rank, Reverse(best)) = ranks.max()?;
+        (rank > own_priority).then_some(best)
     }
 }

@@ -43,6 +43,7 @@ impl Group {
     /// election timeout.
     pub fn resign(&mut self) {
         if self.raft.is_leader() && self.raft.status().transferring.is_none() {
+            self.rank_successors();
             // This fails if no other node is reachable, or if all of them are stopping.
             let _ = self.raft.transfer_leadership(None);
         }

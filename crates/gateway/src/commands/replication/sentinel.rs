@@ -195,12 +195,13 @@ fn failover(node: &mut Node, request: Deferred) {
     node.gateway.answer(request, |out| out.error(refusal));
 }
 
-/// Returns the voter with the longest log, apart from the leader. A follower knows no logs, and prefers itself.
+/// Returns the follower with the highest priority, and then the longest log. A follower knows no logs, and prefers itself.
 fn successor(node: &Node) -> Option<NodeId> {
     let (own, leader) = (node.gateway.config.node, node.group.consensus().leader);
     let members = node.group.members().iter();
     let voters =
         members.filter(|(id, it)| it.votes && Some(**id) != leader && serves_clients(node, **id));
-    let best = voters.max_by_key(|(id, member)| (**id == own, member.matched));
+    let best =
+        voters.max_by_key(|(id, it)| (node.group.successor_rank(**id), **id == own, it.matched));
     best.map(|(id, _)| *id)
 }
