@@ -46,6 +46,7 @@ impl Status {
         document["totals"] = self.totals_json();
         document["request_time"] = self.splits_json();
         for (at, row) in self.rows.iter().enumerate() {
+            self.add_placement(row.id, &mut document["nodes"][at]);
             if let Ok(node) = &row.node {
                 document["nodes"][at]["request_time"] = node.shell.times.splits.to_json();
                 document["nodes"][at]["memory"] =

@@ -31,6 +31,7 @@ mod memory;
 mod node_info;
 mod observer;
 pub(crate) mod page;
+mod placement;
 mod problems;
 pub(crate) mod progress;
 mod published;
@@ -353,7 +354,7 @@ impl Status {
         })
     }
 
-    /// Returns the lines that follow the sentence: work in progress, the next expiry, and the archive.
+    /// Returns the lines that follow the sentence: zones, work in progress, the next expiry, and the archive.
     fn notes(&self) -> Vec<String> {
         let expiry = self
             .nodes()
@@ -361,8 +362,8 @@ impl Status {
             .min();
         let days = expiry.and_then(|expiry| self.days_until(expiry));
         let expiry = days.map(|days| format!("the first certificate expires in {days} days"));
-        self.level_line()
-            .into_iter()
+        self.placement_notes()
+            .chain(self.level_line())
             .chain(self.changes())
             .chain(expiry)
             .chain(self.archive_notes())

@@ -474,3 +474,23 @@ fn the_obstacle_names_the_node() {
     let missing = Status::new(vec![node(1, ""), down(3)]);
     assert_eq!(obstacle(missing), "node 3: unreachable (refused)");
 }
+
+#[test]
+fn the_status_names_the_zones_and_priorities_also_of_a_node_that_is_down() {
+    let members = "member_1:zone=a,priority=5\nmember_2:zone=b,priority=5\nmember_3:zone=c";
+    let status = Status::new(vec![node(1, members), node(2, ""), down(3)]);
+    let lines = [
+        "zones: a (node 1), b (node 2), c (node 3)",
+        "leader-priority: 5 (nodes 1, 2)",
+    ];
+    let page = page::render(&status, Some(1), page::View::default());
+    for text in [status.to_text(), page] {
+        assert!(lines.iter().all(|line| text.contains(line)), "{text}");
+    }
+    let nodes = &status.to_json()["nodes"];
+    assert_eq!(
+        (&nodes[2]["zone"], &nodes[1]["leader_priority"]),
+        (&"c".into(), &5.into())
+    );
+    assert!(!three("", "").to_text().contains("zones"));
+}

@@ -189,6 +189,9 @@ record! {
     "intent" pub intent: String = describe_intent(member.intent);
     /// `None` if it has no zone, and until it has been heard.
     "zone" pub zone: Option<String> = Some(node.group.zone(id)).filter(|it| !it.is_empty()).map(Into::into);
+    /// `None` if it is 0, and until the member has been heard.
+    #[doc(hidden)]
+    "priority" pub leader_priority: Option<u64> = Some(node.group.leader_priority(id).into()).filter(|it| *it > 0);
 }
 
 record! {
