@@ -473,6 +473,10 @@ canaries! {
     ReadIgnoresAnnounced = 98;
     /// A follower commits entries that the holders of leases lack.
     AnnouncedBesideLeases = 98;
+    /// Reads wait for an announced entry that a follower has declined.
+    DeclineIgnored = 98, hidden;
+    /// A leader that stops ignores the priorities of its followers.
+    HandoverIgnoresPriority = 98, hidden;
     /// A leader grants a lease without a quorum.
     LeaseWithoutQuorum = 99;
     /// A grant names the commit index instead of the last entry.
@@ -491,6 +495,8 @@ canaries! {
     NewLeaderIgnoresLeases = 99;
     /// A new leader does not wait for the leases of learners.
     NewLeaderForgetsLearners = 99;
+    /// A leader tells its successor that a holder has no lease.
+    HandoverReleasesHolder = 99, hidden;
     /// A new leader takes a closed connection for the end of a lease.
     ResetReleasesLease = 99;
     /// A lease outlasts a membership entry.

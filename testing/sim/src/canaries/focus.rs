@@ -446,7 +446,7 @@ impl Focus {
         }
     }
 
-    /// Returns the focus for a mistake of leases, or of commits by followers.
+    /// Returns the focus for a mistake of leases, priorities, or commits by followers.
     fn of_distance(canary: Canary) -> Focus {
         const LEASES: Condition = Leases(true);
         let conditions: &[Condition] = match canary {
@@ -455,7 +455,11 @@ impl Focus {
             | Canary::ReadIgnoresAnnounced => &[Nodes(3), FarMembers, Leases(false), BusyClients],
             Canary::LearnerCommits => &[Nodes(5), FarMembers, Leases(false), BusyClients],
             Canary::AnnouncedBesideLeases => &[Nodes(3), FarMembers, LEASES, BusyClients],
-            Canary::NewLeaderIgnoresLeases => &[LEASES, Nodes(5), RarePath(Point::ResignUnasked)],
+            Canary::DeclineIgnored => &[Nodes(3), FarMembers, Leases(false), Without(F::Buggify)],
+            Canary::HandoverIgnoresPriority => &[Nodes(5), Priorities, Without(F::Buggify)],
+            Canary::NewLeaderIgnoresLeases | Canary::HandoverReleasesHolder => {
+                &[LEASES, Nodes(5), RarePath(Point::ResignUnasked)]
+            }
             Canary::LeaseWithoutQuorum | Canary::LeaseSurvivesTerm => {
                 &[LEASES, RarePath(Point::ResignUnasked), ManyPackets(F::Loss)]
             }

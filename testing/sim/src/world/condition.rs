@@ -31,6 +31,8 @@ pub enum Condition {
     FarMembers,
     /// The nodes take read leases, or do not.
     Leases(bool),
+    /// The nodes have different values of `leader-priority`.
+    Priorities,
     /// Logs are compacted so early that a lagging node needs a snapshot.
     ShortLogs,
     /// Logs never grow enough to be compacted.
@@ -97,6 +99,7 @@ pub fn all_hold(conditions: &[Condition], seed: u64, profile: Profile) -> bool {
         Condition::SlowNetwork => swarm.latency_us >= 5_000,
         Condition::FarMembers => swarm.latency_us >= 500,
         Condition::Leases(are_on) => are_on == (swarm.lease_ms > 0),
+        Condition::Priorities => swarm.priorities != 0,
         Condition::ShortLogs => {
             swarm.snapshot_log_bytes.0 <= 4_000 && swarm.log_tail_bytes <= 3_000
         }

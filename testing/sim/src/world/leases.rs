@@ -4,20 +4,17 @@
 //! on and off, and change their length, under load.
 
 use raft::{EntryId, LogIndex};
-use replica::{ClusterSetting, Placement, Replica};
+use replica::{ClusterSetting, Replica};
 
 use crate::judges::Violation;
 use crate::tape::{Site, SiteKind, Tape};
 use crate::world::World;
 use crate::world::swarm::Swarm;
 
-/// Gives a new process its zone and its value of `read-lease`.
+/// Gives a new process its placement and its value of `read-lease`.
 pub(super) fn configure(replica: &mut Replica, swarm: &Swarm, tape: &mut Tape) {
     let id = replica.config().node.0;
-    if swarm.has_zones {
-        let zone = format!("zone-{}", (id + u64::from(swarm.host())) % 3);
-        replica.set_placement(Placement::new(&zone, 0).expect("a zone"));
-    }
+    replica.set_placement(swarm.placement(replica.config().node));
     if swarm.lease_ms == 0 {
         return;
     }

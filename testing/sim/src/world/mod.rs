@@ -47,6 +47,7 @@ mod operator;
 mod order;
 mod peers;
 mod phases;
+mod placement;
 mod process;
 mod queue;
 mod readiness;

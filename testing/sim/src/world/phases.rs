@@ -51,7 +51,9 @@ impl World {
             self.judge_history();
         }
         if let Some(core) = core.filter(|_| self.failure.is_none()) {
+            self.demand_preferred_leader(&core);
             self.demand_readiness(&core);
+            self.demand_preferred_successor(&core);
         }
     }
 
@@ -97,6 +99,7 @@ impl World {
         self.note_settled(&core);
         self.demand_service();
         self.demand_archive(patience_us, &core);
+        self.demand_preferred_leader(&core);
         self.demand_stability(&core);
         self.demand_equality(patience_us, &core);
         self.demand_rejoin(patience_us, &core);

@@ -50,6 +50,8 @@ pub(super) struct Swarm {
     /// True if some processes start with another value.
     pub(super) switches_leases: bool,
     pub(super) has_zones: bool,
+    /// Two bits of `leader-priority` for each node, which repeat after four nodes.
+    pub(super) priorities: u64,
     pub(super) batch_bytes_max: usize,
     pub(super) unapplied_bytes_max: usize,
     pub(super) segment_bytes: u64,
@@ -127,6 +129,10 @@ impl Swarm {
             },
             switches_leases: pick(57, &[0, 1]) == 1,
             has_zones: pick(58, &[0, 1]) == 1,
+            priorities: pick(
+                63,
+                &[0, 0, 0, 0, 0, 0, 0b1110_0100, 0b0001_1011, 0b0101_0000],
+            ),
             batch_bytes_max: pick(17, &[8 << 10, 300, 2 << 10]) as usize,
             unapplied_bytes_max: pick(18, &[256 << 10, 2 << 10, 16 << 10]) as usize,
             segment_bytes: pick(19, &[64 << 10, 32 << 10, 128 << 10]),
