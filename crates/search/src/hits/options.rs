@@ -93,13 +93,7 @@ fn limit(args: &mut Arguments<'_>) -> Result<(usize, usize), Error> {
         return Err(Error::invalid("LIMIT requires two arguments"));
     };
     let size = |text| usize::try_from(integer(text)?).ok();
-    match size(offset).zip(size(count)) {
-        None => Err(Error::invalid("LIMIT needs two numeric arguments")),
-        Some((1.., 0)) => Err(Error::invalid(
-            "The `offset` of the LIMIT must be 0 when `num` is 0",
-        )),
-        Some(limit) => Ok(limit),
-    }
+    (size(offset).zip(size(count))).ok_or(Error::invalid("LIMIT needs two numeric arguments"))
 }
 
 fn resolve_sort(
@@ -133,9 +127,6 @@ fn chosen(
     let (mut args, mut names, mut chosen) = (Arguments::new(args), BTreeSet::new(), Vec::new());
     while let Some(source) = args.take() {
         let name = match args.accept("AS") {
-            true if args.accept("AS") => {
-                return Err(Error::invalid("Alias for RETURN cannot be `AS`"));
-            }
             true => args.take().ok_or(Error::invalid(
                 "RETURN path AS name - must be accompanied with NAME",
             ))?,

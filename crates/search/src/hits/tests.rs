@@ -95,8 +95,6 @@ fn malformed_options_are_refused() {
         NOCONTENT FOO                → Unknown argument `FOO` at position 2 for <main>
         LIMIT 0                      → LIMIT requires two arguments
         LIMIT 0 -1                   → LIMIT needs two numeric arguments
-        LIMIT 1 0                    → The `offset` of the LIMIT must be 0 when `num` is 0
-        RETURN 3 n AS as             → Alias for RETURN cannot be `AS`
         SORTBY                       → Bad SORTBY arguments
         SORTBY m                     → Property `m` not loaded nor in schema
         SORTBY n SORTBY t            → Multiple SORTBY steps are not allowed
@@ -228,7 +226,6 @@ proptest! {
         sort in prop::sample::select(&["", "SORTBY n", "SORTBY n DESC"][..]),
         (offset, count) in (0..5, 0..5),
     ) {
-        let offset = if count == 0 { 0 } else { offset };
         let search = parse(&format!("* {sort} LIMIT {offset} {count}")).unwrap();
         let mut shards = vec![Vec::new(); 3];
         for (key, (shard, version, score, value)) in documents.into_iter().enumerate() {

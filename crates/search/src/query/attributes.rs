@@ -66,7 +66,7 @@ impl<'a> Parser<'a> {
         };
         self.lexer.expect(b':')?;
         let value = match self.lexer.is_before(b".") {
-            true => self.lexer.take_number().ok_or_else(|| self.lexer.error())?,
+            true => self.lexer.take_dotted(),
             false => self.value()?,
         };
         if self.lexer.peek() != Token::Sign(b'}') {

@@ -10,7 +10,6 @@ use super::terms::{needs_index_empty, pattern};
 use super::{Clause, Node, Pattern, TextFields};
 use crate::Error;
 use crate::arguments::{number, shown};
-use crate::schema::FieldKind;
 
 /// A field as a query names it.
 #[derive(Clone, Copy, Debug)]
@@ -192,26 +191,9 @@ impl<'a> Parser<'a> {
         circle_clause(self.definition, self.typed(field, "GEO")?, numbers, unit)
     }
 
-    pub(super) fn range(
-        &mut self,
-        field: Named<'_>,
-        min: Bound,
-        max: Bound,
-    ) -> Result<Clause, Error> {
+    /// A range whose minimum lies above its maximum matches nothing.
+    pub(super) fn range(&self, field: Named<'_>, min: Bound, max: Bound) -> Result<Clause, Error> {
         let position = self.typed(field, "NUMERIC")?;
-        if position.is_some() && min.number > max.number {
-            // RediSearch checks a query only if the schema has a TEXT or TAG field without INDEXEMPTY.
-            self.budget.charge(self.definition.fields.len() / 8)?;
-            let is_checked = self.definition.fields.iter().any(|it| {
-                matches!(it.kind, FieldKind::Text(_) | FieldKind::Tag(_)) && !it.indexes_empty
-            });
-            if is_checked {
-                let (name, min, max) = (shown(field.name), min.number, max.number);
-                return Err(Error::invalid(format!(
-                    "Invalid numeric range (min > max): @{name}:[{min:.6} {max:.6}]"
-                )));
-            }
-        }
         Ok(number_clause(self.definition, position, min.to(max)))
     }
 
@@ -274,15 +256,6 @@ impl<'a> Parser<'a> {
         else {
             return Err(self.lexer.error());
         };
-        let text = self.resolve(term)?;
-        let overflows = text.last().is_some_and(u8::is_ascii_digit)
-            && number(text).is_some_and(f64::is_infinite);
-        match overflows {
-            true => Err(Error::invalid(format!(
-                "Invalid numeric value ({})",
-                shown(text)
-            ))),
-            false => Ok((sign, text)),
-        }
+        Ok((sign, self.resolve(term)?))
     }
 }

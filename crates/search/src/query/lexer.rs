@@ -147,6 +147,18 @@ impl<'a> Lexer<'a> {
         Some(&rest[..length])
     }
 
+    /// Takes a number or a name that begins with a dot, which would otherwise separate words.
+    pub(super) fn take_dotted(&mut self) -> &'a [u8] {
+        self.take_number().unwrap_or_else(|| {
+            let rest = self.skip_blanks();
+            let length = run(rest, |it| {
+                it.is_ascii_alphanumeric() || b".+-".contains(&it)
+            });
+            self.at += length;
+            &rest[..length]
+        })
+    }
+
     /// Returns the start of the last token that was examined.
     pub(super) fn offset(&self) -> usize {
         self.start

@@ -137,7 +137,7 @@ impl<'a> QueryOptions<'a> {
         let mut root = Some(root);
         for filter in &self.filters {
             parser.charge(0)?;
-            let filter = Node::new(filter_clause(&mut parser, filter)?);
+            let filter = Node::new(filter_clause(&parser, filter)?);
             root = parser.join(Operator::And, root, Some(filter))?;
         }
         Ok(Query {
@@ -222,7 +222,7 @@ fn scorer(args: &mut Arguments<'_>) -> Result<Scorer, Error> {
 }
 
 /// Reads `field min max`, or `field longitude latitude radius unit`.
-fn filter_clause<'a>(parser: &mut Parser<'a>, filter: &[&'a [u8]]) -> Result<Clause, Error> {
+fn filter_clause<'a>(parser: &Parser<'a>, filter: &[&'a [u8]]) -> Result<Clause, Error> {
     let field = parser.named_in_option(filter[0]);
     if let [_, min, max] = filter {
         return parser.range(

@@ -2,7 +2,7 @@
 
 use super::fields::Named;
 use super::lexer::{Form, Stars, Term, Token, unescape};
-use super::parser::{Pair, Parser};
+use super::parser::Parser;
 use super::{Clause, Nearest, Node, VectorRange};
 use crate::Error;
 use crate::arguments::{integer, is, number, shown};
@@ -11,10 +11,6 @@ use crate::vector::Shape;
 
 const INVALID_OPTION: &str = "Invalid option";
 const INVALID_VALUE: &str = "Invalid value was given";
-const TWICE: &str = "Parameter was specified twice";
-
-/// The most neighbours that RediSearch lets a query ask for.
-const COUNT_MAX: u64 = 1 << 58;
 
 impl Parser<'_> {
     /// Reads the rest of `=>[KNN count @field $vector name value ... AS name]=>{attributes}`.
@@ -24,11 +20,6 @@ impl Parser<'_> {
         }
         let count = integer(self.value()?).and_then(|it| usize::try_from(it).ok());
         let count = count.ok_or_else(|| self.lexer.error())?;
-        if count as u64 > COUNT_MAX {
-            return Err(query_error(&format!(
-                "query KNN K parameter is too large, must not exceed {COUNT_MAX}"
-            )));
-        }
         let named = self.field_name()?;
         let (field, shape) = self.vector_field(named)?;
         let vector = self.vector(shape)?;
@@ -42,10 +33,10 @@ impl Parser<'_> {
                 options.push(attribute);
             }
         }
-        let (mut name, mut tuning) = (None, Tuning::default());
+        let (mut name, mut ef_runtime) = (None, None);
         for (option, value) in options {
             if !is(option, "AS") && !is(option, "yield_distance_as") {
-                tuning.set(shape, (option, value))?;
+                ef_runtime = ef_runtime.max(effort(shape, option, value)?);
             } else if let Some(first) = name.replace(value) {
                 let (first, second) = (shown(first), shown(value));
                 return Err(Error::invalid(format!(
@@ -53,8 +44,6 @@ impl Parser<'_> {
                 )));
             }
         }
-        let has_filter = filter.as_ref().is_some_and(|it| it.clause != Clause::All);
-        let ef_runtime = tuning.effort(has_filter)?;
         let default = || [b"__", &self.definition.fields[field].name[..], b"_score"].concat();
         // A reply has this distance before those of the filter.
         if self.name_distance(name.map_or_else(default, unescape))? > 0 {
@@ -100,8 +89,6 @@ impl Parser<'_> {
         let is_approximate = matches!(kind, FieldKind::Vector(it) if it.shape.is_approximate);
         if is(name, "yield_distance_as") && range.distance.is_none() {
             range.distance = Some(self.name_distance(unescape(value))?);
-        } else if is(name, "epsilon") && range.epsilon.is_some() {
-            return Err(option_error(TWICE));
         } else if is(name, "epsilon") && is_approximate {
             let epsilon = number(value).filter(|it| *it > 0.0 && it.is_finite());
             range.epsilon = Some(epsilon.ok_or_else(|| option_error(INVALID_VALUE))?);
@@ -174,58 +161,26 @@ fn shift_distances(filter: Option<&mut Node>) {
     }
 }
 
-/// The options of KNN that choose a method.
-#[derive(Default)]
-struct Tuning {
-    ef_runtime: Option<u32>,
-    batch_size: Option<u32>,
-    /// HYBRID_POLICY: true for `ADHOC_BF`, and false for `BATCHES`.
-    is_exact: Option<bool>,
-}
-
-impl Tuning {
-    fn set(&mut self, shape: Shape, (option, value): Pair<'_>) -> Result<(), Error> {
-        let positive = || match integer(value) {
-            Some(number @ 1..) => Ok(u32::try_from(number).unwrap_or(u32::MAX)),
-            _ => Err(option_error(INVALID_VALUE)),
-        };
-        let was_set = match &option.to_ascii_uppercase()[..] {
-            b"EF_RUNTIME" if shape.is_approximate => self.ef_runtime.replace(positive()?).is_some(),
-            b"BATCH_SIZE" => self.batch_size.replace(positive()?).is_some(),
-            b"HYBRID_POLICY" if is(value, "BATCHES") || is(value, "ADHOC_BF") => {
-                self.is_exact.replace(is(value, "ADHOC_BF")).is_some()
-            }
-            b"HYBRID_POLICY" => return Err(option_error("invalid hybrid policy was given")),
-            b"EPSILON" => {
-                return Err(option_error(
-                    "range query attributes were sent for a non-range query",
-                ));
-            }
-            // Each shard sends all its neighbours.
-            b"SHARD_K_RATIO" if number(value).is_some_and(|it| it > 0.0 && it <= 1.0) => false,
-            b"SHARD_K_RATIO" => return Err(option_error("Invalid shard k ratio value")),
-            _ => return Err(option_error(INVALID_OPTION)),
-        };
-        match was_set {
-            true => Err(option_error(TWICE)),
-            false => Ok(()),
-        }
-    }
-
-    /// Checks that the options fit together, and returns the effort that they ask for.
-    ///
-    /// An index chooses its own way through a filter. But `ADHOC_BF` also asks for exact neighbours.
-    fn effort(&self, has_filter: bool) -> Result<Option<u32>, Error> {
-        let problem = match (self.is_exact, self.batch_size, self.ef_runtime) {
-            (Some(_), ..) | (_, Some(_), _) if !has_filter => {
-                "hybrid query attributes were sent for a non-hybrid query"
-            }
-            (Some(true), Some(_), _) => "'batch size' is irrelevant for the selected policy",
-            (Some(true), _, Some(_)) => "'EF_RUNTIME' is irrelevant for the selected policy",
-            (Some(true), ..) => return Ok(Some(u32::MAX)),
-            _ => return Ok(self.ef_runtime),
-        };
-        Err(option_error(problem))
+/// Checks an option of KNN, and returns the effort that it asks for. Options may repeat or conflict: the highest effort wins.
+///
+/// An index chooses its own way through a filter. But `ADHOC_BF` also asks for exact neighbours.
+fn effort(shape: Shape, option: &[u8], value: &[u8]) -> Result<Option<u32>, Error> {
+    let positive = || match integer(value) {
+        Some(number @ 1..) => Ok(u32::try_from(number).unwrap_or(u32::MAX)),
+        _ => Err(option_error(INVALID_VALUE)),
+    };
+    match &option.to_ascii_uppercase()[..] {
+        b"EF_RUNTIME" if shape.is_approximate => positive().map(Some),
+        b"BATCH_SIZE" => positive().map(|_| None),
+        b"HYBRID_POLICY" if is(value, "BATCHES") => Ok(None),
+        b"HYBRID_POLICY" if is(value, "ADHOC_BF") => Ok(Some(u32::MAX)),
+        b"HYBRID_POLICY" => Err(option_error("invalid hybrid policy was given")),
+        b"EPSILON" => Err(option_error(
+            "range query attributes were sent for a non-range query",
+        )),
+        // Each shard sends all its neighbours.
+        b"SHARD_K_RATIO" => Ok(None),
+        _ => Err(option_error(INVALID_OPTION)),
     }
 }
 

@@ -324,8 +324,6 @@ impl Random {
                 } else {
                     self.number()
                 };
-                let is_reversed = min.parse::<f64>().unwrap() > max.parse().unwrap();
-                let (min, max) = if is_reversed { (max, min) } else { (min, max) };
                 format!("@{field}:[{}{min} {}{max}]", opens[0], opens[1])
             }
             12 => format!(
