@@ -6,7 +6,7 @@ from kube.release import Client, Release
 from store import ADDRESS
 from support import PACKAGING, QUORATE, run
 
-LAST_RELEASE = "052298a69e2dfb636d8470a90b0d262b0f45a0ae"
+LAST_RELEASE = run(PACKAGING.parent / "tests/upgrade/run", "--last").strip()
 
 
 class Upgrade(Release):

@@ -25,6 +25,9 @@ use harness::{
 /// Replies that clients get before and after something is done to a node.
 const REPLIES_BETWEEN: u64 = 200;
 
+/// The first feature level with read leases.
+const LEASES_LEVEL: u32 = 7;
+
 /// Requests that came with level 2.
 const NEWER: [&[&str]; 4] = [
     &["SETBIT", "newer", "7", "1"],
@@ -137,6 +140,20 @@ fn status(cluster: &Cluster) -> String {
 fn level(cluster: &Cluster, node: usize) -> Option<String> {
     let info = cluster.node(node).info()?;
     info.fields.get("feature_level").cloned()
+}
+
+/// Sets `read-lease`, if the node's cluster has that setting. Returns true if it has.
+fn set_lease(node: &harness::Node, length: &str) -> bool {
+    let info = poll("the node answers", || node.info());
+    let has_leases = info.fields["feature_level"]
+        .parse::<u32>()
+        .expect("a level")
+        >= LEASES_LEVEL;
+    if has_leases {
+        node.connect()
+            .call(&["CONFIG", "SET", "read-lease", length]);
+    }
+    has_leases
 }
 
 fn await_level(cluster: &Cluster, ids: &[usize], wanted: &str) {
@@ -278,6 +295,9 @@ fn a_cluster_walks_to_this_release_back_and_forth_while_its_operator_holds_the_l
     for id in 1..=3 {
         walk.install(id, make_old);
     }
+    // The last pass has no leases.
+    set_lease(walk.cluster.node(1), "off");
+    walk.has_leases = false;
     for id in 1..=3 {
         walk.install(id, make_new);
     }
@@ -402,10 +422,11 @@ struct Walk {
     increments: (u64, u64),
     appended: Vec<Seen>,
     rounds: usize,
+    has_leases: bool,
 }
 
 impl Walk {
-    /// Starts three old nodes with short logs and a capped feature level.
+    /// Starts three old nodes with short logs, a capped feature level, and read leases if that level has them.
     fn begin() -> Walk {
         let level = old_level();
         let settings = [
@@ -421,8 +442,11 @@ impl Walk {
         let plan = settings
             .iter()
             .fold(Plan::of(3), |plan, (key, value)| plan.set(key, value));
+        let cluster = Cluster::start(&old_plan(plan));
+        await_level(&cluster, &[1, 2, 3], &level);
         let mut walk = Walk {
-            cluster: Cluster::start(&old_plan(plan)),
+            has_leases: set_lease(cluster.node(1), "200ms"),
+            cluster,
             increments: (0, 0),
             appended: Vec::new(),
             rounds: 0,
@@ -568,6 +592,18 @@ impl Walk {
         for node in &self.cluster.nodes {
             let info = node.info().expect("a node that answers");
             assert_eq!(info.fields["state_differing_nodes"], "");
+        }
+        for node in self.cluster.nodes.iter().filter(|_| self.has_leases) {
+            let leased_count = || {
+                let stats = text(&node.ask(&["INFO", "stats"]));
+                let line = stats.lines().find(|it| it.starts_with("reads_leased:"));
+                line.expect("the count").to_owned()
+            };
+            let before = leased_count();
+            poll("the node reads under a lease", || {
+                node.ask(&["GET", "counter"]);
+                (leased_count() != before).then_some(())
+            });
         }
     }
 }

@@ -17,7 +17,7 @@ use harness::{Cluster, Connection, Node, Plan, Shards, encode, poll, text, wait_
 use kv::FEATURE_LEVEL;
 use resp::Value;
 
-use super::{await_level, make_new, old_program, restart};
+use super::{await_level, make_new, old_program, restart, set_lease};
 
 /// The first feature level with shards.
 const SHARDS_LEVEL: u32 = 5;
@@ -67,6 +67,7 @@ fn clients_that_borrow_keys_see_only_pauses() {
 
 fn upgrade_from(level: u32) {
     let mut shards = Shards::of(3, &old_plan(level));
+    set_lease(shards.node((1, 1)), "200ms");
     let tags = [1, 2, 3].map(|group| tag_of(shards.node((group, 1))));
     let start = |shards: &Shards, (group, id), release: &str| {
         let name = format!("{release}-{group}.{id}");
