@@ -153,6 +153,42 @@ fn a_waiting_node_says_why_and_gives_no_vote_to_a_node_that_lags() {
 }
 
 #[test]
+fn damage_to_the_last_write_before_a_rest_or_a_stop_is_no_torn_write() {
+    let mut cluster = Cluster::of_three();
+    for (marker, stops) in [("rested", false), ("stopped", true)] {
+        cluster.node_mut(3).kill();
+        cluster.leader_among(&[1, 2]);
+        // Its zeros give any damage to this value the shape of a torn write.
+        let value = marker.to_owned() + &"\0".repeat(1500);
+        cluster.node(1).connect().call(&["SET", "bitmap", &value]);
+        cluster.node_mut(1).kill();
+        if stops {
+            cluster.node(2).terminate();
+            poll("it stops", || cluster.node_mut(2).exit());
+        } else {
+            wait_until("the log is sealed", || is_sealed(cluster.node(2), marker));
+            cluster.node_mut(2).kill();
+        }
+        assert!(is_sealed(cluster.node(2), marker));
+        assert!(cluster.node(2).flip_bit_in_log(marker.as_bytes()));
+        cluster.start_all();
+        cluster.await_ready(&cluster.ids());
+        assert_eq!(text(&cluster.ask_all(&["GET", "bitmap"])), value);
+        assert!(!cluster.node(2).log().contains("cut short by a crash"));
+    }
+}
+
+/// Returns true if a carry follows the entry with this text.
+fn is_sealed(node: &Node, marker: &str) -> bool {
+    let path = node.data_dir().join("wal");
+    let bytes = fs::read(path.join(wal::format::segment_name(1))).expect("a segment");
+    let start = (bytes.windows(marker.len())).position(|it| it == marker.as_bytes());
+    // The last four bytes of a header are its kind, its tag, a zero and its end mark.
+    let mut ends = bytes[start.expect("the entry")..][..16 << 10].windows(4);
+    ends.any(|it| it == [4, 3, 0, 0xd7])
+}
+
+#[test]
 fn a_node_asks_a_member_that_only_its_lost_entries_name() {
     let peer = format!("127.0.0.1:{}", free_ports(1)[0]);
     let mut cluster = Cluster::start(&Plan::of(1).set("peer-bind", &peer));
@@ -162,6 +198,21 @@ fn a_node_asks_a_member_that_only_its_lost_entries_name() {
     damage_entry(cluster.node_mut(1), 5);
     cluster.node_mut(1).start();
     assert_whole(&cluster);
+}
+
+#[test]
+fn a_stop_does_not_wait_for_a_seal_on_a_disk_that_hangs() {
+    let mut cluster = Cluster::start(&Plan::of(1).on_bed());
+    let spare = (cluster.node(1).data_dir().join("wal")).join(wal::format::segment_name(2));
+    wait_until("the log has prepared its space", || spare.exists());
+    write(cluster.node(1));
+    cluster.node(1).machine().set_disk(harness::Disk::Hung);
+    wait_until("a sync hangs", || {
+        cluster.node(1).machine().waiting_calls() > 0
+            || is_sealed(cluster.node(1), &value(KEYS - 1))
+    });
+    cluster.node(1).terminate();
+    poll("it stops", || cluster.node_mut(1).exit());
 }
 
 #[test]

@@ -17,8 +17,8 @@
 //!   atomically. A torn record therefore lacks a whole sector or its end. A bad record that lacks
 //!   neither was changed after it was written.
 //!
-//! One case remains undecidable. No later record proves the very last sync, so damage there that
-//! looks like unwritten sectors counts as a torn write. The other nodes' copies repair it.
+//! One case remains undecidable. Until a later record proves the very last sync, damage there that
+//! looks like unwritten sectors counts as a torn write. So an idle log soon writes such a record.
 
 use crate::damage::Why;
 

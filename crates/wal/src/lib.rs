@@ -94,6 +94,7 @@ mod remove;
 mod reserve;
 mod rotate;
 mod scrub;
+mod seal;
 mod segment;
 mod space_wait;
 mod verify;

@@ -134,7 +134,7 @@ impl Wal {
     }
 
     /// Starts the next segment and syncs its carries, unless the disk is full.
-    fn leave_segment(&mut self) -> Result<(), WalError> {
+    pub(crate) fn leave_segment(&mut self) -> Result<(), WalError> {
         match self.reserve.ensure(1) {
             Ok(()) => self.rotate().and_then(|()| self.sync()),
             Err(PrepareError::NoSpace) => Ok(()),

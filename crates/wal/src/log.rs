@@ -21,6 +21,7 @@ use crate::remove::Segments;
 use crate::reserve::{PrepareError, Reserve};
 use crate::rotate::create_first;
 use crate::scrub::Cursor;
+use crate::seal::Seal;
 use crate::segment::writer::{Batch, Content, Writer};
 use crate::space_wait::SpaceWait;
 use crate::{Identity, OpenError, Record, RecordKind, Recovery, WalError};
@@ -105,6 +106,7 @@ pub struct Wal {
     pub(crate) batch: Batch,
     pub(crate) readback: Readback,
     pub(crate) scrub: Option<Cursor>,
+    pub(crate) seal: Seal,
     pub(crate) live_repair: LiveRepair,
     /// The end of the damage that the log was opened with. Nothing before it is read again.
     pub(crate) intact_from: Option<Place>,
@@ -161,6 +163,7 @@ impl Wal {
             groups: examination.groups,
             batch: Batch::default(),
             scrub: None,
+            seal: Seal::default(),
             live_repair: LiveRepair::default(),
             intact_from: None,
             space_wait: SpaceWait::never(),

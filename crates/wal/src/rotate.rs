@@ -58,6 +58,12 @@ impl Wal {
     /// Writes a carry for each wanted group.
     fn carry(&mut self, is_wanted: impl Fn(u64) -> bool) -> Result<(), WalError> {
         self.batch.restart(&self.writer);
+        self.gather_carries(is_wanted);
+        self.write_batch()
+    }
+
+    /// Adds a carry for each wanted group to the batch.
+    pub(crate) fn gather_carries(&mut self, is_wanted: impl Fn(u64) -> bool) {
         for (group, index) in self.groups.iter().filter(|(group, _)| is_wanted(**group)) {
             let carried = index.carried();
             let body = carry_body(&carried, self.writer.version);
@@ -71,7 +77,6 @@ impl Wal {
                 body: &body,
             });
         }
-        self.write_batch()
     }
 
     /// Writes the carries that a crash kept out of the current segment. No other record can follow

@@ -14,3 +14,4 @@ mod offline;
 mod recovery_table;
 mod removal;
 mod scrub;
+mod seal;

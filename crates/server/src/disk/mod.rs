@@ -33,7 +33,8 @@
 //!
 //! # Damage
 //! When idle, the thread rereads the log at a limited rate. If that or any other read finds damage,
-//! the log gives up its segments, and the replica covers them with a snapshot.
+//! the log gives up its segments, and the replica covers them with a snapshot. An idle or stopping
+//! thread also seals the log, so that a start can tell damage to the last write from a torn write.
 
 mod ballast;
 mod bulk_reader;
@@ -51,13 +52,13 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use mio::Waker;
 use raft::{Entry, GroupId, ReadEntries, ReadRequestId, WriteId};
 use replica::{Write, storage};
 use thiserror::Error;
-use tracing::{error, info};
+use tracing::{error, info, warn};
 use wal::{Wal, WalError};
 
 pub(crate) use self::metrics::DiskMetrics;
@@ -66,6 +67,9 @@ use crate::disk::writer::Writer;
 
 /// The interval between space checks while the disk is low.
 const SPACE_POLL: Duration = Duration::from_millis(250);
+
+/// The time for which a stop waits for a seal, which no write depends on.
+const SEAL_PATIENCE: Duration = Duration::from_secs(1);
 
 /// A report from the disk thread.
 #[derive(Debug)]
@@ -154,6 +158,8 @@ struct Shared {
     awaits_writes: AtomicBool,
     /// The space state last reported to the reactor.
     is_low: AtomicBool,
+    /// True while the thread may be sealing the log.
+    is_sealing: AtomicBool,
     /// The log's size on disk, for INFO.
     log_bytes: AtomicU64,
     /// The number of log syncs.
@@ -189,6 +195,7 @@ impl Disk {
             is_reactor_asleep: AtomicBool::new(false),
             awaits_writes: AtomicBool::new(true),
             is_low: AtomicBool::new(false),
+            is_sealing: AtomicBool::new(false),
             log_bytes: AtomicU64::new(0),
             syncs: Arc::default(),
             waker,
@@ -281,9 +288,21 @@ impl Disk {
         lock(&self.shared.inbox).is_closed = true;
         self.vfs.end_serving();
         self.shared.filled.notify_one();
-        if let Some(thread) = self.thread.take()
-            && thread.join().is_err()
-        {
+        let Some(thread) = self.thread.take() else {
+            return;
+        };
+        let mut sealing_since = Instant::now();
+        while !thread.is_finished() {
+            if !self.shared.is_sealing.load(Ordering::Relaxed) {
+                sealing_since = Instant::now();
+            } else if sealing_since.elapsed() >= SEAL_PATIENCE {
+                return warn!(
+                    "the disk is slow, so this node stops without waiting for it; no acknowledged write is lost"
+                );
+            }
+            thread::sleep(Duration::from_millis(1));
+        }
+        if thread.join().is_err() {
             error!("the disk thread ended with an internal error");
         }
     }

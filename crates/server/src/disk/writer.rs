@@ -40,6 +40,8 @@ pub(super) struct Writer {
     /// The findings of damage that the metrics include.
     damage_count: u64,
     spare: SpareTime,
+    /// The origin of the times that the log is told.
+    started: Instant,
     read_ahead: ReadAhead,
     bulk_reader: BulkReader,
 }
@@ -82,6 +84,7 @@ impl Writer {
             read_ahead: ReadAhead::default(),
             bulk_reader: BulkReader::default(),
             spare: SpareTime::new(log.scrub_bytes_per_second, Instant::now()),
+            started: Instant::now(),
         };
         writer
             .wal
@@ -134,9 +137,15 @@ impl Writer {
         if is_closed {
             // Writes still held for lack of space were never acknowledged, so they may be dropped.
             self.wal.sync().map_err(|source| self.wal_error(source))?;
+            self.shared.is_sealing.store(true, Ordering::Relaxed);
+            if let Err(error) = self.wal.seal() {
+                warn!(%error, "the end of the log was not marked; no write is lost, but check the disk");
+            }
             return Ok(Next::End);
         }
-        match self.spare.wait(Instant::now()).unwrap_or(Duration::MAX) {
+        let now = Instant::now();
+        let waits = [self.seal_if_idle(now)?, self.spare.wait(now)];
+        match waits.into_iter().flatten().min().unwrap_or(Duration::MAX) {
             Duration::ZERO => self.spare_step().map(|()| Next::Step),
             timeout if self.is_low() => Ok(Next::Sleep(timeout.min(SPACE_POLL))),
             timeout => Ok(Next::Sleep(timeout)),
@@ -268,6 +277,19 @@ impl Writer {
         self.spare.may_remove();
         self.complete(Completion::Repair(state));
         Ok(())
+    }
+
+    /// Lets an idle log prove its last sync. Returns the time until it may have more to do.
+    fn seal_if_idle(&mut self, now: Instant) -> Result<Option<Duration>, DiskError> {
+        let (segment, _) = self.wal.position();
+        self.shared.is_sealing.store(true, Ordering::Relaxed);
+        let wait = self.wal.seal_if_idle(now - self.started);
+        self.shared.is_sealing.store(false, Ordering::Relaxed);
+        if self.wal.position().0 != segment {
+            self.spare.written(0);
+            self.spare.may_remove();
+        }
+        wait.map_err(|source| self.wal_error(source))
     }
 
     /// Does one step of background work while idle.
