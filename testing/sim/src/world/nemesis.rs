@@ -4,7 +4,7 @@
 //! An *atlas* limits damage to durable data, so that a quorum keeps every committed entry. In
 //! [`Profile::Ruin`], detectable damage may strike any node; nodes must then stop and never lie.
 //! Damage lies before the second-to-last sync, because a loss at the log's end looks like a write
-//! that never arrived.
+//! that never arrived. The last sync of an idle log is its seal, so damage reaches all its records.
 
 use std::path::{Path, PathBuf};
 
@@ -472,12 +472,12 @@ impl World {
     }
 
     pub(super) fn damaged(&mut self, node: usize) {
-        self.nodes[node].is_damaged = true;
+        (self.nodes[node].is_damaged, self.nodes[node].proven_end) = (true, None);
         let id = self.nodes[node].id;
         self.see(&Fact::Damaged { node: id });
     }
 
-    /// Damages a part of the log that is not at its end.
+    /// Damages a part of the log whose sync is proven. In a sealed log, that is often the last record.
     fn inject_damage(&mut self, class: FaultClass) {
         let node = self.pick_node(class);
         if !self.may_lose(node) && self.options.profile != Profile::Ruin {
@@ -497,13 +497,14 @@ impl World {
         else {
             return;
         };
+        let strikes_end = process.is_sealed && self.below(class, 2) == 0;
         let vfs = self.nodes[node].vfs.clone();
         let segments = segment_files(&vfs);
         let older = segments
             .iter()
             .filter(|(number, _)| *number < segment)
             .count();
-        let chosen = older - self.below(class, older + 1);
+        let chosen = older - self.below(class, if strikes_end { 1 } else { older + 1 });
         // A repair may have deleted that segment.
         let Some((number, path)) = segments.get(chosen).filter(|it| it.0 <= segment) else {
             return;
@@ -516,7 +517,10 @@ impl World {
         if sectors < 2 {
             return;
         }
-        let sector = self.below(class, sectors);
+        let sector = match strikes_end {
+            true => sectors - 1,
+            false => self.below(class, sectors),
+        };
         let offset = (sector * SECTOR_BYTES) as u64;
         let bit = self.below(class, SECTOR_BYTES * 8);
         let other = (self.below(class, sectors) * SECTOR_BYTES) as u64;
@@ -537,6 +541,8 @@ impl World {
         }
         self.struck(class, &[node], || format!("{} at {offset}", path.display()));
         self.damaged(node);
+        let place = &mut self.nodes[node];
+        place.proven_end = place.wrong_directory.is_none().then_some((segment, end));
         if self.below(class, 2) == 1 {
             self.kill(node, Crash::LoseUnsynced);
         }

@@ -106,6 +106,8 @@ pub(super) struct Node {
     pub(super) rolled_back: Option<u64>,
     /// The disk has lost or changed durable data, so the atlas counts this node.
     pub(super) is_damaged: bool,
+    /// The log is damaged only before this segment and offset. No start may find a shorter log.
+    pub(super) proven_end: Option<(u64, u64)>,
     /// The process is paused until this time.
     pub(super) paused_until_us: u64,
     /// Nothing becomes durable until then.
@@ -156,6 +158,8 @@ pub(super) struct Process {
     pub(super) disk_is_low: bool,
     /// The log's end at the last two syncs, the older first. Damage is placed before it.
     pub(super) synced: Vec<(u64, u64)>,
+    /// The log ends with a seal.
+    pub(super) is_sealed: bool,
     /// Writes are held back for lack of space.
     pub(super) is_held: bool,
     /// Something was written since the log was last prepared.
@@ -223,6 +227,7 @@ impl Node {
             is_retired: false,
             rolled_back: None,
             is_damaged: false,
+            proven_end: None,
             paused_until_us: 0,
             hung_until_us: 0,
             slow_disk_us: 0,
@@ -336,6 +341,7 @@ impl Node {
             disk_is_low,
             is_held: false,
             synced: Vec::with_capacity(2),
+            is_sealed: false,
             is_to_prepare: true,
             next_tick_us: now.mono_us + swarm.tick_ms * 1000,
             tick_due_us: 0,

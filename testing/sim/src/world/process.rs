@@ -106,7 +106,18 @@ impl World {
         place.life += 1;
         place.crash_at_output = None;
         place.sessions.clear();
-        match place.start(&self.swarm, now_us, &mut self.tape) {
+        let started = place.start(&self.swarm, now_us, &mut self.tape);
+        // A start that heals may cut the seal, even if it then fails. The judges check what it keeps.
+        if matches!(
+            started,
+            Ok(Found {
+                is_healed: true,
+                ..
+            }) | Err(StartFailure::Disk(_))
+        ) {
+            place.proven_end = None;
+        }
+        match started {
             Ok(_) if place.is_forgotten() => {
                 // The node restarted on an old copy so often, unseen by peers, that it looks like a
                 // later run. The guarantee does not cover this.
@@ -146,6 +157,14 @@ impl World {
         };
         let (id, life) = (self.nodes[node].id, self.nodes[node].life);
         let incarnation = process.run.incarnation;
+        let (end, place) = (process.wal.position(), &self.nodes[node]);
+        if let Some(proven) = place.proven_end.filter(|it| end < *it)
+            && place.wrong_directory.is_none()
+        {
+            let detail = format!("{id} cut its damaged log at {end:?}, but had synced {proven:?}");
+            let property = "wal_recovery";
+            return self.fail(Violation { property, detail });
+        }
         if self.nodes[node].receipt.is_none() {
             self.excuses.note_start_without_receipt(id, incarnation);
         }
@@ -273,13 +292,36 @@ impl World {
                 replica.tick(now);
             }
         });
-        if let Err(error) = self.tick_repair(node, life) {
+        let done = self.tick_repair(node, life);
+        if let Err(error) = done.and_then(|()| self.seal_if_idle(node, life, local_us)) {
             return self.disk_failed(node, &error);
         }
         if let Some(stops_at_us) = stops_at_us {
             self.stop_if_finished(node, stops_at_us);
         }
         self.schedule_tick(node, life);
+    }
+
+    /// Lets an idle disk seal its log. Damage may then strike the sector of the last record too.
+    fn seal_if_idle(&mut self, node: usize, life: u32, local_us: u64) -> Result<(), WalError> {
+        let is_hung = self.nodes[node].hung_until_us > self.now_us;
+        let is_idle = |it: &&mut Process| it.writes.is_empty() && it.under_way.is_none();
+        let Some(process) = self.process(node, life).filter(is_idle) else {
+            return Ok(());
+        };
+        let (segment, end) = process.wal.position();
+        if !is_hung {
+            (process.wal).seal_if_idle(std::time::Duration::from_micros(local_us))?;
+        }
+        if process.wal.position() != (segment, end) {
+            let sector_end = end.next_multiple_of(vfs::SECTOR_BYTES as u64);
+            // A further seal may end too early to prove the whole sector in which the first one ends.
+            if !process.is_sealed {
+                process.synced = vec![(segment, sector_end), process.wal.position()];
+            }
+            (process.is_sealed, process.is_to_prepare) = (true, true);
+        }
+        Ok(())
     }
 
     /// Asks a node to stop.
@@ -296,6 +338,12 @@ impl World {
             .as_ref()
             .is_some_and(|process| process.replica.shutdown_finished());
         if is_finished || self.now_us >= stops_at_us {
+            let place = &mut self.nodes[node];
+            if place.hung_until_us <= self.now_us
+                && let Some(Err(error)) = place.process.as_mut().map(|it| it.wal.seal())
+            {
+                return self.disk_failed(node, &error);
+            }
             self.crash(node, Crash::Process, "stopped");
             self.restart_later(node);
         }
@@ -525,11 +573,11 @@ impl World {
         {
             return self.disk_failed(node, &error);
         }
-        if under_way.sync {
+        let end = process.wal.position();
+        if under_way.sync && process.synced.last() != Some(&end) {
             if process.synced.len() == 2 {
                 process.synced.remove(0);
             }
-            let end = process.wal.position();
             process.synced.push(end);
         }
         if let Some(write) = under_way.last {
@@ -686,6 +734,7 @@ fn append_all(
         .flat_map(|write: &Write| write.records.iter().cloned())
         .collect();
     process.is_to_prepare |= !all.is_empty();
+    process.is_sealed &= all.is_empty();
     match process.wal.append(&all) {
         Ok(()) => {
             *sync = process.writes.iter().any(|write| write.sync);
