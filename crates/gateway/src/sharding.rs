@@ -145,6 +145,13 @@ impl Host for GroupHost<'_> {
         self.0.request_delay_us() / 1_000
     }
 
+    /// A recovery closes a shard with one batch of gateway 0, and adds a second if it undoes writes. A restore
+    /// forgets all gateways.
+    fn has_whole_log(&self) -> bool {
+        let closing = self.0.machine().last_batch(raft::NodeId(0));
+        closing.is_some_and(|it| it.sequence == 1)
+    }
+
     fn local(&self) -> Local {
         let (group, store, raft) = (self.0, self.0.store(), self.0.raft());
         let (key_count, bytes) = store.client_data();

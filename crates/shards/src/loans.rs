@@ -325,6 +325,29 @@ pub fn takes_return(state: &State, slot: u16, is_in_doubt: bool, is_marked: bool
     (is_in_doubt || is_marked) && state.slots().contains(slot)
 }
 
+/// The numbers of the last pieces that one side of a pair has made and taken.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub(crate) struct Reach {
+    made: u64,
+    taken: u64,
+}
+
+impl Reach {
+    pub(crate) fn of(stored: &dyn Stored, peer: ShardId) -> Reach {
+        stored.pair(peer).map_or_else(Reach::default, |pair| Reach {
+            made: pair.last_number,
+            taken: pair.taken.number,
+        })
+    }
+
+    /// Returns true if a peer with this reach has forgotten a piece that it has sent here, or has confirmed.
+    pub(crate) fn is_behind(self, stored: &dyn Stored, peer: ShardId) -> bool {
+        let own = Reach::of(stored, peer);
+        let unconfirmed = stored.pieces(peer, 0).next();
+        self.made < own.taken || self.taken < unconfirmed.map_or(own.made, |it| it.previous)
+    }
+}
+
 /// A message between the leaders of a pair.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub(crate) enum Note {
@@ -334,4 +357,7 @@ pub(crate) enum Note {
     Room([u64; 2]),
     /// A home names the slots in which replaced shards may have lost changes, for the roster with this hash.
     Lost(u64, SlotSet),
+    /// A replacement that waits for its slots tells a home how far its exchange reaches. `None` says that its data
+    /// is empty or from an earlier moment. Releases before 0.6.0 drop it.
+    Recovered(Option<Reach>),
 }

@@ -204,9 +204,64 @@ fn a_recovered_first_shard_is_closed_until_another_shard_enrols_it() {
         if round == 0 {
             node.ask(&["SAVE"]);
         }
-        let result = replace(&shards, 1, 1, 2, &["--accept-loss"]);
+        let result = replace(&shards, 1, 1, 2, &[]);
         assert_eq!(result.code, 0, "{result:?}");
         assert_eq!(values(&shards, 2, 40), all(name, 40));
+    }
+}
+
+#[test]
+fn a_borrower_needs_consent_only_if_its_recovery_lacks_writes() {
+    let place = tempfile::tempdir().expect("a directory");
+    let mut shards = Shards::of(2, &Plan::of(1));
+    // A large key decides where an operation runs, and the second shard has the highest slots.
+    let names = (0..).map(|number| format!("large{number}"));
+    let large = { names }.find(|it| kv::key_slot(it.as_bytes()) > 16_000);
+    let (large, lent) = (large.expect("a key"), super::anchor_key("lent"));
+    (shards.node((1, 1)).connect()).call(&["SET", &large, &"x".repeat(100_000)]);
+    for case in ["whole", "undone", "copy"] {
+        let (from, to) = (path(place.path(), "source"), path(place.path(), case));
+        let copy = |node: &harness::Node| {
+            _ = fs::remove_dir_all(&from);
+            let mut command = std::process::Command::new("cp");
+            let copied = command.arg("-R").arg(node.data_dir()).arg(&from).status();
+            assert!(copied.expect("cp runs").success());
+        };
+        if case == "copy" {
+            shards.node((2, 1)).freeze();
+            copy(shards.node((2, 1)));
+            shards.node((2, 1)).thaw();
+        }
+        // This value is too large to be returned soon, and too small to attract the operation.
+        let value = format!("{case}{}", "x".repeat(50_000));
+        let script = "redis.call('strlen', KEYS[1]) return redis.call('set', KEYS[2], ARGV[1])";
+        let mut client = shards.node((1, 1)).connect();
+        client.call(&["SET", &lent, &"y".repeat(50_000)]);
+        client.call(&["EVAL", script, "2", &large, &lent, &value]);
+        let node = shards.node_mut((2, 1));
+        let last = node.info().expect("it runs").applied.to_string();
+        node.kill();
+        if case != "copy" {
+            copy(node);
+        }
+        let mut words = vec!["recover", "--force-new-cluster", "--yes"];
+        words.extend(["--data-dir", &from, "--to", &to]);
+        words.extend(["--before", &last].iter().filter(|_| case == "undone"));
+        succeed(&words);
+        node.set_data_dir(to.as_ref());
+        node.start();
+        wait_until("the node runs", || node.is_ready());
+        let result = replace(&shards, 2, 2, 1, &[]);
+        if case == "whole" {
+            assert_eq!(result.code, 0, "{result:?}");
+            assert!(harness::text(&client.call(&["GET", &lent])) == value);
+        } else {
+            assert!(
+                result.stderr.contains("--accept-loss"),
+                "{case}: {result:?}"
+            );
+            assert_eq!(replace(&shards, 2, 2, 1, &["--accept-loss"]).code, 0);
+        }
     }
 }
 

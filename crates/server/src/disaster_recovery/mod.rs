@@ -406,7 +406,9 @@ impl SurvivingData {
         let membership = storage::sole_membership(node, &self.log, head, first.as_ref());
         let verdicts = kept.verdicts.iter().map(|it| (it.tag, it.body.clone()));
         let is_shard = self.shard_in(kept)?.is_sharded();
-        let closing = is_shard.then(|| (EntryKind::Batch as u8, shard::closing_batch(term)));
+        let closing_count = u64::from(is_shard) * (1 + u64::from(kept.last < self.last().index));
+        let closing = (1..=closing_count)
+            .map(|sequence| (EntryKind::Batch as u8, shard::closing_batch(term, sequence)));
         let entries = (verdicts.chain(closing)).chain([(storage::MEMBERSHIP_TAG, membership)]);
         let mut records = vec![Record::state(GROUP.0, state.encode().to_vec().into())];
         for (index, (tag, body)) in (kept.last.0 + 1..).zip(entries) {

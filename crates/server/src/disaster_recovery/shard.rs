@@ -41,8 +41,8 @@ impl SurvivingData {
 }
 
 /// Returns the batch that closes a shard. No node has the id of its gateway, and `term` exceeds that of any
-/// earlier recovery.
-pub(super) fn closing_batch(term: u64) -> Bytes {
+/// earlier recovery. A second batch tells the shard that it lacks the end of its log.
+pub(super) fn closing_batch(term: u64, sequence: u64) -> Bytes {
     let step = Step::Close.encode();
     let command = LoggedCommand {
         id: SHARD_STEP.id,
@@ -52,7 +52,7 @@ pub(super) fn closing_batch(term: u64) -> Bytes {
     let batch = Batch {
         gateway: NodeId(0),
         incarnation: term,
-        sequence: 1,
+        sequence,
         records: vec![BatchRecord {
             watches: None,
             commands: vec![command],

@@ -29,6 +29,12 @@ pub trait Host {
         0
     }
 
+    /// Returns true if this group was recovered from the whole log of a node, and not from an earlier moment.
+    #[doc(hidden)]
+    fn has_whole_log(&self) -> bool {
+        false
+    }
+
     /// Returns the sizes that decide whether another shard's keys fit here.
     fn space(&self) -> Space {
         let figures = self.local().figures;

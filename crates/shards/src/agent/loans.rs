@@ -227,7 +227,7 @@ impl Exchange {
         match note {
             _ if sender.life != self.life => {}
             Note::Room(bytes) => self.rating.room_bytes = Some(bytes),
-            Note::Lost(..) => {}
+            Note::Lost(..) | Note::Recovered(_) => {}
             Note::Receipt(receipt) => {
                 if self.window.confirm(receipt.number, duty.turn.now_us) {
                     self.confirmed_ms = receipt.time_ms;

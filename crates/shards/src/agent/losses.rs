@@ -1,12 +1,14 @@
 //! Finds the lent keys whose changes may be lost with their borrower, so that its replacement needs consent.
 //!
-//! No home knows whether a replacement has the last change of a key. So each one tells all shards the slots of its loans
-//! that allow changes, and the [verdict](crate::verdict) waits for that.
+//! A replacement tells each home whether it was recovered from a whole log. If not, or if that log lacks a part of their
+//! exchange, the home tells all shards the slots of its loans that allow changes. The [verdict](crate::verdict) waits for that.
+//!
+//! Loans to the first shard need no consent, because runbooks from before [`levels::DIRECTIVES`] restore it without one.
 
 use std::collections::BTreeMap;
 
-use crate::loans::{Note, Stored};
-use crate::message::Body;
+use crate::loans::{Note, Reach, Stored};
+use crate::message::{Body, Sender};
 use crate::roster::{ShardId, Status};
 use crate::slots::SlotSet;
 use crate::state::{Standing, State};
@@ -18,17 +20,28 @@ use super::resend::Resend;
 
 const REPEAT_US: u64 = 100_000;
 
+/// The time for which a home waits for the word of a replacement that reports. An older release gives none.
+const PATIENCE_US: u64 = 3_000_000;
+
 /// A leader's knowledge while a replaced shard waits for its slots.
 #[derive(Debug, Default)]
 pub(super) struct Losses {
     /// The slots in which each home may have lost changes, with the hash of the roster for which it has said so.
     slots: BTreeMap<ShardId, (u64, SlotSet)>,
+    /// The words of replacements, by their identities.
+    reaches: BTreeMap<u64, Option<Reach>>,
+    /// The time since which this home has waited for each of those words.
+    awaited_us: BTreeMap<u64, u64>,
     resend: Resend<u64>,
 }
 
 impl Losses {
     pub(super) fn hear(&mut self, home: ShardId, roster_hash: u64, slots: SlotSet) {
         self.slots.insert(home, (roster_hash, slots));
+    }
+
+    pub(super) fn hear_replacement(&mut self, sender: Sender, reach: Option<Reach>) {
+        self.reaches.insert(sender.identity, reach);
     }
 
     pub(super) fn poll(
@@ -39,20 +52,23 @@ impl Losses {
     ) {
         let (state, hash) = (turn.state, turn.state.roster_hash());
         if state.roster().is_settled()
-            || state.standing() != Standing::Open
+            || !state.is_member()
             || turn.local.figures.level < levels::DIRECTIVES
             || !self.resend.take_due(hash, REPEAT_US, turn.now_us)
         {
             return;
         }
-        let mut lost = SlotSet::default();
-        for (borrower, _) in state
-            .roster()
-            .shards()
-            .filter(|it| it.1.status == Status::Pending)
-        {
-            lost.extend(stored.slots_at_risk(borrower).ranges().iter().copied());
+        if state.standing() == Standing::Closed {
+            let others = state.roster().shards().map(|(number, _)| number);
+            for home in others.filter(|it| Some(*it) != state.number()) {
+                let reach = turn.host.has_whole_log().then(|| Reach::of(stored, home));
+                peers.send(turn, home, Body::Loan(Note::Recovered(reach)));
+            }
+            return;
         }
+        let Some(lost) = self.own_losses(state, peers, stored, turn.now_us) else {
+            return;
+        };
         for (shard, _) in state.roster().shards() {
             match Some(shard) == state.number() {
                 true => self.hear(shard, hash, lost.clone()),
@@ -65,5 +81,35 @@ impl Losses {
     pub(super) fn of(&self, state: &State, home: ShardId) -> Option<&SlotSet> {
         let (hash, slots) = self.slots.get(&home)?;
         (*hash == state.roster_hash()).then_some(slots)
+    }
+
+    /// Returns the slots in which this home may have lost changes, or `None` while it waits for a replacement.
+    fn own_losses(
+        &mut self,
+        state: &State,
+        peers: &Peers,
+        stored: &dyn Stored,
+        now_us: u64,
+    ) -> Option<SlotSet> {
+        let mut lost = SlotSet::default();
+        for (borrower, shard) in state.roster().shards() {
+            if shard.status != Status::Pending || borrower == ShardId::FIRST {
+                continue;
+            }
+            let at_risk = stored.slots_at_risk(borrower);
+            match self.reaches.get(&shard.identity) {
+                Some(Some(reach)) if !reach.is_behind(stored, borrower) => continue,
+                None if !at_risk.is_empty() => {
+                    peers.report(state, borrower)?;
+                    let since_us = self.awaited_us.entry(shard.identity).or_insert(now_us);
+                    if now_us < *since_us + PATIENCE_US {
+                        return None;
+                    }
+                }
+                _ => {}
+            }
+            lost.extend(at_risk.ranges().iter().copied());
+        }
+        Some(lost)
     }
 }

@@ -289,6 +289,9 @@ impl<C: Default> Agent<C> {
                     (Note::Lost(hash, slots), Some(leader)) => {
                         leader.losses.hear(sender.number, hash, slots)
                     }
+                    (Note::Recovered(reach), Some(leader)) => {
+                        leader.losses.hear_replacement(sender, reach)
+                    }
                     (note, _) => self.loans.inbox.push((sender, note)),
                 }
             }
