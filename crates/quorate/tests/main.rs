@@ -17,6 +17,7 @@ mod damaged_start;
 mod defrag;
 mod dev;
 mod differential;
+mod dns;
 mod docs;
 mod export;
 mod failures;

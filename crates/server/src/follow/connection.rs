@@ -9,6 +9,7 @@ use rustls::ClientConfig;
 use super::steps::{End, Steps};
 use crate::config::Address;
 use crate::net::blocking::BlockingStream;
+use crate::net::resolver::{Answer, Query, RESOLVER};
 use crate::ports::tls::ClientTlsNames;
 
 /// As in Redis, a link trusts `tls-ca` and shows the certificate of the client port.
@@ -35,6 +36,8 @@ const REPLY_BYTES_MAX: usize = 64 << 10;
 /// A connection, and the bytes that have arrived but are not consumed.
 pub(super) struct Connection<'a> {
     stream: BlockingStream,
+    /// The request for the source's current addresses, if the link uses a remembered one.
+    query: Option<Query>,
     steps: &'a Steps,
     scratch: Vec<u8>,
     buffer: Vec<u8>,
@@ -52,10 +55,11 @@ impl<'a> Connection<'a> {
         tls: Option<Arc<ClientConfig>>,
         steps: &'a Steps,
     ) -> Result<Self, End> {
-        let stream = connect(address, tls);
+        let (stream, query) = connect(address, tls)
+            .map_err(|error| End::Down(format!("cannot connect: {}", words(&error))))?;
         Ok(Connection {
-            stream: stream
-                .map_err(|error| End::Down(format!("cannot connect: {}", words(&error))))?,
+            stream,
+            query,
             steps,
             scratch: vec![0; READ_BYTES],
             buffer: Vec::new(),
@@ -110,6 +114,15 @@ impl<'a> Connection<'a> {
         if self.steps.is_replaced() {
             return Err(End::Replaced);
         }
+        if let Some(Answer::Current(addresses)) =
+            (self.query.as_ref()).map(|it| RESOLVER.poll(it, None))
+        {
+            self.query = None;
+            let used = self.stream.socket().peer_addr().map_err(lost)?.as_socket();
+            if used.is_none_or(|it| !addresses.contains(&it)) {
+                return Err(End::Down("the source has another address now".to_owned()));
+            }
+        }
         self.buffer.drain(..std::mem::take(&mut self.start));
         match self.stream.read(&mut self.scratch) {
             Ok(0) => Err(lost(ErrorKind::UnexpectedEof.into())),
@@ -162,13 +175,16 @@ impl BufRead for Connection<'_> {
     }
 }
 
-fn connect(address: &Address, tls: Option<Arc<ClientConfig>>) -> io::Result<BlockingStream> {
-    let (addresses, host) = (address.resolve()?, &address.host);
+fn connect(
+    address: &Address,
+    tls: Option<Arc<ClientConfig>>,
+) -> io::Result<(BlockingStream, Option<Query>)> {
+    let ((addresses, query), host) = (RESOLVER.wait(&address.to_string())?, &address.host);
     let mut stream = BlockingStream::dial(&addresses, tls.as_ref(), host, CONNECT_TIMEOUT)?;
     stream.handshake()?;
     stream.set_read_timeout(POLL_INTERVAL)?;
     stream.set_write_timeout(SILENCE_MAX)?;
-    Ok(stream)
+    Ok((stream, query))
 }
 
 pub(super) fn not_redis() -> End {

@@ -10,6 +10,7 @@ use std::net::SocketAddr;
 
 use mio::net::TcpStream;
 
+use crate::net::resolver::{Answer, Query, RESOLVER};
 use crate::net::tokens::Source;
 use crate::net::transport::{Transport, host_of};
 use crate::os::descriptors;
@@ -17,7 +18,6 @@ use crate::os::descriptors;
 use super::PeerContext;
 use super::codec::{self, Greeting};
 use super::handshake::Hello;
-use super::resolver::Lookup;
 use super::stream::Stream;
 
 const BACKOFF_FIRST_US: u64 = 10_000;
@@ -40,6 +40,10 @@ pub(super) struct Dialler {
     /// The socket addresses of the host. Each attempt takes the next.
     resolved: Vec<SocketAddr>,
     next_resolved: usize,
+    /// The socket address of the latest attempt.
+    dialled: Option<SocketAddr>,
+    /// The request for the host's current addresses, until it is answered. Attempts meanwhile use remembered ones.
+    query: Option<Query>,
     backoff_us: u64,
     /// The bytes that earlier connections have sent.
     sent_bytes_before: u64,
@@ -50,7 +54,9 @@ pub(super) enum Phase {
     Waiting {
         dial_at_us: u64,
     },
-    Resolving,
+    Resolving {
+        until_us: u64,
+    },
     Connecting {
         until_us: u64,
     },
@@ -73,6 +79,8 @@ impl Dialler {
             stream: None,
             resolved: Vec::new(),
             next_resolved: 0,
+            dialled: None,
+            query: None,
             backoff_us: BACKOFF_FIRST_US,
             sent_bytes_before: 0,
         }
@@ -82,26 +90,32 @@ impl Dialler {
     pub(super) fn tick(&mut self, context: &PeerContext, now_us: u64) -> io::Result<()> {
         match self.phase {
             Phase::Waiting { dial_at_us } if dial_at_us <= now_us => self.dial(context, now_us),
-            Phase::Connecting { until_us } | Phase::Greeting { until_us } if until_us <= now_us => {
-                Err(io::Error::other("no answer"))
+            Phase::Resolving { until_us } => self.resolve(context, now_us, until_us),
+            Phase::Connecting { until_us } | Phase::Greeting { until_us } => {
+                if self.has_moved(context) {
+                    return self.connect(context, now_us);
+                }
+                match until_us <= now_us {
+                    true => Err(io::Error::other("no answer")),
+                    false => Ok(()),
+                }
             }
             _ => Ok(()),
         }
     }
 
-    /// Takes the resolver's answer, and connects.
-    pub(super) fn resolved(
-        &mut self,
-        context: &PeerContext,
-        now_us: u64,
-        lookup: Lookup,
-    ) -> io::Result<()> {
-        if self.phase != Phase::Resolving {
-            return Ok(());
+    /// Returns true once a lookup shows that the remembered address in use is no longer the host's.
+    pub(super) fn has_moved(&mut self, context: &PeerContext) -> bool {
+        let poll = |query| RESOLVER.poll(query, Some(&context.lookup_ended));
+        let Some(Answer::Current(addresses)) = self.query.as_ref().map(poll) else {
+            return false;
+        };
+        self.query = None;
+        let has_moved = self.dialled.is_none_or(|it| !addresses.contains(&it));
+        if has_moved {
+            (self.resolved, self.next_resolved) = (addresses, 0);
         }
-        let unknown = |error| io::Error::other(format!("cannot resolve the host: {error}"));
-        (self.resolved, self.next_resolved) = (lookup.map_err(unknown)?, 0);
-        self.connect(context, now_us)
+        has_moved
     }
 
     /// Closes the connection, and begins to connect to the next socket address.
@@ -109,10 +123,10 @@ impl Dialler {
         self.close(context);
         let address = self.resolved.get(self.next_resolved);
         let address = *address.ok_or_else(|| io::Error::other("the host has no address"))?;
-        self.next_resolved += 1;
+        (self.dialled, self.next_resolved) = (Some(address), self.next_resolved + 1);
         let socket = TcpStream::connect(address)?;
         // Only members may use the descriptors that are reserved.
-        if !matches!(self.source, Source::Outbound(_)) && !descriptors::admits_client(&socket) {
+        if !self.is_for_member() && !descriptors::admits_client(&socket) {
             return Err(io::Error::other("this node has too many open files"));
         }
         socket.set_nodelay(true)?;
@@ -171,6 +185,7 @@ impl Dialler {
 
     /// Resets the delay, so the next tick dials.
     pub(super) fn dial_soon(&mut self) {
+        RESOLVER.retry_soon(&self.address);
         self.backoff_us = BACKOFF_FIRST_US;
         if let Phase::Waiting { dial_at_us } = &mut self.phase {
             *dial_at_us = 0;
@@ -186,6 +201,7 @@ impl Dialler {
     /// Sets the address of the next attempt.
     pub(super) fn set_address(&mut self, address: &str) {
         address.clone_into(&mut self.address);
+        self.query.take_if(|query| query.address() != address);
         self.forget_resolved();
     }
 
@@ -220,18 +236,41 @@ impl Dialler {
         self.sent_bytes_before + self.stream.as_ref().map_or(0, |stream| stream.sent_bytes)
     }
 
+    fn is_for_member(&self) -> bool {
+        matches!(self.source, Source::Outbound(_))
+    }
+
     fn dial(&mut self, context: &PeerContext, now_us: u64) -> io::Result<()> {
-        if let Ok(address) = self.address.parse() {
-            (self.resolved, self.next_resolved) = (vec![address], 0);
-        }
         if self.has_untried() {
             return self.connect(context, now_us);
         }
-        // Once every address of a name has failed, it is looked up again: it may have moved.
-        if context.resolver.ask(self.source, &self.address)? {
-            self.phase = Phase::Resolving;
-        }
-        Ok(())
+        // Once every address of a name has failed, it is looked up again: it may have moved. A member
+        // may have other names, which must get their turn.
+        let until_us = match self.is_for_member() {
+            true => now_us + 2 * self.connect_timeout_us,
+            false => u64::MAX,
+        };
+        self.phase = Phase::Resolving { until_us };
+        self.resolve(context, now_us, until_us)
+    }
+
+    /// Connects once the resolver has addresses.
+    fn resolve(&mut self, context: &PeerContext, now_us: u64, until_us: u64) -> io::Result<()> {
+        let is_trusted = self.is_for_member();
+        let query = (self.query).get_or_insert_with(|| Query::new(&self.address, is_trusted));
+        let unknown = |reason| io::Error::other(format!("cannot resolve the host: {reason}"));
+        self.resolved = match RESOLVER.poll(query, Some(&context.lookup_ended)) {
+            Answer::Pending if now_us < until_us => return Ok(()),
+            Answer::Pending => return Err(unknown("no answer".to_owned())),
+            Answer::Failed(reason) => return Err(unknown(reason)),
+            Answer::Remembered(addresses) => addresses,
+            Answer::Current(addresses) => {
+                self.query = None;
+                addresses
+            }
+        };
+        self.next_resolved = 0;
+        self.connect(context, now_us)
     }
 
     fn close(&mut self, context: &PeerContext) {

@@ -36,7 +36,6 @@ mod large;
 mod links;
 mod outbound;
 mod reports;
-mod resolver;
 mod stream;
 mod wire;
 
@@ -54,6 +53,7 @@ use tracing::{debug, error, info, warn};
 use wal::{KnownPeers, PeerRun};
 
 use crate::config::PeerCompression;
+use crate::net::resolver::Alarm;
 use crate::net::tls_failures::TlsFailures;
 use crate::net::tokens::Source;
 use crate::net::transport::PeerTls;
@@ -69,7 +69,6 @@ use self::history::History;
 use self::inbound::Inbound;
 use self::links::ShardLinks;
 use self::outbound::Outbound;
-use self::resolver::Resolver;
 use self::stream::{Stream, is_reset};
 
 pub(crate) use self::links::LinkStatistics;
@@ -117,7 +116,7 @@ struct PeerContext {
     /// This node's status report, which its pings carry.
     report: bytes::Bytes,
     seed: u64,
-    resolver: Resolver,
+    lookup_ended: Arc<Alarm>,
     registry: Registry,
 }
 
@@ -248,8 +247,8 @@ pub(crate) struct Peers {
     known: History,
     /// See [`PeerSettings::hints`].
     hints: BTreeMap<NodeId, String>,
-    /// Current, possible and former members. Slots are never reused, because pending events and
-    /// name lookups identify a peer only by index.
+    /// Current, possible and former members. Slots are never reused, because pending events
+    /// identify a peer only by index.
     peers: Vec<Peer>,
     inbound: Vec<Option<Inbound>>,
     links: ShardLinks,
@@ -288,7 +287,7 @@ impl Peers {
                 ping_interval_us: settings.idle_timeout_us / 4,
                 report: bytes::Bytes::new(),
                 seed: settings.seed,
-                resolver: Resolver::new(Arc::clone(&waker)),
+                lookup_ended: Alarm::new(Arc::clone(&waker)),
                 registry,
             },
             known: History::new(settings.known, waker),
@@ -424,16 +423,8 @@ impl Peers {
         scratch: &mut [u8],
     ) -> std::vec::Drain<'_, PeerEvent> {
         let has_recorded = self.known.complete();
-        while let Some((source, lookup)) = self.context.resolver.answer() {
-            match source {
-                Source::Outbound(index) => {
-                    let dialler = &mut self.peers[index].outbound.dialler;
-                    if let Err(error) = dialler.resolved(&self.context, now_us, lookup) {
-                        self.fail(index, now_us, &error);
-                    }
-                }
-                _ => self.links.resolved(&self.context, now_us, source, lookup),
-            }
+        if self.context.lookup_ended.take() {
+            self.tick(now_us);
         }
         for index in 0..self.peers.len() {
             let outbound = &mut self.peers[index].outbound;

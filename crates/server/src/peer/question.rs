@@ -1,7 +1,7 @@
 //! A short-lived connection for one question or greeting.
 
 use std::io::{self, Read as _};
-use std::net::{TcpStream, ToSocketAddrs as _};
+use std::net::TcpStream;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -9,6 +9,7 @@ use replica::admission::Hello;
 use replica::founding::Answer;
 
 use crate::net::blocking::BlockingStream;
+use crate::net::resolver::RESOLVER;
 use crate::net::transport::{Transport, host_of};
 use crate::peer::codec::{self, Greeting};
 use crate::peer::frame::FrameReader;
@@ -33,7 +34,7 @@ impl Connection {
         address: &str,
         tls: Option<&Arc<rustls::ClientConfig>>,
     ) -> io::Result<Connection> {
-        let addresses = Vec::from_iter(address.to_socket_addrs()?);
+        let (addresses, _) = RESOLVER.wait(address)?;
         let stream = BlockingStream::dial(&addresses, tls, host_of(address), TIMEOUT)?;
         Ok(Connection::new(stream, ANSWER_BYTES_MAX))
     }

@@ -4,7 +4,6 @@
 //! peer.
 
 use std::io::{self, Read as _, Write as _};
-use std::net::ToSocketAddrs as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -13,6 +12,7 @@ use raft::NodeId;
 use thiserror::Error;
 
 use crate::net::blocking::BlockingStream;
+use crate::net::resolver::RESOLVER;
 use crate::net::transport::host_of;
 use crate::peer::codec::{self, DecodeError, Greeting, Scope};
 use crate::peer::frame::{FrameError, FrameReader};
@@ -171,7 +171,7 @@ impl Channel {
         scope: Scope,
         stop: Stop,
     ) -> Result<Channel, TransferError> {
-        let addresses = Vec::from_iter(address.to_socket_addrs()?);
+        let (addresses, _) = RESOLVER.wait(address)?;
         if stop.is_raised() {
             return Err(TransferError::Stopped);
         }

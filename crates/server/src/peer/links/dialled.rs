@@ -79,6 +79,11 @@ impl Dialled {
     /// Dials, writes or times out, whichever is due.
     pub(super) fn advance(&mut self, context: &PeerContext, now_us: u64) {
         let result = match self.owed_since_us {
+            // Any node takes a link, so only the name shows that the address has changed hands.
+            _ if self.dialler.is_up() && self.dialler.has_moved(context) => {
+                self.dialler.forget_resolved();
+                Err(io::Error::other("the host has another address now"))
+            }
             Some(since_us) if now_us > since_us + context.idle_timeout_us => {
                 Err(io::Error::other("the connection has fallen silent"))
             }
@@ -127,9 +132,9 @@ impl Dialled {
         }
     }
 
-    /// Returns true if the link can go. The resolver's answer names its index, so it awaits that.
+    /// Returns true if the link can go.
     pub(super) fn is_idle(&self, now_us: u64) -> bool {
-        self.dialler.phase() != Phase::Resolving && now_us >= self.used_us + IDLE_US
+        now_us >= self.used_us + IDLE_US
     }
 
     fn exchange(

@@ -25,6 +25,7 @@ use raft::NodeId;
 use tracing::{debug, warn};
 
 use crate::config::Address;
+use crate::net::resolver::RESOLVER;
 use crate::net::tokens::Source;
 use crate::os::descriptors;
 
@@ -32,7 +33,6 @@ use self::accepted::Accepted;
 use self::dialled::Dialled;
 use super::frame::FRAME_BYTES_MAX;
 use super::handshake::{Hello, PROTOCOL_VERSION_LINK, Purpose, TEXT_BYTES_MAX};
-use super::resolver::Lookup;
 use super::stream::Stream;
 use super::{PeerContext, PeerEvent};
 
@@ -162,6 +162,7 @@ impl ShardLinks {
         };
         match Accepted::new(context, (stream, origin), index, hello, now_us) {
             Ok(link) => {
+                RESOLVER.retry_soon(&hello.peer_addr);
                 self.accepted[index] = Some(link);
                 self.ready.push(Source::AcceptedLink(index));
             }
@@ -189,22 +190,6 @@ impl ShardLinks {
             if !self.ready.contains(&source) {
                 self.ready.push(source);
             }
-        }
-    }
-
-    /// Takes the resolver's answer for a dialled link.
-    pub(super) fn resolved(
-        &mut self,
-        context: &PeerContext,
-        now_us: u64,
-        source: Source,
-        lookup: Lookup,
-    ) {
-        if let Source::DialledLink(index) = source
-            && let Some(link) = slot(&mut self.dialled, index)
-            && let Err(error) = link.dialler.resolved(context, now_us, lookup)
-        {
-            link.fail(context, now_us, error);
         }
     }
 
