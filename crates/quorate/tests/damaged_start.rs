@@ -202,6 +202,9 @@ fn a_node_asks_a_member_that_only_its_lost_entries_name() {
 
 #[test]
 fn a_stop_does_not_wait_for_a_seal_on_a_disk_that_hangs() {
+    if harness::lacks(harness::Need::Bed) {
+        return;
+    }
     let mut cluster = Cluster::start(&Plan::of(1).on_bed());
     let spare = (cluster.node(1).data_dir().join("wal")).join(wal::format::segment_name(2));
     wait_until("the log has prepared its space", || spare.exists());
