@@ -239,7 +239,10 @@ metrics! {
         clock_off_ms: i64 = group.clock_off_ms(gateway.config.node).unwrap_or(0);
     }
     later {
-        gauges {}
+        gauges {
+            /// Whole seconds by which the log's time differs from the clocks of a majority
+            "log_time_off_seconds" log_time_off_seconds: u64 = group.log_time_off_ms().unwrap_or(0).unsigned_abs() / 1_000;
+        }
         counters {
             /// Bytes of data that the compaction of memory has moved
             "defrag_moved_bytes" defrag_moved_bytes: u64 = gateway.defrag_moved_bytes();
