@@ -19,10 +19,10 @@ const VALUE_BYTES: usize = 400_000;
 const LASTING_SYNC_US: u64 = 100_000;
 
 impl Swarm {
-    /// Makes room for large values, and leaves slowness as the only cause of delays.
+    /// Makes room for large values, and leaves slowness as the only cause of delays and elections.
     pub(super) fn fit_slowness(&mut self) {
         self.nodes = self.nodes.max(3);
-        self.places = self.nodes;
+        (self.places, self.priorities) = (self.nodes, 0);
         (self.segment_bytes, self.unapplied_bytes_max) = (2 << 20, 8 << 20);
         (self.request_timeout_ms, self.chunk_bytes) = (5_000, 64 << 10);
         (self.jitter_us, self.archive) = (self.jitter_us.min(1_000), None);
