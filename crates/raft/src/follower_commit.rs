@@ -13,9 +13,12 @@
 //! 4. It promises to use no announcement up to some index, and reports the end of its durable log.
 //!    The leader lowers all read indexes to that, and announces no more until the follower has caught up.
 //! 5. The promise cannot be stored, because the disk may hang. So an announcement names one process of
-//!    the follower, and a later process declines it. The leader learns the name from a decline.
+//!    the follower, and a later process declines it. The leader learns the name from a decline, which a
+//!    follower may send unasked.
 //! 6. Either signal may be lost. While the follower acknowledges nothing, each heartbeat brings it an
 //!    announcement that names no process.
+//!
+//! If a follower is late again and again, the leader skips most announcements to it.
 //!
 //! Such a commit waits for no holder of a lease, so a leader with leases announces nothing.
 
@@ -25,6 +28,10 @@ use crate::quorum;
 use crate::raft::{Leader, Raft, State};
 use crate::signal::{Addressee, Body};
 use crate::types::{LogIndex, NodeId};
+
+/// The lateness that costs a follower no announcement, which is that of one decline.
+const LATENESS_FREE: u8 = 8;
+const LATENESS_MAX: u8 = 100;
 
 /// The leader's announcements to one follower.
 #[derive(Clone, Debug, Default, Hash)]
@@ -39,6 +46,10 @@ pub(crate) struct Announcements {
     declined: LogIndex,
     /// The process that has declined last.
     process: Option<NonZeroU64>,
+    /// Grows with each entry that the follower has synced too late, and falls by one with each announcement.
+    lateness: u8,
+    /// The number of its next entries whose sync is not announced.
+    skip_count: u8,
 }
 
 /// The announcements that a follower has received.
@@ -48,6 +59,8 @@ pub(crate) struct Announced {
     synced: LogIndex,
     /// It uses no announcement up to this index.
     declined: LogIndex,
+    /// True once it has told this leader its name.
+    is_named: bool,
 }
 
 impl Raft {
@@ -58,7 +71,19 @@ impl Raft {
             && let State::Leader(leader) = &mut self.state
             && let Some(progress) = leader.progress.get_mut(&follower)
         {
-            progress.announcements.awaited = self.log.last().index;
+            let sent = &mut progress.announcements;
+            match sent.skip_count.checked_sub(1) {
+                Some(count) => sent.skip_count = count,
+                None => sent.awaited = self.log.last().index,
+            }
+        }
+    }
+
+    /// Tells the leader the name of this process once, so that it can use the first announcement.
+    #[doc(hidden)]
+    pub fn expect_announcements(&mut self) {
+        if matches!(&self.state, State::Follower(it) if !it.announced.is_named) {
+            self.decline(LogIndex(0));
         }
     }
 
@@ -98,6 +123,7 @@ impl Raft {
             let sent = &mut progress.announcements;
             if may_announce && index > commit.max(sent.last) {
                 (sent.last, sent.reach) = (index, index);
+                sent.lateness = sent.lateness.saturating_sub(1);
                 leader.announced = leader.announced.max(index);
                 let to = sent.process.map_or(Addressee::Nobody, Addressee::Process);
                 self.outbox.signal(node, self.term, Body::Synced(index, to));
@@ -171,6 +197,7 @@ impl Raft {
         };
         let synced = std::mem::take(&mut announced.synced);
         announced.declined = announced.declined.max(synced).max(index);
+        announced.is_named = true;
         // The commit index would not do, because an earlier process may have had a higher one.
         let durable = Some(self.log.durable()).filter(|it| self.log.term(*it) == Some(self.term));
         let body = Body::Declined {
@@ -198,7 +225,11 @@ impl Raft {
         sent.process = Some(process);
         sent.declined = sent.declined.max(index.min(sent.last));
         if index == sent.last {
-            sent.reach = sent.reach.min(durable);
+            if durable < sent.reach {
+                sent.reach = durable;
+                sent.lateness = (2 * sent.lateness + LATENESS_FREE).min(LATENESS_MAX);
+                sent.skip_count = sent.lateness - LATENESS_FREE;
+            }
             // If the acceptance was lost, a hung disk would hold back the next one.
             let stored = durable.min(index);
             if stored > progress.match_index {

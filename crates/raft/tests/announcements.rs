@@ -56,6 +56,7 @@ impl Run {
                 cluster.finish_write(follower)
             }
             3 | 4 => cluster.input(follower, "declines", Raft::decline_announcement),
+            23 => cluster.input(follower, "names itself", Raft::expect_announcements),
             5 => cluster.tick(NodeId(1 + self.chance.below(3))),
             6 if self.chance.one_in(3) => {
                 cluster.crash_torn(follower, self.chance.below(4) as usize);

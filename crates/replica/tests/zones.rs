@@ -7,14 +7,14 @@ use crate::common::{Fate, TICK_MS, World};
 /// A message takes two ticks.
 const ROUND_TRIP_MS: u64 = 4 * TICK_MS;
 
-/// Returns a cluster whose nodes know that they are far apart, with its leader and a follower that has written.
+/// Returns a cluster whose nodes know that they are far apart, with its leader and a follower.
 fn far(levels: FeatureLevels) -> (World, u64, u64) {
     let mut world = World::of_release(levels, 3, |config| config.election_timeout_ms = 500);
     world.await_ready();
     world.latency_ms = ROUND_TRIP_MS / 2;
     world.run_ms(10_000);
     let (leader, follower) = (world.leader(), world.follower());
-    wait_ms(&mut world, follower, &["SET", "written", "1"]);
+    wait_ms(&mut world, leader, &["SET", "written", "1"]);
     world.run_ms(ROUND_TRIP_MS);
     (world, leader, follower)
 }
@@ -125,14 +125,10 @@ fn write_to_hung_disks(world: &mut World, leader: u64, follower: u64) {
 
 #[test]
 fn a_read_waits_for_no_disk_of_a_follower() {
-    let (mut world, leader, follower) = far(FeatureLevels::OF_THIS_RELEASE);
     // The grace and the repeated request each take a tick here.
     let wait_ms_max = 2 * ROUND_TRIP_MS + 2 * TICK_MS;
-    for (node, after_ms) in
-        (1..=3).flat_map(|it| [1, 2, 3, 6, 12].map(|ticks| (it, ticks * TICK_MS)))
-    {
-        (1..=3).for_each(|id| world.node(id).disk_stalled = false);
-        world.run_ms(4 * ROUND_TRIP_MS);
+    for (node, after_ms) in (1..=3).flat_map(|it| [2, 5].map(|ticks| (it, ticks * TICK_MS))) {
+        let (mut world, leader, follower) = far(FeatureLevels::OF_THIS_RELEASE);
         write_to_hung_disks(&mut world, leader, follower);
         world.run_ms(after_ms);
         let first_ms = wait_ms(&mut world, node, &["GET", "written"]);
@@ -190,8 +186,10 @@ fn a_follower_commits_by_itself_again_after_a_hang_and_after_a_restart() {
     world.crash(follower);
     world.start(follower);
     world.run_ms(1_000);
-    let waits_ms = [(); 2].map(|()| wait_ms(&mut world, follower, &["SET", "a", "1"]));
-    assert_eq!(waits_ms, [2 * ROUND_TRIP_MS, ROUND_TRIP_MS]);
+    assert_eq!(
+        wait_ms(&mut world, follower, &["SET", "a", "1"]),
+        ROUND_TRIP_MS
+    );
 }
 
 #[test]

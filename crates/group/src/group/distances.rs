@@ -52,7 +52,7 @@ impl Distances {
 }
 
 impl Group {
-    /// Lets read rounds overlap if the members that answer them are far.
+    /// Lets read rounds overlap if the members that answer them are far, and prepares announcements.
     pub(super) fn tick_distances(&mut self) {
         let (own, distances) = (self.config.node, &mut self.distances);
         distances
@@ -68,6 +68,13 @@ impl Group {
             }
         };
         self.raft.overlap_reads(overlaps);
+        if self
+            .raft
+            .leader()
+            .is_some_and(|it| self.has_announcements_with(it))
+        {
+            self.raft.expect_announcements();
+        }
         self.distances.has_slow_voter = (self.members.iter())
             .any(|(id, it)| it.votes && it.connected && !self.copies_promptly(*id));
     }
@@ -75,13 +82,15 @@ impl Group {
     /// Lets a far follower commit the batch that it has just forwarded. If it then fails, reads wait until
     /// another voter has stored the batch. So all disks must be quick.
     pub(super) fn announce_sync_to(&mut self, follower: NodeId) {
-        if self.distances.is_far(follower)
-            && !self.distances.has_slow_voter
-            && self.machine.feature_level() >= levels::NOTICES
-            && (self.members.get(&follower)).is_some_and(|it| it.feature_level >= levels::DECLINES)
-        {
+        if self.has_announcements_with(follower) && !self.distances.has_slow_voter {
             self.raft.announce_sync_to(follower);
         }
+    }
+
+    fn has_announcements_with(&self, peer: NodeId) -> bool {
+        self.distances.is_far(peer)
+            && self.machine.feature_level() >= levels::NOTICES
+            && (self.members.get(&peer)).is_some_and(|it| it.feature_level >= levels::DECLINES)
     }
 
     /// As a follower, declines an announcement that has waited too long for the disk.
