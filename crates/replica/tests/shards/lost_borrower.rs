@@ -1,4 +1,4 @@
-//! The loss of a borrower takes only the changes of its keys, and needs the operator's consent if it may.
+//! The loss of a borrower takes only the changes of its keys, and only with the operator's consent.
 
 use kv::export::LentValues;
 use shards::Standing;
@@ -17,19 +17,6 @@ fn replace(shards: &mut Shards, lost: usize, option: &str) {
         shards.show(if lost == 1 { 2 } else { 1 }, &line),
         lost.to_string()
     );
-}
-
-/// Checks that a replacement waits for consent to the loss of one key's changes, and gives it.
-fn consent_unless_first(shards: &mut Shards, lost: usize, new: usize, key: &str) {
-    if lost == 1 {
-        return;
-    }
-    shards.run_ms(3_000);
-    assert_eq!(shards.state(new).standing(), Standing::Closed);
-    let overview = shards.group(2).replica(1).shards_overview().cloned();
-    let lacking = overview.expect("it has a leader").lacking;
-    assert!(lacking.slots().eq([kv::key_slot(key.as_bytes())]));
-    replace(shards, lost, " ACCEPT-LOSS");
 }
 
 /// Returns shards in which one has a large list, that list, and a set of another shard.
@@ -67,7 +54,7 @@ fn a_key_that_was_only_read_survives_without_consent() {
 }
 
 #[test]
-fn a_written_key_is_as_it_was_lent_and_needs_consent_unless_the_first_shard_had_it() {
+fn a_written_key_needs_consent_and_is_then_as_it_was_lent() {
     for (lost, write) in [(1, "SADD # new"), (3, "SADD # new"), (3, "DEL #")] {
         let (mut shards, plain, list, set) = with_anchor(lost);
         let backup = back_up(&mut shards, lost);
@@ -76,7 +63,12 @@ fn a_written_key_is_as_it_was_lent_and_needs_consent_unless_the_first_shard_had_
         shards.group(lost).crash(1);
         let new = restore(&mut shards, &backup, true);
         replace(&mut shards, lost, "");
-        consent_unless_first(&mut shards, lost, new, &set);
+        shards.run_ms(3_000);
+        assert_eq!(shards.state(new).standing(), Standing::Closed);
+        let overview = shards.group(2).replica(1).shards_overview().cloned();
+        let lacking = overview.expect("it has a leader").lacking;
+        assert!(lacking.slots().eq([kv::key_slot(set.as_bytes())]));
+        replace(&mut shards, lost, " ACCEPT-LOSS");
         await_open(&mut shards, new);
         assert_eq!(plain.ask(&mut shards, &format!("SMEMBERS {set}")), "[old]");
     }
@@ -94,7 +86,9 @@ fn a_replacement_that_has_the_loan_returns_its_state_of_the_key() {
         shards.group(lost).crash(1);
         let new = restore(&mut shards, &backup, true);
         replace(&mut shards, lost, "");
-        consent_unless_first(&mut shards, lost, new, &set);
+        shards.run_ms(3_000);
+        assert_eq!(shards.state(new).standing(), Standing::Closed);
+        replace(&mut shards, lost, " ACCEPT-LOSS");
         await_open(&mut shards, new);
         assert_eq!(plain.ask(&mut shards, &format!("SMEMBERS {set}")), "[new]");
     }

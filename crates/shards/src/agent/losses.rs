@@ -2,8 +2,6 @@
 //!
 //! A replacement tells each home whether it was recovered from a whole log. If not, or if that log lacks a part of their
 //! exchange, the home tells all shards the slots of its loans that allow changes. The [verdict](crate::verdict) waits for that.
-//!
-//! Loans to the first shard need no consent, because runbooks from before [`levels::DIRECTIVES`] restore it without one.
 
 use std::collections::BTreeMap;
 
@@ -93,7 +91,7 @@ impl Losses {
     ) -> Option<SlotSet> {
         let mut lost = SlotSet::default();
         for (borrower, shard) in state.roster().shards() {
-            if shard.status != Status::Pending || borrower == ShardId::FIRST {
+            if shard.status != Status::Pending {
                 continue;
             }
             let at_risk = stored.slots_at_risk(borrower);
