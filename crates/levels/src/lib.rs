@@ -198,13 +198,12 @@ pub const SPLIT_OUTSIDE_MULTI: u32 = 7;
 /// Scripts see the same bits in every NaN.
 pub const UNIFORM_NAN: u32 = 7;
 
-// Level 8
-
-/// The log stores the difference between its time and the wall clocks.
-#[doc(hidden)]
-pub const SKEW: u32 = 8;
 // Level 8, of release 0.6.0
 
 /// A follower declines the announcement of a sync if its own disk is late.
 #[doc(hidden)]
 pub const DECLINES: u32 = 8;
+
+/// The log stores the difference between its time and the wall clocks.
+#[doc(hidden)]
+pub const SKEW: u32 = 8;
