@@ -242,12 +242,13 @@ impl LogClock {
         let (aim_low, aim_high) = self.aim_us((low, high));
         let (skewed_us, plain_us) = (last_us.clamp(aim_low, aim_high), last_us.clamp(low, high));
         // Clocks that were wrong may have been put right while the cluster was down. The skew would
-        // then count that step as downtime, and end times to live early.
-        let time_us = match skewed_us.abs_diff(last_us) <= plain_us.abs_diff(last_us) {
-            true => skewed_us,
-            false => plain_us,
-        };
-        self.ahead_us = Some(time_us.max(last_us));
+        // then count that step as downtime, and end times to live early. So the shorter downtime counts,
+        // unless it would be negative.
+        let earliest_us = last_us.saturating_sub_unsigned(agreement::MISSED_US_MAX);
+        let possible = [skewed_us, plain_us]
+            .into_iter()
+            .filter(|it| *it >= earliest_us);
+        self.ahead_us = possible.min().max(Some(last_us));
         self.is_settled = true;
     }
 

@@ -8,7 +8,7 @@ use raft::NodeId;
 use super::{LogClock, OFF_US, distance};
 
 /// The leader replaces a skew that misses the clocks by more than this. Steering makes up for less.
-const MISSED_US_MAX: u64 = 100_000;
+pub(super) const MISSED_US_MAX: u64 = 100_000;
 
 impl LogClock {
     /// Returns the skew that must replace the present one, if that no longer describes the clocks.

@@ -296,7 +296,15 @@ fn a_log_whose_time_is_ahead_goes_on_and_comes_back_to_the_right_time() {
 #[test]
 fn a_restart_counts_the_downtime_and_no_step_of_the_clocks() {
     // The clocks take the first step while the cluster runs. Some take it back while it is down.
-    let steps_ms = [120_000, -120_000, HOUR_MS, -HOUR_MS, -(START_MS as i64)];
+    let steps_ms = [
+        40_000,
+        -40_000,
+        120_000,
+        -120_000,
+        HOUR_MS,
+        -HOUR_MS,
+        -(START_MS as i64),
+    ];
     for (step_ms, is_taken_back) in steps_ms.iter().flat_map(|it| [(*it, false), (*it, true)]) {
         for count in [1, 3] {
             let mut cluster = Cluster::running(&[0; 3][..count]);
