@@ -18,7 +18,7 @@
 //! 6. Either signal may be lost. While the follower acknowledges nothing, each heartbeat brings it an
 //!    announcement that names no process.
 //!
-//! If a follower is late again and again, the leader skips most announcements to it.
+//! If a follower is late again and again, the leader pauses its announcements to it.
 //!
 //! Such a commit waits for no holder of a lease, so a leader with leases announces nothing.
 
@@ -29,7 +29,7 @@ use crate::raft::{Leader, Raft, State};
 use crate::signal::{Addressee, Body};
 use crate::types::{LogIndex, NodeId};
 
-/// The lateness that costs a follower no announcement, which is that of one decline.
+/// The lateness of one decline. Each further point pauses the announcements for a tick.
 const LATENESS_FREE: u8 = 8;
 const LATENESS_MAX: u8 = 100;
 
@@ -48,8 +48,14 @@ pub(crate) struct Announcements {
     process: Option<NonZeroU64>,
     /// Grows with each entry that the follower has synced too late, and falls by one with each announcement.
     lateness: u8,
-    /// The number of its next entries whose sync is not announced.
-    skip_count: u8,
+    /// The ticks until it gets announcements again.
+    pause_ticks: u8,
+}
+
+impl Announcements {
+    pub(crate) fn tick(&mut self) {
+        self.pause_ticks = self.pause_ticks.saturating_sub(1);
+    }
 }
 
 /// The announcements that a follower has received.
@@ -70,12 +76,9 @@ impl Raft {
         if self.may_announce_to(follower)
             && let State::Leader(leader) = &mut self.state
             && let Some(progress) = leader.progress.get_mut(&follower)
+            && progress.announcements.pause_ticks == 0
         {
-            let sent = &mut progress.announcements;
-            match sent.skip_count.checked_sub(1) {
-                Some(count) => sent.skip_count = count,
-                None => sent.awaited = self.log.last().index,
-            }
+            progress.announcements.awaited = self.log.last().index;
         }
     }
 
@@ -228,7 +231,7 @@ impl Raft {
             if durable < sent.reach {
                 sent.reach = durable;
                 sent.lateness = (2 * sent.lateness + LATENESS_FREE).min(LATENESS_MAX);
-                sent.skip_count = sent.lateness - LATENESS_FREE;
+                sent.pause_ticks = sent.lateness - LATENESS_FREE;
             }
             // If the acceptance was lost, a hung disk would hold back the next one.
             let stored = durable.min(index);

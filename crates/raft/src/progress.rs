@@ -275,6 +275,7 @@ impl Progress {
 
     pub(crate) fn tick(&mut self) {
         self.quiet_ticks = self.quiet_ticks.saturating_add(1);
+        self.announcements.tick();
         if let ProgressState::Snapshot(Delivery::Failed(ticks)) = &mut self.state {
             *ticks = ticks.saturating_sub(1);
             if *ticks == 0 {
