@@ -135,7 +135,17 @@ impl Raft {
 
     /// Returns all entries after `index`, if they are in memory and have at most `bytes_max` bytes.
     pub fn entries_after(&self, index: LogIndex, bytes_max: usize) -> Option<Vec<Entry>> {
-        let last = self.log.last().index;
+        self.entries_between(index, self.log.last().index, bytes_max)
+    }
+
+    /// Like [`Raft::entries_after`], but ends with the entry at `last`.
+    #[doc(hidden)]
+    pub fn entries_between(
+        &self,
+        index: LogIndex,
+        last: LogIndex,
+        bytes_max: usize,
+    ) -> Option<Vec<Entry>> {
         let entries = self.log.cached(index.next(), last, bytes_max)?;
         let bytes: usize = entries.iter().map(Entry::size_bytes).sum();
         (entries.last()?.id.index == last && bytes <= bytes_max).then_some(entries)

@@ -217,6 +217,15 @@ impl Raft {
         result
     }
 
+    /// Returns the confirmed reads that wait for the commit of an entry in this node's log, with its index. Such a
+    /// read may run at once if the unapplied entries up to that index cannot change its result.
+    #[doc(hidden)]
+    pub fn held_reads(&self) -> impl Iterator<Item = (ReadToken, LogIndex)> {
+        let is_held =
+            |it: &(_, LogIndex)| it.1 > self.log.commit() && self.log.term(it.1) == Some(self.term);
+        self.reads_ready.iter().copied().filter(is_held)
+    }
+
     /// Lets each drain begin a round of reads, although earlier ones are open. That halves the wait of a
     /// read beside others, and costs messages. It pays if a round trip takes longer than a few drains.
     pub fn overlap_reads(&mut self, overlaps: bool) {

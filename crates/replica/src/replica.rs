@@ -53,6 +53,8 @@ pub struct Replica {
     stage: Stage,
     /// Decides which reads may run while a command is paused.
     lookahead: Option<early_reads::Lookahead>,
+    /// True from a tick until its turn looks for reads that wait for a commit. Busy turns then pay nothing for that.
+    has_ticked: bool,
     apply_position: ApplyPosition,
     /// The time of the last search for idle clients.
     clients_checked_us: u64,
@@ -77,6 +79,7 @@ impl Replica {
             unapplied: VecDeque::new(),
             stage: Stage::Ready,
             lookahead: None,
+            has_ticked: false,
             apply_position: ApplyPosition::default(),
             clients_checked_us: now.mono_us,
         })
@@ -86,6 +89,7 @@ impl Replica {
     pub fn tick(&mut self, now: Now) {
         self.set_now(now);
         self.group.tick();
+        self.has_ticked = true;
         self.check_deadlines();
         if self.gateway.is_stopping() {
             self.continue_stop();

@@ -173,12 +173,37 @@ fn a_writers_death_stops_no_read_while_the_other_followers_disk_hangs() {
 }
 
 #[test]
-fn a_follower_commits_by_itself_again_after_a_hang_and_after_a_restart() {
+fn other_keys_are_read_if_a_disk_hangs_just_as_the_writers_node_dies() {
     let (mut world, leader, follower) = far(FeatureLevels::OF_THIS_RELEASE);
-    write_to_hung_disks(&mut world, leader, follower);
+    let other = 6 - leader - follower;
+    wait_ms(&mut world, follower, &["SET", "a", "1"]);
     world.run_ms(2 * ROUND_TRIP_MS);
-    (1..=3).for_each(|id| world.node(id).disk_stalled = false);
-    world.run_ms(2 * ROUND_TRIP_MS);
+    world.node(other).disk_stalled = true;
+    wait_ms(&mut world, follower, &["SET", "a", "2"]);
+    world.crash(follower);
+    let doubtful = [leader, other].map(|node| {
+        let reader = world.client(node);
+        assert_eq!(world.show(reader, &["GET", "written"]), "1");
+        world.send(reader, &[&["GET", "a"]]);
+        reader
+    });
+    world.run_ms(1_000);
+    assert!(doubtful.iter().all(|it| world.replies(*it).is_empty()));
+    world.node(other).disk_stalled = false;
+    for reader in doubtful {
+        assert_eq!(crate::common::show(&world.pipeline_rest(reader, 1)[0]), "2");
+    }
+}
+
+#[test]
+fn a_follower_commits_by_itself_again_after_hangs_and_after_a_restart() {
+    let (mut world, leader, follower) = far(FeatureLevels::OF_THIS_RELEASE);
+    for _ in 0..5 {
+        write_to_hung_disks(&mut world, leader, follower);
+        world.run_ms(2 * ROUND_TRIP_MS);
+        (1..=3).for_each(|id| world.node(id).disk_stalled = false);
+        world.run_ms(1_000);
+    }
     assert_eq!(
         wait_ms(&mut world, follower, &["SET", "a", "1"]),
         ROUND_TRIP_MS

@@ -253,6 +253,27 @@ impl Reads {
         Some(early)
     }
 
+    /// Takes the runs that `allows` accepts among those that wait for the answer to one of `tokens`.
+    pub(crate) fn take_asked(
+        &mut self,
+        tokens: &[ReadToken],
+        mut allows: impl FnMut(&[Step], &[u8]) -> bool,
+    ) -> Plan {
+        let mut taken = Plan::default();
+        self.waiting.retain_mut(|waiting| {
+            if !matches!(waiting.stage, Stage::Asked(token) if tokens.binary_search(&token).is_ok())
+            {
+                return true;
+            }
+            let runs = waiting.plan.take_runs(&mut allows);
+            if !runs.is_empty() {
+                taken.append(runs);
+            }
+            !waiting.plan.is_empty()
+        });
+        taken
+    }
+
     /// Moves all waiting reads to `failed`.
     pub(crate) fn give_up(&mut self, failure: Failure, failed: &mut Vec<(Plan, Failure)>) {
         let waiting = self.waiting.drain(..);

@@ -3,7 +3,7 @@
 use group::Group;
 use group::entry::command::{Command, Reader};
 use kv::{Extent, Footprint, Read, ReadEnv, ReadOutcome, ReadResult, ReadWait, Sequel, Store};
-use raft::LogIndex;
+use raft::{LogIndex, ReadToken};
 use resp::Encoder;
 
 use crate::commands::kinds::{Kind, is_push, kind};
@@ -58,6 +58,29 @@ impl Node<'_> {
             let rest = run_independent(gateway, self.group, &plan, time_ms);
             gateway.reads.resume(rest);
         }
+    }
+
+    /// Answers the runs of these sorted tokens whose keys lie outside the `footprint` of the unapplied entries. Those end
+    /// at `last` with the time `time_ms`, and cover the tokens' read indexes, but may never be committed.
+    #[doc(hidden)]
+    pub fn run_held_reads(
+        &mut self,
+        tokens: &[ReadToken],
+        (last, time_ms): (LogIndex, u64),
+        footprint: &mut Footprint,
+    ) {
+        let gateway = &mut *self.gateway;
+        let mut plan = gateway.reads.take_asked(tokens, |steps, bytes| {
+            is_independent(footprint, &gateway.sessions, steps, bytes)
+        });
+        if plan.is_empty() {
+            return;
+        }
+        plan.confirmed = (self.group.consensus().applied, gateway.now.mono_us);
+        // As under a lease, the rest of a run needs a new read index.
+        (plan.early_index, plan.is_leased) = (Some(last), true);
+        let rest = run_independent(gateway, self.group, &plan, time_ms);
+        gateway.reads.resume(rest);
     }
 }
 

@@ -79,8 +79,8 @@ impl Group {
             .any(|(id, it)| it.votes && it.connected && !self.copies_promptly(*id));
     }
 
-    /// Lets a far follower commit the batch that it has just forwarded. If it then fails, reads wait until
-    /// another voter has stored the batch. So all disks must be quick.
+    /// Lets a far follower commit the batch that it has just forwarded. If it then fails, the reads that the
+    /// batch can change wait until another voter has stored it. For a script, those are all reads. So all disks must be quick.
     pub(super) fn announce_sync_to(&mut self, follower: NodeId) {
         if self.has_announcements_with(follower) && !self.distances.has_slow_voter {
             self.raft.announce_sync_to(follower);

@@ -3,12 +3,15 @@
 //! If the whole log is known to be committed, its end is the read index. Otherwise a follower cannot tell which of
 //! its last entries are committed elsewhere. A read of keys that none of them can change has the same reply either
 //! way, and runs at once. Any other read asks the leader, which is quicker than waiting for the commit.
+//!
+//! A read index can leave the same doubt: a follower may have committed entries by itself, and then failed. While no
+//! other follower can store them, the same rule serves the reads of other keys.
 
 use gateway::COMMANDS;
 use group::entry::batch::{BatchReader, Record};
 use group::entry::relayed;
 use kv::{Footprint, PendingWrites, Store};
-use raft::{Entry, EntryKind};
+use raft::{Entry, EntryKind, LogIndex};
 
 use super::Replica;
 use super::stage::Stage;
@@ -41,17 +44,34 @@ impl Replica {
         true
     }
 
-    fn run_independent_reads(&mut self) {
-        let group = &self.group;
-        if !matches!(self.stage, Stage::Ready) || group.is_emptied() || group.fatal().is_some() {
-            return;
+    /// Serves the confirmed reads that wait for the commit of entries that cannot change them.
+    pub(super) fn run_held_reads(&mut self) {
+        let (mut tokens, indexes): (Vec<_>, Vec<_>) = self.group.raft().held_reads().unzip();
+        if let Some(&last) = indexes.iter().max()
+            && let Some((mut footprint, time_ms)) = self.footprint_up_to(last)
+        {
+            tokens.sort_unstable();
+            (self.node()).run_held_reads(&tokens, (last, time_ms), &mut footprint);
         }
-        let (raft, applied) = (group.raft(), group.consensus().applied);
-        let (last, time_ms) = (raft.last_index(), raft.last_time_ms());
-        let entries = raft.entries_after(applied, SCANNED_BYTES_MAX);
-        if let Some(mut footprint) = entries.and_then(|it| footprint(group.store(), &it, time_ms)) {
+    }
+
+    fn run_independent_reads(&mut self) {
+        let last = self.group.raft().last_index();
+        if let Some((mut footprint, time_ms)) = self.footprint_up_to(last) {
             self.node().run_leased_reads(last, time_ms, &mut footprint);
         }
+    }
+
+    /// Returns the footprint of the unapplied entries up to `last`, and the time of that entry.
+    fn footprint_up_to(&self, last: LogIndex) -> Option<(Footprint, u64)> {
+        let group = &self.group;
+        if !matches!(self.stage, Stage::Ready) || group.is_emptied() || group.fatal().is_some() {
+            return None;
+        }
+        let applied = group.consensus().applied;
+        let entries = (group.raft()).entries_between(applied, last, SCANNED_BYTES_MAX)?;
+        let time_ms = entries.last()?.time_ms;
+        Some((footprint(group.store(), &entries, time_ms)?, time_ms))
     }
 }
 

@@ -42,6 +42,9 @@ impl Replica {
             let has_asked = self.group.has_leases() && self.run_leased_reads();
             self.run_reads();
             self.run_early_reads();
+            if std::mem::take(&mut self.has_ticked) {
+                self.run_held_reads();
+            }
             self.node().refresh_copies();
             let has_steps = self.has_whole_state() && self.run_agent();
             self.run_broadcast();

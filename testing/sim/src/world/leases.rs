@@ -66,11 +66,22 @@ impl World {
         }
     }
 
-    /// Returns the position at which the judges check a reply. A read under a lease names the end of its node's log,
-    /// and must equal a read of the newest committed state.
+    /// Returns the position at which the judges check a reply. A read that has passed uncommitted entries names the
+    /// last of them, and must equal a read of the newest committed state that its node's log agrees with.
     pub(super) fn judged_index(&self, node: usize, claimed: LogIndex) -> LogIndex {
-        let process = self.nodes[node].process.as_ref();
-        let own = process.map_or(claimed, |it| it.replica.raft().commit());
-        claimed.min(own.max(self.shadow.ledger().last()))
+        let Some(raft) = self.nodes[node]
+            .process
+            .as_ref()
+            .map(|it| it.replica.raft())
+        else {
+            return claimed;
+        };
+        let ledger = self.shadow.ledger();
+        let agrees = |index| {
+            let term = ledger.entry(index).map(|it| it.held.term);
+            term.is_some_and(|term| raft.contains(EntryId { term, index }))
+        };
+        let mut uncommitted = (raft.commit().0 + 1..=claimed.0).map(LogIndex);
+        (uncommitted.rfind(|it| agrees(*it))).unwrap_or(claimed.min(raft.commit()))
     }
 }
