@@ -12,15 +12,16 @@ use vfs::SECTOR_BYTES;
 use crate::WalError;
 use crate::log::Wal;
 
+/// The idle time before the first seal, and the pause after an attempt that has found too little space. It is no
+/// whole second, because a client that writes once a second would then always wait for the seal's sync.
+const REST: Duration = Duration::from_millis(1_250);
+
 /// The idle times after which the log is sealed, each with the size of the block that it may then
 /// lose. A whole page comes late, because it would multiply the size of a log with few writes.
 const STAGES: [(Duration, u64); 2] = [
-    (Duration::from_secs(1), SECTOR_BYTES as u64),
+    (REST, SECTOR_BYTES as u64),
     (Duration::from_secs(300), 4096),
 ];
-
-/// The pause after an attempt that has found too little space.
-const RETRY: Duration = Duration::from_secs(1);
 
 /// The free space that a seal needs. On a copy-on-write file system, it could otherwise block the log.
 const FREE_BYTES_MIN: u64 = 64 << 10;
@@ -60,7 +61,7 @@ impl Wal {
             }
             self.seal_beyond(block_bytes)?;
             if self.seal.lacks(block_bytes) {
-                return Ok(Some(RETRY));
+                return Ok(Some(REST));
             }
         }
         Ok(None)

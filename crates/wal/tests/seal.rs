@@ -12,7 +12,7 @@ use crate::common::{
     GROUP, IDENTITY, SEGMENT_BYTES, dir, entry, last_index, open, options, segment_path,
 };
 
-const SECOND: Duration = Duration::from_secs(1);
+const REST: Duration = Duration::from_millis(1_250);
 const HOUR: Duration = Duration::from_secs(3600);
 
 fn vote() -> Record {
@@ -58,7 +58,7 @@ fn assert_seen(disk: &MemVfs, what: &str) {
         let (mut log, recovery) = opened.expect(what);
         assert_eq!(last_index(&recovery), 2, "{what}");
         assert_eq!(recovery.groups[&GROUP].state, Some(vote().body), "{what}");
-        rest(&mut log, SECOND);
+        rest(&mut log, REST);
     }
 }
 
@@ -66,7 +66,7 @@ fn assert_seen(disk: &MemVfs, what: &str) {
 fn any_damage_to_the_last_write_is_seen_after_a_rest_a_stop_or_a_restart() {
     type End = fn(&MemVfs, Wal);
     let ends: [(&str, End); 3] = [
-        ("rest", |_, mut log| _ = rest(&mut log, SECOND)),
+        ("rest", |_, mut log| _ = rest(&mut log, REST)),
         ("stop", |_, mut log| {
             log.space();
             log.seal().unwrap();
@@ -74,7 +74,7 @@ fn any_damage_to_the_last_write_is_seen_after_a_rest_a_stop_or_a_restart() {
         ("restart", |disk, log| {
             drop(log);
             disk.crash(Crash::LoseUnsynced);
-            rest(&mut open(disk).unwrap().0, SECOND);
+            rest(&mut open(disk).unwrap().0, REST);
         }),
     ];
     // The body of 432 bytes makes its record end exactly with a sector.
@@ -106,7 +106,7 @@ fn any_damage_to_the_last_write_is_seen_after_a_rest_a_stop_or_a_restart() {
 fn a_lost_page_is_seen_after_a_long_rest() {
     let disk = MemVfs::new(1);
     let (mut log, last) = with_last(&disk, b"value");
-    rest(&mut log, SECOND);
+    rest(&mut log, REST);
     assert_eq!(rest(&mut log, HOUR), None);
     let zeros = vec![0; (4096 - last.start) as usize];
     (disk.overwrite(&segment_path(1), last.start, &zeros)).unwrap();
@@ -121,16 +121,13 @@ fn a_busy_log_writes_no_seal_and_a_sealed_one_does_no_more() {
     for index in 3..10 {
         log.append(&[entry(index, 10)]).unwrap();
         log.sync().unwrap();
-        let (before, now) = (disk.operations(), SECOND * index as u32);
-        assert_eq!(log.seal_if_idle(now).unwrap(), Some(SECOND));
-        assert_eq!(
-            log.seal_if_idle(now + SECOND / 2).unwrap(),
-            Some(SECOND / 2)
-        );
+        let (before, now) = (disk.operations(), REST * index as u32);
+        assert_eq!(log.seal_if_idle(now).unwrap(), Some(REST));
+        assert_eq!(log.seal_if_idle(now + REST / 2).unwrap(), Some(REST / 2));
         assert_eq!(disk.operations(), before);
     }
     let (_, end) = log.position();
-    assert!(log.seal_if_idle(SECOND * 10).unwrap() > Some(SECOND * 60));
+    assert!(log.seal_if_idle(REST * 10).unwrap() > Some(REST * 60));
     assert!((end + 1..end + 768).contains(&log.position().1));
     let before = disk.operations();
     log.seal().unwrap();
@@ -147,7 +144,7 @@ fn a_seal_that_does_not_fit_starts_the_next_segment() {
     let disk = MemVfs::new(1);
     let (mut log, last) = with_last(&disk, &[0; SEGMENT_BYTES as usize - 1200]);
     assert_eq!(log.position().0, 1);
-    assert_eq!((rest(&mut log, SECOND), log.position().0), (None, 2));
+    assert_eq!((rest(&mut log, REST), log.position().0), (None, 2));
     disk.crash(Crash::LoseUnsynced);
     (disk.flip_bit(&segment_path(1), last.start + 100, 0)).unwrap();
     assert_seen(&disk, "a full segment");
@@ -162,11 +159,11 @@ fn a_full_disk_gets_its_seal_once_it_has_space() {
             log.space();
         }
         disk.set_capacity(Some(disk.used_bytes()));
-        assert_eq!(rest(&mut log, SECOND), Some(SECOND));
+        assert_eq!(rest(&mut log, REST), Some(REST));
         log.seal().unwrap();
         assert_eq!(log.position(), (1, last.end));
         disk.set_capacity(None);
-        rest(&mut log, SECOND * 2);
+        rest(&mut log, REST * 2);
         assert!(log.position() > (1, last.end));
     }
 }
@@ -201,7 +198,7 @@ fn a_torn_write_after_a_seal_is_still_dropped() {
     for seed in 0..40 {
         let disk = MemVfs::new(seed);
         let (mut log, _) = with_last(&disk, b"value");
-        rest(&mut log, SECOND);
+        rest(&mut log, REST);
         log.append(&[entry(3, 1500)]).unwrap();
         disk.crash(Crash::Torn);
         let (_, recovery) = open(&disk).unwrap();
