@@ -215,9 +215,13 @@ fn a_lost_shard_returns_with_the_keys_that_it_had_lent_and_an_import_reaches_len
         let recalled = [1, 2].map(|it| shards.node((it, 1)).ask(&["QUORATE", "SHARD", "RECALL"]));
         recalled.iter().all(|it| it.as_integer() == Some(0))
     });
+    // Without a heavy key, a wait follows any loan that its node still knows of.
+    let anchor = keys.last().expect("a key");
+    client.call(&["XADD", anchor, "2-0", "field", &"x".repeat(70_000)]);
     let mut waiter = node.connect();
     waiter.send(&encode(&wait)).expect("sent");
     await_loans();
+    assert_eq!(client.call(&["XDEL", anchor, "2-0"]).as_integer(), Some(1));
     fill(&mut client, "3-0");
 
     succeed(&["backup", &backup, "--cluster", &cluster]);
