@@ -200,6 +200,10 @@ pub const UNIFORM_NAN: u32 = 7;
 
 // Level 8, of release 0.6.0
 
+/// A follower that asks for a transfer accepts any successor.
+#[doc(hidden)]
+pub const ANY_SUCCESSOR: u32 = 8;
+
 /// A follower declines the announcement of a sync if its own disk is late.
 #[doc(hidden)]
 pub const DECLINES: u32 = 8;

@@ -368,6 +368,21 @@ fn every_handover_goes_to_the_highest_priority_that_keeps_up() {
 }
 
 #[test]
+fn a_failover_through_a_follower_passes_over_a_preferred_voter_that_lags() {
+    let mut world = placed([("", 0), ("", 2), ("", 1)]);
+    make_leader(&mut world, 2);
+    world.node(3).disk_stalled = true;
+    let client = world.client(1);
+    assert_eq!(world.show(client, &["SET", "a", "1"]), "OK");
+    world.run_ms(1_500);
+    assert_eq!(
+        world.show(client, &["SENTINEL", "FAILOVER", "mymaster"]),
+        "OK"
+    );
+    assert_eq!(world.leader(), 1);
+}
+
+#[test]
 fn clients_and_peers_learn_the_zone() {
     let mut world = placed([("eu-1a", 0), ("eu-1b", 0), ("", 0)]);
     let [named, plain] = [1, 3].map(|id| world.client(id));

@@ -146,6 +146,10 @@ impl Node<'_> {
             Awaited::Change(goal, answer) => {
                 member_changes::poll(self, goal, answer, overdue_ms, out)
             }
+            Awaited::Failover(goal, old) => match self.group.raft().leader() {
+                new @ Some(_) if new != old => out.ok(),
+                _ => member_changes::poll(self, goal, group::Answer::Done, overdue_ms, out),
+            },
             Awaited::Kill(script) => scripting::poll_kill(self, script, overdue_ms, out),
             Awaited::Drain(drain) => replicas::poll_drain(self, client, drain, is_overdue, out),
             Awaited::Counts => info::poll_counts(self, client, out),

@@ -92,6 +92,8 @@ pub(crate) enum Awaited {
     Snapshot(u64),
     /// A change of members waits for its goal.
     Change(Goal, Answer),
+    /// SENTINEL FAILOVER waits for its goal, or for any leader but this one.
+    Failover(Goal, Option<NodeId>),
     /// SCRIPT KILL waits for the verdict on this script.
     Kill(PausedCommand),
     /// PUBSUB, CLIENT LIST and CLIENT KILL wait for other nodes.

@@ -155,7 +155,7 @@ impl Replica {
                 }
                 GroupRequest::Failover(to, deferred) => {
                     let begun = self.group.ask_for_transfer(to);
-                    self.node().await_change(deferred, begun);
+                    self.node().await_failover(deferred, begun);
                 }
                 GroupRequest::Members(change, deferred) => {
                     let begun = self.group.change_members(&change);

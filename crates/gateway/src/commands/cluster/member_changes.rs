@@ -26,6 +26,17 @@ impl Node<'_> {
         }
     }
 
+    /// Like [`Node::await_change`], for a transfer whose target the leader may replace.
+    #[doc(hidden)]
+    pub fn await_failover(&mut self, deferred: Deferred, begun: Result<Begun, String>) {
+        let Ok(Begun::Proposed(goal, _)) = begun else {
+            return self.await_change(deferred, begun);
+        };
+        let awaited = Awaited::Failover(goal, self.group.raft().leader());
+        let timeout_us = self.gateway.timeout_us();
+        self.gateway.wait_for(deferred, awaited, Some(timeout_us));
+    }
+
     /// Answers the clients that wait for this membership entry.
     pub fn change_applied(&mut self, id: EntryId) {
         for client in self.gateway.blocked.polled().clone() {

@@ -58,9 +58,14 @@ impl Group {
         Ok(Begun::Proposed(Goal::Leads(to), Answer::Done))
     }
 
-    /// Takes a [`PeerMessage::AskTransfer`]. Its sender knows that the member lives, and sees the outcome by itself.
+    /// Takes a [`PeerMessage::AskTransfer`]. Its sender sees the outcome by itself. It cannot know that a member lags,
+    /// so this leader then chooses another.
     pub fn on_ask_transfer(&mut self, from: NodeId, to: NodeId) {
-        if let Err(error) = self.raft.transfer_leadership(Some(to)) {
+        let is_binding =
+            (self.members.get(&from)).is_none_or(|it| it.feature_level < levels::ANY_SUCCESSOR);
+        let to =
+            Some(to).filter(|it| is_binding || (self.is_alive(*it) && self.copies_promptly(*it)));
+        if let Err(error) = self.raft.transfer_leadership(to) {
             tracing::warn!("node {} has asked for a failover in vain: {error}", from.0);
         }
     }
