@@ -24,6 +24,7 @@
 
 use std::num::NonZeroU64;
 
+use crate::message::{AppendEntriesResponse, AppendOutcome};
 use crate::quorum;
 use crate::raft::{Leader, Raft, State};
 use crate::signal::{Addressee, Body};
@@ -175,6 +176,7 @@ impl Raft {
             announced.synced = announced.synced.max(index);
             self.commit_synced();
         } else {
+            self.accept_durable();
             self.decline(index);
         }
     }
@@ -201,14 +203,33 @@ impl Raft {
         let synced = std::mem::take(&mut announced.synced);
         announced.declined = announced.declined.max(synced).max(index);
         announced.is_named = true;
-        // The commit index would not do, because an earlier process may have had a higher one.
-        let durable = Some(self.log.durable()).filter(|it| self.log.term(*it) == Some(self.term));
         let body = Body::Declined {
             index: announced.declined,
-            durable: durable.unwrap_or_default(),
+            // The commit index would not do, because an earlier process may have had a higher one.
+            durable: self.durable_of_term().unwrap_or_default(),
             process: self.process,
         };
         self.outbox.signal(leader, self.term, body);
+    }
+
+    /// Accepts the durable entries again. If their acceptance was lost, a hung disk would hold back the next one.
+    fn accept_durable(&mut self) {
+        if let State::Follower(follower) = &self.state
+            && let Some((leader, match_index)) = follower.leader.zip(self.durable_of_term())
+        {
+            let response = AppendEntriesResponse {
+                term: self.term,
+                round: follower.round_echoed,
+                session: follower.session,
+                outcome: AppendOutcome::Accepted { match_index },
+            };
+            self.outbox.send(leader, response);
+        }
+    }
+
+    /// Returns the end of the durable log if it is of this term, and so matches the leader's.
+    fn durable_of_term(&self) -> Option<LogIndex> {
+        Some(self.log.durable()).filter(|it| self.log.term(*it) == Some(self.term))
     }
 
     pub(crate) fn on_declined(
@@ -233,14 +254,8 @@ impl Raft {
                 sent.lateness = (2 * sent.lateness + LATENESS_FREE).min(LATENESS_MAX);
                 sent.pause_ticks = sent.lateness - LATENESS_FREE;
             }
-            // If the acceptance was lost, a hung disk would hold back the next one.
-            let stored = durable.min(index);
-            if stored > progress.match_index {
-                progress.accepted(stored, self.log.base().index);
-            }
             let reaches = leader.progress.values().map(|it| it.announcements.reach);
             leader.announced = reaches.max().unwrap_or_default();
-            self.advance_commit();
             self.lower_read_indexes();
         }
     }
