@@ -1,6 +1,5 @@
 //! Session commands as clients see them.
 
-use group::Now;
 use group::entry::batch::Watch;
 use kv::Handler;
 
@@ -660,10 +659,8 @@ fn wait_tells_the_rest_of_the_majority_if_the_leader_was_not_asked() {
 #[test]
 fn time_is_the_nodes_clock() {
     let mut node = TestNode::alone();
-    node.gateway.now = Now {
-        wall_ms: 1_700_000_000_123,
-        mono_us: 5,
-    };
+    node.gateway.now.wall_ms = 1_700_000_000_123;
+    node.group.set_now(node.gateway.now);
     let client = node.connect();
     let expected = "*2\\r\\n$10\\r\\n1700000000\\r\\n$6\\r\\n123000\\r\\n";
     assert_eq!(node.reply(client, "TIME"), expected);
