@@ -108,6 +108,8 @@ pub(super) struct Node {
     pub(super) is_damaged: bool,
     /// The log is damaged only before this segment and offset. No start may find a shorter log.
     pub(super) proven_end: Option<(u64, u64)>,
+    /// The bytes that the seals of its log may take. Compaction does not count them.
+    pub(super) seal_bytes: u64,
     /// The process is paused until this time.
     pub(super) paused_until_us: u64,
     /// Nothing becomes durable until then.
@@ -228,6 +230,7 @@ impl Node {
             rolled_back: None,
             is_damaged: false,
             proven_end: None,
+            seal_bytes: 0,
             paused_until_us: 0,
             hung_until_us: 0,
             slow_disk_us: 0,

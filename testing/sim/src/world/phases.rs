@@ -223,7 +223,8 @@ impl World {
             return;
         }
         for &node in core {
-            let segment_bytes = self.swarm.segment_bytes;
+            let (segment_bytes, seal_bytes) =
+                (self.swarm.segment_bytes, self.nodes[node].seal_bytes);
             let Some(process) = &mut self.nodes[node].process else {
                 continue;
             };
@@ -237,7 +238,7 @@ impl World {
             // The log behind the last snapshot, as much again while the next is written, and twice as
             // much for followers on their way; the tail, which is measured in sixteenths.
             let tail_bytes = config.log_tail_bytes + config.log_tail_bytes / 16;
-            let records_bytes = 4 * due + tail_bytes;
+            let records_bytes = 4 * due + tail_bytes + seal_bytes;
             // Two segments in a row hold more than one can (wal's FORMAT.md). The first and the last
             // are not full, and two may be prepared.
             let two_hold_bytes = segment_bytes - 2 * SEGMENT_BEGIN_BYTES;

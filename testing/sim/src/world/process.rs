@@ -23,6 +23,9 @@ const TICKS_PER_TURN_MAX: u64 = 2;
 /// How long a node that was asked to stop may take.
 const STOP_TIMEOUT_US: u64 = 2_000_000;
 
+/// A seal ends with the first carries in the next page.
+const SEAL_BYTES_MAX: u64 = 4096 + 512;
+
 /// How often a full disk is asked whether it has space again.
 const SPACE_POLL_US: u64 = 250_000;
 
@@ -320,6 +323,11 @@ impl World {
                 process.synced = vec![(segment, sector_end), process.wal.position()];
             }
             (process.is_sealed, process.is_to_prepare) = (true, true);
+            let (last_segment, last_end) = process.wal.position();
+            self.nodes[node].seal_bytes += match last_segment == segment {
+                true => last_end - end,
+                false => SEAL_BYTES_MAX,
+            };
         }
         Ok(())
     }
@@ -339,6 +347,7 @@ impl World {
             .is_some_and(|process| process.replica.shutdown_finished());
         if is_finished || self.now_us >= stops_at_us {
             let place = &mut self.nodes[node];
+            place.seal_bytes += SEAL_BYTES_MAX;
             if place.hung_until_us <= self.now_us
                 && let Some(Err(error)) = place.process.as_mut().map(|it| it.wal.seal())
             {
