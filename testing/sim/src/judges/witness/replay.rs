@@ -177,7 +177,10 @@ impl<'a, 'b> Replay<'a, 'b> {
             is_logged_as(this, record)?;
         }
         let told = this.map_or(Told::Nothing, Asked::told);
-        let has_run = record.report.has_events() || matches!(told, Told::Replies(_));
+        let has_changed_quietly = record.script_turns.is_some()
+            && (memory::before_refusal(record).iter()).any(|it| self.model.would_acknowledge(it));
+        let has_run =
+            record.report.has_events() || has_changed_quietly || matches!(told, Told::Replies(_));
         let limited = self.limited(moment, record, has_run)?;
         let has_failed = matches!(told, Told::Stopped | Told::OutOfMemory);
         if let Some(this) = this.filter(|_| limited.map_or(has_failed, |it| it != told)) {

@@ -303,6 +303,21 @@ impl Keyspace {
         collection.map(Collection::members).unwrap_or_default()
     }
 
+    /// Returns true if a call would acknowledge a pending entry. That change has no key event.
+    pub(super) fn would_acknowledge(&self, call: &Call<'_>) -> bool {
+        let Some(key) = call.args.first().filter(|_| call.name == "XACK") else {
+            return false;
+        };
+        let mut trial = Keyspace {
+            time_ms: self.time_ms,
+            ..Keyspace::default()
+        };
+        let item = self.get(call.db, key).map(|it| (key.to_vec(), it.clone()));
+        trial.databases[usize::from(call.db)].extend(item);
+        let reply = trial.run_in_script(call, Clock::Log, None);
+        matches!(reply, Some(Expected::Exactly(Reply::Integer(1..))))
+    }
+
     fn get(&self, db: u8, key: &[u8]) -> Option<&Item> {
         let item = self.databases[usize::from(db)].get(key);
         item.filter(|item| item.exists_at(self.time_ms))

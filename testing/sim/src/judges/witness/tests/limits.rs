@@ -166,6 +166,24 @@ fn a_full_store_refuses_a_script_that_grows_before_it_has_changed_anything() {
 }
 
 #[test]
+fn a_script_that_has_acknowledged_an_entry_goes_on_in_a_full_store() {
+    let refused = |id| {
+        let mut story = Story::default()
+            .then("XGROUP CREATE s g 0 MKSTREAM", &[], "?")
+            .then("XADD s MAXLEN 20 1-* a b", &[], "?")
+            .then("XREADGROUP GROUP g c COUNT 1 BLOCK 0 STREAMS s >", &[], "?");
+        story.log(1, &["QUORATE SET memory-room 0/0"]);
+        let line = format!("XACK s g {id}; XGROUP CREATE s g 0 MKSTREAM");
+        let op = story.ask(1, &line);
+        let index = story.log_command(1, CommandId(1), &script::encode(&commands(&line), 1));
+        story.fail(op, kv::OUT_OF_ROOM, index, &[count(0)]);
+        story
+    };
+    refused("1-7").passes();
+    refused("1-0").breaks("maxmemory", "got OOM");
+}
+
+#[test]
 fn a_refused_script_has_sent_its_earlier_messages() {
     let heard = |message| {
         let mut story = Story::with_settings("memory-room 0/0");
