@@ -74,12 +74,12 @@ impl World {
         }
     }
 
-    /// Reads at each node, once the leader has synced a write that is under way.
+    /// Reads a key at each node, once the leader has synced its deletion, which may be under way.
     fn demand_reads(&mut self, core: &[usize]) {
         self.wait_for(self.swarm.election_timeout_max_us(), |_| false);
         let readers = core
             .iter()
-            .map(|it| (*it, self.visit(*it, &["GET", "unwritten"])));
+            .map(|it| (*it, self.visit(*it, &["GET", "readiness"])));
         let readers = Vec::from_iter(readers);
         self.demand(self.swarm.request_timeout_ms * 1_000, |world| {
             let is_answered = |(node, client): &&(usize, Option<ClientId>)| {
