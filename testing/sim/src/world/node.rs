@@ -110,6 +110,8 @@ pub(super) struct Node {
     pub(super) proven_end: Option<(u64, u64)>,
     /// The bytes that the seals of its log may take. Compaction does not count them.
     pub(super) seal_bytes: u64,
+    /// The segments that repairs have ended early. If a process ends during its repair, such a segment stays.
+    pub(super) left_segment_count: u64,
     /// The process is paused until this time.
     pub(super) paused_until_us: u64,
     /// Nothing becomes durable until then.
@@ -231,6 +233,7 @@ impl Node {
             is_damaged: false,
             proven_end: None,
             seal_bytes: 0,
+            left_segment_count: 0,
             paused_until_us: 0,
             hung_until_us: 0,
             slow_disk_us: 0,

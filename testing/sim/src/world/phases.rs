@@ -225,6 +225,7 @@ impl World {
         for &node in core {
             let (segment_bytes, seal_bytes) =
                 (self.swarm.segment_bytes, self.nodes[node].seal_bytes);
+            let left_count = self.nodes[node].left_segment_count;
             let Some(process) = &mut self.nodes[node].process else {
                 continue;
             };
@@ -242,7 +243,8 @@ impl World {
             // Two segments in a row hold more than one can (wal's FORMAT.md). The first and the last
             // are not full, and two may be prepared.
             let two_hold_bytes = segment_bytes - 2 * SEGMENT_BEGIN_BYTES;
-            let most = ((2 * records_bytes).div_ceil(two_hold_bytes) + 4) * segment_bytes;
+            let most =
+                ((2 * records_bytes).div_ceil(two_hold_bytes) + 4 + left_count) * segment_bytes;
             let is_late = metrics.snapshot_failed || metrics.log_bytes_since_snapshot > 2 * due;
             if held > most && !is_late {
                 let first = metrics.first_index;

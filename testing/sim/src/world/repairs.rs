@@ -132,7 +132,11 @@ impl World {
                 process.wal.remove_obsolete()?;
             }
         }
-        self.poll_repair(node, life)
+        let segment = process.wal.position().0;
+        let polled = self.poll_repair(node, life);
+        let has_left = (self.process(node, life)).is_some_and(|it| it.wal.position().0 > segment);
+        self.nodes[node].left_segment_count += u64::from(has_left || polled.is_err());
+        polled
     }
 
     /// Tells the replica how its log's repair stands.
