@@ -47,7 +47,8 @@ impl World {
         });
     }
 
-    /// Nodes with hung disks neither serve nor count. The others are ready if they can commit. All answer reads.
+    /// Nodes with hung disks neither serve nor count. The others are ready if they can commit. Each node that has
+    /// the committed entries answers reads.
     fn hang_disks(&mut self, core: &[usize], leader: usize, hung: &[usize]) {
         let overdue_us = self.overdue_us();
         for &node in hung {
@@ -55,10 +56,11 @@ impl World {
         }
         let until_us = self.now_us + overdue_us;
         self.visit(hung[0], &["DEL", "readiness"]);
-        self.demand_reads(core);
-        self.wait_for(until_us.saturating_sub(self.now_us), |_| false);
         let rest = Vec::from_iter(core.iter().copied().filter(|it| !hung.contains(it)));
         let commits = self.form_quorum(&rest);
+        // If the others commit, flow control soon leaves a hung node without committed entries.
+        self.demand_reads(if commits { &rest } else { core });
+        self.wait_for(until_us.saturating_sub(self.now_us), |_| false);
         for &node in core {
             let (id, is_hung) = (self.nodes[node].id, hung.contains(&node));
             let is_ready = commits && !is_hung;
