@@ -209,6 +209,8 @@ fn clients_stay_with_a_former_leader_until_it_dies() {
     assert_eq!(messages(&mut world, pool), [""; 0]);
     world.start(follower);
     world.await_ready();
+    // The leader passes over a follower until it has seen it keep up.
+    world.run_ms(100);
 
     let (at_leader, at_follower) = (world.client(old), world.client(follower));
     let failover = "SENTINEL FAILOVER mymaster";
