@@ -18,11 +18,23 @@ pub(super) struct Contents {
     evicts: bool,
 }
 
-#[derive(Debug, PartialEq)]
+#[derive(Debug)]
 struct Item {
     value: Value,
     /// The expiries of the key and of the field.
     expiries_ms: [Option<u64>; 2],
+    /// The log times of a stream's consumers and deliveries.
+    times_ms: Vec<u64>,
+}
+
+impl PartialEq for Item {
+    /// A skew can show two neighbouring log times as one wall time.
+    fn eq(&self, other: &Item) -> bool {
+        let mut times_ms = self.times_ms.iter().zip(&other.times_ms);
+        (&self.value, self.expiries_ms) == (&other.value, other.expiries_ms)
+            && self.times_ms.len() == other.times_ms.len()
+            && times_ms.all(|(own, other)| own.abs_diff(*other) <= 1)
+    }
 }
 
 impl Contents {
@@ -35,9 +47,17 @@ impl Contents {
                 continue;
             }
             let key_ms = expiry_ms(store, &ask(store, &[b"PTTL", &key]));
-            for (field, value, field_ms) in parts(store, &key) {
-                let expiries_ms = [key_ms, field_ms];
-                items.insert((key.clone(), field), Item { value, expiries_ms });
+            for (field, mut value, field_ms) in parts(store, &key) {
+                let (expiries_ms, mut times_ms) = ([key_ms, field_ms], Vec::new());
+                take_times(store, &mut value, &mut times_ms);
+                items.insert(
+                    (key.clone(), field),
+                    Item {
+                        value,
+                        expiries_ms,
+                        times_ms,
+                    },
+                );
             }
         }
         let evicts = store.space_for_slots().evicts;
@@ -85,7 +105,23 @@ fn text(item: &Item) -> String {
     let mut bytes = Vec::new();
     item.value.encode(&mut bytes, Protocol::Resp2);
     let words = String::from_utf8_lossy(&bytes).replace("\r\n", " ");
-    format!("{words}(expiries {:?})", item.expiries_ms)
+    format!(
+        "{words}(expiries {:?}, times {:?})",
+        item.expiries_ms, item.times_ms
+    )
+}
+
+/// Takes the wall times out of a reply, as log times. Each shard shows them by its own skew.
+fn take_times(store: &Store, value: &mut Value, times_ms: &mut Vec<u64>) {
+    // No count is that high.
+    const TIME_MS_MIN: i64 = 1_000_000_000_000;
+    match value {
+        Value::Integer(wall_ms @ TIME_MS_MIN..) => {
+            times_ms.push(store.skew().to_log(std::mem::take(wall_ms).cast_unsigned()));
+        }
+        Value::Array(items) => (items.iter_mut()).for_each(|it| take_times(store, it, times_ms)),
+        _ => {}
+    }
 }
 
 /// Returns true if a shard would answer a relay's read of a key.
