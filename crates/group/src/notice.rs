@@ -1,6 +1,6 @@
 //! The messages between replicas that [`PeerMessage`] has no variant for.
 //!
-//! That enum is released, and cannot gain a variant. So each later message is a [`Notice`], and only this file knows
+//! The enum is released, and cannot gain a variant. So each later message is a [`Notice`], and only this file knows
 //! how one is packed. Its bytes take the place of a [`PeerMessage::ArchiveReport`], behind a first byte that no such
 //! report has. A second byte names its kind. Release 0.5.0 packs two notices into a [`PeerMessage::MemoryRoom`] instead.
 //!

@@ -1,6 +1,6 @@
 //! The options of an index that [`Definition`] has no field for.
 //!
-//! That struct and its parts are released and exhaustive, so they cannot gain even a private member. Only a
+//! The struct and its parts are released and exhaustive, so they cannot gain even a private member. Only a
 //! [`Path`](crate::Path) can. So the paths of a definition's fields hold its [`Extension`], and only this file uses that.
 
 use super::{Definition, Stemming};
