@@ -1,5 +1,6 @@
 """Installs the pinned versions of the applications' libraries once, under target/apps."""
 
+import hashlib
 import os
 import shutil
 import subprocess
@@ -12,6 +13,12 @@ from nodes import Failure
 HERE = Path(__file__).resolve().parent
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", HERE.parents[1] / "target")).resolve()
 PACKAGES = TARGET / "apps"
+REDIS = TARGET / "references/redis/bin"
+GO_PROGRAM = PACKAGES / "tests-apps-go"
+# Without optimization, the libraries compile in about half the time.
+GO_FLAGS = ["-gcflags=all=-N -l -dwarf=false"]
+# Short runs on few cores gain nothing from a parallel collector or the second compiler.
+JAVA_FLAGS = ["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:auto"]
 
 
 def require(program: str, package: str) -> None:
@@ -34,9 +41,45 @@ def install_once(manifest: Path, *commands: list[str]) -> None:
     shutil.copy(manifest, stamp)
 
 
+def run(*command: object, folder: Path) -> None:
+    words = [str(word) for word in command]
+    if subprocess.run(words, cwd=folder, stdin=subprocess.DEVNULL, stdout=sys.stderr).returncode != 0:
+        raise Failure(f"{' '.join(words)} failed in {folder}")
+
+
+def build_path(project: Path) -> Path:
+    return PACKAGES / "-".join(project.relative_to(HERE.parents[1]).parts)
+
+
+def build_go(project: Path) -> Path:
+    """Returns the program of a module. Go's own caches hold the libraries."""
+    require("go", "Go")
+    run("go", "build", *GO_FLAGS, "-o", build_path(project), folder=project)
+    return build_path(project)
+
+
+def build_java(project: Path) -> None:
+    """Builds a Maven project, unless its files are unchanged."""
+    files = [project / "pom.xml", *sorted(file for file in (project / "src").rglob("*") if file.is_file())]
+    digest = hashlib.sha256(b"".join(file.read_bytes() for file in files)).hexdigest()
+    stamp = build_path(project) / "installed"
+    if stamp.exists() and stamp.read_text() == digest:
+        return
+    require("mvn", "maven and default-jdk-headless")
+    print(f"building {project.relative_to(HERE.parents[1])}", file=sys.stderr)
+    # Maven would keep the older versions of libraries.
+    shutil.rmtree(build_path(project), ignore_errors=True)
+    run("env", f"MAVEN_OPTS={' '.join(JAVA_FLAGS)}", "mvn", "-q", "-B", "package", f"-Dbuild={build_path(project)}", folder=project)
+    stamp.write_text(digest)
+
+
+def java_command(project: Path, main_class: str) -> list[str]:
+    return ["java", *JAVA_FLAGS, "-cp", f"{build_path(project)}/classes:{build_path(project)}/lib/*", main_class]
+
+
 def install(languages: Collection[str]) -> None:
     if "ruby" in languages:
-        require("sidekiq", "ruby-sidekiq")
+        require("ruby", "ruby-sidekiq")
     if "php" in languages:
         require("php", "php-cli and php-predis")
     if "python" in languages:
@@ -46,6 +89,10 @@ def install(languages: Collection[str]) -> None:
         require("npm", "nodejs and npm")
         npm = "npm install --ignore-scripts --omit=optional --no-audit --no-fund --no-package-lock"
         install_once(HERE / "node/package.json", npm.split())
+    if "go" in languages:
+        build_go(HERE / "go")
+    if "java" in languages:
+        build_java(HERE / "java")
 
 
 def variables() -> dict[str, str]:

@@ -1,19 +1,23 @@
 <?php
-// Reads and writes in a loop with Debian's Predis. ../pauses.py runs it.
+// Counts in a loop with Debian's Predis. ../README.md describes the variables and the output.
 
 require 'Predis/Autoloader.php';
 Predis\Autoloader::register();
 
-$sentinels = array_map(fn ($port) => "tcp://127.0.0.1:$port", explode(',', getenv('SENTINEL_PORTS')));
-$client = new Predis\Client($sentinels, ['replication' => 'sentinel', 'service' => 'mymaster']);
-// The first read goes to a replica, whose role Predis checks.
-$client->get('probe');
-while (true) {
+$nodes = array_map(fn ($address) => "tcp://$address", explode(',', getenv('ADDRESSES')));
+$client = getenv('ROUTE') === 'sentinel'
+    ? new Predis\Client($nodes, ['replication' => 'sentinel', 'service' => 'mymaster'])
+    : new Predis\Client($nodes[0]);
+// With Sentinel, the first read goes to a replica, whose role Predis checks.
+$client->get('predis');
+stream_set_blocking(STDIN, false);
+while (fread(STDIN, 1) === '' && !feof(STDIN)) {
     try {
-        $client->incr('probe');
-        printf("wrote %f\n", microtime(true));
+        $count = $client->incr('predis');
+        printf("ok %f %d\n", microtime(true), $count);
     } catch (Predis\PredisException $error) {
-        echo $error->getMessage(), "\n";
+        printf("error %f %s\n", microtime(true), $error->getMessage());
     }
-    usleep(10000);
+    usleep(20000);
 }
+echo "end\n";

@@ -1,87 +1,88 @@
-"""Writes in a loop with one client: `python probes.py NAME`. ../pauses.py runs it."""
+"""Counts in a loop with one client: `python probes.py NAME`. ../README.md describes the variables and the output."""
 
+import itertools
 import os
+import queue
+import select
 import sys
 import threading
 import time
 from collections.abc import Callable
 
 HOST = "127.0.0.1"
-PORTS = [int(port) for port in os.environ["PORTS"].split(",")]
-SENTINEL_PORTS = [int(port) for port in os.environ["SENTINEL_PORTS"].split(",")]
-Write = Callable[[], object]
+ROUTE = os.environ["ROUTE"]
+PORTS = [int(address.rpartition(":")[2]) for address in os.environ["ADDRESSES"].split(",")]
+# Does one round, and returns the counter if the round has one.
+Round = Callable[[], object]
 
 
-def plain() -> Write:
+def redis_py() -> Round:
     import redis
+    from redis.cluster import ClusterNode
 
-    client = redis.Redis(HOST, PORTS[0])
-    return lambda: client.incr("probe")
-
-
-def sentinel() -> Write:
-    import redis
-
-    client = redis.Sentinel([(HOST, port) for port in SENTINEL_PORTS]).master_for("mymaster")
-    return lambda: client.incr("probe")
-
-
-def cluster() -> Write:
-    from redis.cluster import ClusterNode, RedisCluster
-
-    client = RedisCluster(startup_nodes=[ClusterNode(HOST, port) for port in PORTS])
-    return lambda: client.incr("probe")
+    if ROUTE == "sentinel":
+        client = redis.Sentinel([(HOST, port) for port in PORTS]).master_for("mymaster")
+    elif ROUTE == "cluster":
+        client = redis.RedisCluster(startup_nodes=[ClusterNode(HOST, port) for port in PORTS])
+    else:
+        client = redis.Redis(HOST, PORTS[0])
+    return lambda: client.incr("redis-py")
 
 
-def celery() -> Write:
-    """Counts a write when a worker has run a job. The kill can lose the job in flight, so the wait for it is short."""
+def celery() -> Round:
+    """A round ends when a worker has run its job. A kill can lose the job in flight, so the wait has a limit."""
     from celery import Celery
 
-    app = Celery(broker=";".join(f"sentinel://{HOST}:{port}" for port in SENTINEL_PORTS))
+    scheme = "sentinel" if ROUTE == "sentinel" else "redis"
+    app = Celery(broker=";".join(f"{scheme}://{HOST}:{port}" for port in PORTS))
     app.conf.broker_transport_options = {"master_name": "mymaster"}
-    done = threading.Event()
+    numbers, seen = itertools.count(), set[int]()
+    done = queue.Queue[int]()
 
-    def finish() -> None:
-        done.set()
+    def finish(number: int) -> None:
+        if number in seen:
+            report("doubled", f"job {number} ran twice")
+        seen.add(number)
+        done.put(number)
 
     job = app.task(finish)
     worker = app.Worker(pool="solo", without_mingle=True, without_gossip=True, quiet=True, redirect_stdouts=False)
     threading.Thread(target=worker.start, daemon=True).start()
 
-    def write() -> None:
-        job.delay()
-        if not done.wait(0.1):
-            raise TimeoutError("no job was run")
-        done.clear()
+    def run_job() -> str:
+        job.delay(number := next(numbers))
+        while done.get(timeout=10) != number:
+            pass
+        return ""
 
-    return write
-
-
-def glide() -> Write:
-    from glide_sync import GlideClient, GlideClientConfiguration, NodeAddress, NodeDiscoveryMode
-
-    # The third node never leads at the start, and is never killed.
-    follower = [NodeAddress(HOST, PORTS[2])]
-    client = GlideClient.create(GlideClientConfiguration(follower, node_discovery_mode=NodeDiscoveryMode.STATIC))
-    return lambda: client.incr("probe")
+    return run_job
 
 
-def glide_cluster() -> Write:
-    from glide_sync import GlideClusterClient, GlideClusterClientConfiguration, NodeAddress
+def glide() -> Round:
+    from glide_sync import GlideClient, GlideClientConfiguration, GlideClusterClient, GlideClusterClientConfiguration, NodeAddress
 
-    client = GlideClusterClient.create(GlideClusterClientConfiguration([NodeAddress(HOST, port) for port in PORTS]))
-    return lambda: client.incr("probe")
+    nodes = [NodeAddress(HOST, port) for port in PORTS]
+    if ROUTE == "cluster":
+        client = GlideClusterClient.create(GlideClusterClientConfiguration(nodes, request_timeout=10_000))
+    else:
+        client = GlideClient.create(GlideClientConfiguration(nodes, request_timeout=10_000))
+    return lambda: client.incr("glide")
+
+
+def report(kind: str, text: object) -> None:
+    os.write(sys.stdout.fileno(), f"{kind} {time.time()} {text}\n".encode())
 
 
 def main(name: str) -> None:
-    write = globals()[name]()
-    while True:
+    do_round = {"redis-py": redis_py, "celery": celery, "glide": glide}[name]()
+    while not select.select([sys.stdin], [], [], 0.02)[0]:
         try:
-            write()
-            print(f"wrote {time.time()}", flush=True)
+            report("ok", do_round())
         except Exception as error:
-            print(repr(error), flush=True)
-        time.sleep(0.01)
+            report("error", repr(error))
+    print("end", flush=True)
+    # Celery's worker would hold the exit up.
+    os._exit(0)
 
 
 if __name__ == "__main__":

@@ -1,16 +1,16 @@
-# Writes in a loop with Debian's redis-rb. ../pauses.py runs it.
+# Counts in a loop with Debian's redis-rb. ../README.md describes the variables and the output.
 
 require "redis"
 
 $stdout.sync = true
-sentinels = ENV.fetch("SENTINEL_PORTS").split(",").map { |port| { host: "127.0.0.1", port: port.to_i } }
-client = Redis.new(url: "redis://mymaster", sentinels: sentinels)
-loop do
+nodes = ENV.fetch("ADDRESSES").split(",").map { |address| { host: "127.0.0.1", port: address.split(":").last.to_i } }
+client = ENV.fetch("ROUTE") == "sentinel" ? Redis.new(url: "redis://mymaster", sentinels: nodes) : Redis.new(nodes.first)
+until IO.select([$stdin], nil, nil, 0.02)
   begin
-    client.incr("probe")
-    puts "wrote #{Time.now.to_f}"
+    count = client.incr("redis-rb")
+    puts "ok #{Time.now.to_f} #{count}"
   rescue Redis::BaseError => error
-    puts error.inspect
+    puts "error #{Time.now.to_f} #{error.inspect}"
   end
-  sleep 0.01
 end
+puts "end"

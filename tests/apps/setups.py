@@ -1,0 +1,50 @@
+"""The ways in which an application reaches its servers. README.md describes each."""
+
+import dataclasses
+
+from nodes import Failure
+
+# Each way, and the value of ROUTE that an application gets for it.
+ROUTES = {"follower": "direct", "balancer": "direct", "sentinel": "sentinel", "cluster": "cluster"}
+OPTIONS = ("redis", "shards", "tls", "default-mode", "removal")
+
+
+@dataclasses.dataclass(frozen=True)
+class Setup:
+    way: str
+    options: frozenset[str]
+
+    @staticmethod
+    def parse(name: str) -> "Setup":
+        """Parses a name such as `sentinel+shards+tls`."""
+        way, *options = name.split("+")
+        if way not in ROUTES or not set(options) <= set(OPTIONS):
+            raise Failure(f"no setup is named {name}: choose from {', '.join(ROUTES)}, and append any of +{', +'.join(OPTIONS)}")
+        if "redis" in options and len(options) > 1:
+            raise Failure(f"no setup is named {name}: +redis takes no other option")
+        return Setup(way, frozenset(options))
+
+    @property
+    def route(self) -> str:
+        return ROUTES[self.way]
+
+
+# A full run. The controls come first.
+SETUPS = [
+    "balancer+redis",
+    "sentinel+redis",
+    "cluster+redis",
+    "follower",
+    "balancer",
+    "sentinel",
+    "cluster",
+    "balancer+shards",
+    "sentinel+shards",
+    "cluster+shards",
+    "balancer+tls",
+    "sentinel+tls",
+    "balancer+default-mode",
+    "sentinel+default-mode",
+    "balancer+removal",
+    "sentinel+removal",
+]
