@@ -1,0 +1,94 @@
+package apps;
+
+import java.time.Duration;
+import java.util.Collections;
+import java.util.concurrent.Callable;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
+import java.util.concurrent.Future;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
+import java.util.concurrent.atomic.AtomicInteger;
+import org.redisson.Redisson;
+import org.redisson.api.RAtomicLong;
+import org.redisson.api.RLock;
+import org.redisson.api.RedissonClient;
+import org.redisson.config.Config;
+import org.redisson.config.ConstantDelay;
+import org.redisson.config.ReadMode;
+
+/** Takes orders with Redisson. Threads compete for each order's lock, a worker ships it, and a cached map holds the price. */
+final class RedissonApplication implements Application {
+    private static final int CONTENDER_COUNT = 3;
+
+    private final RedissonClient redisson;
+    private final String prefix;
+    private final Counter orders = new Counter("the order number");
+    private final ExecutorService contenders = Executors.newFixedThreadPool(CONTENDER_COUNT);
+    private final RedissonQueue shipping;
+    private final RedissonCache prices;
+
+    RedissonApplication(Settings settings) {
+        redisson = Redisson.create(configure(settings));
+        prefix = settings.prefix("redisson");
+        shipping = new RedissonQueue(redisson, prefix);
+        prices = new RedissonCache(redisson, prefix);
+    }
+
+    private static Config configure(Settings settings) {
+        String[] urls = settings.urls().toArray(String[]::new);
+        Config config = new Config().setUsername(settings.user()).setPassword(settings.password());
+        var servers = switch (settings.route()) {
+            case DIRECT -> config.useSingleServer().setAddress(urls[0]);
+            case SENTINEL -> config.useSentinelServers().setMasterName("mymaster").addSentinelAddress(urls)
+                    .setCheckSentinelsList(false).setReadMode(ReadMode.MASTER);
+            case CLUSTER -> config.useClusterServers().addNodeAddress(urls).setReadMode(ReadMode.MASTER);
+        };
+        servers.setTimeout(10_000);
+        return config;
+    }
+
+    @Override
+    public void round() throws Exception {
+        long order = orders.increment(redisson.getAtomicLong(prefix + "orders")::incrementAndGet);
+        compete(order);
+        shipping.add(order);
+        prices.raise();
+    }
+
+    /** Lets each contender add an item to the order, by a read and a write that only the lock protects. */
+    private void compete(long order) throws Exception {
+        RLock lock = redisson.getLock(prefix + "lock:" + order);
+        RAtomicLong items = redisson.getAtomicLong(prefix + "items:" + order);
+        AtomicInteger holderCount = new AtomicInteger();
+        Callable<Void> addItem = () -> {
+            if (!lock.tryLock(10, TimeUnit.SECONDS)) {
+                throw new TimeoutException("order " + order + " stayed locked");
+            }
+            try {
+                Report.expect("the number of a lock's holders", holderCount.incrementAndGet(), 1);
+                items.set(items.get() + 1);
+            } finally {
+                holderCount.decrementAndGet();
+                lock.unlock();
+            }
+            return null;
+        };
+        for (Future<Void> contender : contenders.invokeAll(Collections.nCopies(CONTENDER_COUNT, addItem))) {
+            contender.get();
+        }
+        Report.expect("the number of items", items.get(), (long) CONTENDER_COUNT);
+        items.delete();
+    }
+
+    @Override
+    public void finish() throws InterruptedException {
+        shipping.finish();
+    }
+
+    @Override
+    public void close() {
+        contenders.shutdown();
+        redisson.shutdown();
+    }
+}

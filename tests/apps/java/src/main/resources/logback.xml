@@ -1,0 +1,12 @@
+<!-- Without this file, the libraries log each command. -->
+<configuration>
+  <appender name="stderr" class="ch.qos.logback.core.ConsoleAppender">
+    <target>System.err</target>
+    <encoder>
+      <pattern>%date %level %logger{0}: %message%n</pattern>
+    </encoder>
+  </appender>
+  <root level="INFO">
+    <appender-ref ref="stderr"/>
+  </root>
+</configuration>
