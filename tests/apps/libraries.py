@@ -15,7 +15,7 @@ TARGET = Path(os.environ.get("CARGO_TARGET_DIR", HERE.parents[1] / "target")).re
 PACKAGES = TARGET / "apps"
 REDIS = TARGET / "references/redis/bin"
 GO_PROGRAM = PACKAGES / "tests-apps-go"
-# Without optimization, the libraries compile in about half the time.
+# The libraries compile faster without optimization and debug information.
 GO_FLAGS = ["-gcflags=all=-N -l -dwarf=false"]
 # Short runs on few cores gain nothing from a parallel collector or the second compiler.
 JAVA_FLAGS = ["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:auto"]
@@ -52,9 +52,10 @@ def build_path(project: Path) -> Path:
 
 
 def build_go(project: Path) -> Path:
-    """Returns the program of a module. Go's own caches hold the libraries."""
-    require("go", "Go")
-    run("go", "build", *GO_FLAGS, "-o", build_path(project), folder=project)
+    """Vets a module, and returns its program. Go's own caches hold the libraries."""
+    require("go", "Go 1.26")
+    run("go", "vet", *GO_FLAGS, folder=project)
+    run("go", "build", *GO_FLAGS, "-buildvcs=false", "-o", build_path(project), folder=project)
     return build_path(project)
 
 
