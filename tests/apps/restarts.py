@@ -1,5 +1,6 @@
 """Runs writers side by side in one setup: through a planned stop, and then through a kill of the leader."""
 
+import itertools
 import os
 import subprocess
 import time
@@ -7,7 +8,7 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
 import outcomes
-from nodes import PATIENCE_SECONDS, Failure, wait_until
+from nodes import PATIENCE_SECONDS, Failure, Node, wait_until
 from outcomes import KILL, REMOVAL, RESTART, START, Outcome
 from servers import Deployment, start_redis
 from setups import Setup
@@ -90,21 +91,28 @@ def run_writers(names: Sequence[str], setup: Setup, folder: Path, is_quick: bool
     deployment.elect(victims[0])
     trial = Trial(names, folder, deployment.variables())
 
-    is_removal = "removal" in setup.options
-    trial.begin(REMOVAL if is_removal else RESTART)
-    for node in victims[:1] if is_removal else victims:
+    def lead(node: Node) -> None:
         deployment.elect(node)
         trial.await_rounds(f"the transfer to {node}")
-        if is_removal:
-            deployment.remove(node)
-        else:
-            deployment.restart(node)
-    last = victims[-1] if is_removal else deployment.nodes[0]
-    deployment.elect(last)
-    trial.await_rounds("the planned stop")
 
+    if "removal" in setup.options:
+        trial.begin(REMOVAL)
+        deployment.remove(victims.pop(0))
+    else:
+        trial.begin(RESTART)
+        for node in victims:
+            lead(node)
+            deployment.restart(node)
+
+    # A balancer may have sent a writer to any node.
+    victims = victims[-3:] if setup.way == "balancer" and not is_quick else victims[-2:-1]
+    lead(victims[0])
     trial.begin(KILL)
-    last.kill()
-    trial.await_rounds(f"the kill of {last}")
+    for node, following in itertools.zip_longest(victims, victims[1:]):
+        node.kill()
+        trial.await_rounds(f"the kill of {node}")
+        if following:
+            deployment.start(node)
+            lead(following)
     deployment.check()
     return trial.finish()

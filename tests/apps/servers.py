@@ -87,6 +87,9 @@ class Deployment:
         assert node.process
         node.process.terminate()
         self.await_exit(node, 0)
+        self.start(node)
+
+    def start(self, node: Node) -> None:
         node.start()
         self.ask(node, "status", "--wait", "caught-up")
 
@@ -151,10 +154,8 @@ class Deployment:
             process.check(node.name)
 
     def ask(self, node: Node, *words: object) -> None:
-        """Runs a tool against the shard of a node."""
-        shard = next(shard for shard in self.shards if node in shard)
         login = ["--certs-dir", self.folder / "certs", "-a", ADMIN_PASSWORD] if self.has_tls else []
-        self.run(*words, "--cluster", addresses(*(member.port for member in shard)), *login)
+        self.run(*words, "--cluster", addresses(node.port), *login)
 
     def run(self, *words: object) -> None:
         command = [os.environ["QUORATE"], *map(str, words)]
@@ -162,4 +163,5 @@ class Deployment:
         if outcome.returncode != 0:
             for node in self.nodes:
                 node.check()
-            raise Failure(f"quorate {words[0]} failed: {(outcome.stderr or outcome.stdout).strip()}")
+            last_line = (outcome.stderr or outcome.stdout).strip().rpartition("\n")[2]
+            raise Failure(f"quorate {words[0]} failed: {last_line}")
