@@ -1,6 +1,5 @@
 package apps;
 
-import java.time.Duration;
 import java.util.Collections;
 import java.util.concurrent.Callable;
 import java.util.concurrent.ExecutorService;
@@ -14,7 +13,6 @@ import org.redisson.api.RAtomicLong;
 import org.redisson.api.RLock;
 import org.redisson.api.RedissonClient;
 import org.redisson.config.Config;
-import org.redisson.config.ConstantDelay;
 import org.redisson.config.ReadMode;
 
 /** Takes orders with Redisson. Threads compete for each order's lock, a worker ships it, and a cached map holds the price. */
@@ -38,32 +36,41 @@ final class RedissonApplication implements Application {
     private static Config configure(Settings settings) {
         String[] urls = settings.urls().toArray(String[]::new);
         Config config = new Config().setUsername(settings.user()).setPassword(settings.password());
-        var servers = switch (settings.route()) {
-            case DIRECT -> config.useSingleServer().setAddress(urls[0]);
-            case SENTINEL -> config.useSentinelServers().setMasterName("mymaster").addSentinelAddress(urls)
-                    .setCheckSentinelsList(false).setReadMode(ReadMode.MASTER);
-            case CLUSTER -> config.useClusterServers().addNodeAddress(urls).setReadMode(ReadMode.MASTER);
-        };
-        servers.setTimeout(10_000);
+        switch (settings.route()) {
+            case DIRECT -> {
+                config.useSingleServer().setAddress(urls[0])
+                        .setConnectionMinimumIdleSize(4).setTimeout(10_000);
+            }
+            case SENTINEL -> {
+                config.useSentinelServers().setMasterName("mymaster").addSentinelAddress(urls)
+                        .setReadMode(ReadMode.MASTER).setMasterConnectionMinimumIdleSize(4).setTimeout(10_000);
+                // The control has only one Sentinel.
+                config.useSentinelServers().setCheckSentinelsList(urls.length > 1);
+            }
+            case CLUSTER -> {
+                config.useClusterServers().addNodeAddress(urls)
+                        .setReadMode(ReadMode.MASTER).setMasterConnectionMinimumIdleSize(4).setTimeout(10_000);
+            }
+        }
         return config;
     }
 
     @Override
     public void round() throws Exception {
         long order = orders.increment(redisson.getAtomicLong(prefix + "orders")::incrementAndGet);
-        compete(order);
+        RLock lock = redisson.getSpinLock(prefix + "lock:" + order);
+        compete(lock);
         shipping.add(order);
         prices.raise();
     }
 
-    /** Lets each contender add an item to the order, by a read and a write that only the lock protects. */
-    private void compete(long order) throws Exception {
-        RLock lock = redisson.getLock(prefix + "lock:" + order);
-        RAtomicLong items = redisson.getAtomicLong(prefix + "items:" + order);
+    /** Lets each contender add an item to an order, by a read and a write that only the lock protects. */
+    private void compete(RLock lock) throws Exception {
+        RAtomicLong items = redisson.getAtomicLong(lock.getName() + ":items");
         AtomicInteger holderCount = new AtomicInteger();
         Callable<Void> addItem = () -> {
             if (!lock.tryLock(10, TimeUnit.SECONDS)) {
-                throw new TimeoutException("order " + order + " stayed locked");
+                throw new TimeoutException(lock.getName() + " stayed locked");
             }
             try {
                 Report.expect("the number of a lock's holders", holderCount.incrementAndGet(), 1);
@@ -81,8 +88,11 @@ final class RedissonApplication implements Application {
         items.delete();
     }
 
+    /** The waiters of the other locks miss a release while they reconnect. So those locks are tested after the faults. */
     @Override
-    public void finish() throws InterruptedException {
+    public void finish() throws Exception {
+        compete(redisson.getLock(prefix + "plain-lock"));
+        compete(redisson.getFairLock(prefix + "fair-lock"));
         shipping.finish();
     }
 
