@@ -111,9 +111,9 @@ pub use store::{
 pub use store::{BulkWrite, all, lookup_full_name, lookup_subcommand};
 pub use syntax::{BeginSearch, FindKeys, KeyFlags, KeySpec};
 pub use syntax::{glob, number};
-#[doc(hidden)]
-pub use system::CLOCK_LAG_MAX;
 pub use system::scripts::{Digest as ScriptDigest, digest_of, digest_of_source};
+#[doc(hidden)]
+pub use system::{CLOCK_LAG_MAX, PLAIN_MODE};
 pub use system::{
     COMMAND_BYTES_MAX, COMMAND_STEPS_MAX, CONFIGURED_PREFIX, CONFIRM_BLOCKING_POPS, DATABASE_COUNT,
     HeatChange, LFU_DECAY_TIME, LFU_LOG_FACTOR, MAXMEMORY, MAXMEMORY_POLICY, MEMORY_ROOM_LEVEL,

@@ -208,6 +208,14 @@ pub const ANY_SUCCESSOR: u32 = 8;
 #[doc(hidden)]
 pub const DECLINES: u32 = 8;
 
+/// A node that is being removed first sends its clients away. Clients can ask for a notice of that.
+#[doc(hidden)]
+pub const DRAIN: u32 = 8;
+
+/// `redis-mode` has the value `plain`.
+#[doc(hidden)]
+pub const PLAIN_MODE: u32 = 8;
+
 /// The log stores the difference between its time and the wall clocks.
 #[doc(hidden)]
 pub const SKEW: u32 = 8;

@@ -128,17 +128,21 @@ pub const NOTIFY_KEYSPACE_EVENTS: Setting = Setting {
     syntax: Syntax::EventClasses,
 };
 
-/// The kind of Redis server that INFO and HELLO describe.
+/// The kind of Redis server that a node presents on its ordinary port.
 pub const REDIS_MODE: Setting = Setting {
     name: "redis-mode",
     default: 0,
     feature_level: 2,
     index: 4,
     syntax: Syntax::Choice {
-        words: &["cluster", "standalone"],
+        words: &["cluster", "standalone", "plain"],
         note: "",
     },
 };
+
+/// The value of [`REDIS_MODE`] in which each node is an ordinary master, without CLUSTER.
+#[doc(hidden)]
+pub const PLAIN_MODE: u64 = 2;
 
 /// Sets elements aside until the waiting client's node confirms that the client is connected.
 pub const CONFIRM_BLOCKING_POPS: Setting = Setting {
@@ -322,6 +326,7 @@ impl Setting {
             None if (self.index, value) == (SPLIT_COMMANDS.index, SPLIT_OUTSIDE_MULTI) => {
                 levels::SPLIT_OUTSIDE_MULTI
             }
+            None if (self.index, value) == (REDIS_MODE.index, PLAIN_MODE) => levels::PLAIN_MODE,
             None => self.feature_level,
         }
     }

@@ -42,7 +42,8 @@ pub(super) fn answer(state: &State, spec: &CommandSpec, args: &[&[u8]], out: &mu
 /// `INFO [section ...]`, with the fields that are equal on all nodes.
 fn info(state: &State, wanted: &[&[u8]], out: &mut Encoder<'_>) {
     meter::charge(INFO_STEPS + wanted.len());
-    let mode = REDIS_MODE.text(state.setting(&REDIS_MODE));
+    let is_cluster = state.setting(&REDIS_MODE) == REDIS_MODE.default;
+    let mode = if is_cluster { "cluster" } else { "standalone" };
     let server =
         format!("redis_version:{REDIS_VERSION}\r\nserver_name:quorate\r\nredis_mode:{mode}\r\n");
     let memory = format!(
@@ -62,7 +63,7 @@ fn info(state: &State, wanted: &[&[u8]], out: &mut Encoder<'_>) {
         ("Replication", "role:master\r\n".into()),
         (
             "Cluster",
-            format!("cluster_enabled:{}\r\n", u8::from(mode == "cluster")),
+            format!("cluster_enabled:{}\r\n", u8::from(is_cluster)),
         ),
         ("Keyspace", keyspace.collect()),
     ];
