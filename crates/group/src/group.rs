@@ -90,6 +90,8 @@ pub struct Group {
     last_leader: Option<NodeId>,
     /// The last time at which a leader was known.
     last_leader_us: u64,
+    /// The last term that began because its predecessor's leader handed over.
+    handover_term: Option<raft::Term>,
     /// All members, this node included.
     members: BTreeMap<NodeId, Member>,
     /// Membership changes in progress.
@@ -196,6 +198,7 @@ impl Group {
             raft,
             last_leader: None,
             last_leader_us: 0,
+            handover_term: None,
             members: start::members(&config),
             log_clock: LogClock::new(config.node, now),
             skew_change: Default::default(),
@@ -362,6 +365,8 @@ impl Group {
             member.stopping = None;
         }
         self.changes.handshakes.remove(&peer);
+        // Until it connects again, a handover to it would only pause the writes.
+        self.raft.peer_stops(peer);
         if reason == Disconnect::Reset {
             self.raft.peer_reset(peer);
         }

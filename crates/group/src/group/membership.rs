@@ -34,6 +34,8 @@ pub(crate) struct Changes {
     is_told: bool,
     /// True if a member's announced address may differ from the roster.
     may_have_moved: bool,
+    /// On the leader, the time since which members wait for the last step of their removal.
+    leaving_since_us: Option<u64>,
     /// The handshakes of all connected peers. One may become a member later, or again while the log is replayed.
     pub(super) handshakes: BTreeMap<NodeId, PeerInfo>,
 }
@@ -47,6 +49,7 @@ impl Changes {
             told: Membership::default(),
             is_told: false,
             may_have_moved: true,
+            leaving_since_us: None,
             handshakes: BTreeMap::new(),
         }
     }

@@ -6,7 +6,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use raft::{Message, NodeId, RequestVote};
+use raft::NodeId;
 
 use crate::notice::{Notice, Placement};
 
@@ -106,13 +106,9 @@ impl Group {
         }
     }
 
-    /// Forgets the attempts of a leader if a message shows that it hands over.
-    #[inline]
-    pub(super) fn note_handover(&mut self, message: &Message) {
-        if let Message::TimeoutNow(_) | Message::RequestVote(RequestVote { transfer: true, .. }) =
-            message
-            && let Some(leader) = self.raft.leader()
-        {
+    /// Forgets the attempts to make the present leader lead, because it hands over by itself.
+    pub(super) fn forget_leaders_attempts(&mut self) {
+        if let Some(leader) = self.raft.leader() {
             self.placements.attempts.remove(&leader);
         }
     }

@@ -4,12 +4,15 @@
 //! messages may be lost. A leader transfers only to a node that keeps running. No node exits while
 //! another still answers clients, because those answers may need its vote. A node of a release
 //! without this message counts as running.
+//!
+//! A node that is being removed sends the same message. The leader completes the removal when that node has no more clients.
 
-use raft::NodeId;
+use raft::{Message, NodeId};
 
+use crate::entry::roster::Intent;
 use crate::message::{PeerMessage, Stopping};
 
-use super::Group;
+use super::{Group, Member};
 
 impl Group {
     /// Begins to stop: this node no longer stands for election.
@@ -47,6 +50,49 @@ impl Group {
             // This fails if no other node is reachable, or if all of them are stopping.
             let _ = self.raft.transfer_leadership(None);
         }
+    }
+
+    /// Returns true if the removal of this node is committed, and only its last step is missing.
+    #[doc(hidden)]
+    pub fn is_being_removed(&self) -> bool {
+        let own = self.config.node;
+        // A recovery can take a removal back, and so could a promotion before level 8.
+        self.machine.roster.intent(own) == Intent::Leave
+            && !self.raft.conf().is_voter(own)
+            && self.machine.feature_level() >= levels::DRAIN
+    }
+
+    /// Returns true if a member takes clients, and has not said that it stops.
+    #[doc(hidden)]
+    pub fn stays(&self, id: NodeId) -> bool {
+        let is_staying = |it: &Member| it.is_alive && it.stopping.is_none();
+        self.serves(id) && self.members.get(&id).is_some_and(is_staying)
+    }
+
+    /// Returns true if a majority keeps serving without this node.
+    #[doc(hidden)]
+    pub fn can_spare_this_node(&self) -> bool {
+        let voters = &self.raft.conf().voters;
+        let others = voters.iter().filter(|id| **id != self.config.node);
+        others.filter(|id| self.stays(**id)).count() > voters.len() / 2
+    }
+
+    /// Returns true if the leader's predecessor has handed over to it. A learner sees no votes, and assumes that.
+    #[doc(hidden)]
+    pub fn was_handed_over(&self) -> bool {
+        self.handover_term == Some(self.consensus.term) || !self.is_voter()
+    }
+
+    /// Notes a message that shows that the leader hands over.
+    #[inline]
+    pub(super) fn note_handover(&mut self, message: &Message) {
+        let term = match message {
+            Message::TimeoutNow(it) => it.term.next(),
+            Message::RequestVote(it) if it.transfer => it.term,
+            _ => return,
+        };
+        self.handover_term = Some(term);
+        self.forget_leaders_attempts();
     }
 
     /// Returns true if this node must still hand over, or another stopping node still answers clients.

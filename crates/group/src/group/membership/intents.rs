@@ -5,10 +5,14 @@ use raft::{ConfState, MembershipChange, NodeId};
 use crate::entry::roster::{Intent, Roster, RosterEntry, is_address};
 use crate::group::Group;
 
+/// A member has this many election timeouts to learn of its removal, and to say that it has clients.
+const LEAVE_TIMEOUTS: u64 = 2;
+
 impl Group {
     /// As the leader, proposes the next step of a pending change.
     pub(crate) fn advance_intents(&mut self) {
         if !self.raft.is_leader() || !self.changes.rosters.is_settled() {
+            self.changes.leaving_since_us = None;
             return;
         }
         let intents = self.machine.roster.members.iter();
@@ -27,6 +31,9 @@ impl Group {
             if matches!(intent, Intent::Vote | Intent::Replace(_)) && !self.holds_membership(id) {
                 continue;
             }
+            if intent == Intent::Leave && self.awaits_drain(id) {
+                continue;
+            }
             let conf = self.raft.conf().clone();
             let mut roster = self.own_roster();
             let Some(change) = next_change(&conf, &mut roster, id, intent) else {
@@ -37,6 +44,27 @@ impl Group {
                 return;
             }
         }
+    }
+
+    /// Returns true if another member may have clients, and would send them away before its removal.
+    pub(super) fn can_drain(&self, id: NodeId) -> bool {
+        self.machine.feature_level() >= levels::DRAIN
+            && id != self.config.node
+            && self.was_heard(id)
+            && self.serves(id)
+            && self.members.get(&id).is_some_and(|it| it.is_alive)
+    }
+
+    /// Returns true if a leaving member still sends its clients away.
+    fn awaits_drain(&mut self, id: NodeId) -> bool {
+        let now_us = self.now.mono_us;
+        let since_us = *self.changes.leaving_since_us.get_or_insert(now_us);
+        let patience_us = LEAVE_TIMEOUTS * self.config.election_timeout_ms * 1_000;
+        self.can_drain(id)
+            && match self.members.get(&id).and_then(|it| it.stopping) {
+                Some(stopping) => stopping.has_waiting_clients,
+                None => now_us < since_us + patience_us,
+            }
     }
 
     /// As the leader, records the new addresses that members report in their handshakes.

@@ -233,14 +233,18 @@ impl Group {
     fn begin_remove(&mut self, id: NodeId, force: bool) -> Result<Begun, String> {
         let mut roster = self.own_roster();
         self.must_be_member(id, &roster)?;
-        if !self.raft.conf().is_voter(id) {
+        let change = if self.raft.conf().is_voter(id) {
+            self.check_fault_tolerance(id, force)?;
+            MembershipChange::Demote(id)
+        } else if self.can_drain(id) {
+            MembershipChange::Keep
+        } else {
             roster.members.remove(&id);
             let entry = self.propose_change(MembershipChange::RemoveLearner(id), &roster)?;
             return Ok(Begun::Proposed(Goal::Applied(entry), Answer::Done));
-        }
-        self.check_fault_tolerance(id, force)?;
+        };
         set_intent(&mut roster, id, Intent::Leave);
-        let first = self.propose_change(MembershipChange::Demote(id), &roster)?;
+        let first = self.propose_change(change, &roster)?;
         // The next leader removes this one, which does not hear of it.
         let goal = match id == self.config.node {
             true => Goal::Applied(first),
@@ -266,6 +270,12 @@ impl Group {
         self.must_be_member(id, &roster)?;
         if self.raft.conf().is_voter(id) {
             return Ok(Begun::Already(Answer::Done));
+        }
+        if roster.intent(id) == Intent::Leave {
+            return Err(format!(
+                "ERR node {} is being removed, nothing was changed: add a new node in its place",
+                id.0
+            ));
         }
         if !self.was_heard(id) {
             return Err(format!(
