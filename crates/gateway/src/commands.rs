@@ -15,6 +15,7 @@ mod cluster {
     pub(super) mod backup;
     pub(super) mod member_changes;
     pub(super) mod migrate;
+    pub(super) mod plain;
     pub(super) mod quorate;
     pub(super) mod shard;
     pub(super) mod slots;
@@ -76,6 +77,7 @@ pub(crate) mod testing;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use cluster::plain::check_cluster_command;
 pub(crate) use cluster::topology::unsharded_error;
 pub(crate) use connection::admission::{
     NOAUTH, allowed_in_subscriber_mode, allowed_while_busy, allowed_without_authentication,
@@ -85,7 +87,7 @@ pub(crate) use connection::client::{close_idle, unblocked_client};
 pub(crate) use connection::password::{is_wrong_login, log_denial, log_late_denials};
 pub(crate) use connection::transaction;
 pub(crate) use connection::wait::waits_for_copies;
-pub(crate) use facts::{answers_for_cluster, is_only_shard};
+pub(crate) use facts::{answers_for_cluster, is_only_shard, same_port};
 pub use node::activity::{
     AttachedReport, ClientsReport, FeedReport, FlushReport, PauseReport, SourceReport,
 };
@@ -95,9 +97,11 @@ pub(crate) use node::info::{begin_counts, needs_counts};
 pub use node::status::{
     IndexesReport, MemberReport, PrefixReport, RaftReport, ScriptReport, ServerReport, StatusReport,
 };
-pub(crate) use replication::sentinel::access::{excludes_users, refusal as sentinel_refusal};
-pub(crate) use replication::sentinel::events::{announce_switch, note_master};
-pub(crate) use replication::sentinel::view::awaits_master;
+pub(crate) use replication::sentinel::access::{
+    excludes_users, ignores as sentinel_ignores, refusal as sentinel_refusal,
+};
+pub(crate) use replication::sentinel::events::{announce_changes, note_master};
+pub(crate) use replication::sentinel::view::{awaits_master, current_master};
 
 use group::entry::command::Command;
 use kv::CommandTable;

@@ -15,6 +15,7 @@ mod access;
 mod caching;
 mod catch_up;
 mod common;
+mod drain;
 mod feeds;
 mod intake;
 mod levels;
@@ -326,6 +327,9 @@ impl Node<'_> {
             },
         };
         if let Some(refusal) = refusal {
+            if commands::sentinel_ignores(self.session(client), spec) {
+                return self.reply_literal(client, run, b"+OK\r\n");
+            }
             let refusal = self.fail_transaction(client, args[0], refusal.into_bytes());
             let taken = self.reply_error(client, run, &refusal);
             if taken == Taken::Yes {
@@ -424,6 +428,11 @@ impl Node<'_> {
         }
         if session.in_subscriber_mode() && !commands::allowed_in_subscriber_mode(spec) {
             return Some(commands::subscriber_mode_error(spec));
+        }
+        if spec.container == "cluster"
+            && let Some(refusal) = commands::check_cluster_command(self, client)
+        {
+            return Some(refusal.to_owned());
         }
         if self.group.is_behind_on_full_disk()
             && matches!(kind(spec.id), Kind::Read | Kind::Write)

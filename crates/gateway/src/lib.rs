@@ -29,6 +29,7 @@
 //! | `session/` | a connection: its state, its input and its output |
 //! | `outbox/` | writes and reads on their way to the group, with the plans of their replies |
 //! | `sharding`, `relaying`, `relayed_replies` | the agent that deals with the other shards; the relay for plain clients; the replies to a relayed batch |
+//! | `drain` | sending clients to other nodes before a stop or a removal |
 //! | `migration` | the requests of MIGRATE for the shell |
 //! | [`report`] | records of a node's state, and their text in INFO |
 //! | `client`, `errors`, `settings` | plain values |
@@ -52,6 +53,7 @@ mod client;
 mod commands;
 mod defrag;
 mod dispatch;
+mod drain;
 mod errors;
 mod eviction;
 mod logins;
@@ -103,5 +105,6 @@ pub use users::sources::UserNews;
 /// Items for Quorate's own crates. No release offers them.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::drain::DrainTimes;
     pub use crate::metrics::AllMetrics;
 }

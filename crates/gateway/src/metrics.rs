@@ -143,7 +143,7 @@ metrics! {
         /// Members whose wall clocks are more than a second off the median
         "clocks_off" clocks_off: u64 = group.log_clock().off_count() as u64;
         /// 1 while this node would answer a request in time
-        "ready" ready: bool = group.is_ready() && !gateway.is_stopping() && gateway.busy_error().is_none();
+        "ready" ready: bool = group.is_ready() && !gateway.is_leaving() && gateway.busy_error().is_none();
     }
     counters {
         /// Changes of leader seen

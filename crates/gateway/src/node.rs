@@ -16,6 +16,7 @@ use crate::attached::AttachedReplicas;
 use crate::blocked::{BlockedClients, Blocking};
 use crate::client::{BackupRequest, ClientId, ClientPort, HostStats, Shutdown};
 use crate::defrag::Defragmenter;
+use crate::drain::{Drain, DrainTimes};
 use crate::errors::{BUSY_FUNCTION, BUSY_SCRIPT};
 use crate::eviction::{VictimWriter, report_reads};
 use crate::migration::{MigrateRequest, Migrations};
@@ -102,6 +103,10 @@ pub struct Gateway {
     pub(crate) room_sequence: u64,
     victim_writer: VictimWriter,
     pub(crate) defrag: Defragmenter,
+    pub(crate) drain: Drain,
+    pub(crate) drain_times: DrainTimes,
+    /// The first client library that has taken this node for a Redis Cluster, although its users rarely want that.
+    pub(crate) misled_library: Option<&'static str>,
     /// True while the node stops: it takes no more input from clients.
     is_stopping: bool,
     /// The paused script, with the time at which it first paused.
@@ -207,6 +212,9 @@ impl Gateway {
             sequels: Vec::new(),
             room_sequence: 0,
             victim_writer: VictimWriter::default(),
+            drain: Drain::default(),
+            drain_times: DrainTimes::default(),
+            misled_library: None,
             is_stopping: false,
             busy: None,
             pause: None,
@@ -326,6 +334,13 @@ impl Gateway {
     /// Sets the cluster's settings from this node's configuration.
     pub fn configure_cluster(&mut self, settings: Vec<ClusterSetting>) {
         self.cluster_settings = settings;
+    }
+
+    /// Returns the value that this node's configuration gives for a setting of the cluster.
+    pub(crate) fn configured(&self, setting: &kv::Setting) -> Option<u64> {
+        let mut settings = self.cluster_settings.iter();
+        let found = settings.find(|it| it.setting.name == setting.name);
+        found.map(|it| it.value)
     }
 
     /// Returns the configured values that have not reached the log.

@@ -80,8 +80,10 @@ pub(crate) struct Session {
     pub(crate) no_evict: bool,
     /// CLIENT NO-TOUCH.
     pub(crate) no_touch: bool,
-    /// CLIENT CAPA REDIRECT. Only the filters of CLIENT LIST and CLIENT KILL read it.
+    /// CLIENT CAPA REDIRECT.
     pub(crate) can_redirect: bool,
+    /// CLIENT MAINT_NOTIFICATIONS, until the client has got its notice.
+    pub(crate) awaits_moving: bool,
     /// CLIENT REPLY.
     pub(crate) reply_mode: ReplyMode,
     /// Open between MULTI and EXEC or DISCARD.
@@ -280,6 +282,7 @@ impl Session {
         self.login.end_feed();
         self.no_evict = false;
         self.no_touch = false;
+        self.awaits_moving = false;
         if self.reply_mode.0 != Replies::Skipping {
             self.reply_mode.switch(true);
         }

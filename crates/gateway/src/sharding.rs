@@ -192,7 +192,9 @@ impl Host for GroupHost<'_> {
             client_address: member.client_addr.clone(),
             direct_address: member.direct_addr.clone(),
             // While the leader cannot serve, no member is a better choice than another.
-            is_down: !member.connected || (self.0.is_ready() && !self.0.serves(*id)),
+            is_down: !member.connected
+                || member.stopping.is_some()
+                || (self.0.is_ready() && !self.0.serves(*id)),
         });
         Contact {
             version: 0,

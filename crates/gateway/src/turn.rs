@@ -190,7 +190,7 @@ impl Node<'_> {
         let may_write = !is_busy && !gateway.is_stopping();
         self.blocking().tick_waits(may_write);
         if !is_busy {
-            commands::announce_switch(self);
+            commands::announce_changes(self);
         }
         commands::note_master(self);
         self.write_configured_settings();

@@ -79,7 +79,7 @@ pub use replica::Replica;
 /// Items for Quorate's own crates. No release offers them.
 #[doc(hidden)]
 pub mod internal {
-    pub use gateway::internal::AllMetrics;
+    pub use gateway::internal::{AllMetrics, DrainTimes};
 }
 
 /// Begins to replay an archived log on a snapshot, with the commands that a node has.

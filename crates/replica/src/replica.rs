@@ -91,9 +91,7 @@ impl Replica {
         self.group.tick();
         self.has_ticked = true;
         self.check_deadlines();
-        if self.gateway.is_stopping() {
-            self.continue_stop();
-        }
+        self.tick_stop();
         self.group
             .maintain(self.gateway.is_paused(), self.gateway.feature_level_max());
         if self.node().tick_users() {

@@ -275,9 +275,12 @@ fn wait_counts_a_replica_once_it_has_acknowledged_the_write_of_that_client() {
         let info = run(&mut world, client, "INFO");
         let count = format!("connected_slaves:{}", if is_leader { 3 } else { 1 });
         assert!(
-            info.contains(&count) && info.contains("aof_enabled:0"),
+            info.contains(&count) && info.contains("aof_enabled:1"),
             "{info}"
         );
+        // Redisson asks this, and WAITAOF cannot count three.
+        let is_enabled = run(&mut world, client, "INFO ALL").contains("aof_enabled:1");
+        assert_eq!(is_enabled, !is_leader);
         run(&mut world, client, "DEL nothing");
         assert_eq!(run(&mut world, client, "WAIT 3 0"), "3");
         run(&mut world, client, "SET lock 1");

@@ -48,6 +48,11 @@ fn switch(from: u64, to: u64) -> String {
     format!("+switch-master mymaster {} {}", address(from), address(to))
 }
 
+fn replica(node: u64, master: u64) -> String {
+    let (port, master) = (7000 + node, address(master));
+    format!("slave 127.0.0.1:{port} 127.0.0.1 {port} @ mymaster {master}")
+}
+
 fn subscriber(world: &mut World, node: u64, port: ClientPort, request: &str) -> Client {
     let client = world.client_at(node, port);
     assert!(ask(world, client, request).contains("subscribe "));
@@ -181,37 +186,76 @@ fn the_death_of_the_master_is_announced_once_to_those_who_ask_for_it() {
     let switch = switch(old, world.leader());
     let down = format!("+sdown master mymaster {}", address(old));
     assert_eq!(messages(&mut world, jedis), [format!("[message {switch}]")]);
+    let replica = replica(old, world.leader());
+    let replica_down = format!("+sdown {replica}");
     assert_eq!(
         world.replies(node_redis),
-        [format!("[pmessage [-+]sdown {down}]")]
+        [&down, &replica_down].map(|it| format!("[pmessage [-+]sdown {it}]"))
     );
     assert_eq!(
         world.replies(lettuce),
-        [down, switch].map(|it| format!("[pmessage * {it}]"))
+        [down, switch, replica_down].map(|it| format!("[pmessage * {it}]"))
     );
     assert_eq!(world.replies(application), [""; 0]);
     world.start(old);
     assert_eq!(messages(&mut world, jedis), [""; 0]);
+    assert_eq!(
+        world.replies(lettuce),
+        [format!("[pmessage * -sdown {replica}]")]
+    );
 }
 
 #[test]
-fn clients_stay_with_a_former_leader_until_it_dies() {
+fn every_node_announces_each_requested_change_of_the_master() {
+    let mut world = World::ready(3);
+    let sentinels =
+        [1, 2, 3].map(|it| subscriber(&mut world, it, ClientPort::Sentinel, "PSUBSCRIBE *"));
+    for request in ["SENTINEL FAILOVER mymaster", "QUORATE TRANSFER"] {
+        world.run_ms(100);
+        let (old, follower) = (world.leader(), world.follower());
+        let operator = world.client(old);
+        let request = request.replace("TRANSFER", &format!("TRANSFER {follower}"));
+        assert_eq!(ask(&mut world, operator, &request), "OK");
+        let new = world.leader();
+        let events = [switch(old, new), format!("+slave {}", replica(old, new))];
+        for sentinel in sentinels {
+            assert_eq!(
+                messages(&mut world, sentinel),
+                events.clone().map(|it| format!("[pmessage * {it}]"))
+            );
+        }
+    }
+}
+
+#[test]
+fn after_an_election_clients_stay_with_the_former_leader_until_it_dies() {
     let mut world = World::ready(3);
     let old = world.leader();
-    let [watcher, follower] = others(old);
+    let watcher = others(old)[0];
     let pool = subscriber(
         &mut world,
         watcher,
         ClientPort::Sentinel,
         "SUBSCRIBE +switch-master",
     );
-    world.crash(follower);
+    world.isolate(old);
+    world.run_until("another node leads", |it| it.leader() != old);
+    world.heal();
     assert_eq!(messages(&mut world, pool), [""; 0]);
-    world.start(follower);
-    world.await_ready();
-    // The leader passes over a follower until it has seen it keep up.
-    world.run_ms(100);
 
+    let new = world.leader();
+    world.crash(old);
+    assert_eq!(
+        messages(&mut world, pool),
+        [format!("[message {}]", switch(old, new))]
+    );
+}
+
+#[test]
+fn any_node_takes_a_failover() {
+    let mut world = World::ready(3);
+    let (old, follower) = (world.leader(), world.follower());
+    world.run_ms(100);
     let (at_leader, at_follower) = (world.client(old), world.client(follower));
     let failover = "SENTINEL FAILOVER mymaster";
     assert_eq!(ask(&mut world, at_follower, failover), "OK");
@@ -227,13 +271,6 @@ fn clients_stay_with_a_former_leader_until_it_dies() {
         format!("[{}]", address(new))
     );
     assert_eq!(ask(&mut world, at_leader, "SET k v"), "OK");
-    assert_eq!(messages(&mut world, pool), [""; 0]);
-
-    world.crash(old);
-    assert_eq!(
-        messages(&mut world, pool),
-        [format!("[message {}]", switch(old, new))]
-    );
 }
 
 #[test]
@@ -266,7 +303,6 @@ fn assert_is_only_a_sentinel_client(world: &mut World, client: Client) {
         "PUBSUB CHANNELS",
         "SSUBSCRIBE c",
         "CLIENT LIST",
-        "CLIENT TRACKING ON BCAST",
         "CONFIG SET maxmemory 1",
         "ACL SETUSER me on nopass +@all",
         "QUORATE MEMBERS",
@@ -279,8 +315,19 @@ fn assert_is_only_a_sentinel_client(world: &mut World, client: Client) {
         );
     }
 
+    // These have no effect. Otherwise the write below would bring the name of its key.
+    let id = ask(world, client, "CLIENT ID");
+    for options in [
+        &format!("TRACKING ON BCAST REDIRECT {id}"),
+        "NO-EVICT ON",
+        "NO-TOUCH ON",
+    ] {
+        assert_eq!(ask(world, client, &format!("CLIENT {options}")), "OK");
+    }
+
     assert_eq!(ask(world, client, "PSUBSCRIBE *"), "[psubscribe * 1]");
     assert_eq!(ask(world, client, "SUBSCRIBE c"), "[subscribe c 2]");
+    ask(world, client, "SUBSCRIBE __redis__:invalidate");
     let user = world.client(1);
     for request in [
         "AUTH data",

@@ -76,6 +76,8 @@ pub(crate) fn without_settings(program: &Path) -> Command {
     if let Some(count) = io_threads() {
         command.env("QUORATE_IO_THREADS", count);
     }
+    // Tests leave connections open, and a stop would wait for them.
+    command.env("QUORATE_DRAIN_TIME", "0s");
     // The kernel zeroes a whole huge page at its first use, which is most of a short run.
     command.env("MIMALLOC_ALLOW_THP", "0");
     command.stdin(Stdio::null());

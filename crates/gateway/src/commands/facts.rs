@@ -3,7 +3,7 @@
 use group::Member;
 use kv::users::Sha256;
 use raft::{NodeId, Role};
-use shards::Standing;
+use shards::{Standing, Status};
 
 use crate::client::ClientPort;
 use crate::node::Gateway;
@@ -87,8 +87,21 @@ pub(super) fn client_addr<'a>(node: &'a Node, id: NodeId) -> &'a str {
 /// Returns the host and port at which `client` reaches a member. A node that does not know its own host names
 /// the address that the client dialled, as Redis does.
 pub(super) fn endpoint<'a>(node: &'a Node<'_>, client: ClientId, id: NodeId) -> (&'a str, u16) {
+    reachable(node, client, client_addr(node, id))
+}
+
+/// Like [`endpoint`], for the kind of port that the client has dialled. The host is empty if the member has no such port.
+pub(crate) fn same_port<'a>(node: &'a Node<'_>, client: ClientId, id: NodeId) -> (&'a str, u16) {
+    let is_direct = (node.gateway.sessions.find(client)).is_some_and(|it| it.is_direct());
+    match node.group.members().get(&id).filter(|_| is_direct) {
+        Some(member) => reachable(node, client, &member.direct_addr),
+        None => endpoint(node, client, id),
+    }
+}
+
+fn reachable<'a>(node: &'a Node<'_>, client: ClientId, address: &'a str) -> (&'a str, u16) {
     let config = &node.gateway.config;
-    let (host, port) = host_and_port(client_addr(node, id));
+    let (host, port) = host_and_port(address);
     let is_guess = config.info.lacks_client_host && host == host_and_port(&config.client_addr).0;
     let session = node.gateway.sessions.find(client).filter(|_| is_guess);
     let dialled = session.map(|session| host_and_port(&session.info.local_addr));
@@ -105,6 +118,11 @@ pub(super) fn endpoint<'a>(node: &'a Node<'_>, client: ClientId, id: NodeId) -> 
 /// port ignores that setting, because it exists for cluster clients.
 pub(super) fn is_standalone(node: &Node, is_direct: bool) -> bool {
     !is_direct && node.group.store().setting(&kv::REDIS_MODE) != kv::REDIS_MODE.default
+}
+
+/// Returns true if, beyond that, ROLE shows no other node, and CLUSTER is refused.
+pub(super) fn is_plain(node: &Node, is_direct: bool) -> bool {
+    !is_direct && node.group.store().setting(&kv::REDIS_MODE) == kv::PLAIN_MODE
 }
 
 /// Returns true if an answer must cover other shards too, because the client has dialled an ordinary port.
@@ -128,6 +146,19 @@ pub(super) fn confirming_replica_count(node: &Node, is_direct: bool) -> usize {
     let has_all = is_direct || !node.group.store().shards().is_sharded() || is_only_shard(node);
     let replicas = node.gateway.attached.reports(node.gateway.now);
     replicas.filter(|it| has_all && it.can_confirm).count()
+}
+
+/// Returns the most members that WAIT can count for any write of a port's clients, as far as other shards limit that.
+pub(super) fn confirming_member_count_max(node: &Node, is_direct: bool) -> usize {
+    let state = node.group.store().shards();
+    let others = state.roster().shards().filter(|(number, shard)| {
+        !is_direct && Some(*number) != state.number() && shard.status <= Status::Leaving
+    });
+    let up_counts =
+        others.map(|(_, it)| it.contact.members.iter().filter(|it| !it.is_down).count());
+    up_counts
+        .min()
+        .map_or(usize::MAX, |it| it.saturating_sub(1))
 }
 
 /// Returns the mode that INFO and HELLO report.

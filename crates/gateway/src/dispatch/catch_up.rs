@@ -16,7 +16,7 @@ use crate::session::CatchUp;
 use super::{Run, Taken};
 
 impl Node<'_> {
-    /// Returns the refusal of a request, if any. Breaks if it must wait, or is not for this shard.
+    /// Returns the refusal of a request, if any. Breaks if it must wait, or is not for this shard or node.
     #[inline]
     pub(super) fn check_state(
         &mut self,
@@ -25,6 +25,9 @@ impl Node<'_> {
         spec: &CommandSpec,
         args: &[&[u8]],
     ) -> ControlFlow<Taken, Option<String>> {
+        if self.gateway.is_draining() {
+            self.send_on(client, run, spec, args)?;
+        }
         self.route(client, run, spec, args)?;
         let lacks_memory = || {
             spec.flags.contains(CommandFlags::DENYOOM)

@@ -69,11 +69,21 @@ impl Node<'_> {
             true => self.judge_on_shard(client, run, spec, args),
             false => self.judge_before_sharding(client, run, spec, args),
         };
-        let error = match verdict {
-            Break(()) => return Break(Taken::No),
-            Continue(None) => return Continue(()),
-            Continue(Some(error)) => error,
-        };
+        match verdict {
+            Break(()) => Break(Taken::No),
+            Continue(None) => Continue(()),
+            Continue(Some(error)) => Break(self.turn_away(client, run, spec, &error)),
+        }
+    }
+
+    /// Answers a request that is not served here.
+    pub(super) fn turn_away(
+        &mut self,
+        client: ClientId,
+        run: &mut Run,
+        spec: &CommandSpec,
+        error: &str,
+    ) -> Taken {
         let taken = self.reply_error(client, run, error.as_bytes());
         if taken == Taken::Yes {
             if !(self.session(client).uses_marks && is_elsewhere(error.as_bytes())) {
@@ -83,10 +93,10 @@ impl Node<'_> {
             self.session(client).abort_transaction();
         }
         // As in Redis Cluster, a refused EXEC gets the plain error, and ends its transaction.
-        Break(match kind(spec.id) {
+        match kind(spec.id) {
             Kind::Exec => self.discard_if(taken, client, b"exec"),
             _ => taken,
-        })
+        }
     }
 
     /// Returns the error for a request, if any. Breaks if the request must wait.

@@ -462,6 +462,11 @@ impl Sessions {
         }
     }
 
+    /// Returns the clients that have new output in this turn.
+    pub(crate) fn flushing(&self) -> &[ClientId] {
+        &self.orders.flush
+    }
+
     /// Returns the woken clients.
     #[inline]
     pub(crate) fn runnable(&self) -> &VecDeque<ClientId> {

@@ -135,11 +135,12 @@ impl Gateway {
         self.sessions.find(client).is_some_and(is_subscriber)
     }
 
-    /// Returns true if the client's output may need a receipt, or may grow without its requests.
+    /// Returns true if the client's output may need a receipt, or may grow without its requests, or if a drain closes it.
     #[inline]
     pub fn client_needs_direct_writes(&self, client: ClientId) -> bool {
         let session = self.sessions.find(client);
         session.is_some_and(|it| it.may_have_pops || it.is_attached || is_subscriber(it))
+            || self.is_closing_clients()
     }
 
     /// Returns true if work may wait until the client's output is written.

@@ -3,7 +3,7 @@
 //! Events do not pass through [`PubSub`](super::pubsub::PubSub). A Sentinel client's subscriptions
 //! are only in its session, so no message of an application and no keyspace event can reach it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use kv::glob;
 use raft::NodeId;
@@ -26,6 +26,8 @@ pub(crate) struct Masters {
     pub(crate) changed_us: u64,
     /// The last time at which each member served clients.
     pub(crate) served_us: BTreeMap<NodeId, u64>,
+    /// The followers that were announced as down.
+    pub(crate) down: BTreeSet<NodeId>,
 }
 
 impl Masters {

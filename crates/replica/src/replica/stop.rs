@@ -1,20 +1,29 @@
-//! Stops a node. It takes no more input, transfers leadership, and exits when every client is answered.
+//! Stops a node. It transfers leadership, sends its clients to other nodes, and exits when every request is answered.
+//!
+//! A node that is being removed sends its clients away too. It then serves until the leader has removed it.
 
+use gateway::internal::DrainTimes;
 use group::Now;
 
 use super::Replica;
 use super::stage::Stage;
 
 impl Replica {
-    /// Stops reading from clients and transfers leadership. Requests already received are still
-    /// answered. A stop takes no snapshot, which could replace the state before a mistaken write.
+    /// Sets the times for which the node drains before it stops or is removed. Without this call, it does not drain.
+    #[doc(hidden)]
+    pub fn set_drain_times(&mut self, times: DrainTimes) {
+        self.gateway.set_drain_times(times);
+    }
+
+    /// Transfers leadership, and stops reading from clients once they have had their time to move. Requests already
+    /// received are still answered. A stop takes no snapshot, which could replace the state before a mistaken write.
     pub fn begin_shutdown(&mut self, now: Now) {
         self.set_now(now);
-        if !self.gateway.is_stopping() {
+        if !self.group.raft().is_stopping() {
             self.group.begin_stop();
-            self.node().begin_stop();
+            self.node().begin_drain();
         }
-        self.group.continue_stop(self.has_waiting_clients());
+        self.announce_stop();
     }
 
     /// Returns true if the process may exit. All clients are answered, here and at other stopping
@@ -25,16 +34,54 @@ impl Replica {
         self.has_finished_work() && !self.group.may_bind_leader()
     }
 
-    /// Repeats the notices of a stop. Clients need not wait for the end of the lease to go elsewhere.
-    pub(super) fn continue_stop(&mut self) {
-        self.group.continue_stop(self.has_waiting_clients());
-        if self.group.may_bind_leader() && self.has_finished_work() {
+    /// Returns true if the node stops or is being removed.
+    #[doc(hidden)]
+    pub fn is_leaving(&self) -> bool {
+        self.gateway.is_leaving()
+    }
+
+    /// Returns false once a stopping node wants no new connections.
+    #[doc(hidden)]
+    pub fn accepts_clients(&self) -> bool {
+        !self.gateway.is_stopping()
+            && !(self.group.raft().is_stopping() && self.is_closing_clients())
+    }
+
+    /// Returns true while a drain closes connections.
+    #[doc(hidden)]
+    pub fn is_closing_clients(&self) -> bool {
+        self.gateway.is_closing_clients()
+    }
+
+    /// Continues a stop or a removal. Clients need not wait for the end of the lease to go elsewhere.
+    pub(super) fn tick_stop(&mut self) {
+        if self.group.is_being_removed() {
+            self.node().begin_drain();
+        }
+        if !self.gateway.is_leaving() {
+            return;
+        }
+        let is_busy = self.is_busy();
+        self.node().tick_drain(is_busy);
+        self.announce_stop();
+        if self.gateway.is_stopping() && self.group.may_bind_leader() && self.has_finished_work() {
             self.node().close_clients();
         }
     }
 
+    /// Ends the input of a stopping node that has drained, and tells the other members how far this one is.
+    fn announce_stop(&mut self) {
+        let is_draining = self.gateway.is_draining();
+        if self.group.raft().is_stopping() && !is_draining && !self.gateway.is_stopping() {
+            self.node().begin_stop();
+        }
+        let has_clients = is_draining || (self.gateway.is_stopping() && self.has_waiting_clients());
+        self.group.continue_stop(has_clients);
+    }
+
     fn has_finished_work(&self) -> bool {
         !self.group.is_needed()
+            && !self.gateway.is_draining()
             && !self.has_waiting_clients()
             && !self.gateway.is_relaying()
             && !self.gateway.has_savers()

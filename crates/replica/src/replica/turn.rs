@@ -71,6 +71,7 @@ impl Replica {
         // The reply of a paused transaction has holes that no client waits for yet.
         if !self.is_busy() {
             self.node().take_search_jobs(&mut output.searches);
+            self.gateway.close_answered();
         }
         output.collect(&mut self.gateway, &mut self.group);
     }

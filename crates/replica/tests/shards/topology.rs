@@ -105,10 +105,67 @@ fn other_shards_list_the_new_leader_and_no_dead_node() {
 #[test]
 fn the_direct_port_is_a_cluster_in_every_redis_mode() {
     let mut shards = Shards::resting(2, 1);
-    assert_eq!(shards.show(1, "CONFIG SET redis-mode standalone"), "OK");
-    let plain = shards.group(1).client(1);
-    assert!(show(&shards.call(1, plain, &["INFO"])).contains("cluster_enabled:0"));
-    let info = show(&ask(&mut shards, 1, 1, "INFO"));
-    assert!(info.contains("cluster_enabled:1") && info.contains("redis_mode:cluster"));
-    assert!(show(&ask(&mut shards, 1, 1, "HELLO")).contains("mode cluster"));
+    for mode in ["standalone", "plain"] {
+        assert_eq!(
+            shards.show(1, &format!("CONFIG SET redis-mode {mode}")),
+            "OK"
+        );
+        for group in [1, 2] {
+            let plain = shards.group(group).client(1);
+            assert!(show(&shards.call(group, plain, &["INFO"])).contains("cluster_enabled:0"));
+            let slots = shards.call(group, plain, &["CLUSTER", "SLOTS"]);
+            assert_eq!(slots.as_error().is_some(), mode == "plain");
+            let info = show(&ask(&mut shards, group, 1, "INFO"));
+            assert!(info.contains("cluster_enabled:1") && info.contains("redis_mode:cluster"));
+            assert!(show(&ask(&mut shards, group, 1, "HELLO")).contains("mode cluster"));
+            assert!(show(&ask(&mut shards, group, 1, "CLUSTER SLOTS")).starts_with("[[0 "));
+        }
+    }
+}
+
+#[test]
+fn the_ordinary_port_promises_no_more_replicas_than_any_shard_has() {
+    let mut shards = Shards::resting(2, 3);
+    let (home, other) = (shards.leader(1), shards.leader(2));
+    let plain = shards.group(1).client(home);
+    let info = |shards: &mut Shards| show(&shards.call(1, plain, &["INFO", "replication"]));
+    assert!(info(&mut shards).contains("connected_slaves:2"));
+    shards.group(2).crash(other % 3 + 1);
+    shards.run_until("the promise falls", |it| {
+        info(it).contains("connected_slaves:1")
+    });
+    for key in ["a", "b", "c", "d"] {
+        shards.call(1, plain, &["INCR", key]);
+        assert_eq!(show(&shards.call(1, plain, &["WAIT", "1", "0"])), "1");
+    }
+    assert!(
+        shards
+            .show(1, "INFO replication")
+            .contains("connected_slaves:2")
+    );
+}
+
+#[test]
+fn a_stopping_node_sends_cluster_clients_on_and_relays_for_the_others() {
+    let mut shards = Shards::resting(2, 3);
+    crate::drain::set_times(shards.group(2));
+    let old = shards.leader(2);
+    let [own, foreign] = [2, 1].map(|it| super::plain::key_of(&mut shards, it));
+    let (direct, plain) = (shards.client(2, old), shards.group(2).client(old));
+    let now = shards.group(2).now;
+    shards.group(2).replica(old).begin_shutdown(now);
+    shards.run_ms(crate::drain::NOTICE_MS / 2);
+    for (group, key) in [(2, own), (1, foreign)] {
+        let (slot, leader) = (kv::key_slot(key.as_bytes()), shards.leader(group));
+        assert_eq!(
+            show(&shards.call(2, direct, &["INCR", &key])),
+            format!("-MOVED {slot} 127.0.0.{group}:{}", 9000 + leader)
+        );
+        assert_eq!(show(&shards.call(2, plain, &["INCR", &key])), "1");
+    }
+    assert!(
+        !shards
+            .show(1, "CLUSTER SLOTS")
+            .contains(&format!("127.0.0.2 {}", 9000 + old))
+    );
 }

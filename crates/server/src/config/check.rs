@@ -54,6 +54,12 @@ pub(super) fn check_ranges(config: &Config) -> Vec<ConfigError> {
         ),
         ("request-timeout", config.request_timeout, millis(10), hour),
         ("shutdown-timeout", config.shutdown_timeout, millis(0), hour),
+        (
+            "drain-time",
+            config.drain_time.unwrap_or_default(),
+            millis(0),
+            config.shutdown_timeout / 2,
+        ),
         ("archive-lag", config.archive_lag, millis(10), hour),
         (
             "client-output-soft-time",

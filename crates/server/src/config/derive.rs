@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use replica::internal::DrainTimes;
+
 use super::{ByteSize, Config, Origin};
 
 /// The value of `node-id` that takes the id from the host name.
@@ -18,6 +20,16 @@ impl Config {
     pub(crate) fn io_thread_count(&self) -> u32 {
         let cores = || std::thread::available_parallelism().map_or(1, usize::from);
         self.io_threads.unwrap_or_else(|| io_threads_for(cores()))
+    }
+
+    /// Divides `shutdown-timeout`. Closing gets half of the time after the notice, and the last requests get the rest.
+    pub(crate) fn drain_times(&self) -> DrainTimes {
+        let notice = self.drain_time.unwrap_or(self.shutdown_timeout / 2);
+        let closing = notice.min(self.shutdown_timeout.saturating_sub(notice) / 2);
+        DrainTimes {
+            notice_us: notice.as_micros() as u64,
+            closing_us: closing.as_micros() as u64,
+        }
     }
 }
 

@@ -163,8 +163,13 @@ settings! {
     /// Time after which a command that found no quorum is answered with NOQUORUM or UNCERTAIN.
     "request-timeout" request_timeout: Duration, "DURATION", "5s";
 
-    /// Time limit for a stopping node to transfer leadership and finish pending requests.
+    /// Time limit for a stopping node to transfer leadership, drain and finish pending requests.
     "shutdown-timeout" shutdown_timeout: Duration, "DURATION", "10s";
+
+    /// Time for which a node that stops or is removed serves its clients while they move; 0s for none.
+    /// It should exceed the time in which a balancer sees that the node is unready. The default, and
+    /// the most, is half of `shutdown-timeout`.
+    "drain-time" drain_time: Option<Duration>, "DURATION", "";
 
     /// Exit code of a start that may succeed later, because an address or a certificate is not there
     /// yet. With 75 a supervisor can tell it from a mistake, which has code 2.
@@ -205,8 +210,9 @@ settings! {
     /// Keyspace events that the cluster publishes, in Redis's letters, such as Ex.
     "notify-keyspace-events" notify_keyspace_events: Option<EventClasses>, "CLASSES", "";
 
-    /// Kind of Redis server that INFO and HELLO report.
-    "redis-mode" redis_mode: Option<RedisMode>, "cluster|standalone", "";
+    /// Kind of Redis server that a node presents (cluster unless set). With plain, each node is an
+    /// ordinary master, which suits all but cluster clients.
+    "redis-mode" redis_mode: Option<RedisMode>, "cluster|standalone|plain", "";
 
     /// Keeps an element until its waiting client is known to be connected (yes unless set).
     /// With no, a dead node's waiting clients lose jobs.

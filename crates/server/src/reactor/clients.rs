@@ -56,6 +56,9 @@ pub(crate) struct Clients {
     reports: Batch<(ClientId, Report)>,
     /// Clients that a thread's report or a tick has made ready for a write at the end of this turn.
     due: Vec<ClientId>,
+    /// The sockets that a drain has shut down. If they were closed, a late request would cause a reset. That can
+    /// destroy replies on their way, and their client would then repeat a write.
+    lingering: Vec<Socket>,
     tls: Option<Arc<rustls::ServerConfig>>,
     tls_failures: TlsFailures,
     pub(crate) receipts: Receipts,
@@ -85,6 +88,7 @@ impl Clients {
             threads,
             reports: Batch::default(),
             due: Vec::new(),
+            lingering: Vec::new(),
             tls,
             tls_failures: TlsFailures::default(),
             receipts,
@@ -211,6 +215,9 @@ impl Clients {
 
     /// Checks the deadlines of the watched connections, and lets them try to read and write.
     pub(crate) fn tick(&mut self, registry: &Registry, replica: &mut Replica, now: Now) {
+        if !replica.is_closing_clients() {
+            self.lingering.clear();
+        }
         for id in std::mem::take(&mut self.watched) {
             let Some(connection) = find(&mut self.connections, id) else {
                 continue;
@@ -377,7 +384,12 @@ impl Clients {
         };
         replica.client_disconnected(id);
         match connection.owner {
-            Owner::Reactor(socket) => socket.close(Some(registry)),
+            Owner::Reactor(mut socket) => {
+                socket.shut_down(Some(registry));
+                if replica.is_closing_clients() && !socket.is_read_closed() {
+                    self.lingering.push(socket);
+                }
+            }
             Owner::Thread(remote) => self.threads.close(id, &remote),
         }
     }

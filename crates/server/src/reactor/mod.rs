@@ -575,7 +575,7 @@ impl Reactor {
             snapshots: self.parts.snapshots.statistics(),
             host: self.host,
             turns: self.turns,
-            is_stopping: self.stop_by_us.is_some(),
+            is_stopping: self.parts.replica.is_leaving(),
             has_bad_users: self.parts.user_files.has_failed(),
             has_bad_settings: self.parts.reload.iter().any(Reload::has_failed),
             ..Snapshot::default()
@@ -600,7 +600,7 @@ impl Reactor {
                 keys = metrics.keys,
                 "ready"
             );
-        } else if !metrics.ready && self.is_ready {
+        } else if !metrics.ready && self.is_ready && !self.parts.replica.is_leaving() {
             warn!(leader = metrics.leader, "not ready: reads and writes wait");
         }
         self.is_ready = metrics.ready;
@@ -613,26 +613,32 @@ impl Reactor {
         let Some(stop_by_us) = self.stop_by_us else {
             return Turn::Again;
         };
+        let is_overdue = now.mono_us >= stop_by_us;
+        let accepts_clients = self.parts.replica.accepts_clients() && !is_overdue;
+        if !accepts_clients && !self.parts.client_listeners.is_empty() {
+            self.unlinking = Listener::close_all(&mut self.parts.client_listeners);
+        }
         if self.parts.replica.shutdown_finished() {
             return Turn::Stop;
         }
-        if now.mono_us >= stop_by_us {
+        if is_overdue {
             warn!("stopping although not everything in flight is finished");
             return Turn::Stop;
         }
         Turn::Again
     }
 
-    /// Stops accepting clients and transfers leadership. Open connections stay, to finish their
-    /// requests.
+    /// Transfers leadership, and begins the drain.
     fn begin_stop(&mut self, now: Now, patience: Duration) {
-        if self.stop_by_us.is_some() {
+        let by_us = now.mono_us + patience.as_micros() as u64;
+        if let Some(stop_by_us) = &mut self.stop_by_us {
+            // SHUTDOWN NOW ends a drain.
+            *stop_by_us = by_us.min(*stop_by_us);
             return;
         }
-        info!("stopping: no new connections, leadership is handed over");
+        info!("stopping: leadership is handed over");
         supervisor::stopping(patience);
-        self.stop_by_us = Some(now.mono_us + patience.as_micros() as u64);
-        self.unlinking = Listener::close_all(&mut self.parts.client_listeners);
+        self.stop_by_us = Some(by_us);
         self.parts.replica.begin_shutdown(now);
         self.next_publish_us = 0;
     }

@@ -377,6 +377,7 @@ impl Run {
         replica.configure_cluster(config.cluster_settings());
         replica.configure_node(output_limits(config), config.parameters.checked());
         replica.set_placement(config.placement());
+        replica.set_drain_times(config.drain_times());
         replica.set_protection(config.protection());
         replica.log_recovered(&storage.places);
         let receipts = match self.has_real_files {

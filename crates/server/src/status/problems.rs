@@ -91,6 +91,7 @@ impl Status {
         problems.extend(self.archive_problems());
         problems.extend(self.long_scripts());
         problems.extend(self.pauses());
+        problems.extend(self.nodes().find_map(misled_library));
         problems.extend(self.unfinished_upgrade());
         problems.sort_by_key(|problem| problem.severity);
         problems
@@ -240,6 +241,18 @@ fn differences(node: &NodeInfo) -> impl Iterator<Item = Problem> {
             "quorate replace-node ID",
         )
     })
+}
+
+fn misled_library(node: &NodeInfo) -> Option<Problem> {
+    let library = node.status.misled_library.as_ref()?;
+    Some(Severity::Warning.problem(
+        format!(
+            "{library} takes node {} for a Redis Cluster, and may refuse commands on several keys",
+            node.id
+        ),
+        "Cluster clients belong on the direct ports. Make the ordinary ports plain",
+        "quorate cli config set redis-mode plain",
+    ))
 }
 
 fn full_disk(node: &NodeInfo) -> Option<Problem> {

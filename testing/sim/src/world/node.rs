@@ -317,6 +317,9 @@ impl Node {
         let snapshot = loaded.as_ref().map(|loaded| loaded.meta.last);
         let mut replica = Replica::new(config, recovered, loaded, now).map_err(refused)?;
         super::leases::configure(&mut replica, swarm, tape);
+        if (replica.config().node.0 + replica.config().incarnation).is_multiple_of(2) {
+            replica.set_drain_times(super::process::DRAIN_TIMES);
+        }
         replica.log_recovered(group.map_or(&[], |group| &group.places));
         self.receipt
             .take_if(|(directory, _)| *directory != run.directory);

@@ -5,6 +5,7 @@
 //! them written and not synced.
 
 use raft::{NodeId, WriteId};
+use replica::internal::DrainTimes;
 use replica::{Disconnect, Output, PeerMessage, Replica, Write, storage};
 use vfs::Crash;
 use wal::{Preparation, Record, RecordKind, Space, WalError};
@@ -22,6 +23,12 @@ const TICKS_PER_TURN_MAX: u64 = 2;
 
 /// How long a node that was asked to stop may take.
 const STOP_TIMEOUT_US: u64 = 2_000_000;
+
+/// Every second process drains before it stops or is removed.
+pub(super) const DRAIN_TIMES: DrainTimes = DrainTimes {
+    notice_us: STOP_TIMEOUT_US / 4,
+    closing_us: STOP_TIMEOUT_US / 4,
+};
 
 /// A seal ends with the first carries in the next page.
 const SEAL_BYTES_MAX: u64 = 4096 + 512;

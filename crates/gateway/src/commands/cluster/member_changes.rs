@@ -16,11 +16,17 @@ impl Node<'_> {
     pub fn await_change(&mut self, deferred: Deferred, begun: Result<Begun, String>) {
         let (gateway, group) = (&mut *self.gateway, self.group);
         match begun {
-            Ok(Begun::Proposed(goal, answer)) => gateway.wait_for(
-                deferred,
-                Awaited::Change(goal, answer),
-                Some(gateway.timeout_us()),
-            ),
+            Ok(Begun::Proposed(goal, answer)) => {
+                // The other node probably drains as long as this one would.
+                let drain_us = match goal {
+                    Goal::Removed { .. } if gateway.drain_times.notice_us > 0 => {
+                        gateway.drain_times.total_us()
+                    }
+                    _ => 0,
+                };
+                let timeout_us = gateway.timeout_us() + drain_us;
+                gateway.wait_for(deferred, Awaited::Change(goal, answer), Some(timeout_us));
+            }
             Ok(Begun::Already(answer)) => gateway.answer(deferred, |out| write(answer, group, out)),
             Err(text) => gateway.answer(deferred, |out| out.error(text)),
         }

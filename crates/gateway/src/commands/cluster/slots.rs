@@ -228,8 +228,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .session(&NO_EFFECT),
 ];
 
-/// `READONLY`: affects only PUBSUB. The node's role counts as of now, because a cluster client is
-/// never redirected within a shard, and so keeps its map when the leader changes.
+/// `READONLY`: affects only PUBSUB. The node's role counts as of now, because only a node that
+/// stops redirects within its shard. So a cluster client keeps its map when the leader changes.
 fn readonly(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
     node.session(client).is_replica_connection = slot_owner(node) != node.gateway.config.node;
     out.ok();

@@ -1,6 +1,6 @@
 //! The shards and nodes that CLUSTER shows to a client.
 //!
-//! An unsharded cluster shows its members with their ordinary addresses. A sharded cluster shows the
+//! An unsharded cluster shows its members with the kind of port that the client has dialled. A sharded cluster shows the
 //! roster and the map of its log, with direct addresses. Every slot always has an owner, because
 //! clients reject incomplete maps.
 
@@ -8,12 +8,12 @@ use raft::NodeId;
 use shards::{Contact, ShardId, SlotRange, Standing};
 
 use crate::client::ClientId;
-use crate::commands::facts::{endpoint, name, node_name, shard_name, slot_owner};
+use crate::commands::facts::{name, node_name, same_port, shard_name, slot_owner};
 use crate::commands::reply::host_and_port;
 use crate::node::Node;
 
 const NOT_SHARDED: &str = "CLUSTERDOWN the direct port serves keys only in a sharded cluster, nothing was read or \
-     written; use the ordinary port, or run \"quorate add-shard\"";
+     written; use the ordinary port, run \"quorate add-shard\", or start the nodes with --redis-mode cluster";
 
 /// Distinguishes the names of a shard's nodes from other hashes.
 const NODE_OF_SHARD: &[u8] = b"node of shard";
@@ -57,7 +57,8 @@ impl<'a> Shard<'a> {
 /// Returns the reason why an unsharded group serves no keys to a client, if there is one.
 ///
 /// A new shard must be empty when it is added. And a first shard that was founded again on empty disks
-/// is unsharded, but cluster clients still know its direct port.
+/// is unsharded, but cluster clients still know its direct port. So without shards, that port serves only if the
+/// node's own configuration asks for a cluster.
 pub(crate) fn unsharded_error(node: &Node, client: ClientId) -> Option<String> {
     let store = node.group.store();
     let is_empty = || (0..kv::DATABASE_COUNT).all(|database| store.key_count(database) == 0);
@@ -65,7 +66,8 @@ pub(crate) fn unsharded_error(node: &Node, client: ClientId) -> Option<String> {
         return Some(store.down_error());
     }
     let is_direct = node.gateway.sessions.find(client)?.is_direct();
-    is_direct.then(|| NOT_SHARDED.to_owned())
+    let is_wanted = node.gateway.configured(&kv::REDIS_MODE) == Some(kv::REDIS_MODE.default);
+    (is_direct && !is_wanted).then(|| NOT_SHARDED.to_owned())
 }
 
 /// Returns the shards, or the error of a node that has no valid map. A client then asks another node.
@@ -103,7 +105,7 @@ pub(super) fn own_shard_name(node: &Node) -> String {
 /// Shows an unsharded cluster. Without a leader, the slots stay with the last one.
 fn only_shard<'a>(node: &'a Node<'_>, client: ClientId) -> Shard<'a> {
     let nodes = node.group.members().iter().map(|(id, member)| {
-        let (host, port) = endpoint(node, client, *id);
+        let (host, port) = same_port(node, client, *id);
         let listed = Listed {
             name: node_name(node, *id),
             host,
@@ -115,8 +117,9 @@ fn only_shard<'a>(node: &'a Node<'_>, client: ClientId) -> Shard<'a> {
         };
         with_local_facts(node, *id, listed)
     });
+    let master = Some(slot_owner(node)).filter(|id| !same_port(node, client, *id).0.is_empty());
     Shard {
-        master: node_name(node, slot_owner(node)),
+        master: node_name(node, master.unwrap_or(node.gateway.config.node)),
         epoch: node.group.consensus().term.0,
         ranges: vec![SlotRange::ALL],
         nodes: nodes.collect(),
@@ -183,9 +186,14 @@ fn shard<'a>(
 fn with_local_facts<'a>(node: &Node, id: NodeId, listed: Listed<'a>) -> Listed<'a> {
     let is_myself = id == node.gateway.config.node;
     let member = node.group.members().get(&id);
+    let is_leaving = match is_myself {
+        true => node.gateway.is_leaving(),
+        false => member.is_some_and(|it| it.stopping.is_some()),
+    };
     Listed {
         is_myself,
-        is_reachable: node.group.serves(id),
+        // Some clients reject a map whose master has failed.
+        is_reachable: node.group.serves(id) && (!is_leaving || id == slot_owner(node)),
         offset: match is_myself {
             true => node.group.consensus().applied.0,
             false => member.map_or(0, |it| it.matched),

@@ -2,7 +2,7 @@
 
 use resp::Protocol;
 
-use crate::commands::facts::{is_leader, is_standalone, mode, redis_version};
+use crate::commands::facts::{is_leader, is_plain, is_standalone, mode, redis_version};
 use crate::commands::modules;
 use crate::commands::prelude::*;
 use crate::commands::replication::sentinel::{self, access::excludes_users};
@@ -250,7 +250,10 @@ fn greet(node: &Node, id: u64, is_sentinel: bool, is_direct: bool, out: &mut Enc
         // A Sentinel reports no role.
         text_field(out, "mode", "sentinel");
     } else {
-        let is_master = is_leader(node) || is_standalone(node, is_direct);
+        let is_master = match is_plain(node, is_direct) {
+            true => node.group.store().sources().is_empty(),
+            false => is_leader(node) || is_standalone(node, is_direct),
+        };
         text_field(out, "mode", mode(node, is_direct));
         text_field(out, "role", if is_master { "master" } else { "replica" });
     }

@@ -81,6 +81,15 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                 )
                 .shards(kv::ShardRule::Clients)
                 .session(&in_place(client_list::list).deferring(client_list::begin)),
+            client_row(327, "maint_notifications", -3, "8.8.0")
+                .level(levels::DRAIN)
+                .docs(
+                    "Asks for a push message before this node stops.",
+                    "O(1)",
+                    "<ON | OFF> [MOVING-ENDPOINT-TYPE type]",
+                )
+                .shards(kv::ShardRule::Local)
+                .session(&in_place(maintenance_notifications)),
             client_row(315, "no-evict", 3, "7.0.0").flags(&[ADMIN])
                 .docs(
                     "Exempts this connection from being closed when memory is short.",
@@ -186,6 +195,31 @@ fn setinfo(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<
 /// `CLIENT CAPA capability [capability ...]`. Unknown capabilities are ignored, as in Valkey.
 fn capa(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
     node.session(client).can_redirect |= args[2..].iter().any(|name| is(name, "redirect"));
+    out.ok();
+}
+
+/// `CLIENT MAINT_NOTIFICATIONS <ON | OFF> [MOVING-ENDPOINT-TYPE type]`, of Redis Software. The notice of a
+/// [drain](crate::drain) names no endpoint, so the type does not matter.
+fn maintenance_notifications(
+    node: &mut Node,
+    client: ClientId,
+    args: &[&[u8]],
+    out: &mut Encoder<'_>,
+) {
+    let has_valid_options = match args[3..] {
+        [] => true,
+        [option, _] => is(option, "moving-endpoint-type"),
+        _ => false,
+    };
+    let Some(on) = switch(args[2], "on", "off").filter(|_| has_valid_options) else {
+        return out.error(SYNTAX);
+    };
+    if on && out.protocol() != resp::Protocol::Resp3 {
+        return out.error(
+            "ERR maintenance notifications need RESP3, nothing was changed: send HELLO 3 first",
+        );
+    }
+    node.session(client).awaits_moving = on;
     out.ok();
 }
 

@@ -133,6 +133,7 @@ fn report(
     let mut fields = Fields {
         lines: String::new(),
         is_direct: node.session(client).is_direct(),
+        is_all: matches!(args, [_, section] if is(section, "all")),
         shows_keys: shows(args, "status", false) && may_scan(node, client),
         of_cluster,
     };

@@ -3,8 +3,8 @@
 //! Saving takes a snapshot on this node, which shortens the log and the next start. Durability does
 //! not depend on it, because acknowledged writes are in a majority's logs.
 
-use crate::commands::facts::confirming_replica_count;
 use crate::commands::prelude::*;
+use crate::commands::replication::role;
 use crate::node::{Gateway, GroupRequest};
 use crate::session::blocked::Awaited;
 
@@ -130,9 +130,10 @@ pub(super) fn info(node: &Node, fields: &mut Fields) {
         "rdb_current_bgsave_time_sec",
         seconds(compaction.running_seconds(node.gateway.now)),
     );
-    // With 1, Redisson passes `connected_slaves` to WAITAOF, which no Redis replica satisfies. With 0, it uses WAIT.
-    let has_only_disks = confirming_replica_count(node, fields.is_direct) == 0;
-    fields.add("aof_enabled", u8::from(has_only_disks));
+    // Redisson 3.46 to 3.52 read INFO ALL. With 1, their locks pass `connected_slaves` to WAITAOF, which counts only
+    // members, and would wait or fail. With 0, they use WAIT.
+    let needs_wait = fields.is_all && role::counts_more_than_members(node, fields.is_direct);
+    fields.add("aof_enabled", u8::from(!needs_wait));
     fields.add("aof_rewrite_in_progress", 0);
     fields.add("aof_rewrite_scheduled", 0);
     fields.add("aof_last_bgrewrite_status", "ok");

@@ -12,7 +12,7 @@ use raft::{NodeId, Role};
 
 use super::activity::{AttachedReport, FeedReport, FlushReport, PauseReport, SourceReport};
 use crate::accounts::MemoryReport;
-use crate::commands::facts::{client_addr, mode, redis_version, uptime_seconds};
+use crate::commands::facts::{client_addr, is_plain, mode, redis_version, uptime_seconds};
 use crate::commands::reply::Fields;
 use crate::node::{Gateway, Node};
 use crate::record;
@@ -144,6 +144,10 @@ record! {
         Some(node.group.store().index_totals()).filter(|it| it.count > 0).map(IndexesReport::of);
     /// `None` before release 0.5.0.
     "memory_accounts" pub memory: Option<MemoryReport> = Some(node.memory_report());
+    /// A client library that needs `redis-mode plain`, if one has connected and the cluster lacks that mode.
+    #[doc(hidden)]
+    "needs_plain_mode" pub misled_library: Option<String> =
+        node.gateway.misled_library.filter(|_| !is_plain(node, false)).map(Into::into);
     /// The latest flushes, oldest first.
     "flush_" pub flushes: BTreeMap<u64, FlushReport> = numbered(node.group.store().flushes().map(FlushReport::of));
     /// The busiest prefixes of borrowed keys. Only a client that may list all keys gets them.

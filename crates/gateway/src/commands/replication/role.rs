@@ -5,13 +5,14 @@
 //! itself as a replica of the first source.
 //!
 //! Clients such as Redisson pass `connected_slaves` to WAIT. So it counts only the members and Redis
-//! replicas that can confirm a write now. The lines of the others follow theirs.
+//! replicas that can confirm a write now, in any shard that the write may reach. The lines of the others follow theirs.
 
 use group::Member;
 use kv::following::{Link, Phase, Source};
 
 use crate::commands::facts::{
-    confirming_replica_count, is_leader, is_standalone, peers, shard_name,
+    confirming_member_count_max, confirming_replica_count, is_leader, is_plain, is_standalone,
+    peers, shard_name,
 };
 use crate::commands::prelude::*;
 
@@ -22,10 +23,12 @@ pub(crate) fn role(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut
     if node.session(client).is_sentinel_client() {
         return reports::role(node, out);
     }
+    let is_direct = node.session(client).is_direct();
     let consensus = node.group.consensus();
     let ((host, port), (state, offset)) = match node.group.store().sources().first() {
         Some(source) => ((source.host.as_str(), source.port), link_state(source)),
-        None if is_leader(node) => return master_role(node, out),
+        None if is_plain(node, is_direct) => return master_role(node, &[], out),
+        None if is_leader(node) => return master_role(node, &connected_followers(node), out),
         None => {
             let connected = ("connected", consensus.applied.0 as i64);
             let state = consensus.leader.map_or(("connect", -1), |_| connected);
@@ -51,8 +54,7 @@ fn link_state(source: &Source) -> (&'static str, i64) {
 }
 
 /// Lists the followers, and then the Redis replicas.
-fn master_role(node: &Node, out: &mut Encoder<'_>) {
-    let followers = connected_followers(node);
+fn master_role(node: &Node, followers: &[&Member], out: &mut Encoder<'_>) {
     out.array(3);
     out.bulk(b"master");
     out.integer(node.group.consensus().commit.0 as i64);
@@ -106,6 +108,13 @@ pub(crate) fn info(node: &Node, fields: &mut Fields) {
     fields.add("repl_backlog_histlen", entries);
 }
 
+/// Returns true if Redis replicas raise `connected_slaves` above the number of other members that serve.
+pub(crate) fn counts_more_than_members(node: &Node, is_direct: bool) -> bool {
+    let lists_followers = is_leader(node) && !is_standalone(node, is_direct);
+    let unlisted = peers(node).filter(|(id, _)| !lists_followers && node.group.stays(*id));
+    confirming_replica_count(node, is_direct) > unlisted.count()
+}
+
 /// Counts and lists a leader's followers, and the Redis replicas.
 fn slaves(node: &Node, followers: Option<&[&Member]>, fields: &mut Fields) {
     let mut lines = Vec::new();
@@ -117,9 +126,11 @@ fn slaves(node: &Node, followers: Option<&[&Member]>, fields: &mut Fields) {
         };
         let (offset, lag) = (replica_offset(node, member), member.quiet_ms / 1_000);
         let line = format!("ip={host},port={port},state={state},offset={offset},lag={lag}");
-        lines.push((member.is_alive && !member.needs_snapshot, line));
+        let stays = member.is_alive && member.stopping.is_none();
+        lines.push((stays && !member.needs_snapshot, line));
     }
-    let good_count = lines.iter().filter(|(is_good, _)| *is_good).count()
+    let member_count = lines.iter().filter(|(is_good, _)| *is_good).count();
+    let good_count = member_count.min(confirming_member_count_max(node, fields.is_direct))
         + confirming_replica_count(node, fields.is_direct);
     // `pending` is the number of bytes that a Redis replica has not acknowledged.
     for it in node.gateway.attached.reports(node.gateway.now) {

@@ -3,7 +3,7 @@
 //! The master is the leader, as in ROLE and CLUSTER. So all Sentinels agree, the master passes a
 //! client's check of its role, and no client is sent to a node that lags or is cut off.
 //!
-//! A former leader still takes writes. Its clients are told to move only when it is gone: see
+//! A former leader still takes writes. Its clients are told to move if it has handed over or is gone: see
 //! [`events`]. [`access`] limits the connections that have logged in only as Sentinel clients.
 
 pub(crate) mod access;

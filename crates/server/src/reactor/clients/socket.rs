@@ -163,6 +163,11 @@ impl Socket {
 
     /// Ends the connection, and takes the socket out of the poll if it is there.
     pub(super) fn close(mut self, registry: Option<&Registry>) {
+        self.shut_down(registry);
+    }
+
+    /// Like [`Socket::close`], but the system takes further input until the socket is dropped.
+    pub(super) fn shut_down(&mut self, registry: Option<&Registry>) {
         self.transport.close();
         if let Some(registry) = registry {
             let _ = self.transport.deregister(registry);

@@ -33,6 +33,18 @@ pub(in crate::commands) fn log_in(node: &mut Node, client: ClientId, password: &
     is_right
 }
 
+/// Returns true if a Sentinel client sets an option that concerns only data. Libraries set those on all their
+/// connections, so the answer is OK. They must have no effect, because tracking would reveal the names of keys.
+pub(crate) fn ignores(session: &Session, spec: &CommandSpec) -> bool {
+    session.is_sentinel_client()
+        && !session.is_authenticated()
+        && spec.container == "client"
+        && matches!(
+            spec.name,
+            "capa" | "maint_notifications" | "no-evict" | "no-touch" | "tracking"
+        )
+}
+
 /// Returns the error reply if a Sentinel client may not make this request.
 pub(crate) fn refusal(
     node: &Node,

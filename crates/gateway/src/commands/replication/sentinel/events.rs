@@ -1,11 +1,12 @@
-//! Tells subscribers to leave a master that is gone.
+//! Publishes a Sentinel's events: a new master, and followers that go or return.
 //!
-//! Jedis's pool moves only on `+switch-master`, and ioredis drops its connection on each one. So a
-//! node sends it when a node that has been the master is gone, and not for a mere change of leader.
+//! Jedis's pool moves only on `+switch-master`, and ioredis drops its connection on each one. So a node sends it when
+//! the master has handed over, or a former master is gone. After a mere election, the old master's clients stay.
 
 use group::Group;
 use raft::NodeId;
 
+use crate::client::ClientId;
 use crate::commands::facts::endpoint;
 use crate::commands::reply::host_and_port;
 use crate::node::Node;
@@ -29,33 +30,74 @@ pub(crate) fn note_master(node: &mut Node) {
     }
 }
 
-/// Announces the current master if an earlier one is gone. No command may be paused, because its
-/// reply may be half written.
-pub(crate) fn announce_switch(node: &mut Node) {
+/// Announces the changes since the last call. No command may be paused, because its reply may be half written.
+pub(crate) fn announce_changes(node: &mut Node) {
+    if let Some(master) = current_master(node) {
+        announce_switch(node, master);
+        announce_replicas(node, master);
+    }
+}
+
+/// Announces the master if an earlier one has handed over, or is gone.
+fn announce_switch(node: &mut Node, master: NodeId) {
+    let masters = &node.gateway.watchers.masters;
     let is_gone =
         |id, address: &str| !serves_clients(node, id) || address != address_of(node.group, id);
-    if let Some(master) = current_master(node)
-        && let Some(old_address) = node.gateway.watchers.masters.find(is_gone)
-    {
-        let (old_host, old_port) = host_and_port(old_address);
-        let old = format!("{} {old_host} {old_port}", master_name(node));
-        send_switch(node, &old, master);
-        node.gateway.watchers.masters.forget();
+    let gone = masters.find(is_gone);
+    let relieved = || masters.find(|id, _| id != master && node.group.was_handed_over());
+    let Some(old_address) = gone.or_else(relieved).map(str::to_owned) else {
+        return;
+    };
+    let (old_host, old_port) = host_and_port(&old_address);
+    let old = format!("{} {old_host} {old_port}", master_name(node));
+    let is_down = gone.is_some();
+    for client in node.gateway.sessions.select(|it| it.is_subscribed()) {
+        let (host, port) = endpoint(node, client, master);
+        let switch = format!("{old} {host} {port}");
+        let replica = replica_text(node, client, (old_host, old_port), master);
+        let sessions = &mut node.gateway.sessions;
+        // node-redis listens for the events around the switch, and not for the switch.
+        if is_down {
+            send_event(sessions, client, "+sdown", &format!("master {old}"));
+        }
+        send_event(sessions, client, SWITCH_MASTER, &switch);
+        if !is_down {
+            send_event(sessions, client, "+slave", &replica);
+        }
     }
+    node.gateway.watchers.masters.forget();
+}
+
+/// Announces the followers that have gone or returned, for the clients that read from them.
+fn announce_replicas(node: &mut Node, master: NodeId) {
+    let members = node.group.members();
+    (node.gateway.watchers.masters.down).retain(|id| members.contains_key(id) && *id != master);
+    for (&id, _) in members.iter().filter(|(_, it)| !it.client_addr.is_empty()) {
+        let is_up = serves_clients(node, id);
+        let down = &mut node.gateway.watchers.masters.down;
+        let channel = match is_up {
+            true if down.remove(&id) => "-sdown",
+            false if down.insert(id) => "+sdown",
+            _ => continue,
+        };
+        for client in node.gateway.sessions.select(|it| it.is_subscribed()) {
+            let replica = replica_text(node, client, endpoint(node, client, id), master);
+            send_event(&mut node.gateway.sessions, client, channel, &replica);
+        }
+    }
+}
+
+/// Describes a follower as a Sentinel's events do.
+fn replica_text(
+    node: &Node,
+    client: ClientId,
+    (host, port): (&str, u16),
+    master: NodeId,
+) -> String {
+    let (name, (master_host, master_port)) = (master_name(node), endpoint(node, client, master));
+    format!("slave {host}:{port} {host} {port} @ {name} {master_host} {master_port}")
 }
 
 fn address_of(group: &Group, id: NodeId) -> &str {
     group.members().get(&id).map_or("", |it| &it.client_addr)
-}
-
-/// Sends the events of a failover. `old` holds the name, host and port of the old master.
-fn send_switch(node: &mut Node, old: &str, master: NodeId) {
-    for client in node.gateway.sessions.select(|it| it.is_subscribed()) {
-        let (host, port) = endpoint(node, client, master);
-        let switch = format!("{old} {host} {port}");
-        let sessions = &mut node.gateway.sessions;
-        // node-redis listens for this event, and not for the switch.
-        send_event(sessions, client, "+sdown", &format!("master {old}"));
-        send_event(sessions, client, SWITCH_MASTER, &switch);
-    }
 }

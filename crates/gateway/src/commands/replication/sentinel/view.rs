@@ -1,6 +1,5 @@
 //! A Sentinel's view of the cluster: the master, and the nodes that serve.
 
-use group::Member;
 use raft::NodeId;
 
 use crate::node::Node;
@@ -19,19 +18,17 @@ pub(crate) fn awaits_master(node: &Node) -> bool {
 }
 
 /// Returns the leader, unless it is gone, not ready, or about to stop.
-pub(super) fn current_master(node: &Node) -> Option<NodeId> {
+pub(crate) fn current_master(node: &Node) -> Option<NodeId> {
     let leader = node.group.consensus().leader;
     leader.filter(|id| serves_clients(node, *id))
 }
 
 /// Returns true if a member takes clients, as far as this node knows.
 pub(super) fn serves_clients(node: &Node, id: NodeId) -> bool {
-    let stays = |it: &Member| it.is_alive && it.stopping.is_none();
-    node.group.serves(id)
-        && match id == node.gateway.config.node {
-            true => !node.gateway.is_stopping(),
-            false => node.group.members().get(&id).is_some_and(stays),
-        }
+    match id == node.gateway.config.node {
+        true => node.group.serves(id) && !node.gateway.is_leaving(),
+        false => node.group.stays(id),
+    }
 }
 
 pub(super) fn master_name<'a>(node: &'a Node) -> &'a str {

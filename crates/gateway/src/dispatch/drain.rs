@@ -1,0 +1,67 @@
+//! Redirects or holds back the requests that reach a node while it [drains](crate::drain).
+
+use std::ops::ControlFlow::{self, Break, Continue};
+
+use kv::CommandSpec;
+use kv::routing::Need;
+
+use crate::client::{ClientId, ClientPort};
+use crate::commands::{current_master, same_port};
+use crate::drain::Phase;
+use crate::node::Node;
+
+use super::{Run, Taken};
+
+impl Node<'_> {
+    /// Breaks if the request does not run on this node.
+    #[cold]
+    pub(super) fn send_on(
+        &mut self,
+        client: ClientId,
+        run: &mut Run,
+        spec: &CommandSpec,
+        args: &[&[u8]],
+    ) -> ControlFlow<Taken> {
+        if self.session(client).info.port == ClientPort::Relayed {
+            return Continue(());
+        }
+        if self.gateway.drain_phase() == Some(Phase::ClosingAll) {
+            self.gateway.sessions.stall(client);
+            return Break(Taken::No);
+        }
+        if self.gateway.closes_at(client, spec) && self.is_alone(client, run) {
+            self.gateway.sessions.quit(client);
+            return Break(Taken::Yes);
+        }
+        match self.redirection(client, spec, args) {
+            Some(error) => Break(self.turn_away(client, run, spec, &error)),
+            None => Continue(()),
+        }
+    }
+
+    /// Returns the error that sends a request to the master, if its client understands one.
+    fn redirection(&self, client: ClientId, spec: &CommandSpec, args: &[&[u8]]) -> Option<String> {
+        // Some clients would repeat a transaction at the new node without its WATCH.
+        let session = self.gateway.sessions.find(client);
+        let session = session.filter(|it| it.watches().is_empty())?;
+        if !session.is_direct() && !session.can_redirect {
+            return None;
+        }
+        let Ok(Need::Slot(slot)) = self.need(client, spec, args) else {
+            return None;
+        };
+        let shards = self.group.store().shards();
+        if session.is_direct()
+            && shards.is_sharded()
+            && self.group.store().need_error(Need::Slot(slot)).is_some()
+        {
+            // The slot is not here, and routing knows more.
+            return None;
+        }
+        let (host, port) = same_port(self, client, current_master(self)?);
+        (!host.is_empty()).then(|| match session.is_direct() {
+            true => format!("MOVED {slot} {host}:{port}"),
+            false => format!("REDIRECT {host}:{port}"),
+        })
+    }
+}

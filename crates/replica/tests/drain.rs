@@ -1,0 +1,354 @@
+//! A node that stops or is removed sends its clients to other nodes first.
+
+use replica::internal::DrainTimes;
+use replica::{ClientPort, ClusterSetting, FeatureLevels};
+
+use crate::common::{Client, World, show};
+
+pub(crate) const NOTICE_MS: u64 = 4_000;
+const CLOSING_MS: u64 = 2_000;
+
+/// The time after which a connection is quiet, with a margin.
+const QUIET_MS: u64 = 300;
+
+/// Makes all nodes drain, and lets them become ready.
+pub(crate) fn set_times(world: &mut World) {
+    for replica in world.nodes.iter_mut().flat_map(|it| &mut it.replica) {
+        replica.set_drain_times(DrainTimes {
+            notice_us: NOTICE_MS * 1_000,
+            closing_us: CLOSING_MS * 1_000,
+        });
+    }
+}
+
+fn cluster(count: u64) -> World {
+    let mut world = World::ready(count);
+    set_times(&mut world);
+    world.run_ms(500);
+    world
+}
+
+fn ask(world: &mut World, client: Client, request: &str) -> String {
+    world.show(client, &Vec::from_iter(request.split(' ')))
+}
+
+fn stop(world: &mut World, node: u64) {
+    let now = world.now;
+    world.replica(node).begin_shutdown(now);
+    world.settle();
+}
+
+fn is_closed(world: &mut World, client: Client) -> bool {
+    world.node(client.node).closed.contains(&client.id)
+}
+
+/// Returns the time until a stopping node may exit.
+fn stop_ms(world: &mut World, node: u64) -> u64 {
+    let began_us = world.now.mono_us;
+    world.run_until("the stop ends", |it| it.replica(node).shutdown_finished());
+    (world.now.mono_us - began_us) / 1_000
+}
+
+/// Runs the notice to its end, while each client sends a request every 100 ms.
+fn outlast_notice(world: &mut World, clients: &[Client]) {
+    let node = clients[0].node;
+    while !world.replica(node).is_closing_clients() {
+        for &client in clients {
+            assert!(!ask(world, client, "INCR n").starts_with('-'));
+        }
+        world.run_ms(100);
+    }
+}
+
+#[test]
+fn a_stopping_leader_hands_over_turns_unready_and_serves_until_its_clients_have_left() {
+    let mut world = cluster(3);
+    let (old, follower) = (world.leader(), world.follower());
+    let (client, sentinel) = (world.client(old), world.client(follower));
+    ask(&mut world, sentinel, "SUBSCRIBE +switch-master");
+    assert!(world.replica(old).metrics().ready);
+    stop(&mut world, old);
+    world.run_ms(100);
+    let new = world.leader();
+    assert_ne!(new, old);
+    assert!(!world.replica(old).metrics().ready);
+    let switch = format!("mymaster 127.0.0.1 {} 127.0.0.1 {}", 7000 + old, 7000 + new);
+    assert_eq!(
+        world.replies(sentinel),
+        [format!("[message +switch-master {switch}]")]
+    );
+
+    world.run_ms(NOTICE_MS / 2);
+    assert!(world.replica(old).accepts_clients());
+    let late = world.client(old);
+    assert_eq!(ask(&mut world, client, "INCR n"), "1");
+    assert_eq!(ask(&mut world, late, "GET n"), "1");
+    assert!(!world.replica(old).shutdown_finished());
+    for client in [client, late] {
+        world.replica(old).client_disconnected(client.id);
+    }
+    assert!(stop_ms(&mut world, old) <= QUIET_MS);
+}
+
+#[test]
+fn a_node_does_not_drain_for_nobody() {
+    let mut world = cluster(3);
+    let node = world.follower();
+    world.client_at(node, ClientPort::Sentinel);
+    let operator = world.client(node);
+    ask(&mut world, operator, "CONFIG GET maxmemory");
+    stop(&mut world, node);
+    assert!(!world.replica(node).accepts_clients());
+    assert_eq!(stop_ms(&mut world, node), 0);
+}
+
+#[test]
+fn a_node_does_not_drain_if_no_other_would_serve() {
+    for (count, crashes) in [(1, false), (2, false), (3, true)] {
+        let mut world = cluster(count);
+        let node = world.leader();
+        if crashes {
+            let follower = world.follower();
+            world.crash(follower);
+        }
+        world.client(node);
+        stop(&mut world, node);
+        assert!(!world.replica(node).accepts_clients());
+        assert!(stop_ms(&mut world, node) < 100, "{count} nodes");
+    }
+}
+
+#[test]
+fn a_drain_ends_when_the_other_nodes_stop_too() {
+    let mut world = cluster(3);
+    for node in 1..=3 {
+        world.client(node);
+        stop(&mut world, node);
+    }
+    for node in 1..=3 {
+        assert!(stop_ms(&mut world, node) < 100, "node {node}");
+    }
+}
+
+#[test]
+fn each_connection_closes_at_the_safest_point() {
+    let mut world = cluster(3);
+    let node = world.follower();
+    let [idle, pooled, busy, stuck] = [(); 4].map(|()| world.client(node));
+    let [transaction, watcher] = [(); 2].map(|()| world.client(node));
+    world.send(stuck, &[&["BLPOP", "never", "0"]]);
+    ask(&mut world, transaction, "MULTI");
+    ask(&mut world, watcher, "WATCH k");
+    stop(&mut world, node);
+    outlast_notice(&mut world, &[pooled, busy]);
+    assert!(!world.replica(node).accepts_clients());
+    assert!(is_closed(&mut world, idle));
+
+    // A pool's check fails, and the request behind it does not run.
+    world.send(pooled, &[&["PING"], &["SET", "behind", "1"]]);
+    world.settle();
+    assert!(is_closed(&mut world, pooled));
+    assert_eq!(world.replies(pooled), [""; 0]);
+
+    // A client that holds its connection for several requests has time for them.
+    assert_eq!(ask(&mut world, busy, "SET k v"), "OK");
+    world.run_ms(150);
+    assert_eq!(ask(&mut world, busy, "GET behind"), "nil");
+    world.run_ms(150);
+    assert_eq!(ask(&mut world, busy, "SELECT 0"), "OK");
+    assert!(!is_closed(&mut world, busy));
+    assert_eq!(ask(&mut world, busy, "SET k w"), "OK");
+    assert!(is_closed(&mut world, busy));
+
+    assert_eq!(ask(&mut world, transaction, "SET t 1"), "QUEUED");
+    assert_eq!(ask(&mut world, transaction, "EXEC"), "[OK]");
+    assert!(is_closed(&mut world, transaction));
+
+    assert!(!is_closed(&mut world, watcher) && !is_closed(&mut world, stuck));
+    assert!(stop_ms(&mut world, node) <= CLOSING_MS + QUIET_MS);
+    assert!(is_closed(&mut world, watcher) && is_closed(&mut world, stuck));
+    assert_eq!(world.replies(stuck), [""; 0]);
+}
+
+#[test]
+fn a_short_wait_ends_by_itself_before_its_connection_closes() {
+    let mut world = cluster(3);
+    let node = world.follower();
+    let worker = world.client(node);
+    stop(&mut world, node);
+    world.run_ms(NOTICE_MS - 100);
+    assert_eq!(ask(&mut world, worker, "BLPOP jobs 1"), "nil");
+    assert!(is_closed(&mut world, worker));
+}
+
+#[test]
+fn a_client_that_is_never_idle_gets_a_reply_for_each_write_that_has_run() {
+    let mut world = cluster(3);
+    world.latency_ms = 20;
+    let (node, leader) = (world.follower(), world.leader());
+    let client = world.client(node);
+    stop(&mut world, node);
+    world.run_until("the connection closes", |world| {
+        let is_over = is_closed(world, client);
+        if !is_over {
+            world.send(client, &[&["INCR", "n"]]);
+        }
+        is_over
+    });
+    assert!(stop_ms(&mut world, node) <= QUIET_MS);
+    let replies = world.replies(client);
+    assert!(replies.len() as u64 > NOTICE_MS / 20);
+    let reader = world.client(leader);
+    assert_eq!(ask(&mut world, reader, "GET n"), replies.len().to_string());
+}
+
+#[test]
+fn only_clients_that_understand_a_redirection_get_one() {
+    let mut world = cluster(3);
+    for node in 1..=3 {
+        let mode = ClusterSetting::parse("redis-mode", "cluster").expect("valid");
+        world.replica(node).configure_cluster(vec![mode]);
+    }
+    let old = world.leader();
+    let [direct, watcher] = [(); 2].map(|()| world.client_at(old, ClientPort::Direct));
+    let [plain, valkey] = [(); 2].map(|()| world.client(old));
+    assert_eq!(ask(&mut world, valkey, "CLIENT CAPA redirect"), "OK");
+    assert_eq!(ask(&mut world, direct, "SET k v"), "OK");
+    assert_eq!(ask(&mut world, watcher, "WATCH k"), "OK");
+    stop(&mut world, old);
+    world.run_ms(100);
+
+    let new = world.leader();
+    let moved = format!("-MOVED {} 127.0.0.1:{}", kv::key_slot(b"k"), 9000 + new);
+    assert_eq!(ask(&mut world, direct, "INCR k"), moved);
+    assert_eq!(ask(&mut world, direct, "PING"), "PONG");
+    let slots = ask(&mut world, direct, "CLUSTER SLOTS");
+    assert!(slots.starts_with(&format!("[[0 16383 [127.0.0.1 {} ", 9000 + new)));
+    assert!(!slots.contains(&format!(" {} ", 9000 + old)), "{slots}");
+    let transaction = world.pipeline(direct, &[&["MULTI"], &["SET", "k", "w"], &["EXEC"]]);
+    assert_eq!(show(&transaction[1]), moved);
+    assert!(show(&transaction[2]).starts_with("-EXECABORT"));
+    let redirect = format!("-REDIRECT 127.0.0.1:{}", 7000 + new);
+    assert_eq!(ask(&mut world, valkey, "GET k"), redirect);
+
+    ask(&mut world, plain, "CLUSTER SLOTS");
+    assert_eq!(ask(&mut world, plain, "GET k"), "v");
+    let watched = world.pipeline(watcher, &[&["MULTI"], &["SET", "k", "x"], &["EXEC"]]);
+    assert_eq!(show(&watched[2]), "[OK]");
+}
+
+#[test]
+fn a_client_that_has_asked_for_it_gets_one_notice() {
+    const ON: &str = "CLIENT MAINT_NOTIFICATIONS ON moving-endpoint-type internal-ip";
+    let mut world = cluster(3);
+    let node = world.follower();
+    let [asking, silent, late] = [(); 3].map(|()| world.client(node));
+    assert!(ask(&mut world, asking, ON).contains("need RESP3"));
+    for client in [asking, silent, late] {
+        ask(&mut world, client, "HELLO 3");
+    }
+    assert_eq!(ask(&mut world, asking, ON), "OK");
+    assert_eq!(ask(&mut world, silent, ON), "OK");
+    assert_eq!(
+        ask(&mut world, silent, "CLIENT MAINT_NOTIFICATIONS OFF"),
+        "OK"
+    );
+    assert_eq!(
+        ask(&mut world, late, "CLIENT MAINT_NOTIFICATIONS ON other"),
+        "-ERR syntax error"
+    );
+    stop(&mut world, node);
+    world.run_ms(1_000);
+    assert_eq!(ask(&mut world, late, ON), "OK");
+    world.run_ms(1_000);
+    assert_eq!(world.replies(silent), [""; 0]);
+    assert_eq!(world.replies(asking), ["[MOVING 1700000000000 4 nil]"]);
+    assert_eq!(world.replies(late), ["[MOVING 1700000000000 3 nil]"]);
+}
+
+#[test]
+fn wait_needs_no_follower_that_drains() {
+    let mut world = cluster(3);
+    let (leader, follower) = (world.leader(), world.follower());
+    let client = world.client(leader);
+    world.client(follower);
+    assert!(ask(&mut world, client, "INFO replication").contains("connected_slaves:2"));
+    stop(&mut world, follower);
+    assert!(ask(&mut world, client, "INFO replication").contains("connected_slaves:1"));
+}
+
+fn is_member(world: &mut World, node: u64) -> bool {
+    let leader = world.leader();
+    let members = world.replica(leader).group().members();
+    members.contains_key(&raft::NodeId(node))
+}
+
+#[test]
+fn a_removal_waits_until_the_clients_of_its_node_have_left() {
+    for role in ["leader", "follower", "learner"] {
+        let mut world = cluster(4);
+        let leader = world.leader();
+        let node = if role == "leader" {
+            leader
+        } else {
+            world.follower()
+        };
+        let (operator, client) = (world.client(leader), world.client(node));
+        if role == "learner" {
+            assert_eq!(
+                ask(&mut world, operator, &format!("QUORATE DEMOTE {node}")),
+                "OK"
+            );
+        }
+        world.send(operator, &[&["QUORATE", "REMOVE-NODE", &node.to_string()]]);
+        world.run_ms(NOTICE_MS / 2);
+        assert!(is_member(&mut world, node), "{role}");
+        assert!(!world.replica(node).metrics().ready, "{role}");
+        let leader = world.leader();
+        let second = world.client(leader);
+        let refusal = ask(&mut world, second, &format!("QUORATE PROMOTE {node}"));
+        assert!(refusal.contains("is being removed"), "{role}: {refusal}");
+
+        outlast_notice(&mut world, &[client]);
+        world.run_ms(QUIET_MS);
+        assert!(is_closed(&mut world, client), "{role}");
+        world.run_ms(QUIET_MS + 100);
+        assert!(!is_member(&mut world, node), "{role}");
+        assert_eq!(world.replies(operator), ["OK"], "{role}");
+    }
+}
+
+#[test]
+fn a_removal_waits_neither_for_an_unused_node_nor_for_one_that_has_died() {
+    for has_client in [false, true] {
+        let mut world = cluster(4);
+        let (leader, node) = (world.leader(), world.follower());
+        let operator = world.client(leader);
+        if has_client {
+            world.client(node);
+        }
+        world.send(operator, &[&["QUORATE", "REMOVE-NODE", &node.to_string()]]);
+        world.run_ms(200);
+        assert_eq!(is_member(&mut world, node), has_client);
+        world.crash(node);
+        world.run_ms(100);
+        assert_eq!(world.replies(operator), ["OK"]);
+    }
+}
+
+#[test]
+fn a_stop_drains_before_the_feature_level_has_risen() {
+    let levels = FeatureLevels {
+        newest: 7,
+        ..FeatureLevels::OF_THIS_RELEASE
+    };
+    let mut world = World::of_release(levels, 3, |_| {});
+    world.await_ready();
+    set_times(&mut world);
+    world.run_ms(500);
+    let node = world.leader();
+    let client = world.client(node);
+    stop(&mut world, node);
+    outlast_notice(&mut world, &[client]);
+    assert_ne!(world.leader(), node);
+}
