@@ -1,7 +1,7 @@
 //! A client connection that fails over between nodes.
 //!
 //! Any node serves any command, so the client only needs a live one. It starts with the node used
-//! last, then cycles through the given addresses and those learned from CLUSTER NODES. Of a sharded
+//! last, then cycles through the given addresses and those that a node has named. Of a sharded
 //! cluster it learns only the shard that it has reached, because another shard would answer differently.
 
 use std::{
@@ -257,16 +257,19 @@ impl Cluster {
     }
 }
 
-/// With shards, CLUSTER NODES lists direct ports. Only INFO has the ordinary ones.
+/// With shards, CLUSTER NODES lists direct ports, and a plain node refuses it. Only INFO then has the ordinary ports.
 fn ask_for_neighbours(
     connection: &mut Connection,
     keeps_port: bool,
     timeout: Duration,
 ) -> Result<Neighbours, ClientError> {
-    let (own, has_others) = own_shard(&connection.call(&["CLUSTER", "NODES"], timeout)?);
+    let nodes = connection.call(&["CLUSTER", "NODES"], timeout)?;
+    let is_plain =
+        matches!(&nodes, Value::Error(text) if text.ends_with(b"cluster support disabled"));
+    let (own, has_others) = own_shard(&nodes);
     let mut addresses = addresses_of(&own);
     let is_direct = has_others && own_port(&own) == Some(connection.address().port);
-    if has_others && !is_direct && keeps_port {
+    if is_plain || (has_others && !is_direct && keeps_port) {
         let info = connection.call(&["INFO", "raft", "status"], timeout)?;
         let info = NodeInfo::parse(&String::from_utf8_lossy(
             info.as_bytes().unwrap_or_default(),

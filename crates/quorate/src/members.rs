@@ -26,6 +26,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The interval for printing progress.
 const PRINT_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The intent of a member whose removal has begun.
+const LEAVING: &str = "is being removed";
+
 impl ClusterArguments {
     fn admin(&self) -> Result<Admin, Failure> {
         let (mut addresses, login) = self.resolve()?;
@@ -171,9 +174,10 @@ fn await_node(
         };
         let behind = members.commit.saturating_sub(node.matched);
         let is_settled = node.intent.is_empty() && !members.is_changing;
-        let has_left = members.members.iter().any(|other| {
-            other.intent == "is being removed" || other.intent.starts_with("replaces node")
-        });
+        let has_left = members
+            .members
+            .iter()
+            .any(|other| other.intent == LEAVING || other.intent.starts_with("replaces node"));
         match () {
             () if is_settled && node.is_voter && !has_left => Progress::Done(format!(
                 "node {id} votes; the voters are {}",
@@ -193,7 +197,13 @@ fn await_node(
 
 pub(crate) fn remove(arguments: &TakeArguments) -> Result<ExitCode, Failure> {
     let (mut admin, id) = (arguments.cluster.admin()?, arguments.id);
-    take(&mut admin, "REMOVE-NODE", arguments)?;
+    if let Err(failure) = take(&mut admin, "REMOVE-NODE", arguments) {
+        // A node can drain for longer than the leader's answer waits.
+        let is_leaving = |it: Members| it.find(id).is_some_and(|node| node.intent == LEAVING);
+        if !admin.members().is_ok_and(is_leaving) {
+            return Err(failure);
+        }
+    }
     let line = watch(&mut admin, |members| match members.find(id) {
         None => Progress::Done(format!(
             "node {id} is removed, and its id is not used again; the voters are {}",

@@ -123,7 +123,7 @@ fn addresses_are_no_more_open_than_those_of_redis() {
         ),
         (tls, "bind", "0.0.0.0:6380", "plain port 6379"),
         (tls, "tls-client-auth", "required", "plain port"),
-        ("bind ::1", "redis-mode", "standalone", ""),
+        ("bind ::1", "redis-mode", "plain", ""),
         ("bind ::1\ncluster-enabled yes", "redis-mode", "cluster", ""),
         (sentinel, "sentinel-master-name", "jobs", ""),
         (sentinel, "sentinel-bind", "127.0.0.1:26379", ""),

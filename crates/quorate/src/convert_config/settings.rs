@@ -100,7 +100,7 @@ pub(super) fn convert_mode(
     let is_cluster = line.as_ref().map_or(Ok(false), Line::is_yes)?;
     let mode = match is_cluster || has_sentinel {
         true => "cluster",
-        false => "standalone",
+        false => "plain",
     };
     conversion.set("redis-mode", mode.to_owned(), &Vec::from_iter(&line));
     Ok(())
