@@ -89,8 +89,9 @@ storage:
   # Empty: the default class. Choose one with volumeBindingMode WaitForFirstConsumer.
   className: ""
 
-# Further settings of `quorate serve`, such as {log-format: json, maxmemory-policy: volatile-ttl}.
+# Further settings of `quorate serve`, such as {redis-mode: plain, log-format: json, maxmemory-policy: volatile-ttl}.
 settings: {}
+# A stopping pod leaves the Service, and serves its clients for half of this time while they move.
 shutdownTimeoutSeconds: 10
 clusterDomain: cluster.local
 

@@ -140,7 +140,7 @@ spec:
             timeoutSeconds: 3
             failureThreshold: 6
           {{- if semverCompare ">=1.30-0" .Capabilities.KubeVersion.Version }}
-          # The Service drops the pod before SIGTERM closes its port.
+          # The Service drops the pod before the drain begins, so clients that move reach another pod.
           lifecycle:
             preStop: {sleep: {seconds: 5}}
           {{- end }}
