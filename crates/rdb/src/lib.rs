@@ -31,6 +31,8 @@ pub mod json;
 mod lzf;
 mod malformed;
 mod module;
+#[doc(hidden)]
+pub mod newer;
 mod packed;
 pub mod payload;
 mod pieces;

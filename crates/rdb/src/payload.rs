@@ -43,10 +43,16 @@ pub fn summed(payload: &[u8]) -> &[u8] {
 /// Like [`open`], for a caller that has computed the checksum of [`summed`].
 #[must_use]
 pub fn open_with_sum(payload: &[u8], computed: u64) -> Option<Payload<'_>> {
-    let (contents, footer) = payload.split_at_checked(payload.len().checked_sub(FOOTER_BYTES)?)?;
-    let (version, sum) = footer.split_first_chunk()?;
-    let dialect = Dialect::of_version(u32::from(u16::from_le_bytes(*version)))?;
-    (computed.to_le_bytes() == sum).then_some(Payload { dialect, contents })
+    let (contents, version, sum) = split(payload)?;
+    let dialect = Dialect::of_version(version)?;
+    (sum == computed).then_some(Payload { dialect, contents })
+}
+
+/// Returns a payload's contents, version and checksum.
+pub(crate) fn split(payload: &[u8]) -> Option<(&[u8], u32, u64)> {
+    let (contents, [low, high, sum @ ..]) = payload.split_last_chunk::<FOOTER_BYTES>()?;
+    let version = u16::from_le_bytes([*low, *high]);
+    Some((contents, version.into(), u64::from_le_bytes(*sum)))
 }
 
 /// Appends the version and the checksum.

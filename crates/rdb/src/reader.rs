@@ -3,7 +3,8 @@
 //! A file has a header (`REDIS` and four version digits, or `VALKEY` and three), items, and a
 //! checksum. An item's first byte marks it as a key of some type or as metadata, such as a database
 //! number or an expiry. A [`Decoder`] reads the values. Source: `rdb.c` and `rdb.h` of Redis and
-//! Valkey; tried with files of versions 2 to 13.
+//! Valkey; tried with files of versions 2 to 13. A newer file is read up to its first unknown type or
+//! opcode.
 //!
 //! A dump is often the only copy, so the reader checks everything, including the sum at the end.
 //! Every error has an offset.
@@ -21,10 +22,13 @@ use self::input::Input;
 use crate::{
     Completeness, Decoder, Dialect, Element, Input as _, Kind, SearchIndex, Text, bloom, json,
     module,
+    newer::{self, UnknownType},
 };
 
 /// The first version that has a checksum.
 const VERSION_WITH_CHECKSUM: u32 = 5;
+/// Types count up from 0 and opcodes down from 255, so an unknown byte from here on is an opcode.
+const OPCODE_MIN: u8 = 128;
 /// No Redis has been configured with more databases than fit this.
 const DATABASE_MAX: u64 = i32::MAX as u64;
 /// The length of the random marker after a file taken from a replication stream, as
@@ -105,7 +109,7 @@ impl<R: BufRead> Reader<R> {
         let version = digits
             .iter()
             .fold(0, |number, digit| number * 10 + u32::from(digit - b'0'));
-        if version == 0 || Dialect::of_version(version) != Some(dialect) {
+        if version == 0 || newer::dialect(version) != Some(dialect) {
             let at = (header.len() - digits.len()) as u64;
             return Err(RdbError::new(at, Damage::Version(version)));
         }
@@ -272,13 +276,7 @@ impl<R: BufRead> Reader<R> {
     fn key(&mut self, at: u64, encoding: u8) -> Result<Item, RdbError> {
         let Some(kind) = self.decoder.kind(encoding) else {
             // The offset of the type byte is more useful than that of the value.
-            return Err(RdbError::new(
-                at,
-                match encoding {
-                    6 => Damage::PreRelease("a module's value"),
-                    _ => Damage::UnknownType(encoding),
-                },
-            ));
+            return Err(RdbError::new(at, self.unknown_item(encoding)));
         };
         let mut name = Text::default();
         name.read(&mut self.input)?;
@@ -302,6 +300,20 @@ impl<R: BufRead> Reader<R> {
             return Ok(Item::Skipped("key of more than 512 MiB"));
         }
         Ok(Item::Key(key))
+    }
+
+    /// Explains an item that begins with an unknown byte.
+    fn unknown_item(&mut self, number: u8) -> Damage {
+        let version = self.version;
+        match number {
+            6 => Damage::PreRelease("a module's value"),
+            _ if !newer::is_newer(version) => Damage::UnknownType(number),
+            OPCODE_MIN.. => Damage::NewerOpcode { number, version },
+            _ => match Text::default().read(&mut self.input) {
+                Ok(key) => Damage::NewerType(UnknownType { number, version }, key.to_vec()),
+                Err(_) => Damage::UnknownType(number),
+            },
+        }
     }
 
     /// Compares the sum.

@@ -1,6 +1,6 @@
 //! Errors in RDB files.
 
-use crate::{Dialect, Malformed};
+use crate::{Malformed, newer::UnknownType};
 
 /// A file that cannot be read on.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -30,14 +30,8 @@ pub enum Damage {
         "the whole file is compressed: set Valkey's rdb-compression to yes or no, and save again"
     )]
     CompressedWhole,
-    /// A newer program made it.
-    #[error(
-        "RDB version {0} is unknown, and may be newer than this program (it reads 1 to {redis}, and {first} to \
-         {last} of Valkey)",
-        redis = Dialect::REDIS_VERSION_MAX,
-        first = Dialect::VALKEY_VERSIONS.start(),
-        last = Dialect::VALKEY_VERSIONS.end()
-    )]
+    /// The version does not fit the server that the header names.
+    #[error("RDB version {0} is unknown: Redis counts from 1 to 79, and Valkey from 80 on")]
     Version(u32),
     /// The system cannot read it.
     #[error("cannot read the file: {0}")]
@@ -70,4 +64,15 @@ pub enum Damage {
     /// Something follows the end.
     #[error("damaged: {0} bytes follow the end of the RDB file")]
     Trailing(u64),
+    /// A newer file has an unknown type, at this key.
+    #[doc(hidden)]
+    #[error("{}", .0.explain(.1))]
+    NewerType(UnknownType, Vec<u8>),
+    /// A newer file has an unknown item that is not a key.
+    #[doc(hidden)]
+    #[error(
+        "the opcode {number} of RDB version {version} is unknown: upgrade Quorate, or copy the keys with \
+         `quorate import --from`, without --follow"
+    )]
+    NewerOpcode { number: u8, version: u32 },
 }

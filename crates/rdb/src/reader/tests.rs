@@ -273,11 +273,9 @@ fn a_file_that_is_none_is_refused_by_name() {
     assert!(damage(b"VCS\x01\x01\x00\x01..").contains("the whole file is compressed"));
     assert!(damage(b"REDIS00x0").starts_with("at byte 0: not an RDB file"));
     for (header, version) in [
-        (b"REDIS0016", "at byte 5: RDB version 16 is unknown"),
-        (b"REDIS0080", "version 80"),
+        (b"REDIS0080", "at byte 5: RDB version 80 is unknown"),
         (b"REDIS0000", "version 0"),
         (b"VALKEY011", "at byte 6: RDB version 11 is unknown"),
-        (b"VALKEY083", "version 83"),
     ] {
         assert!(damage(header).contains(version), "{version}");
     }
@@ -300,6 +298,54 @@ fn files_of_valkey_give_numbers_other_meanings() {
     file.extend(b"\xf3\x03job\x01\x01\x02");
     let moving = read(&Builder(file).end()).unwrap_err();
     assert!(moving.to_string().contains("slots were being moved"));
+}
+
+#[test]
+fn a_newer_file_is_read_in_the_dialect_of_its_header() {
+    let field = "Field { name: [102], value: [118], expires_at_ms: None }";
+    for (header, hash) in [
+        (b"REDIS0017", &b"\x01\x00\x01f\x01v"[..]),
+        (
+            b"VALKEY083",
+            b"\x01\x01f\x01v\xff\xff\xff\xff\xff\xff\xff\xff",
+        ),
+    ] {
+        let file = Builder(header.to_vec()).key(22, "h").raw(hash).end();
+        assert_eq!(read(&file).unwrap(), [string(0, "h", field, None)]);
+    }
+}
+
+#[test]
+fn an_unknown_item_of_a_newer_file_is_named() {
+    for (header, number, part) in [
+        (
+            b"REDIS0017",
+            40,
+            "the key \"new\" has the unknown type 40 of Redis's RDB version 17",
+        ),
+        (
+            b"VALKEY083",
+            25,
+            "the key \"new\" has the unknown type 25 of Valkey's RDB version 83",
+        ),
+        (
+            b"REDIS0017",
+            241,
+            "the opcode 241 of RDB version 17 is unknown",
+        ),
+        (
+            b"VALKEY083",
+            242,
+            "the opcode 242 of RDB version 83 is unknown",
+        ),
+    ] {
+        let known = Builder(header.to_vec()).key(0, "k").text("v");
+        let error = read(&known.key(number, "new").end())
+            .unwrap_err()
+            .to_string();
+        let start = format!("at byte 14: {part}: upgrade Quorate");
+        assert!(error.starts_with(&start), "{error}");
+    }
 }
 
 #[test]
