@@ -133,6 +133,69 @@ fn damage_is_an_error_even_if_the_sum_is_right() {
     }
 }
 
+/// Returns a payload with `more` after its value, and with another version.
+fn with_version(payload: &[u8], more: &[u8], version: u16) -> Vec<u8> {
+    let mut bytes = [&payload[..payload.len() - 10], more, &version.to_le_bytes()].concat();
+    bytes.extend(rdb::crc64(0, &bytes).to_le_bytes());
+    bytes
+}
+
+const WRONG_FOOTER: &str = "-ERR DUMP payload version or checksum are wrong|";
+
+#[test]
+fn a_newer_payload_is_restored_whole_or_not_at_all_from_level_8_on() {
+    let (mut replica, mut old) = (Replica::new(), Replica::new());
+    old.store.set_feature_level(7);
+    replica.run("JSON.SET document $ [1]");
+    replica.run("BF.ADD filter item");
+    for key in fill(&mut replica).into_iter().chain(["document", "filter"]) {
+        let payload = dump(&replica, key);
+        for version in [17, 83] {
+            let newer = with_version(&payload, b"", version);
+            assert_eq!(restore(&mut old, "copy", &newer), WRONG_FOOTER, "{key}");
+            assert_eq!(restore(&mut replica, "copy", &newer), "+OK|", "{key}");
+            assert_eq!(dump(&replica, "copy"), payload, "{key}");
+        }
+        let longer = with_version(&payload, b"more", 17);
+        assert_eq!(
+            restore(&mut replica, "part", &longer),
+            "-ERR Bad data format|",
+            "{key}"
+        );
+        assert_eq!(replica.run("EXISTS part"), ":0|");
+        // Redis ignores such bytes in a known version.
+        let longer = with_version(&payload, b"more", 15);
+        assert_eq!(restore(&mut replica, "copy", &longer), "+OK|", "{key}");
+    }
+}
+
+#[test]
+fn an_unknown_type_of_a_newer_payload_is_named_from_level_8_on() {
+    let mut replica = Replica::new();
+    let payload = with_version(&[0; 10], b"\x28\x01a", 17);
+    let reply = restore(&mut replica, "new", &payload);
+    let start = "-ERR Bad data format: the key \"new\" has the unknown type 40 of Redis's RDB version 17: upgrade";
+    assert!(reply.starts_with(start), "{reply}");
+    let mut old = Replica::new();
+    old.store.set_feature_level(7);
+    assert_eq!(restore(&mut old, "new", &payload), WRONG_FOOTER);
+}
+
+#[test]
+fn newer_libraries_are_restored_from_level_8_on() {
+    let source = b"#!lua name=one\nredis.register_function('one', function() return 1 end)";
+    let payload = with_version(&rdb::functions::dump([&source[..]]), b"", 17);
+    for (level, reply) in [(7, WRONG_FOOTER), (8, "+OK|")] {
+        let mut replica = Replica::new();
+        replica.store.set_feature_level(level);
+        assert_eq!(
+            replica.run_args(&[b"function", b"restore", &payload]),
+            reply
+        );
+        assert_eq!(replica.run("FCALL one 0") == ":1|", level == 8);
+    }
+}
+
 #[test]
 fn a_time_to_live_is_relative_or_a_point_in_time() {
     let mut replica = Replica::new();

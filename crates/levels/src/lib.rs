@@ -212,6 +212,10 @@ pub const DECLINES: u32 = 8;
 #[doc(hidden)]
 pub const DRAIN: u32 = 8;
 
+/// RESTORE and FUNCTION RESTORE read the known types of a newer version of the RDB format.
+#[doc(hidden)]
+pub const NEWER_PAYLOADS: u32 = 8;
+
 /// `redis-mode` has the value `plain`.
 #[doc(hidden)]
 pub const PLAIN_MODE: u32 = 8;

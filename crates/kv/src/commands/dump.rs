@@ -4,7 +4,7 @@ mod bloom;
 mod json;
 
 use rdb::payload::{self, Payload};
-use rdb::{Completeness, Decoder, Element, Malformed, Writer, crc64};
+use rdb::{Completeness, Decoder, Element, Malformed, Writer, crc64, newer};
 use resp::Encoder;
 
 use crate::data::values::stream::REDIS_8_LEVEL;
@@ -72,6 +72,7 @@ pub(crate) fn restore(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut 
     let value = match restore_value(context, payload) {
         Ok(Some(value)) => value,
         Ok(None) => return,
+        Err(BAD_FORMAT) => return refuse_format(key, payload, out),
         Err(error) => return out.error(error),
     };
     let now_ms = context.now_ms();
@@ -95,6 +96,27 @@ pub(crate) fn restore(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut 
         }
     }
     out.ok();
+}
+
+/// Refuses a payload with a valid footer, and names its type if a newer server has added it.
+fn refuse_format(key: &[u8], payload: &[u8], out: &mut Encoder<'_>) {
+    match newer::unknown_type(payload) {
+        Some(unknown) => out.error(format!("{BAD_FORMAT}: {}", unknown.explain(key))),
+        None => out.error(BAD_FORMAT),
+    }
+}
+
+/// Checks the footer of a payload whose computed checksum is `sum`.
+pub(super) fn open_payload(
+    bytes: &[u8],
+    sum: u64,
+    level: u32,
+) -> Result<Payload<'_>, &'static str> {
+    let payload = match level >= levels::NEWER_PAYLOADS {
+        true => newer::open_with_sum(bytes, sum),
+        false => payload::open_with_sum(bytes, sum),
+    };
+    payload.ok_or(WRONG_FOOTER)
 }
 
 /// `QUORATE UPLOAD key count serialized-value`: adds elements to a key that has exactly `count`,
@@ -232,9 +254,14 @@ fn restore_value(
     let mut is_done = Ok(false);
     (reader.level, reader.skew) = (context.feature_level(), context.state().skew());
     task.repeat_until(0..usize::MAX, steps::VISIT, |part| {
-        let payload = payload::open_with_sum(bytes, sum).ok_or(WRONG_FOOTER);
-        is_done = payload.and_then(|payload| {
-            reader.read(payload, part.len() as u64, &mut value, Duplicates::Refused)
+        is_done = open_payload(bytes, sum, reader.level).and_then(|payload| {
+            let is_whole =
+                reader.read(payload, part.len() as u64, &mut value, Duplicates::Refused)?;
+            let rest = &payload.contents[1 + reader.offset..];
+            match is_whole && newer::has_unread_part(bytes, rest) {
+                true => Err(BAD_FORMAT),
+                false => Ok(is_whole),
+            }
         });
         is_done != Ok(false)
     });

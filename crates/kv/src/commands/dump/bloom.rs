@@ -4,10 +4,10 @@
 //! brings the header. So no client can ask a filter that lacks some of its items.
 
 use rdb::bloom::Header;
-use rdb::{Completeness, Decoder, Element, Malformed, crc64, payload};
+use rdb::{Completeness, Decoder, Element, Malformed, crc64, newer, payload};
 use resp::Encoder;
 
-use super::{BAD_FORMAT, CHECKSUM_PASSES, WRONG_FOOTER};
+use super::{BAD_FORMAT, CHECKSUM_PASSES, open_payload};
 use crate::data::values::bloom::BYTES_MAX;
 use crate::data::{BloomValue, Expiry, KeyEvent, StringValue, Value};
 use crate::runtime::WriteContext;
@@ -101,8 +101,8 @@ fn read(
     let Some(sum) = task.finish(context.work(), sum) else {
         return Ok(None);
     };
-    let payload = payload::open_with_sum(payload, sum).ok_or(WRONG_FOOTER)?;
-    let (&number, mut contents) = payload.contents.split_first().ok_or(BAD_FORMAT)?;
+    let opened = open_payload(payload, sum, context.feature_level())?;
+    let (&number, mut contents) = opened.contents.split_first().ok_or(BAD_FORMAT)?;
     meter::charge(contents.len() / DECODED_BYTES_PER_STEP);
     let (mut header, mut error) = (None, BAD_FORMAT);
     let mut add = |element: Element<'_>| -> Result<(), Malformed> {
@@ -120,8 +120,11 @@ fn read(
         }
         Ok(())
     };
-    let read = Decoder::new(payload.dialect).value(number, &mut contents, &mut add);
+    let read = Decoder::new(opened.dialect).value(number, &mut contents, &mut add);
     match (read, header) {
+        (Ok(Completeness::Whole), _) if newer::has_unread_part(payload, contents) => {
+            Err(BAD_FORMAT)
+        }
         (Ok(Completeness::Whole), None) => Ok(Some(bits.into())),
         (Ok(Completeness::Whole), Some(Some(header))) => {
             let filter = BloomValue::new(header, bits).ok_or(BAD_FORMAT)?;

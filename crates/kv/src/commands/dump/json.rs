@@ -3,10 +3,10 @@
 //! A large document arrives as pieces of its text. The key holds that text as a string, until the
 //! last piece turns it into the document.
 
-use rdb::{Completeness, Decoder, Element, Malformed, crc64, payload};
+use rdb::{Completeness, Decoder, Element, Malformed, crc64, newer, payload};
 use resp::Encoder;
 
-use super::{BAD_FORMAT, CHECKSUM_PASSES, WRONG_FOOTER};
+use super::{BAD_FORMAT, CHECKSUM_PASSES, WRONG_FOOTER, open_payload};
 use crate::data::values::json::{Json, Parser, Stop, TOO_LARGE};
 use crate::data::{Expiry, JsonValue, KeyEvent, StringValue, Value};
 use crate::runtime::WriteContext;
@@ -122,7 +122,12 @@ pub(super) fn build(
             false
         });
     }
-    task.once(|| state.root = decode(payload, state.sum, &mut state.text).err().map(Err));
+    let level = context.feature_level();
+    task.once(|| {
+        state.root = decode(payload, state.sum, level, &mut state.text)
+            .err()
+            .map(Err)
+    });
     task.drive(|quantum| {
         if state.root.is_none() {
             state.root = match state.parser.run(&state.text, quantum) {
@@ -139,8 +144,8 @@ pub(super) fn build(
 }
 
 /// Appends the text of a payload whose checksum is `sum`.
-fn decode(payload: &[u8], sum: u64, text: &mut Vec<u8>) -> Result<(), &'static str> {
-    let payload = payload::open_with_sum(payload, sum).ok_or(WRONG_FOOTER)?;
+fn decode(bytes: &[u8], sum: u64, level: u32, text: &mut Vec<u8>) -> Result<(), &'static str> {
+    let payload = open_payload(bytes, sum, level)?;
     let (&number, mut contents) = payload.contents.split_first().ok_or(BAD_FORMAT)?;
     meter::charge(contents.len() / DECODED_BYTES_PER_STEP);
     let mut add = |element: Element<'_>| -> Result<(), Malformed> {
@@ -152,7 +157,7 @@ fn decode(payload: &[u8], sum: u64, text: &mut Vec<u8>) -> Result<(), &'static s
         Ok(())
     };
     match Decoder::new(payload.dialect).value(number, &mut contents, &mut add) {
-        Ok(Completeness::Whole) => Ok(()),
+        Ok(Completeness::Whole) if !newer::has_unread_part(bytes, contents) => Ok(()),
         _ => Err(BAD_FORMAT),
     }
 }

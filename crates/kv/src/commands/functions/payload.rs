@@ -2,11 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use rdb::{functions, payload};
+use rdb::{crc64, functions, payload};
 use resp::Encoder;
 
 use super::{already_exists, forget_all, keep, wrong_arguments};
+use crate::commands::dump::open_payload;
 use crate::runtime::{ReadContext, State, WriteContext};
+use crate::syntax::or_reply;
 use crate::system::{Library, source_of};
 
 /// Steps that the programs of all libraries of one payload may take.
@@ -58,9 +60,8 @@ pub(crate) fn restore(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut 
             "ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.",
         );
     };
-    let Some(payload) = payload::open(args[2]) else {
-        return out.error("ERR DUMP payload version or checksum are wrong");
-    };
+    let sum = crc64(0, payload::summed(args[2]));
+    let payload = or_reply!(out, open_payload(args[2], sum, context.feature_level()));
     let sources = match functions::read(&payload) {
         Ok(sources) => sources,
         Err(error) => return out.error(format!("ERR {error}")),
