@@ -1,5 +1,6 @@
 //! Turns a command of the replication stream into a write of the log.
 
+use rdb::newer;
 use replica::{COMMANDS, DATABASE_COUNT, SourceWrites};
 
 use super::steps::End;
@@ -9,6 +10,11 @@ const NAME_BYTES_SHOWN: usize = 64;
 
 /// Adds a command to `writes`, unless it changes nothing. Fails if Quorate lacks it.
 pub(super) fn push(writes: &mut SourceWrites, selected: u32, args: &[&[u8]]) -> Result<(), End> {
+    if let Some((place, payload)) = known_payload(args)? {
+        let mut args = args.to_vec();
+        args[place] = &payload;
+        return push(writes, selected, &args);
+    }
     let spec = COMMANDS.lookup_request(args);
     let spec = spec.filter(|spec| spec.accepts_argument_count(args.len()));
     match spec {
@@ -24,6 +30,21 @@ pub(super) fn push(writes: &mut SourceWrites, selected: u32, args: &[&[u8]]) -> 
         }
     }
     Ok(())
+}
+
+/// Returns the place of a newer payload in a command, and a copy that every feature level accepts.
+fn known_payload(args: &[&[u8]]) -> Result<Option<(usize, Vec<u8>)>, End> {
+    let place = match *args {
+        [name, key, _, payload, ..] if is(name, "restore") || is(name, "restore-asking") => {
+            if let Some(unknown) = newer::unknown_type(payload) {
+                return Err(End::Stopped(unknown.explain(key)));
+            }
+            3
+        }
+        [name, verb, _, ..] if is(name, "function") && is(verb, "restore") => 2,
+        _ => return Ok(None),
+    };
+    Ok(newer::with_known_version(args[place]).map(|payload| (place, payload)))
 }
 
 pub(super) fn database(number: u32) -> Result<u8, End> {
