@@ -197,7 +197,7 @@ pub(crate) fn refuse_slip(place: &Path) -> Result<(), Failure> {
 /// Takes a backup whose name tells its time and cluster, and applies `--keep`.
 fn take_to_folder(arguments: &BackupArguments, folder: &Address) -> Result<ExitCode, Failure> {
     let bucket = stored::open_bucket(folder)?;
-    let (addresses, login) = arguments.cluster.resolve()?;
+    let (addresses, login) = arguments.cluster.resolve_for_keys()?;
     let mut cluster = Cluster::new(addresses, login);
     let delete = |name, bytes| {
         let delete = |keep| upload::delete_expired(&bucket, keep, name, bytes);
@@ -231,7 +231,7 @@ fn take_to_file(arguments: &BackupArguments, to: &Path) -> Result<ExitCode, Fail
     if !is_directory {
         check_name(to)?;
     }
-    let (addresses, login) = arguments.cluster.resolve()?;
+    let (addresses, login) = arguments.cluster.resolve_for_keys()?;
     let mut cluster = Cluster::new(addresses, login);
     let offer = match obtain_between_scripts(&mut cluster)? {
         Obtained::Snapshot(offer) => offer,
@@ -312,7 +312,7 @@ pub(crate) fn is_of_redis(path: &Path) -> bool {
 
 /// Takes a backup into `file`, which may exist. For a sharded cluster that becomes the folder of a set.
 pub(crate) fn take(cluster: &ClusterArguments, file: &Path) -> Result<Option<Set>, Failure> {
-    let (addresses, login) = cluster.resolve()?;
+    let (addresses, login) = cluster.resolve_for_keys()?;
     let mut cluster = Cluster::new(addresses, login);
     match obtain_between_scripts(&mut cluster)? {
         Obtained::Snapshot(offer) => {

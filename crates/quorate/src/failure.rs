@@ -59,11 +59,18 @@ impl Failure {
     }
 }
 
-/// Hides the user and password of each URL on the command line, because a message may repeat any argument.
+/// Hides the login and the options of each URL on the command line, because a message may repeat any argument.
 fn without_logins(mut line: String) -> String {
     for word in std::env::args_os() {
         let word = word.to_string_lossy();
-        if let Some((login, _)) = word.split_once("://").and_then(|it| it.1.rsplit_once('@')) {
+        let Some((_, rest)) = word.split_once("://") else {
+            continue;
+        };
+        // An option may be a password, and an @ may stand before or within the options.
+        if rest.contains('?') && rest.contains('=') {
+            line = line.replace(&format!("://{rest}"), "://…");
+        }
+        if let Some((login, _)) = rest.rsplit_once('@') {
             line = line.replace(&format!("://{login}@"), "://…@");
         }
     }

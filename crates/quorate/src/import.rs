@@ -64,7 +64,7 @@ const NO_PAST: &str =
     something failed or was skipped, or if the source was written to. It is 2 if nothing was sent."
 )]
 pub(crate) struct ImportArguments {
-    /// RDB file, append-only file or append-only directory, of Redis up to 8.10 or Valkey up to 10. Or a
+    /// RDB file, append-only file or append-only directory, of Redis or Valkey. Or a
     /// backup or an archive of Quorate: a file, a directory or `s3://BUCKET/PREFIX`.
     #[arg(value_name = "PATH", required_unless_present = "from")]
     file: Option<PathBuf>,
@@ -126,7 +126,7 @@ pub(crate) fn run(arguments: &ImportArguments) -> Result<ExitCode, Failure> {
         _ => Existing::Refuse,
     };
     let patience = Duration::from_secs(arguments.patience);
-    let (addresses, login) = arguments.cluster.resolve()?;
+    let (addresses, login) = arguments.cluster.resolve_for_keys()?;
     let cluster = Cluster::new(addresses, login);
     let mut target = Target::new(cluster, existing, patience, arguments.rate);
     let selection = Selection::new(&arguments.patterns);

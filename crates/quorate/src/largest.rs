@@ -36,7 +36,7 @@ pub(crate) struct LargestArguments {
 }
 
 pub(crate) fn run(arguments: &LargestArguments) -> Result<ExitCode, Failure> {
-    let (addresses, login) = arguments.cluster.resolve()?;
+    let (addresses, login) = arguments.cluster.resolve_for_keys()?;
     let mut walk = Walk::new(addresses, login)?;
     let mut ranking = Ranking::new(arguments.top.into(), arguments.depth);
     let (mut omitted, mut progress) = (Omitted::default(), Progress::new());

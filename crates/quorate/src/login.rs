@@ -124,16 +124,21 @@ impl LoginArguments {
             has_certs_dir: certs_dir.is_some(),
             tls_name: self.sni.clone(),
             user: user.or_else(|| url?.user.clone()),
-            password: (of_flag.or_else(|| url?.password.clone())).or_else(of_environment),
+            password: of_flag.or_else(|| match url {
+                Some(url) => url.password_or(of_environment()),
+                None => of_environment(),
+            }),
             database: url.and_then(|it| it.database).unwrap_or(0),
             ..Login::default()
         };
-        let authority = match (&self.cacert, certs_dir) {
+        let given = self.cacert.clone().or_else(|| url?.tls_files.ca.clone());
+        let authority = match (given, certs_dir) {
             (None, Some(dir)) => Some(authority_in(dir)?),
-            (given, _) => given.clone(),
+            (given, _) => given,
         };
         if self.tls || authority.is_some() || url.is_some_and(|it| it.is_tls) {
             let identity = self.cert.clone().zip(self.key.clone());
+            let identity = identity.or_else(|| url?.tls_files.identity());
             let identity = identity.or_else(|| identity_in(certs_dir?));
             let identity = identity.as_ref().map(|it| (&*it.0, &*it.1));
             login.load_tls(authority.as_deref(), identity)?;

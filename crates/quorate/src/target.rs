@@ -9,7 +9,7 @@ use crate::{
     failure::Failure,
     local::{self, variable},
     login::{Login, LoginArguments},
-    url::RedisUrl,
+    url::{RedisUrl, TlsFiles},
 };
 
 /// Stands in for `--cluster`. It is read here because clap takes an empty variable for a value.
@@ -17,6 +17,8 @@ const ADDRESSES_VARIABLE: &str = "QUORATE_CLUSTER_ADDRESSES";
 
 /// Stands in for `--certs-dir`. A node reads it too.
 const CERTS_VARIABLE: &str = "QUORATE_CERTS_DIR";
+
+const COMMA_ADVICE: &str = "a comma in a password or an option as %2C";
 
 /// The flags that name a cluster and log in to it.
 #[derive(Debug, Args)]
@@ -52,15 +54,30 @@ pub(crate) struct ClusterArguments {
 }
 
 impl ClusterArguments {
-    /// Returns the addresses and the login, for a tool that works on all databases.
+    /// Returns the addresses and the login, for a tool that touches no keys. A URL's database does not matter.
     pub(crate) fn resolve(&self) -> Result<(Vec<Address>, Login), Failure> {
         let (addresses, mut login) = self.named(true)?;
-        if login.database != 0 {
-            let database = login.database;
-            return Err(Failure::usage(format!(
-                "this command works on all databases: remove /{database} from the URL"
-            )));
+        login.database = 0;
+        self.or_local_node(addresses, login)
+    }
+
+    /// Returns the addresses and the login, for a tool that works on the keys of all databases.
+    pub(crate) fn resolve_for_keys(&self) -> Result<(Vec<Address>, Login), Failure> {
+        let (addresses, login) = self.named(true)?;
+        match login.database {
+            0 => self.or_local_node(addresses, login),
+            database => Err(Failure::usage(format!(
+                "this command works on all databases: remove /{database} or db={database} from the URL"
+            ))),
         }
+    }
+
+    /// Falls back to the node of the local settings if there are no addresses.
+    fn or_local_node(
+        &self,
+        addresses: Vec<Address>,
+        mut login: Login,
+    ) -> Result<(Vec<Address>, Login), Failure> {
         if let (Some(file), false) = (self.config(), addresses.is_empty()) {
             eprintln!(
                 "quorate: warning: {} is not read, because a flag or {ADDRESSES_VARIABLE} names the nodes",
@@ -94,8 +111,12 @@ impl ClusterArguments {
                 self.cluster.iter().map(String::as_str).collect(),
             ),
         };
-        let (mut addresses, url) =
+        let (mut addresses, urls) =
             parse_nodes(&texts).map_err(|error| Failure::usage(format!("{source}: {error}")))?;
+        for url in &urls {
+            url.warn(source, self.names_one_node());
+        }
+        let url = urls.first();
         if let Some(path) = &self.socket {
             if path.to_string_lossy().contains("://") {
                 return Err(Failure::usage(
@@ -106,19 +127,17 @@ impl ClusterArguments {
                 .map_err(|error| Failure::usage(format!("-s: {error}")))?;
             addresses = vec![Address::new(&path.to_string_lossy(), 0)];
         } else if self.names_one_node() {
-            let given = (addresses.pop()).unwrap_or_else(|| Address::new("127.0.0.1", 6379));
+            let given =
+                (addresses.first().cloned()).unwrap_or_else(|| Address::new("127.0.0.1", 6379));
             let host =
                 (self.host.as_deref().filter(|_| whole_host.is_none())).unwrap_or(&given.host);
             addresses = vec![Address::new(host, self.port.unwrap_or(given.port))];
         }
         // A unix socket has no TLS, and `redis://` asks for none.
-        let is_plain = self.socket.is_some() || url.as_ref().is_some_and(|it| !it.is_tls);
+        let is_plain = self.socket.is_some() || url.is_some_and(|it| !it.is_tls);
         let of_environment = variable(CERTS_VARIABLE).filter(|_| !is_plain);
         let certs_dir = (self.certs_dir.clone()).or(of_environment.map(PathBuf::from));
-        Ok((
-            addresses,
-            self.login.login(url.as_ref(), certs_dir.as_deref())?,
-        ))
+        Ok((addresses, self.login.login(url, certs_dir.as_deref())?))
     }
 
     /// Returns true if the flags name one node, as those of redis-cli do.
@@ -150,20 +169,23 @@ impl ClusterArguments {
 }
 
 /// Parses addresses and URLs. The first URL gives the login, and no other may contradict it.
-fn parse_nodes(texts: &[&str]) -> Result<(Vec<Address>, Option<RedisUrl>), String> {
+fn parse_nodes(texts: &[&str]) -> Result<(Vec<Address>, Vec<RedisUrl>), String> {
     let (mut addresses, mut urls) = (Vec::new(), Vec::<RedisUrl>::new());
-    // A piece of a password must not appear in the error.
-    let has_login = texts.iter().any(|it| it.contains('@'));
-    let hide = |error| {
-        match has_login {
-        true => "write redis://USER:PASSWORD@HOST:PORT, with %2C for a comma and %25 for a % in the password".into(),
+    // A comma may have cut a password, and the error for an address may repeat that piece.
+    let may_be_cut = texts.len() > 1 && texts.iter().any(|it| it.contains(['@', '?']));
+    let hide = |error| match may_be_cut {
+        true => format!("write each node as HOST:PORT or as a URL, and {COMMA_ADVICE}"),
         false => error,
-    }
+    };
+    let advise = |error| match may_be_cut {
+        true => format!("{error}; write {COMMA_ADVICE}"),
+        false => error,
     };
     for text in texts.iter().map(|it| it.trim()) {
         if text.contains("://") || text.contains('@') {
-            let url: RedisUrl = text.parse().map_err(hide)?;
+            let url: RedisUrl = text.parse().map_err(advise)?;
             addresses.push(url.address.clone());
+            addresses.extend_from_slice(&url.other_addresses);
             urls.push(url);
         } else {
             addresses.push(text.parse().map_err(hide)?);
@@ -172,14 +194,15 @@ fn parse_nodes(texts: &[&str]) -> Result<(Vec<Address>, Option<RedisUrl>), Strin
     let contradicts = |first: &RedisUrl, other: &RedisUrl| {
         let has_login = other.user.is_some() || other.password.is_some();
         first.is_tls != other.is_tls
+            || (other.tls_files != TlsFiles::default() && first.tls_files != other.tls_files)
             || (has_login && (&first.user, &first.password) != (&other.user, &other.password))
             || other.database.is_some_and(|it| first.database != Some(it))
     };
     match urls.iter().any(|it| contradicts(&urls[0], it)) {
         true => Err(
-            "the URLs differ in scheme, login or database: give those in the first URL only".into(),
+            "the URLs differ in scheme, login, certificates or database: give those in the first URL only".into(),
         ),
-        false => Ok((addresses, urls.into_iter().next())),
+        false => Ok((addresses, urls)),
     }
 }
 
@@ -189,11 +212,11 @@ mod tests {
 
     #[test]
     fn the_first_url_of_a_list_gives_the_login() {
-        let (addresses, url) =
-            parse_nodes(&["a:1", " rediss://me:p%2Cw@b:2", "rediss://c"]).expect("nodes");
+        let (addresses, mut urls) =
+            parse_nodes(&["a:1", " rediss://me:p%2Cw@b:2", "valkeys://c?addr=d:4"]).expect("nodes");
         let shown = Vec::from_iter(addresses.iter().map(Address::to_string));
-        assert_eq!(shown, ["a:1", "b:2", "c:6379"]);
-        let url = url.expect("a URL");
+        assert_eq!(shown, ["a:1", "b:2", "c:6379", "d:4"]);
+        let url = urls.remove(0);
         assert_eq!((url.is_tls, url.password), (true, Some(b"p,w".to_vec())));
     }
 
@@ -202,6 +225,8 @@ mod tests {
         for list in [
             "redis://me:sec,ret@a:1",
             "me:secret@a:1",
+            "redis://a:1?password=sec,ret.1:2",
+            "rediss://a:1,rediss://b:1?ssl_ca_certs=other",
             "redis://a:1,rediss://:secret@b:1",
             "redis://:other@a:1,redis://:secret@b:1",
         ] {

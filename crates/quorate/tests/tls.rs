@@ -596,6 +596,16 @@ fn one_directory_of_certificates_serves_a_node_and_every_way_to_name_it() {
         let run = output(tool(&format!("{name}{end}")).envs(variables));
         assert_eq!(run.code, 0, "{name}: {run:?}");
     }
+    let files = "ssl_ca_certs=certs/ca.crt&ssl_certfile=certs/node.crt&ssl_keyfile=certs/node.key";
+    let run = output(&mut tool(&format!(
+        "status --cluster valkeys://127.0.0.1:{port}/2/?{files}&password=secret"
+    )));
+    assert_eq!(run.code, 0, "{run:?}");
+    let run = output(&mut tool(&format!("cli -u {url}?ssl_cert_reqs=none ping")));
+    assert!(
+        run.code != 0 && run.stderr.contains("always verify"),
+        "{run:?}"
+    );
     for (line, said) in [
         (format!("status --certs-dir none -u {url}"), "none/ca.crt"),
         (format!("largest --certs-dir certs -u {url}/2"), "remove /2"),
@@ -612,10 +622,12 @@ fn one_directory_of_certificates_serves_a_node_and_every_way_to_name_it() {
 #[test]
 fn no_error_repeats_the_password_of_a_url() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let url = format!(
-        "redis://ann:hunter%zz@127.0.0.1:{}",
-        harness::free_ports(1)[0]
-    );
+    let port = harness::free_ports(1)[0];
+    let urls = [
+        format!("redis://ann:hunter%zz@127.0.0.1:{port}"),
+        format!("redis://127.0.0.1:{port}?password=hunter%zz"),
+        format!("redis://127.0.0.1:{port}?password=a@hunter%zz"),
+    ];
     for line in [
         "import --from",
         "status",
@@ -625,16 +637,18 @@ fn no_error_repeats_the_password_of_a_url() {
         "serve --join",
         "add-node",
     ] {
-        let run = output(
-            quorate()
-                .current_dir(directory.path())
-                .args(line.split(' '))
-                .arg(&url),
-        );
-        assert!(
-            run.code == 2 && !run.stderr.contains("hunter"),
-            "{line}: {run:?}"
-        );
+        for url in &urls {
+            let run = output(
+                quorate()
+                    .current_dir(directory.path())
+                    .args(line.split(' '))
+                    .arg(url),
+            );
+            assert!(
+                run.code == 2 && !run.stderr.contains("hunter"),
+                "{line}: {run:?}"
+            );
+        }
     }
 }
 

@@ -28,19 +28,21 @@ use crate::{
     failure::Failure,
     login::Login,
     progress::{bytes_text, grouped},
+    url::TlsFiles,
 };
 
 /// A smaller backlog is unlikely to outlast a change of the leader under load.
 const BACKLOG_BYTES_MIN: u64 = 16 << 20;
 
 pub(super) fn run(arguments: &ImportArguments, origin: &Origin) -> Result<ExitCode, Failure> {
-    if origin.database.is_some() {
-        return Err(Failure::usage(
-            "--follow copies all databases: remove /DB from the URL",
-        ));
+    let origin = &whole_server(origin)?;
+    if (arguments.from.as_ref()).is_some_and(|url| url.tls_files != TlsFiles::default()) {
+        eprintln!(
+            "quorate: warning: only this tool uses the URL's certificates; the leader trusts its tls-ca, or else its system's"
+        );
     }
     let patience = Duration::from_secs(arguments.patience);
-    let (addresses, login) = arguments.cluster.resolve()?;
+    let (addresses, login) = arguments.cluster.resolve_for_keys()?;
     let cluster = || Cluster::new(addresses.clone(), login.clone());
     let existing = match arguments.replace {
         true => Existing::Replace,
@@ -87,6 +89,31 @@ pub(super) fn run(arguments: &ImportArguments, origin: &Origin) -> Result<ExitCo
         masters.check_followed()?;
     }
     report(arguments, &sides, &comparison, (target.tally.users, pause))
+}
+
+/// Returns the source without a database, because a replica gets all of them.
+fn whole_server(origin: &Origin) -> Result<Origin, Failure> {
+    if origin.address.host.starts_with('/') {
+        return Err(Failure::usage(
+            "--follow needs a host and a port, because the leader connects to the source",
+        ));
+    }
+    match origin.database {
+        None => {}
+        // Most applications name the default database.
+        Some(0) => {
+            eprintln!("quorate: warning: --follow copies all databases, not only database 0")
+        }
+        Some(_) => {
+            return Err(Failure::usage(
+                "--follow copies all databases: remove /DB or db=DB from the URL",
+            ));
+        }
+    }
+    Ok(Origin {
+        database: None,
+        ..origin.clone()
+    })
 }
 
 /// Fails before the copy erases anything, if a master hides the figures that show its progress.

@@ -56,17 +56,20 @@ impl Origin {
             ));
         }
         let Some(url) = url else { return Ok(None) };
-        let of_environment = || password_variable("QUORATE_FROM_PASSWORD", url.user.is_some());
+        url.warn("--from", true);
+        let of_environment = password_variable("QUORATE_FROM_PASSWORD", url.user.is_some());
         let mut login = Login {
             user: url.user.clone(),
-            password: url.password.clone().or_else(of_environment),
+            password: url.password_or(of_environment),
             tls_name: tls.from_sni.clone(),
             tls_flags: Some(&TLS_FLAGS),
             ..Login::default()
         };
         if url.is_tls {
-            let identity = tls.from_cert.as_deref().zip(tls.from_key.as_deref());
-            login.load_tls(tls.from_cacert.as_deref(), identity)?;
+            let ca = tls.from_cacert.as_deref().or(url.tls_files.ca.as_deref());
+            let identity = tls.from_cert.clone().zip(tls.from_key.clone());
+            let identity = identity.or_else(|| url.tls_files.identity());
+            login.load_tls(ca, identity.as_ref().map(|it| (&*it.0, &*it.1)))?;
         }
         Ok(Some(Self {
             address: url.address.clone(),

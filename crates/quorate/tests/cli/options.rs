@@ -124,6 +124,28 @@ fn a_scan_with_pauses_takes_pages_as_small_as_those_of_redis_cli() {
 }
 
 #[test]
+fn the_options_of_a_url_give_the_login_and_the_database() {
+    let (server, other) = (store(), store());
+    let options = "username=ann&password=p%40ss&db=3&pool_size=9";
+    let (first, second) = (server.port, other.port);
+    let url = format!("valkey://127.0.0.1:{first}/?{options}");
+    let quiet = output(quorate().args(["cli", "-u", &url, "get", "k"]));
+    assert_eq!((quiet.code, quiet.stderr.as_str()), (0, ""));
+    assert_eq!(server.requests_named("auth"), [["AUTH", "ann", "p@ss"]]);
+    assert_eq!(server.requests_named("select"), [["SELECT", "3"]]);
+
+    let url = format!("redis://127.0.0.1:{first}?keyPrefix=a&addr=127.0.0.1:{second}");
+    let warned = output(quorate().args(["cli", "-u", &url, "get", "k"]));
+    for part in ["ignoring the option keyPrefix", "ignoring the option addr"] {
+        assert!(
+            warned.code == 0 && warned.stderr.contains(part),
+            "{warned:?}"
+        );
+    }
+    assert_eq!(server.requests_named("get").len(), 2);
+}
+
+#[test]
 fn a_uri_or_the_environment_names_the_node() {
     let server = store();
     let uri = format!("redis://ann:p%40ss@127.0.0.1:{}/3", server.port);
