@@ -51,7 +51,7 @@ fn has_library(target: &mut Target, source: &[u8]) -> Result<bool, Failure> {
 
 /// Returns the sources in a reply of FUNCTION DUMP.
 pub(super) fn libraries_in(dump: &Value) -> Option<Vec<Vec<u8>>> {
-    let payload = rdb::payload::open(dump.as_bytes()?)?;
+    let payload = rdb::newer::open(dump.as_bytes()?)?;
     rdb::functions::read(&payload).ok()
 }
 

@@ -173,6 +173,12 @@ impl Files {
         let damaged = |error: RdbError| part.damaged(error);
         let mut progress = Progress::new();
         let mut reader = part.reader().map_err(damaged)?;
+        let version = reader.version();
+        if rdb::newer::is_newer(version) {
+            eprintln!(
+                "note: RDB version {version} is newer than this program, which reads the file if it knows all its types"
+            );
+        }
         while let Some(item) = reader.next_item().map_err(damaged)? {
             if let Item::Key(key) = item {
                 if self.selection.includes(&key.name) {
@@ -195,7 +201,6 @@ impl Files {
         let release = reader.property("redis-ver").unwrap_or_default();
         self.release = String::from_utf8_lossy(release).into_owned();
         if !reader.has_checksum() {
-            let version = reader.version();
             eprintln!(
                 "note: the file (RDB version {version}) has no checksum, so damage may go unnoticed"
             );
@@ -344,6 +349,7 @@ pub(super) fn import_key(
             let kind = module.as_deref().unwrap_or(key.kind.name());
             upload.drop_temporary()?;
             target.tally.skip_type(kind);
+            target.tally.note_example(kind, &key.name);
         }
     }
     Ok(())

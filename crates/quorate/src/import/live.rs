@@ -17,7 +17,7 @@ mod server;
 
 use std::time::{Duration, Instant};
 
-use rdb::{Kind, payload};
+use rdb::{Kind, newer, payload};
 use resp::{Value, encode_request};
 
 pub(crate) use self::masters::Masters;
@@ -91,8 +91,8 @@ struct ScanPage {
     small: Vec<Found>,
     /// Collections that are read in parts.
     large: Vec<Found>,
-    /// Types that cannot be imported.
-    skipped: Vec<String>,
+    /// Types that cannot be imported, each with its key.
+    skipped: Vec<(String, Vec<u8>)>,
     /// A reason for each key that vanished or changed.
     changed: Vec<&'static str>,
 }
@@ -184,8 +184,9 @@ impl Source {
             keys.retain(|key| selection.includes(key));
             let mut page = self.insist(database, |source| source.survey(keys.clone()))?;
             show(target);
-            for kind in page.skipped {
+            for (kind, key) in page.skipped {
                 target.tally.skip_type(&kind);
+                target.tally.note_example(&kind, &key);
             }
             for reason in page.changed {
                 target.tally.skip_for(reason);
@@ -318,7 +319,7 @@ impl Source {
                 None if name == b"none" => page.changed.push(GONE),
                 None => page
                     .skipped
-                    .push(String::from_utf8_lossy(name).into_owned()),
+                    .push((String::from_utf8_lossy(name).into_owned(), key)),
             }
         }
         Ok(collections)
@@ -382,6 +383,12 @@ impl Source {
             let is_usable = |dump: &[u8]| {
                 dump.len() as u64 <= LARGE_BYTES
                     && payload::open(dump).is_some_and(|it| it.kind() == Some(kind))
+            };
+            let value = match value {
+                Value::Bulk(dump) if kind != Kind::String => {
+                    Value::Bulk(newer::with_known_version(&dump).unwrap_or(dump))
+                }
+                other => other,
             };
             let value = match value {
                 Value::Bulk(value) if kind == Kind::String => record::Value::String(value),

@@ -36,6 +36,8 @@ pub(crate) struct Tally {
     by_type: BTreeMap<String, u64>,
     /// Skipped keys by other reason.
     by_reason: BTreeMap<String, u64>,
+    /// The first key of a type or reason in those two maps, if it is known.
+    first_keys: BTreeMap<String, String>,
     /// Skipped data other than whole keys, by description.
     omissions: BTreeMap<String, u64>,
     /// Libraries, indexes and users of the cluster that stay as they are.
@@ -57,6 +59,12 @@ impl Tally {
     /// Counts an item of an unsupported type.
     pub(crate) fn skip_type(&mut self, kind: &str) {
         *self.by_type.entry(kind.to_owned()).or_default() += 1;
+    }
+
+    /// Remembers a key as the example for a type or a reason to skip, unless it has one.
+    pub(crate) fn note_example(&mut self, type_or_reason: &str, key: &[u8]) {
+        let example = self.first_keys.entry(type_or_reason.to_owned());
+        example.or_insert_with(|| shown(key));
     }
 
     /// Counts skipped data other than a whole key. `what` names it and gives the reason.
@@ -102,8 +110,7 @@ impl Tally {
         if let Some((count, _)) = self.failures.get_mut(&answer) {
             *count += 1;
         } else if is_room {
-            let shown = key.escape_ascii().take(KEY_SHOWN_MAX).map(char::from);
-            self.failures.insert(answer, (1, shown.collect()));
+            self.failures.insert(answer, (1, shown(key)));
         }
     }
 
@@ -190,13 +197,21 @@ impl fmt::Display for Summary<'_> {
         if tally.expired > 0 {
             writeln!(formatter, "expired   {}", keys(tally.expired))?;
         }
+        let example = |type_or_reason: &str| match tally.first_keys.get(type_or_reason) {
+            Some(key) => format!("; the first is \"{key}\""),
+            None => String::new(),
+        };
         for (kind, count) in &tally.by_type {
             let count = grouped(*count);
             let reason = match kind.as_str() {
                 valkey_bloom::TYPE => valkey_bloom::REASON,
                 _ => "the cluster does not have this type",
             };
-            writeln!(formatter, "skipped   {count} of type {kind}: {reason}")?;
+            let example = example(kind);
+            writeln!(
+                formatter,
+                "skipped   {count} of type {kind}: {reason}{example}"
+            )?;
         }
         for (what, count) in &tally.omissions {
             match count {
@@ -205,7 +220,8 @@ impl fmt::Display for Summary<'_> {
             }
         }
         for (reason, count) in &tally.by_reason {
-            writeln!(formatter, "skipped   {}: {reason}", keys(*count))?;
+            let example = example(reason);
+            writeln!(formatter, "skipped   {}: {reason}{example}", keys(*count))?;
         }
         for (answer, (count, key)) in &tally.failures {
             writeln!(
@@ -216,6 +232,11 @@ impl fmt::Display for Summary<'_> {
         }
         writeln!(formatter, "failed    {} in all", keys(tally.failed))
     }
+}
+
+fn shown(key: &[u8]) -> String {
+    let bytes = key.escape_ascii().take(KEY_SHOWN_MAX);
+    bytes.map(char::from).collect()
 }
 
 fn keys(count: u64) -> String {

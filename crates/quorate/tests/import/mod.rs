@@ -4,6 +4,7 @@
 
 pub(crate) mod complete;
 mod hosted;
+mod newer;
 mod service;
 mod tls;
 mod valkey_modules;

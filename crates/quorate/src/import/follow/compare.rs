@@ -332,13 +332,13 @@ impl Comparison {
         }
         let in_cluster = sides.quorate.ask(place.database, &requests)?;
         let pairs = at_source.chunks_exact(2).zip(in_cluster.chunks_exact(2));
-        let seen = |replies| self.seen(replies, horizon_ms);
-        pairs
-            .map(|(source, cluster)| Ok((seen(source)?, seen(cluster)?)))
+        let seen = |key: &Key, replies| self.seen(&key.name, replies, horizon_ms);
+        (keys.iter().zip(pairs))
+            .map(|(key, (source, cluster))| Ok((seen(key, source)?, seen(key, cluster)?)))
             .collect()
     }
 
-    fn seen(&self, replies: &[Value], horizon_ms: u64) -> Result<Seen, Failure> {
+    fn seen(&self, key: &[u8], replies: &[Value], horizon_ms: u64) -> Result<Seen, Failure> {
         let refuse = |reason: String| {
             Failure::running(format!(
                 "cannot compare a key: {reason}; the cluster still follows"
@@ -347,7 +347,10 @@ impl Comparison {
         let digest = match &replies[0] {
             Value::Null => None,
             Value::Bulk(payload) => {
-                let unknown = || refuse("its DUMP has an unknown format".to_owned());
+                let unknown = || match rdb::newer::unknown_type(payload) {
+                    Some(unknown) => refuse(unknown.explain(key)),
+                    None => refuse("its DUMP has an unknown format".to_owned()),
+                };
                 Some(digest(payload, horizon_ms).ok_or_else(unknown)?)
             }
             Value::Integer(length) => Some(hash(length)),

@@ -2,7 +2,7 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use rdb::{Decoder, Element, Malformed};
+use rdb::{Decoder, Element, Malformed, newer};
 
 /// The header of a HyperLogLog: its mark, its encoding, and its cached estimate.
 const SKETCH_HEADER_BYTES: usize = 16;
@@ -12,8 +12,8 @@ const REGISTER_COUNT: usize = 1 << 14;
 ///
 /// The digest leaves out what a replica need not share: the fields that expire before `horizon_ms`,
 /// and the times, counts and idle consumers of a stream's groups.
-pub(super) fn digest(payload: &[u8], horizon_ms: u64) -> Option<u64> {
-    let payload = rdb::payload::open(payload)?;
+pub(super) fn digest(bytes: &[u8], horizon_ms: u64) -> Option<u64> {
+    let payload = newer::open(bytes)?;
     let (&encoding, mut rest) = payload.contents.split_first()?;
     let mut decoder = Decoder::new(payload.dialect);
     let (mut sum, mut place) = (hash(payload.kind()?.name()), 0_u64);
@@ -63,7 +63,7 @@ pub(super) fn digest(payload: &[u8], horizon_ms: u64) -> Option<u64> {
         });
         Ok(())
     });
-    read.ok().map(|_| sum)
+    (read.is_ok() && !newer::has_unread_part(bytes, rest)).then_some(sum)
 }
 
 pub(super) fn hash(value: impl Hash) -> u64 {

@@ -1,6 +1,6 @@
 //! Collections that are too large to be read at once.
 
-use rdb::{Completeness, Decoder, Element, Kind, json, payload};
+use rdb::{Completeness, Decoder, Element, Kind, json, newer};
 use resp::Value;
 
 use super::{CHANGED_TYPE, Found, GONE, NO_KEY, Source, length_command, reason_to_skip, unsigned};
@@ -20,6 +20,8 @@ enum Stopped {
     Changed(&'static str),
     /// The source gave this reply to a command, instead of a part of the value.
     Refused(&'static str, Value),
+    /// Only DUMP gives the value, and in a layout that is newer than this program.
+    Newer(newer::UnknownType),
     Failed(Failure),
 }
 
@@ -68,6 +70,13 @@ impl Source {
             Err(Stopped::Changed(reason)) => upload.give_up(reason),
             Err(Stopped::Refused(command, reply)) => {
                 upload.give_up(&reason_to_skip(command, &reply))
+            }
+            Err(Stopped::Newer(unknown)) => {
+                let (kind, advice) = (kind.name(), newer::ADVICE);
+                let reason = format!("it is a {kind} with {unknown}: {advice}");
+                upload.give_up(&reason)?;
+                target.tally.note_example(&reason, &key);
+                Ok(())
             }
             Err(Stopped::Failed(failure)) => Err(failure),
         }
@@ -224,7 +233,7 @@ impl Source {
         upload: &mut Upload<'_>,
     ) -> Result<(), Stopped> {
         let unreadable = match kind {
-            Kind::Stream => "it is a stream, and the source refuses DUMP",
+            Kind::Stream => "it is a stream, and its DUMP has an unknown format",
             Kind::Hash => {
                 "it is a hash, and the source gives neither HPEXPIRETIME nor a readable DUMP"
             }
@@ -233,14 +242,22 @@ impl Source {
         let dumped = match self.ask(database, &[b"DUMP", key])? {
             Value::Bulk(dumped) => dumped,
             Value::Null => return Err(Stopped::Changed(GONE)),
+            _ if kind == Kind::Stream => {
+                return Err(Stopped::Changed(
+                    "it is a stream, and the source refuses DUMP",
+                ));
+            }
             _ => return Err(Stopped::Changed(unreadable)),
         };
-        let opened = payload::open(&dumped);
+        let opened = newer::open(&dumped);
         let Some((payload, (number, mut contents))) =
             opened.and_then(|payload| Some((payload, payload.contents.split_first()?)))
         else {
             return Err(Stopped::Changed(unreadable));
         };
+        if let Some(unknown) = newer::unknown_type(&dumped) {
+            return Err(Stopped::Newer(unknown));
+        }
         let mut decoder = Decoder::new(payload.dialect);
         match payload.kind() {
             None | Some(Kind::Module) => return Err(Stopped::Changed(unreadable)),
@@ -251,7 +268,7 @@ impl Source {
             upload.push(element).map_err(Broken::Failed)
         });
         match read {
-            Ok(Completeness::Whole) => Ok(()),
+            Ok(Completeness::Whole) if !newer::has_unread_part(&dumped, contents) => Ok(()),
             Ok(_) | Err(Broken::Malformed) => Err(Stopped::Changed(unreadable)),
             Err(Broken::Failed(failure)) => Err(Stopped::Failed(failure)),
         }
