@@ -10,19 +10,24 @@ from writers import WRITERS
 
 PAGE = HERE.parents[1] / "docs/developing/clients.md"
 BEGIN, END = "<!-- tests/apps/run writes this part: restarts -->", "<!-- /tests/apps/run -->"
-TABLE_SETUPS = ["balancer", "sentinel"]
+TABLE_SETUPS = ["balancer", "sentinel", "cluster"]
 HEADER = [
     "| library | setup | rolling restart: errors | doubled writes | longest pause | `kill -9`: errors | doubled writes | longest pause |",
     "|---|---|--:|--:|--:|--:|--:|--:|",
 ]
 
 
+def has_row(name: str, setup: str) -> bool:
+    """Selects a writer's recommended setups. A writer without any is shown behind the balancer and with Sentinel."""
+    return setup in (WRITERS[name].recommended or ("balancer", "sentinel"))
+
+
 def write_table(results: Mapping[str, Mapping[str, Outcome]]) -> None:
-    """Takes the outcomes by setup and writer. A writer without a recommended setup gets a row for each."""
+    """Takes the outcomes by setup and writer."""
     rows = []
-    for name, writer in WRITERS.items():
-        for setup in writer.recommended or TABLE_SETUPS:
-            if outcome := results.get(setup, {}).get(name):
+    for name in WRITERS:
+        for setup, outcomes in results.items():
+            if outcome := outcomes.get(name):
                 tallies = (outcome.phases[phase] for phase in (RESTART, KILL))
                 cells = " | ".join(f"{len(it.errors)} | {len(it.doubled)} | {it.pause_seconds:.1f} s" for it in tallies)
                 rows.append(f"| {name} | {setup} | {cells} |")

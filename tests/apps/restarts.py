@@ -83,7 +83,7 @@ def run_writers(names: Sequence[str], setup: Setup, folder: Path, is_quick: bool
     start_loopback()
     if "redis" in setup.options:
         return Trial(names, folder, start_redis(setup, folder)).finish()
-    deployment = Deployment(setup, folder, drain_time="2s" if is_quick else None)
+    deployment = Deployment(setup, folder)
     # The manual upgrades the first shard last.
     victims = [node for shard in reversed(deployment.shards) for node in shard]
     if setup.way == "follower":
@@ -104,8 +104,8 @@ def run_writers(names: Sequence[str], setup: Setup, folder: Path, is_quick: bool
             lead(node)
             deployment.restart(node)
 
-    # A balancer may have sent a writer to any node.
-    victims = victims[-3:] if setup.way == "balancer" and not is_quick else victims[-2:-1]
+    # A balancer's clients and cluster clients need not be at the leader.
+    victims = victims[-3:] if setup.way in ("balancer", "cluster") and not is_quick else victims[-2:-1]
     lead(victims[0])
     trial.begin(KILL)
     for node, following in itertools.zip_longest(victims, victims[1:]):

@@ -48,8 +48,8 @@ def start_redis(setup: Setup, folder: Path) -> dict[str, str]:
 class Deployment:
     """The nodes of one or two shards, and their balancer if the setup has one."""
 
-    def __init__(self, setup: Setup, folder: Path, drain_time: str | None) -> None:
-        self.setup, self.folder, self.drain_time = setup, folder, drain_time
+    def __init__(self, setup: Setup, folder: Path) -> None:
+        self.setup, self.folder = setup, folder
         self.has_tls = "tls" in setup.options
         self.has_direct_ports = "shards" in setup.options or (setup.way == "cluster" and "default-mode" not in setup.options)
         # The fourth node keeps a majority alive after a removal and a kill.
@@ -111,8 +111,6 @@ class Deployment:
         if "default-mode" not in self.setup.options:
             is_lone_cluster = self.setup.way == "cluster" and "shards" not in self.setup.options
             flags += ["--redis-mode", "cluster" if is_lone_cluster else "plain"]
-        if self.drain_time:
-            flags += ["--drain-time", self.drain_time]
         if self.has_direct_ports:
             flags += ["--direct-bind", addresses(port + DIRECT)]
         if self.has_tls:

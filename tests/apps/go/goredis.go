@@ -35,6 +35,8 @@ func connect() redis.UniversalClient {
 		Password:    password,
 		TLSConfig:   tlsConfig,
 		ReadTimeout: 10 * time.Second,
+		// No connection outlives the drain of its node.
+		ConnMaxLifetime: 3 * time.Second,
 	})
 	return client
 }
@@ -44,13 +46,16 @@ var ship = redis.NewScript(`return redis.call("SET", KEYS[2], redis.call("GET", 
 // shop numbers an order, records it in a transaction, ships it in a script, and reads it back.
 type shop struct {
 	client redis.UniversalClient
+	// auditor's connections stay idle for longer than a drain.
+	auditor   redis.UniversalClient
+	auditedAt time.Time
 }
 
 func newShop() (application, error) {
-	return shop{connect()}, nil
+	return &shop{client: connect(), auditor: connect()}, nil
 }
 
-func (s shop) round(ctx context.Context) (int64, error) {
+func (s *shop) round(ctx context.Context) (int64, error) {
 	order, err := s.client.Incr(ctx, key("orders")).Result()
 	if err != nil {
 		return 0, err
@@ -66,6 +71,9 @@ func (s shop) round(ctx context.Context) (int64, error) {
 	if err := ship.Run(ctx, s.client, []string{key("paid"), key("shipped")}).Err(); err != nil {
 		return 0, err
 	}
+	if err := s.audit(ctx); err != nil {
+		return 0, err
+	}
 	values, err := s.client.MGet(ctx, key("ordered"), key("paid"), key("shipped")).Result()
 	for _, value := range values {
 		if value != strconv.FormatInt(order, 10) {
@@ -75,6 +83,17 @@ func (s shop) round(ctx context.Context) (int64, error) {
 	return order, err
 }
 
-func (s shop) finish() error {
+func (s *shop) audit(ctx context.Context) error {
+	if time.Since(s.auditedAt) < 7*time.Second {
+		return nil
+	}
+	s.auditedAt = time.Now()
+	_, err := s.auditor.TxPipelined(ctx, func(tx redis.Pipeliner) error {
+		return tx.Set(ctx, key("audited"), s.auditedAt, 0).Err()
+	})
+	return err
+}
+
+func (s *shop) finish() error {
 	return s.client.Close()
 }
