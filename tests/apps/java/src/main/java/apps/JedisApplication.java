@@ -7,7 +7,6 @@ import redis.clients.jedis.AbstractTransaction;
 import redis.clients.jedis.ConnectionPoolConfig;
 import redis.clients.jedis.DefaultJedisClientConfig;
 import redis.clients.jedis.HostAndPort;
-import redis.clients.jedis.JedisClientConfig;
 import redis.clients.jedis.RedisClient;
 import redis.clients.jedis.RedisClusterClient;
 import redis.clients.jedis.RedisSentinelClient;
@@ -30,24 +29,23 @@ final class JedisApplication implements Application {
     }
 
     private static UnifiedJedis connect(Settings settings) {
-        Set<HostAndPort> addresses = settings.addresses().stream().map(HostAndPort::from).collect(Collectors.toSet());
-        SslOptions tls = settings.usesTls() ? SslOptions.defaults() : null;
-        JedisClientConfig sentinelConfig = DefaultJedisClientConfig.builder().sslOptions(tls).build();
-        var builder = DefaultJedisClientConfig.builder().sslOptions(tls).user(settings.user()).password(settings.password());
-
-        JedisClientConfig config = builder.socketTimeoutMillis(10_000).build();
-        ConnectionPoolConfig pool = new ConnectionPoolConfig();
+        var config = DefaultJedisClientConfig.builder().socketTimeoutMillis(10_000);
+        var pool = new ConnectionPoolConfig();
         pool.setTestOnBorrow(true);
 
-        return switch (settings.route()) {
-            case DIRECT -> {
-                HostAndPort balancer = addresses.iterator().next();
-                yield RedisClient.builder().hostAndPort(balancer).clientConfig(config).poolConfig(pool).build();
-            }
-            case SENTINEL -> RedisSentinelClient.builder().masterName("mymaster").sentinels(addresses)
-                    .sentinelClientConfig(sentinelConfig).clientConfig(config).poolConfig(pool).build();
-            case CLUSTER -> RedisClusterClient.builder().nodes(addresses).clientConfig(config).poolConfig(pool).build();
-        };
+        SslOptions tls = settings.usesTls() ? SslOptions.defaults() : null;
+        config.sslOptions(tls).user(settings.user()).password(settings.password());
+        Set<HostAndPort> addresses = settings.addresses().stream().map(HostAndPort::from).collect(Collectors.toSet());
+        if (settings.route() == Settings.Route.CLUSTER) {
+            return RedisClusterClient.builder().nodes(addresses).clientConfig(config.build()).poolConfig(pool).build();
+        }
+        if (settings.route() == Settings.Route.SENTINEL) {
+            var sentinelConfig = DefaultJedisClientConfig.builder().sslOptions(tls).build();
+            return RedisSentinelClient.builder().masterName("mymaster").sentinels(addresses)
+                    .sentinelClientConfig(sentinelConfig).clientConfig(config.build()).poolConfig(pool).build();
+        }
+        HostAndPort balancer = addresses.iterator().next();
+        return RedisClient.builder().hostAndPort(balancer).clientConfig(config.build()).poolConfig(pool).build();
     }
 
     @Override

@@ -3,14 +3,12 @@ package apps;
 import io.lettuce.core.AbstractRedisClient;
 import io.lettuce.core.KeyValue;
 import io.lettuce.core.RedisClient;
-import io.lettuce.core.RedisURI;
 import io.lettuce.core.ScriptOutputType;
 import io.lettuce.core.api.sync.RedisCommands;
-import io.lettuce.core.cluster.ClusterClientOptions;
-import io.lettuce.core.cluster.ClusterTopologyRefreshOptions;
 import io.lettuce.core.cluster.RedisClusterClient;
+import io.lettuce.core.cluster.RedisClusterURIUtil;
 import io.lettuce.core.cluster.api.sync.RedisClusterCommands;
-import java.time.Duration;
+import java.net.URI;
 import java.util.List;
 import java.util.Map;
 
@@ -25,43 +23,20 @@ final class LettuceApplication implements Application {
 
     LettuceApplication(Settings settings) {
         prefix = settings.prefix("lettuce");
-        List<RedisURI> addresses = settings.urls().stream().map(RedisURI::create).toList();
+        String scheme = settings.usesTls() ? "rediss" : "redis";
+        String login = settings.user() == null ? "" : settings.user() + ":" + settings.password() + "@";
+        String hosts = login + String.join(",", settings.addresses());
+        String url = settings.route() == Settings.Route.SENTINEL ? scheme + "-sentinel://" + hosts + "#mymaster" : scheme + "://" + hosts;
         if (settings.route() == Settings.Route.CLUSTER) {
-            RedisClusterClient cluster = clusterClient(addresses.stream().map(uri -> withUser(uri, settings)).toList());
-            client = cluster;
-            redis = cluster.connect().sync();
+            RedisClusterClient client = RedisClusterClient.create(RedisClusterURIUtil.toRedisURIs(URI.create(url)));
+            this.client = client;
+            redis = client.connect().sync();
         } else {
-            RedisURI uri = settings.route() == Settings.Route.SENTINEL ? masterOf(addresses) : addresses.get(0);
-            RedisClient plain = plainClient(withUser(uri, settings));
-            client = plain;
-            redis = plain.connect().sync();
+            RedisClient client = RedisClient.create(url);
+            RedisCommands<String, String> commands = client.connect().sync();
+            this.client = client;
+            redis = commands;
         }
-    }
-
-    private static RedisURI masterOf(List<RedisURI> sentinels) {
-        RedisURI.Builder master = RedisURI.builder().withSentinelMasterId("mymaster");
-        sentinels.forEach(master::withSentinel);
-        return master.withSsl(sentinels.get(0).isSsl()).build();
-    }
-
-    private static RedisURI withUser(RedisURI uri, Settings settings) {
-        if (settings.user() != null) {
-            uri.setAuthentication(settings.user(), settings.password().toCharArray());
-        }
-        return uri;
-    }
-
-    private static RedisClient plainClient(RedisURI uri) {
-        uri.setTimeout(Duration.ofSeconds(10));
-        RedisClient client = RedisClient.create(uri);
-        return client;
-    }
-
-    private static RedisClusterClient clusterClient(List<RedisURI> seeds) {
-        RedisClusterClient client = RedisClusterClient.create(seeds);
-        var refresh = ClusterTopologyRefreshOptions.builder().adaptiveRefreshTriggersTimeout(Duration.ofSeconds(1)).build();
-        client.setOptions(ClusterClientOptions.builder().topologyRefreshOptions(refresh).build());
-        return client;
     }
 
     @Override

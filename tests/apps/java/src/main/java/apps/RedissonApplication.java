@@ -38,7 +38,8 @@ final class RedissonApplication implements Application {
         Config config = new Config().setUsername(settings.user()).setPassword(settings.password());
         switch (settings.route()) {
             case DIRECT -> {
-                config.useSingleServer().setAddress(urls[0])
+                String balancerUrl = urls[0];
+                config.useSingleServer().setAddress(balancerUrl).setClientName("redisson")
                         .setConnectionMinimumIdleSize(4).setTimeout(10_000);
             }
             case SENTINEL -> {
