@@ -40,7 +40,7 @@ WRITERS = {
     "spring": Writer("java", BOTH, NO_CLUSTER),
     "lettuce": Writer("java", BOTH),
     "jedis": Writer("java", BOTH),
-    "redisson": Writer("java", BOTH),
+    "redisson": Writer("java", ("balancer",)),
     "go-redis": Writer("go", ("balancer", "cluster")),
     "rueidis": Writer("go", ("sentinel", "cluster")),
     "asynq": Writer("go", ("balancer",), NO_CLUSTER),
