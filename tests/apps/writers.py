@@ -42,7 +42,7 @@ WRITERS = {
     "jedis": Writer("java", BOTH),
     "redisson": Writer("java", ("balancer",)),
     "go-redis": Writer("go", ("balancer", "cluster")),
-    "rueidis": Writer("go", ("sentinel", "cluster")),
+    "rueidis": Writer("go", ("sentinel", "cluster"), lacks=("default-mode",)),
     "asynq": Writer("go", ("balancer",), NO_CLUSTER),
     "redsync": Writer("go", ("balancer",), NO_CLUSTER),
     "redis-py": Writer("python", BOTH, lacks=("tls",)),

@@ -21,13 +21,17 @@ func connect() redis.UniversalClient {
 			ReadTimeout:   10 * time.Second,
 		})
 	case "cluster":
-		return redis.NewClusterClient(&redis.ClusterOptions{
-			Addrs:       addresses,
-			Username:    user,
-			Password:    password,
-			TLSConfig:   tlsConfig,
-			ReadTimeout: 10 * time.Second,
+		client := redis.NewClusterClient(&redis.ClusterOptions{
+			Addrs:           addresses,
+			Username:        user,
+			Password:        password,
+			TLSConfig:       tlsConfig,
+			ReadTimeout:     10 * time.Second,
+			ConnMaxLifetime: 3 * time.Second,
+			// The client notices a dead master only when it reloads the slots.
+			ClusterStateReloadInterval: time.Second,
 		})
+		return client
 	}
 	client := redis.NewClient(&redis.Options{
 		Addr:        addresses[0],

@@ -16,10 +16,7 @@ func connectRueidis() (rueidis.Client, error) {
 		Password:    password,
 		TLSConfig:   tlsConfig,
 	}
-	switch route {
-	case "direct":
-		option.ForceSingleClient = true
-	case "sentinel":
+	if route == "sentinel" {
 		option.Sentinel = rueidis.SentinelOption{MasterSet: "mymaster", TLSConfig: tlsConfig}
 	}
 	return rueidis.NewClient(option)

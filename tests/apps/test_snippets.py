@@ -1,0 +1,28 @@
+"""Checks that the manual shows only code that the applications and examples run."""
+
+import re
+import unittest
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+BLOCK = re.compile(r"^```(?:go|java|properties|yaml|xml)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
+
+
+def without_indentation(text):
+    return "".join(f"\n{line.strip()}" for line in text.splitlines() if line.strip()) + "\n"
+
+
+class Snippets(unittest.TestCase):
+    def check(self, language):
+        files = [file for folder in ("tests/apps", "examples") for file in (ROOT / folder / language).rglob("*") if file.is_file()]
+        sources = [without_indentation(file.read_text(errors="replace")) for file in files]
+        snippets = BLOCK.findall((ROOT / f"docs/developing/{language}.md").read_text())
+        self.assertTrue(snippets)
+        untested = [snippet for snippet in snippets if not any(without_indentation(snippet) in source for source in sources)]
+        self.assertEqual(untested, [])
+
+    def test_go(self):
+        self.check("go")
+
+    def test_java(self):
+        self.check("java")
