@@ -12,7 +12,7 @@
 //! | [`QUIET_US`] later | just after a reply | The next request is as far away as it can be. |
 //! | the end of the closing time | as soon as nothing is in flight | The client is never idle, or waits for a key. |
 
-use kv::{CommandFlags, CommandSpec};
+use kv::{CommandFlags, CommandSpec, Handler};
 use resp::{Encoder, Protocol};
 use shards::Standing;
 
@@ -56,6 +56,8 @@ pub(crate) enum Drain {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Phase {
     Notice,
+    /// The second half of the notice, in which balancers know of it.
+    LateNotice,
     ClosingQuiet,
     ClosingAnswered,
     ClosingAll,
@@ -86,7 +88,7 @@ impl Gateway {
     #[doc(hidden)]
     #[inline]
     pub fn is_closing_clients(&self) -> bool {
-        self.drain_phase() > Some(Phase::Notice)
+        self.drain_phase() >= Some(Phase::ClosingQuiet)
     }
 
     #[inline]
@@ -95,9 +97,10 @@ impl Gateway {
             return None;
         };
         let times = self.drain_times;
-        let closed_us = self.now.since_us(began_us).checked_sub(times.notice_us);
-        Some(match closed_us {
-            None => Phase::Notice,
+        let drained_us = self.now.since_us(began_us);
+        Some(match drained_us.checked_sub(times.notice_us) {
+            None if drained_us < times.notice_us / 2 => Phase::Notice,
+            None => Phase::LateNotice,
             Some(us) if us >= times.closing_us => Phase::ClosingAll,
             Some(QUIET_US..) => Phase::ClosingAnswered,
             Some(_) => Phase::ClosingQuiet,
@@ -131,12 +134,23 @@ impl Gateway {
             && self.sessions.find(client).is_some_and(is_pooled)
     }
 
+    /// Returns true if a client is told to connect again, in place of running a command on data.
+    ///
+    /// Redisson sends its next request before it sees a connection close, and then waits for its whole timeout. Only
+    /// `WRONGPASS` makes it connect again and repeat the request. It sends no CLIENT SETINFO, so its users set the name.
+    pub(crate) fn asks_to_reconnect(&self, client: ClientId, spec: &CommandSpec) -> bool {
+        let is_redisson =
+            |it: &Session| it.name.bytes().starts_with(b"redisson") && !is_in_transaction(it);
+        self.drain_phase() >= Some(Phase::LateNotice)
+            && !matches!(spec.handler, Handler::Session)
+            && self.sessions.find(client).is_some_and(is_redisson)
+    }
+
     fn has_applications(&self) -> bool {
         self.sessions.clients().any(|(_, it)| is_application(it))
     }
 
     /// Pushes `MOVING` to the clients that have asked for it. They connect again after half of the time that it names.
-    /// It names no address, because a client behind a balancer may not reach the other nodes.
     fn push_moving(&mut self, left_us: u64) {
         let awaits = |it: &Session| it.awaits_moving && it.protocol == Protocol::Resp3;
         for client in self.sessions.select(|it| awaits(it) && !it.is_closing()) {
@@ -214,7 +228,9 @@ impl Node<'_> {
         gateway.drain = Drain::Running { began_us, used_us };
         match phase {
             _ if is_busy => {}
-            Phase::Notice => gateway.push_moving(began_us + times.notice_us - now_us),
+            Phase::Notice | Phase::LateNotice => {
+                gateway.push_moving(began_us + times.notice_us - now_us)
+            }
             _ => gateway.close_quiet(phase),
         }
     }

@@ -335,8 +335,10 @@ impl Terminal<'_> {
         } else if lines.first().is_some_and(|line| line.starts_with("> ")) {
             self.replay(lines);
         } else {
+            // tests/apps runs the blocks for applications and their balancer.
+            let is_of_application = ["csharp", "go", "haproxy", "java"].contains(&language);
             assert!(
-                ["text", "toml", "yaml", "json", "lua"].contains(&language),
+                is_of_application || ["text", "toml", "yaml", "json", "lua"].contains(&language),
                 "mark this block as `sh` if it holds commands, or else as `text`: {lines:?}"
             );
         }

@@ -51,8 +51,8 @@ fn a_stopping_node_is_unready_and_serves_until_its_client_leaves() {
     wait_until("the node is unready", || {
         readiness().starts_with("HTTP/1.1 503")
     });
-    assert_eq!(text(&client.call(&["INCR", "n"])), "1");
-    assert_eq!(text(&cluster.node(1).ask(&["INCR", "n"])), "2");
+    assert_eq!(client.call(&["INCR", "n"]).as_integer(), Some(1));
+    assert_eq!(cluster.node(1).ask(&["INCR", "n"]).as_integer(), Some(2));
     drop(client);
     let exit = poll("the node exits", || cluster.node_mut(1).exit());
     assert_eq!(exit.code, Some(0), "{}", exit.stderr);
@@ -121,7 +121,7 @@ fn remove_node_waits_for_the_clients_of_that_node() {
         output(quorate().args(["remove-node", &node.to_string(), "--cluster", &seed]))
     });
     await_drain(&cluster, node);
-    assert_eq!(text(&client.call(&["INCR", "n"])), "1");
+    assert_eq!(client.call(&["INCR", "n"]).as_integer(), Some(1));
     drop(client);
     let result = removal.join().expect("no panic");
     assert!(result.stdout.contains("is removed"), "{result:?}");

@@ -73,5 +73,5 @@ fn the_tools_reach_all_shards() {
         "--cluster",
         &target,
     ]);
-    assert_eq!(text(&copy.node(1).ask(&["DBSIZE"])), "20");
+    assert_eq!(copy.node(1).ask(&["DBSIZE"]).as_integer(), Some(20));
 }

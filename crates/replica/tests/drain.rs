@@ -239,7 +239,7 @@ fn only_clients_that_understand_a_redirection_get_one() {
 
 #[test]
 fn a_client_that_has_asked_for_it_gets_one_notice() {
-    const ON: &str = "CLIENT MAINT_NOTIFICATIONS ON moving-endpoint-type internal-ip";
+    const ON: &str = "CLIENT MAINT_NOTIFICATIONS ON moving-endpoint-type none";
     let mut world = cluster(3);
     let node = world.follower();
     let [asking, silent, late] = [(); 3].map(|()| world.client(node));
@@ -248,6 +248,8 @@ fn a_client_that_has_asked_for_it_gets_one_notice() {
         ask(&mut world, client, "HELLO 3");
     }
     assert_eq!(ask(&mut world, asking, ON), "OK");
+    let with_endpoint = ON.replace("none", "internal-ip");
+    assert!(ask(&mut world, late, &with_endpoint).contains("nothing was changed"));
     assert_eq!(ask(&mut world, silent, ON), "OK");
     assert_eq!(
         ask(&mut world, silent, "CLIENT MAINT_NOTIFICATIONS OFF"),
@@ -264,6 +266,24 @@ fn a_client_that_has_asked_for_it_gets_one_notice() {
     assert_eq!(world.replies(silent), [""; 0]);
     assert_eq!(world.replies(asking), ["[MOVING 1700000000000 4 nil]"]);
     assert_eq!(world.replies(late), ["[MOVING 1700000000000 3 nil]"]);
+}
+
+#[test]
+fn redisson_is_told_to_connect_again_once_its_balancer_knows_of_the_stop() {
+    let mut world = cluster(3);
+    let node = world.follower();
+    let (redisson, other) = (world.client(node), world.client(node));
+    assert_eq!(
+        ask(&mut world, redisson, "CLIENT SETNAME redisson-shop"),
+        "OK"
+    );
+    stop(&mut world, node);
+    world.run_ms(NOTICE_MS / 2 - 100);
+    assert_eq!(ask(&mut world, redisson, "INCR n"), "1");
+    world.run_ms(100);
+    assert!(ask(&mut world, redisson, "INCR n").starts_with("-WRONGPASS this node is stopping"));
+    assert_eq!(ask(&mut world, redisson, "PING"), "PONG");
+    assert_eq!(ask(&mut world, other, "INCR n"), "2");
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use replica::{ClientPort, FeatureLevels};
 
-use crate::common::{Client, World};
+use crate::common::{Client, World, show};
 
 const DISABLED: &str = "-ERR This instance has cluster support disabled";
 
@@ -64,6 +64,8 @@ fn all_answers_agree_that_each_node_is_an_ordinary_master() {
             ),
             format!("[127.0.0.1 {}]", 7000 + leader)
         );
+        assert_eq!(ask(&mut world, client, "SENTINEL REPLICAS mymaster"), "[]");
+        assert!(ask(&mut world, client, "SENTINEL MASTER mymaster").contains(" num-slaves 0 "));
     }
 }
 
@@ -117,4 +119,88 @@ fn the_status_names_a_library_that_has_detected_a_cluster_until_the_mode_is_plai
         set_plain(&mut world);
         assert_eq!(named(&mut world), None);
     }
+}
+
+/// Sends the requests as one pipeline. Each reply must contain all the parts that are listed for it.
+fn converse(world: &mut World, client: Client, conversation: &[(&str, &[&str])]) {
+    let requests = Vec::from_iter(
+        conversation
+            .iter()
+            .map(|it| Vec::from_iter(it.0.split(' '))),
+    );
+    let requests = Vec::from_iter(requests.iter().map(Vec::as_slice));
+    for (reply, (request, parts)) in world.pipeline(client, &requests).iter().zip(conversation) {
+        let reply = show(reply);
+        assert_eq!(
+            reply.starts_with('-'),
+            parts.contains(&DISABLED),
+            "{request}: {reply}"
+        );
+        assert!(
+            parts.iter().all(|it| reply.contains(it)),
+            "{request}: {reply}"
+        );
+    }
+}
+
+/// The requests were recorded from StackExchange.Redis 3.1.31. Here they use RESP2, as under `protocol=resp2`.
+#[test]
+fn stack_exchange_redis_finds_an_ordinary_master_at_a_follower_and_by_sentinel() {
+    let mut world = World::ready(3);
+    set_plain(&mut world);
+    let (leader, follower) = (world.leader(), world.follower());
+    let client = world.client(follower);
+    let handshake: &[(&str, &[&str])] = &[
+        ("HELLO 2", &["mode standalone", "role master"]),
+        ("CLIENT SETNAME vm(SE.Redis-v3.1.31.0)", &["OK"]),
+        ("CLIENT SETINFO lib-name SE.Redis", &["OK"]),
+        ("CLIENT SETINFO lib-ver 3.1.31.0", &["OK"]),
+        ("CLIENT ID", &[]),
+        ("CONFIG GET replica-read-only", &["[replica-read-only "]),
+        ("CONFIG GET databases", &["[databases 16]"]),
+        ("SENTINEL MASTERS", &["[["]),
+        ("INFO replication", &["role:master"]),
+        (
+            "INFO server",
+            &["redis_mode:standalone", "redis_version:8.8", "run_id:"],
+        ),
+        ("CLUSTER NODES", &[DISABLED]),
+        ("GET __Booksleeve_TieBreak", &["nil"]),
+        ("ECHO tracer", &["tracer"]),
+    ];
+    converse(&mut world, client, handshake);
+    let uses: &[(&str, &[&str])] = &[
+        ("MSET a 1 b 2", &["OK"]),
+        ("MGET a b", &["[1 2]"]),
+        ("WATCH a", &["OK"]),
+        ("MULTI", &["OK"]),
+        ("INCR a", &["QUEUED"]),
+        ("INCR b", &["QUEUED"]),
+        ("EXEC", &["[2 3]"]),
+        ("SELECT 1", &["OK"]),
+        ("SET lock me EX 10 NX", &["OK"]),
+        ("SET lock you EX 10 NX", &["nil"]),
+        ("SET lock me EX 10 IFEQ me", &["OK"]),
+        ("DELEX lock IFEQ you", &["0"]),
+        ("DELEX lock IFEQ me", &["1"]),
+        ("ROLE", &["[master "]),
+    ];
+    converse(&mut world, client, uses);
+
+    let sentinel = world.client_at(follower, ClientPort::Sentinel);
+    let master = format!("[127.0.0.1 {}]", 7000 + leader);
+    let discovery: &[(&str, &[&str])] = &[
+        ("HELLO 2", &["mode sentinel"]),
+        ("SENTINEL MASTERS", &["name mymaster"]),
+        ("INFO replication", &[]),
+        ("INFO server", &["redis_mode:sentinel"]),
+        ("SENTINEL GET-MASTER-ADDR-BY-NAME mymaster", &[&master]),
+        // It would take a listed follower for a second master, and stay with it after a switch.
+        ("SENTINEL REPLICAS mymaster", &["[]"]),
+        (
+            "SENTINEL SENTINELS mymaster",
+            &[&format!("port {}", 26_000 + leader)],
+        ),
+    ];
+    converse(&mut world, sentinel, discovery);
 }

@@ -12,6 +12,8 @@ use crate::node::Node;
 
 use super::{Run, Taken};
 
+const RECONNECT: &str = "WRONGPASS this node is stopping, nothing was done; connect again";
+
 impl Node<'_> {
     /// Breaks if the request does not run on this node.
     #[cold]
@@ -29,9 +31,14 @@ impl Node<'_> {
             self.gateway.sessions.stall(client);
             return Break(Taken::No);
         }
-        if self.gateway.closes_at(client, spec) && self.is_alone(client, run) {
+        // The rest of a pipeline must run, or the client would repeat its start too.
+        let is_first = self.is_alone(client, run);
+        if is_first && self.gateway.closes_at(client, spec) {
             self.gateway.sessions.quit(client);
             return Break(Taken::Yes);
+        }
+        if is_first && self.gateway.asks_to_reconnect(client, spec) {
+            return Break(self.turn_away(client, run, spec, RECONNECT));
         }
         match self.redirection(client, spec, args) {
             Some(error) => Break(self.turn_away(client, run, spec, &error)),

@@ -198,25 +198,27 @@ fn capa(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>
     out.ok();
 }
 
-/// `CLIENT MAINT_NOTIFICATIONS <ON | OFF> [MOVING-ENDPOINT-TYPE type]`, of Redis Software. The notice of a
-/// [drain](crate::drain) names no endpoint, so the type does not matter.
+/// `CLIENT MAINT_NOTIFICATIONS <ON | OFF> [MOVING-ENDPOINT-TYPE type]`, of Redis Software.
+///
+/// The notice of a [drain](crate::drain) names no endpoint, because a client would keep that in place of its balancer.
+/// Some clients crash if they have asked for one and get none.
 fn maintenance_notifications(
     node: &mut Node,
     client: ClientId,
     args: &[&[u8]],
     out: &mut Encoder<'_>,
 ) {
-    let has_valid_options = match args[3..] {
-        [] => true,
-        [option, _] => is(option, "moving-endpoint-type"),
-        _ => false,
+    let wants_endpoint = match args[3..] {
+        [] => false,
+        [option, kind] if is(option, "moving-endpoint-type") => !is(kind, "none"),
+        _ => return out.error(SYNTAX),
     };
-    let Some(on) = switch(args[2], "on", "off").filter(|_| has_valid_options) else {
+    let Some(on) = switch(args[2], "on", "off") else {
         return out.error(SYNTAX);
     };
-    if on && out.protocol() != resp::Protocol::Resp3 {
+    if on && (wants_endpoint || out.protocol() != resp::Protocol::Resp3) {
         return out.error(
-            "ERR maintenance notifications need RESP3, nothing was changed: send HELLO 3 first",
+            "ERR maintenance notifications need RESP3 and moving-endpoint-type none, nothing was changed",
         );
     }
     node.session(client).awaits_moving = on;

@@ -12,7 +12,7 @@ use crate::commands::reply::host_and_port;
 use crate::node::Node;
 use crate::watch::sentinel::{SWITCH_MASTER, send_event};
 
-use super::view::{current_master, master_name, serves_clients};
+use super::view::{current_master, lists_replicas, master_name, serves_clients};
 
 /// Remembers the current master, because clients may be sent to it from now on. Also notes the members that serve.
 pub(crate) fn note_master(node: &mut Node) {
@@ -34,7 +34,9 @@ pub(crate) fn note_master(node: &mut Node) {
 pub(crate) fn announce_changes(node: &mut Node) {
     if let Some(master) = current_master(node) {
         announce_switch(node, master);
-        announce_replicas(node, master);
+        if lists_replicas(node) {
+            announce_replicas(node, master);
+        }
     }
 }
 

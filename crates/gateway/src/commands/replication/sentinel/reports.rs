@@ -10,7 +10,7 @@ use crate::commands::facts::{
 };
 use crate::commands::prelude::*;
 
-use super::view::{current_master, majority, master_name, serves_clients};
+use super::view::{current_master, lists_replicas, majority, master_name, serves_clients};
 
 /// The fields of a master, a replica or a Sentinel. All values are texts.
 pub(super) struct Instance(Vec<(&'static str, String)>);
@@ -125,15 +125,22 @@ pub(super) fn master(node: &Node, client: ClientId) -> Instance {
         endpoint(node, client, id),
     )
     .with("config-epoch", node.group.consensus().term.0)
-    .with("num-slaves", others)
+    .with("num-slaves", replica_count(node))
     .with("num-other-sentinels", others)
     .with("quorum", majority(node))
     .with("failover-timeout", node.gateway.timeout_us() / 1_000)
     .with("parallel-syncs", others.max(1))
 }
 
+fn replica_count(node: &Node) -> usize {
+    peers(node).filter(|_| lists_replicas(node)).count()
+}
+
 /// Describes the followers whose address is known.
 pub(super) fn replicas(node: &Node, client: ClientId) -> Vec<Instance> {
+    if !lists_replicas(node) {
+        return Vec::new();
+    }
     let master = slot_owner(node);
     let (master_host, master_port) = endpoint(node, client, master);
     let members = node.group.members().iter();
@@ -220,7 +227,8 @@ pub(in crate::commands) fn sentinel_section(node: &Node, fields: &mut Fields) {
     fields.add(
         "master0",
         format_args!(
-            "name={name},status={status},address={address},slaves={others},sentinels={}",
+            "name={name},status={status},address={address},slaves={},sentinels={}",
+            replica_count(node),
             others + 1
         ),
     );

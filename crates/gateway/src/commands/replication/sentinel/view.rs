@@ -2,6 +2,7 @@
 
 use raft::NodeId;
 
+use crate::commands::facts::is_plain;
 use crate::node::Node;
 
 /// A question about the master waits this many election timeouts for a new one.
@@ -29,6 +30,11 @@ pub(super) fn serves_clients(node: &Node, id: NodeId) -> bool {
         true => node.group.serves(id) && !node.gateway.is_leaving(),
         false => node.group.stays(id),
     }
+}
+
+/// Returns true if Sentinels describe the followers. Clients check a replica's role, and a plain node says `master`.
+pub(super) fn lists_replicas(node: &Node) -> bool {
+    !is_plain(node, false)
 }
 
 pub(super) fn master_name<'a>(node: &'a Node) -> &'a str {
