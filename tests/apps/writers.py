@@ -49,8 +49,8 @@ WRITERS = {
     "celery": Writer("python", (), NO_CLUSTER, lacks=("tls",)),
     "glide": Writer("python", (), ("direct", "cluster"), lacks=("tls", "default-mode")),
     "ioredis": Writer("node", BOTH, lacks=("tls",)),
-    "node-redis": Writer("node", (), lacks=("tls",)),
-    "predis": Writer("php", (), NO_CLUSTER, lacks=("tls",)),
-    "redis-rb": Writer("ruby", (), NO_CLUSTER, lacks=("tls",)),
+    "node-redis": Writer("node", ("sentinel",), lacks=("tls",)),
+    "predis": Writer("php", ("sentinel",), NO_CLUSTER, lacks=("tls",)),
+    "redis-rb": Writer("ruby", ("sentinel",), NO_CLUSTER, lacks=("tls",)),
 }
 QUICK_WRITERS = ["jedis", "go-redis"]

@@ -46,8 +46,11 @@ def celery() -> Round:
         done.put(number)
 
     job = app.task(finish)
-    worker = app.Worker(pool="solo", without_mingle=True, without_gossip=True, quiet=True, redirect_stdouts=False)
+    is_ready = threading.Event()
+    options = {"pool": "solo", "without_mingle": True, "without_gossip": True, "quiet": True, "redirect_stdouts": False}
+    worker = app.Worker(ready_callback=lambda _consumer: is_ready.set(), **options)
     threading.Thread(target=worker.start, daemon=True).start()
+    is_ready.wait()
 
     def run_job() -> str:
         job.delay(number := next(numbers))
