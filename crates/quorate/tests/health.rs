@@ -66,15 +66,21 @@ fn a_hung_disk_does_not_hold_up_a_stop() {
     if harness::lacks(harness::Need::Bed) {
         return;
     }
-    let mut cluster = Cluster::start(&Plan::of(1).on_bed().set("shutdown-timeout", "1s"));
-    cluster.node(1).machine().set_disk(Disk::Hung);
-    cluster.node(1).ask(&["INCR", "count"]);
-    await_log(&cluster, 1, "the disk of node 1 hangs");
-    cluster.node(1).terminate();
-    await_log(&cluster, 1, "stops without waiting");
-    cluster.node(1).machine().set_disk(Disk::Healthy);
-    assert_eq!(
-        poll("the exit", || cluster.node_mut(1).exit()).code,
-        Some(1)
-    );
+    let plan = Plan::of(3).on_bed().set("shutdown-timeout", "1s");
+    let mut cluster = Cluster::start(&plan);
+    let [first, second] = cluster.others(cluster.leader())[..] else {
+        panic!("two followers");
+    };
+    for (id, is_known) in [(first, false), (second, true)] {
+        cluster.node(id).machine().set_disk(Disk::Hung);
+        cluster.node(id).ask(&["INCR", "count"]);
+        if is_known {
+            await_log(&cluster, id, &format!("the disk of node {id} hangs"));
+        }
+        cluster.node(id).terminate();
+        await_log(&cluster, id, "stops without waiting");
+        cluster.node(id).machine().set_disk(Disk::Healthy);
+        let exit = poll("the exit", || cluster.node_mut(id).exit());
+        assert_eq!(exit.code, Some(1));
+    }
 }

@@ -3,6 +3,7 @@
 pub(crate) mod allocator;
 pub(crate) mod clock;
 pub(crate) mod descriptors;
+pub(crate) mod exit_timer;
 pub(crate) mod host;
 pub(crate) mod memory_warning;
 pub(crate) mod signals;

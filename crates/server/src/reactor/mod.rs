@@ -45,6 +45,7 @@ use crate::follow::Links;
 use crate::migrate::Migrations;
 use crate::net::tokens::Source;
 use crate::os::clock::Clock;
+use crate::os::exit_timer::{ExitTimer, exit_without_disk};
 use crate::os::memory_warning::MemoryWarning;
 use crate::os::signals::Signals;
 use crate::os::{EXIT_FAILURE, descriptors, host, stderr, supervisor};
@@ -64,6 +65,9 @@ const SCRATCH_BYTES: usize = 256 * 1024;
 /// The maximum number of missed ticks that a late turn delivers. A process that was paused must
 /// read its waiting messages before it concludes that its peers are silent.
 const TICKS_PER_TURN_MAX: u64 = 2;
+
+/// The time for closing the files, even after `shutdown-timeout` has passed.
+const CLOSE_PATIENCE_MIN: Duration = Duration::from_secs(4);
 
 const PUBLISH_INTERVAL_US: u64 = 250_000;
 
@@ -657,12 +661,13 @@ impl Reactor {
             .replica
             .group()
             .takes_part(parts.replica.config().node);
-        if has_hung_disk && matches!(parts.on_failure, OnFailure::Exit) {
-            error!(
-                "the disk hangs, so this node stops without waiting for it; no acknowledged write is lost"
-            );
-            stderr::flush_and_exit(EXIT_FAILURE);
+        let may_exit = matches!(parts.on_failure, OnFailure::Exit);
+        if has_hung_disk && may_exit {
+            exit_without_disk();
         }
+        let left_us = self.stop_by_us.unwrap_or(0).saturating_sub(now.mono_us);
+        let patience = Duration::from_micros(left_us).max(CLOSE_PATIENCE_MIN);
+        let _timer = may_exit.then(|| ExitTimer::start(patience));
         self.parts.snapshots.close();
         self.parts.disk.close();
         let _ = self.unlinking.map(JoinHandle::join);
