@@ -127,8 +127,9 @@ impl Gateway {
     /// Returns true if the drain closes a connection instead of answering this request.
     pub(crate) fn closes_at(&self, client: ClientId, spec: &CommandSpec) -> bool {
         // A pool gives up if a new connection fails its check.
-        let is_pooled =
-            |it: &Session| self.now.since_us(it.connected_us) >= QUIET_US && !is_in_transaction(it);
+        let is_pooled = |it: &Session| {
+            self.now.since_us(it.connected_us) >= QUIET_US && !it.is_in_transaction()
+        };
         spec.name == "ping"
             && self.is_closing_clients()
             && self.sessions.find(client).is_some_and(is_pooled)
@@ -140,7 +141,7 @@ impl Gateway {
     /// `WRONGPASS` makes it connect again and repeat the request. It sends no CLIENT SETINFO, so its users set the name.
     pub(crate) fn asks_to_reconnect(&self, client: ClientId, spec: &CommandSpec) -> bool {
         let is_redisson =
-            |it: &Session| it.name.bytes().starts_with(b"redisson") && !is_in_transaction(it);
+            |it: &Session| it.name.bytes().starts_with(b"redisson") && !it.is_in_transaction();
         self.drain_phase() >= Some(Phase::LateNotice)
             && !matches!(spec.handler, Handler::Session)
             && self.sessions.find(client).is_some_and(is_redisson)
@@ -260,9 +261,5 @@ fn is_preamble(spec: &CommandSpec) -> bool {
 fn is_between_requests(session: &Session) -> bool {
     !session.has_run_in_flight()
         && session.input.pending().is_empty()
-        && !is_in_transaction(session)
-}
-
-fn is_in_transaction(session: &Session) -> bool {
-    session.multi().is_some() || !session.watches().is_empty()
+        && !session.is_in_transaction()
 }

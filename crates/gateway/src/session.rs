@@ -421,6 +421,11 @@ impl Session {
         self.info.port == ClientPort::Direct
     }
 
+    /// Returns true from WATCH or MULTI until the end of their transaction.
+    pub(crate) fn is_in_transaction(&self) -> bool {
+        self.multi.is_some() || !self.watches.is_empty()
+    }
+
     /// Returns true after [`Sessions::close`].
     #[inline]
     pub(crate) fn is_closing(&self) -> bool {

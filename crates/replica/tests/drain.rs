@@ -225,9 +225,8 @@ fn only_clients_that_understand_a_redirection_get_one() {
     let slots = ask(&mut world, direct, "CLUSTER SLOTS");
     assert!(slots.starts_with(&format!("[[0 16383 [127.0.0.1 {} ", 9000 + new)));
     assert!(!slots.contains(&format!(" {} ", 9000 + old)), "{slots}");
-    let transaction = world.pipeline(direct, &[&["MULTI"], &["SET", "k", "w"], &["EXEC"]]);
-    assert_eq!(show(&transaction[1]), moved);
-    assert!(show(&transaction[2]).starts_with("-EXECABORT"));
+    let transaction = world.pipeline(direct, &[&["MULTI"], &["GET", "k"], &["EXEC"]]);
+    assert_eq!(show(&transaction[2]), "[v]");
     let redirect = format!("-REDIRECT 127.0.0.1:{}", 7000 + new);
     assert_eq!(ask(&mut world, valkey, "GET k"), redirect);
 

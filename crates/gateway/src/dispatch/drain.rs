@@ -48,9 +48,9 @@ impl Node<'_> {
 
     /// Returns the error that sends a request to the master, if its client understands one.
     fn redirection(&self, client: ClientId, spec: &CommandSpec, args: &[&[u8]]) -> Option<String> {
-        // Some clients would repeat a transaction at the new node without its WATCH.
+        // A transaction runs here. Some clients would fail it, or repeat it at the new node without its WATCH.
         let session = self.gateway.sessions.find(client);
-        let session = session.filter(|it| it.watches().is_empty())?;
+        let session = session.filter(|it| !it.is_in_transaction())?;
         if !session.is_direct() && !session.can_redirect {
             return None;
         }

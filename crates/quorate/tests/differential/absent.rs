@@ -45,6 +45,8 @@ const ADDED: &[&str] = &[
     "sentinel json. bf. ft.",
     // Redis has no table of DEBUG's subcommands.
     "debug|",
+    // Only Redis Software has it.
+    "client|maint_notifications",
 ];
 
 fn words(lines: &[&'static str]) -> impl Iterator<Item = &'static str> {

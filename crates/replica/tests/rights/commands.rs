@@ -9,8 +9,9 @@ use crate::shards::Shards;
 
 /// The rows that Redis lacks, and that need no equivalent. The commands of modules and most of SENTINEL are Redis's too.
 const WITHOUT_EQUIVALENT: &[&str] = &[
-    // It concerns its own connection.
+    // They concern their own connection.
     "client|capa",
+    "client|maint_notifications",
     // It only waits.
     "quorate|drain",
     // It needs the right to read all keys that it shows.
