@@ -197,10 +197,11 @@ fn await_node(
 
 pub(crate) fn remove(arguments: &TakeArguments) -> Result<ExitCode, Failure> {
     let (mut admin, id) = (arguments.cluster.admin()?, arguments.id);
+    let was_member = admin.members()?.find(id).is_some();
     if let Err(failure) = take(&mut admin, "REMOVE-NODE", arguments) {
-        // A node can drain for longer than the leader's answer waits.
-        let is_leaving = |it: Members| it.find(id).is_some_and(|node| node.intent == LEAVING);
-        if !admin.members().is_ok_and(is_leaving) {
+        // The node's drain can outlast the leader, or the time for its answer.
+        let is_leaving = |it: Members| it.find(id).is_none_or(|node| node.intent == LEAVING);
+        if !was_member || !admin.members().is_ok_and(is_leaving) {
             return Err(failure);
         }
     }

@@ -112,15 +112,17 @@ fn a_pipeline_gets_a_reply_for_each_write_that_has_run_and_no_reset() {
 }
 
 #[test]
-fn remove_node_waits_for_the_clients_of_that_node() {
+fn remove_node_waits_for_the_clients_of_that_node_and_outlasts_the_leader() {
     let mut cluster = patient(4);
-    let node = cluster.others(cluster.leader())[0];
+    let leader = cluster.leader();
+    let node = cluster.others(leader)[0];
     let mut client = application(&cluster, node);
-    let seed = format!("127.0.0.1:{}", cluster.node(cluster.leader()).port);
+    let seed = format!("127.0.0.1:{}", cluster.node(leader).port);
     let removal = std::thread::spawn(move || {
         output(quorate().args(["remove-node", &node.to_string(), "--cluster", &seed]))
     });
     await_drain(&cluster, node);
+    cluster.node(leader).terminate();
     assert_eq!(client.call(&["INCR", "n"]).as_integer(), Some(1));
     drop(client);
     let result = removal.join().expect("no panic");

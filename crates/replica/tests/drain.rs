@@ -338,6 +338,22 @@ fn a_removal_waits_until_the_clients_of_its_node_have_left() {
 }
 
 #[test]
+fn a_new_leader_waits_for_the_drain_too() {
+    let mut world = cluster(4);
+    world.latency_ms = 20;
+    let (leader, node) = (world.leader(), world.follower());
+    let (operator, client) = (world.client(leader), world.client(node));
+    world.send(operator, &[&["QUORATE", "REMOVE-NODE", &node.to_string()]]);
+    world.run_ms(300);
+    world.crash(leader);
+    world.run_ms(NOTICE_MS / 2);
+    assert!(is_member(&mut world, node));
+    assert_eq!(ask(&mut world, client, "INCR n"), "1");
+    world.run_until("the removal ends", |it| !is_member(it, node));
+    assert!(is_closed(&mut world, client));
+}
+
+#[test]
 fn a_removal_waits_neither_for_an_unused_node_nor_for_one_that_has_died() {
     for has_client in [false, true] {
         let mut world = cluster(4);

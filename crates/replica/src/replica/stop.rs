@@ -43,8 +43,8 @@ impl Replica {
     /// Returns false once a stopping node wants no new connections.
     #[doc(hidden)]
     pub fn accepts_clients(&self) -> bool {
-        !self.gateway.is_stopping()
-            && !(self.group.raft().is_stopping() && self.is_closing_clients())
+        let is_closing = self.group.raft().is_stopping() && self.is_closing_clients();
+        !is_closing && !self.gateway.is_stopping()
     }
 
     /// Returns true while a drain closes connections.

@@ -50,7 +50,6 @@ impl Group {
     pub(super) fn can_drain(&self, id: NodeId) -> bool {
         self.machine.feature_level() >= levels::DRAIN
             && id != self.config.node
-            && self.was_heard(id)
             && self.serves(id)
             && self.members.get(&id).is_some_and(|it| it.is_alive)
     }
