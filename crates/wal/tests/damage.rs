@@ -642,6 +642,22 @@ fn stale_page_cache_after_a_failed_sync_is_not_believed() {
 }
 
 #[test]
+fn a_cut_whose_sync_has_failed_is_repeated() {
+    for kept_bytes in [1, RECORD_HEADER_BYTES, RECORD_HEADER_BYTES + BODY / 2] {
+        let disk = MemVfs::new(1);
+        let places = written(&disk, 2, BODY);
+        let rest = (places[1].0, places[1].1 + kept_bytes as u64);
+        overwrite(&disk, rest, &[0; 2 * BODY]);
+        disk.inject(OperationKind::Sync, 1, Fault::Io);
+        assert!(open(&disk).is_err());
+        assert!(open(&disk).unwrap().1.torn_bytes_cut.is_some());
+        disk.crash(Crash::LoseUnsynced);
+        assert_eq!(bytes_of(&disk, places[1], 2 * BODY), [0; 2 * BODY]);
+        assert_eq!(last_index(&open(&disk).unwrap().1), 1);
+    }
+}
+
+#[test]
 fn entry_damaged_after_recovery_is_not_served() {
     let disk = MemVfs::new(1);
     let places = written(&disk, 3, BODY);

@@ -86,7 +86,13 @@ fn reopen_last(
     if let Some(torn) = torn {
         cut(file.as_mut(), torn).map_err(failed("cut", &path))?;
     }
-    file.sync_data().map_err(failed("sync", &path))?;
+    if let Err(error) = file.sync_data() {
+        if let Some(tail) = torn {
+            // The start fails anyway, and the first error explains why.
+            let _ = mark_torn(file.as_mut(), tail, header.segment_bytes);
+        }
+        return Err(failed("sync", &path)(error));
+    }
     Ok(Writer {
         file,
         segment: header.segment,
@@ -111,6 +117,18 @@ fn cut(file: &mut dyn File, torn: TornTail) -> io::Result<()> {
         write_zeros(file, torn.offset + mark, 1)?;
     }
     write_zeros(file, torn.offset, torn.bytes)
+}
+
+/// Writes a byte at the end of a torn write whose zeros were not synced, so that the next start cuts it again.
+///
+/// That start would otherwise trust the zeros in the cache. The old bytes would return after a power failure, and could
+/// make a later torn write look like damage. The byte lies behind the first header, whose end mark must stay zero.
+fn mark_torn(file: &mut dyn File, torn: TornTail, segment_bytes: u64) -> io::Result<()> {
+    let last = torn.offset + (torn.bytes - 1).max(RECORD_HEADER_BYTES as u64);
+    match last < segment_bytes {
+        true => file.write_all_at(last, &[1]),
+        false => Ok(()),
+    }
 }
 
 fn rewrite(file: &mut dyn File, mut from: u64, end: u64) -> io::Result<()> {
