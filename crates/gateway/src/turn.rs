@@ -4,6 +4,7 @@ mod attached;
 mod broadcast;
 mod common;
 mod defrag;
+mod drain;
 mod leases;
 mod pressure;
 mod queries;
