@@ -366,7 +366,7 @@ fn refused_commands_go_to_another_node_unless_state_or_order_would_be_lost() {
         output_with_input(&mut cli(&[&full(second.port)], &[]), input);
         let requests = second.requests.lock().expect("not poisoned");
         let names = requests.iter().map(|words| words[0].as_str());
-        let names = Vec::from_iter(names.filter(|name| *name != "CLUSTER"));
+        let names = Vec::from_iter(names.filter(|name| !["CLUSTER", "INFO"].contains(name)));
         assert_eq!(names.join(" "), resent, "{input}");
     }
 }
