@@ -121,7 +121,7 @@ fn cut(file: &mut dyn File, torn: TornTail) -> io::Result<()> {
 
 /// Writes a byte at the end of a torn write whose zeros were not synced, so that the next start cuts it again.
 ///
-/// That start would otherwise trust the zeros in the cache. The old bytes would return after a power failure, and could
+/// Recovery would otherwise trust the zeros in the cache. The old bytes would return after a power failure, and could
 /// make a later torn write look like damage. The byte lies behind the first header, whose end mark must stay zero.
 fn mark_torn(file: &mut dyn File, torn: TornTail, segment_bytes: u64) -> io::Result<()> {
     let last = torn.offset + (torn.bytes - 1).max(RECORD_HEADER_BYTES as u64);
