@@ -429,7 +429,7 @@ impl Node<'_> {
         if session.in_subscriber_mode() && !commands::allowed_in_subscriber_mode(spec) {
             return Some(commands::subscriber_mode_error(spec));
         }
-        if spec.container == "cluster"
+        if (spec.container == "cluster" || spec.name == "asking")
             && let Some(refusal) = commands::check_cluster_command(self, client)
         {
             return Some(refusal.to_owned());

@@ -107,6 +107,8 @@ pub struct Gateway {
     pub(crate) drain_times: DrainTimes,
     /// The first client library that has taken this node for a Redis Cluster, although its users rarely want that.
     pub(crate) misled_library: Option<&'static str>,
+    /// True once the log has named the configured settings that wait for a higher feature level.
+    pub(crate) has_logged_waiting_settings: bool,
     /// True while the node stops: it takes no more input from clients.
     is_stopping: bool,
     /// The paused script, with the time at which it first paused.
@@ -215,6 +217,7 @@ impl Gateway {
             drain: Drain::default(),
             drain_times: DrainTimes::default(),
             misled_library: None,
+            has_logged_waiting_settings: false,
             is_stopping: false,
             busy: None,
             pause: None,

@@ -285,6 +285,37 @@ fn redisson_is_told_to_connect_again_once_its_balancer_knows_of_the_stop() {
     assert_eq!(ask(&mut world, other, "INCR n"), "2");
 }
 
+/// A connection group of StackExchange.Redis 3.1.31 polls `/readyz`, and sends a heartbeat on each connection. It fails
+/// the requests of a connection that closes, so all must be answered long after the node has turned unready.
+#[test]
+fn stack_exchange_redis_has_the_whole_notice_to_choose_another_member_of_its_group() {
+    let mut world = cluster(3);
+    let (old, other) = (world.leader(), world.follower());
+    let [busy, sparse, next] = [old, old, other].map(|it| world.client(it));
+    for client in [busy, sparse, next] {
+        ask(&mut world, client, "HELLO 3");
+        let name = "CLIENT SETINFO lib-name SE.Redis";
+        assert_eq!(ask(&mut world, client, name), "OK");
+    }
+    stop(&mut world, old);
+    let end_us = world.now.mono_us + (NOTICE_MS - 100) * 1_000;
+    let mut count = 0;
+    while world.now.mono_us < end_us {
+        assert!(!world.replica(old).metrics().ready);
+        // Without a ready member, the group would fail every request.
+        assert!(world.replica(other).metrics().ready);
+        assert_eq!(ask(&mut world, busy, "ECHO tracer"), "tracer");
+        assert_eq!(ask(&mut world, busy, "PING"), "PONG");
+        count += 1;
+        assert_eq!(ask(&mut world, busy, "INCR n"), count.to_string());
+        world.run_ms(20);
+    }
+    assert_eq!(ask(&mut world, sparse, "INCR n"), (count + 1).to_string());
+    stop_ms(&mut world, old);
+    assert!(is_closed(&mut world, busy) && is_closed(&mut world, sparse));
+    assert_eq!(ask(&mut world, next, "INCR n"), (count + 2).to_string());
+}
+
 #[test]
 fn wait_needs_no_follower_that_drains() {
     let mut world = cluster(3);
@@ -294,6 +325,20 @@ fn wait_needs_no_follower_that_drains() {
     assert!(ask(&mut world, client, "INFO replication").contains("connected_slaves:2"));
     stop(&mut world, follower);
     assert!(ask(&mut world, client, "INFO replication").contains("connected_slaves:1"));
+}
+
+#[test]
+fn a_transfer_to_a_node_that_drains_is_refused_with_that_reason() {
+    let mut world = cluster(3);
+    let (leader, follower) = (world.leader(), world.follower());
+    let operator = world.client(leader);
+    world.client(follower);
+    stop(&mut world, follower);
+    let transfer = format!("QUORATE TRANSFER {follower}");
+    assert!(ask(&mut world, operator, &transfer).contains("is stopping"));
+    world.crash(follower);
+    world.run_ms(100);
+    assert!(ask(&mut world, operator, &transfer).contains("does not answer"));
 }
 
 fn is_member(world: &mut World, node: u64) -> bool {

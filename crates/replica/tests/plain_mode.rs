@@ -52,6 +52,9 @@ fn all_answers_agree_that_each_node_is_an_ordinary_master() {
                 DISABLED
             );
         }
+        assert_eq!(ask(&mut world, client, "ASKING"), DISABLED);
+        assert_eq!(ask(&mut world, client, "READONLY"), "OK");
+        assert_eq!(ask(&mut world, client, "READWRITE"), "OK");
         let enabled = ask(&mut world, client, "CONFIG GET cluster-enabled");
         assert_eq!(enabled, "[cluster-enabled no]");
         let script = world.show(client, &["EVAL", "return redis.call('info')", "0"]);

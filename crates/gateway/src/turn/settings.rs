@@ -9,6 +9,7 @@ use crate::users::shards::owns_common_state;
 impl Node<'_> {
     /// As the leader, writes the changed values. Until they are applied, each tick writes them again.
     pub(super) fn write_configured_settings(&mut self) {
+        self.log_waiting_settings();
         let may_write = self.group.raft().is_leader() && !self.group.consensus().disk_full;
         if !may_write || !self.is_ready() || !owns_common_state(self.group) {
             return;
@@ -28,6 +29,25 @@ impl Node<'_> {
             let mut args: Vec<&[u8]> = vec![b"", b"SET"];
             args.extend(pairs.iter().map(String::as_bytes));
             self.gateway.outbox.push_own(QUORATE_SET, args.into_iter());
+        }
+    }
+
+    /// Logs once which configured values wait for the end of an upgrade.
+    fn log_waiting_settings(&mut self) {
+        if self.gateway.has_logged_waiting_settings || !self.is_ready() {
+            return;
+        }
+        self.gateway.has_logged_waiting_settings = true;
+        let level = self.group.machine().feature_level();
+        for it in self.gateway.changed_settings(self.group) {
+            let needed = it.setting.level_of(it.value);
+            if needed > level {
+                tracing::info!(
+                    "{} {} takes effect at feature level {needed}, and the cluster is at {level}; see: quorate status",
+                    it.setting.name,
+                    it.text
+                );
+            }
         }
     }
 }

@@ -15,7 +15,7 @@ const DETECTING_LIBRARIES: [(&str, &str); 3] = [
     ("valkey", "valkey-go"),
 ];
 
-/// Returns the refusal of a CLUSTER command, if its client must not see a cluster.
+/// Returns the refusal of CLUSTER or ASKING, if its client must not see a cluster. READONLY passes, as in Valkey.
 pub(crate) fn check_cluster_command(node: &mut Node, client: ClientId) -> Option<&'static str> {
     let session = node.gateway.sessions.find(client);
     let session = session.filter(|it| it.info.port == ClientPort::Data)?;

@@ -85,6 +85,12 @@ impl Group {
                 to.0, to.0
             ));
         }
+        if (self.members.get(&to)).is_some_and(|it| it.connected && it.stopping.is_some()) {
+            return Err(format!(
+                "ERR node {} is stopping: it cannot take over; choose another node",
+                to.0
+            ));
+        }
         if !self.is_alive(to) {
             return Err(format!(
                 "ERR node {} does not answer: it cannot take over; start it, or repair its connection",
