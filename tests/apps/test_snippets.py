@@ -5,7 +5,7 @@ import unittest
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-BLOCK = re.compile(r"^```(?:go|java|properties|yaml|xml)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
+BLOCK = re.compile(r"^```(?:go|java|properties|yaml|xml|python|js|php|ruby)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 
 
 def without_indentation(text):
@@ -13,16 +13,19 @@ def without_indentation(text):
 
 
 class Snippets(unittest.TestCase):
-    def check(self, language):
-        files = [file for folder in ("tests/apps", "examples") for file in (ROOT / folder / language).rglob("*") if file.is_file()]
+    def check(self, page, *folders):
+        files = [file for folder in folders for file in (ROOT / folder).rglob("*") if file.is_file()]
         sources = [without_indentation(file.read_text(errors="replace")) for file in files]
-        snippets = BLOCK.findall((ROOT / f"docs/developing/{language}.md").read_text())
+        snippets = BLOCK.findall((ROOT / f"docs/developing/{page}.md").read_text())
         self.assertTrue(snippets)
         untested = [snippet for snippet in snippets if not any(without_indentation(snippet) in source for source in sources)]
         self.assertEqual(untested, [])
 
     def test_go(self):
-        self.check("go")
+        self.check("go", "tests/apps/go", "examples/go")
 
     def test_java(self):
-        self.check("java")
+        self.check("java", "tests/apps/java", "examples/java")
+
+    def test_other_languages(self):
+        self.check("clients", *(f"tests/apps/{language}" for language in ("python", "node", "php", "ruby")))

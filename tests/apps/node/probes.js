@@ -3,29 +3,39 @@
 const { setTimeout: sleep } = require("node:timers/promises");
 
 const nodes = process.env.ADDRESSES.split(",").map((address) => ({ host: "127.0.0.1", port: Number(address.split(":")[1]) }));
+const { host, port } = nodes[0];
 const report = (kind) => (text) => console.log(`${kind} ${Date.now() / 1000} ${text}`);
 // An error event is news about a connection. Only a rejected command reaches the application.
 const log = (error) => console.error(String(error));
 
-const clients = {
-  ioredis: {
-    direct: (Redis) => new Redis(nodes[0]).on("error", log),
-    sentinel: (Redis) => new Redis({ sentinels: nodes, name: "mymaster" }).on("error", log),
-    cluster: (Redis) => new Redis.Cluster(nodes).on("error", log),
-  },
-  "node-redis": {
-    direct: (redis) => redis.createClient({ socket: nodes[0] }).on("error", log).connect(),
-    sentinel: (redis) => redis.createSentinel({ sentinelRootNodes: nodes, name: "mymaster" }).on("error", log).connect(),
-    cluster: (redis) =>
-      redis
-        .createCluster({ rootNodes: nodes.map((socket) => ({ socket })), topologyRefreshOnReconnectionAttemptStrategy: 100 })
+function ioredis(route) {
+  const Redis = require("ioredis");
+  switch (route) {
+    case "direct":
+      return new Redis({ host, port }).on("error", log);
+    case "sentinel":
+      return new Redis({ sentinels: nodes, name: "mymaster" }).on("error", log);
+    case "cluster":
+      return new Redis.Cluster(nodes).on("error", log);
+  }
+}
+
+function nodeRedis(route) {
+  const { createClient, createCluster, createSentinel } = require("redis");
+  switch (route) {
+    case "direct":
+      return createClient({ socket: { host, port } }).on("error", log).connect();
+    case "sentinel":
+      return createSentinel({ sentinelRootNodes: nodes, name: "mymaster" }).on("error", log).connect();
+    case "cluster":
+      return createCluster({ rootNodes: nodes.map((socket) => ({ socket })), topologyRefreshOnReconnectionAttemptStrategy: 100 })
         .on("error", log)
-        .connect(),
-  },
-};
+        .connect();
+  }
+}
 
 async function main(name) {
-  const client = await clients[name][process.env.ROUTE](require(name === "ioredis" ? "ioredis" : "redis"));
+  const client = await { ioredis, "node-redis": nodeRedis }[name](process.env.ROUTE);
   process.stdin.resume();
   while (!process.stdin.readableEnded) {
     await client.incr(name).then(report("ok"), report("error"));

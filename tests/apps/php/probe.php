@@ -5,9 +5,14 @@ require 'Predis/Autoloader.php';
 Predis\Autoloader::register();
 
 $nodes = array_map(fn ($address) => "tcp://$address", explode(',', getenv('ADDRESSES')));
-$client = getenv('ROUTE') === 'sentinel'
-    ? new Predis\Client($nodes, ['replication' => 'sentinel', 'service' => 'mymaster'])
-    : new Predis\Client($nodes[0]);
+if (getenv('ROUTE') === 'sentinel') {
+    $client = new Predis\Client($nodes, ['replication' => 'sentinel', 'service' => 'mymaster']);
+    // By default, Predis sleeps for a second before it connects again.
+    $client->getConnection()->setRetryWait(100);
+    $client->getConnection()->setRetryLimit(200);
+} else {
+    $client = new Predis\Client($nodes[0]);
+}
 // With Sentinel, the first read goes to a replica, whose role Predis checks.
 $client->get('predis');
 stream_set_blocking(STDIN, false);

@@ -9,9 +9,9 @@ import threading
 import time
 from collections.abc import Callable
 
-HOST = "127.0.0.1"
 ROUTE = os.environ["ROUTE"]
-PORTS = [int(address.rpartition(":")[2]) for address in os.environ["ADDRESSES"].split(",")]
+NODES = [(host, int(port)) for host, port in (address.split(":") for address in os.environ["ADDRESSES"].split(","))]
+HOST, PORT = NODES[0]
 # Does one round, and returns the counter if the round has one.
 Round = Callable[[], object]
 
@@ -21,21 +21,25 @@ def redis_py() -> Round:
     from redis.cluster import ClusterNode
 
     if ROUTE == "sentinel":
-        client = redis.Sentinel([(HOST, port) for port in PORTS]).master_for("mymaster")
+        client = redis.Sentinel(NODES).master_for("mymaster", socket_timeout=10)
     elif ROUTE == "cluster":
-        client = redis.RedisCluster(startup_nodes=[ClusterNode(HOST, port) for port in PORTS])
+        client = redis.RedisCluster(startup_nodes=[ClusterNode(*node) for node in NODES])
     else:
-        client = redis.Redis(HOST, PORTS[0])
+        client = redis.Redis(HOST, PORT, socket_timeout=10)
     return lambda: client.incr("redis-py")
 
 
 def celery() -> Round:
-    """A round ends when a worker has run its job. A kill can lose the job in flight, so the wait has a limit."""
+    """A round ends when a worker has run its jobs. A kill can lose the job in flight, so the wait has a limit."""
     from celery import Celery
 
     scheme = "sentinel" if ROUTE == "sentinel" else "redis"
-    app = Celery(broker=";".join(f"{scheme}://{HOST}:{port}" for port in PORTS))
-    app.conf.broker_transport_options = {"master_name": "mymaster"}
+    url = ";".join(f"{scheme}://{host}:{port}" for host, port in NODES)
+    app = Celery(broker=url)
+    app.conf.broker_transport_options = {"master_name": "mymaster", "ack_emulation": False}
+    app.conf.broker_connection_max_retries = None
+    app.conf.worker_enable_remote_control = False
+    app.conf.worker_pool = "solo"
     numbers, seen = itertools.count(), set[int]()
     done = queue.Queue[int]()
 
@@ -47,28 +51,30 @@ def celery() -> Round:
 
     job = app.task(finish)
     is_ready = threading.Event()
-    options = {"pool": "solo", "without_mingle": True, "without_gossip": True, "quiet": True, "redirect_stdouts": False}
+    options = {"without_mingle": True, "without_gossip": True, "without_heartbeat": True, "quiet": True, "redirect_stdouts": False}
     worker = app.Worker(ready_callback=lambda _consumer: is_ready.set(), **options)
     threading.Thread(target=worker.start, daemon=True).start()
     is_ready.wait()
 
-    def run_job() -> str:
-        job.delay(number := next(numbers))
-        while done.get(timeout=10) != number:
-            pass
+    def run_jobs() -> str:
+        waiting = set(itertools.islice(numbers, 3))
+        for number in waiting:
+            job.delay(number)
+        while waiting:
+            waiting.discard(done.get(timeout=10))
         return ""
 
-    return run_job
+    return run_jobs
 
 
 def glide() -> Round:
     from glide_sync import GlideClient, GlideClientConfiguration, GlideClusterClient, GlideClusterClientConfiguration, NodeAddress
 
-    nodes = [NodeAddress(HOST, port) for port in PORTS]
+    nodes = [NodeAddress(*node) for node in NODES]
     if ROUTE == "cluster":
         client = GlideClusterClient.create(GlideClusterClientConfiguration(nodes, request_timeout=10_000))
     else:
-        client = GlideClient.create(GlideClientConfiguration(nodes, request_timeout=10_000))
+        client = GlideClient.create(GlideClientConfiguration([NodeAddress(HOST, PORT)], request_timeout=10_000))
     return lambda: client.incr("glide")
 
 

@@ -4,7 +4,11 @@ require "redis"
 
 $stdout.sync = true
 nodes = ENV.fetch("ADDRESSES").split(",").map { |address| { host: "127.0.0.1", port: address.split(":").last.to_i } }
-client = ENV.fetch("ROUTE") == "sentinel" ? Redis.new(url: "redis://mymaster", sentinels: nodes) : Redis.new(nodes.first)
+if ENV.fetch("ROUTE") == "sentinel"
+  client = Redis.new(url: "redis://mymaster", sentinels: nodes, read_timeout: 10)
+else
+  client = Redis.new(nodes.first)
+end
 until IO.select([$stdin], nil, nil, 0.02)
   begin
     count = client.incr("redis-rb")
