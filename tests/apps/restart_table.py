@@ -17,11 +17,6 @@ HEADER = [
 ]
 
 
-def has_row(name: str, setup: str) -> bool:
-    """Selects a writer's recommended setups. A writer without any is shown behind the balancer and with Sentinel."""
-    return setup in (WRITERS[name].recommended or ("balancer", "sentinel"))
-
-
 def write_table(results: Mapping[str, Mapping[str, Outcome]]) -> None:
     """Takes the outcomes by setup and writer."""
     rows = []

@@ -19,5 +19,9 @@ end
 
 unless Sidekiq.server?
   record("ready", 0)
-  $stdin.each_line { |line| Task.perform_async(Integer(line)) }
+  queues = ENV.fetch("QUEUES", "default").split
+  $stdin.each_line do |line|
+    job = Integer(line)
+    Task.set(queue: queues[job % queues.size]).perform_async(job)
+  end
 end
