@@ -92,14 +92,14 @@ impl BlockedClients {
         }
         self.deadlines
             .extend(deadline.map(|deadline| (deadline, client)));
-        (session.blocked, session.deadline) = (Some(blocked), deadline);
+        (session.wait.blocked, session.wait.deadline) = (Some(blocked), deadline);
     }
 
     /// Ends a client's wait without a reply, and returns it.
     pub(crate) fn release(&mut self, sessions: &mut Sessions, client: ClientId) -> Option<Blocked> {
         let session = sessions.find_mut(client)?;
-        let blocked = session.blocked.take()?;
-        if let Some(deadline) = session.deadline.take() {
+        let blocked = session.wait.blocked.take()?;
+        if let Some(deadline) = session.wait.deadline.take() {
             self.deadlines.remove(&(deadline, client));
         }
         match &blocked {
@@ -177,7 +177,7 @@ impl Blocking<'_> {
         let offset = session.output.end();
         let index = LogIndex(self.group.store().applied());
         if let Some(error) = reply.strip_prefix(b"-")
-            && !(session.uses_marks && is_elsewhere(error))
+            && !(session.uses_marks() && is_elsewhere(error))
             && let Some(spec) = session.last_command
         {
             self.stats.count_late_error(spec.id, reply);

@@ -128,7 +128,7 @@ impl Node<'_> {
         let Some(session) = self.gateway.sessions.find_mut(client) else {
             return;
         };
-        session.is_paused = false;
+        session.wait.is_paused = false;
         let (mut parser, mut stored, start) = session.input.take(fresh.len());
         if start == stored.len() {
             stored.clear();
@@ -161,7 +161,7 @@ impl Node<'_> {
         let Some(session) = self.gateway.sessions.find_mut(client) else {
             return;
         };
-        session.held_since_us = session.held_since_us.filter(|_| stalled);
+        session.wait.held_since_us = session.wait.held_since_us.filter(|_| stalled);
         session.input.put_back(parser, input, start, stalled);
         let has_ended_upload = session.has_ended_upload();
         if session.input.resume() {
@@ -245,7 +245,7 @@ impl Node<'_> {
             return Taken::Yes;
         };
         if let Some(unmarked) = supplied::unmarked_name(name)
-            && !self.session(client).uses_marks
+            && !self.session(client).uses_marks()
         {
             *name = unmarked;
         }
@@ -351,7 +351,10 @@ impl Node<'_> {
         }
         if matches!(kind, Kind::Read | Kind::Write | Kind::Exec) && self.gateway.holds_requests() {
             let now_us = self.gateway.now.mono_us;
-            self.session(client).held_since_us.get_or_insert(now_us);
+            self.session(client)
+                .wait
+                .held_since_us
+                .get_or_insert(now_us);
             self.gateway.sessions.stall(client);
             return Taken::No;
         }
@@ -410,8 +413,8 @@ impl Node<'_> {
             _ => store.is_paused_as_write(spec, args),
         };
         // A replica's acknowledgements must arrive during a pause.
-        session.is_paused = writes || !(pause.writes_only || session.is_attached);
-        session.is_paused
+        session.wait.is_paused = writes || !(pause.writes_only || session.is_attached);
+        session.wait.is_paused
     }
 
     /// Returns the error reply if the client may not run this command now.
@@ -630,7 +633,7 @@ impl Node<'_> {
         plan.arrived_us.get_or_insert(now_us);
         let session = self.session(client);
         session.begin_run(run.target == Target::Log);
-        if let Some(since_us) = session.held_since_us.take() {
+        if let Some(since_us) = session.wait.held_since_us.take() {
             let kind = if run.target == Target::Log {
                 RequestKind::Write
             } else {

@@ -332,12 +332,12 @@ impl<'a> Runner<'a> {
         let Some(session) = self.gateway.sessions.find_mut(client) else {
             return;
         };
-        if session.waits_for_data() || matches!(session.blocked, Some(Blocked::Queries(_))) {
+        if session.waits_for_data() || matches!(session.wait.blocked, Some(Blocked::Queries(_))) {
             // The run ends with its wait.
             return;
         }
         session.end_run();
-        match (self.point, &mut session.catch_up) {
+        match (self.point, &mut session.wait.catch_up) {
             (Point::Log, _) => session.last_logged = LogIndex(group.store().applied()),
             (Point::Failed(failure), Some(catch_up)) => catch_up.failure = Some(failure),
             _ => {}

@@ -10,13 +10,14 @@ pub(crate) mod load;
 pub(crate) mod login;
 mod output;
 pub(crate) mod output_limits;
+mod relayed;
+mod runs;
 mod table;
 pub(crate) mod tracker;
 mod transaction;
 mod uploads;
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use group::entry::batch::Watch;
@@ -34,8 +35,11 @@ use self::holdings::Holdings;
 use self::input::InputBuffer;
 use self::login::Login;
 use self::output::OutputBuffer;
+use self::relayed::{Inner, Relayed};
+use self::runs::Runs;
 use self::tracker::Tracker;
 
+pub(crate) use self::relayed::Cover;
 pub use self::table::Orders;
 pub(crate) use self::table::Sessions;
 pub(crate) use self::transaction::Multi;
@@ -57,10 +61,6 @@ pub(crate) struct Session {
     pub(crate) connected_us: u64,
     /// The time of the client's last command, or of the last reply that it took.
     pub(crate) active_us: u64,
-    /// The time since which a long script holds the next request back.
-    pub(crate) held_since_us: Option<u64>,
-    /// The number of timed requests at the relay, and the sum of their starts.
-    relayed_starts: (u64, u128),
     /// The last command, for CLIENT LIST.
     pub(crate) last_command: Option<&'static CommandSpec>,
     /// RESP version, by HELLO.
@@ -107,23 +107,11 @@ pub(crate) struct Session {
     pub(crate) may_have_pops: bool,
     /// The client has sent READONLY while this node was a follower.
     pub(crate) is_replica_connection: bool,
-    /// The read index for which the next request waits before it is refused.
-    pub(crate) catch_up: Option<CatchUp>,
     /// The node's own names and values of a CONFIG SET that is on its way through the log.
     pub(crate) local_config: Vec<Vec<u8>>,
-    /// True if the client is disconnected once its output is written. Its input is ignored.
-    closing: bool,
-    /// True if its own request is the reason. Invariant: it is closing.
-    has_quit: bool,
-    /// The end of a DEBUG SLEEP that ran in a transaction. No request starts before it.
-    asleep_until_us: u64,
+    life: Life,
     pub(crate) load: load::Load,
-    /// CLIENT PAUSE holds back the command that comes first in the input.
-    pub(crate) is_paused: bool,
-    /// The event that the client's command waits for. Only `BlockedClients` sets and clears it.
-    pub(crate) blocked: Option<Blocked>,
-    /// The end of that wait, if it has one.
-    pub(crate) deadline: Option<Deadline>,
+    pub(crate) wait: Wait,
     /// Takes the replies to the steps of a deferred command.
     pub(crate) capture: Option<Box<Capture>>,
     /// The entry of the last write of this client that was applied.
@@ -134,42 +122,46 @@ pub(crate) struct Session {
     /// The rest of a run of reads, which resumes when the output is written. Invariant: the run is in
     /// flight, and there is output.
     put_aside: Option<Plan>,
-    /// Runs started and not yet answered.
-    runs_in_flight: u32,
-    /// True if the runs in flight are in the log, so writes may follow them.
-    writes_in_flight: bool,
-    /// The run in flight must be answered before another may start. Invariant: a run is in flight
-    /// or being cut.
-    solo: bool,
-    /// True if the run in flight consists of requests at the relay.
-    is_relayed: bool,
-    /// True if the last of those may wait for a key.
-    waits_at_relay: bool,
-    /// True once a shard has begun that wait.
-    is_blocked_in_shard: bool,
-    /// The transaction at the relay, if it has session commands.
-    pub(crate) relayed_exec: Option<Box<Multi>>,
-    /// True if the request at the relay was the only command of a transaction, so that its reply is an array.
-    pub(crate) is_sole_command: bool,
-    /// The sequel of the request at the relay, which runs alone.
-    pub(crate) sequel: Option<Box<blocked::Sequel>>,
-    /// The keys for which a relay wants this inner session's share of a query.
-    pub(crate) wanted_share: Option<Arc<kv::Extent>>,
-    /// The count or list of keys that a relay wants of this inner session.
-    pub(crate) cover: Option<Box<Cover>>,
-    /// True if the relay has options of this client's CLIENT TRACKING.
-    pub(crate) is_tracked_by_relay: bool,
+    runs: Runs,
+    /// Present once the client has used the relay.
+    relayed: Option<Box<Relayed>>,
+    /// Present once a relay has asked this session for more than ordinary replies.
+    inner: Option<Box<Inner>>,
     /// The id of the client whose relayed writes cause no invalidation in this session.
     pub(crate) quiet_id: Option<u64>,
-    /// True for the far session of a relay that knows the marks of [`relay::Sessions::use_marks`].
-    pub(crate) uses_marks: bool,
-    /// True if that relay wants to confirm the next read, and the stamp of the last such read.
-    pub(crate) stamps_read: bool,
-    pub(crate) read_stamp: Option<Box<kv::ReadStamp>>,
     /// True if the session is in the list of runnable sessions.
     is_runnable: bool,
     /// True if the session is in the list of sessions with output.
     is_flushing: bool,
+}
+
+/// The stages of a connection. After the first, its input is ignored, and it ends once its output is written.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Life {
+    #[default]
+    Open,
+    /// The client's own request ends it, so the client may read slowly.
+    Quitting,
+    Closing,
+}
+
+/// The reasons why the next request waits, apart from the runs in flight.
+///
+/// Several can hold at once. CLIENT PAUSE, for example, can hold back a WAIT that is blocked already.
+#[derive(Debug, Default)]
+pub(crate) struct Wait {
+    /// The event that the client's command waits for. Only `BlockedClients` sets and clears it.
+    pub(crate) blocked: Option<Blocked>,
+    /// The end of that wait, if it has one.
+    pub(crate) deadline: Option<Deadline>,
+    /// The read index for which the request waits before it is refused.
+    pub(crate) catch_up: Option<CatchUp>,
+    /// True while CLIENT PAUSE holds the request back.
+    pub(crate) is_paused: bool,
+    /// The time since which a long script holds the request back.
+    pub(crate) held_since_us: Option<u64>,
+    /// The end of a DEBUG SLEEP that ran in a transaction.
+    asleep_until_us: u64,
 }
 
 /// A read index that shows whether this node's state is current.
@@ -179,13 +171,6 @@ pub(crate) struct CatchUp {
     pub(crate) input_bytes: usize,
     /// The reason why the index was not applied.
     pub(crate) failure: Option<Failure>,
-}
-
-/// The slots or keys that a relay wants of a read, and the note on the reply once that is made.
-#[derive(Debug)]
-pub(crate) struct Cover {
-    pub(crate) wanted: Arc<kv::Extent>,
-    pub(crate) note: Option<Result<kv::CoverNote, String>>,
 }
 
 /// A name that a client gives itself. It has only visible ASCII characters, so CLIENT LIST can show it.
@@ -294,30 +279,10 @@ impl Session {
         database(index).map(|db| self.db = db).is_some()
     }
 
-    /// Counts a run that is now in flight.
-    #[inline]
-    pub(crate) fn begin_run(&mut self, is_logged: bool) {
-        self.runs_in_flight += 1;
-        self.writes_in_flight = is_logged;
-    }
-
-    /// Holds back later requests until the run that is in flight, or being cut, is answered.
-    #[inline]
-    pub(crate) fn run_alone(&mut self) {
-        self.solo = true;
-    }
-
-    /// Counts a run as answered.
-    #[inline]
-    pub(crate) fn end_run(&mut self) {
-        self.runs_in_flight -= 1;
-        self.solo &= self.runs_in_flight > 0;
-    }
-
     /// Makes the last request of the only run in flight the next one again. Returns false if that is impossible.
     pub(crate) fn repeat_last_request(&mut self, args: &[&[u8]]) -> bool {
         // CLIENT CACHING holds for one request, and the steps of a deferred command are no requests.
-        let may_repeat = self.runs_in_flight == 1
+        let may_repeat = self.runs.count() == 1
             && self.tracker.is_none()
             && self.capture.is_none()
             && !self.input.is_discarding();
@@ -329,58 +294,9 @@ impl Session {
         may_repeat
     }
 
-    /// Returns true if a request may go to the relay. It may follow others there, but no run of this node.
-    pub(crate) fn may_relay(&self) -> bool {
-        self.runs_in_flight == 0 || self.is_relayed
-    }
-
-    /// Counts a request that the relay has taken.
-    pub(crate) fn begin_relayed(&mut self, runs_alone: bool, may_wait: bool) {
-        if !std::mem::replace(&mut self.is_relayed, true) {
-            self.begin_run(false);
-        }
-        (self.solo, self.waits_at_relay) = (runs_alone, may_wait);
-    }
-
-    /// Notes the start of a relayed request that does not wait by design.
-    pub(crate) fn time_relayed(&mut self, now_us: u64) {
-        let (count, sum_us) = self.relayed_starts;
-        self.relayed_starts = (count + 1, sum_us + u128::from(now_us));
-    }
-
-    /// Takes a start for a relayed reply. It is their mean, which keeps the sum of all times exact.
-    pub(crate) fn take_relayed_start_us(&mut self) -> Option<u64> {
-        let (count, sum_us) = self.relayed_starts;
-        let start_us = sum_us.checked_div(count.into())?;
-        self.relayed_starts = (count - 1, sum_us - start_us);
-        Some(start_us as u64)
-    }
-
-    /// Notes that the relay has answered all requests.
-    pub(crate) fn end_relayed(&mut self) {
-        self.relayed_starts = (0, 0);
-        (self.is_relayed, self.waits_at_relay) = (false, false);
-        self.is_blocked_in_shard = false;
-        self.end_run();
-    }
-
-    /// Notes that a shard has begun the wait of the request at the relay.
-    pub(crate) fn block_in_shard(&mut self) {
-        self.is_blocked_in_shard = self.waits_at_relay;
-    }
-
-    /// Returns true if the relay may bring a reply that is older than an invalidation.
-    pub(crate) fn awaits_relayed_reads(&self) -> bool {
-        self.is_relayed && !self.waits_at_relay
-    }
-
-    pub(crate) fn waits_at_relay(&self) -> bool {
-        self.waits_at_relay
-    }
-
     /// Returns true if the client waits for keys or streams, here or in another shard.
     pub(crate) fn waits_anywhere(&self) -> bool {
-        self.waits_for_data() || self.waits_at_relay
+        self.waits_for_data() || self.waits_at_relay()
     }
 
     /// Keeps the rest of a run of reads until the output is written.
@@ -402,12 +318,12 @@ impl Session {
 
     /// Holds back later requests until `until_us`.
     pub(crate) fn sleep_until(&mut self, until_us: u64) {
-        self.asleep_until_us = until_us;
+        self.wait.asleep_until_us = until_us;
     }
 
     #[inline]
     pub(crate) fn is_asleep(&self, now_us: u64) -> bool {
-        self.asleep_until_us > now_us
+        self.wait.asleep_until_us > now_us
     }
 
     /// Returns the selected database.
@@ -429,29 +345,12 @@ impl Session {
     /// Returns true after [`Sessions::close`].
     #[inline]
     pub(crate) fn is_closing(&self) -> bool {
-        self.closing
+        self.life != Life::Open
     }
 
     /// Returns true after [`Sessions::quit`], until [`Sessions::close`].
     pub(crate) fn has_quit(&self) -> bool {
-        self.has_quit
-    }
-
-    /// Returns false if the client is closing, or if a run in flight must be answered first.
-    #[inline]
-    pub(crate) fn takes_requests(&self) -> bool {
-        !self.closing && !self.solo
-    }
-
-    #[inline]
-    pub(crate) fn has_run_in_flight(&self) -> bool {
-        self.runs_in_flight > 0
-    }
-
-    /// Returns true if a write may start: it may follow writes in flight, but not reads.
-    #[inline]
-    pub(crate) fn may_write(&self) -> bool {
-        self.runs_in_flight == 0 || self.writes_in_flight
+        self.life == Life::Quitting
     }
 
     /// Counts the subscribed channels and patterns, without shard channels, as SUBSCRIBE reports
@@ -473,10 +372,10 @@ impl Session {
 
     /// Returns true if Redis would count this client as blocked.
     pub(crate) fn is_blocked(&self) -> bool {
-        self.is_paused
-            || self.is_blocked_in_shard
+        self.wait.is_paused
+            || self.is_blocked_in_shard()
             || !matches!(
-                self.blocked,
+                self.wait.blocked,
                 None | Some(Blocked::Deferred(..) | Blocked::Queries(_))
             )
     }
@@ -490,14 +389,14 @@ impl Session {
     #[inline]
     pub(crate) fn waits_for_data(&self) -> bool {
         matches!(
-            self.blocked,
+            self.wait.blocked,
             Some(Blocked::Keys(_) | Blocked::Streams { .. })
         )
     }
 
     /// Returns the client's WAIT or WAITAOF.
     pub(crate) fn copy_wait(&mut self) -> Option<&mut CopyWait> {
-        match &mut self.blocked {
+        match &mut self.wait.blocked {
             Some(Blocked::Copies(wait)) => Some(wait),
             _ => None,
         }
@@ -512,19 +411,20 @@ impl Session {
     /// as idle: if it half-closes its connection, it has left.
     pub(crate) fn is_idle(&self) -> bool {
         let has_ended =
-            self.runs_in_flight == 0 && !self.input.has_stalled_request() && !self.is_runnable;
+            self.runs.count() == 0 && !self.input.has_stalled_request() && !self.is_runnable;
         (has_ended || self.has_begun_wait()) && self.output.is_empty()
     }
 
     /// Returns true if a blocking command has found nothing, here or in another shard.
     pub(crate) fn has_begun_wait(&self) -> bool {
-        self.waits_for_data() || self.is_blocked_in_shard
+        self.waits_for_data() || self.is_blocked_in_shard()
     }
 
     /// Returns true if the client's last request waits for a search, here or in other shards.
     pub(crate) fn waits_for_search(&self) -> bool {
-        let is_relayed = self.sequel.as_ref().is_some_and(|it| it.spec.is_query());
-        (is_relayed || matches!(self.blocked, Some(Blocked::Queries(_))))
+        let sequel = self.relayed.as_ref().and_then(|it| it.sequel.as_ref());
+        let is_relayed = sequel.is_some_and(|it| it.spec.is_query());
+        (is_relayed || matches!(self.wait.blocked, Some(Blocked::Queries(_))))
             && self.input.pending().is_empty()
     }
 

@@ -349,7 +349,7 @@ impl Node<'_> {
             .blocked
             .take_overdue(self.gateway.now.mono_us, log_ms)
         {
-            match self.session(client).blocked {
+            match self.session(client).wait.blocked {
                 Some(Blocked::Keys(wait)) => self.blocking().end_uncertain_wait(wait),
                 Some(Blocked::Streams { .. }) => {
                     self.blocking().end_read_wait(client, WaitEnd::Timeout)

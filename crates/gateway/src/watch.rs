@@ -236,7 +236,7 @@ impl Watchers {
         command: &[u8],
     ) {
         // A relay sends a refused transaction again.
-        if sessions.find(client).is_some_and(|it| !it.uses_marks) {
+        if sessions.find(client).is_some_and(|it| !it.uses_marks()) {
             self.show_monitors(sessions, now, client, Source::Client, &[b"multi"]);
             self.show_monitors(sessions, now, client, Source::Client, &[command]);
         }
@@ -277,7 +277,9 @@ impl Watchers {
         self.tracking.shrink(self.keys_max, DROPPED_PER_TURN_MAX);
         for client in self.tracking.queued_clients() {
             // As in Redis, the reply to a blocking command precedes the invalidations that it causes.
-            let blocked = sessions.find(client).and_then(|it| it.blocked.as_ref());
+            let blocked = sessions
+                .find(client)
+                .and_then(|it| it.wait.blocked.as_ref());
             let is_served = matches!(blocked, Some(Blocked::Keys(wait)) if is_claimed(*wait));
             if !(is_served && self.tracking.hold(client, now.mono_us)) {
                 self.send_invalidations_to(sessions, client);

@@ -95,7 +95,7 @@ impl Blocking<'_> {
 
     /// Returns true if a client's wait is over.
     pub(crate) fn wait_is_over(&self, session: &Session) -> bool {
-        let Some(Blocked::Copies(wait)) = &session.blocked else {
+        let Some(Blocked::Copies(wait)) = &session.wait.blocked else {
             return true;
         };
         let now_us = self.now.mono_us;

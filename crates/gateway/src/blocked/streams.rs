@@ -101,7 +101,7 @@ impl Blocking<'_> {
         let store = self.group.store();
         let last = &mut LastReplies::default();
         while let Some(client) = self.blocked.streams.changed.pop_first() {
-            let is_relayed = self.sessions.find(client).is_some_and(|it| it.uses_marks);
+            let is_relayed = self.sessions.find(client).is_some_and(|it| it.uses_marks());
             self.try_reply(client, last, |wait, out| {
                 store.read_again_for(is_relayed, wait, out)
             });
@@ -128,7 +128,7 @@ impl Blocking<'_> {
     ) {
         let mut reply = Vec::new();
         if let Some(session) = self.sessions.find(client)
-            && let Some(Blocked::Streams { wait, is_silent }) = &session.blocked
+            && let Some(Blocked::Streams { wait, is_silent }) = &session.wait.blocked
             && write(wait, &mut Encoder::new(&mut reply, session.protocol))
         {
             let message = match session.protocol {

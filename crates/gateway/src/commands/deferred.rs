@@ -52,7 +52,7 @@ impl Gateway {
 
     /// Returns the event that a client's deferred command waits for.
     pub(crate) fn awaited(&mut self, client: ClientId) -> Option<&mut Awaited> {
-        match &mut self.sessions.find_mut(client)?.blocked {
+        match &mut self.sessions.find_mut(client)?.wait.blocked {
             Some(Blocked::Deferred(_, awaited)) => Some(awaited),
             _ => None,
         }
@@ -66,7 +66,7 @@ impl Gateway {
             .iter()
             .filter_map(|client| self.sessions.find(*client));
         sessions.any(
-            |session| matches!(&session.blocked, Some(Blocked::Deferred(_, it)) if selects(it)),
+            |session| matches!(&session.wait.blocked, Some(Blocked::Deferred(_, it)) if selects(it)),
         )
     }
 
@@ -132,7 +132,7 @@ impl Node<'_> {
         let Some(session) = self.gateway.sessions.find(client) else {
             return;
         };
-        let Some(Blocked::Deferred(deferred, awaited)) = &session.blocked else {
+        let Some(Blocked::Deferred(deferred, awaited)) = &session.wait.blocked else {
             return;
         };
         let overdue_ms = is_overdue.then(|| deferred.waited_ms(self.gateway.now.mono_us));

@@ -26,7 +26,7 @@ impl Node<'_> {
         run: &Run,
     ) -> ControlFlow<Taken> {
         let session = self.session(client);
-        if !session.is_tracked_by_relay || session.multi().is_some() {
+        if !session.is_tracked_by_relay() || session.multi().is_some() {
             return Continue(());
         }
         if !self.is_alone(client, run) {
@@ -97,7 +97,7 @@ impl Node<'_> {
             tracker.map(|it| options(it, session.id)),
             tracker.is_some_and(|it| it.is_reversed),
         );
-        session.is_tracked_by_relay = tracking.is_some();
+        session.relayed_mut().is_tracked = tracking.is_some();
         // No inner session tracks the prefixes of the client's own shard.
         let own = (tracking.as_ref()).filter(|it| matches!(it.keys, TrackedKeys::Broadcast(_)));
         let quiet_id = own.and_then(|it| it.quiet_id);

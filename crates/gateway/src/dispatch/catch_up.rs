@@ -78,7 +78,7 @@ impl Node<'_> {
         if self.is_alone(client, run) {
             // An empty run of reads ends when this node has applied its read index.
             self.target_reads(run);
-            self.session(client).catch_up = Some(CatchUp {
+            self.session(client).wait.catch_up = Some(CatchUp {
                 input_bytes: run.input_bytes,
                 failure: None,
             });
@@ -91,7 +91,7 @@ impl Node<'_> {
     pub(super) fn take_caught_up(&mut self, client: ClientId) -> Option<CatchUp> {
         let session = self.gateway.sessions.find_mut(client)?;
         let has_ended = !session.has_run_in_flight();
-        session.catch_up.take_if(|_| has_ended)
+        session.wait.catch_up.take_if(|_| has_ended)
     }
 
     /// Keeps that outcome for the requests that still wait, for example until the users are confirmed.
@@ -105,7 +105,7 @@ impl Node<'_> {
         if let Some(session) = self.gateway.sessions.find_mut(client)
             && outcome.input_bytes > 0
         {
-            session.catch_up.get_or_insert(outcome);
+            session.wait.catch_up.get_or_insert(outcome);
         }
     }
 }

@@ -213,7 +213,7 @@ impl Node<'_> {
         }
         let session = self.session(client);
         let is_tracking = session.tracker.is_some();
-        if (is_tracking || session.is_tracked_by_relay) && context.is_some() {
+        if (is_tracking || session.is_tracked_by_relay()) && context.is_some() {
             self.pass_tracking(client);
         }
         let (gateway, store) = (&mut *self.gateway, self.group.store());
@@ -261,7 +261,7 @@ impl Node<'_> {
             spec.flags.contains(CommandFlags::BLOCKING) && !is_joint_read && need.is_some();
         session.begin_relayed(runs_alone, may_wait);
         if !may_wait {
-            session.time_relayed(place.now_us);
+            session.relayed_mut().note_start(place.now_us);
         }
         session.may_have_pops |= may_wait && matches!(kind(spec.id), Kind::Write);
         if is_tracking {
@@ -269,14 +269,14 @@ impl Node<'_> {
         }
         let sequel = self.sequel_of((spec, need), args);
         let session = self.session(client);
-        session.sequel = sequel;
+        session.relayed_mut().sequel = sequel;
         match kind(spec.id) {
             Kind::Exec => {
                 let (multi, _) = session.end_transaction();
                 let mut reader = Reader::new(&multi.commands);
                 let has_others =
                     std::iter::from_fn(|| reader.command().ok()).any(|it| !is_on_data(it.id));
-                session.relayed_exec = has_others.then(|| Box::new(multi));
+                session.relayed_mut().exec = has_others.then(|| Box::new(multi));
             }
             // The relay has the versions. This session needs the keys to find the transaction's slot.
             Kind::Watch => {

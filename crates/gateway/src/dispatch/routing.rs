@@ -86,7 +86,7 @@ impl Node<'_> {
     ) -> Taken {
         let taken = self.reply_error(client, run, error.as_bytes());
         if taken == Taken::Yes {
-            if !(self.session(client).uses_marks && is_elsewhere(error.as_bytes())) {
+            if !(self.session(client).uses_marks() && is_elsewhere(error.as_bytes())) {
                 let stats = &mut self.gateway.stats;
                 stats.count_rejection(spec.id, error.as_bytes());
             }
@@ -107,7 +107,7 @@ impl Node<'_> {
         spec: &CommandSpec,
         args: &[&[u8]],
     ) -> ControlFlow<(), Option<String>> {
-        let (is_relayed, store) = (self.session(client).uses_marks, self.group.store());
+        let (is_relayed, store) = (self.session(client).uses_marks(), self.group.store());
         let goes_by_keys = is_relayed && store.allows_crossing();
         let is_closed = store.shards().standing() == Standing::Closed;
         let may_relay_later = is_closed && self.session(client).info.port == ClientPort::Data;

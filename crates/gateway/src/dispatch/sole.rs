@@ -84,7 +84,7 @@ impl Node<'_> {
             self.offer_to_relay(client, run, spec, &command.args)
         };
         match verdict {
-            Break(Taken::Yes) => self.session(client).is_sole_command = true,
+            Break(Taken::Yes) => self.session(client).relayed_mut().is_sole_command = true,
             _ => self.session(client).resume_transaction(multi),
         }
         verdict

@@ -26,7 +26,7 @@ impl Node<'_> {
         }
         let (blocked, reply) = commands::unblocked_client(self, args)?;
         let session = self.gateway.sessions.find(blocked)?;
-        let Some(Blocked::Keys(wait)) = session.blocked else {
+        let Some(Blocked::Keys(wait)) = session.wait.blocked else {
             return self.start_relayed_unblock(client, run, blocked, reply);
         };
         let args = WaitNote::Unblock(wait, reply).to_args();

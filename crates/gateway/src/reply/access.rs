@@ -29,7 +29,9 @@ impl Runner<'_> {
             return true;
         }
         let user = session.is_authenticated().then_some(session.login.user());
-        if session.stamps_read && matches!(spec.handler, kv::Handler::Read(_)) {
+        if session.inner().is_some_and(|it| it.stamps_read)
+            && matches!(spec.handler, kv::Handler::Read(_))
+        {
             self.stamp_read(store);
         }
         let verdict = store.authorize(user, spec, &command.args);
@@ -41,7 +43,8 @@ impl Runner<'_> {
     #[cold]
     fn stamp_read(&mut self, store: &kv::Store) {
         if let Some(session) = self.session_mut() {
-            (session.stamps_read, session.read_stamp) = (false, Some(Box::new(store.stamp_read())));
+            let inner = session.inner_mut();
+            (inner.stamps_read, inner.read_stamp) = (false, Some(Box::new(store.stamp_read())));
         }
     }
 

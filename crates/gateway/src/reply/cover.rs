@@ -13,7 +13,7 @@ impl Runner<'_> {
         if !spec.key_specs.is_empty() || !store.names_lent_keys() {
             return None;
         }
-        Some(self.session()?.cover.as_ref()?.wanted.clone())
+        Some(self.session()?.inner()?.cover.as_ref()?.wanted.clone())
     }
 
     /// Leaves the note in the session. This turn's part of the reply begins at `start`.
@@ -33,7 +33,9 @@ impl Runner<'_> {
             return;
         }
         let note = store.cover_note(wanted, command, env, reply);
-        if let Some(cover) = self.session_mut().and_then(|it| it.cover.as_mut()) {
+        if let Some(session) = self.session_mut()
+            && let Some(cover) = &mut session.inner_mut().cover
+        {
             cover.note = Some(note);
         }
     }

@@ -20,7 +20,7 @@ impl Runner<'_> {
             transaction.has_read_cursor |= spec.shard_rule() == ShardRule::Cursor;
         }
         let session = self.session().filter(|_| self.transaction.is_none());
-        session?.wanted_share.clone()
+        session?.inner()?.wanted_share.clone()
     }
 
     /// Returns false if a reply has a cursor's page, which a second attempt would skip.

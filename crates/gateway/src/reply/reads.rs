@@ -172,7 +172,7 @@ impl<'a> Runner<'a> {
         let mut read = Read::new(spec, command.db, &command.args, env);
         read.wanted_share = share.as_ref();
         if let Some(session) = self.session() {
-            (read.is_no_touch, read.is_relayed) = (session.no_touch, session.uses_marks);
+            (read.is_no_touch, read.is_relayed) = (session.no_touch, session.uses_marks());
         }
         let wanted = self.wanted_cover(spec, group.store());
         let small_bytes_max = self
@@ -264,7 +264,7 @@ impl<'a> Runner<'a> {
 
     /// Returns true if the client is a relay.
     pub(super) fn is_relayed(&self) -> bool {
-        self.session().is_some_and(|it| it.uses_marks)
+        self.session().is_some_and(|it| it.uses_marks())
     }
 
     /// Ends a read that has failed, or whose client has left.

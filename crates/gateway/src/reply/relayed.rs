@@ -32,7 +32,7 @@ impl Runner<'_> {
     }
 
     pub(super) fn sends_relay_elsewhere(&self, error: &[u8]) -> bool {
-        is_elsewhere(error) && self.session().is_some_and(|it| it.uses_marks)
+        is_elsewhere(error) && self.session().is_some_and(|it| it.uses_marks())
     }
 
     /// Uses up CLIENT CACHING, as any refused command does.
@@ -46,7 +46,8 @@ impl Runner<'_> {
     #[cold]
     pub(super) fn mark_script_error(&mut self, store: &Store, command: &Command<'_>, start: usize) {
         // The relay does not look into the reply to EXEC.
-        let is_read = self.transaction.is_none() && self.session().is_some_and(|it| it.uses_marks);
+        let is_read =
+            self.transaction.is_none() && self.session().is_some_and(|it| it.uses_marks());
         if is_read && is_script_error(store, self.is_relayed(), command) {
             self.out[start] = relay::SCRIPT_ERROR;
         }

@@ -99,7 +99,7 @@ impl Session {
             &self.client_library_name,
             &self.client_library_version,
         ];
-        let wait_bytes = match &self.blocked {
+        let wait_bytes = match &self.wait.blocked {
             // The wait and the index of its keys each have a copy.
             Some(Blocked::Streams { wait, .. }) => {
                 2 * self.login.request_bytes + wait.keys().len() * NAME_BYTES / 2
@@ -114,6 +114,6 @@ impl Session {
                 .tracker
                 .as_ref()
                 .map_or(0, |_| self.holdings.prefix_bytes)
-            + self.relayed_exec.as_ref().map_or(0, |it| it.commands.len())
+            + self.relay_bytes()
     }
 }

@@ -8,9 +8,9 @@ use shards::ShardId;
 
 use crate::client::{ClientId, ClientInfo, ClientPort, Witness};
 
-use super::Session;
 use super::account::{Account, Message};
 use super::ids::Ids;
+use super::{Life, Session};
 
 /// The most sessions that one tick audits.
 const AUDITS_MAX: usize = 256;
@@ -181,10 +181,12 @@ impl Sessions {
 
     /// Disconnects a client once it has read its output, however slowly. Its further input is ignored.
     pub(crate) fn quit(&mut self, client: ClientId) {
-        if self.find(client).is_some_and(|it| !it.closing) {
+        if self.find(client).is_some_and(|it| !it.is_closing()) {
             self.close(client);
-            if let Some(session) = self.find_mut(client) {
-                session.has_quit = !session.output.is_dropped();
+            if let Some(session) = self.find_mut(client)
+                && !session.output.is_dropped()
+            {
+                session.life = Life::Quitting;
             }
         }
     }
@@ -192,9 +194,9 @@ impl Sessions {
     /// Disconnects a client after a short attempt to write its output. Its further input is ignored.
     pub(crate) fn close(&mut self, client: ClientId) {
         if let Some(session) = self.find_mut(client)
-            && (!session.closing || session.has_quit)
+            && session.life != Life::Closing
         {
-            (session.closing, session.has_quit) = (true, false);
+            session.life = Life::Closing;
             match session.info.port {
                 ClientPort::Relayed => self.flush(client),
                 _ => self.orders.close.push(client),

@@ -95,7 +95,8 @@ impl Session {
     pub(crate) fn end_reply(&mut self, reply: &[u8]) {
         // A transaction that has not reached its log fails as a whole.
         let has_failed = || reply.starts_with(b"-CLUSTERDOWN") || reply.starts_with(b"-UNCERTAIN");
-        let is_element = std::mem::take(&mut self.is_sole_command) && !has_failed();
+        let is_sole = self.relayed.as_mut().map(|it| &mut it.is_sole_command);
+        let is_element = is_sole.is_some_and(std::mem::take) && !has_failed();
         if !self.reply_mode.is_silent() {
             if is_element {
                 self.output.push(b"*1\r\n");

@@ -19,7 +19,7 @@ impl Node<'_> {
             return;
         };
         let session = self.gateway.sessions.find(client);
-        let blocked = session.and_then(|session| session.blocked.as_ref());
+        let blocked = session.and_then(|session| session.wait.blocked.as_ref());
         let Some(Blocked::Deferred(deferred, Awaited::Shards)) = blocked else {
             return;
         };

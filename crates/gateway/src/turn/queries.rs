@@ -72,7 +72,7 @@ impl Node<'_> {
         let slow_log = gateway.settings.slow_log;
         let is_slow = slow_log.is_reached_by(execution_us) && !slow_log.is_reached_by(0);
         let logged_client = session.as_deref().filter(|_| is_slow).map(client_of);
-        let Some(Blocked::Queries(reply)) = session.and_then(|it| it.blocked.as_mut()) else {
+        let Some(Blocked::Queries(reply)) = session.and_then(|it| it.wait.blocked.as_mut()) else {
             return;
         };
         if reply.filled_bytes + answer.len() > bytes_max {

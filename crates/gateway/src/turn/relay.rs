@@ -156,14 +156,15 @@ impl Clients<ClientId> for Gateway {
     #[inline]
     fn deliver(&mut self, client: ClientId, reply: &[u8]) {
         if let Some(session) = self.sessions.find_mut(client) {
-            if let Some(start_us) = session.take_relayed_start_us() {
+            let relayed = session.relayed_mut();
+            if let Some(start_us) = relayed.take_start_us() {
                 self.timing
                     .add(RequestKind::Relayed, 1, self.now.since_us(start_us));
             }
-            if let Some(multi) = session.relayed_exec.take() {
+            if let Some(multi) = relayed.exec.take() {
                 return self.relayed_execs.push((client, multi, reply.to_vec()));
             }
-            if let Some(sequel) = session.sequel.take().filter(|_| !reply.starts_with(b"-")) {
+            if let Some(sequel) = relayed.sequel.take().filter(|_| !reply.starts_with(b"-")) {
                 session.begin_run(false);
                 return self.sequels.push((client, *sequel, reply.to_vec()));
             }
@@ -267,7 +268,7 @@ impl Sessions for Node<'_> {
 
     fn use_marks(&mut self, client: ClientId) {
         if let Some(session) = self.gateway.sessions.find_mut(client) {
-            session.uses_marks = true;
+            session.inner_mut().uses_marks = true;
         }
     }
 
@@ -301,25 +302,27 @@ impl Sessions for Node<'_> {
 
     fn stamp_read(&mut self, client: ClientId) {
         if let Some(session) = self.gateway.sessions.find_mut(client) {
-            (session.stamps_read, session.read_stamp) = (true, None);
+            let inner = session.inner_mut();
+            (inner.stamps_read, inner.read_stamp) = (true, None);
         }
     }
 
     fn want_share(&mut self, client: ClientId, wanted: kv::Extent) {
         if let Some(session) = self.gateway.sessions.find_mut(client) {
-            session.wanted_share = Some(wanted.into());
+            session.inner_mut().wanted_share = Some(wanted.into());
         }
     }
 
     fn want_cover(&mut self, client: ClientId, wanted: kv::Extent) {
         if let Some(session) = self.gateway.sessions.find_mut(client) {
             let (wanted, note) = (wanted.into(), None);
-            session.cover = Some(Box::new(Cover { wanted, note }));
+            session.inner_mut().cover = Some(Box::new(Cover { wanted, note }));
         }
     }
 
     fn take_cover(&mut self, client: ClientId) -> Option<Result<kv::CoverNote, String>> {
-        let cover = self.gateway.sessions.find_mut(client)?.cover.take()?;
+        let session = self.gateway.sessions.find_mut(client)?;
+        let cover = session.inner_mut().cover.take()?;
         // A read that has failed covers nothing.
         let nothing = || Ok(kv::CoverNote::default());
         (cover.note).or_else(|| self.group.store().names_lent_keys().then(nothing))
@@ -329,7 +332,7 @@ impl Sessions for Node<'_> {
         let Some(session) = self.gateway.sessions.find_mut(client) else {
             return;
         };
-        session.catch_up = Some(CatchUp {
+        session.wait.catch_up = Some(CatchUp {
             input_bytes: 0,
             failure: None,
         });
@@ -345,8 +348,8 @@ impl Sessions for Node<'_> {
             return Ok(false);
         };
         match (
-            session.catch_up.take().map(|it| it.failure),
-            session.read_stamp.take(),
+            session.wait.catch_up.take().map(|it| it.failure),
+            session.inner_mut().read_stamp.take(),
         ) {
             (Some(Some(failure)), _) => Err(failure.of_read()),
             (Some(None), Some(stamp)) => Ok(self.group.store().is_unchanged(hashes, &stamp)),
@@ -361,7 +364,7 @@ impl Sessions for Node<'_> {
     }
 
     fn waiting_read(&self, client: ClientId) -> Option<&[Vec<u8>]> {
-        match &self.gateway.sessions.find(client)?.blocked {
+        match &self.gateway.sessions.find(client)?.wait.blocked {
             Some(Blocked::Streams { wait, .. }) => Some(&wait.args),
             _ => None,
         }

@@ -105,7 +105,7 @@ impl Gateway {
                 false => 0,
             },
             waits_for_key: session.has_begun_wait(),
-            is_paused: session.is_paused && !session.has_run_in_flight(),
+            is_paused: session.wait.is_paused && !session.has_run_in_flight(),
             may_block: session.may_block(),
             waits_for_search: session.waits_for_search(),
             has_unsent_pops: self.blocked.has_unsent_pops(client),

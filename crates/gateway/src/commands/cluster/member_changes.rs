@@ -66,7 +66,7 @@ impl Node<'_> {
                 .gateway
                 .sessions
                 .find(client)
-                .and_then(|it| it.blocked.as_ref())
+                .and_then(|it| it.wait.blocked.as_ref())
             {
                 let text = uncertain(*goal, deferred.waited_ms(self.gateway.now.mono_us));
                 self.gateway.answer_blocked(client, |out| out.error(text));

@@ -239,7 +239,7 @@ impl Gateway {
         match self
             .sessions
             .find(client)
-            .and_then(|it| it.blocked.as_ref())
+            .and_then(|it| it.wait.blocked.as_ref())
         {
             Some(Blocked::Deferred(request, Awaited::Migration(migration))) => {
                 matches!(migration.step, MigrationStep::Sending)

@@ -385,5 +385,5 @@ fn unblock_reply(end: WaitEnd) -> UnblockReply {
 /// Finds a client by its CLIENT ID, and returns its wait too.
 fn find_by_id<'a>(node: &'a Node, id: i64) -> Option<(ClientId, Option<&'a Blocked>)> {
     let found = node.gateway.sessions.find_by_id(id.cast_unsigned())?;
-    Some((found.0, found.1.blocked.as_ref()))
+    Some((found.0, found.1.wait.blocked.as_ref()))
 }

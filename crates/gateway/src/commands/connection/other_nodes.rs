@@ -106,12 +106,13 @@ pub(super) fn find_shared(node: &Node, request: &Deferred, count_min: usize) -> 
     let spans_shards = spans_shards(node, request);
     let is_same = |it: &Inquiry| it.command == command && it.spans_shards == spans_shards;
     let clients = node.gateway.blocked.polled().iter();
-    let same = clients.filter_map(
-        |client| match &node.gateway.sessions.find(*client)?.blocked {
-            Some(Blocked::Deferred(_, Awaited::Nodes(it))) if is_same(it) => Some(it),
-            _ => None,
-        },
-    );
+    let same =
+        clients.filter_map(
+            |client| match &node.gateway.sessions.find(*client)?.wait.blocked {
+                Some(Blocked::Deferred(_, Awaited::Nodes(it))) if is_same(it) => Some(it),
+                _ => None,
+            },
+        );
     same.skip(count_min - 1).last().cloned()
 }
 

@@ -104,7 +104,7 @@ pub(crate) fn poll_counts(node: &mut Node, client: ClientId, out: &mut Encoder<'
         None => Some(Err("the connection is closing".to_owned())),
     };
     if total.is_some()
-        && let Some(Blocked::Deferred(request, _)) = &gateway.session(client).blocked
+        && let Some(Blocked::Deferred(request, _)) = &gateway.session(client).wait.blocked
     {
         let args = request.args.clone();
         let args = Vec::from_iter(args.iter().map(Vec::as_slice));
@@ -196,7 +196,7 @@ fn clients(node: &Node, fields: &mut Fields) {
     fields.add("tracking_clients", gateway.watchers.tracking.client_count());
     fields.add("pubsub_clients", subscribers);
     let timed = sessions().filter(|session| {
-        matches!(session.blocked, Some(Blocked::Copies(_))) && session.deadline.is_some()
+        matches!(session.wait.blocked, Some(Blocked::Copies(_))) && session.wait.deadline.is_some()
     });
     fields.add("clients_in_timeout_table", timed.count());
 }
