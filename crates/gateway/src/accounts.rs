@@ -99,7 +99,7 @@ impl Node<'_> {
         MemoryReport::of(self, allocations).balance(live_bytes, host.rss_bytes)
     }
 
-    /// Counts the next sessions, and keeps their holdings within the limit. Call it at each tick.
+    /// Counts the active sessions, and keeps their holdings within the limit. Call it at each tick.
     pub(crate) fn tick_accounts(&mut self) {
         let gateway = &mut *self.gateway;
         let maxmemory = self.group.store().setting(&kv::MAXMEMORY);
@@ -108,7 +108,7 @@ impl Node<'_> {
         let bytes_max =
             (gateway.sessions.account).limit_holdings(gateway.config.entry_bytes_max, spare_bytes);
         gateway.watchers.tracking.bytes_max = Some(bytes_max);
-        gateway.sessions.audit_next();
+        gateway.sessions.tick_audits();
         let timeout_us = gateway.timeout_us();
         gateway
             .sessions

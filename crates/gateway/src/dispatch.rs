@@ -164,8 +164,12 @@ impl Node<'_> {
         session.wait.held_since_us = session.wait.held_since_us.filter(|_| stalled);
         session.input.put_back(parser, input, start, stalled);
         let has_ended_upload = session.has_ended_upload();
+        let needs_audit = session.holdings.needs_audit();
         if session.input.resume() {
             self.gateway.sessions.resume(client);
+        }
+        if needs_audit {
+            self.gateway.sessions.schedule_audit(client);
         }
         if has_ended_upload {
             self.gateway.sessions.end_upload(client);

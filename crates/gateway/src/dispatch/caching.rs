@@ -102,6 +102,7 @@ impl Node<'_> {
         let own = (tracking.as_ref()).filter(|it| matches!(it.keys, TrackedKeys::Broadcast(_)));
         let quiet_id = own.and_then(|it| it.quiet_id);
         (gateway.watchers).set_quiet_id(&mut gateway.sessions, client, quiet_id);
+        gateway.sessions.schedule_audit(client);
         let relaying = (gateway.relaying).get_or_insert_with(|| Relaying::new(&gateway.config));
         relaying.relay.set_tracking(client, tracking, is_reversed);
     }

@@ -1,7 +1,8 @@
 //! A client's *holdings*: the memory that it takes apart from its output.
 //!
-//! An *audit* measures a session in constant time. Each tick audits some sessions, and a large request or
-//! transaction audits its own while it arrives. So an ordinary command causes no audit.
+//! An *audit* measures a session in constant time. It follows some ticks after a request or a reply, so a busy
+//! client causes a few audits a second, and an idle one causes none. A large request or transaction is audited
+//! while it arrives, and so is a change of the subscribed, watched or tracked names.
 
 use super::Session;
 use super::account::{Account, FREE_BYTES};
@@ -23,9 +24,13 @@ pub(crate) struct Holdings {
     /// The length of all watched keys.
     pub(super) watch_bytes: usize,
     /// The session's shares of the account's sums, as of its last audit.
-    allocated_bytes: usize,
+    pub(super) allocated_bytes: usize,
     pub(super) charged_bytes: usize,
-    upload_bytes: usize,
+    pub(super) upload_bytes: usize,
+    /// The bytes of all its names at that audit.
+    audited_name_bytes: usize,
+    /// True while the client is among those that a later tick audits.
+    pub(super) awaits_audit: bool,
     /// True while the client is among those whose uploads take turns.
     pub(super) is_queued: bool,
 }
@@ -50,21 +55,42 @@ impl Holdings {
         (self.allocated_bytes, self.charged_bytes, self.upload_bytes) =
             (allocated, charged, upload);
     }
+
+    /// Returns true if a request or a reply must call [`Sessions::schedule_audit`](super::Sessions::schedule_audit).
+    #[inline]
+    pub(crate) fn needs_audit(&self) -> bool {
+        !self.awaits_audit || self.has_other_names()
+    }
+
+    #[inline]
+    pub(super) fn has_other_names(&self) -> bool {
+        self.all_name_bytes() != self.audited_name_bytes
+    }
+
+    #[inline]
+    fn all_name_bytes(&self) -> usize {
+        self.subscription_bytes + self.prefix_bytes + self.watch_bytes
+    }
 }
 
 impl Session {
     /// Brings the account up to date.
     pub(super) fn audit(&mut self, account: &mut Account) {
-        let kept_bytes = self.kept_bytes();
-        let held_bytes = match self.output.is_dropped() {
+        let allocated_bytes =
+            self.kept_bytes() + self.buffer_bytes() + self.output.uncharged_bytes();
+        let (charged_bytes, upload_bytes) = (self.holding_bytes(), self.upload_bytes());
+        (self.holdings).recharge(account, allocated_bytes, charged_bytes, upload_bytes);
+        self.holdings.audited_name_bytes = self.holdings.all_name_bytes();
+    }
+
+    /// Returns the bytes that count towards the limit of all holdings.
+    pub(super) fn holding_bytes(&self) -> usize {
+        let bytes = match self.output.is_dropped() {
             // The client is being disconnected already.
             true => 0,
-            false => kept_bytes + self.queued_bytes() + self.input.excess_bytes(),
+            false => self.kept_bytes() + self.queued_bytes() + self.input.excess_bytes(),
         };
-        let allocated_bytes = kept_bytes + self.buffer_bytes() + self.output.uncharged_bytes();
-        let (charged_bytes, upload_bytes) =
-            (held_bytes.saturating_sub(FREE_BYTES), self.upload_bytes());
-        (self.holdings).recharge(account, allocated_bytes, charged_bytes, upload_bytes);
+        bytes.saturating_sub(FREE_BYTES)
     }
 
     /// Returns the bytes of the client's upload, or 0 if it has none.

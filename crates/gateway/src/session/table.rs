@@ -12,8 +12,8 @@ use super::account::{Account, Message};
 use super::ids::Ids;
 use super::{Life, Session};
 
-/// The most sessions that one tick audits.
-const AUDITS_MAX: usize = 256;
+/// The ticks from a session's activity to its audit. All its requests in that time share one audit.
+const AUDIT_DELAY_TICKS: u64 = 25;
 
 /// The sessions of this node, found by slot.
 #[derive(Debug, Default)]
@@ -36,8 +36,10 @@ pub(crate) struct Sessions {
     /// The clients whose uploads take turns, and the first tick of the front one's turn. Some may have left.
     pub(super) uploaders: VecDeque<ClientId>,
     pub(super) upload_turn_us: Option<u64>,
-    /// The slot that was audited last.
-    audited: usize,
+    /// The clients that have been active since their last audit, each with the tick of its next one.
+    /// Invariant: exactly these have `awaits_audit`.
+    audits: VecDeque<(u64, ClientId)>,
+    tick_count: u64,
     /// Counts the sessions' output. [`Sessions::flush`] keeps it up to date.
     pub(crate) account: Account,
 }
@@ -90,10 +92,10 @@ impl Sessions {
         entry.generation = entry.generation.wrapping_add(1);
         entry.session = Some(session);
         self.count += 1;
-        ClientId {
-            slot,
-            generation: entry.generation,
-        }
+        let generation = entry.generation;
+        let client = ClientId { slot, generation };
+        self.schedule_audit(client);
+        client
     }
 
     /// Removes a session; `None` if it is gone already.
@@ -231,12 +233,16 @@ impl Sessions {
         let Some(session) = self.find_mut(client) else {
             return;
         };
-        let is_counted = session.output.is_counted();
+        let (is_counted, needs_audit) =
+            (session.output.is_counted(), session.holdings.needs_audit());
         if !std::mem::replace(&mut session.is_flushing, true) {
             match session.info.port {
                 ClientPort::Relayed => self.inner_orders.push(client),
                 _ => self.orders.flush.push(client),
             }
+        }
+        if needs_audit {
+            self.schedule_audit(client);
         }
         if is_counted {
             self.recharge(client);
@@ -259,7 +265,11 @@ impl Sessions {
         let output = &mut session.output;
         let (is_counted, has_pieces) = (output.is_counted(), output.has_pieces());
         output.mark_written(count);
-        match has_pieces && !output.is_empty() {
+        let has_more_pieces = has_pieces && !output.is_empty();
+        if session.holdings.needs_audit() {
+            self.schedule_audit(client);
+        }
+        match has_more_pieces {
             // The shell may have taken the piece for all of the output.
             true => self.flush(client),
             false if is_counted => self.recharge(client),
@@ -332,19 +342,38 @@ impl Sessions {
         self.evict_holders();
     }
 
-    /// Does the same for the next few clients.
-    pub(crate) fn audit_next(&mut self) {
-        self.audit_slots(AUDITS_MAX);
-        self.evict_holders();
+    /// Notes that a client's memory may have changed. New names count at once, because they can pile up fast.
+    #[inline(never)]
+    pub(crate) fn schedule_audit(&mut self, client: ClientId) {
+        let Some((session, account)) = self.find_with_account(client) else {
+            return;
+        };
+        if session.holdings.has_other_names() {
+            session.audit(account);
+        }
+        if !std::mem::replace(&mut session.holdings.awaits_audit, true) {
+            let due_tick = self.tick_count + AUDIT_DELAY_TICKS;
+            self.audits.push_back((due_tick, client));
+        }
     }
 
-    fn audit_slots(&mut self, count_max: usize) {
-        for _ in 0..count_max.min(self.slots.len()) {
-            self.audited = (self.audited + 1) % self.slots.len();
-            if let Some(session) = &mut self.slots[self.audited].session {
-                session.audit(&mut self.account);
+    /// Audits the clients that are due, and keeps the holdings within their limit.
+    pub(crate) fn tick_audits(&mut self) {
+        self.tick_count += 1;
+        while let Some(&(due_tick, client)) = self.audits.front()
+            && due_tick <= self.tick_count
+        {
+            self.audits.pop_front();
+            if let Some((session, account)) = self.find_with_account(client) {
+                session.audit(account);
+                session.holdings.awaits_audit = false;
+                // A run can change its session without any output.
+                if session.has_run_in_flight() && !session.has_begun_wait() {
+                    self.schedule_audit(client);
+                }
             }
         }
+        self.evict_holders();
     }
 
     /// Disconnects the clients with the largest holdings, while all together exceed their limit.
@@ -353,7 +382,9 @@ impl Sessions {
             return;
         }
         // No client may go because of an old count.
-        self.audit_slots(usize::MAX);
+        for session in self.slots.iter_mut().filter_map(|it| it.session.as_mut()) {
+            session.audit(&mut self.account);
+        }
         let holders = self.iter().filter(|(_, it)| it.holdings.charged_bytes > 0);
         let mut holders: Vec<_> = holders
             .map(|(client, it)| (it.no_evict, Reverse(it.holdings.charged_bytes), client))

@@ -287,6 +287,7 @@ impl Sessions for Node<'_> {
         let gateway = &mut *self.gateway;
         (gateway.watchers).start_tracking(&mut gateway.sessions, gateway.now, client, tracker);
         (gateway.watchers).set_quiet_id(&mut gateway.sessions, client, tracking.quiet_id);
+        gateway.sessions.schedule_audit(client);
     }
 
     fn take_changes(&mut self, client: ClientId) -> Changes {
