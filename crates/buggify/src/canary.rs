@@ -223,6 +223,8 @@ canaries! {
     ReadOvertakesWrites = 68;
     /// A batch that was refused is answered before those that were sent before it.
     RefusalOvertakesReplies = 68;
+    /// A request that waits for time or for room is never woken.
+    StalledRequestNotWoken = 68, hidden;
     /// EXEC ignores changes to watched keys.
     WatchIgnored = 69;
     /// The undo of a stopped write forgets all keys but the first two.

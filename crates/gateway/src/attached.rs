@@ -512,6 +512,10 @@ impl AttachedReplicas {
             reason.is_none()
         });
     }
+
+    pub(crate) fn check_invariants(&self) {
+        self.stream.check_invariants();
+    }
 }
 
 impl Attached {

@@ -554,6 +554,19 @@ impl Gateway {
             self.sessions.close(client);
         }
     }
+
+    /// Asserts the invariants that hold between two turns. It visits all sessions, so only tests call it.
+    #[doc(hidden)]
+    pub fn check_invariants(&self) {
+        self.sessions.check_invariants(|client, session| {
+            (session.wait.is_paused && self.pause.is_some()) || self.blocked.copies.contains(client)
+        });
+        self.outbox.check_invariants();
+        self.access.rounds.check_invariants();
+        self.watchers.pubsub.check_invariants();
+        self.attached.check_invariants();
+        self.all_shards.subscribers.check_invariants();
+    }
 }
 
 /// The figures of the connection to a peer.

@@ -591,6 +591,17 @@ impl Outbox {
             stays
         });
     }
+
+    pub(crate) fn check_invariants(&self) {
+        let numbers = Vec::from_iter(self.unapplied.iter().map(|it| it.sequence));
+        let follows = |last: &u64, next: &u64| *next == 0 || (*last > 0 && *next == last + 1);
+        assert!(
+            numbers.is_sorted_by(follows),
+            "the batches have a gap: {numbers:?}"
+        );
+        let bytes: usize = self.unapplied.iter().map(|it| it.bytes).sum();
+        assert_eq!(self.unapplied_bytes, bytes, "the batches are miscounted");
+    }
 }
 
 impl Unapplied {

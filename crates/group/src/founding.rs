@@ -248,6 +248,20 @@ impl Founding {
             .filter(move |(at_us, _)| now_us.saturating_sub(*at_us) <= ANSWER_AGE_MAX_US)
             .map(|(_, answer)| answer)
     }
+
+    /// Asserts the invariants of the plan and the contacts. Only tests call it.
+    #[doc(hidden)]
+    pub fn check_invariants(&self) {
+        let plan = &self.plan;
+        assert!(
+            plan.may_join || plan.founders.contains_key(&plan.node),
+            "the node can neither found nor join: {plan:?}"
+        );
+        assert!(
+            !self.contacts.contains_key(&plan.peer_addr),
+            "the node asks itself: {plan:?}"
+        );
+    }
 }
 
 /// Returns true if a node with data must listen for [`LISTEN_US`] before it serves clients. A sole

@@ -245,6 +245,13 @@ impl Replica {
         &self.group
     }
 
+    /// Asserts the invariants of the gateway and the group, between two turns. Only tests call it.
+    #[doc(hidden)]
+    pub fn check_invariants(&self) {
+        self.gateway.check_invariants();
+        self.group.check_invariants();
+    }
+
     /// Returns the Raft state, for inspection.
     pub fn raft(&self) -> &Raft {
         self.group.raft()

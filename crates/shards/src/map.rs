@@ -107,6 +107,10 @@ impl SlotMap {
         let claims = self.claims.iter().zip(ends);
         claims.map(|((first, claim), end)| (SlotRange::new(*first, end - 1), *claim))
     }
+
+    pub(crate) fn check_invariants(&self) {
+        assert!(self.claims.contains_key(&0), "slot 0 has no claim");
+    }
 }
 
 /// The first shard owns all slots.

@@ -140,6 +140,14 @@ impl SlotSet {
         let at = self.ranges.partition_point(|range| range.last < slot);
         self.ranges.get(at).copied().filter(|it| it.first <= slot)
     }
+
+    pub(crate) fn check_invariants(&self) {
+        let has_gap = |left: &SlotRange, right: &SlotRange| left.last + 1 < right.first;
+        assert!(
+            self.ranges.is_sorted_by(has_gap),
+            "the ranges touch or are out of order: {self}"
+        );
+    }
 }
 
 impl From<SlotRange> for SlotSet {

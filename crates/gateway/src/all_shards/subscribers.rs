@@ -252,6 +252,11 @@ impl FarSubscribers {
         let matching = patterns.filter(|(pattern, _)| glob::matches(pattern, channel));
         count(Topic::Channel) + matching.map(|(_, count)| count).sum::<i64>()
     }
+
+    pub(crate) fn check_invariants(&self) {
+        let mut totals = self.totals.0.iter().flat_map(BTreeMap::values);
+        assert!(totals.all(|it| *it > 0), "a far name has no subscriber");
+    }
 }
 
 impl Totals {

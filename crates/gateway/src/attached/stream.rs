@@ -186,6 +186,10 @@ impl Stream {
             bytes = rest;
         }
     }
+
+    pub(super) fn check_invariants(&self) {
+        assert!(self.tail.len() < BLOCK_BYTES, "the last block is full");
+    }
 }
 
 fn size_of_part(part: &ChangePart) -> usize {

@@ -68,6 +68,11 @@ impl CopyCounts {
         let waiting = self.waiting.iter().filter_map(|it| sessions.find(*it));
         waiting.map(|session| session.last_logged).max()
     }
+
+    /// Returns true if each turn checks this client's wait.
+    pub(crate) fn contains(&self, client: ClientId) -> bool {
+        self.waiting.contains(&client)
+    }
 }
 
 impl Blocking<'_> {

@@ -29,7 +29,7 @@ const HOLDING_BYTES_MIN: usize = 32 << 20;
 #[derive(Debug)]
 pub(crate) struct Account {
     /// The sum of the sessions' charges.
-    own_bytes: usize,
+    pub(super) own_bytes: usize,
     /// The bytes of all shared pieces. A piece subtracts itself when its last reader drops it.
     shared_bytes: Arc<AtomicUsize>,
     /// The bytes on their way between relays and endpoints. They belong to no single client.

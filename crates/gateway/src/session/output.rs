@@ -203,4 +203,13 @@ impl OutputBuffer {
     fn buffered(&self) -> &[u8] {
         self.buffer.get(self.start..).unwrap_or_default()
     }
+
+    pub(super) fn check_invariants(&self) {
+        assert!(!self.is_lent, "a command has kept its client's output");
+        assert!(!self.pieces.iter().any(Bytes::is_empty), "a piece is empty");
+        assert_eq!(
+            self.piece_bytes,
+            self.pieces.iter().map(Bytes::len).sum::<usize>()
+        );
+    }
 }

@@ -1,5 +1,7 @@
 //! The sessions of a node, and the lists of those that need attention.
 
+mod invariants;
+
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, VecDeque};
 

@@ -73,4 +73,11 @@ impl Rounds {
     pub(crate) fn has_caught_up(&self) -> bool {
         self.is_confirmed(Round(1))
     }
+
+    pub(crate) fn check_invariants(&self) {
+        assert!(
+            self.confirmed <= self.asked,
+            "a round is confirmed before it began: {self:?}"
+        );
+    }
 }

@@ -253,6 +253,16 @@ impl PubSub {
             Topic::ShardChannel => &mut self.shard_channels,
         }
     }
+
+    pub(crate) fn check_invariants(&self) {
+        for listeners in [&self.channels, &self.patterns, &self.shard_channels] {
+            assert!(
+                !listeners.values().any(BTreeSet::is_empty),
+                "a name has no subscriber"
+            );
+        }
+        self.reported.check_invariants();
+    }
 }
 
 fn is_ordinary_shard(topic: Topic, session: &Session) -> bool {

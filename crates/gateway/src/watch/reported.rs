@@ -170,4 +170,11 @@ impl Reported {
         };
         true
     }
+
+    pub(super) fn check_invariants(&self) {
+        assert!(
+            self.counts.values().all(|it| *it > 0),
+            "a reported name has no subscriber"
+        );
+    }
 }

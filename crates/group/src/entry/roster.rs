@@ -240,6 +240,11 @@ impl Rosters {
     pub(crate) fn applied(&mut self, index: LogIndex) {
         self.later.retain(|(at, _)| *at > index);
     }
+
+    pub(crate) fn check_invariants(&self) {
+        let ascends = self.later.is_sorted_by(|left, right| left.0 < right.0);
+        assert!(ascends, "the rosters are out of order: {:?}", self.later);
+    }
 }
 
 /// Returns true if `text` is a `host:port` that peers could dial.

@@ -63,6 +63,10 @@ impl Changes {
     pub(super) fn mark_dirty(&mut self) {
         self.is_dirty = true;
     }
+
+    pub(super) fn check_invariants(&self) {
+        self.rosters.check_invariants();
+    }
 }
 
 impl Group {

@@ -181,4 +181,11 @@ impl Group {
             }
         }
     }
+
+    /// Asserts the invariants of the group and of its shard's state. Only tests call it.
+    #[doc(hidden)]
+    pub fn check_invariants(&self) {
+        self.changes.check_invariants();
+        self.store().shards().check_invariants();
+    }
 }

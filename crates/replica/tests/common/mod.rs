@@ -139,6 +139,8 @@ pub struct Node {
     /// The jobs of search indexes that have not run, and the number that may still run.
     searches: Vec<replica::SearchJob>,
     pub search_jobs_left: usize,
+    /// The turns since the last check of the invariants.
+    unchecked_turns: usize,
     /// No snapshot becomes durable while set.
     pub snapshots_stalled: bool,
     /// How many snapshots became durable, and how many of others were installed.
@@ -546,6 +548,12 @@ impl World {
         };
         let mut output = std::mem::take(&mut node.output);
         replica.drain(now, &mut output);
+        // A check visits all clients, so a node with more of them gets fewer checks.
+        node.unchecked_turns += 1;
+        if node.unchecked_turns >= 16 + node.replies.len() {
+            node.unchecked_turns = 0;
+            replica.check_invariants();
+        }
         node.searches.append(&mut output.searches);
         let count = node.searches.len().min(node.search_jobs_left);
         node.search_jobs_left -= count;
@@ -825,6 +833,7 @@ impl Node {
             copies: Vec::new(),
             searches: Vec::new(),
             search_jobs_left: usize::MAX,
+            unchecked_turns: 0,
             snapshots_stalled: false,
             snapshots_taken: 0,
             snapshots_installed: 0,

@@ -400,4 +400,11 @@ impl State {
             Record::Map => {}
         }
     }
+
+    /// Asserts the invariants of the slots and the map. Only tests call it.
+    #[doc(hidden)]
+    pub fn check_invariants(&self) {
+        self.own.slots.check_invariants();
+        self.map.check_invariants();
+    }
 }

@@ -138,6 +138,7 @@ impl World {
             return;
         };
         let todo = founding.poll(now_us);
+        founding.check_invariants();
         self.note_reach(node);
         for address in todo.ask {
             let address = address.into_boxed_str();

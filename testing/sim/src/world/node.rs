@@ -155,6 +155,7 @@ pub(super) struct Process {
     /// The disk was told to begin.
     pub(super) disk_scheduled: bool,
     pub(super) turn_scheduled: bool,
+    pub(super) turn_count: u64,
     /// The clock as a turn has read it before a pause. That turn's inputs come with this time.
     pub(super) early_now: Option<Now>,
     /// The replica's own deadline for which an event is queued, by the node's clock.
@@ -345,6 +346,7 @@ impl Node {
             under_way: None,
             disk_scheduled: false,
             turn_scheduled: false,
+            turn_count: 0,
             early_now: None,
             deadline_us: None,
             disk_is_low,

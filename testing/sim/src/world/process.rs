@@ -18,6 +18,9 @@ use crate::world::node::{Down, Found, GROUP, Process, StartFailure, UnderWay};
 use crate::world::queue::Event;
 use crate::world::repairs::STOP_REASON;
 
+/// The interval at which a replica checks its own invariants. A lost wake-up or a wrong count outlasts it.
+const TURNS_PER_CHECK: u64 = 16;
+
 /// The most missed ticks that one turn makes up for, as on the server.
 const TICKS_PER_TURN_MAX: u64 = 2;
 
@@ -374,6 +377,10 @@ impl World {
         process.early_now = None;
         let mut output = std::mem::take(&mut process.output);
         process.replica.drain(now, &mut output);
+        process.turn_count += 1;
+        if process.turn_count.is_multiple_of(TURNS_PER_CHECK) && output.fatal.is_none() {
+            process.replica.check_invariants();
+        }
         let has_work = process.replica.has_work();
         if self.nodes[node].wrong_directory.is_none() {
             self.outcomes.see(self.nodes[node].id, &output.applied);
