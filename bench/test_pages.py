@@ -144,6 +144,11 @@ class Pages(unittest.TestCase):
             worst, _ = max(claims, key=lambda claim: claim[1])
             self.assertIn(f"the worst ratio is {worst} (", " ".join(readme.split()))
 
+    def test_the_stored_gains_of_shards_are_those_of_the_page(self):
+        part = (ROOT / pages.PAGE).read_text().partition("part: capacity")[2].partition("<!--")[0]
+        tables = stored()["others"]["capacity"]["figures"].values()
+        self.assertEqual([gain for rows in tables for row in rows.values() for gain in row], [text for text, _ in reader.claims(part)])
+
     def test_the_reader_finds_a_wrong_ratio_in_each_kind_of_table(self):
         tables = {
             "| commands a second | Quorate | Redis |": "| SET | 142,000 | 102,000 ({}) |",

@@ -1,6 +1,6 @@
 """Measures every figure of docs/reference/benchmarks.md and the README with one build, and rewrites both.
 
-  bench/run all    about 35 minutes once all is built; needs 12 GiB of memory, 20 GiB of disk and ruby-sidekiq
+  bench/run all    about 40 minutes once all is built; needs 12 GiB of memory, 20 GiB of disk, nutcracker and ruby-sidekiq
 
 QUORATE and QUORATE_LOAD name programs that are built already. Run nothing else on the machine meanwhile.
 """

@@ -1,18 +1,21 @@
 """Measures the capacity that shards add: one unsharded node's processor time, divided by that of the busiest shard.
 
-  bench/run capacity                  under four minutes
+  bench/run capacity                  about nine minutes: at a fixed rate, and at full load
   bench/run capacity --publish        also rewrites its figures in docs/reference/benchmarks.md
   bench/run capacity ordinary web     prints only these rows
-  bench/run capacity --rate 0         loads each cluster as much as the machine allows
+  bench/run capacity --rate 0         measures only at full load
   bench/run capacity --smoke          seconds
 
-Each shard has one node. QUORATE and QUORATE_LOAD name programs that are built already.
+Each shard has one node. The rows of Valkey and of twemproxy (Debian's nutcracker) need those programs.
+QUORATE and QUORATE_LOAD name programs that are built already.
 """
 
 import argparse
 import contextlib
 import dataclasses
+import json
 import shutil
+import subprocess
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
@@ -20,7 +23,7 @@ from pathlib import Path
 from comparison import machine, pages, report, works
 from comparison.ratios import ratio, rotated, with_spread
 from comparison.sharded import started
-from comparison.systems import Quorate, System, Valkey
+from comparison.systems import Quorate, Redis, System, Valkey
 from nodes import Failure, fields, request, wait_until
 
 ROUNDS, TURN_SECONDS, SHARD_COUNTS = 9, 1.2, (2, 8)
@@ -36,24 +39,36 @@ WEB_MIX = {
     "MULTI ; " + "SET {other} {value} ; " * 3 + "EXEC": 10,
     "DEL" + " {other}" * 5: 2,
 }
+# twemproxy has no transactions. Their commands alone run as with `split-commands`.
+PROXIED_MIX = {words.removeprefix("MULTI ; ").removesuffix(" ; EXEC"): share for words, share in WEB_MIX.items()}
 PLAIN_FLAGS = ("--read-share", "0.8")
-WEB_FLAGS = (*(f"--command={words}" for words in WEB_MIX), "--weights", ",".join(map(str, WEB_MIX.values())))
+WEB_FLAGS, PROXIED_FLAGS = (
+    (*(f"--command={words}" for words in mix), "--weights", ",".join(map(str, mix.values()))) for mix in (WEB_MIX, PROXIED_MIX)
+)
+# Debian installs it outside the PATH of ordinary users.
+TWEMPROXY = shutil.which("nutcracker") or shutil.which("/usr/sbin/nutcracker")
 
 
 @dataclasses.dataclass(frozen=True)
 class Row:
     title: str
+    system: str
     flags: tuple[str, ...]
     # True if the generator sends each command to the node of its slot.
-    is_direct: bool
+    is_direct: bool = False
+    # The value of Quorate's setting.
+    split_commands: str = "no"
 
 
-# The web mix is last, because it leaves keys on loan.
+# The atomic web mix is last, because it leaves keys on loan.
 ROWS = {
-    "valkey": Row("`GET` and `SET`, Valkey Cluster", PLAIN_FLAGS, True),
-    "direct": Row("`GET` and `SET`, direct ports", PLAIN_FLAGS, True),
-    "ordinary": Row("`GET` and `SET`, ordinary ports", PLAIN_FLAGS, False),
-    "web": Row("web mix, ordinary ports", WEB_FLAGS, False),
+    "valkey": Row("`GET` and `SET`, Valkey Cluster", "valkey", PLAIN_FLAGS, is_direct=True),
+    "direct": Row("`GET` and `SET`, direct ports", "quorate", PLAIN_FLAGS, is_direct=True),
+    "twemproxy": Row("`GET` and `SET`, twemproxy and Redis", "redis", PLAIN_FLAGS),
+    "ordinary": Row("`GET` and `SET`, ordinary ports", "quorate", PLAIN_FLAGS),
+    "twemproxy-web": Row("web mix without `MULTI`, twemproxy and Redis", "redis", PROXIED_FLAGS),
+    "split": Row("web mix, ordinary ports, `split-commands yes`", "quorate", WEB_FLAGS, split_commands="yes"),
+    "web": Row("web mix, ordinary ports", "quorate", WEB_FLAGS),
 }
 
 
@@ -62,13 +77,27 @@ class Nodes:
     """One unsharded node, or the node of each shard."""
 
     ports: list[int]
-    pids: list[int]
+    # The processes of each node. A Redis and its proxy count as one node.
+    pids: list[tuple[int, ...]]
+
+    def cpu_seconds(self) -> list[float]:
+        return [sum(map(machine.cpu_seconds, own)) for own in self.pids]
 
 
-class ValkeyMasters(System):
-    """Masters without replicas that sync every write. Several form a cluster."""
+class Servers(System):
+    """Servers without a leader, which are ready once all answer."""
 
-    label = Valkey.label
+    def roles(self) -> tuple[int, int] | None:
+        return (self.ports[0], self.ports[0]) if all(request(port, "PING") == "+PONG" for port in self.ports) else None
+
+
+class Masters(Servers):
+    """Masters without replicas that sync every write. Several of Valkey form a cluster."""
+
+    def __init__(self, folder: Path, count: int, kind: type[Redis]) -> None:
+        super().__init__(folder, count)
+        self.label, self.program = kind.label, machine.reference(kind.reference)
+        self.is_cluster = kind is Valkey and count > 1
 
     def start(self) -> None:
         for node, (port, bus_port) in enumerate(zip(self.ports, self.peer_ports, strict=True), 1):
@@ -76,13 +105,10 @@ class ValkeyMasters(System):
             data.mkdir()
             # A rewrite runs in a child, whose time would count in a later turn.
             self.spawn(
-                machine.reference(Valkey.reference), "--port", port, "--bind", "127.0.0.1", "--dir", data, "--save", "",
+                self.program, "--port", port, "--bind", "127.0.0.1", "--dir", data, "--save", "",
                 "--appendonly", "yes", "--appendfsync", "always", "--auto-aof-rewrite-percentage", 0,
-                *(["--cluster-enabled", "yes", "--cluster-port", bus_port] if len(self.ports) > 1 else []),
+                *(["--cluster-enabled", "yes", "--cluster-port", bus_port] if self.is_cluster else []),
             )  # fmt: skip
-
-    def roles(self) -> tuple[int, int] | None:
-        return (self.ports[0], self.ports[0]) if all(request(port, "PING") == "+PONG" for port in self.ports) else None
 
     def form_cluster(self) -> None:
         count = len(self.ports)
@@ -93,19 +119,45 @@ class ValkeyMasters(System):
         wait_until("Valkey's cluster", lambda: all(fields(request(it, "CLUSTER", "INFO"))["cluster_state"] == "ok" for it in self.ports))
 
 
-@contextlib.contextmanager
-def quorate_nodes(count: int, folder: str, generator: Path) -> Iterator[Nodes]:
-    with started(count, folder, generator, nodes=1) as cluster:
-        cluster.add(count)
-        yield Nodes([shard.ports[0] for shard in cluster.shards], cluster.pids())
+class Proxies(Servers):
+    """One twemproxy for each master. Each of them reaches all masters, as a relay does."""
+
+    label = "twemproxy"
+
+    def __init__(self, folder: Path, masters: Masters) -> None:
+        super().__init__(folder, len(masters.ports))
+        self.servers = [f"127.0.0.1:{port}:1 shard-{place}" for place, port in enumerate(masters.ports)]
+
+    def start(self) -> None:
+        for port, stats_port in zip(self.ports, self.peer_ports, strict=True):
+            # The default distribution is uneven, which would count against the busiest node.
+            pool = {"listen": f"127.0.0.1:{port}", "redis": True, "hash": "murmur", "distribution": "modula", "preconnect": True}
+            lines = [f"{name}: {json.dumps(value)}" for name, value in pool.items()] + ["servers:", *(f"  - {it}" for it in self.servers)]
+            config = self.folder / f"{port}.yml"
+            config.write_text("\n  ".join(["shards:", *lines]) + "\n")
+            self.spawn(
+                TWEMPROXY, "--conf-file", config, "--output", "/dev/stderr", "--pid-file", config.with_suffix(".pid"),
+                "--stats-addr", "127.0.0.1", "--stats-port", stats_port,
+            )  # fmt: skip
 
 
 @contextlib.contextmanager
-def valkey_nodes(count: int, folder: str) -> Iterator[Nodes]:
-    with tempfile.TemporaryDirectory(dir=folder) as own, ValkeyMasters(Path(own) / "nodes", count) as masters:
-        if count > 1:
+def running(system: str, count: int, folder: str, generator: Path) -> Iterator[Nodes]:
+    if system == "quorate":
+        with started(count, folder, generator, nodes=1) as cluster:
+            cluster.add(count)
+            yield Nodes([shard.ports[0] for shard in cluster.shards], [(pid,) for pid in cluster.pids()])
+        return
+    kind = Valkey if system == "valkey" else Redis
+    with tempfile.TemporaryDirectory(dir=folder) as own, Masters(Path(own) / "nodes", count, kind) as masters:
+        if masters.is_cluster:
             masters.form_cluster()
-        yield Nodes(masters.ports, [process.pid for process in masters.processes])
+        if masters.is_cluster or count == 1:
+            yield Nodes(masters.ports, [(process.pid,) for process in masters.processes])
+            return
+        with Proxies(Path(own) / "proxies", masters) as proxies:
+            pairs = zip(masters.processes, proxies.processes, strict=True)
+            yield Nodes(proxies.ports, [(master.pid, proxy.pid) for master, proxy in pairs])
 
 
 def load(generator: Path, nodes: Nodes, is_direct: bool, *flags: object) -> int:
@@ -118,17 +170,20 @@ def load(generator: Path, nodes: Nodes, is_direct: bool, *flags: object) -> int:
     return int(outcome["replies"])
 
 
-def measure(row: Row, clusters: list[Nodes], generator: Path, options: argparse.Namespace) -> list[list[str]]:
+def measure(row: Row, rate: int, clusters: list[Nodes], generator: Path, options: argparse.Namespace) -> list[list[str]]:
     """Returns the table's row for each cluster but the first, which is the unsharded node."""
     # Each node's microseconds for one operation, for each cluster and round.
     times: list[list[list[float]]] = [[] for _ in clusters]
     flags = ("--keys", options.keys, "--pipeline", options.pipeline, "--warm-up", 0, "--duration", options.seconds)
-    pace = ("--rate", options.rate) if options.rate else ()
+    pace = ("--rate", rate) if rate else ()
+    for nodes in clusters if row.system == "quorate" else []:
+        if (reply := request(nodes.ports[0], "CONFIG", "SET", "split-commands", row.split_commands, seconds=60)) != "+OK":
+            raise Failure(f"split-commands was not set: {reply}")
     for number in range(options.rounds):
         for nodes, own in rotated(list(zip(clusters, times, strict=True)), number):
-            before = [machine.cpu_seconds(pid) for pid in nodes.pids]
+            before = nodes.cpu_seconds()
             count = load(generator, nodes, row.is_direct, *row.flags, *flags, *pace, "--seed", number)
-            own.append([(machine.cpu_seconds(pid) - seconds) * 1e6 / count for pid, seconds in zip(nodes.pids, before, strict=True)])
+            own.append([(after - seconds) * 1e6 / count for after, seconds in zip(nodes.cpu_seconds(), before, strict=True)])
     unsharded = with_spread([turn[0] for turn in times[0]])
     lines: list[list[str]] = []
     for nodes, own in zip(clusters[1:], times[1:], strict=True):
@@ -140,12 +195,12 @@ def measure(row: Row, clusters: list[Nodes], generator: Path, options: argparse.
 
 def arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("rows", nargs="*", metavar="ROW", help=f"some of {' '.join(ROWS)} (default: all; valkey only if it is installed)")
+    parser.add_argument("rows", nargs="*", metavar="ROW", help=f"some of {' '.join(ROWS)} (default: all whose programs are installed)")
     parser.add_argument("--smoke", action="store_true")
     parser.add_argument("--publish", action="store_true", help="replace these figures in the manual")
     parser.add_argument("--rounds", type=int, default=ROUNDS)
     parser.add_argument("--pipeline", type=int, default=1, help="the operations in flight on each connection (default: %(default)s)")
-    parser.add_argument("--rate", type=int, default=RATE, help="operations a second; 0 is as many as possible (default: %(default)s)")
+    parser.add_argument("--rate", type=int, default=RATE, help="the fixed rate, in operations a second; 0 omits it (default: %(default)s)")
     parser.add_argument("--dir", help="a directory on a disk, for the data")
     parser.set_defaults(seconds=TURN_SECONDS, keys=KEYS, shard_counts=SHARD_COUNTS)
     options = parser.parse_args()
@@ -158,39 +213,52 @@ def arguments() -> argparse.Namespace:
     if options.smoke:
         options.rounds, options.seconds, options.keys, options.shard_counts = 1, 0.3, 2_000, SHARD_COUNTS[:1]
         options.rate = min(options.rate, 1_000)
-    has_valkey = machine.reference_path(Valkey.reference).exists()
-    options.rows = options.rows or [name for name in ROWS if name != "valkey" or has_valkey]
+    has_valkey, has_redis = (machine.reference_path(kind.reference).exists() for kind in (Valkey, Redis))
+    is_installed = {"quorate": True, "valkey": has_valkey, "redis": has_redis and TWEMPROXY is not None}
+    options.rows = [name for name, row in ROWS.items() if (name in options.rows if options.rows else is_installed[row.system])]
+    if not TWEMPROXY and (options.publish or any(ROWS[name].system == "redis" for name in options.rows)):
+        parser.error("twemproxy is missing: install the package nutcracker")
     return options
+
+
+def method(options: argparse.Namespace) -> str:
+    depth = "without pipelines" if options.pipeline == 1 else f"in pipelines of {options.pipeline}"
+    proxies = " A node of Redis includes its own twemproxy, but the unsharded one has none."
+    return (
+        f"{CONNECTIONS} connections, spread over all nodes, sent operations {depth}. They drew from {options.keys:,} keys with values of "
+        f"{VALUE_BYTES} bytes. A figure is the median of {options.rounds} rounds."
+    ) + (proxies if any(ROWS[name].system == "redis" for name in options.rows) else "")
 
 
 def main() -> None:
     options = arguments()
     Quorate.program, generator = machine.build(False)
-    folder, lines = machine.work_folder(options.dir), []
+    rates = ({"paced": options.rate} if options.rate else {}) | {"full": 0}
+    systems = sorted({ROWS[name].system for name in options.rows}, reverse=True)
+    # The table's lines for each pace and row.
+    lines: dict[str, dict[str, list[list[str]]]] = {pace: {name: [] for name in options.rows} for pace in rates}
+    folder = machine.work_folder(options.dir)
     try:
-        described = machine.describe(folder, options.rows, Quorate.program)
-        for is_valkey in (True, False):
-            rows = [row for name, row in ROWS.items() if name in options.rows and (name == "valkey") == is_valkey]
+        described = machine.describe(folder, systems, Quorate.program)
+        if TWEMPROXY and "redis" in systems:
+            banner = subprocess.run([TWEMPROXY, "--version"], capture_output=True, text=True, check=True).stderr
+            described["versions"]["twemproxy"] = banner.splitlines()[0].rpartition("-")[2]
+        for system in systems:
             with contextlib.ExitStack() as stack:
-                clusters = [
-                    stack.enter_context(valkey_nodes(count, folder) if is_valkey else quorate_nodes(count, folder, generator))
-                    for count in ((1, *options.shard_counts) if rows else ())
-                ]
+                clusters = [stack.enter_context(running(system, count, folder, generator)) for count in (1, *options.shard_counts)]
                 for nodes in clusters:
-                    load(generator, nodes, True, "--keys", options.keys, "--fill", "--pipeline", 32)
-                lines += [line for row in rows for line in measure(row, clusters, generator, options)]
+                    load(generator, nodes, system != "redis", "--keys", options.keys, "--fill", "--pipeline", 32)
+                for name in (it for it in options.rows if ROWS[it].system == system):
+                    for pace, rate in rates.items():
+                        lines[pace][name] = measure(ROWS[name], rate, clusters, generator, options)
     finally:
         shutil.rmtree(folder, ignore_errors=True)
-    pace = f"{options.rate:,} operations a second" if options.rate else "as many operations as they could"
-    depth = "without pipelines" if options.pipeline == 1 else f"in pipelines of {options.pipeline}"
-    method = (
-        f"{CONNECTIONS} connections, spread over all nodes, sent {pace} {depth}. They drew from {options.keys:,} keys with values of "
-        f"{VALUE_BYTES} bytes. A figure is the median of {options.rounds} rounds."
-    )
-    head = ["processor µs for one operation", "shards", "unsharded node", "all nodes", "busiest node", "unsharded ÷ busiest"]
-    part = [*report.paragraph(pages.origin(described, "bench/run capacity") + " " + method), *report.table(head, lines)]
+    part = report.paragraph(pages.origin(described, "bench/run capacity") + " " + method(options))[:-1]
+    for pace, rate in rates.items():
+        title = "processor µs for one operation, " + (f"at {rate:,} a second" if rate else "at full load")
+        head = [title, "shards", "unsharded node", "all nodes", "busiest node", "unsharded ÷ busiest"]
+        part += ["", *report.table(head, [line for own in lines[pace].values() for line in own])]
     print(*part, sep="\n")
     if options.publish:
-        # Each row has a line for each number of shards.
-        most = lines[len(SHARD_COUNTS) - 1 :: len(SHARD_COUNTS)]
-        pages.publish_part("capacity", part, described, {name: line[-1] for name, line in zip(options.rows, most, strict=True)})
+        gains = {pace: {name: [line[-1] for line in own] for name, own in rows.items()} for pace, rows in lines.items()}
+        pages.publish_part("capacity", part, described, gains)

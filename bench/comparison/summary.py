@@ -119,9 +119,14 @@ def failover(trials: Mapping[str, Any]) -> str:
 def shards(others: Mapping[str, Any]) -> str:
     if not {"capacity", "across"} <= others.keys():
         return ""
-    gains, costs = others["capacity"], sorted(others["across"], key=printed)
+    capacity, costs = others["capacity"], sorted(others["across"], key=printed)
+    # Each row has the gains of two shards and of eight.
+    pace, gains = ("At full load", capacity["full"]) if "full" in capacity else ("At a fixed rate", capacity["paced"])
+    proxied = gains.get("twemproxy")
+    proxy = f" For GET and SET, two Redis behind twemproxy take {proxied[0]} times, and eight {proxied[1]}." if proxied else ""
     return (
-        f"**Shards.** Eight take {gains['direct']} times one node's load from cluster clients, {gains['ordinary']} times from plain "
-        f"clients, and {gains['web']} times with multi-key commands, as [estimated]({PAGE}#capacity) from CPU time. Cross-shard "
+        f"**Shards.** {pace}, eight take {gains['direct'][1]} times one node's load from cluster clients, {gains['ordinary'][1]} times "
+        f"from plain clients, and {gains['web'][1]} times with multi-key commands, as [estimated]({PAGE}#capacity) from CPU time. Two take "
+        f"{gains['ordinary'][0]} times from plain clients, and {gains['web'][0]} times with multi-key commands.{proxy} Cross-shard "
         f"workloads run at {costs[0]} to {costs[-1]} times their unsharded rate."
     )
