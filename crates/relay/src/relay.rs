@@ -417,7 +417,7 @@ impl<K: Copy + Ord> Relay<K> {
                 }
                 other => other,
             };
-            let key = self.shared.connections.get(&connection).map(|it| it.0);
+            let key = self.shared.connections.get(&(id, connection)).copied();
             let Some((key, client)) = key.and_then(|it| Some((it, self.clients.get_mut(&it)?)))
             else {
                 continue;
@@ -565,6 +565,9 @@ impl<K: Copy + Ord> Relay<K> {
     /// Repeats the reads that wait at an unfit node at a fit one, before they fail. Reads also leave
     /// another zone for this one.
     fn leave_unfit_nodes(&mut self, place: &Place<'_>) {
+        if self.busy_count == 0 {
+            return;
+        }
         for (channel, is_fit) in self.shared.gateways.unwanted(place.now_us) {
             for (id, key) in self.connections_of(channel) {
                 if let Some(client) = self.clients.get_mut(&key)
@@ -579,9 +582,8 @@ impl<K: Copy + Ord> Relay<K> {
     }
 
     fn connections_of(&self, channel: u64) -> Vec<(u64, K)> {
-        let connections = self.shared.connections.iter();
-        let found = connections.filter(|(_, (_, it))| *it == channel);
-        found.map(|(id, (key, _))| (*id, *key)).collect()
+        let found = (self.shared.connections).range((channel, 0)..=(channel, u64::MAX));
+        found.map(|((_, id), key)| (*id, *key)).collect()
     }
 
     /// Delivers a client's finished replies. Returns its turn if it needs a round now.

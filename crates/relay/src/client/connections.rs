@@ -157,7 +157,7 @@ impl<K: Copy + Ord> Client<K> {
         self.close_where(shared, |it| it.shard == shard);
         shared.gateways.get(channel)?.connection_count += 1;
         let id = shared.gateways.new_connection();
-        shared.connections.insert(id, (self.key, channel));
+        shared.connections.insert((channel, id), self.key);
         self.connections.push(Connection {
             id,
             shard,
@@ -216,7 +216,9 @@ impl<K: Copy + Ord> Client<K> {
         for connection in self.connections.extract_if(.., |it| selects(it)) {
             self.is_doomed |= connection.is_pinned;
             self.changes.is_everything |= connection.is_tracked;
-            shared.connections.remove(&connection.id);
+            shared
+                .connections
+                .remove(&(connection.channel, connection.id));
             if let Some(outbound) = shared.gateways.get(connection.channel) {
                 outbound.connection_count -= 1;
                 outbound.channel.push(connection.id, &Control::Close);

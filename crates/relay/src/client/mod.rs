@@ -75,8 +75,8 @@ pub(crate) struct Shared<K> {
     /// The number of clients that have got a chain.
     pub(crate) chain_count: u32,
     pub(crate) scripts: Scripts,
-    /// The client and the channel of each inner connection.
-    pub(crate) connections: BTreeMap<u64, (K, u64)>,
+    /// The client of each inner connection, by its channel and its id.
+    pub(crate) connections: BTreeMap<(u64, u64), K>,
     pub(crate) lanes: Lanes<K>,
     pub(crate) redirect_count: u64,
     pub(crate) crossing_count: u64,
@@ -348,8 +348,8 @@ impl<K: Copy + Ord> Client<K> {
     pub(crate) fn check_invariants(&self, shared: &Shared<K>) {
         self.jobs.check_invariants();
         for connection in &self.connections {
-            let known = shared.connections.get(&connection.id);
-            assert!(known == Some(&(self.key, connection.channel)));
+            let known = shared.connections.get(&(connection.channel, connection.id));
+            assert!(known == Some(&self.key));
             let sent = || connection.sent.iter().map(|id| self.jobs.at(*id));
             assert!(sent().is_sorted_by(|earlier, later| earlier < later));
             sent().for_each(|at| assert_eq!(self.jobs.path(at), Path::Session(connection.shard)));

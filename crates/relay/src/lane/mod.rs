@@ -169,6 +169,8 @@ pub(crate) struct Lane<K> {
     is_current: bool,
     waits: BTreeMap<WaitId, Wait<K>>,
     wait_of: BTreeMap<K, WaitId>,
+    /// The waits that have an end, the earliest first.
+    deadlines: BTreeSet<(u64, WaitId)>,
     /// The clients that have left since the last poll, and may have a blocking command in a batch.
     leavers: BTreeSet<K>,
     link: Link,
@@ -194,6 +196,7 @@ impl<K: Copy + Ord> Lane<K> {
             is_current: false,
             waits: BTreeMap::new(),
             wait_of: BTreeMap::new(),
+            deadlines: BTreeSet::new(),
             leavers: BTreeSet::new(),
             link: Link::default(),
             closed_us: 0,

@@ -61,6 +61,7 @@ impl<K: Copy + Ord> Lane<K> {
                 let left_us = until_ms.saturating_sub(time_ms).saturating_mul(1_000);
                 let until_us = (until_ms > 0).then(|| now_us.saturating_add(left_us));
                 self.waits.insert(WaitId(wait), Wait { ticket, until_us });
+                self.deadlines.extend(until_us.map(|it| (it, WaitId(wait))));
                 self.wait_of.insert(ticket.client(), WaitId(wait));
                 out.blocked.push(ticket.client());
             }
@@ -125,9 +126,12 @@ impl<K: Copy + Ord> Lane<K> {
         }
         let is_cut_off = place.now_us >= news_us.max(self.link.served_us) + 2 * place.timeout_us;
         let is_late = |until_us: u64| until_us.saturating_add(place.timeout_us) <= place.now_us;
-        let late =
-            (self.waits.iter()).filter(|(_, it)| is_cut_off || it.until_us.is_some_and(is_late));
-        for wait in Vec::from_iter(late.map(|(wait, _)| *wait)) {
+        let late = self.deadlines.iter().take_while(|it| is_late(it.0));
+        let failed = match is_cut_off {
+            true => Vec::from_iter(self.waits.keys().copied()),
+            false => Vec::from_iter(late.map(|it| it.1)),
+        };
+        for wait in failed {
             let waited_ms = place.timeout_us / 1_000;
             let answer = Answer::Failed(Failure::Unconfirmed { waited_ms });
             self.answer_wait(wait, answer, out);
@@ -172,7 +176,10 @@ impl<K: Copy + Ord> Lane<K> {
     }
 
     fn remove_wait(&mut self, wait: WaitId) -> Option<Ticket<K>> {
-        let ticket = self.waits.remove(&wait)?.ticket;
+        let Wait { ticket, until_us } = self.waits.remove(&wait)?;
+        if let Some(until_us) = until_us {
+            self.deadlines.remove(&(until_us, wait));
+        }
         self.wait_of.remove(&ticket.client());
         Some(ticket)
     }
