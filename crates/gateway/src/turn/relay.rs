@@ -38,10 +38,31 @@ impl Gateway {
 }
 
 impl Node<'_> {
+    /// Takes the packets that have come from other nodes. Call it before the turn's first round, which then serves their reads.
+    #[doc(hidden)]
+    pub fn receive_packets(&mut self) {
+        let Some(mut relaying) = self.gateway.relaying.take_if(|it| !it.inbox.is_empty()) else {
+            return;
+        };
+        let place = &place(self.group, self.gateway.now);
+        for packet in relaying.inbox.drain(..) {
+            match packet.is_for_endpoint() {
+                true => relaying.endpoint.receive(place, packet, self),
+                false => relaying.relay.receive(place, packet),
+            }
+        }
+        self.gateway.relaying = Some(relaying);
+    }
+
     /// Passes relayed requests and replies on. Returns true if that calls for another round of the turn.
     #[inline]
     pub fn run_relay(&mut self) -> bool {
-        self.gateway.relaying.is_some() && self.poll_relay()
+        let Some(relaying) = &self.gateway.relaying else {
+            return false;
+        };
+        let has_packets = !relaying.inbox.is_empty();
+        self.receive_packets();
+        self.poll_relay() || has_packets
     }
 
     /// Keeps the reports of an entry that is fully applied.
@@ -94,14 +115,6 @@ impl Node<'_> {
         if !std::mem::replace(&mut relaying.knows_zone, true) {
             relay.set_zone(self.group.zone(self.gateway.config.node));
         }
-        let mut has_requests = false;
-        for packet in relaying.inbox.drain(..) {
-            has_requests |= packet.is_for_endpoint();
-            match packet.is_for_endpoint() {
-                true => endpoint.receive(place, packet, self),
-                false => relay.receive(place, packet),
-            }
-        }
         for (address, is_gone) in relaying.broken.drain(..) {
             relay.link_broken(&address, is_gone, place.now_us);
             if is_gone {
@@ -111,7 +124,7 @@ impl Node<'_> {
         let touched = self.gateway.sessions.take_inner_orders();
         touched.into_iter().for_each(|it| endpoint.touch(it));
         let mut reports = std::mem::take(&mut self.gateway.reports);
-        has_requests |= endpoint.serve_lanes(place, (self.group, &mut reports), self);
+        let mut has_requests = endpoint.serve_lanes(place, (self.group, &mut reports), self);
         self.gateway.sessions.account.report_bytes = reports.counted_bytes();
         self.gateway.reports = reports;
         // Packets for this node arrive at once, which saves a round of the turn in each direction.

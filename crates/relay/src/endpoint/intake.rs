@@ -103,6 +103,9 @@ impl<S: Copy> Intake<S> {
     ) -> bool {
         let send = &mut |message| channel.push(connection, &Control::ToLane(message));
         let is_waiting = !self.queue.is_empty() || !self.is_idle();
+        if !is_waiting && self.sent_index >= Some(group.consensus().applied.0) {
+            return false;
+        }
         if is_waiting && group.store().is_paused() && now_us >= self.working_us {
             self.working_us = now_us + WORKING_US;
             send(ToLane::Working);

@@ -29,6 +29,7 @@ impl Replica {
         self.resume();
         // A series of long reads leaves no other gap.
         self.run_broadcast();
+        self.node().receive_packets();
         loop {
             self.node().run_runnable();
             self.hand_over();
