@@ -93,6 +93,8 @@ impl BlockedClients {
         self.deadlines
             .extend(deadline.map(|deadline| (deadline, client)));
         (session.wait.blocked, session.wait.deadline) = (Some(blocked), deadline);
+        session.holdings.outdate();
+        sessions.schedule_audit(client);
     }
 
     /// Ends a client's wait without a reply, and returns it.

@@ -50,6 +50,7 @@ use crate::errors::{self, Failure};
 use crate::node::Node;
 use crate::outbox::plan::{Mark, Plan};
 use crate::session::CatchUp;
+use crate::session::account::FREE_BYTES;
 use crate::settings::QUORATE_SET;
 use crate::stats::timing::RequestKind;
 
@@ -162,6 +163,9 @@ impl Node<'_> {
             return;
         };
         session.wait.held_since_us = session.wait.held_since_us.filter(|_| stalled);
+        if session.input.taken_bytes > FREE_BYTES {
+            session.holdings.outdate();
+        }
         session.input.put_back(parser, input, start, stalled);
         let has_ended_upload = session.has_ended_upload();
         let needs_audit = session.holdings.needs_audit();

@@ -2,7 +2,7 @@
 //!
 //! An *audit* measures a session in constant time. It follows some ticks after a request or a reply, so a busy
 //! client causes a few audits a second, and an idle one causes none. A large request or transaction is audited
-//! while it arrives, and so is a change of the subscribed, watched or tracked names.
+//! while it arrives, and so is a change of its labels, or of the names that it subscribes to, watches or tracks.
 
 use super::Session;
 use super::account::{Account, FREE_BYTES};
@@ -27,8 +27,8 @@ pub(crate) struct Holdings {
     pub(super) allocated_bytes: usize,
     pub(super) charged_bytes: usize,
     pub(super) upload_bytes: usize,
-    /// The bytes of all its names at that audit.
-    audited_name_bytes: usize,
+    /// The bytes of all its names at that audit, or `None` if the audit is outdated in another way.
+    audited_name_bytes: Option<usize>,
     /// True while the client is among those that a later tick audits.
     pub(super) awaits_audit: bool,
     /// True while the client is among those whose uploads take turns.
@@ -56,15 +56,20 @@ impl Holdings {
             (allocated, charged, upload);
     }
 
+    /// Notes a change that may be large, and so must not wait for a later tick.
+    pub(crate) fn outdate(&mut self) {
+        self.audited_name_bytes = None;
+    }
+
     /// Returns true if a request or a reply must call [`Sessions::schedule_audit`](super::Sessions::schedule_audit).
     #[inline]
     pub(crate) fn needs_audit(&self) -> bool {
-        !self.awaits_audit || self.has_other_names()
+        !self.awaits_audit || self.is_outdated()
     }
 
     #[inline]
-    pub(super) fn has_other_names(&self) -> bool {
-        self.all_name_bytes() != self.audited_name_bytes
+    pub(super) fn is_outdated(&self) -> bool {
+        Some(self.all_name_bytes()) != self.audited_name_bytes
     }
 
     #[inline]
@@ -80,7 +85,7 @@ impl Session {
             self.kept_bytes() + self.buffer_bytes() + self.output.uncharged_bytes();
         let (charged_bytes, upload_bytes) = (self.holding_bytes(), self.upload_bytes());
         (self.holdings).recharge(account, allocated_bytes, charged_bytes, upload_bytes);
-        self.holdings.audited_name_bytes = self.holdings.all_name_bytes();
+        self.holdings.audited_name_bytes = Some(self.holdings.all_name_bytes());
     }
 
     /// Returns the bytes that count towards the limit of all holdings.

@@ -344,13 +344,13 @@ impl Sessions {
         self.evict_holders();
     }
 
-    /// Notes that a client's memory may have changed. New names count at once, because they can pile up fast.
+    /// Notes that a client's memory may have changed. A change that may be large counts at once.
     #[inline(never)]
     pub(crate) fn schedule_audit(&mut self, client: ClientId) {
         let Some((session, account)) = self.find_with_account(client) else {
             return;
         };
-        if session.holdings.has_other_names() {
+        if session.holdings.is_outdated() {
             session.audit(account);
         }
         if !std::mem::replace(&mut session.holdings.awaits_audit, true) {

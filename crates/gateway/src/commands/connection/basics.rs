@@ -189,6 +189,7 @@ fn hello(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_
     }
     if let Some(name) = hello.name {
         session.name = name;
+        session.holdings.outdate();
     }
     if let Some(protocol) = hello.protocol {
         session.protocol = protocol;

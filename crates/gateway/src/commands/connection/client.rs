@@ -164,7 +164,9 @@ fn setname(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<
     let Some(name) = Label::parse(args[2]) else {
         return out.error(BAD_NAME);
     };
-    node.session(client).name = name;
+    let session = node.session(client);
+    session.name = name;
+    session.holdings.outdate();
     out.ok();
 }
 
@@ -189,6 +191,7 @@ fn setinfo(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<
         return error_about(out, "ERR ", args[2], after);
     };
     *field = label;
+    session.holdings.outdate();
     out.ok();
 }
 
