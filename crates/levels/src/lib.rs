@@ -220,6 +220,10 @@ pub const NEWER_PAYLOADS: u32 = 8;
 #[doc(hidden)]
 pub const PLAIN_MODE: u32 = 8;
 
+/// SCRIPT FLUSH is a change of the common state, and a shard refuses a supplied script from before it.
+#[doc(hidden)]
+pub const SCRIPT_FLUSHES: u32 = 8;
+
 /// The log stores the difference between its time and the wall clocks.
 #[doc(hidden)]
 pub const SKEW: u32 = 8;

@@ -180,6 +180,12 @@ impl<K: Copy + Ord> Relay<K> {
         self.shared.may_any_borrow = may_any_borrow;
     }
 
+    /// Takes the number of flushes of scripts that this node has applied. Call it before a request with a script.
+    #[doc(hidden)]
+    pub fn follow_script_flushes(&mut self, count: u64) {
+        self.shared.scripts.follow_flushes(count);
+    }
+
     /// Returns true if any client has a request in flight, or if notes about waits may soon arrive.
     pub fn is_busy(&self) -> bool {
         self.busy_count > 0 || self.has_notes || self.shared.lanes.has_input()

@@ -78,34 +78,83 @@ impl Node<'_> {
         Some(match refusal {
             _ if !self.is_alone(client, run) => Taken::No,
             Some(text) => self.reject(client, run, sent, args, text.into()),
-            None if self.gateway.sharding.askers.len() >= OPEN_MAX => {
-                self.gateway.sessions.stall(client);
-                Taken::No
-            }
-            None => {
-                let mut change = Change {
-                    command: spec.id.0,
-                    args: args.iter().map(|arg| arg.to_vec()).collect(),
-                    caller: self.gateway.caller(client),
-                };
-                if matches!(
-                    spec.shard_rule(),
-                    ShardRule::IndexChange | ShardRule::IndexRemoval
-                ) {
-                    let database = self.session(client).db();
-                    change.args.push(database.to_string().into_bytes());
-                }
-                let times_us = (self.gateway.now.mono_us, self.gateway.timeout_us());
-                match is_feed {
-                    true => self.start_feed_change(client, change),
-                    false => _ = self.gateway.sharding.change(client, change, times_us),
-                }
-                let gateway = &mut *self.gateway;
-                let deferred = gateway.defer(client, sent, args);
-                gateway.wait_for(deferred, Awaited::Shards, None);
-                Taken::Yes
-            }
+            None => self.start_change(client, (spec, sent), args, is_feed),
         })
+    }
+
+    /// Returns true if SCRIPT FLUSH on the ordinary port is such a change. Otherwise the relay takes it to each shard.
+    pub(super) fn counts_script_flushes(&self) -> bool {
+        self.group.store().shards().standing() == Standing::Open
+            && self
+                .shard_levels()
+                .flatten()
+                .all(|it| it >= levels::SCRIPT_FLUSHES)
+    }
+
+    #[cold]
+    pub(super) fn start_script_flush(
+        &mut self,
+        client: ClientId,
+        run: &Run,
+        spec: &CommandSpec,
+        args: &[&[u8]],
+    ) -> Taken {
+        let spec = COMMANDS.by_id(spec.id).expect("a row of the table");
+        // Any other arguments get the same error, and these might not fit into an entry.
+        let is_short = args.len() <= 3 && args.iter().all(|it| it.len() <= "SCRIPT".len());
+        let wrong: [&[u8]; 3] = [args[0], args[1], b""];
+        let args = if is_short { args } else { &wrong[..] };
+        match self.is_alone(client, run) {
+            true => self.start_change(client, (spec, spec), args, false),
+            false => Taken::No,
+        }
+    }
+
+    /// Returns the feature level of each shard, if this node knows it.
+    pub(super) fn shard_levels(&self) -> impl Iterator<Item = Option<u32>> {
+        let (store, overview) = (self.group.store(), self.gateway.shards_overview());
+        store.shards().roster().shards().map(move |(number, _)| {
+            if store.shards().number() == Some(number) {
+                return Some(store.feature_level());
+            }
+            let view = overview?.shards.iter().find(|it| it.number == number);
+            view.map(|it| it.level)
+        })
+    }
+
+    /// Sends a change to the first shard. `sent` is the command as the client has named it.
+    fn start_change(
+        &mut self,
+        client: ClientId,
+        (spec, sent): (&CommandSpec, &'static CommandSpec),
+        args: &[&[u8]],
+        is_feed: bool,
+    ) -> Taken {
+        if self.gateway.sharding.askers.len() >= OPEN_MAX {
+            self.gateway.sessions.stall(client);
+            return Taken::No;
+        }
+        let mut change = Change {
+            command: spec.id.0,
+            args: args.iter().map(|arg| arg.to_vec()).collect(),
+            caller: self.gateway.caller(client),
+        };
+        if matches!(
+            spec.shard_rule(),
+            ShardRule::IndexChange | ShardRule::IndexRemoval
+        ) {
+            let database = self.session(client).db();
+            change.args.push(database.to_string().into_bytes());
+        }
+        let times_us = (self.gateway.now.mono_us, self.gateway.timeout_us());
+        match is_feed {
+            true => self.start_feed_change(client, change),
+            false => _ = self.gateway.sharding.change(client, change, times_us),
+        }
+        let gateway = &mut *self.gateway;
+        let deferred = gateway.defer(client, sent, args);
+        gateway.wait_for(deferred, Awaited::Shards, None);
+        Taken::Yes
     }
 }
 

@@ -125,6 +125,7 @@ impl Node<'_> {
         if holds_invalidations || self.is_paused(client, spec, args) {
             return Break(Taken::No);
         }
+        let is_common = rule == ShardRule::FlushScripts && self.counts_script_flushes();
         let (kind, session) = (kind(spec.id), self.gateway.session(client));
         session.last_command = COMMANDS.by_id(spec.id);
         match session.multi() {
@@ -136,6 +137,7 @@ impl Node<'_> {
                 Continue(Some(UNRELAYABLE.to_owned()))
             }
             _ if run.target != Target::Undecided || !session.may_relay() => Break(Taken::No),
+            _ if is_common => Break(self.start_script_flush(client, run, spec, args)),
             _ if matches!(form, Form::Whole(Need::Flush)) => {
                 self.start_deletion(client, run, spec, args)
             }
@@ -252,6 +254,11 @@ impl Node<'_> {
             .relaying
             .get_or_insert_with(|| Relaying::new(&gateway.config));
         relaying.relay.let_any_borrow(store.may_any_borrow());
+        if matches!(spec.bound, Bound::Script) || queued.is_some() || spec.container == "script" {
+            relaying
+                .relay
+                .follow_script_flushes(store.script_flush_count());
+        }
         let order = pipeline_order(session.info.port, store);
         if !(relaying.relay).start_in_order(&place, client, request, order) {
             return Taken::No;

@@ -4,6 +4,7 @@ use resp::{Encoder, Protocol};
 use shards::common::{Change, Entry, Outcome, Ticket};
 
 use super::feeds::change_merged;
+use super::scripts;
 use super::sources::is_login;
 use crate::runtime::routing::deletes_documents;
 use crate::runtime::row::flag::{ADMIN, NOSCRIPT, SKIP_MONITOR, WRITE};
@@ -41,7 +42,13 @@ fn apply(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) 
     match Entry::decode(args[1]) {
         None => return out.error(errors::SYNTAX),
         Some(Entry::Change(ticket, change)) => apply_change(context, ticket, &change),
-        Some(Entry::Piece(piece)) => context.copy_common(&piece),
+        Some(Entry::Piece(piece)) => {
+            let flush_count = state.script_flush_count();
+            context.copy_common(&piece);
+            if context.state().script_flush_count() != flush_count {
+                scripts::drop_all(context);
+            }
+        }
         Some(Entry::Exceed(version)) => {
             if state.shards().orders_changes() && state.common_version() <= version {
                 context.state_mut().raise_common_version(version);
@@ -74,12 +81,16 @@ fn apply_change(context: &mut WriteContext<'_>, ticket: Ticket, change: &Change)
         Ok(_) => out.error(errors::SYNTAX),
         Err(error) => out.error(error),
     }
+    if spec.is_some_and(flushes_scripts) && reply.starts_with(b"+") {
+        scripts::count_flush(context);
+    }
     let (version, time_ms) = (context.state().common_version(), context.now_ms());
     let mut outcome = Outcome { version, reply };
     // The repetition of a change may fail only because the change is there. That is certain if nothing has
     // changed since, or if a library to delete is absent. Clients send the change of an index only once.
     if let Ok(spec) = admitted
         && !is_of_index
+        && !flushes_scripts(spec)
         && outcome.is_error()
         && let Some(earlier) = ledger.repeated(change, time_ms)
         && (earlier.version == version || spec.shard_rule() == ShardRule::CommonRemoval)
@@ -92,6 +103,10 @@ fn apply_change(context: &mut WriteContext<'_>, ticket: Ticket, change: &Change)
     }
     ledger.record(ticket, change, time_ms, outcome);
     context.put(&tables::LEDGER, &(), &ledger.encode());
+}
+
+fn flushes_scripts(spec: &CommandSpec) -> bool {
+    spec.shard_rule() == ShardRule::FlushScripts
 }
 
 /// Returns true for the commands that change indexes. A flush does so after all shards have deleted their keys.
@@ -132,6 +147,7 @@ fn admit(state: &State, command: u16, args: &[&[u8]]) -> Result<&'static Command
     let merges_feeds = state.feature_level() >= levels::MERGED_FEEDS;
     let spec = spec.filter(|it| match concerns_indexes(it) {
         true => state.feature_level() >= levels::SEARCH,
+        false if flushes_scripts(it) => state.feature_level() >= levels::SCRIPT_FLUSHES,
         false => changes_common_state(it, args) || (it.id == FEED_COMMAND && merges_feeds),
     });
     let spec = spec.ok_or("ERR the first shard does not know this command; upgrade its nodes")?;

@@ -81,10 +81,12 @@ impl WriteContext<'_> {
         let skipped = (self.state().feature_level() < levels::MERGED_FEEDS)
             .then(|| tables::MERGED_FEEDS.name(&()).to_vec());
         let has_indexes = self.state().feature_level() >= levels::SEARCH;
+        let counts_flushes = self.state().feature_level() >= levels::SCRIPT_FLUSHES;
         let changed = records.into_iter().filter(|(name, value)| {
             tables::is_common(name)
                 && skipped.as_ref() != Some(name)
                 && (has_indexes || !tables::is_of_index(name))
+                && (counts_flushes || name[..] != *tables::SCRIPT_FLUSHES.name(&()))
                 && old.remove(name).as_ref() != Some(value)
         });
         let changed: Vec<_> = changed.collect();

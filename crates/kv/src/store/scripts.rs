@@ -12,6 +12,12 @@ impl Store {
         tables::SCRIPTS.get(self.state.system(), digest)
     }
 
+    /// Returns the number of flushes of all shards' scripts that this shard has applied.
+    #[doc(hidden)]
+    pub fn script_flush_count(&self) -> u64 {
+        self.state.script_flush_count()
+    }
+
     /// Returns the paused script or function, if there is one.
     pub fn paused_command(&self) -> Option<PausedCommand> {
         self.state.paused_script.command()

@@ -48,6 +48,8 @@ pub(crate) const HAND: Table<Slot, (), u64> = Table::new("memory:hand");
 pub(crate) const SCRIPTS: Table<Cluster, [u8], [u8]> = Table::new("script:");
 /// The digests of the scripts that only EVAL has brought, the least recently used first.
 pub(crate) const EVALUATED: Table<Cluster, (), [u8]> = Table::new("evaluated");
+/// The number of times that a sharded cluster has flushed the scripts of all shards.
+pub(crate) const SCRIPT_FLUSHES: Table<Cluster, (), u64> = Table::new("script-flushes");
 /// The last time that a script has seen, in microseconds.
 pub(crate) const SCRIPT_TIME: Table<Cluster, (), i64> = Table::new("script-time");
 /// The last time that the first shard has reserved for the next attempts of a script.
@@ -131,7 +133,8 @@ pub(crate) const PARTS: Table<Gateway, u64, [u8]> = Table::new("parts:");
 /// The bytes of any record, by its whole name.
 pub(crate) const ANY: Table<Cluster, [u8], [u8]> = Table::new("");
 
-/// Returns true if all shards have this record: it belongs to the users, libraries, settings, merged feeds or indexes.
+/// Returns true if all shards have this record: it belongs to the users, libraries, settings, merged feeds or indexes,
+/// or it counts the flushes of scripts.
 pub(crate) fn is_common(name: &[u8]) -> bool {
     let lists = [REQUIREPASS, USER_FILES, USER_FILE_NAMES, USER_RESETS];
     [USERS, LIBRARIES].iter().any(|table| table.owns(name))
@@ -139,6 +142,7 @@ pub(crate) fn is_common(name: &[u8]) -> bool {
         || lists.iter().any(|table| table.owns(name))
         || LAST_USER_ID.owns(name)
         || MERGED_FEEDS.owns(name)
+        || SCRIPT_FLUSHES.owns(name)
         || is_of_index(name)
 }
 

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use kv::ScriptDigest;
+use kv::users::supplied::MARKED_SCRIPT;
 use resp::{Encoder, Protocol};
 use shards::ShardId;
 use smallvec::SmallVec;
@@ -54,15 +55,16 @@ impl Exists {
         }
         // After an error the answer is 0, and the client loads the script again.
         for (digest, part) in self.fetched.keys().zip(parts) {
-            let source = Some(part.reply()).filter(|it| it.starts_with(b"$"));
-            scripts.note(*digest, || source.map(|it| contents(it).to_vec()));
+            if part.reply().starts_with(b"$") {
+                scripts.note_shown(*digest, contents(part.reply()));
+            }
         }
         Some(self.reply(scripts))
     }
 
     pub(crate) fn next_round(&self) -> SmallVec<[Part; 1]> {
         let show = |(digest, shard): (&ScriptDigest, &ShardId)| {
-            Part::new(Target::Shard(*shard), &[&b"SCRIPT"[..], b"SHOW", digest])
+            Part::new(Target::Shard(*shard), &[MARKED_SCRIPT, b"SHOW", digest])
         };
         self.fetched.iter().map(show).collect()
     }

@@ -451,7 +451,7 @@ fn spread(
         return (Join::Cover(cover), parts);
     };
     if spec.shard_rule() == Rule::FlushScripts {
-        *setting.scripts = Scripts::default();
+        setting.scripts.clear();
     } else if (spec.container, spec.name) == ("script", "exists") {
         join = Join::Exists(Box::new(Exists::new(&args[2..])));
     }

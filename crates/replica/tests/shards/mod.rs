@@ -37,6 +37,7 @@ mod receivers;
 mod relay;
 mod removal;
 mod routing;
+mod script_flushes;
 mod scripts;
 mod search;
 mod topology;

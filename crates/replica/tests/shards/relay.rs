@@ -174,6 +174,8 @@ fn a_supplied_script_needs_only_the_rights_of_its_digest() {
     let mut shards = Shards::resting(2, 1);
     let (plain, far) = (Plain::new(&mut shards, 1), key_of(&mut shards, 2));
     let source = "return(KEYS[1])";
+    // From now on, the relay appends the count of flushes to a source.
+    assert_eq!(plain.ask(&mut shards, "SCRIPT FLUSH"), "OK");
     let digest = shards.show(1, &format!("SCRIPT LOAD {source}"));
     let rules = format!("~* +@transaction +evalsha|{digest} +evalsha_ro");
     shards.show(1, &format!("ACL SETUSER app on nopass {rules}"));

@@ -6,6 +6,7 @@ use resp::Encoder;
 use script::Flags;
 
 use crate::data::{DataType, StringValue};
+use crate::runtime::users::supplied;
 use crate::runtime::{Limits, ReadContext, Run, Runner, State, WriteContext};
 use crate::syntax::{errors, is_flush_mode, or_reply, parse_integer};
 use crate::system::{Digest, Scripts, digest_of, digest_of_source, refusal, tables};
@@ -18,10 +19,10 @@ pub(crate) fn eval(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enc
     if let Some(run) = Run::paused(context.state()) {
         return run.apply(context, out);
     }
-    let digest = digest_of_source(args[1]);
-    let call = Call::of_write(context, args, args[1].len());
-    if let Some(run) = prepare(context.state(), call, &digest, || args[1].to_vec(), out) {
-        sources::keep_evaluated(context, &digest, args[1]);
+    let (digest, source) = or_reply!(out, sent_source(context.state(), args));
+    let call = Call::of_write(context, args, source.len());
+    if let Some(run) = prepare(context.state(), call, &digest, || source.to_vec(), out) {
+        sources::keep_evaluated(context, &digest, source);
         run.begin(context, out);
     }
 }
@@ -45,9 +46,9 @@ pub(crate) fn eval_read_only(context: &ReadContext<'_>, args: &[&[u8]], out: &mu
     if let Some(run) = Run::paused(context.state()) {
         return run.serve(context, out);
     }
-    let digest = digest_of_source(args[1]);
-    let call = Call::of_read(context, args, args[1].len());
-    if let Some(run) = prepare(context.state(), call, &digest, || args[1].to_vec(), out) {
+    let (digest, source) = or_reply!(out, sent_source(context.state(), args));
+    let call = Call::of_read(context, args, source.len());
+    if let Some(run) = prepare(context.state(), call, &digest, || source.to_vec(), out) {
         run.serve(context, out);
     }
 }
@@ -76,9 +77,9 @@ pub(crate) fn apply_eval_read_only(
     if let Some(run) = Run::paused(context.state()) {
         return run.apply(context, out);
     }
-    let digest = digest_of_source(args[1]);
-    let call = Call::of_applied_read(context, args, args[1].len());
-    if let Some(run) = prepare(context.state(), call, &digest, || args[1].to_vec(), out) {
+    let (digest, source) = or_reply!(out, sent_source(context.state(), args));
+    let call = Call::of_applied_read(context, args, source.len());
+    if let Some(run) = prepare(context.state(), call, &digest, || source.to_vec(), out) {
         run.begin(context, out);
     }
 }
@@ -142,6 +143,13 @@ pub(crate) fn exists(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encode
 pub(crate) fn show(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let entry = tables::SCRIPTS.entry(context.state().system(), &digest_of(args[2]));
     match entry.and_then(|entry| entry.value.whole::<StringValue>()) {
+        Some(source) if args[0] == supplied::MARKED_SCRIPT => {
+            let count = context.state().script_flush_count();
+            out.bulk(&supplied::with_flush_count(
+                source.with_bytes(<[u8]>::to_vec),
+                count,
+            ));
+        }
         Some(source) => source.reply(out),
         None => out.error("NOSCRIPT No matching script."),
     }
@@ -152,9 +160,39 @@ pub(crate) fn flush(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut En
     if !is_flush_mode(&args[2..]) {
         return out.error("ERR SCRIPT FLUSH only support SYNC|ASYNC option");
     }
+    drop_all(context);
+    // The last remaining shard also takes this command in a transaction, which is no change of the common state.
+    let shards = context.state().shards();
+    if shards.orders_changes()
+        && shards.roster().shards().count() == 1
+        && context.feature_level() >= levels::SCRIPT_FLUSHES
+    {
+        count_flush(context);
+    }
+    out.ok();
+}
+
+/// Drops the sources and the compiled programs.
+pub(super) fn drop_all(context: &mut WriteContext<'_>) {
     sources::flush(context);
     context.state().put_scripts(Scripts::default());
-    out.ok();
+}
+
+/// Makes the other shards drop their scripts too, and outdates the sources that relays [supply](supplied).
+pub(super) fn count_flush(context: &mut WriteContext<'_>) {
+    let count = context.state().script_flush_count().saturating_add(1);
+    context.put(&tables::SCRIPT_FLUSHES, &(), &count);
+}
+
+/// Returns the script of EVAL or EVAL_RO. One that a relay knows from before a flush runs only if it was loaded again.
+fn sent_source<'a>(state: &State, args: &[&'a [u8]]) -> Result<(Digest, &'a [u8]), &'static str> {
+    let Some((source, flush_count)) = state.supplied_source(args) else {
+        return Ok((digest_of_source(args[1]), args[1]));
+    };
+    let digest = digest_of_source(source);
+    let is_valid = flush_count >= state.script_flush_count()
+        || tables::SCRIPTS.entry(state.system(), &digest).is_some();
+    is_valid.then_some((digest, source)).ok_or(NO_SCRIPT)
 }
 
 type Operands<'a> = (&'a [&'a [u8]], &'a [&'a [u8]]);

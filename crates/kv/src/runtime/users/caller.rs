@@ -207,6 +207,7 @@ impl State {
                 self.check_at_level(|table| user.check_to_run(table, migrate, &sent))
             }
             Some(user) => {
+                let args = &*self.without_flush_count(args);
                 self.check_at_level(|table| user.check_to_run(table, spec, args))?;
                 user.check_feed(self.commands(), spec, args)
             }
@@ -239,7 +240,9 @@ impl State {
     ) -> Result<(), Denial> {
         match user.is_unrestricted() {
             true => Ok(()),
-            false => self.check_at_level(|table| user.check_with(table, spec, args)),
+            false => self.check_at_level(|table| {
+                user.check_with(table, spec, &self.without_flush_count(args))
+            }),
         }
     }
 
