@@ -224,6 +224,10 @@ pub const PLAIN_MODE: u32 = 8;
 #[doc(hidden)]
 pub const SCRIPT_FLUSHES: u32 = 8;
 
+/// A shard reduces its own groups of FT.AGGREGATE.
+#[doc(hidden)]
+pub const SHARD_TOTALS: u32 = 8;
+
 /// The log stores the difference between its time and the wall clocks.
 #[doc(hidden)]
 pub const SKEW: u32 = 8;

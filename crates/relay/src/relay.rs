@@ -118,6 +118,7 @@ impl<K: Copy + Ord> Relay<K> {
                 may_any_borrow: false,
                 chain_count: 0,
                 scripts: Scripts::default(),
+                wants_totals: false,
                 connections: BTreeMap::new(),
                 lanes: Lanes::new(),
                 redirect_count: 0,
@@ -178,6 +179,12 @@ impl<K: Copy + Ord> Relay<K> {
     #[inline]
     pub fn let_any_borrow(&mut self, may_any_borrow: bool) {
         self.shared.may_any_borrow = may_any_borrow;
+    }
+
+    /// Says whether all shards can reduce their own groups. Call it before a search.
+    #[doc(hidden)]
+    pub fn want_totals(&mut self, wants_totals: bool) {
+        self.shared.wants_totals = wants_totals;
     }
 
     /// Takes the number of flushes of scripts that this node has applied. Call it before a request with a script.

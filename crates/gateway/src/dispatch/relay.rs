@@ -208,6 +208,10 @@ impl Node<'_> {
         args: &[&[u8]],
         form: Form,
     ) -> Taken {
+        let wants_totals = spec.shard_rule() == ShardRule::Query
+            && self
+                .shard_levels()
+                .all(|it| it >= Some(levels::SHARD_TOTALS));
         let mut context = self.context(client);
         if let Some(context) = context.as_mut().filter(|_| lists_feeds(spec, args)) {
             // The list is the same in all databases, and later shards have only this one.
@@ -253,6 +257,7 @@ impl Node<'_> {
         let relaying = gateway
             .relaying
             .get_or_insert_with(|| Relaying::new(&gateway.config));
+        relaying.relay.want_totals(wants_totals);
         relaying.relay.let_any_borrow(store.may_any_borrow());
         if matches!(spec.bound, Bound::Script) || queued.is_some() || spec.container == "script" {
             relaying

@@ -75,6 +75,8 @@ pub(crate) struct Shared<K> {
     /// The number of clients that have got a chain.
     pub(crate) chain_count: u32,
     pub(crate) scripts: Scripts,
+    /// True if all shards are known to reduce their own groups of a search.
+    pub(crate) wants_totals: bool,
     /// The client of each inner connection, by its channel and its id.
     pub(crate) connections: BTreeMap<(u64, u64), K>,
     pub(crate) lanes: Lanes<K>,
@@ -257,6 +259,7 @@ impl<K: Copy + Ord> Client<K> {
             connected: &|| self.connected_shards(),
             has_watches: request.has_watches || !request.own_watches.is_empty(),
             has_level_7: shared.may_any_borrow,
+            wants_totals: shared.wants_totals,
             now_us: place.now_us,
         };
         let mut job = Job::new(&request.operation, request.need, setting);

@@ -259,6 +259,7 @@ pub(crate) struct Setting<'a> {
     pub(crate) has_watches: bool,
     /// True once all shards are known to have feature level 7.
     pub(crate) has_level_7: bool,
+    pub(crate) wants_totals: bool,
     pub(crate) now_us: u64,
 }
 
@@ -291,7 +292,10 @@ impl Job {
             Operation::Transaction(commands) => return Job::transaction(target, commands, setting),
         };
         if spec.shard_rule() == Rule::Query {
-            let brief = setting.has_level_7.then(|| kv::Share::request(args));
+            let brief = match setting.wants_totals {
+                true => Some(kv::Share::request_for_totals(args)),
+                false => setting.has_level_7.then(|| kv::Share::request(args)),
+            };
             let args = brief.as_deref().unwrap_or(args);
             let gather = Box::new(Gather::new(args, need == Some(Need::FirstShard)));
             let parts = gather.next_round((setting.routes, setting.state));

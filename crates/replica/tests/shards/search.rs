@@ -17,9 +17,15 @@ const DOCUMENT_COUNT: usize = 60;
 /// The keys of all documents. None of these queries has a tie, whose order would depend on the shards.
 const ALL: &str = "FT.SEARCH idx * NOCONTENT SORTBY n LIMIT 0 1000";
 
+/// Each shard reduces these groups itself. A plain sum of `tenth` would depend on the order of its terms.
+const FACETS: &str = "FT.AGGREGATE idx * LOAD 2 @n @body APPLY (@n-28.5)/10 AS tenth GROUPBY 1 @kind REDUCE COUNT 0 \
+    REDUCE SUM 1 @tenth REDUCE MIN 1 @n REDUCE MAX 1 @n REDUCE COUNT_DISTINCT 1 @body \
+    REDUCE FIRST_VALUE 3 @body BY @n SORTBY 2 @kind ASC";
+
 /// A `~` stands for a space within an argument.
-const QUERIES: [&str; 9] = [
+const QUERIES: [&str; 10] = [
     ALL,
+    FACETS,
     "FT.SEARCH idx * LIMIT 0 0",
     "FT.SEARCH idx @kind:{k1} SORTBY n DESC LIMIT 3 4 RETURN 2 n body",
     "FT.SEARCH idx word2~@n:[10~40] SORTBY n",
@@ -51,12 +57,12 @@ fn answer(shards: &mut Shards, plain: Plain, line: &str) -> String {
     reply.split("execution_time").next().unwrap().to_owned()
 }
 
-fn answers(shards: &mut Shards, plain: Plain) -> [String; 9] {
+fn answers(shards: &mut Shards, plain: Plain) -> [String; 10] {
     QUERIES.map(|line| answer(shards, plain, line))
 }
 
 /// Creates the index and its documents in an unsharded cluster. Returns its replies to the queries.
-fn prepare(shards: &mut Shards) -> [String; 9] {
+fn prepare(shards: &mut Shards) -> [String; 10] {
     let plain = Plain::new(shards, 1);
     assert_eq!(plain.ask(shards, CREATE), "OK");
     fill(shards, plain);
@@ -70,7 +76,7 @@ fn prepare(shards: &mut Shards) -> [String; 9] {
 }
 
 /// Returns a resting cluster that had the index before its first `add-shard`, and the replies of that time.
-fn sharded(shard_count: usize, node_count: u64) -> (Shards, [String; 9]) {
+fn sharded(shard_count: usize, node_count: u64) -> (Shards, [String; 10]) {
     let mut shards = Shards::new(node_count, |_| {});
     let expected = prepare(&mut shards);
     (1..shard_count).for_each(|_| _ = shards.add());
@@ -128,6 +134,30 @@ fn a_shard_sends_only_the_top_rows_of_an_aggregation() {
 }
 
 #[test]
+fn shards_send_the_totals_of_their_groups_once_all_have_the_level() {
+    let mut shards = Shards::new(1, |config| config.feature_level_max = 7);
+    let expected = prepare(&mut shards);
+    assert_eq!(shards.show(1, "CONFIG SET command-bytes-max 1mb"), "OK");
+    shards.add();
+    shards.rest();
+    let clients = [1, 2].map(|group| Plain::new(&mut shards, group));
+    let large = "x".repeat(30_000);
+    for number in 0..DOCUMENT_COUNT {
+        clients[0].ask(&mut shards, &format!("HSET doc:{number} large {large}"));
+    }
+    // The rows of all documents exceed the budget.
+    let count = "FT.AGGREGATE idx * LOAD 1 large GROUPBY 1 @large REDUCE COUNT 0 AS count";
+    for (group, wanted) in [(2, "command-bytes-max"), (1, "x count 60]]")] {
+        shards.raise(group, 8);
+        for plain in clients {
+            assert_eq!(plain.ask(&mut shards, FACETS), expected[1]);
+            let reply = plain.ask(&mut shards, count);
+            assert!(reply.contains(wanted), "{reply:.200}");
+        }
+    }
+}
+
+#[test]
 fn every_port_of_every_shard_answers_as_an_unsharded_cluster() {
     let (mut shards, expected) = sharded(3, 1);
     for group in 1..=3 {
@@ -163,6 +193,7 @@ fn no_document_is_missed_or_doubled_while_slots_move() {
     let mut search_until = |shards: &mut Shards, done: fn(&Shards) -> bool| {
         shards.run_until("the slots have moved", |shards| {
             assert_eq!(plain.ask(shards, ALL), expected[0]);
+            assert_eq!(plain.ask(shards, FACETS), expected[1]);
             counts.insert(shards.state(2).slots().count());
             done(shards)
         });
@@ -215,6 +246,7 @@ fn a_document_is_found_once_at_each_moment_of_its_loan() {
     shards.run_until("the keys have gone and returned", |shards| {
         has_begun |= store(shards, 3).loaned_keys().count() > 0;
         assert_eq!(plain.ask(shards, ALL), expected[0]);
+        assert_eq!(plain.ask(shards, FACETS), expected[1]);
         has_begun && store(shards, 3).loaned_keys().count() == 0
     });
 }

@@ -1,4 +1,8 @@
 //! GROUPBY and its reducers. A group keeps one accumulator for each reducer, and none of its rows.
+//!
+//! One shard among several sends only the rows that begin one of its groups, or that give a reducer a value to keep.
+//! Any other row follows such a row in the order of all shards too, so it can only change counts, sums and extremes.
+//! The shard sends those as [`Totals`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,6 +19,9 @@ const NODE_BYTES: usize = 448;
 
 /// COUNT_DISTINCT keeps the hash of a longer text.
 const TEXT_BYTES_MAX: usize = 128;
+
+const MISFIT: &str =
+    "ERR a shard's totals do not fit its rows, nothing was read; upgrade all nodes to one release";
 
 /// One GROUPBY. Its rows have the keys, and then the results of the reducers.
 #[derive(Debug)]
@@ -59,15 +66,22 @@ pub(super) struct Group {
     accumulators: Vec<Accumulator>,
 }
 
+/// The counts, sums and extremes of the rows of one group that a shard has not sent.
+pub(super) struct Totals {
+    pub(super) key: Vec<Value>,
+    /// The three numbers of the [`Accumulator`] of each such reducer, little-endian.
+    pub(super) numbers: Vec<u8>,
+}
+
 /// The state of one reducer in one group.
 #[derive(Default)]
 struct Accumulator {
-    /// The rows or values so far.
+    /// The rows or numbers so far. A reducer that keeps some of its values counts those that it has taken.
     count: u64,
     /// The sum, the extreme or the mean.
     number: f64,
-    /// The sum of the squared differences from the mean.
-    squares: f64,
+    /// The rounding error of the sum, or the sum of the squared differences from the mean.
+    rest: f64,
     kept: Kept,
 }
 
@@ -82,6 +96,19 @@ enum Kept {
     Listed(BTreeMap<Value, usize>),
 }
 
+impl Grouping {
+    /// Returns false if a reducer needs every row, or their order.
+    pub(super) fn is_divisible(&self) -> bool {
+        self.reducers.iter().all(|it| {
+            it.is_total()
+                || matches!(
+                    it,
+                    Reducer::CountDistinct(_) | Reducer::ToList(_) | Reducer::FirstValue(..)
+                )
+        })
+    }
+}
+
 impl Groups {
     /// Adds a row to its group. A row whose key has lists joins a group for each combination of their items.
     pub(super) fn add(
@@ -90,6 +117,70 @@ impl Groups {
         row: &[Value],
         budget: &mut Budget,
     ) -> Result<(), Error> {
+        self.reduce(grouping, row, |_| true, budget).map(drop)
+    }
+
+    /// Returns true if a shard must send the row. Otherwise adds it to the totals.
+    pub(super) fn add_in_shard(
+        &mut self,
+        grouping: &Grouping,
+        row: &[Value],
+        budget: &mut Budget,
+    ) -> Result<bool, Error> {
+        let is_needed = self.reduce(grouping, row, |it| !it.is_total(), budget)?;
+        if !is_needed {
+            self.reduce(grouping, row, Reducer::is_total, budget)?;
+        }
+        Ok(is_needed)
+    }
+
+    /// Returns the totals of the groups that have any.
+    pub(super) fn into_totals(self, grouping: &Grouping) -> impl Iterator<Item = Totals> {
+        self.0.into_iter().filter_map(|(key, (_, accumulators))| {
+            let pairs = accumulators.iter().zip(&grouping.reducers);
+            let totals = pairs.filter(|it| it.1.is_total()).map(|it| it.0);
+            totals.clone().find(|it| it.count > 0)?;
+            let numbers = totals.flat_map(|it| [it.count, it.number.to_bits(), it.rest.to_bits()]);
+            let numbers = numbers.flat_map(u64::to_le_bytes).collect();
+            Some(Totals { key, numbers })
+        })
+    }
+
+    /// Adds a shard's totals to a group that one of its rows has begun.
+    pub(super) fn add_totals(
+        &mut self,
+        grouping: &Grouping,
+        Totals { key, numbers }: Totals,
+        budget: &mut Budget,
+    ) -> Result<(), Error> {
+        let steps = 1 + key.iter().map(Value::steps).sum::<usize>();
+        budget.charge(steps * search_depth(self.0.len()) + grouping.reducers.len())?;
+        let misfit = || Error::invalid(MISFIT);
+        let (_, accumulators) = self.0.get_mut(&key).ok_or_else(misfit)?;
+        let mut triples = numbers.as_chunks::<8>().0.as_chunks::<3>().0.iter();
+        let pairs = accumulators.iter_mut().zip(&grouping.reducers);
+        for (own, reducer) in pairs.filter(|it| it.1.is_total()) {
+            let [count, number, rest] = triples.next().ok_or_else(misfit)?.map(u64::from_le_bytes);
+            let (number, rest) = (f64::from_bits(number), f64::from_bits(rest));
+            own.count = own.count.saturating_add(count);
+            match reducer {
+                Reducer::Numeric(_, Statistic::Min) => own.number = own.number.min(number),
+                Reducer::Numeric(_, Statistic::Max) => own.number = own.number.max(number),
+                _ => [number, rest].into_iter().for_each(|it| own.add_to_sum(it)),
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives a row to some reducers of its groups. Returns true if a group is new, or a reducer has taken the row.
+    fn reduce(
+        &mut self,
+        grouping: &Grouping,
+        row: &[Value],
+        selects: impl Fn(&Reducer) -> bool,
+        budget: &mut Budget,
+    ) -> Result<bool, Error> {
+        let mut has_changed = false;
         let choices = |cell: &usize| match &row[*cell] {
             Value::List(items) if !items.is_empty() => &items[..],
             Value::List(_) | Value::Missing => &[Value::Null],
@@ -115,12 +206,17 @@ impl Groups {
                 true => charge_copy(3 * ENTRY_BYTES + size_of_val(&accumulators[..]), budget)?,
                 false => budget.release_bytes(key_bytes),
             }
-            for (reducer, accumulator) in reducers.iter().zip(accumulators) {
+            has_changed |= is_new;
+            for (reducer, accumulator) in
+                reducers.iter().zip(accumulators).filter(|it| selects(it.0))
+            {
                 budget.charge(1)?;
+                let count = accumulator.count;
                 accumulator.add(reducer, row, budget)?;
+                has_changed |= accumulator.count != count;
             }
         }
-        Ok(())
+        Ok(has_changed)
     }
 
     /// Returns the groups in the order of their first rows.
@@ -156,6 +252,14 @@ impl Group {
 }
 
 impl Reducer {
+    fn is_total(&self) -> bool {
+        use Statistic::{Average, Max, Min, Sum};
+        matches!(
+            self,
+            Reducer::Count | Reducer::Numeric(_, Sum | Average | Min | Max)
+        )
+    }
+
     fn start(&self) -> Accumulator {
         let (number, kept) = match self {
             Reducer::Numeric(_, Statistic::Min) => (f64::INFINITY, Kept::Nothing),
@@ -195,6 +299,7 @@ impl Accumulator {
                     true => budget.charge_bytes(entry_bytes)?,
                     false => budget.release_bytes(bytes),
                 }
+                self.count = seen.len() as u64;
             }
             (&Reducer::ToList(cell), Kept::Listed(listed)) => {
                 for value in items_of(&row[cell]) {
@@ -202,6 +307,7 @@ impl Accumulator {
                     if !listed.contains_key(value) {
                         budget.charge_bytes(entry_bytes(listed.len()))?;
                         listed.insert(value.copy(budget)?, listed.len());
+                        self.count += 1;
                     }
                 }
             }
@@ -212,6 +318,7 @@ impl Accumulator {
                 if (first.last()).is_none_or(|it| by.order(it, is_descending).is_lt()) {
                     budget.release_bytes(first.iter().map(Value::bytes).sum());
                     *first = vec![row[cell].copy(budget)?, by.copy(budget)?];
+                    self.count += 1;
                 }
             }
             (&Reducer::Sample(cell, size), Kept::Values(sample)) if row[cell] != Value::Missing => {
@@ -239,14 +346,14 @@ impl Accumulator {
     ) -> Result<(), Error> {
         self.count += 1;
         match statistic {
-            Statistic::Sum | Statistic::Average => self.number += number,
+            Statistic::Sum | Statistic::Average => self.add_to_sum(number),
             Statistic::Min => self.number = self.number.min(number),
             Statistic::Max => self.number = self.number.max(number),
             // Welford's method.
             Statistic::Deviation => {
                 let difference = number - self.number;
                 self.number += difference / self.count as f64;
-                self.squares += difference * (number - self.number);
+                self.rest += difference * (number - self.number);
             }
             Statistic::Quantile(_) => {}
         }
@@ -257,6 +364,12 @@ impl Accumulator {
         Ok(())
     }
 
+    /// Adds with about 100 bits. A sum that fits into those is rounded once, so it does not depend on the shards.
+    fn add_to_sum(&mut self, number: f64) {
+        let (sum, error) = two_sum(self.number, number);
+        (self.number, self.rest) = two_sum(sum, self.rest + error);
+    }
+
     /// Without numbers, the results are those of RediSearch: an infinity for MIN and MAX, 0 for STDDEV, and else NaN.
     fn finish(self, reducer: &Reducer, budget: &mut Budget) -> Result<Value, Error> {
         let count = self.count as f64;
@@ -264,7 +377,7 @@ impl Accumulator {
             (Reducer::Numeric(_, statistic), kept) => Value::Number(match (statistic, kept) {
                 (Statistic::Min | Statistic::Max, _) => self.number,
                 (Statistic::Deviation, _) if self.count < 2 => 0.0,
-                (Statistic::Deviation, _) => (self.squares / (count - 1.0)).sqrt(),
+                (Statistic::Deviation, _) => (self.rest / (count - 1.0)).sqrt(),
                 _ if self.count == 0 => f64::NAN,
                 (Statistic::Quantile(share), Kept::Numbers(mut numbers)) => {
                     budget.charge(numbers.len())?;
@@ -289,6 +402,14 @@ impl Accumulator {
             (_, Kept::Nothing | Kept::Numbers(_)) => Value::Number(count),
         })
     }
+}
+
+/// Returns a sum and its rounding error, by Knuth's method. An infinite sum has no error.
+fn two_sum(left: f64, right: f64) -> (f64, f64) {
+    let sum = left + right;
+    let taken = sum - left;
+    let error = (left - (sum - taken)) + (right - taken);
+    (sum, if error.is_finite() { error } else { 0.0 })
 }
 
 /// Returns the items of a list, or any other value that is not missing.

@@ -2,6 +2,7 @@
 
 use borsh::{BorshDeserialize, BorshSerialize};
 
+use super::group::Totals;
 use super::plan::Plan;
 use super::steps::{Fields, Row, Step};
 use super::value::{Value, charge_copy, search_depth};
@@ -22,6 +23,8 @@ pub struct Match<'a> {
 ///
 /// A row whose distance is null stands for the rows that the shard has cut, and has their number as its version. A shard
 /// sends it only in answer to [`super::TOP_ROWS`], so older nodes never get it.
+///
+/// In answer to `_TOTALS`, a row whose distance is a text has the totals of a group there, and its key as the values.
 #[derive(Debug, Default, BorshSerialize, BorshDeserialize)]
 pub struct Rows(Vec<Loaded>);
 
@@ -122,10 +125,31 @@ impl Rows {
         }));
     }
 
+    pub(super) fn add_totals(&mut self, totals: Totals, budget: &mut Budget) -> Result<(), Error> {
+        charge_copy(2 * size_of::<Loaded>() + totals.numbers.len(), budget)?;
+        self.0.push(Loaded {
+            place: (Value::Text(totals.numbers), 0, Vec::new()),
+            values: totals.key,
+            fields: Vec::new(),
+        });
+        Ok(())
+    }
+
+    pub(super) fn take_totals(&mut self) -> impl Iterator<Item = Totals> {
+        let rows = self
+            .0
+            .extract_if(.., |it| matches!(it.place.0, Value::Text(_)));
+        rows.map(|it| Totals {
+            numbers: it.place.0.to_text().into_owned(),
+            key: it.values,
+        })
+    }
+
     pub(crate) fn bytes(&self) -> usize {
         let held = self.0.iter().map(|row| {
             let values = row.values.iter().map(Value::bytes);
-            row.place.2.len() + values.sum::<usize>() + fields_bytes(&row.fields)
+            let totals_bytes = row.place.0.bytes() - size_of::<Value>();
+            totals_bytes + row.place.2.len() + values.sum::<usize>() + fields_bytes(&row.fields)
         });
         self.0.capacity() * size_of::<Loaded>() + held.sum::<usize>()
     }

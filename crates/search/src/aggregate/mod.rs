@@ -4,7 +4,7 @@
 //! the node nor on the sharding. A value is loaded just before a step or the reply needs it.
 //!
 //! A shard runs the first steps, and sends the remaining [`Rows`] as they were loaded. [`Aggregation::finish`] orders
-//! the rows of all shards, and runs all steps.
+//! the rows of all shards, and runs all steps. At a GROUPBY, a shard sends totals in place of most rows: see `group`.
 //!
 //! The matches of FT.HYBRID are the top rows of two searches, and its first step fuses their scores.
 
@@ -44,6 +44,10 @@ pub(crate) use self::pipeline::{Pipeline, Sink};
 /// can be in the result, and the number of the others.
 pub const TOP_ROWS: &[u8] = b"_TOPROWS";
 
+/// Replaces [`TOP_ROWS`] once all shards know it. A shard then also reduces its own groups.
+#[doc(hidden)]
+pub const TOTALS: &[u8] = b"_TOTALS";
+
 /// A checked FT.AGGREGATE or FT.HYBRID.
 #[derive(Debug)]
 pub struct Aggregation {
@@ -55,6 +59,7 @@ pub struct Aggregation {
     paging: Option<cursor::Paging>,
     timeout_ms: Option<u64>,
     sends_top_rows: bool,
+    sends_totals: bool,
 }
 
 impl Aggregation {
@@ -68,7 +73,8 @@ impl Aggregation {
         args: &[&[u8]],
         budget: &mut Budget,
     ) -> Result<Aggregation, Error> {
-        let rest = args.strip_prefix(&[TOP_ROWS]);
+        let after_totals = args.strip_prefix(&[TOTALS]);
+        let rest = after_totals.or(args.strip_prefix(&[TOP_ROWS]));
         // The options may follow the steps, but the steps can name the query's distances.
         let words = Words::read(rest.unwrap_or(args), budget)?;
         let query = words.options.parse(definition, text, budget)?;
@@ -78,6 +84,7 @@ impl Aggregation {
             timeout_ms: words.options.timeout_ms(),
             // Only the nearest of all shards enter the steps of KNN.
             sends_top_rows: rest.is_some() && query.nearest.is_none(),
+            sends_totals: after_totals.is_some(),
             sides: None,
             query,
         })
@@ -97,6 +104,7 @@ impl Aggregation {
             paging: None,
             timeout_ms: hybrid.words.options.timeout_ms(),
             sends_top_rows: false,
+            sends_totals: false,
             sides: Some(Box::new(sides)),
             query,
         })
@@ -130,10 +138,12 @@ impl Aggregation {
     /// Fails, and writes nothing, if an expression fails for a row or the budget is used up.
     pub fn finish(
         &self,
-        parts: Vec<Rows>,
+        mut parts: Vec<Rows>,
         budget: &mut Budget,
         out: &mut Encoder<'_>,
     ) -> Result<Option<Cursor>, Error> {
+        let totals = Vec::from_iter(parts.iter_mut().flat_map(Rows::take_totals));
+        budget.charge_bytes(2 * size_of_val(&totals[..]))?;
         let (mut rows, cut_count) = load::join(parts, budget)?;
         if let Some(nearest) = &self.query.nearest {
             rows.truncate(nearest.count);
@@ -144,6 +154,7 @@ impl Aggregation {
         for loaded in rows {
             pipeline.push(0, loaded.into_row(&self.plan, budget)?, budget)?;
         }
+        pipeline.add_totals(totals, budget)?;
         pipeline.reply(budget, out)
     }
 
@@ -154,7 +165,8 @@ impl Aggregation {
 
     /// Returns the steps of one shard among several, or `None` if it must [load](Aggregation::load) all matches.
     pub(crate) fn to_node(&self) -> Option<Pipeline<'_, Rows>> {
-        self.sends_top_rows.then(|| Pipeline::to_node(&self.plan))
+        self.sends_top_rows
+            .then(|| Pipeline::to_node(&self.plan, self.sends_totals))
     }
 
     /// Returns the value of TIMEOUT.

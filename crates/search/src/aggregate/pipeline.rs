@@ -4,7 +4,7 @@ use resp::{Encoder, Protocol};
 
 use super::cursor::{Cursor, Paging};
 use super::fusion::Fusion;
-use super::group::Groups;
+use super::group::{Groups, Totals};
 use super::load::{Match, Rows};
 use super::pages::Pages;
 use super::plan::Plan;
@@ -82,6 +82,21 @@ impl<'a> Pipeline<'a, Output> {
         Pipeline::new(plan, &plan.steps, output)
     }
 
+    /// Adds the shards' totals to the first GROUPBY. Call it after all rows, because those order the groups.
+    pub(super) fn add_totals(
+        &mut self,
+        totals: Vec<Totals>,
+        budget: &mut Budget,
+    ) -> Result<(), Error> {
+        for (step, state) in self.steps.iter().zip(&mut self.states) {
+            if let Step::Group(grouping) = step {
+                let add = |it| state.groups.add_totals(grouping, it, budget);
+                return totals.into_iter().try_for_each(add);
+            }
+        }
+        Ok(())
+    }
+
     /// Writes the reply, or returns the cursor. It writes nothing if it fails.
     pub(crate) fn reply(
         mut self,
@@ -99,11 +114,12 @@ impl<'a> Pipeline<'a, Output> {
 }
 
 impl<'a> Pipeline<'a, Rows> {
-    /// Takes the steps that a shard can run alone: those before GROUPBY, up to the first SORTBY or LIMIT.
-    pub(super) fn to_node(plan: &'a Plan) -> Pipeline<'a, Rows> {
+    /// Takes the steps that a shard can run alone: those up to the first SORTBY, LIMIT or GROUPBY.
+    pub(super) fn to_node(plan: &'a Plan, sends_totals: bool) -> Pipeline<'a, Rows> {
         let end = (plan.steps.iter().enumerate()).find_map(|(position, step)| match step {
             Step::Load(..) | Step::Apply(..) | Step::Filter(_) => None,
             Step::Arrange(_) => Some(position + 1),
+            Step::Group(grouping) if sends_totals && grouping.is_divisible() => Some(position + 1),
             Step::Group(_) | Step::Fuse(_) => Some(position),
         });
         let steps = &plan.steps[..end.unwrap_or(plan.steps.len())];
@@ -111,6 +127,13 @@ impl<'a> Pipeline<'a, Rows> {
     }
 
     pub(crate) fn share(mut self, budget: &mut Budget) -> Result<Rows, Error> {
+        if let (Some(Step::Group(grouping)), Some(state)) =
+            (self.steps.last(), self.states.last_mut())
+        {
+            for totals in std::mem::take(&mut state.groups).into_totals(grouping) {
+                self.sink.add_totals(totals, budget)?;
+            }
+        }
         self.flush(budget)?;
         self.sink.add_count(self.cut_count);
         Ok(self.sink)
@@ -176,6 +199,9 @@ impl<'a, S: Sink> Pipeline<'a, S> {
                     row.apply(expression, *cell, budget).map(|()| true)
                 }
                 Step::Filter(expression) => row.passes(expression, budget),
+                Step::Group(grouping) if S::IS_SHARE => {
+                    state.groups.add_in_shard(grouping, &row.cells, budget)
+                }
                 Step::Group(grouping) => {
                     (state.groups.add(grouping, &row.cells, budget)).map(|()| false)
                 }

@@ -145,7 +145,7 @@ impl PartialEq for Value {
 
 impl Eq for Value {}
 
-/// Shards send only what they load, and that is never a list. So a peer's bytes cause no recursion.
+/// Shards send only loaded values and the keys of a first GROUPBY, which are never lists. So a peer's bytes cause no recursion.
 impl BorshSerialize for Value {
     fn serialize<W: io::Write>(&self, writer: &mut W) -> io::Result<()> {
         self.rank().serialize(writer)?;

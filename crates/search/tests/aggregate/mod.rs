@@ -11,7 +11,7 @@ use std::cell::RefCell;
 use std::sync::Arc;
 
 use resp::{Encoder, Protocol, ReplyParser};
-use search::aggregate::{Aggregation, Match, Rows, TOP_ROWS};
+use search::aggregate::{Aggregation, Match, Rows, TOP_ROWS, TOTALS};
 use search::{Budget, Cursor, Definition, Error, Request};
 
 use crate::common::{Fixture, Plain};
@@ -134,7 +134,7 @@ impl Shards {
 
     /// Takes a whole request.
     fn run(&self, args: &[Vec<u8>], out: &mut Encoder<'_>) -> Result<Option<Cursor>, Error> {
-        let (mut args, definition) = (
+        let (args, definition) = (
             Vec::from_iter(args.iter().map(Vec::as_slice)),
             Arc::clone(&self.indexes[0].borrow().definition),
         );
@@ -144,11 +144,13 @@ impl Shards {
             let only = &mut only.borrow_mut();
             return only.view().answer(&request, only.scope(), budget, out);
         }
-        if args[0] == b"FT.AGGREGATE" {
-            args.insert(3, TOP_ROWS);
-        }
         let mut parts = Vec::new();
-        for shard in self.indexes.iter().map(RefCell::borrow) {
+        for (position, shard) in self.indexes.iter().map(RefCell::borrow).enumerate() {
+            let mut args = args.clone();
+            if args[0] == b"FT.AGGREGATE" {
+                // A third shard answers as those of feature level 7 do.
+                args.insert(3, if position == 2 { TOP_ROWS } else { TOTALS });
+            }
             let budget = &mut { self.budget };
             let request = Request::parse(&shard.definition, &args, budget)?;
             parts.push(shard.index.run(&request, shard.scope(), budget)?);

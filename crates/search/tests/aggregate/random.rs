@@ -5,7 +5,8 @@ use proptest::test_runner::{RngAlgorithm, TestRng};
 use resp::Protocol;
 use search::Budget;
 
-use super::{Shards, Table};
+use super::{Shards, Table, words};
+use crate::common::Plain;
 
 const STEPS: &str = "LOAD *|LOAD 2 x __key|LOAD 3 @ AS k|ADDSCORES|APPLY ? AS k|APPLY ? AS t|APPLY ? AS k|FILTER ?|LIMIT # #|SORTBY 1 @\
     |SORTBY 3 @ DESC @ MAX #|GROUPBY 1 @|GROUPBY 2 @ @ REDUCE COUNT 0 AS n|GROUPBY 1 @ REDUCE TOLIST 1 @ AS k REDUCE STDDEV 1 @ AS n\
@@ -104,4 +105,41 @@ fn any_request_gets_one_reply_whatever_the_shards() {
         answered_count > 400 && stopped_count > 200,
         "{answered_count} {stopped_count}"
     );
+}
+
+#[test]
+fn groups_that_shards_reduce_equal_those_of_one_index() {
+    const STARTS: &str = "|||FILTER exists(@n)|APPLY split(@g) AS g|APPLY @n*3 AS n|LIMIT 3 20";
+    const KEYS: &str = "0|1 @g|1 @t|1 @n|2 @g @t";
+    const REDUCERS: &str = "COUNT 0|SUM 1 @n|SUM 1 @t|AVG 1 @n|MIN 1 @n|MAX 1 @n|MIN 1 @t|COUNT_DISTINCT 1 @t|TOLIST 1 @g\
+        |FIRST_VALUE 1 @t|FIRST_VALUE 4 @t BY @n DESC|FIRST_VALUE 3 @n BY @t|STDDEV 1 @n|QUANTILE 2 @n 0.5";
+    const ENDS: &str = "||LIMIT 1 2|SORTBY 2 @a DESC|GROUPBY 1 @a REDUCE COUNT 0";
+    let mut maker = Maker(TestRng::from_seed(RngAlgorithm::ChaCha, &[68; 32]));
+    let mut answered_count = 0;
+    for _ in 0..10 {
+        let documents = Vec::from_iter((1..50).map(|version| {
+            let fields = [
+                ("g", maker.pick("a|b|a,b|c,a,c")),
+                ("t", maker.pick("x|y|2|inf")),
+                ("n", maker.pick("0.1|0.2|-0.3|19.99|1e9|-1e9|0")),
+            ];
+            let count = 3.min(1 + maker.below(20));
+            Plain::hash(&format!("k{version}"), &fields[..count]).at_version(version)
+        }));
+        let schema = "SCHEMA g TAG t TAG n NUMERIC";
+        let all = [1, 2, 4].map(|it| Shards::new(schema, documents.iter().cloned(), it));
+        for _ in 0..40 {
+            let [start, keys, a, b, end] =
+                [STARTS, KEYS, REDUCERS, REDUCERS, ENDS].map(|it| maker.pick(it));
+            let line = format!(
+                "FT.AGGREGATE i * LOAD 3 g t n {start} GROUPBY {keys} REDUCE {a} AS a REDUCE {b} AS b {end}"
+            );
+            let [one, two, four] = all
+                .each_ref()
+                .map(|it| it.reply(&words(&line), Protocol::Resp2));
+            assert_eq!([&two, &four], [&one; 2], "{line}");
+            answered_count += usize::from(!one.starts_with('-'));
+        }
+    }
+    assert!(answered_count > 300, "{answered_count}");
 }
