@@ -1,7 +1,7 @@
 //! Asks all shards for the answers that the relay cannot join: the counts of INFO, one RDB file, and clients.
 //!
 //! INFO and PUBLISH must answer although a shard is down. A copy needs the leader of each shard, and CLIENT LIST
-//! every node. So they use their own messages. Links may lose those, and the asking node repeats a question.
+//! every node. So they use their own messages. Links may lose those, and a [round](crate::round) repeats a question.
 //! The same messages carry the *bulletins* in which a shard describes itself for the status of the others.
 //!
 //! | module | job |
@@ -26,7 +26,7 @@ use shards::ShardId;
 
 use crate::client::ClientId;
 use crate::session::Sessions;
-use crate::session::blocked::{Inquiry, Peer};
+use crate::session::blocked::Peer;
 use crate::watch::reported::Reported;
 
 pub(crate) use self::census::{Census, Counts};
@@ -102,13 +102,13 @@ impl AllShards {
         self.collectors.get_mut(&client)?.take_piece()
     }
 
-    /// Sends an inquiry to the nodes of other shards that it waits for.
-    pub(crate) fn inquire(&mut self, group: &Group, now: Now, inquiry: &Inquiry) {
+    /// Sends an inquiry to those of some nodes that belong to other shards.
+    pub(crate) fn inquire(&mut self, group: &Group, now: Now, ask: &AskSubscribers, to: &[Peer]) {
         let mut post = Post::new(group, now);
         for (shard, member) in other_nodes(group.store().shards()) {
-            if (inquiry.unanswered).contains(&Peer::Far(shard, NodeId(member.id))) {
-                let body = Body::Inquiry(inquiry.command.to_vec());
-                post.send(&member.peer_address, inquiry.id, body);
+            if to.contains(&Peer::Far(shard, NodeId(member.id))) {
+                let body = Body::Inquiry(ask.command.to_vec());
+                post.send(&member.peer_address, ask.id, body);
             }
         }
         post.finish(&mut self.inbox, &mut self.links);
@@ -191,12 +191,12 @@ impl AllShards {
                 self.sources.take(group, request, post);
             }
             Body::Counts(counts) => {
-                let census = self.censuses.values_mut().find(|it| it.id() == id)?;
+                let census = self.censuses.values_mut().find(|it| it.id == id)?;
                 census.take(shard, *counts);
             }
             Body::Answer(answer) => {
-                let collector = self.collectors.values_mut().find(|it| it.id() == id)?;
-                collector.take((shard, address), answer, post.now_us);
+                let collector = self.collectors.values_mut().find(|it| it.id == id)?;
+                collector.take((shard, address), answer);
                 self.needs_turn = true;
             }
             Body::Inquiry(command) => {
@@ -218,7 +218,7 @@ impl AllShards {
                 }
             }
             Body::Announced(version) => {
-                self.announcer.take(&address, id, version);
+                self.announcer.take(address, id, version);
                 // Confirmations may have waited for it.
                 self.needs_turn = true;
             }

@@ -32,6 +32,7 @@
 //! | `drain` | sending clients to other nodes before a stop or a removal |
 //! | `migration` | the requests of MIGRATE for the shell |
 //! | [`report`] | records of a node's state, and their text in INFO |
+//! | `round` | repeats a question to other shards or nodes until they answer |
 //! | `client`, `errors`, `settings` | plain values |
 //!
 //! **To add a session command**, put its row and its handler into a file of `commands/`. A command that
@@ -64,6 +65,7 @@ mod outbox;
 mod relayed_replies;
 mod relaying;
 mod reply;
+mod round;
 mod session;
 mod settings;
 mod sharding;

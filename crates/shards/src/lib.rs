@@ -39,7 +39,7 @@
 //! | `agent/` | a node's duties: reports, moves, notices, the operator's requests |
 //! | `overview` | the state of all shards, for people |
 //! | `balancer`, `verdict` | the first shard's decisions, as pure functions of the reports |
-//! | `cut` | the holder of each slot in a backup of all shards |
+//! | `cut` | the steps that freeze all shards at one moment, and the holder of each slot then |
 //! | `message` | the messages between shards |
 //! | [`common`] | the rules for the users, functions and settings that all shards share |
 //! | [`feeds`] | the rules by which one stream gets the changes of all shards |
@@ -76,7 +76,7 @@ mod verdict;
 
 pub use agent::{Agent, Chunk, Host, Limits, Local, Output, Request, SlotSize};
 pub use broadcast::{Broadcast, Published};
-pub use cut::{Share, shares};
+pub use cut::{CutStep, Cutter, Share, shares};
 pub use map::SlotMap;
 pub use message::Figures;
 pub use overview::{Move, Overview, ShardView, uneven_pair};

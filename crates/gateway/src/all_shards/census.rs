@@ -10,6 +10,8 @@ use group::Group;
 use kv::Store;
 use shards::{Overview, SLOT_COUNT, ShardId, ShardView, SlotSet, Standing, State};
 
+use crate::round::Round;
+
 use super::wire::{Body, Post, Question};
 
 /// The interval of repeated questions. Those go to all nodes of a shard, and the first only to its leader.
@@ -68,22 +70,24 @@ impl Counts {
 /// The answers that one INFO has so far.
 #[derive(Debug)]
 pub(crate) struct Census {
-    id: u64,
+    pub(super) id: u64,
     answers: BTreeMap<ShardId, Counts>,
     began_us: u64,
-    ask_us: u64,
+    round: Round<ShardId, ASK_AGAIN_US, SILENT_US_MAX>,
 }
 
 impl Census {
     /// The longest wait for the counts.
     pub(crate) const TIMEOUT_US: u64 = 500_000;
 
-    pub(crate) fn new(id: u64, now_us: u64) -> Census {
+    pub(crate) fn new(id: u64, state: &State, now_us: u64) -> Census {
+        let mut round = Round::default();
+        round.add(other_shards(state), now_us);
         Census {
             id,
             answers: BTreeMap::new(),
             began_us: now_us,
-            ask_us: now_us,
+            round,
         }
     }
 
@@ -100,12 +104,10 @@ impl Census {
             views.find(|it| it.number == number && it.is_heard())
         };
         let is_old = |number: &ShardId| heard(*number).is_some_and(|it| it.level < levels::CENSUS);
-        let (old, missing): (Vec<_>, Vec<_>) = self.unanswered(state).partition(is_old);
-        let timeout_us = match missing.iter().any(|it| heard(*it).is_some()) {
-            true => Census::TIMEOUT_US,
-            false => SILENT_US_MAX,
-        };
-        if !missing.is_empty() && waited_us < timeout_us {
+        let (old, missing): (Vec<_>, Vec<_>) = self.round.missing().copied().partition(is_old);
+        let is_heard = missing.iter().any(|it| heard(*it).is_some());
+        let is_awaited = is_heard || (!missing.is_empty() && self.round.late(now_us).is_none());
+        if is_awaited && waited_us < Census::TIMEOUT_US {
             return None;
         }
         let (mut total, mut slot_count) = (Counts::default(), 0);
@@ -123,6 +125,7 @@ impl Census {
             None if has_each_slot || !old.is_empty() => Some(Ok(total)),
             None => {
                 self.answers.clear();
+                self.round.add(other_shards(state), now_us + ASK_AGAIN_US);
                 let reason = || Err("some slots are between two shards".to_owned());
                 (waited_us >= Census::TIMEOUT_US).then(reason)
             }
@@ -133,36 +136,27 @@ impl Census {
     }
 
     pub(super) fn take(&mut self, shard: ShardId, counts: Counts) {
+        self.round.remove(&shard);
         self.answers.insert(shard, counts);
     }
 
     /// Asks the shards that have not answered, if that is due.
     pub(super) fn poll(&mut self, state: &State, post: &mut Post) {
-        if post.now_us < self.ask_us {
-            return;
-        }
-        let is_repeated = self.ask_us > self.began_us;
-        self.ask_us = post.now_us + ASK_AGAIN_US;
-        for shard in self
-            .unanswered(state)
-            .filter_map(|it| state.roster().get(it))
-        {
+        self.round.ask(post.now_us, |number, is_repeated| {
+            let Some(shard) = state.roster().get(*number) else {
+                return;
+            };
             let members = shard.contact.members.iter();
             for member in members.filter(|it| is_repeated || it.id == shard.contact.leader) {
-                let question = Body::Question(Question::Count);
-                post.send(&member.peer_address, self.id, question);
+                post.ask(&member.peer_address, self.id, Question::Count);
             }
-        }
+        });
     }
+}
 
-    pub(super) fn id(&self) -> u64 {
-        self.id
-    }
-
-    fn unanswered(&self, state: &State) -> impl Iterator<Item = ShardId> {
-        let numbers = state.roster().shards().map(|(number, _)| number);
-        numbers.filter(|it| Some(*it) != state.number() && !self.answers.contains_key(it))
-    }
+fn other_shards(state: &State) -> impl Iterator<Item = ShardId> {
+    let numbers = state.roster().shards().map(|(number, _)| number);
+    numbers.filter(|it| Some(*it) != state.number())
 }
 
 /// Answers another node's census, unless this node is behind.

@@ -6,13 +6,14 @@
 //!
 //! These counts are in no log, so a script cannot use them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use kv::{Topic, WaitNote, glob};
 use raft::Random;
 use shards::State;
 
+use crate::round::Round;
 use crate::watch::reported::Reported;
 
 use super::wire::{Body, Post, other_nodes};
@@ -50,18 +51,11 @@ pub(crate) struct Announcer {
     changes: Option<Vec<Count>>,
     changed_us: u64,
     /// The nodes of other shards, by peer address.
-    receivers: BTreeMap<String, Receiver>,
+    round: Round<String, REPEAT_US, PATIENCE_US>,
+    /// The version of each that has answered its last announcement.
+    known: BTreeMap<String, u64>,
     /// The time of the next poll, or 0 if there is news. `None` while no node has counts of this one.
     due_us: Option<u64>,
-}
-
-#[derive(Debug, Default)]
-struct Receiver {
-    /// The version that it has named. `None` until it has answered the last announcement.
-    version: Option<u64>,
-    /// The time of the first announcement since its last answer.
-    asked_us: Option<u64>,
-    send_us: u64,
 }
 
 impl Announcer {
@@ -73,11 +67,10 @@ impl Announcer {
     }
 
     /// Takes the answer of the node at a peer address.
-    pub(super) fn take(&mut self, address: &str, id: u64, version: u64) {
-        if let Some(receiver) = self.receivers.get_mut(address)
-            && self.id == Some(id)
-        {
-            (receiver.version, receiver.asked_us) = (Some(version), None);
+    pub(super) fn take(&mut self, address: String, id: u64, version: u64) {
+        if self.id == Some(id) {
+            self.round.remove(&address);
+            self.known.insert(address, version);
             self.due_us = Some(0);
         }
     }
@@ -88,29 +81,24 @@ impl Announcer {
         let Some(id) = self.id.filter(|_| self.is_due(now_us)) else {
             return;
         };
-        let mut known = std::mem::take(&mut self.receivers);
+        let mut round = std::mem::take(&mut self.round);
         if reported.counts().next().is_none() && now_us >= self.changed_us + EXPIRY_US {
-            self.due_us = None;
+            (self.due_us, self.known) = (None, BTreeMap::new());
             return;
         }
-        let mut due_us = now_us + RENEW_US;
-        for (_, member) in other_nodes(state) {
-            let (address, mut receiver) = (known.remove_entry(&member.peer_address))
-                .unwrap_or_else(|| (member.peer_address.clone(), Receiver::default()));
-            let is_current = receiver.version == Some(self.version);
-            if now_us >= receiver.send_us || (receiver.version.is_some() && !is_current) {
-                let announcement = self.announcement(receiver.version.take(), reported, post);
-                post.send(&address, id, Body::Announcement(announcement));
-                receiver.asked_us.get_or_insert(now_us);
-                receiver.send_us = now_us + RENEW_US;
-                if !is_current && receiver.is_awaited(now_us) {
-                    receiver.send_us = now_us + REPEAT_US;
-                }
-            }
-            due_us = due_us.min(receiver.send_us);
-            self.receivers.insert(address, receiver);
+        let nodes = BTreeSet::from_iter(other_nodes(state).map(|it| &it.1.peer_address));
+        round.retain(|it| nodes.contains(it));
+        self.known.retain(|it, _| nodes.contains(it));
+        for address in nodes {
+            let is_current = self.known.get(address) == Some(&self.version);
+            round.add([address.clone()], now_us + u64::from(is_current) * RENEW_US);
         }
-        self.due_us = Some(due_us);
+        round.ask(now_us, |address, _| {
+            let known = self.known.remove(address);
+            let announcement = self.announcement(known, reported, post);
+            post.send(address, id, Body::Announcement(announcement));
+        });
+        (self.due_us, self.round) = (round.next_us().or(Some(now_us + RENEW_US)), round);
     }
 
     #[inline]
@@ -120,7 +108,7 @@ impl Announcer {
 
     /// Returns true while a node that is not silent may lack the present counts.
     pub(crate) fn is_under_way(&self, now_us: u64) -> bool {
-        self.due_us == Some(0) || self.receivers.values().any(|it| it.is_awaited(now_us))
+        self.due_us == Some(0) || self.round.is_awaited(now_us)
     }
 
     /// Makes the announcement for a node that has this version. Without one, it only asks for the version.
@@ -144,12 +132,6 @@ impl Announcer {
             version,
             counts,
         }
-    }
-}
-
-impl Receiver {
-    fn is_awaited(&self, now_us: u64) -> bool {
-        (self.asked_us).is_some_and(|asked_us| now_us < asked_us + PATIENCE_US)
     }
 }
 

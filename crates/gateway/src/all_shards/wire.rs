@@ -113,6 +113,10 @@ impl Post {
         }
     }
 
+    pub(super) fn ask(&mut self, address: &str, id: u64, question: Question) {
+        self.send(address, id, Body::Question(question));
+    }
+
     /// Puts the messages for this node into its `inbox`, and encodes the others.
     pub(super) fn finish(self, inbox: &mut Vec<Message>, links: &mut Vec<(String, Vec<u8>)>) {
         for (address, message) in self.messages {

@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use bytes::Bytes;
-use group::{Answer, Goal};
+use group::{Answer, AskSubscribers, Goal};
 use kv::{CommandId, CommandSpec, PausedCommand, QueryTicket, ReadWait, WaitId};
 use raft::{LogIndex, NodeId};
 use shards::ShardId;
 
 use crate::client::ClientId;
+use crate::round::Round;
 
 /// The reason why a client has no reply yet. No later request of the client starts meanwhile.
 #[derive(Debug)]
@@ -125,25 +126,26 @@ pub(crate) enum Deadline {
 /// A request that was passed on to other nodes, with their answers so far.
 #[derive(Clone, Debug)]
 pub(crate) struct Inquiry {
-    /// The id that the answers repeat.
-    pub(crate) id: u64,
-    /// The request, encoded like a command in a batch.
-    pub(crate) command: Bytes,
-    /// True if it goes to other shards too, and the time at which it goes there again.
+    /// The request, with the id that the answers repeat.
+    pub(crate) ask: AskSubscribers,
+    /// True if it goes to other shards too.
     pub(crate) spans_shards: bool,
-    pub(crate) repeat_us: Option<u64>,
     /// This node's answer.
     pub(crate) own: Bytes,
     /// An answer is `None` if it was too large to send.
     pub(crate) answers: BTreeMap<Peer, Option<Bytes>>,
-    pub(crate) unanswered: BTreeSet<Peer>,
+    pub(crate) unanswered: Round<Peer, { Inquiry::REPEAT_US }, { Inquiry::ANSWER_US_MAX }>,
 }
 
 impl Inquiry {
+    /// The interval of questions to a node of another shard, and the time after which any node is left out.
+    const REPEAT_US: u64 = 300_000;
+    pub(crate) const ANSWER_US_MAX: u64 = 1_000_000;
+
     /// Returns another shard that was asked, and of which no node has answered.
     pub(crate) fn silent_shard(&self) -> Option<ShardId> {
         let answering = BTreeSet::from_iter(self.answers.keys().filter_map(Peer::far_shard));
-        let mut asked = self.unanswered.iter().filter_map(Peer::far_shard);
+        let mut asked = self.unanswered.missing().filter_map(Peer::far_shard);
         asked.find(|shard| !answering.contains(shard))
     }
 }

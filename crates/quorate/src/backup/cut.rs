@@ -1,12 +1,9 @@
-//! Brings the leaders of all shards to one moment of the cluster, by the marks of crate `group`.
-//!
-//! Each leader holds new writes back from its mark until all have marked. So a backup that has a write also
-//! has every write that was acknowledged before that one began, in whichever shard.
+//! Takes the steps of a [`Cutter`] to the leaders of all shards, over their clients' ports.
 
 use std::time::Duration;
 
 use resp::{Value, encode_request};
-use shards::{Contact, ShardId, Share, State};
+use shards::{Contact, CutStep, Cutter, ShardId, Share, State};
 
 use super::{PATIENCE, accepted};
 use crate::{
@@ -29,7 +26,7 @@ pub(super) struct Seen {
     pub(super) state: State,
 }
 
-/// The leader of a shard, with a confirmed mark.
+/// The leader of a shard, with the facts of its mark as far as they are known.
 pub(super) struct Marked {
     pub(super) connection: Connection,
     /// The name of the mark.
@@ -37,7 +34,7 @@ pub(super) struct Marked {
     /// The last entry in its snapshot.
     pub(super) index: u64,
     pub(super) owner: (u64, u64),
-    pub(super) share: Share,
+    number: ShardId,
 }
 
 /// The reason why an attempt has failed.
@@ -86,47 +83,48 @@ fn seen_in(connection: &Connection, reply: &Value) -> Result<Seen, Failure> {
 }
 
 /// Makes one attempt. `known` is the state of any shard, and is kept up to date.
-pub(super) fn mark(known: &mut State, login: &Login, hold_ms: u64) -> Result<Vec<Marked>, Setback> {
-    let (roster, mut leaders) = (known.roster().clone(), Vec::new());
-    for (number, shard) in roster.shards() {
-        let (connection, seen) = find_leader(known.cluster(), number, &shard.contact, login)?;
-        if number == ShardId::FIRST {
-            *known = seen.state;
+pub(super) fn mark(
+    cutter: &mut Cutter,
+    known: &mut State,
+    login: &Login,
+) -> Result<Vec<(Marked, Share)>, Setback> {
+    let (mut leaders, hold_ms) = (Vec::<Marked>::new(), cutter.hold_ms().to_string());
+    let mut setback = None;
+    loop {
+        match cutter.step {
+            CutStep::Find => {
+                for (number, shard) in known.roster().clone().shards() {
+                    leaders.push(find_leader(known, number, &shard.contact, login)?);
+                }
+            }
+            CutStep::Mark => {
+                for Marked { connection, .. } in &mut leaders {
+                    send(connection, &[&["QUORATE", "BACKUP", "MARK", &hold_ms]]);
+                }
+                // After a failure, the next step only ends the pause of the other shards.
+                leaders.retain_mut(|leader| {
+                    let reply = receive(leader).map(|it| leader.mark = number_in(&it));
+                    reply.map_err(|it| _ = setback.get_or_insert(it)).is_ok()
+                });
+            }
+            CutStep::Release => {
+                for leader in &mut leaders {
+                    let release = ["QUORATE", "BACKUP", "RELEASE", &leader.mark.to_string()];
+                    send(&mut leader.connection, &[&DESCRIBE, &release]);
+                }
+                setback.take().map_or(Ok(()), Err)?;
+                for leader in &mut leaders {
+                    let (description, index) = (receive(leader)?, receive(leader)?);
+                    let seen = seen_in(&leader.connection, &description)?;
+                    (leader.index, leader.owner) = (number_in(&index), seen.owner);
+                    cutter.states.push(seen.state);
+                }
+            }
         }
-        leaders.push((number, connection));
-    }
-    let hold_ms = hold_ms.to_string();
-    for (_, connection) in &mut leaders {
-        send(connection, &[&["QUORATE", "BACKUP", "MARK", &hold_ms]]);
-    }
-    let replies = (leaders.iter_mut()).map(|(number, connection)| receive(*number, connection));
-    let marks = Vec::from_iter(replies.map(|reply| reply.map(|it| number_in(&it))));
-    // After a failure, this only ends the pause of the other shards.
-    for ((_, connection), mark) in leaders.iter_mut().zip(&marks) {
-        if let Ok(mark) = mark {
-            let release = ["QUORATE", "BACKUP", "RELEASE", &mark.to_string()];
-            send(connection, &[&DESCRIBE, &release]);
+        if let Some(shares) = cutter.advance().map_err(Setback::Passing)? {
+            return Ok(leaders.into_iter().zip(shares).collect());
         }
     }
-    let marks: Vec<u64> = marks.into_iter().collect::<Result<_, _>>()?;
-    let (mut confirmed, mut states) = (Vec::new(), Vec::new());
-    for ((number, mut connection), mark) in leaders.into_iter().zip(marks) {
-        let description = receive(number, &mut connection)?;
-        let index = number_in(&receive(number, &mut connection)?);
-        let seen = seen_in(&connection, &description)?;
-        confirmed.push((connection, mark, index, seen.owner));
-        states.push(seen.state);
-    }
-    let shares = shards::shares(&states).map_err(Setback::Passing)?;
-    let marked = confirmed.into_iter().zip(shares);
-    let marked = marked.map(|((connection, mark, index, owner), share)| Marked {
-        connection,
-        mark,
-        index,
-        owner,
-        share,
-    });
-    Ok(marked.collect())
 }
 
 /// An unexpected reply gives 0, which names no mark.
@@ -136,12 +134,12 @@ fn number_in(reply: &Value) -> u64 {
 
 /// Asks the nodes of a shard, its last known leader first, until one can set a mark.
 fn find_leader(
-    cluster: u64,
+    known: &mut State,
     number: ShardId,
     contact: &Contact,
     login: &Login,
-) -> Result<(Connection, Box<Seen>), Setback> {
-    let mut members = Vec::from_iter(&contact.members);
+) -> Result<Marked, Setback> {
+    let (cluster, mut members) = (known.cluster(), Vec::from_iter(&contact.members));
     members.sort_by_key(|member| member.id != contact.leader);
     let direct = members.iter().map(|it| &it.direct_address);
     let addresses = direct.chain(members.iter().map(|it| &it.client_address));
@@ -168,7 +166,16 @@ fn find_leader(
         };
         let is_member = (seen.state.cluster(), seen.state.number()) == (cluster, Some(number));
         if is_member && seen.can_mark {
-            return Ok((connection, Box::new(seen)));
+            if number == ShardId::FIRST {
+                *known = seen.state;
+            }
+            return Ok(Marked {
+                connection,
+                mark: 0,
+                index: 0,
+                owner: seen.owner,
+                number,
+            });
         }
         has_answered |= is_member;
     }
@@ -187,9 +194,9 @@ pub(super) fn send(connection: &mut Connection, requests: &[&[&str]]) {
     let _ = connection.send(&bytes);
 }
 
-fn receive(number: ShardId, connection: &mut Connection) -> Result<Value, Setback> {
-    let reply = connection.receive(Some(STEP_PATIENCE), None);
-    judge(number, connection, reply)
+fn receive(leader: &mut Marked) -> Result<Value, Setback> {
+    let reply = leader.connection.receive(Some(STEP_PATIENCE), None);
+    judge(leader.number, &leader.connection, reply)
 }
 
 /// Tells the failures of a node that pass from those that do not.

@@ -9,7 +9,7 @@ use std::{
 use bucket::{Address, Bucket};
 use jiff::Timestamp;
 use kv::export::{InFlight, KeyReader, LoanRecords};
-use shards::State;
+use shards::{Cutter, Share, State};
 
 use super::{
     LOOK_INTERVAL, Offer, PATIENCE,
@@ -25,14 +25,9 @@ use crate::{
     progress::{Progress, bytes_text},
 };
 
-/// The longest pause of writes in the first attempts.
-const HOLD_MS: u64 = 200;
-/// The same in later attempts, for shards that are slow or far away.
-const LONG_HOLD_MS: u64 = 1_000;
+/// See [`Cutter::new`].
 const SHORT_ATTEMPTS: u32 = 10;
-
-/// The time after which the backup fails if no attempt has succeeded.
-const ATTEMPTS_PATIENCE: Duration = Duration::from_secs(60);
+const ATTEMPTS_PATIENCE_US: u64 = 60_000_000;
 
 /// The state that the threads of one attempt share.
 #[derive(Default)]
@@ -64,36 +59,33 @@ pub(super) fn take(
         ));
     }
     let (started, mut progress) = (Instant::now(), Progress::new());
-    let mut attempt_count = 0;
+    let mut cutter = Cutter::new(SHORT_ATTEMPTS, ATTEMPTS_PATIENCE_US);
     loop {
-        attempt_count += 1;
-        let hold_ms = match attempt_count <= SHORT_ATTEMPTS {
-            true => HOLD_MS,
-            false => LONG_HOLD_MS,
-        };
-        let marked = cut::mark(&mut known, login, hold_ms);
+        let marked = cut::mark(&mut cutter, &mut known, login);
         let reason = match marked.and_then(|marked| store(marked, &folder_of)) {
             Ok(stored) => return Ok(stored),
             Err(Setback::Final(failure)) => return Err(failure),
             Err(Setback::Passing(reason)) => reason,
         };
-        if started.elapsed() >= ATTEMPTS_PATIENCE {
+        let Some(pause_us) = cutter.retry(started.elapsed().as_micros() as u64, 0) else {
             return Err(upload::not_stored(format!(
                 "a backup needs all shards at once, but {reason}; see `quorate status`"
             )));
-        }
+        };
         progress.show(|| format!("trying again, because {reason}"));
-        // The attempts pause writes for at most a third of the time.
-        thread::sleep(Duration::from_millis(2 * hold_ms));
+        thread::sleep(Duration::from_micros(pause_us));
     }
 }
 
 /// Stores all snapshots, and then the manifest. A failure removes the snapshots.
-fn store(marked: Vec<Marked>, folder_of: impl Fn(Name) -> Address) -> Result<(Name, Set), Setback> {
-    let first = marked.first().expect("a cut has the first shard");
+fn store(
+    marked: Vec<(Marked, Share)>,
+    folder_of: impl Fn(Name) -> Address,
+) -> Result<(Name, Set), Setback> {
+    let (first, _) = marked.first().expect("a cut has the first shard");
     let name = Name::of_set(first.owner, first.index, Timestamp::now());
     let bucket = stored::open_bucket(&folder_of(name))?;
-    let files = Vec::from_iter(marked.iter().map(|it| Part::file_name(it.share.number)));
+    let files = Vec::from_iter(marked.iter().map(|it| Part::file_name(it.1.number)));
     let stored = store_all(marked, &bucket).and_then(|parts| {
         let (parts, loans): (Vec<_>, Vec<_>) = parts.into_iter().unzip();
         let in_flight = InFlight::among(&loans).map_err(upload::not_stored)?;
@@ -114,7 +106,10 @@ fn store(marked: Vec<Marked>, folder_of: impl Fn(Name) -> Address) -> Result<(Na
 }
 
 /// Fetches the snapshots side by side, because a node keeps an unread one open only for a minute.
-fn store_all(marked: Vec<Marked>, bucket: &Bucket) -> Result<Vec<(Part, LoanRecords)>, Setback> {
+fn store_all(
+    marked: Vec<(Marked, Share)>,
+    bucket: &Bucket,
+) -> Result<Vec<(Part, LoanRecords)>, Setback> {
     let shared = &Shared::default();
     let outcomes: Vec<Option<Result<_, Setback>>> = thread::scope(|scope| {
         let spawn = |leader| {
@@ -143,17 +138,11 @@ fn store_all(marked: Vec<Marked>, bucket: &Bucket) -> Result<Vec<(Part, LoanReco
 }
 
 fn store_one(
-    leader: Marked,
+    (leader, share): (Marked, Share),
     bucket: &Bucket,
     shared: &Shared,
 ) -> Result<(Part, LoanRecords), Setback> {
-    let Marked {
-        mut connection,
-        mark,
-        index,
-        share,
-        ..
-    } = leader;
+    let (mut connection, mark, index) = (leader.connection, leader.mark, leader.index);
     // With both requests at the node, no later snapshot can come between them.
     let write = ["QUORATE", "BACKUP", "WRITE", &mark.to_string()];
     cut::send(&mut connection, &[&write, &["QUORATE", "BACKUP", "BEGIN"]]);

@@ -21,14 +21,14 @@ pub(crate) fn poll(node: &mut Node, client: ClientId, is_overdue: bool) {
     let Some(Awaited::Nodes(inquiry)) = gateway.awaited(client) else {
         return;
     };
-    if is_overdue || !inquiry.unanswered.iter().any(may_answer) {
-        finish(node, client);
-    } else if inquiry.repeat_us.is_some_and(|it| now_us >= it) {
-        let mut inquiry = inquiry.clone();
-        other_nodes::ask_other_shards(node, &mut inquiry);
-        if let Some(awaited) = node.gateway.awaited(client) {
-            *awaited = Awaited::Nodes(inquiry);
-        }
+    if is_overdue || !inquiry.unanswered.missing().any(may_answer) {
+        return finish(node, client);
+    }
+    let mut due = Vec::new();
+    inquiry.unanswered.ask(now_us, |peer, _| due.push(*peer));
+    if inquiry.spans_shards && !due.is_empty() {
+        let ask = inquiry.ask.clone();
+        (gateway.all_shards).inquire(node.group, gateway.now, &ask, &due);
     }
 }
 
@@ -82,7 +82,7 @@ impl Node<'_> {
     pub(crate) fn take_inquiry_answer(&mut self, from: Peer, answer: &Subscribers) {
         for client in self.gateway.blocked.polled().clone() {
             if let Some(Awaited::Nodes(inquiry)) = self.gateway.awaited(client)
-                && inquiry.id == answer.id
+                && inquiry.ask.id == answer.id
                 && inquiry.unanswered.remove(&from)
             {
                 inquiry.answers.insert(from, answer.counts.clone());

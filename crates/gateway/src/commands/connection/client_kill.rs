@@ -90,7 +90,7 @@ pub(super) fn finish(node: &mut Node, request: Deferred, inquiry: &Inquiry) {
     let answers = inquiry.answers.values().flatten();
     let ids = answers.flat_map(|answer| answer.as_chunks::<8>().0);
     let ids: Vec<u64> = ids.map(|id| u64::from_le_bytes(*id)).collect();
-    let asked = Reader::new(&inquiry.command).command();
+    let asked = Reader::new(&inquiry.ask.command).command();
     let filter = asked.ok().and_then(|it| parse(node, &it.args).ok());
     if let Some(filter) = filter.filter(Filter::has_ids) {
         let count = ids.len() + disconnect(node, &filter, request.client).len();
@@ -122,7 +122,7 @@ pub(super) fn finish(node: &mut Node, request: Deferred, inquiry: &Inquiry) {
 
 /// Waits for the nodes that disconnect clients. They are asked once, because a second answer would count none.
 fn wait_for_kill(node: &mut Node, request: Deferred, mut inquiry: Inquiry) {
-    inquiry.repeat_us = None;
+    inquiry.unanswered.stop_asking();
     other_nodes::wait(node, request, inquiry);
 }
 

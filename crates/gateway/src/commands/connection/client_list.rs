@@ -74,11 +74,11 @@ pub(super) fn begin(node: &mut Node, request: Deferred) {
     }
     let may_hold = |range| filter.may_select_in(range);
     let inquiry = match other_nodes::find_shared(node, &request, SHARED_FROM) {
-        Some(shared) => Inquiry {
-            own: own.into(),
-            repeat_us: None,
-            ..shared
-        },
+        Some(mut shared) => {
+            shared.own = own.into();
+            shared.unanswered.stop_asking();
+            shared
+        }
         None => other_nodes::ask(node, &request, &args, own, may_hold),
     };
     other_nodes::wait(node, request, inquiry);

@@ -6,7 +6,7 @@
 //! The two CLIENT commands also go to the nodes of [other shards](crate::all_shards). The relay cannot take
 //! them, because they depend on the calling session, and one address must be unique among all shards.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use group::entry::command::{encoded_length, push_command};
@@ -17,14 +17,9 @@ use raft::NodeId;
 use crate::all_shards;
 use crate::commands::answers_for_cluster;
 use crate::commands::prelude::*;
+use crate::round::Round;
 use crate::session::blocked::{Awaited, Blocked, Inquiry, Peer};
 use crate::session::ids::IdRange;
-
-/// A node that has not answered after this time is left out.
-const ANSWER_MS_MAX: u64 = 1_000;
-
-/// The interval at which a request goes to the silent nodes of other shards again. Links may lose it.
-const REPEAT_US: u64 = 300_000;
 
 /// The largest request or answer. They share a connection with Raft's heartbeats.
 const MESSAGE_BYTES_MAX: usize = 8 << 20;
@@ -58,45 +53,37 @@ pub(super) fn ask(
     let (command, spans_shards) = (encode(spec, args), spans_shards(node, request));
     let own_shard = node.gateway.sessions.shard();
     let may_be_old = node.group.machine().feature_level() < levels::CENSUS;
-    let mut unanswered = BTreeSet::new();
+    let (mut asked, ask) = (Vec::new(), AskSubscribers { id, command });
     for (&peer, member) in node.group.members() {
         let can_answer = member.connected && member.feature_level >= level_min;
         // The ids of an older release do not depend on the shard.
         let is_selected = selects(IdRange::new(own_shard, peer))
             || (may_be_old && selects(IdRange::new(None, peer)));
         if can_answer && peer != node.gateway.config.node && is_selected {
-            unanswered.insert(Peer::Member(peer));
-            let command = command.clone();
-            let message = PeerMessage::AskSubscribers(AskSubscribers { id, command });
-            node.gateway.send_to_peer(peer, message);
+            asked.push(Peer::Member(peer));
         }
     }
     if spans_shards {
         let far = all_shards::other_nodes(node.group.store().shards());
         let far = far.map(|(shard, member)| (shard, NodeId(member.id)));
         let far = far.filter(|&(shard, peer)| selects(IdRange::new(Some(shard), peer)));
-        unanswered.extend(far.map(|(shard, peer)| Peer::Far(shard, peer)));
+        asked.extend(far.map(|(shard, peer)| Peer::Far(shard, peer)));
+        (node.gateway.all_shards).inquire(node.group, node.gateway.now, &ask, &asked);
     }
-    let mut inquiry = Inquiry {
-        id,
-        command,
+    let mut unanswered = Round::default();
+    unanswered.add(asked, 0);
+    unanswered.ask(node.gateway.now.mono_us, |peer, _| {
+        if let Peer::Member(peer) = *peer {
+            (node.gateway).send_to_peer(peer, PeerMessage::AskSubscribers(ask.clone()));
+        }
+    });
+    Inquiry {
+        ask,
         spans_shards,
-        repeat_us: None,
         own: own.into(),
         answers: BTreeMap::new(),
         unanswered,
-    };
-    if spans_shards {
-        ask_other_shards(node, &mut inquiry);
     }
-    inquiry
-}
-
-/// Sends an inquiry to the nodes of other shards that have not answered it.
-pub(super) fn ask_other_shards(node: &mut Node, inquiry: &mut Inquiry) {
-    let gateway = &mut *node.gateway;
-    inquiry.repeat_us = Some(gateway.now.mono_us + REPEAT_US);
-    (gateway.all_shards).inquire(node.group, gateway.now, inquiry);
 }
 
 /// Returns an open inquiry for a new request to share, if at least `count_min` clients wait with the
@@ -104,7 +91,7 @@ pub(super) fn ask_other_shards(node: &mut Node, inquiry: &mut Inquiry) {
 pub(super) fn find_shared(node: &Node, request: &Deferred, count_min: usize) -> Option<Inquiry> {
     let command = encode(request.spec, &request.args());
     let spans_shards = spans_shards(node, request);
-    let is_same = |it: &Inquiry| it.command == command && it.spans_shards == spans_shards;
+    let is_same = |it: &Inquiry| it.ask.command == command && it.spans_shards == spans_shards;
     let clients = node.gateway.blocked.polled().iter();
     let same =
         clients.filter_map(
@@ -118,9 +105,9 @@ pub(super) fn find_shared(node: &Node, request: &Deferred, count_min: usize) -> 
 
 /// Lets a request wait for the answers to an inquiry.
 pub(super) fn wait(node: &mut Node, request: Deferred, inquiry: Inquiry) {
-    let timeout_ms = request.waited_ms(node.gateway.now.mono_us) + ANSWER_MS_MAX;
+    let timeout_us = request.waited_ms(node.gateway.now.mono_us) * 1000 + Inquiry::ANSWER_US_MAX;
     node.gateway
-        .wait_for(request, Awaited::Nodes(inquiry), Some(timeout_ms * 1000));
+        .wait_for(request, Awaited::Nodes(inquiry), Some(timeout_us));
 }
 
 /// Returns true if a request goes to the other shards too. An older release would not answer, and its

@@ -88,8 +88,8 @@ pub(crate) fn needs_counts(
 }
 
 pub(crate) fn begin_counts(node: &mut Node, request: Deferred) {
-    let gateway = &mut *node.gateway;
-    let census = Census::new(gateway.random.next_u64(), gateway.now.mono_us);
+    let (gateway, state) = (&mut *node.gateway, node.group.store().shards());
+    let census = Census::new(gateway.random.next_u64(), state, gateway.now.mono_us);
     gateway.all_shards.censuses.insert(request.client, census);
     gateway.wait_for(request, Awaited::Counts, Some(Census::TIMEOUT_US));
 }
