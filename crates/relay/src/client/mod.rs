@@ -316,6 +316,9 @@ impl<K: Copy + Ord> Client<K> {
                 (Join::Cover(cover), _) => match cover.end_round(&job.parts, protocol) {
                     Some(reply) => deliver(&reply),
                     None => {
+                        if !job.is_write {
+                            self.pace.hurry_read(place.now_us);
+                        }
                         job.parts = cover.next_round((&shared.routes, place.state));
                         return self.jobs.put_back(job);
                     }
@@ -323,6 +326,7 @@ impl<K: Copy + Ord> Client<K> {
                 (Join::Gather(gather), _) => match gather.end_round(&job.parts) {
                     Some(reply) => deliver(&reply),
                     None => {
+                        self.pace.hurry_read(place.now_us);
                         job.parts = gather.next_round((&shared.routes, place.state));
                         return self.jobs.put_back(job);
                     }

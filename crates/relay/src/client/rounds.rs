@@ -12,12 +12,16 @@ use crate::job::Stage;
 use crate::replies;
 use crate::routes::Routes;
 
+use super::loans::HURRIED_MISSES_MAX;
 use super::order::Order;
 use super::pipeline::At;
 use super::{Client, Shared};
 
 /// The pause before each further round that follows one without progress.
 const RETRY_US: u64 = 20_000;
+
+/// The shortest pause of a read. The node's own shard can answer within a turn, so no time may have passed.
+const READ_RETRY_US_MIN: u64 = 100;
 
 /// A round waits this long for the answers to the last one. It then begins without the shards that are still busy.
 const PATIENCE_US: u64 = 100_000;
@@ -85,6 +89,17 @@ impl Pace {
         if job == 0 {
             self.next_us = 0;
         }
+    }
+
+    /// Shortens the pause of a read that has not covered all keys. A lent key arrives within a sync, and a slot may
+    /// take long. So the first rounds follow at once, and each later pause is a quarter of the wait so far.
+    pub(super) fn hurry_read(&mut self, now_us: u64) {
+        self.next_us = match self.failing_since_us {
+            Some(since_us) if self.round_count > HURRIED_MISSES_MAX => {
+                self.last_us + ((now_us - since_us) / 4).clamp(READ_RETRY_US_MIN, RETRY_US)
+            }
+            _ => 0,
+        };
     }
 
     fn begin_round(&mut self, now_us: u64) {

@@ -125,6 +125,13 @@ fn applications() -> Vec<Workload> {
             format!("SET lock t{n} NX PX 30000 -> OK | EVAL \"{UNLOCK}\" 1 lock t{n} -> 1")
         }),
         rounds("rate limit by script", LEADER, |n| format!("EVALSHA {LIMITER_SHA} 1 rate:ann -> {n}")).after(limiter()),
+        row("SCRIPT FLUSH between calls", [
+            at(FOLLOWER)
+                .repeat(3, |n| format!("EVALSHA {LIMITER_SHA} 1 rate:{n} -> 1"))
+                .after_ms(400, &format!("EVALSHA {LIMITER_SHA} 1 rate:1 -> -NOSCRIPT No matching script. Please use EVAL.")),
+            at(LEADER).after_ms(200, "SCRIPT FLUSH -> OK"),
+        ])
+        .after(limiter()),
         rounds("script on two keys", FOLLOWER, |n| {
             let script = "redis.call('DECR', KEYS[1]) return redis.call('INCR', KEYS[2])";
             format!("EVAL \"{script}\" 2 from:{n} to:{n} -> 1")
@@ -316,7 +323,16 @@ fn searches() -> Vec<Workload> {
             });
         row(name, [at(node).repeat(5, text)]).after(shop)
     };
+    // Each transaction sends other documents on their way. Only the searches' time counts.
+    let mut beside = search("search beside transactions", FOLLOWER, |_| {
+        "FT.SEARCH shop shoe LIMIT 0 0 -> [30] | FT.SEARCH shop model7 NOCONTENT -> [1 item:7] | DBSIZE -> 30".into()
+    });
+    beside.scripts.push(at(LEADER).untimed().repeat(15, |n| {
+        let sell = |item| format!("HINCRBY item:{item} sold 1 -> QUEUED");
+        format!("MULTI -> OK; {}; {}; EXEC -> [1 1]", sell(n), sell(n + 15))
+    }));
     vec![
+        beside,
         search("text search", FOLLOWER, |n| {
             format!(
                 "FT.SEARCH shop 'shoe @price:[{n} 99]' SORTBY price LIMIT 0 1 RETURN 1 price -> [{} item:{n} [price {n}]]",
