@@ -49,7 +49,7 @@ WRITERS = {
     "celery": Writer("python", BOTH, NO_CLUSTER, lacks=("tls",)),
     "glide": Writer("python", ("balancer",), ("direct", "cluster"), lacks=("tls", "default-mode")),
     "ioredis": Writer("node", BOTH, lacks=("tls",)),
-    "node-redis": Writer("node", ("sentinel",), lacks=("tls",)),
+    "node-redis": Writer("node", ("balancer",), lacks=("tls",)),
     "predis": Writer("php", ("sentinel",), NO_CLUSTER, lacks=("tls",)),
     "redis-rb": Writer("ruby", ("sentinel",), NO_CLUSTER, lacks=("tls",)),
 }

@@ -23,8 +23,17 @@ function ioredis(route) {
 function nodeRedis(route) {
   const { createClient, createCluster, createSentinel } = require("redis");
   switch (route) {
-    case "direct":
-      return createClient({ socket: { host, port } }).on("error", log).connect();
+    case "direct": {
+      let client;
+      function connect() {
+        client = createClient({ socket: { host, port, reconnectStrategy: false }, maintEndpointType: "none" });
+        // After a move, node-redis 6.4 cannot reconnect by itself.
+        client.on("error", log).once("terminated", () => setTimeout(connect, 100));
+        client.connect().catch(log);
+      }
+      connect();
+      return { incr: (key) => client.incr(key) };
+    }
     case "sentinel":
       return createSentinel({ sentinelRootNodes: nodes, name: "mymaster" }).on("error", log).connect();
     case "cluster":
