@@ -23,6 +23,7 @@ mod limits;
 mod loaders;
 mod local;
 mod multi;
+mod pipelines;
 mod relay;
 mod routing;
 mod search;

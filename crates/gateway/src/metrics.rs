@@ -250,6 +250,8 @@ metrics! {
             "reads_leased" reads_leased: u64 = stats.reads_leased;
             /// Reads that needed a round trip although read-lease was on
             "reads_unleased" reads_unleased: u64 = stats.reads_unleased;
+            /// Rounds in which pipeline-order has held a long pipeline back
+            "relay_order_waits" relay_order_waits: u64 = relay.order_waits;
         }
     }
 }

@@ -266,7 +266,8 @@ fn apply_records(
                     }
                     Record::Command(command) => command,
                     Record::Transaction { watches, writes } => {
-                        let start = begin_transaction(store, &mut batch, &watches, writes)?;
+                        let start =
+                            begin_transaction(store, &mut batch, &watches, writes, is_fenced)?;
                         writes_left = (start == Start::Runs).then_some(writes);
                         sink.begin_transaction(start);
                         continue;
@@ -330,6 +331,7 @@ fn begin_transaction(
     batch: &mut BatchReader<'_>,
     watches: &Watches<'_>,
     writes: u32,
+    is_fenced: bool,
 ) -> Result<Start, MalformedCommand> {
     let (first, mut again) = (batch.position(), batch.clone());
     let (mut estimate, mut can_grow) = (Estimate::default(), false);
@@ -342,7 +344,8 @@ fn begin_transaction(
         }
     }
     let commands = (0..writes).map_while(|_| again.next_command().ok());
-    if let Some(start) = routing::misrouted_in_log(store, watches, commands) {
+    let refusal = routing::misrouted_in_log(store, watches, commands);
+    if let Some(start) = routing::in_chain(store, refusal, is_fenced) {
         return Ok(start);
     }
     if can_grow && store.is_full() {

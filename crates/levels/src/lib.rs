@@ -204,6 +204,10 @@ pub const UNIFORM_NAN: u32 = 7;
 #[doc(hidden)]
 pub const ANY_SUCCESSOR: u32 = 8;
 
+/// A relayed transaction obeys the fence of its chain, and sets it if it is refused.
+#[doc(hidden)]
+pub const CHAINED_TRANSACTIONS: u32 = 8;
+
 /// A follower declines the announcement of a sync if its own disk is late.
 #[doc(hidden)]
 pub const DECLINES: u32 = 8;

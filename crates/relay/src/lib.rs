@@ -11,7 +11,8 @@
 //! # Promises
 //!
 //! - **Order.** Replies keep the order of the requests, and effects keep it as the [`PipelineOrder`] says. A command
-//!   without keys, a transaction and a blocking command wait for all earlier requests, and hold the later ones.
+//!   without keys, a transaction and a blocking command keep their place among all others. A long pipeline borrows
+//!   its keys to one shard if that order would take many rounds.
 //! - **Any keys.** An operation whose keys are in several shards [borrows](shards::loans) them, and runs on one of them.
 //!   A read that treats each key separately asks their shards instead, and then has them confirm their replies.
 //! - **Exactly once.** A lane sends a batch again through another node, and the log applies it once. Waits and
@@ -58,6 +59,11 @@ mod scripts;
 mod successors;
 mod tracking;
 mod wire;
+
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::request::Pipelining;
+}
 
 pub use channel::{Context, Packet, Place};
 pub use endpoint::{Activity, Endpoint, Log, Sessions, Verdict, cover_note, listing_note};

@@ -9,11 +9,11 @@ use shards::{Overview, ShardId, ShardView};
 use crate::channel::{self, Context, Control, Frame, Packet, Place};
 use crate::client::{Client, Shared};
 use crate::gateways::{Ended, Gateways};
-use crate::job::{Job, Operation, PipelineOrder};
+use crate::job::{Job, PipelineOrder};
 use crate::lane::PopEvent;
 use crate::lanes::{Lanes, Way};
 use crate::lent::LentKeys;
-use crate::request::Request;
+use crate::request::{Pipelining, Request};
 use crate::routes::Routes;
 use crate::scripts::Scripts;
 use crate::successors::Successors;
@@ -77,6 +77,9 @@ pub struct Counts {
     /// The attempts that have found a key elsewhere, and the operations whose keys have never met.
     pub misses: u64,
     pub loan_timeouts: u64,
+    /// The rounds in which the [`PipelineOrder`] has held a long pipeline back.
+    #[doc(hidden)]
+    pub order_waits: u64,
 }
 
 /// See the [crate] documentation. Call [`Relay::poll`] after each group of inputs, and at each tick.
@@ -116,6 +119,7 @@ impl<K: Copy + Ord> Relay<K> {
                 early_homes: Vec::new(),
                 silent: Vec::new(),
                 may_any_borrow: false,
+                may_stretch: false,
                 chain_count: 0,
                 scripts: Scripts::default(),
                 wants_totals: false,
@@ -125,6 +129,7 @@ impl<K: Copy + Ord> Relay<K> {
                 crossing_count: 0,
                 miss_count: 0,
                 loan_timeout_count: 0,
+                order_wait_count: 0,
             },
             touched: BTreeSet::new(),
             waiting: BTreeSet::new(),
@@ -193,6 +198,25 @@ impl<K: Copy + Ord> Relay<K> {
         self.shared.scripts.follow_flushes(count);
     }
 
+    /// Says whether the shards are well enough for loans that only save a pipeline some rounds.
+    #[doc(hidden)]
+    pub fn let_pipelines_borrow(&mut self, may_stretch: bool) {
+        self.shared.may_stretch = may_stretch;
+    }
+
+    /// Returns true if a client's PUBLISH should join its requests here. `is_long` is true if many more follow.
+    #[doc(hidden)]
+    pub fn wants_message(&self, key: K, is_long: bool, now_us: u64) -> bool {
+        let client = self.clients.get(&key);
+        client.is_some_and(|it| it.wants_message(&self.shared, is_long, now_us))
+    }
+
+    /// Appends a finished reply to that of a client's last request. Returns false if it must wait for [`Clients::resume`].
+    #[doc(hidden)]
+    pub fn append_reply(&mut self, key: K, reply: &[u8]) -> bool {
+        (self.clients.get_mut(&key)).is_some_and(|it| it.append_reply(reply))
+    }
+
     /// Returns true if any client has a request in flight, or if notes about waits may soon arrive.
     pub fn is_busy(&self) -> bool {
         self.busy_count > 0 || self.has_notes || self.shared.lanes.has_input()
@@ -211,6 +235,7 @@ impl<K: Copy + Ord> Relay<K> {
             crossings: self.shared.crossing_count,
             misses: self.shared.miss_count,
             loan_timeouts: self.shared.loan_timeout_count,
+            order_waits: self.shared.order_wait_count,
         }
     }
 
@@ -240,14 +265,29 @@ impl<K: Copy + Ord> Relay<K> {
         &mut self,
         place: &Place<'_>,
         key: K,
-        mut request: Request<'_>,
+        request: Request<'_>,
         order: PipelineOrder,
+    ) -> bool {
+        let pipelining = Pipelining {
+            order,
+            runs_alone: request.runs_alone(),
+            may_move: false,
+        };
+        self.start_in_pipeline(place, key, request, pipelining)
+    }
+
+    #[doc(hidden)]
+    pub fn start_in_pipeline(
+        &mut self,
+        place: &Place<'_>,
+        key: K,
+        mut request: Request<'_>,
+        pipelining: Pipelining,
     ) -> bool {
         let shared = &mut self.shared;
         shared.routes.follow(place.state);
         let client = self.clients.entry(key).or_insert_with(|| Client::new(key));
-        let is_write = matches!(request.operation, Operation::Command(spec, _) if spec.is_write());
-        if !client.may_start((shared, place), request.runs_alone(), is_write) {
+        if !client.may_start((shared, place), &request, pipelining.runs_alone) {
             return false;
         }
         self.request_count += 1;
@@ -259,7 +299,7 @@ impl<K: Copy + Ord> Relay<K> {
             // The request may end at once.
             self.touched.insert(key);
         }
-        client.start((shared, place), &request, order);
+        client.start((shared, place), &request, pipelining);
         if self.is_checked {
             // The next poll checks all new requests together.
             self.unchecked.insert(key);
@@ -612,6 +652,7 @@ impl<K: Copy + Ord> Relay<K> {
             sessions.deliver(key, reply);
             has_delivered = true;
         });
+        client.gather_stretch(&mut self.shared, place);
         if self.is_checked {
             client.check_invariants(&self.shared);
         }

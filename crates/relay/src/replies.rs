@@ -111,6 +111,13 @@ pub(crate) fn is_uncertain(reply: &[u8]) -> bool {
     reply.starts_with(b"-UNCERTAIN")
 }
 
+/// Returns true if a command or a transaction was refused for lack of memory.
+#[inline]
+pub(crate) fn lacks_memory(reply: &[u8]) -> bool {
+    reply.starts_with(b"-OOM ")
+        || reply.starts_with(b"-EXECABORT Transaction discarded because of: OOM ")
+}
+
 pub(crate) fn error(text: impl std::fmt::Display) -> Vec<u8> {
     format!("-{text}\r\n").into_bytes()
 }

@@ -5,7 +5,7 @@ use kv::ScriptDigest;
 use kv::routing::Need;
 
 use crate::channel::Context;
-use crate::job::{Job, Operation};
+use crate::job::{Job, Operation, PipelineOrder};
 
 /// A request with the facts of its session.
 pub struct Request<'a> {
@@ -24,6 +24,17 @@ pub struct Request<'a> {
     pub context: Option<Context>,
     /// Finds a script in this node's own shard.
     pub source_of: &'a dyn Fn(&ScriptDigest) -> Option<Vec<u8>>,
+}
+
+/// The place of a request among the others of its client.
+#[derive(Clone, Copy, Debug)]
+pub struct Pipelining {
+    pub order: PipelineOrder,
+    /// Replaces [`Request::runs_alone`]. It may also be false for a command that is a joint read, and for a write
+    /// transaction that has no watches and names all its keys. All shards then need [`levels::CHAINED_TRANSACTIONS`].
+    pub runs_alone: bool,
+    /// True if its keys may be lent only to save rounds.
+    pub may_move: bool,
 }
 
 impl Request<'_> {

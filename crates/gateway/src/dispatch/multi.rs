@@ -32,7 +32,7 @@ impl Node<'_> {
         if self.session(client).multi().is_some() {
             return self.reply_error(client, run, transaction::NESTED_MULTI.as_bytes());
         }
-        let taken = self.reply_literal(client, run, b"+OK\r\n");
+        let taken = self.acknowledge(client, run, b"+OK\r\n");
         if taken == Taken::Yes {
             self.session(client).begin_transaction();
         }
@@ -70,7 +70,7 @@ impl Node<'_> {
             }
             return taken;
         }
-        let taken = self.reply_literal(client, run, b"+QUEUED\r\n");
+        let taken = self.acknowledge(client, run, b"+QUEUED\r\n");
         if taken == Taken::Yes {
             let is_session = matches!(kind, Kind::Session(_));
             let is_solo = matches!(kind, Kind::Session(it) if it.schedule != Schedule::InPlace);

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use group::entry::batch::Watch;
 use group::entry::command::Reader;
 use kv::routing::{Need, Reach, Refusal, deletes_documents, names_channels};
-use kv::{Bound, CommandFlags, CommandSpec, PIPELINE_ORDER, SPLIT_COMMANDS, ShardRule, Store};
-use relay::{Context, Operation, PipelineOrder, Request};
+use kv::{Bound, CommandFlags, CommandSpec, SPLIT_COMMANDS, ShardRule, Store};
+use relay::{Context, Operation, Request};
 use resp::Protocol;
 use shards::loans::Stored as _;
 use shards::{Route, Standing};
@@ -25,6 +25,7 @@ use crate::sharding::place;
 
 use super::feeds::lists_feeds;
 use super::multi::leaves_queue;
+use super::pipelines::pipelining;
 use super::search::{UNRELAYABLE, is_unrelayable};
 use super::{Run, Taken, Target};
 
@@ -116,6 +117,9 @@ impl Node<'_> {
             Ok(Need::FirstShard) if holds_databases && !follows_relayed => return Continue(None),
             Ok(need @ (Need::Slot(_) | Need::FirstShard)) => Form::Whole(need),
             Ok(need) if !in_transaction && self.spans_shards(client, spec) => Form::Whole(need),
+            Ok(need) if rule == ShardRule::Broadcast && self.relays_message(client, run, args) => {
+                Form::Whole(need)
+            }
             Ok(_) => return Continue(None),
         };
         // Invalidations wait for the requests in flight, so those must end.
@@ -212,6 +216,7 @@ impl Node<'_> {
             && self
                 .shard_levels()
                 .all(|it| it >= Some(levels::SHARD_TOTALS));
+        self.survey_shards();
         let mut context = self.context(client);
         if let Some(context) = context.as_mut().filter(|_| lists_feeds(spec, args)) {
             // The list is the same in all databases, and later shards have only this one.
@@ -253,7 +258,6 @@ impl Node<'_> {
             context,
             source_of: &|digest| store.script_source(digest),
         };
-        let (runs_alone, need) = (request.runs_alone(), request.need);
         let relaying = gateway
             .relaying
             .get_or_insert_with(|| Relaying::new(&gateway.config));
@@ -264,8 +268,9 @@ impl Node<'_> {
                 .relay
                 .follow_script_flushes(store.script_flush_count());
         }
-        let order = pipeline_order(session.info.port, store);
-        if !(relaying.relay).start_in_order(&place, client, request, order) {
+        let pipelining = pipelining(session, &request, store, relaying.chains_transactions);
+        let (runs_alone, need) = (pipelining.runs_alone, request.need);
+        if !(relaying.relay).start_in_pipeline(&place, client, request, pipelining) {
             return Taken::No;
         }
         // An XREAD that runs in parts has no BLOCK.
@@ -314,16 +319,6 @@ impl Node<'_> {
             no_touch: session.no_touch,
             address: session.info.peer_addr.clone(),
         })
-    }
-}
-
-#[inline]
-fn pipeline_order(port: ClientPort, store: &Store) -> PipelineOrder {
-    match (port, store.setting(&PIPELINE_ORDER)) {
-        // A node of a Redis Cluster runs a connection's commands in order.
-        (ClientPort::Direct, _) | (_, 2) => PipelineOrder::Full,
-        (_, 0) => PipelineOrder::Slots,
-        _ => PipelineOrder::Wakes,
     }
 }
 

@@ -89,6 +89,7 @@ impl Node<'_> {
         if let Some(relaying) = &mut gateway.relaying {
             let overview = gateway.sharding.agent.overview(gateway.now.mono_us);
             relaying.relay.follow_clocks(overview);
+            self.survey_shards();
             self.check_lane_pops();
         }
         if self.group.store().shards().is_sharded() {

@@ -47,8 +47,27 @@ pub(super) fn misrouted_in_log<'a>(
 #[cold]
 pub(super) fn fenced(store: &Store, command: &Command<'_>) -> Start {
     let error = spec_of(store, command)
-        .and_then(|spec| store.route_error_for(true, spec, command.db, &command.args))
-        .filter(|it| Misses::is_miss(it.as_bytes()) || it.starts_with("MOVED "));
+        .and_then(|spec| store.route_error_for(true, spec, command.db, &command.args));
+    repeated(error)
+}
+
+/// Returns the refusal of a transaction, which may have a chain. A refused transaction fences that chain.
+pub(super) fn in_chain(
+    store: &mut Store,
+    refusal: Option<Start>,
+    is_fenced: bool,
+) -> Option<Start> {
+    match (refusal, is_fenced) {
+        (refusal, _) if store.feature_level() < levels::CHAINED_TRANSACTIONS => refusal,
+        (Some(Start::Refused(error)), true) => Some(repeated(Some(error))),
+        (_, true) => Some(repeated(None)),
+        (refusal, false) => refusal.inspect(|_| store.fence_chain()),
+    }
+}
+
+/// Returns a refusal that makes a relay send its record again. It is `error` if that does so.
+fn repeated(error: Option<String>) -> Start {
+    let error = error.filter(|it| Misses::is_miss(it.as_bytes()) || it.starts_with("MOVED "));
     Start::Refused(error.unwrap_or_else(|| Misses::default().encode()))
 }
 

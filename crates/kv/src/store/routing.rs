@@ -114,6 +114,12 @@ impl Store {
         self.state.listing(pattern)
     }
 
+    /// Refuses the rest of the current record's chain.
+    #[doc(hidden)]
+    pub fn fence_chain(&mut self) {
+        self.state.fence();
+    }
+
     /// Refuses the rest of the chain if this shard does not serve a read of it. A write does that itself.
     pub fn check_read_in_chain(&mut self, spec: &CommandSpec, database: u8, args: &[&[u8]]) {
         if self.route_error_for(true, spec, database, args).is_some() {

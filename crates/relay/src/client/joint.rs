@@ -1,25 +1,32 @@
 //! Takes a [joint read](crate::job::JointRead) from one round to the next.
 //!
-//! It runs alone, so it is the client's only job. Its parts take every reply as it is, also a miss.
+//! It is the client's only job while it has parts. Its parts take every reply as it is, also a miss.
+
+use std::collections::BTreeSet;
 
 use kv::routing::Misses;
 use shards::ShardId;
 
 use crate::channel::Place;
 use crate::job::{Job, Join, JointRead, Next, Part, Stage, Target};
+use crate::replies;
 
 use super::detour::Detour;
 use super::loans::{HURRIED_MISSES_MAX, follow_owners};
-use super::{Client, Shared};
+use super::{Client, PARTS_MAX, REQUEST_BYTES_MAX, Shared};
+
+/// The size at which the replies to several reads are dropped, because none can be delivered before all have come.
+const SHARED_REPLY_BYTES_MAX: usize = 2 << 20;
 
 impl<K: Copy + Ord> Client<K> {
-    /// Returns the reply to a joint read whose parts are done. Otherwise keeps the job, with unsent parts.
+    /// Takes a joint read whose parts are done. Keeps the job until it has delivered all its replies.
     #[inline(never)]
     pub(super) fn end_joint_round(
         &mut self,
         (shared, place): (&mut Shared<K>, &Place<'_>),
         mut job: Job,
-    ) -> Option<Vec<u8>> {
+        deliver: &mut impl FnMut(&[u8]),
+    ) {
         let Join::Joint(read) = &mut job.join else {
             unreachable!("{:?} is no joint read", job.join);
         };
@@ -37,15 +44,53 @@ impl<K: Copy + Ord> Client<K> {
             self.hurry();
         }
         match next {
-            Next::Reply(reply) => return Some(reply),
-            Next::Round(parts) => self.jobs.put_back(Job { parts, ..job }),
+            Next::Replies(replies) => {
+                replies.iter().for_each(|it| deliver(it));
+                self.is_listening = true;
+                self.pace.note_progress();
+            }
+            Next::Round(parts) => return self.jobs.put_back(Job { parts, ..job }),
+            Next::Fewer => self.pace.note_progress(),
             Next::Borrow(mut whole) => {
                 whole.is_reversed = job.is_reversed;
-                self.jobs.put_back(whole);
+                self.jobs.put_back(*whole);
                 self.span_of(ShardId::FIRST, (0, 0)).crosses = true;
             }
         }
-        None
+        if read.count() > 0 {
+            // A job without parts ends its round as soon as it is the oldest.
+            job.parts.clear();
+            self.jobs.push(job);
+        }
+    }
+
+    /// Returns true if another read may join. [`Client::limit_joint_read`] must be free to close the connections.
+    pub(super) fn may_join_read(&self, read: &JointRead) -> bool {
+        read.count() < PARTS_MAX
+            && read.request_bytes() < REQUEST_BYTES_MAX
+            && !self
+                .connections
+                .iter()
+                .any(|it| it.is_watching || it.is_pinned)
+    }
+
+    /// Ends a round of several reads whose replies turn out large. They then run one by one.
+    #[inline]
+    pub(super) fn limit_joint_read(&mut self, shared: &mut Shared<K>) {
+        if self
+            .jobs
+            .joint_read()
+            .is_some_and(|it| it.running_count() > 1)
+            && self.undelivered_bytes() > SHARED_REPLY_BYTES_MAX
+        {
+            self.close_where(shared, |it| !it.sent.is_empty());
+            for at in self.jobs.parts_of(0) {
+                if !matches!(self.jobs.part(at).stage, Stage::Done(_)) {
+                    self.jobs
+                        .finish(at, replies::error("ERR the replies are too large"));
+                }
+            }
+        }
     }
 }
 
@@ -64,6 +109,7 @@ fn take_misses<K>(
     }
     // Each command of a transaction has its own miss.
     let (mut all, mut has_missed) = (Misses::default(), false);
+    let mut moved = BTreeSet::new();
     for detour in read.errors(part).filter_map(Detour::decode) {
         has_missed = true;
         match detour {
@@ -72,11 +118,12 @@ fn take_misses<K>(
                 if shared.routes.owner(slot) == shard {
                     shared.routes.redirect(place.state, slot, address);
                 }
-                read.forget(shard, |it| it == slot, &mut shared.lent);
+                moved.insert(slot);
             }
         }
     }
     if has_missed {
+        read.forget(shard, |it| moved.contains(&it), &mut shared.lent);
         follow_owners(shared, shard, &all);
         read.learn(&all, &mut shared.lent);
         shared.miss_count += 1;

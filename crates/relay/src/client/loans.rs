@@ -214,6 +214,7 @@ impl<K: Copy + Ord> Client<K> {
         at: At,
         answer: Answer,
     ) {
+        let is_late = answer.is_late();
         let misses = match answer {
             Answer::Reply(reply, _) if !replies::is_error(&reply) => {
                 return self.pace.hurry_for(at);
@@ -228,17 +229,21 @@ impl<K: Copy + Ord> Client<K> {
             }
             Answer::Failed(Failure::Refused(error)) => Err(replies::error(error)),
         };
+        self.stretch.note_change();
         let span = self.span_of(source, at);
+        let is_of_stretch = span.is_loan_optional && span.stretch_count > 0;
         match misses {
             Ok(misses) => {
                 span.learn_refusal(source, &misses, &mut shared.lent, place.now_us);
                 span.miss_count += u32::from(!span.is_loan_optional);
+                span.stays_home |= is_of_stretch && misses.weight > 0;
                 if !misses.is_empty() && span.miss_count <= HURRIED_MISSES_MAX {
                     self.pace.hurry_for(at);
                 }
                 follow_owners(shared, source, &misses);
             }
-            Err(_) if span.is_loan_optional => {
+            // The part itself would have waited as long for a silent source.
+            Err(_) if span.is_loan_optional && !(is_of_stretch && is_late) => {
                 span.forget_source(&mut shared.lent, source);
                 span.stays_home = true;
             }
@@ -270,7 +275,12 @@ impl<K: Copy + Ord> Client<K> {
                     }
                 }
             }
+            let has_crossed = span.crosses;
             span.learn(shard, misses, &mut shared.lent, place.now_us);
+            if span.crosses && !has_crossed {
+                // Each such script would stop a stretch, and leave its declared keys far from its others.
+                self.stretch.rest(place.now_us);
+            }
             self.count_miss(shared, at, waited_us);
         }
         self.bounce(at, waited_us);

@@ -33,8 +33,10 @@ impl<K: Copy + Ord> Client<K> {
         let ticket = Ticket::Part(self.key, self.jobs.id(at));
         let span = self.jobs.part(at).span.as_ref();
         let listed = span.and_then(|it| it.encoded_listing());
-        // The other kinds run alone.
-        let has_chain = matches!(kind, Kind::Plain | Kind::Script { .. }) || listed.is_some();
+        // The other jobs run alone.
+        let has_chain = matches!(kind, Kind::Plain | Kind::Script { .. })
+            || self.jobs[at.0].is_chained
+            || listed.is_some();
         let chain = has_chain.then(|| self.chain(shared));
         let watches = match kind {
             Kind::Transaction { has_watches: true } => &self.watches[..],
@@ -85,10 +87,7 @@ impl<K: Copy + Ord> Client<K> {
         ticket: Ticket<K>,
         answer: Answer,
     ) {
-        let is_late = matches!(
-            answer,
-            Answer::Failed(Failure::Unsent { .. } | Failure::Unconfirmed { .. })
-        );
+        let is_late = answer.is_late();
         let at = match ticket {
             Ticket::Part(_, id) => Some(self.jobs.at(id)),
             // CLIENT UNBLOCK may have ended the job.
@@ -120,6 +119,7 @@ impl<K: Copy + Ord> Client<K> {
         let is_write = self.jobs[at.0].is_write;
         match answer {
             Answer::Reply(reply, index) => {
+                self.stretch.answered = Some(shard);
                 if is_write {
                     self.note_written(shard, index);
                 }

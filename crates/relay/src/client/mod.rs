@@ -9,6 +9,7 @@
 //! | `logged`, `connections` | send a part on a lane, or on an inner connection |
 //! | `outcomes`, `detour` | take replies and failures; decode "moved" and "key missing" |
 //! | `loans`, `listing` | gather the keys of a [span](crate::job::Span); find those that match a pattern |
+//! | `stretch` | borrows the keys of a long pipeline, so that its jobs share a path |
 //! | `joint`, `caching` | the steps of a joint read; invalidations |
 
 mod caching;
@@ -23,10 +24,12 @@ mod outcomes;
 mod pipeline;
 mod rounds;
 mod route;
+mod stretch;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use group::entry::batch::{Watch, push_caller};
+use kv::ShardRule;
 use kv::routing::Need;
 use kv::users::Caller;
 use resp::Protocol;
@@ -40,7 +43,7 @@ use crate::job::{
 };
 use crate::lanes::Lanes;
 use crate::lent::LentKeys;
-use crate::request::Request;
+use crate::request::{Pipelining, Request};
 use crate::routes::Routes;
 use crate::scripts::Scripts;
 use crate::successors::Successors;
@@ -50,6 +53,7 @@ use self::connections::Connection;
 use self::order::Order;
 use self::pipeline::Pipeline;
 use self::rounds::Pace;
+use self::stretch::Stretch;
 
 /// A client starts nothing while it has this many parts, or bytes of requests, that are not answered.
 const PARTS_MAX: usize = 1_024;
@@ -72,6 +76,8 @@ pub(crate) struct Shared<K> {
     pub(crate) silent: Vec<ShardId>,
     /// False while only the first shard borrows.
     pub(crate) may_any_borrow: bool,
+    /// True while the shards are well enough for the loans of a [`Stretch`].
+    pub(crate) may_stretch: bool,
     /// The number of clients that have got a chain.
     pub(crate) chain_count: u32,
     pub(crate) scripts: Scripts,
@@ -84,6 +90,7 @@ pub(crate) struct Shared<K> {
     pub(crate) crossing_count: u64,
     pub(crate) miss_count: u64,
     pub(crate) loan_timeout_count: u64,
+    pub(crate) order_wait_count: u64,
 }
 
 #[derive(Debug)]
@@ -96,6 +103,7 @@ pub(crate) struct Client<K> {
     /// The parts of the last round, and those that have left since.
     order: Order,
     pace: Pace,
+    stretch: Stretch,
     /// The place of its last pipeline among those of all clients.
     pub(crate) turn: u64,
     connections: Vec<Connection>,
@@ -134,6 +142,7 @@ impl<K: Copy + Ord> Client<K> {
             jobs: Pipeline::default(),
             order: Order::default(),
             pace: Pace::new(),
+            stretch: Stretch::default(),
             turn: 0,
             connections: Vec::new(),
             recent_bytes: 0,
@@ -175,7 +184,8 @@ impl<K: Copy + Ord> Client<K> {
 
     /// Returns the bytes of those replies, and of the requests that may be sent again.
     pub(crate) fn held_bytes(&self) -> usize {
-        self.undelivered_bytes() + self.jobs.counts().request_bytes
+        let queued_bytes = self.jobs.joint_read().map_or(0, JointRead::request_bytes);
+        self.undelivered_bytes() + self.jobs.counts().request_bytes + queued_bytes
     }
 
     /// Returns true if further replies must wait until the client has read some. As without shards, a pipeline
@@ -205,13 +215,29 @@ impl<K: Copy + Ord> Client<K> {
     pub(crate) fn may_start(
         &self,
         (shared, place): (&mut Shared<K>, &Place<'_>),
+        request: &Request<'_>,
         runs_alone: bool,
-        is_write: bool,
     ) -> bool {
-        let counts = self.jobs.counts();
-        let has_room = counts.parts < PARTS_MAX && counts.request_bytes < REQUEST_BYTES_MAX;
-        let may_add = has_room && !runs_alone;
-        !self.is_doomed && (self.is_idle() || (may_add && self.may_follow(shared, place, is_write)))
+        match self.jobs.joint_read() {
+            _ if self.is_doomed => false,
+            _ if self.is_idle() => true,
+            _ if runs_alone => false,
+            Some(read) => request.is_joint_read && self.may_join_read(read),
+            None => {
+                !request.is_joint_read
+                    && self.has_room()
+                    && self.may_follow(shared, place, request.operation.is_write())
+            }
+        }
+    }
+
+    /// Appends a reply to that of the last job, if there is room.
+    pub(crate) fn append_reply(&mut self, reply: &[u8]) -> bool {
+        let may_append = !self.is_idle() && self.has_room() && self.jobs.joint_read().is_none();
+        if may_append {
+            self.jobs.append_reply(reply);
+        }
+        may_append
     }
 
     /// Takes the state of the client's session. It changes only while the client is idle.
@@ -221,6 +247,7 @@ impl<K: Copy + Ord> Client<K> {
         context: Context,
         has_watches: bool,
     ) {
+        self.stretch.begin_pipeline();
         if context != self.context {
             self.caller.clear();
             if let Some(caller) = Caller::decode(&context.caller) {
@@ -241,9 +268,16 @@ impl<K: Copy + Ord> Client<K> {
         &mut self,
         (shared, place): (&mut Shared<K>, &Place<'_>),
         request: &Request<'_>,
-        order: PipelineOrder,
+        Pipelining {
+            order,
+            runs_alone,
+            may_move,
+        }: Pipelining,
     ) {
         if request.is_joint_read {
+            if let Some(read) = self.jobs.joint_read_mut() {
+                return read.push(&request.operation);
+            }
             let places = (&shared.routes, &mut shared.lent);
             let job = JointRead::job(&request.operation, places, place.now_us);
             return self.add_job((shared, place), job, false);
@@ -269,9 +303,19 @@ impl<K: Copy + Ord> Client<K> {
 && !(request.crosses && args.len() as u64 > LARGE_KEY_COUNT)
         {
             job.rank = Rank::of(spec, request.crosses, order);
+            job.is_ranked_by_setting = may_move
+                && job.rank != Rank::InSlots
+                && job.rank != Rank::of(spec, request.crosses, PipelineOrder::Slots);
             if request.crosses && job.rank != Rank::Barrier {
                 job.slots = slots_of(spec, args);
             }
+        }
+        job.may_move = may_move && has_slots;
+        match request.operation {
+            Operation::Command(spec, _) => {
+                self.stretch.has_message |= spec.shard_rule() == ShardRule::Broadcast
+            }
+            Operation::Transaction(_) => job.is_chained = !runs_alone,
         }
         self.add_job((shared, place), job, request.crosses);
     }
@@ -292,8 +336,9 @@ impl<K: Copy + Ord> Client<K> {
             self.span_of(own.unwrap_or(ShardId::FIRST), (job, 0))
                 .crosses = true;
         }
-        if !must_wait {
-            self.send_new(shared, place, job);
+        match must_wait {
+            true => self.stretch.note_held_jobs(),
+            false => self.send_new(shared, place, job),
         }
     }
 
@@ -304,13 +349,14 @@ impl<K: Copy + Ord> Client<K> {
         deliver: &mut impl FnMut(&[u8]),
     ) {
         let protocol = self.protocol();
+        self.limit_joint_read(shared);
         while let Some(mut job) = self.jobs.pop_finished() {
-            self.recent_bytes -= self.recent_bytes / PARTS_MAX;
-            for part in &job.parts {
-                if let Stage::Done(reply) = &part.stage {
-                    self.recent_bytes += reply.len();
-                }
-            }
+            self.count_recent(&job);
+            let later_replies = std::mem::take(&mut job.later_replies);
+            let deliver = &mut |reply: &[u8]| match later_replies.is_empty() {
+                true => deliver(reply),
+                false => deliver(&[reply, &later_replies].concat()),
+            };
             match (&mut job.join, job.parts.first().map(|part| &part.stage)) {
                 (Join::Only, Some(Stage::Done(reply))) => deliver(reply),
                 (Join::Cover(cover), _) => match cover.end_round(&job.parts, protocol) {
@@ -340,10 +386,7 @@ impl<K: Copy + Ord> Client<K> {
                         }
                     }
                 }
-                (Join::Joint(_), _) => match self.end_joint_round((shared, place), job) {
-                    Some(reply) => deliver(&reply),
-                    None => return,
-                },
+                (Join::Joint(_), _) => return self.end_joint_round((shared, place), job, deliver),
                 (join, _) => deliver(&join.reply(&job.parts, job.is_write, protocol)),
             }
             self.is_listening = true;
@@ -370,6 +413,28 @@ impl<K: Copy + Ord> Client<K> {
                 }
             }
         }
+    }
+
+    #[inline]
+    fn count_recent(&mut self, job: &Job) {
+        let reply_count = match &job.join {
+            Join::Joint(read) => read.running_count(),
+            _ => 1,
+        };
+        for _ in 0..reply_count {
+            self.recent_bytes -= self.recent_bytes / PARTS_MAX;
+        }
+        for part in &job.parts {
+            if let Stage::Done(reply) = &part.stage {
+                self.recent_bytes += reply.len();
+            }
+        }
+    }
+
+    #[inline]
+    fn has_room(&self) -> bool {
+        let counts = self.jobs.counts();
+        counts.parts < PARTS_MAX && counts.request_bytes < REQUEST_BYTES_MAX
     }
 
     fn protocol(&self) -> Protocol {

@@ -24,7 +24,7 @@ impl Paths {
 
     /// Keeps the paths that `other` has too.
     #[inline]
-    fn narrow(&mut self, other: Paths) {
+    pub(super) fn narrow(&mut self, other: Paths) {
         match (*self, other) {
             (_, Paths::Any) => {}
             (Paths::Any, _) => *self = other,

@@ -159,7 +159,12 @@ impl<K: Copy + Ord> Client<K> {
             Kind::Watch if replies::is_error(&reply) => self.has_lost_watch = true,
             _ => {}
         }
-        if self.jobs.counts().bounced > 0 && !self.settle_overtaken(at) {
+        // Such a refusal has no effect, so it overtakes nothing. A script may have made it up after a write.
+        let lacks_memory = !is_of_script && replies::lacks_memory(&reply);
+        if lacks_memory && self.retry_at_home(place, at, &reply) {
+            return;
+        }
+        if self.jobs.counts().bounced > 0 && !lacks_memory && !self.settle_overtaken(at) {
             return self.jobs.bounce(at, None);
         }
         if at.0 == 0 && matches!(target, Target::Slot(_)) {
@@ -203,6 +208,7 @@ impl<K: Copy + Ord> Client<K> {
 
     /// Notes that a part has not run. `waited_us` is the time since it was sent.
     pub(super) fn bounce(&mut self, at: At, waited_us: u64) {
+        self.stretch.note_change();
         if matches!(self.jobs[at.0].kind, Kind::Blocking(..)) && waited_us >= SETTLED_US {
             self.pace.renew_deadline();
         }

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use shards::ShardId;
 use smallvec::SmallVec;
 
-use crate::job::{Attempt, Job, Part, Path, Span, Stage};
+use crate::job::{Attempt, Job, Join, JointRead, Part, Path, Span, Stage};
 use crate::lane::PartId;
 
 use super::order::Order;
@@ -127,6 +127,29 @@ impl Pipeline {
     pub(super) fn finish(&mut self, at: At, reply: impl Into<Bytes>) {
         self.change(at, Stage::Done(reply.into()));
         add(&mut self.jobs[at.0].open_count, -1);
+    }
+
+    /// Appends a reply to that of the last job. It counts as a request, so that the window bounds it.
+    pub(super) fn append_reply(&mut self, reply: &[u8]) {
+        let job = self.jobs.back_mut().expect("the client has a job");
+        job.later_replies.extend_from_slice(reply);
+        self.counts.request_bytes += reply.len();
+    }
+
+    pub(super) fn joint_read_mut(&mut self) -> Option<&mut JointRead> {
+        match &mut self.jobs.back_mut()?.join {
+            Join::Joint(read) => Some(read),
+            _ => None,
+        }
+    }
+
+    /// Returns the joint read. No job follows one.
+    #[inline]
+    pub(super) fn joint_read(&self) -> Option<&JointRead> {
+        match &self.jobs.back()?.join {
+            Join::Joint(read) => Some(read),
+            _ => None,
+        }
     }
 
     pub(super) fn set_request(&mut self, at: At, request: Vec<u8>) {
@@ -307,6 +330,10 @@ impl Counts {
     /// Adds a job, or removes it if `sign` is -1.
     #[inline]
     fn add_job(&mut self, job: &Job, sign: isize) {
+        add(
+            &mut self.request_bytes,
+            sign * job.later_replies.len() as isize,
+        );
         for part in &job.parts {
             add(&mut self.parts, sign);
             add(&mut self.request_bytes, sign * part.request.len() as isize);

@@ -29,7 +29,7 @@ const PATIENCE_US: u64 = 100_000;
 /// A round ends after this many jobs in a row that must wait. So its cost follows the number of those that go.
 const HELD_JOBS_MAX: usize = 32;
 
-/// The least, the first and the largest *window*: the keys in the spans of one round, beside the oldest job's.
+/// The least, the first and the largest *window*: the keys of one round's jobs over several slots, beside the oldest job's.
 const WINDOW_KEYS_MIN: usize = 16;
 const WINDOW_KEYS_FIRST: usize = 256;
 const WINDOW_KEYS_MAX: usize = LARGE_KEY_COUNT as usize;
@@ -56,6 +56,8 @@ pub(super) struct Pace {
     window_keys: usize,
     /// The time of the first attempt, if the last round has filled its window.
     full_since_us: Option<u64>,
+    /// True if the last round has sent few jobs, and held many.
+    was_slow: bool,
 }
 
 impl Pace {
@@ -67,6 +69,7 @@ impl Pace {
             next_us: 0,
             window_keys: WINDOW_KEYS_FIRST,
             full_since_us: None,
+            was_slow: false,
         }
     }
 
@@ -100,6 +103,11 @@ impl Pace {
             }
             _ => 0,
         };
+    }
+
+    /// Returns true while only the oldest job is tried.
+    pub(super) fn is_struggling(&self) -> bool {
+        self.round_count > FULL_ROUNDS_MAX
     }
 
     fn begin_round(&mut self, now_us: u64) {
@@ -163,19 +171,21 @@ impl<K: Copy + Ord> Client<K> {
         self.jobs.release_bounced();
         // The parts in flight have an earlier chain, and perhaps earlier routes.
         let busy = Vec::from_iter(self.jobs.in_flight().iter().map(|it| it.0.shard()));
-        let (mut held_count, mut key_count) = (0, 0);
+        let (mut held_count, mut sent_count, mut key_count) = (0, 0, 0);
         for job in 0..self.jobs.len() {
             if self.jobs[job].open_count == 0 {
                 continue;
             }
             if job > 0 {
                 let spans = self.jobs[job].parts.iter().flat_map(|it| &it.span);
+                // A job on one slot asks for no loan here.
+                let spans = spans.filter(|it| it.crosses);
                 key_count += spans.map(|it| it.key_count()).sum::<usize>();
                 if key_count > self.pace.window_keys {
                     self.pace.full_since_us = self.pace.failing_since_us;
                     break;
                 }
-                if self.pace.round_count > FULL_ROUNDS_MAX || held_count == HELD_JOBS_MAX {
+                if self.pace.is_struggling() || held_count == HELD_JOBS_MAX {
                     break;
                 }
             }
@@ -185,11 +195,18 @@ impl<K: Copy + Ord> Client<K> {
                     self.send((shared, place), at, &busy, true);
                 }
                 if !self.is_held(at) {
-                    held_count = 0;
+                    (held_count, sent_count) = (0, sent_count + 1);
                 }
             }
             (self.order).add(&self.jobs[job], |path| !busy.contains(&path.shard()));
         }
+        self.stretch.note_held_jobs();
+        let is_slow =
+            held_count == HELD_JOBS_MAX && sent_count < HELD_JOBS_MAX && self.pace.round_count == 1;
+        // A stretch needs one such round to ask for its loans.
+        let was_slow = std::mem::replace(&mut self.pace.was_slow, is_slow);
+        shared.order_wait_count +=
+            u64::from(is_slow && was_slow && self.jobs[0].is_ranked_by_setting);
         self.order.forget_slots();
         if !busy.is_empty() {
             self.order.close();

@@ -8,7 +8,7 @@ use resp::Encoder;
 use shards::{ShardId, Status};
 
 use crate::channel::Place;
-use crate::job::{Kind, Path, Target, rewrite};
+use crate::job::{Join, Kind, Path, Target, rewrite};
 use crate::lanes::Way;
 use crate::replies;
 use crate::routes::Routes;
@@ -16,6 +16,9 @@ use crate::routes::Routes;
 use super::order::Paths;
 use super::pipeline::At;
 use super::{Client, Shared};
+
+/// The reply to a PUBLISH. No other single command goes to a shard that can leave.
+const SHARD_HAS_LEFT: &str = "CLUSTERDOWN this shard has left the cluster, so nothing was published; connect to another shard";
 
 /// The next step with a part.
 enum Choice {
@@ -162,6 +165,9 @@ impl<K: Copy + Ord> Client<K> {
             // A shard that has left since the job began adds nothing to the reply.
             return match kind {
                 _ if !has_left => Ok(Aim::at(shard)),
+                _ if matches!(self.jobs[at.0].join, Join::Only) && kind == Kind::Plain => {
+                    Err(Choice::Reply(replies::error(SHARD_HAS_LEFT)))
+                }
                 Kind::Unblock => Err(Choice::Reply(b":0\r\n".to_vec())),
                 _ => Err(Choice::Reply(Vec::new())),
             };

@@ -101,8 +101,8 @@ impl Items {
         items
     }
 
-    pub(super) fn is_transaction(&self) -> bool {
-        self.command.is_none()
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes.len()
     }
 
     /// Returns the key and the slot of each item.

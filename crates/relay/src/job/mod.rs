@@ -238,6 +238,14 @@ pub(crate) struct Job {
     /// True if CLIENT CACHING came before it.
     pub(crate) is_reversed: bool,
     pub(crate) rank: Rank,
+    /// True if it would have a lower rank with [`PipelineOrder::Slots`].
+    pub(crate) is_ranked_by_setting: bool,
+    /// True if its keys may be lent only to save rounds.
+    pub(crate) may_move: bool,
+    /// True for a transaction that does not run alone.
+    pub(crate) is_chained: bool,
+    /// The replies to the MULTI and the queued commands that came after it.
+    pub(crate) later_replies: Vec<u8>,
     /// The slots of a command that crosses, unless it is a barrier.
     pub(crate) slots: Box<[u16]>,
     pub(crate) started_us: u64,
@@ -271,6 +279,7 @@ impl Job {
                 spec.flags.contains(CommandFlags::BLOCKING) || !is_data(spec)
             }
             (Operation::Command(spec, _), None) => !is_data(spec),
+            (Operation::Command(spec, _), _) => spec.shard_rule() != Rule::Broadcast,
             _ => true,
         }
     }
@@ -304,6 +313,15 @@ impl Job {
         if matches!(need, Some(Need::Slot(_) | Need::FirstShard)) {
             let (kind, part) = (kind_of(spec, args, setting), Part::new(target, args));
             return Job::of_command(spec, kind, (Join::Only, SmallVec::from_buf([part])));
+        }
+        if spec.shard_rule() == Rule::Broadcast {
+            // Only the messages of one shard keep their order, and the client's others go to this one.
+            let own = Target::Shard(setting.state.number().unwrap_or(ShardId::FIRST));
+            return Job::of_command(
+                spec,
+                Kind::Plain,
+                (Join::Only, smallvec![Part::new(own, args)]),
+            );
         }
         let kind = match spec.shard_rule() {
             Rule::EachWritten => Kind::Copies,
@@ -370,6 +388,10 @@ impl Job {
             selects: false,
             is_reversed: false,
             rank: Rank::Barrier,
+            is_ranked_by_setting: false,
+            may_move: false,
+            is_chained: false,
+            later_replies: Vec::new(),
             slots: Box::default(),
             started_us: 0,
             join,

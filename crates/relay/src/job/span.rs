@@ -67,6 +67,8 @@ pub(crate) struct Span {
     /// True if it has last asked for loans that it can do without, and true once a home has refused such a loan.
     pub(crate) is_loan_optional: bool,
     pub(crate) stays_home: bool,
+    /// The number of its requests for the loans of a stretch.
+    pub(crate) stretch_count: u8,
     /// The error with which a home has refused a key for good.
     pub(crate) refusal: Option<Vec<u8>>,
 }
@@ -114,6 +116,7 @@ impl Span {
             successors: Vec::new(),
             is_loan_optional: false,
             stays_home: false,
+            stretch_count: 0,
             refusal: None,
         })
     }
@@ -134,6 +137,11 @@ impl Span {
 
     pub(crate) fn has_loans(&self) -> bool {
         self.keys.values().any(|it| it.borrower.is_some())
+    }
+
+    /// Returns true if it has keys, and nothing is known to hold them in their shard.
+    pub(crate) fn may_move(&self) -> bool {
+        !(self.keys.is_empty() || self.needs_first || self.stays_home)
     }
 
     pub(crate) fn has_key(&self, key: &[u8]) -> bool {

@@ -82,6 +82,16 @@ pub(crate) enum Answer {
     Failed(Failure),
 }
 
+impl Answer {
+    /// Returns true if the shard has not answered within the timeout.
+    pub(crate) fn is_late(&self) -> bool {
+        matches!(
+            self,
+            Answer::Failed(Failure::Unsent { .. } | Failure::Unconfirmed { .. })
+        )
+    }
+}
+
 #[derive(Clone, Debug)]
 pub(crate) enum Failure {
     /// No node of the shard took the part within this time.

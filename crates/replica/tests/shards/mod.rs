@@ -40,6 +40,7 @@ mod routing;
 mod script_flushes;
 mod scripts;
 mod search;
+mod stretches;
 mod topology;
 mod transactions;
 mod unnoticed;

@@ -10,7 +10,7 @@ use super::plain::{Plain, lines};
 use crate::common::{TICK_MS, show};
 
 /// Returns the entries that a pipeline adds to the logs of three shards.
-fn entry_count(shards: &mut Shards, plain: Plain, text: &str) -> u64 {
+pub(super) fn entry_count(shards: &mut Shards, plain: Plain, text: &str) -> u64 {
     let applied = |shards: &mut Shards| (1..=3).map(|it| store(shards, it).applied()).sum::<u64>();
     let (before, replies) = (applied(shards), plain.ask(shards, text));
     assert!(!replies.contains('-'), "{replies}");
@@ -227,12 +227,12 @@ const BARRIERS: &[&str] = &[
     "MULTI;APPEND ? #;GET ?;EXEC",
 ];
 
-fn below(random: &mut Random, end: usize) -> usize {
+pub(super) fn below(random: &mut Random, end: usize) -> usize {
     random.next_u64() as usize % end
 }
 
 /// Fills a template in. There are eight slots, with two keys each.
-fn fill(template: &str, random: &mut Random) -> String {
+pub(super) fn fill(template: &str, random: &mut Random) -> String {
     String::from_iter(template.chars().map(|letter| match letter {
         '?' => format!("{{{}}}{}", below(random, 8), below(random, 2)),
         '#' => below(random, 100).to_string(),
@@ -241,7 +241,7 @@ fn fill(template: &str, random: &mut Random) -> String {
 }
 
 /// Perhaps begins or ends a fault. `other` lends and recalls keys, and changes none.
-fn disturb(shards: &mut Shards, other: Plain, random: &mut Random) {
+pub(super) fn disturb(shards: &mut Shards, other: Plain, random: &mut Random) {
     match below(random, 200) {
         0..3 => _ = (shards.cut).insert((1 + below(random, 3), 1 + below(random, 3))),
         3..25 => shards.cut.clear(),

@@ -43,6 +43,12 @@ impl Store {
         self.state.feeds().find(name).is_some()
     }
 
+    /// Returns true if any feed of database 0 has only this shard's changes.
+    #[doc(hidden)]
+    pub fn has_own_feeds(&self) -> bool {
+        self.state.feeds().own().any(|it| it.definition().shows(0))
+    }
+
     /// See [`shards::Host::feeds`].
     pub fn encode_feeds(&self) -> Vec<u8> {
         let mut bytes = Vec::new();

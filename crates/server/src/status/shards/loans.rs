@@ -2,6 +2,7 @@
 //!
 //! Every replica of a shard has the same loans. An operation counts only at the node of its client.
 
+use replica::internal::AllMetrics;
 use replica::{Metrics, record};
 use serde_json::{Value, json};
 use shards::ShardId;
@@ -14,6 +15,9 @@ use crate::status::text::{counted, grouped, size_text};
 
 /// A crowded shard returns keys sooner, so it keeps crossing its limit. It counts as crowded for this long.
 const CROWDED_US: u64 = 10_000_000;
+
+/// The rate of waits for `pipeline-order` from which the status names it. A pipeline that borrows has only a few.
+const ORDER_WAIT_RATE_MIN: u64 = 50;
 
 record! {
     /// The figures of one node, or of all nodes of a shard. The counts begin at their starts.
@@ -31,20 +35,26 @@ record! {
     "loans_per_second" begun_rate: u64 = watch.rates[0];
     "loan_crossings_per_second" crossing_rate: u64 = watch.rates[1];
     "loan_misses_per_second" miss_rate: u64 = watch.rates[2];
+    "order_waits_per_second" order_wait_rate: u64 = watch.rates[3];
 }
 
 /// Turns this node's counters into rates.
 #[derive(Debug, Default)]
 pub(in crate::status) struct LoanWatch {
-    /// The time of the last sample, and its counts of loans, crossings and misses.
-    previous: (u64, [u64; 3]),
-    rates: [u64; 3],
+    /// The time of the last sample, and its counts of loans, crossings, misses and waits for the order.
+    previous: (u64, [u64; 4]),
+    rates: [u64; 4],
     /// The last time at which the shard was crowded, if that is recent.
     crowded_us: Option<u64>,
 }
 
 impl LoanWatch {
-    pub(in crate::status) fn observe(&mut self, now_us: u64, metrics: &Metrics, is_sample: bool) {
+    pub(in crate::status) fn observe(
+        &mut self,
+        now_us: u64,
+        metrics: &AllMetrics,
+        is_sample: bool,
+    ) {
         let recent_us = self.crowded_us.filter(|it| now_us < it + CROWDED_US);
         self.crowded_us = metrics.loans_crowded.then_some(now_us).or(recent_us);
         if is_sample {
@@ -52,6 +62,7 @@ impl LoanWatch {
                 metrics.loans_begun,
                 metrics.relay_crossings,
                 metrics.relay_misses,
+                metrics.relay_order_waits,
             ];
             let (then_us, before) = std::mem::replace(&mut self.previous, (now_us, counts));
             let elapsed_ms = (now_us.saturating_sub(then_us) / 1_000).max(1);
@@ -75,6 +86,7 @@ impl LoanReport {
             "begun_per_second": self.begun_rate,
             "crossings_per_second": self.crossing_rate,
             "misses_per_second": self.miss_rate,
+            "order_waits_per_second": self.order_wait_rate,
         })
     }
 
@@ -123,6 +135,7 @@ impl Status {
             timeout_count: sum(|it| it.timeout_count),
             crossing_rate: sum(|it| it.crossing_rate),
             miss_rate: sum(|it| it.miss_rate),
+            order_wait_rate: sum(|it| it.order_wait_rate),
             ..newest
         })
     }
@@ -180,8 +193,20 @@ impl Status {
                 size_text(loans.bytes)
             ),
             "Operations across shards slow down. Give their keys one hash tag, move that application to database 1, \
-             or set split-commands for a cache. To see the busiest prefixes",
+             set split-commands for a cache, or set pipeline-order to slots for a bulk load. To see the busiest prefixes",
             super::problems::tool(table.shards.get(&shard.0.into())?, "status"),
+        ))
+    }
+
+    pub(super) fn slow_pipelines(&self, table: &ShardTable) -> Option<Problem> {
+        let (shard, loans) = self
+            .loans(table)
+            .find(|(_, it)| it.order_wait_rate >= ORDER_WAIT_RATE_MIN)?;
+        Some(Severity::Warning.problem(
+            format!("pipeline-order makes long pipelines at the nodes of shard {shard} wait {} times a second", grouped(loans.order_wait_rate)),
+            "Their keys cannot meet in one shard, for example because they are large. Give them one hash tag. Or, if \
+             no client relies on the order of writes to different slots",
+            super::problems::tool(table.shards.get(&shard.0.into())?, "cli") + " CONFIG SET pipeline-order slots",
         ))
     }
 
@@ -197,8 +222,8 @@ mod tests {
 
     #[test]
     fn rates_cover_the_last_sample_and_a_crowd_is_remembered() {
-        let (mut watch, mut metrics) = (LoanWatch::default(), Metrics::default());
-        let mut look = |seconds: u64, metrics: &Metrics| {
+        let (mut watch, mut metrics) = (LoanWatch::default(), AllMetrics::default());
+        let mut look = |seconds: u64, metrics: &AllMetrics| {
             watch.observe(seconds * 1_000_000, metrics, seconds.is_multiple_of(5));
             let it = LoanReport::of(metrics, &watch);
             (

@@ -29,6 +29,7 @@ impl Status {
             problems.extend(clocks(table));
             problems.extend(levels(table));
             problems.extend(self.crowding(table));
+            problems.extend(self.slow_pipelines(table));
         }
         problems.extend(self.hindered_shards().map(|(shard, hindrance)| {
             Severity::Warning.problem(

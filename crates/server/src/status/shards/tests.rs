@@ -376,6 +376,13 @@ fn loans_are_added_up_by_shard_and_a_crowded_shard_is_a_problem() {
     let json = &calm.to_json()["sharding"]["shards"];
     assert!(json[0]["loans"]["timeouts"] == 2 && json[2]["loans"].is_null());
 
+    assert!(status("order_waits_per_second:49").problems().is_empty());
+    let slow = status("order_waits_per_second:300").problems();
+    assert_eq!(
+        slow[0].command,
+        "quorate cli --cluster a:1 CONFIG SET pipeline-order slots"
+    );
+
     let crowded = status("loans_crowded:1\nloan_prefix_0:keys=<b>:*,percent=62");
     let [problem] = &crowded.problems()[..] else {
         panic!("{}", crowded.to_text());

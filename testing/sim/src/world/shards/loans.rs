@@ -10,7 +10,7 @@ use crate::report::{FaultClass, TraceKind};
 use crate::tape::SiteKind;
 use crate::world::shards::clients::{BORROWER, Role, is_plain};
 use crate::world::shards::requests::{
-    CROSSING, CROSSING_UNMODELLED, Form, MODELLED, PIPELINES, Request,
+    CROSSING, CROSSING_UNMODELLED, Form, LONG_PIPELINES, MODELLED, PIPELINES, Request,
 };
 use crate::world::shards::workload::AIM_SITE;
 use crate::world::shards::{Cluster, Event};
@@ -41,7 +41,11 @@ impl Cluster {
     /// Returns a pipeline over several slots. Either its whole order is promised, or only that within each slot.
     pub(super) fn crossing_pipeline(&mut self, tag: usize, dice: &mut Dice) -> Vec<Request> {
         if dice.percent(70) {
-            let (tags, templates) = (self.tags_from(tag, dice), dice.pick(PIPELINES));
+            let tags = self.tags_from(tag, dice);
+            let templates = match dice.percent(10) {
+                true => [dice.pick(LONG_PIPELINES); 6].join(" | "),
+                false => dice.pick(PIPELINES).to_owned(),
+            };
             let request = |template| Request {
                 is_modelled: true,
                 ..self.request_on(template, tags, dice)

@@ -83,6 +83,14 @@ pub(super) const PIPELINES: &[&str] = &[
     "LPOP @L | RPUSH &L % | RPUSH ^L %", "RPUSH @L % | RPUSH &L % | LLEN @L; LLEN &L",
 ];
 
+/// Such pipelines that are repeated, so that the relay borrows their keys or lets their reads share rounds.
+#[rustfmt::skip]
+pub(super) const LONG_PIPELINES: &[&str] = &[
+    "RPUSH @L % | RPUSH &L % | LPOP @L; LLEN @L | LPOP &L; LLEN &L",
+    "INCR @n; GET @r | INCR &n; SET &r % | INCR ^n; GET ^n | SET &r % GET; GET &n",
+    "MGET @r &r ^r | MGET @n &n",
+];
+
 /// Others. Those on accounts keep the bank's total.
 #[rustfmt::skip]
 pub(super) const CROSSING_UNMODELLED: &[&str] = &[
