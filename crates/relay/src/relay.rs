@@ -120,6 +120,7 @@ impl<K: Copy + Ord> Relay<K> {
                 silent: Vec::new(),
                 may_any_borrow: false,
                 may_stretch: false,
+                favoured: None,
                 chain_count: 0,
                 scripts: Scripts::default(),
                 wants_totals: false,

@@ -232,6 +232,7 @@ impl<K: Copy + Ord> Client<K> {
         self.stretch.note_change();
         let span = self.span_of(source, at);
         let is_of_stretch = span.is_loan_optional && span.stretch_count > 0;
+        let asked = span.shard;
         match misses {
             Ok(misses) => {
                 span.learn_refusal(source, &misses, &mut shared.lent, place.now_us);
@@ -241,6 +242,10 @@ impl<K: Copy + Ord> Client<K> {
                     self.pace.hurry_for(at);
                 }
                 follow_owners(shared, source, &misses);
+                if is_of_stretch {
+                    self.stretch
+                        .note_refusal(shared, (asked, &misses), place.now_us);
+                }
             }
             // The part itself would have waited as long for a silent source.
             Err(_) if span.is_loan_optional && !(is_of_stretch && is_late) => {

@@ -95,6 +95,9 @@ impl<K: Copy + Ord> Client<K> {
             Ticket::Guess(_) => None,
         };
         let Some(at) = at else { return };
+        if matches!(answer, Answer::Reply(..)) {
+            self.stretch.note_answer(shard);
+        }
         match (ticket, answer) {
             (Ticket::Part(..), answer) => self.take_part_answer((shared, place), shard, at, answer),
             (Ticket::Listing(..), Answer::Reply(reply, _)) if !replies::is_error(&reply) => {
@@ -119,7 +122,6 @@ impl<K: Copy + Ord> Client<K> {
         let is_write = self.jobs[at.0].is_write;
         match answer {
             Answer::Reply(reply, index) => {
-                self.stretch.answered = Some(shard);
                 if is_write {
                     self.note_written(shard, index);
                 }

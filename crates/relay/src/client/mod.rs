@@ -78,6 +78,8 @@ pub(crate) struct Shared<K> {
     pub(crate) may_any_borrow: bool,
     /// True while the shards are well enough for the loans of a [`Stretch`].
     pub(crate) may_stretch: bool,
+    /// The shard in which other nodes' stretches use the same keys, and the time until which that counts.
+    pub(crate) favoured: Option<(ShardId, u64)>,
     /// The number of clients that have got a chain.
     pub(crate) chain_count: u32,
     pub(crate) scripts: Scripts,

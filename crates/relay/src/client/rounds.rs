@@ -178,8 +178,8 @@ impl<K: Copy + Ord> Client<K> {
             }
             if job > 0 {
                 let spans = self.jobs[job].parts.iter().flat_map(|it| &it.span);
-                // A job on one slot asks for no loan here.
-                let spans = spans.filter(|it| it.crosses);
+                // The others ask for no loans here.
+                let spans = spans.filter(|it| it.crosses && it.stretch_count == 0);
                 key_count += spans.map(|it| it.key_count()).sum::<usize>();
                 if key_count > self.pace.window_keys {
                     self.pace.full_since_us = self.pace.failing_since_us;

@@ -8,8 +8,10 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use kv::routing::Misses;
 use shards::loans::{Anchor, LARGE_KEY_COUNT};
 use shards::{ShardId, Status};
+use smallvec::SmallVec;
 
 use crate::channel::Place;
 use crate::job::{Kind, Path, Rank, Stage};
@@ -32,6 +34,9 @@ const JOBS_PER_CHANGE: usize = 8;
 /// The votes for a shard by a job that should stay there. Any other job has one.
 const STAYING_VOTES: usize = 4;
 
+/// The time for which a relay follows the borrower of another node's stretches.
+const FAVOUR_US: u64 = 60_000_000;
+
 /// The time without stretches for a client whose loans have done harm.
 const REST_US: u64 = 10_000_000;
 
@@ -45,8 +50,10 @@ pub(super) struct Stretch {
     /// True if a new job or a round may have left jobs waiting.
     is_due: bool,
     rests_until_us: u64,
-    /// The shard whose lane has last answered a part of this pipeline.
-    pub(super) answered: Option<ShardId>,
+    /// The shards whose lanes have answered this pipeline.
+    answered: SmallVec<[ShardId; 4]>,
+    /// The requests of this pipeline that have found their keys at a lower borrower.
+    contested_count: usize,
     /// True if this pipeline has brought a PUBLISH to the relay.
     pub(super) has_message: bool,
 }
@@ -54,7 +61,35 @@ pub(super) struct Stretch {
 impl Stretch {
     #[inline]
     pub(super) fn begin_pipeline(&mut self) {
-        (self.answered, self.has_message) = (None, false);
+        self.answered.clear();
+        (self.contested_count, self.has_message) = (0, false);
+    }
+
+    #[inline]
+    pub(super) fn note_answer(&mut self, shard: ShardId) {
+        if !self.answered.contains(&shard) {
+            self.answered.push(shard);
+        }
+    }
+
+    /// Takes the refusal of a loan to `asked`. If other nodes borrow the same keys, all give way to the lowest shard.
+    pub(super) fn note_refusal<K>(
+        &mut self,
+        shared: &mut Shared<K>,
+        (asked, misses): (ShardId, &Misses),
+        now_us: u64,
+    ) {
+        let lent = misses.keys.iter().filter(|(_, owner)| owner.is_none());
+        let lowest = lent.map(|(key, _)| misses.loan(key).0).min();
+        if let Some(shard) = lowest.filter(|it| *it < asked) {
+            self.contested_count += 1;
+            let is_lowest = shared
+                .favoured
+                .is_none_or(|(it, until_us)| shard <= it || now_us >= until_us);
+            if self.contested_count >= SAVED_ROUNDS_MIN && is_lowest {
+                shared.favoured = Some((shard, now_us + FAVOUR_US));
+            }
+        }
     }
 
     #[inline]
@@ -81,6 +116,8 @@ struct Member {
     is_write: bool,
     /// The shard in which it would run without a stretch.
     shard: ShardId,
+    /// True if it needs loans to run there.
+    lacks_keys: bool,
     may_move: bool,
     votes: usize,
 }
@@ -130,7 +167,7 @@ impl<K: Copy + Ord> Client<K> {
     #[inline(never)]
     fn plan_stretch(&mut self, shared: &mut Shared<K>, place: &Place<'_>) -> bool {
         let own = place.state.number().unwrap_or(ShardId::FIRST);
-        let members = self.members(shared, own, place.now_us);
+        let members = self.members(shared, place.now_us);
         let plain_rounds = count_rounds(&members, |it| it.shard);
         if plain_rounds <= SAVED_ROUNDS_MIN {
             return true;
@@ -139,15 +176,24 @@ impl<K: Copy + Ord> Client<K> {
         for member in &members {
             *votes.entry(member.shard).or_default() += member.votes;
         }
-        // The keys of a borrower that is down would be down too. These two are known to be up.
-        let candidates = [own].into_iter().chain(self.stretch.answered);
+        if let Some((shard, _)) = shared.favoured.filter(|it| place.now_us < it.1) {
+            votes.entry(shard).and_modify(|it| *it += 2 * members.len());
+        }
+        // The keys of a borrower that is down would be down too. These shards are known to be up.
+        let candidates = [own]
+            .into_iter()
+            .chain(self.stretch.answered.iter().copied());
         let mut candidates =
             candidates.filter(|it| place.state.roster().status(*it) == Some(Status::Active));
         let Some(shard) = candidates.find(|it| is_among_favourites(&votes, *it)) else {
             return false;
         };
         let rounds = count_rounds(&members, |it| if it.may_move { shard } else { it.shard });
-        let moving = || members.iter().filter(|it| it.may_move && it.shard != shard);
+        let moving = || {
+            members
+                .iter()
+                .filter(|it| it.may_move && (it.shard != shard || it.lacks_keys))
+        };
         if rounds + SAVED_ROUNDS_MIN.max(moving().count() / LOANS_PER_ROUND_MAX) > plain_rounds {
             return true;
         }
@@ -168,8 +214,8 @@ impl<K: Copy + Ord> Client<K> {
     }
 
     /// Lists the stretch. It ends before a job that no path keeps in order with later ones.
-    fn members(&mut self, shared: &Shared<K>, own: ShardId, now_us: u64) -> Vec<Member> {
-        let (mut members, mut key_count) = (Vec::new(), 0);
+    fn members(&mut self, shared: &Shared<K>, now_us: u64) -> Vec<Member> {
+        let (mut members, mut key_count, mut has_crossed) = (Vec::new(), 0, false);
         for index in 0..self.jobs.len() {
             let (job, at) = (&self.jobs[index], (index, 0));
             if job.open_count == 0 {
@@ -185,28 +231,24 @@ impl<K: Copy + Ord> Client<K> {
                 self.guess_loans(shared, now_us, at);
             }
             let (job, span) = (&self.jobs[index], self.jobs.part(at).span.as_deref());
-            let shard = match span {
-                // It follows the last borrower by itself.
-                Some(span) if span.crosses && !span.stays_home => self.borrower,
-                Some(span) => span.only_shard(&shared.routes),
-                None => None,
-            };
+            // A job follows the last borrower by itself if its keys are apart, or if it crosses like the one before.
+            let crosses = span.is_some_and(|it| it.crosses && it.may_move());
+            let is_in_series = std::mem::replace(&mut has_crossed, crosses) && crosses;
+            let only = span.map(|it| it.only_shard(&shared.routes));
+            let shard = only.and_then(|it| it.filter(|_| !is_in_series).or(self.borrower));
             let shard = shard.unwrap_or_else(|| self.shard_of(&shared.routes, at));
             // Only the script's own shard may have it.
             let lacks_source = matches!(job.kind, Kind::Script { digest, has_source: false }
                 if shared.scripts.source(&digest).is_none());
-            let stays = !job.may_move
-                || lacks_source
-                || span.is_some_and(|it| !it.may_move() || it.stretch_count >= ASKS_MAX);
-            // Pipelines of different nodes with the same keys meet in the lower shard.
-            let is_drawn = shard < own && span.is_some_and(|it| it.has_loans());
+            let stays = !job.may_move || lacks_source || span.is_some_and(|it| !it.may_move());
             members.push(Member {
                 job: index,
                 rank: job.rank,
                 is_write: job.is_write,
                 shard,
-                may_move: is_held && !stays,
-                votes: if stays || is_drawn { STAYING_VOTES } else { 1 },
+                lacks_keys: only.is_some_and(|it| it != Some(shard)),
+                may_move: is_held && !stays && span.is_none_or(|it| it.stretch_count < ASKS_MAX),
+                votes: if stays { STAYING_VOTES } else { 1 },
             });
         }
         members

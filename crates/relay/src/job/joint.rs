@@ -282,7 +282,7 @@ impl JointRead {
     fn answer(&mut self, replies: Replies) -> Next {
         let bytes: usize = replies.iter().map(Vec::len).sum();
         let fitting_count = SHARED_BYTES * replies.len() / bytes.max(1);
-        let count_max = match self.failure_count > 0 || replies::is_error(&replies[0]) {
+        let count_max = match replies::is_error(&replies[0]) {
             true => 1,
             false => fitting_count.min(self.running_count_max.saturating_mul(2)),
         };

@@ -9,9 +9,13 @@ use super::loans::{await_returns, keys, store};
 use super::plain::{Plain, lines};
 use crate::common::{TICK_MS, show};
 
-/// Returns the entries that a pipeline adds to the logs of three shards.
+/// Returns the entries that a pipeline adds to the logs of all shards.
 pub(super) fn entry_count(shards: &mut Shards, plain: Plain, text: &str) -> u64 {
-    let applied = |shards: &mut Shards| (1..=3).map(|it| store(shards, it).applied()).sum::<u64>();
+    let applied = |shards: &mut Shards| {
+        (1..=shards.groups.len())
+            .map(|it| store(shards, it).applied())
+            .sum::<u64>()
+    };
     let (before, replies) = (applied(shards), plain.ask(shards, text));
     assert!(!replies.contains('-'), "{replies}");
     applied(shards) - before

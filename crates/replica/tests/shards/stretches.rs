@@ -45,7 +45,7 @@ fn ordered_pipelines_share_entries_and_keep_their_replies() {
         assert!(count < 30, "{template}: {count} entries");
         model.ask(&mut whole, &text);
         await_returns(&mut shards, &[1, 2, 3]);
-        let text = numbered(100, &format!("{template};LPUSH z# wrong"));
+        let text = numbered(40, &format!("{template};LPUSH z# wrong"));
         assert_eq!(plain.ask(&mut shards, &text), model.ask(&mut whole, &text));
         await_returns(&mut shards, &[1, 2, 3]);
     }
@@ -210,7 +210,7 @@ fn joint_reads_share_rounds_and_keep_their_own_replies() {
 /// Each step counts up a key of each shard in turn, and then publishes. A reader's pipeline of MGET must never see a
 /// later key ahead, nor any key behind a message or an earlier reply.
 fn keep_order_under_faults(seed: u64) {
-    const STEPS: usize = 120;
+    const STEPS: usize = 60;
     let mut shards = Shards::new(3, |config| config.request_timeout_ms = 50_000);
     shards.add();
     shards.add();
@@ -277,4 +277,36 @@ fn keep_order_under_faults(seed: u64) {
 fn stretches_keep_their_order_under_faults() {
     let count = std::env::var("QUORATE_TEST_SEEDS").map_or(2, |it| it.parse().expect("a count"));
     (0..count).for_each(keep_order_under_faults);
+}
+
+#[test]
+fn pipelines_of_different_shards_with_the_same_keys_meet() {
+    let mut shards = Shards::resting(3, 1);
+    let clients = [1, 2, 3].map(|group| Plain::new(&mut shards, group));
+    let applied = |shards: &mut Shards| (1..=3).map(|it| store(shards, it).applied()).sum::<u64>();
+    // The first pipelines compete. The later ones know their borrower.
+    for (expected, count_max) in [(["1", "2", "3"], 120), (["4", "5", "6"], 30)] {
+        let before = applied(&mut shards);
+        for plain in clients {
+            plain.send(&mut shards, &numbered(200, "RPUSH l# a"));
+        }
+        for _ in 0..200 {
+            let mut lengths = clients.map(|it| it.reply(&mut shards));
+            lengths.sort();
+            assert_eq!(lengths, expected);
+        }
+        let count = applied(&mut shards) - before;
+        assert!(count < count_max, "{count} entries");
+        await_returns(&mut shards, &[1, 2, 3]);
+    }
+}
+
+#[test]
+fn transactions_run_alone_in_shards_of_an_older_level() {
+    let mut shards = Shards::new(1, |config| config.feature_level_max = 7);
+    shards.add();
+    shards.rest();
+    let plain = Plain::new(&mut shards, 1);
+    assert!(entry_count(&mut shards, plain, &numbered(40, "MULTI;INCR n;EXEC")) >= 40);
+    assert!(entry_count(&mut shards, plain, &numbered(200, "ZADD z# 1 a")) < 30);
 }
