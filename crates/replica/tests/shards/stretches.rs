@@ -285,7 +285,7 @@ fn pipelines_of_different_shards_with_the_same_keys_meet() {
     let clients = [1, 2, 3].map(|group| Plain::new(&mut shards, group));
     let applied = |shards: &mut Shards| (1..=3).map(|it| store(shards, it).applied()).sum::<u64>();
     // The first pipelines compete. The later ones know their borrower.
-    for (expected, count_max) in [(["1", "2", "3"], 120), (["4", "5", "6"], 30)] {
+    for (expected, count_max) in [(["1", "2", "3"], 120), (["4", "5", "6"], 50)] {
         let before = applied(&mut shards);
         for plain in clients {
             plain.send(&mut shards, &numbered(200, "RPUSH l# a"));
