@@ -435,6 +435,22 @@ impl Group {
             }
             Notice::Demand(demand) => self.on_demand(from, demand),
             Notice::MemorySize(bytes) => self.on_memory_size(from, bytes),
+            Notice::AwaitedKeys(keys) => {
+                (keys.iter()).for_each(|key| self.store().renew_loan(key, self.due_ms()));
+            }
+        }
+    }
+
+    /// Keeps borrowed keys here for reads that wait. The log knows of no such wait, and the leader returns idle keys.
+    #[doc(hidden)]
+    pub fn report_awaited_keys(&mut self, keys: Vec<Vec<u8>>) {
+        match self.consensus.leader {
+            _ if keys.is_empty() || self.store().feature_level() < ::levels::SETTLING => {}
+            Some(leader) if leader == self.config.node => {
+                self.on_notice(leader, Notice::AwaitedKeys(keys));
+            }
+            Some(leader) => self.send(leader, Notice::AwaitedKeys(keys).into()),
+            None => {}
         }
     }
 

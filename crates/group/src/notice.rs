@@ -16,6 +16,7 @@ const TAG: u8 = 0xFF;
 
 const SIGNAL: u8 = 1;
 const PLACEMENT: u8 = 2;
+const AWAITED_KEYS: u8 = 3;
 
 /// The first three bits of the numbers in a [`PeerMessage::MemoryRoom`] that are no room.
 const DEMAND: u64 = 0b100;
@@ -61,6 +62,9 @@ pub enum Notice {
     /// A member tells all others the bytes of its memory.
     #[doc(hidden)]
     MemorySize(u64),
+    /// A member tells the leader of borrowed keys for which reads wait. Each follows its length, a little-endian `u32`.
+    #[doc(hidden)]
+    AwaitedKeys(Vec<Vec<u8>>),
 }
 
 /// A member's request to the leader about the size of the data.
@@ -135,6 +139,16 @@ impl Notice {
                 Placement::new(str::from_utf8(zone).ok()?, u32::from_le_bytes(*priority))
                     .map(|it| Notice::Placement(it, ids.collect()))
             }
+            [TAG, AWAITED_KEYS, rest @ ..] => {
+                let (mut keys, mut rest) = (Vec::new(), rest);
+                while !rest.is_empty() {
+                    let (length, behind) = rest.split_first_chunk()?;
+                    let key;
+                    (key, rest) = behind.split_at_checked(u32::from_le_bytes(*length) as usize)?;
+                    keys.push(key.to_vec());
+                }
+                Some(Notice::AwaitedKeys(keys))
+            }
             _ => None,
         }
     }
@@ -168,6 +182,13 @@ impl From<Notice> for PeerMessage {
                 out.extend((unreached.iter().take(count.into())).flat_map(|it| it.0.to_le_bytes()));
                 out.extend(placement.zone.as_bytes());
             }
+            Notice::AwaitedKeys(keys) => {
+                out.extend([TAG, AWAITED_KEYS]);
+                for key in keys {
+                    out.extend((key.len() as u32).to_le_bytes());
+                    out.extend(key);
+                }
+            }
             Notice::Demand(demand) => {
                 let rest = (demand.growth_bytes + Demand::GROWTH_BYTES_MAX).cast_unsigned();
                 return match demand.holds_producers {
@@ -193,6 +214,15 @@ mod tests {
         );
         let message = PeerMessage::from(notice.clone());
         let bytes = Bytes::from_static(b"\xff\x02\x02\x01\0\0\x01\x03\0\0\0\0\0\0\0eu-1a");
+        assert_eq!(message, PeerMessage::ArchiveReport(bytes));
+        assert_eq!(Notice::of(&message), Some(notice));
+    }
+
+    #[test]
+    fn awaited_keys_have_fixed_bytes() {
+        let notice = Notice::AwaitedKeys(vec![b"ab".to_vec(), Vec::new()]);
+        let message = PeerMessage::from(notice.clone());
+        let bytes = Bytes::from_static(b"\xff\x03\x02\0\0\0ab\0\0\0\0");
         assert_eq!(message, PeerMessage::ArchiveReport(bytes));
         assert_eq!(Notice::of(&message), Some(notice));
     }
@@ -235,6 +265,8 @@ mod tests {
             b"\xff\x02\0\0",
             b"\xff\x02\0\0\0\0\x01\0",
             b"\xff\x02\0\0\0\0\0a\r\nrole:master",
+            b"\xff\x03\x02\0",
+            b"\xff\x03\xff\xff\xff\xffa",
             &[0; 32],
         ] {
             assert_eq!(Notice::decode(bytes), None, "{bytes:?}");

@@ -232,6 +232,14 @@ pub const SCRIPT_FLUSHES: u32 = 8;
 #[doc(hidden)]
 pub const SHARD_TOTALS: u32 = 8;
 
+/// A home answers reads from its copy of a key that a suspended borrower may only read.
+#[doc(hidden)]
+pub const READ_COPIES: u32 = 8;
+
+/// Light keys have weight while they are in use, and a key gains only the weight of its journeys.
+#[doc(hidden)]
+pub const SETTLING: u32 = 8;
+
 /// The log stores the difference between its time and the wall clocks.
 #[doc(hidden)]
 pub const SKEW: u32 = 8;

@@ -36,7 +36,7 @@
 //! | `endpoint/` | the far ends of other nodes' inner connections and lanes |
 //! | `reports` | the replies that every replica keeps |
 //! | `gateways` | the channels to other nodes, and the choice of one for reads |
-//! | `routes`, `lent`, `scripts` | the believed owner of each slot; the keys that are probably lent; the sources of recent scripts |
+//! | `routes`, `heard`, `lent`, `scripts` | the believed owner of each slot; the shards that answer; the keys that are probably lent or in use; the sources of recent scripts |
 //! | `successors` | guesses the next keys of a script that numbers them |
 //! | `channel` | a reliable stream of frames over links, which may lose, repeat and reorder packets |
 //! | `wire`, `tracking` | the messages of lanes; those of client-side caches |
@@ -46,6 +46,7 @@ mod channel;
 mod client;
 mod endpoint;
 mod gateways;
+mod heard;
 mod job;
 mod lane;
 mod lanes;

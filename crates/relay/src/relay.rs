@@ -9,6 +9,7 @@ use shards::{Overview, ShardId, ShardView};
 use crate::channel::{self, Context, Control, Frame, Packet, Place};
 use crate::client::{Client, Shared};
 use crate::gateways::{Ended, Gateways};
+use crate::heard::HeardShards;
 use crate::job::{Job, PipelineOrder};
 use crate::lane::PopEvent;
 use crate::lanes::{Lanes, Way};
@@ -117,6 +118,7 @@ impl<K: Copy + Ord> Relay<K> {
                 lent: LentKeys::default(),
                 successors: Successors::default(),
                 early_homes: Vec::new(),
+                heard: HeardShards::default(),
                 silent: Vec::new(),
                 may_any_borrow: false,
                 may_stretch: false,
@@ -178,6 +180,7 @@ impl<K: Copy + Ord> Relay<K> {
             .map(|it| it.number);
         let unknown = borrower.is_none().then_some(ShardId::FIRST);
         self.shared.silent = silent.chain(unknown).filter(|_| has_credits).collect();
+        self.shared.heard = HeardShards::of(shards);
         self.shared.early_homes = shards.iter().filter(is_early).map(|it| it.number).collect();
     }
 

@@ -106,6 +106,8 @@ impl Replica {
         );
         self.node().tick(is_busy, room);
         self.gateway.tick_defrag();
+        let awaited = self.gateway.take_awaited_loans(self.group.store());
+        self.group.report_awaited_keys(awaited);
         // Checks of all clients run once a second, however short the tick is.
         if now.mono_us.saturating_sub(self.clients_checked_us) >= 1_000_000 {
             self.clients_checked_us = now.mono_us;

@@ -17,6 +17,9 @@ pub enum Directive {
     Begin,
     /// Ends a restored home's wait for a shard that is too old to have borrowed anything.
     Trust(ShardId),
+    /// A [`Directive::Gather`] for an operation that keeps losing its keys. They gain the anchor's whole weight.
+    #[doc(hidden)]
+    Insist(Request),
 }
 
 impl Directive {
@@ -41,21 +44,44 @@ pub struct Request {
 
 /// The shard in which an operation runs, and the weight that holds it there.
 ///
-/// A key moves only to an anchor that [outweighs](Anchor::outweighs) it. That order is total, so competing
-/// operations meet in one shard, and the largest key stays where it is.
+/// **An operation runs where its heaviest key is.** A key moves only to an anchor that [outweighs](Anchor::outweighs)
+/// it, and its weight is the highest of these:
+///
+/// | key | weight |
+/// |---|---|
+/// | It is in use: a client waits for it, or has just used it with other slots. | 1 |
+/// | It would ship over [`Anchor::LIGHT_BYTES_MAX`]. | those bytes |
+/// | It has moved. | its earlier weight plus the bytes of that journey, but at most the anchor's weight |
+///
+/// So each move raises a key in the order of anchors, and none rises above the heaviest key that it is used with. Under
+/// a steady workload, the moves therefore end. Names decide only among keys without any weight.
+///
+/// A small key that is used with several large ones travels between them. It draws one only when its journeys have cost
+/// as many bytes as that one has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Anchor {
     pub shard: ShardId,
-    /// The size of the largest known key in that shard, 0 for a light one, or [`Anchor::FIXED`].
+    /// The weight of the heaviest known key in that shard, or [`Anchor::FIXED`].
     pub weight: u64,
 }
 
 impl Anchor {
-    /// The size up to which a key moves to any shard.
+    /// The size up to which a key has no weight of its own.
     pub const LIGHT_BYTES_MAX: u64 = 64 << 10;
 
     /// The weight of data that cannot move: databases 1 to 15, and the stream of a change feed.
     pub const FIXED: u64 = u64::MAX;
+
+    /// The least weight of a key that is in use.
+    #[doc(hidden)]
+    pub const IN_USE: u64 = 1;
+
+    /// Returns true if a home must keep the weight of a key that this anchor takes from another borrower. The next
+    /// loan can say by itself that its key is in use.
+    #[doc(hidden)]
+    pub fn needs_hold_at(self, home: ShardId) -> bool {
+        self.weight > Anchor::IN_USE || (self.weight > 0 && self.shard == home)
+    }
 
     /// Returns true if this anchor has the greater weight, or the same weight and the lower shard.
     pub fn outweighs(self, other: Anchor) -> bool {

@@ -163,6 +163,7 @@ impl AnyEntry {
     pub fn level(&self) -> u32 {
         match self {
             AnyEntry::Entry(_) => levels::LOANS,
+            AnyEntry::Directive(Directive::Insist(_)) => levels::SETTLING,
             AnyEntry::Directive(_) => levels::DIRECTIVES,
             AnyEntry::Credit(_) => levels::CREDITS,
         }

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kv::ReadWait;
+use kv::{ReadWait, Store};
 use resp::{Encoder, Protocol};
 
 use crate::client::{ClientId, ClientPort};
@@ -15,6 +15,10 @@ use crate::session::blocked::{Blocked, Deadline, WaitEnd};
 
 use super::{BlockedClients, Blocking};
 
+/// The interval between two reports of borrowed keys, and the most bytes in one.
+const REPORT_US: u64 = 250_000;
+const REPORT_BYTES_MAX: usize = 1 << 20;
+
 /// The index of the clients that wait for streams.
 #[derive(Debug, Default)]
 pub(crate) struct StreamWaits {
@@ -22,6 +26,9 @@ pub(crate) struct StreamWaits {
     keys: BTreeMap<(u8, Vec<u8>), BTreeSet<ClientId>>,
     /// Clients whose keys have changed.
     changed: BTreeSet<ClientId>,
+    /// Clients that wait for several keys of database 0, and so keep the borrowed ones.
+    joint: BTreeSet<ClientId>,
+    reported_us: u64,
 }
 
 /// The last reply in each protocol. The readers of one entry mostly get equal replies, and then share the bytes.
@@ -47,7 +54,29 @@ impl StreamWaits {
         self.changed.extend(self.keys.values().flatten());
     }
 
+    /// Returns the borrowed keys that waits keep, if a report of them is due.
+    pub(crate) fn take_report(&mut self, store: &Store, now_us: u64) -> Vec<Vec<u8>> {
+        if self.joint.is_empty() || !store.has_loans() || now_us < self.reported_us + REPORT_US {
+            return Vec::new();
+        }
+        self.reported_us = now_us;
+        let (mut keys, mut bytes) = (Vec::new(), 0);
+        for ((_, key), clients) in &self.keys {
+            if store.is_borrowed(key)
+                && !clients.is_disjoint(&self.joint)
+                && bytes + key.len() <= REPORT_BYTES_MAX
+            {
+                bytes += key.len();
+                keys.push(key.clone());
+            }
+        }
+        keys
+    }
+
     pub(super) fn insert(&mut self, client: ClientId, wait: &ReadWait) {
+        if wait.database == 0 && wait.keys().len() > 1 {
+            self.joint.insert(client);
+        }
         for key in wait.keys() {
             self.keys
                 .entry((wait.database, key.clone()))
@@ -58,6 +87,7 @@ impl StreamWaits {
 
     pub(super) fn remove(&mut self, client: ClientId, wait: &ReadWait) {
         self.changed.remove(&client);
+        self.joint.remove(&client);
         for key in wait.keys() {
             let key = (wait.database, key.clone());
             if let Some(clients) = self.keys.get_mut(&key) {

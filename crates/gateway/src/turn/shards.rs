@@ -93,6 +93,12 @@ impl Gateway {
         self.sharding.agent.awaited_time_ms()
     }
 
+    /// Returns the borrowed keys for which reads of several streams wait, a few times in each lease.
+    #[doc(hidden)]
+    pub fn take_awaited_loans(&mut self, store: &kv::Store) -> Vec<Vec<u8>> {
+        self.blocked.streams.take_report(store, self.now.mono_us)
+    }
+
     /// Returns true if a move can go on without new input.
     #[inline]
     pub fn has_shard_work(&self) -> bool {

@@ -242,7 +242,11 @@ impl<'a> ReadContext<'a> {
     #[inline]
     pub(crate) fn peek(&self, key: &[u8]) -> Option<EntryRef<'a>> {
         charge_key(key);
-        let entry = self.database().raw(key).filter(|entry| self.shows(*entry));
+        let mut entry = self.database().raw(key);
+        if entry.is_none() && self.state.loans.is_in_use() && self.database == 0 {
+            entry = self.state.readable_copy(key);
+        }
+        let entry = entry.filter(|entry| self.shows(*entry));
         if let (Some(entry), Some(budget)) = (entry, self.budget) {
             budget.credit(self.database, entry);
         }

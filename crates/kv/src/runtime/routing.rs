@@ -13,7 +13,7 @@ use shards::loans::Access;
 use smallvec::SmallVec;
 use thiserror::Error;
 
-use super::command::{CommandSpec, ShardRule as Rule, actual_flags};
+use super::command::{CommandFlags, CommandSpec, Handler, ShardRule as Rule, actual_flags};
 use crate::data::key_slot;
 use crate::syntax::{KeyFlags, StreamRequest, parse_integer};
 use crate::system::DATABASE_COUNT;
@@ -191,6 +191,8 @@ pub struct Reach<'a> {
     deleted: (BTreeSet<&'a [u8]>, Range<usize>),
     /// True if a full store would refuse one of its commands.
     pub(super) needs_memory: bool,
+    /// True if it writes, watches, sorts or administers. The copy of a lent key serves only plain reads.
+    pub(super) needs_originals: bool,
     /// The patterns of KEYS and SCAN in database 0.
     patterns: Vec<&'a [u8]>,
     /// True if DBSIZE or RANDOMKEY has added the pattern `*`.
@@ -210,6 +212,9 @@ impl<'a> Reach<'a> {
         args: &[&'a [u8]],
     ) -> Result<(), Refusal> {
         self.needs_memory |= spec.needs_memory(levels::CREDITS);
+        self.needs_originals |= !matches!(spec.handler, Handler::Read(_))
+            || spec.shard_rule() == Rule::Sort
+            || spec.flags.contains(CommandFlags::ADMIN);
         match (need(spec, database, args), spec.shard_rule()) {
             (Ok(Need::Nothing), _) => {}
             (Ok(Need::FirstShard), _) => self.needs_first = true,
@@ -242,6 +247,7 @@ impl<'a> Reach<'a> {
 
     /// Adds a watched key.
     pub fn add_key(&mut self, database: u8, key: &'a [u8]) {
+        self.needs_originals = true;
         match database {
             0 => self.keys.push(key),
             _ => self.needs_first = true,

@@ -124,6 +124,9 @@ impl Store {
     fn write_error(&mut self, spec: &CommandSpec, database: u8, args: &[&[u8]]) -> Option<String> {
         let is_relayed = self.is_batch_relayed();
         let error = self.route_error_for(is_relayed, spec, database, args);
+        if error.is_none() && self.time_ms() < self.state.loans.weighted_until_ms {
+            self.release_used_keys(spec, database, args);
+        }
         let is_flush =
             || spec.key_specs.is_empty() && need(spec, database, args) == Ok(Need::Flush);
         error.or_else(|| is_flush().then(|| self.hold_flush(is_relayed))?)

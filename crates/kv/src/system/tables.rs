@@ -103,6 +103,8 @@ pub(crate) const LOAN_PIECES: Table<Slot, [u8], [u8]> = Table::new("loan:piece:"
 pub(crate) const LOAN_ARRIVING: Table<Slot, [u8], [u8]> = Table::new("loan:arriving:");
 /// The copy of each lent key. These records have any type.
 pub(crate) const LOAN_COPIES: Table<Slot, [u8], [u8]> = Table::new("loan:copy:");
+/// The weight of each contested own key, by the key's hash.
+pub(crate) const LOAN_HOLDS: Table<Slot, [u8], [u8]> = Table::new("loan:hold:");
 /// The agreed [`Lives`](shards::loans::Lives) of the direction that a pair's record lacks.
 pub(crate) const LOAN_LIVES: Table<Slot, [u8], [u8]> = Table::new("loan:lives:");
 /// The [`Credit`](shards::loans::Credit) of each borrower.
@@ -155,6 +157,7 @@ pub(crate) fn is_of_loans(name: &[u8]) -> bool {
         LOAN_ARRIVING,
         LOAN_CREDITS,
         LOAN_LIVES,
+        LOAN_HOLDS,
     ];
     tables.iter().any(|table| table.owns(name)) || FENCES.owns(name)
 }

@@ -104,7 +104,7 @@ fn take_misses<K>(
         return false;
     };
     if matches!(&part.stage, Stage::Done(reply) if reply.is_empty()) {
-        // The shard has left.
+        read.given_up.push(shard);
         read.forget(shard, |_| true, &mut shared.lent);
     }
     // Each command of a transaction has its own miss.

@@ -38,6 +38,12 @@ const SUCCESSORS_MAX: usize = 1_024;
 /// A part tries again at once after this many misses. Later attempts wait, because its keys are large or far away.
 pub(super) const HURRIED_MISSES_MAX: u32 = 8;
 
+/// The same for a part that follows a contested key. Newer operations would otherwise always reach it first.
+const CONTESTED_MISSES_MAX: u32 = 64;
+
+/// A part [insists](Directive::Insist) once it has asked for keys for this share of its timeout.
+const PATIENCE_PERCENT: u64 = 35;
+
 /// A blocking command that misses after this time has waited, and its keys have left since.
 pub(super) const WAITED_US: u64 = 100_000;
 
@@ -97,7 +103,7 @@ impl<K: Copy + Ord> Client<K> {
             None => (own, false),
             preferred => {
                 let shared = span.anchor(&shared.routes, place.state, preferred);
-                (shared, shared != own)
+                (shared, shared.shard != own.shard)
             }
         }
     }
@@ -123,12 +129,14 @@ impl<K: Copy + Ord> Client<K> {
         at: At,
         anchor: Anchor,
     ) -> Option<Vec<u8>> {
+        let insists = self.insists(place, at);
         let (span, borrower) = (self.jobs.span_mut(at)?, anchor.shard);
         if span.key_count() > KEYS_MAX && !shared.may_any_borrow {
             return Some(too_many_keys_error());
         }
         if at.0 == 0 {
             self.pace.note_attempt(place.now_us);
+            span.asking_since_us.get_or_insert(place.now_us);
         }
         let sources = span.sources(&shared.routes, borrower);
         for shard in sources.iter().copied().chain([borrower]) {
@@ -152,26 +160,46 @@ impl<K: Copy + Ord> Client<K> {
         let needed = (sources.into_iter()).map(|it| (it, span.ask(&shared.routes, it, borrower)));
         let (needed, successors) = (Vec::from_iter(needed), std::mem::take(&mut span.successors));
         let access = span.found_access;
+        // No part waits for these answers. They tell the homes of the keys that return, and ask for the successors.
+        let mut notes = BTreeMap::<(ShardId, u64), Vec<_>>::new();
         for (source, keys) in needed {
-            self.ask(
-                shared,
-                (source, Some(at)),
-                request(keys, needed_count),
-                place.now_us,
-            );
+            for key in keys.iter().take_while(|_| shared.may_any_borrow) {
+                let home = shared.routes.owner(key_slot(&key.0));
+                if home != source && anchor.needs_hold_at(home) {
+                    notes
+                        .entry((home, needed_count))
+                        .or_default()
+                        .push(key.clone());
+                }
+            }
+            let request = (request(keys, needed_count), insists);
+            self.ask(shared, (source, Some(at)), request, place.now_us);
         }
-        let mut guessed = BTreeMap::<ShardId, Vec<_>>::new();
         for key in successors {
             let home = shared.routes.owner(key_slot(&key));
-            guessed.entry(home).or_default().push((key, access));
+            if home != borrower && !shared.early_homes.contains(&home) {
+                notes.entry((home, 0)).or_default().push((key, access));
+            }
         }
-        guessed.retain(|home, _| *home != borrower && !shared.early_homes.contains(home));
-        for (home, keys) in guessed {
+        for ((home, needed_count), keys) in notes {
             if shared.lanes.way(place, &mut shared.gateways, home) == Way::Lane {
-                self.ask(shared, (home, None), request(keys, 0), place.now_us);
+                let request = (request(keys, needed_count), insists);
+                self.ask(shared, (home, None), request, place.now_us);
             }
         }
         None
+    }
+
+    /// Returns true if a part has lost its keys for so long that heavier ones must follow them. Two waits would
+    /// otherwise take a key from each other until its journeys outweigh their streams.
+    fn insists(&self, place: &Place<'_>, at: At) -> bool {
+        let is_blocking = matches!(self.jobs[at.0].kind, Kind::Blocking(..));
+        let patience_us = place.timeout_us / 100 * PATIENCE_PERCENT;
+        self.jobs.part(at).span.as_deref().is_some_and(|span| {
+            (span.asking_since_us).is_some_and(|it| place.now_us >= it + patience_us)
+                && (is_blocking || span.miss_count > CONTESTED_MISSES_MAX / 2)
+                && !span.is_large()
+        })
     }
 
     /// Adds a request for keys to the open lane of their source. The part `at` waits for the answers.
@@ -179,7 +207,7 @@ impl<K: Copy + Ord> Client<K> {
         &mut self,
         shared: &mut Shared<K>,
         (source, at): (ShardId, Option<At>),
-        request: Request,
+        (request, insists): (Request, bool),
         now_us: u64,
     ) {
         let lane = shared
@@ -194,6 +222,9 @@ impl<K: Copy + Ord> Client<K> {
         let needed_count = request.needed_count;
         for keys in in_requests(request.keys) {
             let entry = match shared.may_any_borrow {
+                true if insists && shared.heard.has_level(source, levels::SETTLING) => {
+                    Directive::Insist(Request { keys, ..request }).encode()
+                }
                 true => Directive::Gather(Request { keys, ..request }).encode(),
                 false => {
                     let keys = keys.into_iter().map(|(key, _)| key).collect();
@@ -238,7 +269,11 @@ impl<K: Copy + Ord> Client<K> {
                 span.learn_refusal(source, &misses, &mut shared.lent, place.now_us);
                 span.miss_count += u32::from(!span.is_loan_optional);
                 span.stays_home |= is_of_stretch && misses.weight > 0;
-                if !misses.is_empty() && span.miss_count <= HURRIED_MISSES_MAX {
+                let is_kept = |(key, owner): (&Vec<u8>, &Option<ShardId>)| {
+                    misses.weight == 0 && owner.is_none() && misses.loan(key).0 == source
+                };
+                // A borrower keeps a new key for a moment, and no haste shortens that.
+                if !misses.is_empty() && may_hurry(span, misses.keys.iter().any(is_kept)) {
                     self.pace.hurry_for(at);
                 }
                 follow_owners(shared, source, &misses);
@@ -318,7 +353,7 @@ impl<K: Copy + Ord> Client<K> {
         }
     }
 
-    /// Times a write that has its reply. After a slow one, the guesses of its keys count from now.
+    /// Notes the keys of a part that has its reply, and times a write. After a slow one, its guesses count from now.
     pub(super) fn renew_guesses(
         &self,
         shared: &mut Shared<K>,
@@ -327,9 +362,15 @@ impl<K: Copy + Ord> Client<K> {
         now_us: u64,
     ) {
         let job = &self.jobs[at.0];
-        let Some(span) = job.parts[at.1].span.as_deref().filter(|_| job.is_write) else {
+        let Some(span) = job.parts[at.1].span.as_deref() else {
             return;
         };
+        if span.crosses {
+            span.remember_homes(&mut shared.lent, now_us);
+        }
+        if !job.is_write {
+            return;
+        }
         if !matches!(job.kind, Kind::Blocking(..)) {
             shared.lent.delay_us = waited_us;
         }
@@ -350,10 +391,15 @@ impl<K: Copy + Ord> Client<K> {
             self.pace.renew_deadline();
         }
         span.miss_count += 1;
-        if span.miss_count <= HURRIED_MISSES_MAX {
+        if may_hurry(span, false) {
             self.pace.hurry_for(at);
         }
     }
+}
+
+fn may_hurry(span: &Span, is_key_kept: bool) -> bool {
+    span.miss_count <= HURRIED_MISSES_MAX
+        || (span.is_contested() && !is_key_kept && span.miss_count <= CONTESTED_MISSES_MAX)
 }
 
 pub(super) fn too_many_keys_error() -> Vec<u8> {

@@ -38,6 +38,7 @@ use shards::{ShardId, Standing};
 
 use crate::channel::{Context, Place};
 use crate::gateways::Gateways;
+use crate::heard::HeardShards;
 use crate::job::{
     Job, Join, JointRead, Operation, Path, PipelineOrder, Rank, Setting, Stage, slots_of,
 };
@@ -72,6 +73,7 @@ pub(crate) struct Shared<K> {
     pub(crate) successors: Successors,
     /// The homes whose log's time is so far ahead that their lent keys would be down for long.
     pub(crate) early_homes: Vec<ShardId>,
+    pub(crate) heard: HeardShards,
     /// The shards that are silent, if all homes would tell a client so.
     pub(crate) silent: Vec<ShardId>,
     /// False while only the first shard borrows.

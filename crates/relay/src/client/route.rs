@@ -159,7 +159,14 @@ impl<K: Copy + Ord> Client<K> {
         let shard = self.shard_of(&shared.routes, at);
         let (kind, target) = (self.jobs[at.0].kind, self.jobs.part(at).target);
         let prefers_borrower = self.prefers_borrower(at);
+        let is_write = self.jobs[at.0].is_write;
         let Some(span) = self.jobs.span_mut(at) else {
+            if let Join::Joint(read) = &self.jobs[at.0].join
+                && shared.heard.is_silent(shard)
+                && read.may_try_homes(shard)
+            {
+                return Err(Choice::Reply(Vec::new()));
+            }
             let has_left = matches!(target, Target::Shard(_))
                 && place.state.roster().status(shard) == Some(Status::Removed);
             // A shard that has left since the job began adds nothing to the reply.
@@ -183,6 +190,9 @@ impl<K: Copy + Ord> Client<K> {
             return Err(Choice::Wait);
         }
         span.forget_removed(&mut shared.lent, place.state);
+        if !is_write {
+            span.try_homes(&mut shared.lent, |it| shared.heard.is_silent(it));
+        }
         let only = span.only_shard(&shared.routes);
         if only.is_none() || prefers_borrower {
             let (anchor, is_optional) = self.anchor_of((shared, place), at);
@@ -201,7 +211,7 @@ impl<K: Copy + Ord> Client<K> {
             }
         }
         let span = self.jobs.span_mut(at).expect("the part has a span");
-        span.shard = only.unwrap_or(span.shard);
+        span.turn_to(only.unwrap_or(span.shard));
         // Only the log tells the borrower's leader that its keys are in use.
         let renews = span.crosses
             && span.has_loans()

@@ -45,6 +45,8 @@ pub(crate) struct JointRead {
     /// In the second round, the replies of the first, and the hashes of each part's keys.
     unconfirmed: Option<(Replies, Vec<Vec<u32>>)>,
     failure_count: u32,
+    /// The shards whose parts it has given up, because they have left or are silent.
+    pub(crate) given_up: Vec<ShardId>,
     pub(crate) miss_count: u32,
 }
 
@@ -86,6 +88,7 @@ impl JointRead {
             running_count_max: usize::MAX,
             unconfirmed: None,
             failure_count: 0,
+            given_up: Vec::new(),
             miss_count: 0,
         });
         read.push(operation);
@@ -123,6 +126,12 @@ impl JointRead {
             Some((_, hashes)) => Some(Control::Confirm(hashes[part].clone())),
             None => (part_count > 1).then_some(Control::Stamp),
         }
+    }
+
+    /// Returns true if the homes of the keys that a silent shard has borrowed may answer from their copies.
+    pub(crate) fn may_try_homes(&self, shard: ShardId) -> bool {
+        let mut running = self.reads.range(..self.running_count);
+        !self.given_up.contains(&shard) && running.any(|it| it.borrowers.contains(&Some(shard)))
     }
 
     pub(crate) fn held_bytes(&self) -> usize {
@@ -297,6 +306,7 @@ impl JointRead {
         }
         (self.running_count, self.running_count_max) = (0, running_count_max.max(1));
         (self.failure_count, self.miss_count) = (0, 0);
+        self.given_up.clear();
     }
 }
 

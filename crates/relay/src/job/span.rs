@@ -27,6 +27,8 @@ struct Use {
     access: Access,
     /// `None` if it is at home.
     borrower: Option<ShardId>,
+    /// True if this relay has just used it with other slots at its home.
+    is_used_at_home: bool,
     /// True if its loan does not allow the access.
     is_narrow: bool,
     /// True if only a listing has named it. It then needs no access until the operation uses such a key.
@@ -45,6 +47,12 @@ pub(crate) struct Span {
     heaviest: Option<Anchor>,
     /// The anchor that it has replaced, until that is asked too.
     unweighed: Option<ShardId>,
+    /// The last anchor to which it has followed lent keys. It may arrive before them, or lose them while it waits.
+    met: Option<ShardId>,
+    /// The time at which it has first asked for keys as the oldest job.
+    pub(crate) asking_since_us: Option<u64>,
+    /// True once it has turned from a silent borrower to the homes.
+    has_tried_homes: bool,
     needs_first: bool,
     /// The patterns of its KEYS and SCAN, each with the slots whose matching keys it does not know yet.
     patterns: BTreeMap<Vec<u8>, SlotSet>,
@@ -102,6 +110,9 @@ impl Span {
             },
             heaviest: None,
             unweighed: None,
+            met: None,
+            asking_since_us: None,
+            has_tried_homes: false,
             needs_first: reach.needs_first(),
             patterns: (reach.patterns().iter())
                 .map(|it| (it.to_vec(), SlotRange::ALL.into()))
@@ -125,6 +136,7 @@ impl Span {
     pub(crate) fn guess(&mut self, lent: &LentKeys, now_us: u64) {
         for (key, it) in self.keys.iter_mut().take_while(|_| !self.is_informed) {
             it.borrower = lent.borrower(key, now_us);
+            it.is_used_at_home = lent.is_used_at_home(key, now_us);
         }
     }
 
@@ -222,8 +234,8 @@ impl Span {
 
     /// Chooses the shard in which the keys should meet. `preferred` is the choice of earlier jobs.
     ///
-    /// Without a heavy key, it is the lowest shard that has borrowed one already. So operations with a common key end
-    /// in the same shard. Without a loan, a hash picks one of the homes, which spreads the others evenly.
+    /// It is the shard of the heaviest key, as far as the span knows: see [`Anchor`]. If no key is in use, a hash picks
+    /// one of the homes, which spreads such operations evenly.
     pub(crate) fn anchor(
         &self,
         routes: &Routes,
@@ -234,24 +246,37 @@ impl Span {
             return FIRST_ANCHOR;
         }
         let stays = |shard: &ShardId| state.roster().status(*shard) == Some(Status::Active);
-        let light = || {
-            let borrowers = self
-                .keys
-                .values()
-                .filter_map(|it| it.borrower)
-                .chain(preferred);
-            let homes = self
-                .keys
-                .keys()
-                .map(|key| (routes.owner(key_slot(key)), key));
-            let home = || homes.min_by_key(|(home, key)| (!stays(home), key_hash(key)));
-            let shard = borrowers.filter(stays).min().or_else(|| Some(home()?.0));
-            shard.unwrap_or(self.shard)
+        let home = |key: &[u8]| routes.owner(key_slot(key));
+        let used = || {
+            let keys = self.keys.iter();
+            let used = keys.filter(|(_, it)| it.borrower.is_some() || it.is_used_at_home);
+            let places = used.map(|(key, it)| it.shard(key, routes));
+            let shard = places
+                .chain(self.met)
+                .chain(preferred)
+                .filter(stays)
+                .min()?;
+            let weight = Anchor::IN_USE;
+            Some(Anchor { shard, weight })
         };
-        self.heaviest.unwrap_or_else(|| Anchor {
-            shard: light(),
-            weight: 0,
+        self.heaviest.or_else(used).unwrap_or_else(|| {
+            let key = (self.keys.keys()).min_by_key(|key| (!stays(&home(key)), key_hash(key)));
+            let shard = key.map_or(self.shard, |key| home(key));
+            Anchor { shard, weight: 0 }
         })
+    }
+
+    /// Turns to the shard that should have all its data.
+    pub(crate) fn turn_to(&mut self, shard: ShardId) {
+        self.shard = shard;
+        if self.crosses && self.has_loans() {
+            self.met = Some(shard);
+        }
+    }
+
+    /// Returns true if a shard has refused keys for their weight.
+    pub(crate) fn is_contested(&self) -> bool {
+        self.heaviest.is_some()
     }
 
     /// Returns the shards that must pass keys on to an anchor.
@@ -292,6 +317,22 @@ impl Span {
         }
     }
 
+    /// Tells the relay's memory of the keys that it has used at their home.
+    pub(crate) fn remember_homes(&self, lent: &mut LentKeys, now_us: u64) {
+        let own = self.keys.iter().filter(|(_, it)| it.borrower.is_none());
+        own.for_each(|(key, _)| lent.insert_at_home(key, now_us));
+    }
+
+    /// Counts the keys of silent borrowers as being at home, once. A home may answer a read from its copy.
+    pub(crate) fn try_homes(&mut self, lent: &mut LentKeys, is_silent: impl Fn(ShardId) -> bool) {
+        let is_down = |it: &Use| it.borrower.is_some_and(&is_silent);
+        if !self.has_tried_homes && self.keys.values().any(is_down) {
+            self.has_tried_homes = true;
+            self.met.take_if(|it| is_silent(*it));
+            self.forget(lent, |_, it| is_down(it));
+        }
+    }
+
     /// Counts the keys of a slot as not lent to a shard that has none of them.
     pub(crate) fn forget_slot(&mut self, lent: &mut LentKeys, shard: ShardId, slot: u16) {
         let is_there = |key: &[u8], it: &Use| key_slot(key) == slot && it.asked.is_none();
@@ -306,6 +347,8 @@ impl Span {
     /// Counts the keys that a source was asked for as being at home. It may refuse many requests in a row.
     pub(crate) fn forget_source(&mut self, lent: &mut LentKeys, source: ShardId) {
         if self.asked.remove(&source) {
+            // The anchor may be the reason, and may have none of the keys any more.
+            self.met = None;
             self.forget(lent, |_, it| it.asked == Some(source));
         }
     }
@@ -399,6 +442,7 @@ impl Span {
         for (key, owner) in &misses.keys {
             let it = self.keys.entry(key.clone()).or_insert_with(|| Use {
                 borrower: lent.borrower(key, now_us),
+                is_used_at_home: lent.is_used_at_home(key, now_us),
                 ..Use::of(self.found_access)
             });
             let (borrower, lacking) = misses.loan(key);

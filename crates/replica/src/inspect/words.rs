@@ -125,7 +125,9 @@ fn loan_words(entry: LoanEntry) -> Vec<Vec<u8>> {
 
 fn directive_words(directive: Directive) -> Vec<Vec<u8>> {
     let (text, keys) = match directive {
-        Directive::Gather(it) => (format!("lend to shard {}", it.anchor.shard), it.keys),
+        Directive::Gather(it) | Directive::Insist(it) => {
+            (format!("lend to shard {}", it.anchor.shard), it.keys)
+        }
         Directive::Trust(shard) => (format!("trust that shard {shard} has no keys"), Vec::new()),
         _ => ("let any shard borrow".to_owned(), Vec::new()),
     };

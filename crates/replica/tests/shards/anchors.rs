@@ -5,7 +5,7 @@ use super::loans::{await_returns, eval, keys, store};
 use super::plain::{Plain, lines};
 use crate::common::TICK_MS;
 
-const ALL: [usize; 3] = [1, 2, 3];
+pub(super) const ALL: [usize; 3] = [1, 2, 3];
 
 /// Returns three shards whose shipments fit into the segments of the tests' logs, and that move no slots.
 pub(super) fn three_shards() -> Shards {

@@ -1,17 +1,27 @@
 //! The *copy* that a home keeps of a lent key, and the *stub* that stands for a value which has stayed there.
 //!
-//! A copy is a record of the system database, so no command sees it. It shares a large value with the key that leaves.
+//! A copy is a record of the system database. It shares a large value with the key that leaves. Reads use it while the
+//! borrower is suspended and may only read. Only the home's log can allow more, so such a read misses no write.
+//!
 //! A stub is a string in the borrower's database 0, with the key's expiry and the name of its type. Only a command that
 //! needs no value runs on it. That command's write ends the stub, and an undo brings it back, like any other value.
 
-use crate::data::{Entry, EntryRef, Key, StringValue, Value};
+use shards::Route;
+
+use crate::data::{Entry, EntryRef, Key, StringValue, Value, key_slot};
 use crate::runtime::{State, VERSION_OPERATION_BITS};
 use crate::system::{SYSTEM_DATABASE, tables};
+use crate::work::meter;
 
 use super::Loan;
 
 /// The version of every stub. It lies before the first entry of a log.
 pub(crate) const STUB_VERSION: u64 = (1 << VERSION_OPERATION_BITS) - 1;
+
+/// A key expires by its borrower's time. So no read uses a copy that expires within this time, plus the most by which
+/// two logs can have drifted apart during the loan.
+const EXPIRY_MARGIN_MS: u64 = 10_000;
+const DRIFT_PERCENT_MAX: u64 = 2;
 
 impl EntryRef<'_> {
     #[inline]
@@ -67,6 +77,47 @@ impl State {
         Some(self.loans.lent.get(key)?.entry(key, copy.to_entry().value))
     }
 
+    /// Returns true if reads of a lent key may use its copy, or its absence.
+    pub(crate) fn is_copy_readable(&self, key: &[u8]) -> bool {
+        let terms = self.loans.lent.get(key).and_then(|it| it.terms);
+        let Some(terms) = terms.filter(|it| !it.access.changes) else {
+            return false;
+        };
+        let is_lasting = |copy: EntryRef<'_>| {
+            let age_ms = self.time_ms().saturating_sub(terms.held_until_ms);
+            let until_ms = self.time_ms() + EXPIRY_MARGIN_MS + age_ms * DRIFT_PERCENT_MAX / 100;
+            !copy.is_expired(until_ms) && copy.value.next_expiry(0).is_none_or(|it| it > until_ms)
+        };
+        self.credit(terms.anchor.shard).is_suspended()
+            && self.feature_level() >= levels::READ_COPIES
+            && !self.loans.is_in_doubt()
+            && self.shards.route(key_slot(key)) == Route::Here
+            && self.view_copy(key).is_none_or(is_lasting)
+    }
+
+    /// Returns the entry that a read finds in place of a key that database 0 lacks.
+    #[inline(never)]
+    pub(crate) fn readable_copy(&self, key: &[u8]) -> Option<EntryRef<'_>> {
+        self.is_copy_readable(key).then(|| self.view_copy(key))?
+    }
+
+    /// Returns true for a borrowed key whose home may answer reads from its copy.
+    pub(crate) fn must_stay_unchanged(&self, key: &[u8]) -> bool {
+        (self.loans.borrowed.get(key)).is_some_and(|it| !it.access().changes)
+            && self.feature_level() >= levels::READ_COPIES
+    }
+
+    fn view_copy(&self, key: &[u8]) -> Option<EntryRef<'_>> {
+        let copy = meter::free(|| tables::LOAN_COPIES.entry(self.system(), key))?;
+        let loan = self.loans.lent.get(key)?;
+        Some(EntryRef {
+            key: tables::LOAN_COPIES.key_of(copy)?,
+            value: copy.value,
+            version: loan.version,
+            expire_at: loan.terms.and_then(|it| it.expire_at),
+        })
+    }
+
     pub(crate) fn drop_copy(&mut self, key: &[u8]) {
         if tables::LOAN_COPIES.entry(self.system(), key).is_some() {
             self.set_record(&tables::LOAN_COPIES, key, None);
@@ -75,7 +126,7 @@ impl State {
 
     /// Returns true if a key of database 0 is a stub.
     pub(crate) fn has_stub(&self, key: &[u8]) -> bool {
-        let entry = crate::work::meter::free(|| self.database(0).raw(key));
+        let entry = meter::free(|| self.database(0).raw(key));
         entry.is_some_and(EntryRef::is_stub)
     }
 }

@@ -190,7 +190,9 @@ impl State {
                 standing => misses.is_down |= standing != Standing::Open,
             }
         }
-        (reach.uses()).for_each(|it| self.find_miss(it, renews, misses));
+        let uses =
+            (reach.uses()).filter(|it| reach.needs_originals || !self.is_copy_readable(it.0));
+        uses.for_each(|it| self.find_miss(it, renews, misses));
         // As in a full store, a transaction or script that has begun to write runs to its end.
         if reach.needs_memory && !self.is_in_transaction() && !self.has_changes() {
             let changed = reach.uses().filter(|(_, access)| access.changes);

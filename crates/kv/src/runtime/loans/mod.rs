@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `record` | one loan, and the index of loans |
 //! | `copies` | a home's copy of a lent key, and the stub of a value that stays there |
+//! | `holds` | the weight that a home keeps for a contested key |
 //! | `agreement` | the lives for which two shards agree on their loans |
 //! | `bundle` | the encoding of the things that a pair exchanges |
 //! | `outbox` | the pieces that wait for their confirmation, and recalls |
@@ -22,6 +23,7 @@ mod bundle;
 mod copies;
 mod draws;
 mod fences;
+mod holds;
 mod listed;
 mod misses;
 mod outbox;
@@ -33,7 +35,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
 use borsh::{BorshDeserialize, BorshSerialize};
-use shards::loans::{Credit, Pair};
+use shards::loans::{Anchor, Credit, Pair};
 use shards::{SLOT_COUNT, ShardId, SlotSet};
 
 use super::state::{State, VERSION_OPERATION_BITS};
@@ -42,6 +44,7 @@ use crate::system::{System, tables};
 
 use self::draws::Attempts;
 use self::fences::Fences;
+use self::holds::Holds;
 use self::listed::Listed;
 use self::outbox::Outbox;
 use self::prefixes::Prefixes;
@@ -76,6 +79,9 @@ pub(crate) struct Loans {
     is_in_doubt: bool,
     outboxes: BTreeMap<ShardId, Outbox>,
     fences: Fences,
+    holds: Holds,
+    /// No borrowed key that a heavy one has drawn is [held](Terms::held_until_ms) beyond this log time.
+    pub(crate) weighted_until_ms: u64,
     listed: Listed,
     pub(crate) attempts: Attempts,
     /// Rises with each change, also from one loaded state to a later one.
@@ -128,6 +134,7 @@ impl Loans {
         loans.may_any_borrow = tables::LOANS_ANYWHERE.entry(system, &()).is_some();
         loans.outboxes = Outbox::all_of(system);
         loans.fences = Fences::of(system);
+        loans.holds = Holds::of(system);
         loans
     }
 
@@ -190,6 +197,11 @@ impl Loans {
             false => (Role::Borrower, &mut self.borrowed),
         };
         map.insert(key, loan, time_ms);
+        if let (Role::Borrower, Some(terms)) = (role, loan.terms)
+            && terms.anchor.weight > Anchor::IN_USE
+        {
+            self.weighted_until_ms = self.weighted_until_ms.max(terms.held_until_ms);
+        }
         self.key_count += 1;
         (self.sizes).change(role, (key, &loan), |sum, it| *sum += it);
     }
@@ -204,6 +216,11 @@ impl Loans {
 }
 
 impl State {
+    /// Returns true if popped elements may return to a key of database 0 here.
+    pub(crate) fn takes_elements(&self, key: &[u8]) -> bool {
+        self.holds(key) && !self.must_stay_unchanged(key)
+    }
+
     /// Returns true if a key of database 0 belongs into this shard's database now, with its value.
     pub(crate) fn holds(&self, key: &[u8]) -> bool {
         self.has_place_for(key) && !self.has_stub(key)

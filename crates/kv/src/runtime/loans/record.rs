@@ -33,7 +33,7 @@ pub(crate) struct Loan {
 /// The further facts of a loan whose home keeps a copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub(crate) struct Terms {
-    /// The borrower, and the weight that has drawn the key there.
+    /// The borrower, and the key's weight there.
     pub(crate) anchor: Anchor,
     pub(crate) access: Access,
     /// The log time before which this shard gives the loan up for no other one.
@@ -91,6 +91,10 @@ impl Loan {
         self.terms.map_or(ShardId::FIRST, |it| it.anchor.shard)
     }
 
+    pub(crate) fn weight(&self) -> u64 {
+        self.terms.map_or(0, |it| it.anchor.weight)
+    }
+
     pub(crate) fn access(&self) -> Access {
         self.terms.map_or(Access::WRITE, |it| it.access)
     }
@@ -103,7 +107,7 @@ impl Loan {
         }
     }
 
-    pub(super) fn is_of_large(&self) -> bool {
+    pub(crate) fn is_of_large(&self) -> bool {
         u64::from(self.needed_count) > LARGE_KEY_COUNT
     }
 }
@@ -141,6 +145,13 @@ impl LoanMap {
     pub(crate) fn get(&self, key: &[u8]) -> Option<&Loan> {
         let slot = (!self.0.is_empty()).then(|| key_slot(key))?;
         Some(&self.find(slot, key)?.0)
+    }
+
+    /// Notes a use of a key at a log time.
+    pub(crate) fn renew(&self, key: &[u8], time_ms: u64) {
+        if let Some((_, used_ms)) = self.find(key_slot(key), key) {
+            used_ms.set(time_ms.max(used_ms.get()));
+        }
     }
 
     pub(super) fn find(&self, slot: u16, key: &[u8]) -> Option<&(Loan, Cell<u64>)> {

@@ -53,7 +53,7 @@ impl Store {
         let [slot, other] = keys.map(key_slot);
         let [borrower, other_borrower] =
             keys.map(|it| state.loans.lent.get(it).map(Loan::borrower));
-        if keys.iter().all(|key| state.holds(key)) {
+        if keys.iter().all(|key| state.takes_elements(key)) {
             self.put_back(bytes, effects);
         } else if let Some(borrower) = borrower.filter(|_| borrower == other_borrower) {
             state.tell(borrower, Item::Parcel(bytes.to_vec()));

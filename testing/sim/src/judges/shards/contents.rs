@@ -134,6 +134,20 @@ pub(super) fn answers_for(store: &Store, key: &[u8]) -> bool {
     serves(store, key) || accepts(store, [b"DEL", key])
 }
 
+/// Returns true if none of some shards would take a write of a key, and all show the same value.
+pub(super) fn only_read_alike(stores: &[&Store], key: &[u8]) -> bool {
+    let value_at = |store: &Store| {
+        let mut parts = parts(store, key);
+        parts.sort_by(|one, other| one.0.cmp(&other.0));
+        (parts.iter_mut()).for_each(|it| take_times(store, &mut it.1, &mut Vec::new()));
+        parts
+    };
+    !stores.iter().any(|it| accepts(it, [b"DEL", key]))
+        && stores
+            .windows(2)
+            .all(|it| value_at(it[0]) == value_at(it[1]))
+}
+
 fn accepts(store: &Store, args: [&[u8]; 2]) -> bool {
     let spec = kv::lookup_request(&args).expect("the command exists");
     store.shards().is_sharded() && store.route_error_for(true, spec, 0, &args).is_none()

@@ -93,7 +93,9 @@ impl Summary {
             } else if command.id == kv::SHARD_LOAN.id {
                 let bytes = command.args.last().copied().unwrap_or_default();
                 match AnyEntry::decode(bytes) {
-                    Some(AnyEntry::Directive(Directive::Gather(request))) => {
+                    Some(AnyEntry::Directive(
+                        Directive::Gather(request) | Directive::Insist(request),
+                    )) => {
                         (summary.leaving).extend(request.keys.into_iter().map(|(key, _)| key));
                     }
                     Some(AnyEntry::Entry(

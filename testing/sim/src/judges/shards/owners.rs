@@ -45,6 +45,7 @@ pub struct Owners {
     journeys: BTreeMap<Vec<u8>, Journey>,
     /// A key that the last entry has sent away or taken.
     travelled: Option<Vec<u8>>,
+    loan_counts: BTreeMap<Vec<u8>, u64>,
     counts: ShardCounts,
 }
 

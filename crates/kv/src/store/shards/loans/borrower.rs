@@ -1,15 +1,16 @@
 //! A borrower takes lent keys, and sends them home.
 //!
-//! Only the leader's choice of idle keys depends on their use. So a use writes nothing.
+//! Only the leader's choice of idle keys depends on their use. So the time of a use is not stored.
 
-use shards::loans::Access;
+use shards::loans::{Access, Anchor};
 use shards::{ShardId, SlotRange};
 
 use crate::data::{Entry, EntryRef, Key, entry_bytes};
-use crate::runtime::Effects;
 use crate::runtime::loans::{
     Arrival, Head, Item, Loan, Passage, RESERVE_BYTES, Role, STUB_VERSION, Terms,
 };
+use crate::runtime::routing::Reach;
+use crate::runtime::{Bound, CommandSpec, Effects};
 use crate::store::Store;
 use crate::system::Record;
 
@@ -148,16 +149,47 @@ impl Store {
         self.state.set_loan(key, Some(loan));
     }
 
-    /// Takes popped elements for a lent key. A stub goes home first, and they follow it.
+    /// Lets the keys of a write go on to the next backlog at once, even if it changes nothing, as a repeated SADD does.
+    /// A script keeps them, because it may still miss another key.
+    #[cold]
+    pub(in crate::store) fn release_used_keys(
+        &mut self,
+        spec: &CommandSpec,
+        database: u8,
+        args: &[&[u8]],
+    ) {
+        let mut reach = Reach::default();
+        if self.feature_level() < levels::SETTLING
+            || self.state.is_paused()
+            || matches!(spec.bound, Bound::Script)
+            || reach.add(spec, database, args).is_err()
+        {
+            return;
+        }
+        for key in reach.keys() {
+            if let Some(mut loan) = self.state.loans.borrowed.get(key).copied()
+                && !loan.is_of_large()
+                && let Some(terms) = &mut loan.terms
+                && terms.anchor.weight > Anchor::IN_USE
+                && terms.held_until_ms > self.time_ms()
+            {
+                terms.held_until_ms = self.time_ms();
+                self.state.set_loan(key, Some(loan));
+            }
+        }
+    }
+
+    /// Takes popped elements for a lent key. A stub or a key for reading goes home first, and they follow it.
     fn take_parcel(&mut self, home: ShardId, record: Vec<u8>, effects: &mut dyn Effects) {
         let parcel = Record::decode(&record).and_then(|it| it.parcel);
         let keys = parcel.iter().flat_map(|it| it.keys());
-        let stubs = keys.filter(|key| self.state.has_stub(key)).map(Key::new);
-        let stubs = Vec::from_iter(stubs);
-        if stubs.is_empty() {
+        let state = &self.state;
+        let narrow = keys.filter(|key| state.has_stub(key) || state.must_stay_unchanged(key));
+        let narrow = Vec::from_iter(narrow.map(Key::new));
+        if narrow.is_empty() {
             return self.return_parcel(&record, effects);
         }
-        self.send_home(stubs, effects);
+        self.send_home(narrow, effects);
         self.packer(home).push(Item::Parcel(record));
     }
 

@@ -23,8 +23,14 @@ pub(super) const UNCONFIRMED_BYTES_MAX: usize = 32 << 20;
 /// The size of the largest key that [`Entry::Lend`](shards::loans::Entry::Lend) lends.
 const KEY_BYTES_MAX: u64 = 256 << 20;
 
-/// The weight of a heavy key that a fixed anchor has drawn.
-const SETTLED: u64 = Anchor::FIXED - 1;
+/// The kind of entry that has brought a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Mode {
+    /// Its loans have no copy and no weight.
+    Lend,
+    Gather,
+    Insist,
+}
 
 /// The keys of a request, by their next step.
 #[derive(Debug, Default)]
@@ -32,19 +38,21 @@ struct Plan {
     /// The own keys that the anchor lacks, or for which it lacks an access.
     own: BTreeMap<Key, Access>,
     borrowed: BTreeMap<Key, Access>,
+    /// The own keys that another borrower has.
+    contested: Vec<Key>,
     /// The keys that this shard cannot pass on.
     misses: Misses,
 }
 
 impl Store {
-    /// Applies a request. Returns the error unless all its keys are on their way. Its loans have copies if it
-    /// `is_directive`.
+    /// Applies a request. Returns the error unless all its keys are on their way.
     pub(super) fn gather(
         &mut self,
         request: &Request,
-        is_directive: bool,
+        mode: Mode,
         effects: &mut dyn Effects,
     ) -> Option<String> {
+        let is_directive = mode != Mode::Lend;
         let (Some(mut plan), Some(shard)) = (self.plan(request), self.shards().number()) else {
             return Some(self.down_error());
         };
@@ -53,7 +61,7 @@ impl Store {
         {
             return Some(error);
         }
-        let weight = self.weigh(&plan);
+        let weight = self.weigh(&plan, request.anchor.shard);
         if is_directive
             && (weight == Anchor::FIXED || Anchor { shard, weight }.outweighs(request.anchor))
             && weight > 0
@@ -62,6 +70,9 @@ impl Store {
             let keys = plan.own.iter().chain(&plan.borrowed);
             keys.for_each(|(key, access)| self.name_place((key, *access), &mut plan.misses));
             return Some(plan.misses.encode());
+        }
+        for key in &plan.contested {
+            self.expect_return(key, request.anchor, mode);
         }
         let free = plan.borrowed.keys().filter(|key| !self.is_held(key));
         self.send_home(free.cloned().collect(), effects);
@@ -78,7 +89,12 @@ impl Store {
         for (key, access) in &plan.own {
             // The elements of a dropped wait may have returned to the key.
             let access = self.granted(key, *access);
-            let anchor = loaned_anchor(request.anchor, self.bytes_to_ship(key, access));
+            let weight = self.weight_at((key, access), request.anchor, mode);
+            let anchor = Anchor {
+                weight,
+                ..request.anchor
+            };
+            self.outdate_copy(key, effects);
             let terms = is_directive.then_some((anchor, access));
             match self.state.loans.lent.get(key) {
                 Some(loan) => self.widen(key, *loan, access),
@@ -103,6 +119,7 @@ impl Store {
                 _ if is_borrowed && is_anchor => {}
                 _ if is_borrowed => add_to(&mut plan.borrowed),
                 (Route::Here, Some(loan)) if loan.borrower() != request.anchor.shard => {
+                    plan.contested.push(Key::new(key));
                     (plan.misses).add_loan(key, loan.borrower(), Access::default());
                 }
                 (Route::Here, Some(loan)) if loan.access().covers(*access) => {}
@@ -130,29 +147,11 @@ impl Store {
         ))
     }
 
-    /// Returns the weight of the heaviest key that would have to move, or 0 if all are light.
-    fn weigh(&self, plan: &Plan) -> u64 {
-        let own = plan
-            .own
-            .iter()
-            .map(|(key, access)| match self.is_stream_of_feed(key) {
-                true => Anchor::FIXED,
-                false => self.bytes_to_ship(key, *access),
-            });
-        let borrowed = plan.borrowed.keys().filter_map(|key| {
-            let pull = self
-                .state
-                .loans
-                .borrowed
-                .get(key)?
-                .terms
-                .map_or(0, |it| it.anchor.weight);
-            Some(pull.max(self.state.loan_bytes(key, self.state.database(0).raw(key))))
-        });
-        let heavy = own
-            .chain(borrowed)
-            .filter(|it| *it > Anchor::LIGHT_BYTES_MAX);
-        heavy.max().unwrap_or(0)
+    /// Returns the weight of the heaviest key that would have to move to a borrower.
+    fn weigh(&self, plan: &Plan, borrower: ShardId) -> u64 {
+        let own = (plan.own.iter()).map(|(key, access)| self.own_weight((key, *access), borrower));
+        let borrowed = plan.borrowed.keys().map(|key| self.borrowed_weight(key));
+        own.chain(borrowed).max().unwrap_or(0)
     }
 
     /// Returns true if the own keys of a request may leave now. Returns the client's error if waiting is of no use.
@@ -211,7 +210,7 @@ impl Store {
     }
 
     /// Returns the size with which an own key would reach the anchor.
-    fn bytes_to_ship(&self, key: &[u8], access: Access) -> u64 {
+    pub(super) fn bytes_to_ship(&self, key: &[u8], access: Access) -> u64 {
         match self.state.loans.lent.get(key) {
             Some(loan) if access.needs_value && !loan.access().needs_value => loan.bytes,
             Some(_) => 0,
@@ -255,21 +254,8 @@ impl Store {
         }
     }
 
-    fn is_stream_of_feed(&self, key: &[u8]) -> bool {
+    pub(super) fn is_stream_of_feed(&self, key: &[u8]) -> bool {
         let is_merged = (self.state.merged_feed(key)).is_some_and(|it| it.place.database == 0);
         is_merged || self.state.feeds().is_stream(0, key)
     }
-}
-
-/// Returns the anchor that the loan of a key with this size remembers.
-///
-/// A heavy key that had to go to a fixed anchor outweighs all keys that can move, or it would travel there again and
-/// again. A light one must not draw the heavy keys of other operations after it.
-fn loaned_anchor(anchor: Anchor, bytes: u64) -> Anchor {
-    let weight = match anchor.weight {
-        weight if weight < SETTLED => weight,
-        _ if bytes > Anchor::LIGHT_BYTES_MAX => SETTLED,
-        _ => 0,
-    };
-    Anchor { weight, ..anchor }
 }

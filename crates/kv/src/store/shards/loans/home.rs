@@ -75,6 +75,13 @@ impl Store {
         self.packer(loan.borrower()).push_key(head, entry);
     }
 
+    /// Tells the clients that may have read the copy of a lent key, and now track it or wait for it, to ask again.
+    pub(super) fn outdate_copy(&self, key: &[u8], effects: &mut dyn Effects) {
+        if (self.state.loans.lent.get(key)).is_some_and(|it| !it.access().changes) {
+            effects.key_left(key);
+        }
+    }
+
     /// Takes a key that a borrower has returned at a log time.
     pub(super) fn take_back(
         &mut self,

@@ -3,6 +3,7 @@
 //! | module | job |
 //! |---|---|
 //! | `gather` | decides which keys of a relay's request go to its anchor |
+//! | `weights` | the weights by which it decides |
 //! | `home` | lends keys, and takes them back |
 //! | `borrower` | serves lent keys, and returns the idle ones |
 //! | `view` | the loans as the agent, the relay and monitoring see them |
@@ -11,6 +12,7 @@ mod borrower;
 mod gather;
 mod home;
 mod view;
+mod weights;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -23,11 +25,12 @@ use shards::{ShardId, Standing};
 
 use super::Chore;
 use crate::data::{Entry, Key};
-use crate::runtime::loans::{Arrival, Item, Packer, Role, Unpacker};
+use crate::runtime::loans::{Arrival, Item, Packer, Passage, Role, Unpacker};
 use crate::runtime::{Effects, WriteOutcome};
 use crate::store::Store;
 use crate::work::steps;
 
+use self::gather::Mode;
 pub use self::view::{LoanFigures, LoanView};
 
 /// The bytes of a value that are encoded or decoded in one step of the budget.
@@ -73,7 +76,12 @@ impl Store {
                 return WriteOutcome::Done;
             }
             AnyEntry::Entry(entry) => error = self.apply_entry_of_loans(entry, effects),
-            AnyEntry::Directive(Directive::Gather(it)) => error = self.gather(&it, true, effects),
+            AnyEntry::Directive(Directive::Gather(it)) => {
+                error = self.gather(&it, Mode::Gather, effects)
+            }
+            AnyEntry::Directive(Directive::Insist(it)) => {
+                error = self.gather(&it, Mode::Insist, effects)
+            }
             AnyEntry::Directive(Directive::Begin) => self.state.let_any_borrow(),
             AnyEntry::Directive(Directive::Trust(peer)) if self.doubts(peer) => {
                 // A release that is too old has ignored the question.
@@ -110,7 +118,7 @@ impl Store {
                     keys: keys.into_iter().map(|key| (key, Access::WRITE)).collect(),
                     needed_count,
                 };
-                return self.gather(&request, false, effects);
+                return self.gather(&request, Mode::Lend, effects);
             }
             LoanEntry::Recall(slots) if is_home => self.state.recall_for_count(&slots),
             LoanEntry::Return(keys) if self.has_role(Role::Borrower) => {
@@ -226,6 +234,9 @@ impl Store {
             Ok(Arrival::Unfinished) => {}
             Ok(Arrival::Other(Item::Feeds(handover))) => self.state.take_over_feeds(&handover),
             Ok(Arrival::Key(head, entry)) if head.is_return(peer) => {
+                if head.passage != Passage::Kept {
+                    self.outdate_copy(&head.key, effects);
+                }
                 self.take_back((peer, sent_ms), &head, entry);
             }
             Ok(Arrival::Other(Item::Done(lives))) => self.take_end_of_returns(peer, lives),

@@ -1,6 +1,7 @@
 //! Each key has one server, and a loan hands it over unchanged.
 //!
-//! - **One server.** No two shards answer for a key, also if it is absent or a shard was lost.
+//! - **One server.** No two shards answer for a key, also if it is absent or a shard was lost. Only if none
+//!   takes a write may several answer reads, and all with the same value.
 //! - **Hand-over.** A key reaches its borrower, and its home again, with the value and the expiries with which it
 //!   left. As with a move, keys that clients change in those two entries are left to the history's judges.
 //! - **Log time.** A key arrives no earlier than it left.
@@ -43,6 +44,11 @@ impl Owners {
     /// Returns a key that the last entry has sent away or taken, once.
     pub fn take_travelled(&mut self) -> Option<Vec<u8>> {
         self.travelled.take()
+    }
+
+    /// Returns the number of times that a key has reached a borrower.
+    pub fn loan_count(&self, key: &[u8]) -> u64 {
+        self.loan_counts.get(key).copied().unwrap_or(0)
     }
 
     /// Returns true if a group has lent or borrowed a key at some moment between two true times.
@@ -103,6 +109,7 @@ impl Owners {
         );
         self.groups[group].loaned.push((now_us, loaned));
         self.counts.loans += taken.len() as u64;
+        (taken.iter()).for_each(|key| *self.loan_counts.entry(key.clone()).or_default() += 1);
         self.travelled = left.first().or(arrived.first()).cloned();
         self.check_one_server(group)?;
         for key in left.intersection(&before.leaving) {
@@ -131,9 +138,12 @@ impl Owners {
         for key in BTreeSet::from_iter(groups.iter().flat_map(|it| self.loaned(*it))) {
             let serves = |it: &&usize| contents::answers_for(self.store(**it), key);
             let servers = Vec::from_iter(groups.iter().filter(serves));
-            require(servers.len() <= 1, ONE_SERVER, || {
-                format!("the groups {servers:?} serve {}", key.escape_ascii())
-            })?;
+            let stores = Vec::from_iter(servers.iter().map(|it| self.store(**it)));
+            require(
+                stores.len() <= 1 || contents::only_read_alike(&stores, key),
+                ONE_SERVER,
+                || format!("the groups {servers:?} serve {}", key.escape_ascii()),
+            )?;
         }
         let state = self.state(group);
         if !open(&group) {

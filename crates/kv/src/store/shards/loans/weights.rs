@@ -1,0 +1,110 @@
+//! The weights of keys, which decide where an operation runs: see [`Anchor`].
+
+use shards::loans::{Access, Anchor};
+use shards::{ShardId, Status};
+
+use super::gather::Mode;
+use crate::runtime::loans::Loan;
+use crate::store::Store;
+
+/// The bytes that one journey of a key costs in links and logs, beside the key itself.
+const JOURNEY_BYTES: u64 = 4 << 10;
+
+/// The highest weight of a key that can move.
+const SETTLED: u64 = Anchor::FIXED - 1;
+
+impl Store {
+    /// Returns the weight with which an own key resists a loan to a shard.
+    pub(super) fn own_weight(&self, (key, access): (&[u8], Access), borrower: ShardId) -> u64 {
+        if self.is_stream_of_feed(key) {
+            return Anchor::FIXED;
+        }
+        let size = heavy_only(self.bytes_to_ship(key, access));
+        if !self.keeps_light_keys() || self.state.loans.lent.get(key).is_some() {
+            return size;
+        }
+        let hold = self.state.hold(key).filter(|it| it.shard != borrower);
+        (size.max(self.weight_of_waits(key))).max(hold.map_or(0, |it| it.weight))
+    }
+
+    /// Returns the weight with which a borrowed key resists its return for another shard.
+    pub(super) fn borrowed_weight(&self, key: &[u8]) -> u64 {
+        let size = heavy_only(self.state.loan_bytes(key, self.state.database(0).raw(key)));
+        let lent = self.state.loans.borrowed.get(key).map_or(0, Loan::weight);
+        match self.keeps_light_keys() {
+            true => size.max(lent).max(self.weight_of_waits(key)),
+            false => size.max(heavy_only(lent)),
+        }
+    }
+
+    /// Returns the weight that an own key has once it is lent to an anchor.
+    pub(super) fn weight_at(
+        &self,
+        (key, access): (&[u8], Access),
+        anchor: Anchor,
+        mode: Mode,
+    ) -> u64 {
+        let bytes = self.bytes_to_ship(key, access);
+        if self.feature_level() < levels::SETTLING {
+            return weight_at_level_7(anchor, bytes);
+        }
+        let hold = self.state.hold(key);
+        let held = hold.map_or(0, |it| it.weight);
+        // A hold for this anchor has counted the journey already.
+        let before = hold.filter(|it| it.shard != anchor.shard);
+        after_journey((before.map_or(0, |it| it.weight), bytes), anchor, mode).max(held)
+    }
+
+    /// Gives a hold to an own key that another shard has, if the anchor will get it from there.
+    pub(super) fn expect_return(&mut self, key: &[u8], anchor: Anchor, mode: Mode) {
+        let Some(loan) = self.state.loans.lent.get(key) else {
+            return;
+        };
+        let (shard, weight) = (loan.borrower(), loan.weight());
+        if self.feature_level() < levels::SETTLING
+            || !anchor.needs_hold_at(loan.home)
+            || !anchor.outweighs(Anchor { shard, weight })
+        {
+            return;
+        }
+        let weight = after_journey((weight, loan.shipped_bytes(key)), anchor, mode);
+        let hold = Anchor { weight, ..anchor };
+        if self.state.hold(key).is_none_or(|it| !it.outweighs(hold)) {
+            self.state.set_hold(key, hold);
+        }
+    }
+
+    /// Returns true if light keys have weight here. A shard that leaves must draw no operations.
+    fn keeps_light_keys(&self) -> bool {
+        let shards = self.shards();
+        self.feature_level() >= levels::SETTLING
+            && shards.number().and_then(|it| shards.roster().status(it)) == Some(Status::Active)
+    }
+
+    fn weight_of_waits(&self, key: &[u8]) -> u64 {
+        Anchor::IN_USE * u64::from(self.is_awaited(key))
+    }
+}
+
+/// Returns the weight of a key that has travelled to an anchor with so many bytes.
+fn after_journey((weight, bytes): (u64, u64), anchor: Anchor, mode: Mode) -> u64 {
+    let gain = match mode {
+        Mode::Insist => u64::MAX,
+        Mode::Lend | Mode::Gather => bytes.saturating_add(JOURNEY_BYTES),
+    };
+    let weight = weight.max(heavy_only(bytes)).saturating_add(gain);
+    weight.min(anchor.weight).min(SETTLED)
+}
+
+/// Below [`levels::SETTLING`], a key takes the whole weight of its anchor, unless it is light and that is fixed.
+fn weight_at_level_7(anchor: Anchor, bytes: u64) -> u64 {
+    match anchor.weight {
+        weight if weight < SETTLED => weight,
+        _ if bytes > Anchor::LIGHT_BYTES_MAX => SETTLED,
+        _ => 0,
+    }
+}
+
+fn heavy_only(bytes: u64) -> u64 {
+    bytes * u64::from(bytes > Anchor::LIGHT_BYTES_MAX)
+}
