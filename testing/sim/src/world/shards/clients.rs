@@ -121,6 +121,18 @@ pub(super) fn is_plain(client: usize) -> bool {
 }
 
 impl Client {
+    pub(super) fn new(role: Role, tag_count: usize) -> Client {
+        Client {
+            role,
+            connection: None,
+            owners: vec![Place { group: 0, node: 0 }; tag_count],
+            tag: None,
+            has_failed: false,
+            hops: 0,
+            unsent: Vec::new(),
+        }
+    }
+
     pub(super) fn all(tag_count: usize, has_searchers: bool) -> Vec<Client> {
         use Role::*;
         let roles = [
@@ -141,15 +153,7 @@ impl Client {
             Catcher,
             Borrower,
         ];
-        let client = |role| Client {
-            role,
-            connection: None,
-            owners: vec![Place { group: 0, node: 0 }; tag_count],
-            tag: None,
-            has_failed: false,
-            hops: 0,
-            unsent: Vec::new(),
-        };
+        let client = |role| Client::new(role, tag_count);
         let searchers = std::iter::repeat_n(Searcher, if has_searchers { 2 } else { 0 });
         roles.into_iter().chain(searchers).map(client).collect()
     }

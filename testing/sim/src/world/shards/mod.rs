@@ -11,6 +11,7 @@
 //! | `workload`, `requests`, `clients` | what clients do, send and hear |
 //! | `loans` | requests on several slots, the acts that follow the steps of loans, and their end |
 //! | `pauses` | the causes of a relayed client's errors, and a contest for keys without any |
+//! | `settling` | a steady workload, whose keys must stop moving |
 //! | `memory` | `maxmemory`: full shards, eviction, and loans that must cause neither |
 //! | `feed` | a change feed across the shards |
 //! | `searches` | documents, and queries over all shards |
@@ -35,6 +36,7 @@ mod readiness;
 mod replacement;
 mod requests;
 mod searches;
+mod settling;
 mod slowness;
 mod workload;
 

@@ -73,6 +73,7 @@ impl Cluster {
             self.run_until(self.now_us + ERRAND_GAP_US);
         }
         self.demand(Cluster::missing_answers);
+        self.demand_settling();
         self.is_in_contest = false;
         self.report.shards.contests += 1;
     }
