@@ -76,13 +76,6 @@ impl Anchor {
     #[doc(hidden)]
     pub const IN_USE: u64 = 1;
 
-    /// Returns true if a home must keep the weight of a key that this anchor takes from another borrower. The next
-    /// loan can say by itself that its key is in use.
-    #[doc(hidden)]
-    pub fn needs_hold_at(self, home: ShardId) -> bool {
-        self.weight > Anchor::IN_USE || (self.weight > 0 && self.shard == home)
-    }
-
     /// Returns true if this anchor has the greater weight, or the same weight and the lower shard.
     pub fn outweighs(self, other: Anchor) -> bool {
         (self.weight, other.shard) > (other.weight, self.shard)

@@ -165,7 +165,7 @@ impl<K: Copy + Ord> Client<K> {
         for (source, keys) in needed {
             for key in keys.iter().take_while(|_| shared.may_any_borrow) {
                 let home = shared.routes.owner(key_slot(&key.0));
-                if home != source && anchor.needs_hold_at(home) {
+                if home != source && anchor.weight > 0 {
                     notes
                         .entry((home, needed_count))
                         .or_default()

@@ -382,7 +382,7 @@ impl Span {
     ) {
         let (anchor, known) = (
             Anchor {
-                shard,
+                shard: misses.promised_to.unwrap_or(shard),
                 weight: misses.weight,
             },
             self.heaviest,

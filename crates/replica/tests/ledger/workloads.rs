@@ -137,6 +137,10 @@ fn applications() -> Vec<Workload> {
             format!("EVAL \"{script}\" 2 from:{n} to:{n} -> 1")
         })
         .after(accounts()),
+        rounds("read-only script on two keys", FOLLOWER, |n| {
+            format!("EVAL_RO \"return redis.call('EXISTS', KEYS[1], KEYS[2])\" 2 from:{n} to:{n} -> 1")
+        })
+        .after(accounts()),
         rounds("transfer in MULTI", LEADER, |n| {
             format!("MULTI -> OK; DECRBY from:{n} 7 -> QUEUED; INCRBY to:{n} 7 -> QUEUED; EXEC -> [93 7]")
         })

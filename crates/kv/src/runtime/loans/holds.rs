@@ -1,7 +1,8 @@
 //! The weight that a home keeps for a key which operations take from each other.
 //!
 //! A loan carries its key's weight, but a key passes its home on the way to the next anchor, and may stay there. So the
-//! home records a *hold* when an anchor asks for a key that another shard has. An uncontested key needs none.
+//! home records a *hold* when an anchor asks for a key that another shard has. It then sends lighter operations to that
+//! anchor, so none takes the key back. An uncontested key needs no hold.
 
 use std::collections::BTreeSet;
 
@@ -40,9 +41,7 @@ impl State {
     /// Records the shard that has asked for an own key, and the key's weight there.
     pub(crate) fn set_hold(&mut self, key: &[u8], hold: Anchor) {
         let (hash, time_ms) = (xxh3_64(key), self.time_ms());
-        if let Some((_, earlier_ms)) = self.stored_hold(hash) {
-            self.loans.holds.0.remove(&(earlier_ms, hash));
-        }
+        self.drop_hold(key);
         for _ in 0..REMOVED_COUNT {
             let holds = &mut self.loans.holds.0;
             if let Some(&(oldest_ms, oldest)) = holds.first()
@@ -55,6 +54,14 @@ impl State {
         self.loans.holds.0.insert((time_ms, hash));
         let record = encode(&(hold, time_ms));
         self.set_record(&tables::LOAN_HOLDS, &encode(&hash), Some(&record));
+    }
+
+    pub(crate) fn drop_hold(&mut self, key: &[u8]) {
+        let hash = xxh3_64(key);
+        if let Some((_, time_ms)) = self.stored_hold(hash) {
+            self.loans.holds.0.remove(&(time_ms, hash));
+            self.set_record(&tables::LOAN_HOLDS, &encode(&hash), None);
+        }
     }
 
     pub(crate) fn hold(&self, key: &[u8]) -> Option<Anchor> {

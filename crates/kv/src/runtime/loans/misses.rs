@@ -7,6 +7,7 @@
 //!
 //! Two forms appear only once any shard may borrow. `>3vc` in place of the shard stands for a loan to shard 3. Its
 //! letters name the [`Access`] that the loan lacks: `v` for the value, and `c` for changes. The word `=9` gives a weight.
+//! In `=3 =9`, that weight is at shard 3. Release 0.5.0 reads only the last such word.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -39,6 +40,9 @@ pub struct Misses {
     loans: BTreeMap<Vec<u8>, (ShardId, Access)>,
     /// The weight with which the shard has refused to pass the keys on, or 0.
     pub weight: u64,
+    /// The shard that has this weight, if the key only passes its home on the way there.
+    #[doc(hidden)]
+    pub promised_to: Option<ShardId>,
     /// True if the operation uses databases 1 to 15.
     pub needs_first: bool,
     /// The patterns of KEYS and SCAN that the relay has not listed.
@@ -67,7 +71,8 @@ impl Misses {
                 continue;
             }
             if let Some(weight) = word.strip_prefix('=') {
-                misses.weight = weight.parse().ok()?;
+                let shard = std::mem::replace(&mut misses.weight, weight.parse().ok()?);
+                misses.promised_to = (shard > 0).then_some(ShardId(shard.try_into().ok()?));
                 continue;
             }
             let Some((shard, hex)) = word.split_once(':') else {
@@ -101,6 +106,9 @@ impl Misses {
         let mut error = TEXT.to_owned();
         if self.needs_first {
             error.push_str(" *");
+        }
+        if let Some(shard) = self.promised_to {
+            _ = write!(error, " ={shard}");
         }
         if self.weight > 0 {
             _ = write!(error, " ={}", self.weight);
@@ -363,6 +371,10 @@ mod tests {
             ((ShardId::FIRST, Access::WRITE), 9)
         );
         assert_eq!((decoded.keys, decoded.loans), (misses.keys, misses.loans));
+        misses = Misses::default();
+        (misses.promised_to, misses.weight) = (Some(ShardId(3)), 9);
+        assert!(misses.encode().ends_with("| =3 =9"));
+        assert_eq!(Misses::decode(misses.encode().as_bytes()), Some(misses));
         for words in [
             " =x",
             " >v:61",

@@ -23,8 +23,9 @@ const BACKLOG_BYTES: u64 = 200 << 10;
 /// In a round, each worker runs one operation. The keys have settled after this many rounds without a journey.
 const CALM_ROUNDS: usize = 10;
 
-/// The rounds that may have journeys. Each backlog beside the largest adds those that outweigh it.
-const RESTLESS_ROUNDS_MAX: usize = 12;
+/// The rounds that may have journeys. A weight passes from key to key, each may leave once before it gets that, and a
+/// set is used in every second round. Each backlog beside the largest adds the journeys that outweigh it.
+const RESTLESS_ROUNDS_MAX: usize = 4 * (COUNTER_COUNT + QUEUE_COUNT);
 const ROUNDS_PER_BACKLOG: usize = 200;
 
 /// The most that one operation may cost, as the mean of its round. Backlogs may add their bytes after the first round.

@@ -61,12 +61,13 @@ impl Store {
         {
             return Some(error);
         }
-        let weight = self.weigh(&plan, request.anchor.shard);
+        let heaviest = self.weigh(&plan, shard, request.anchor.shard);
         if is_directive
-            && (weight == Anchor::FIXED || Anchor { shard, weight }.outweighs(request.anchor))
-            && weight > 0
+            && (heaviest.weight == Anchor::FIXED || heaviest.outweighs(request.anchor))
+            && heaviest.weight > 0
         {
-            plan.misses.weight = weight;
+            plan.misses.weight = heaviest.weight;
+            plan.misses.promised_to = Some(heaviest.shard).filter(|it| *it != shard);
             let keys = plan.own.iter().chain(&plan.borrowed);
             keys.for_each(|(key, access)| self.name_place((key, *access), &mut plan.misses));
             return Some(plan.misses.encode());
@@ -89,7 +90,7 @@ impl Store {
         for (key, access) in &plan.own {
             // The elements of a dropped wait may have returned to the key.
             let access = self.granted(key, *access);
-            let weight = self.weight_at((key, access), request.anchor, mode);
+            let weight = self.take_weight((key, access), request.anchor, mode);
             let anchor = Anchor {
                 weight,
                 ..request.anchor
@@ -147,11 +148,14 @@ impl Store {
         ))
     }
 
-    /// Returns the weight of the heaviest key that would have to move to a borrower.
-    fn weigh(&self, plan: &Plan, borrower: ShardId) -> u64 {
-        let own = (plan.own.iter()).map(|(key, access)| self.own_weight((key, *access), borrower));
+    /// Returns the anchor of the heaviest key that this shard would have to pass on to a borrower.
+    fn weigh(&self, plan: &Plan, shard: ShardId, borrower: ShardId) -> Anchor {
+        let own = (plan.own.iter()).map(|(key, access)| self.own_weight(key, *access));
         let borrowed = plan.borrowed.keys().map(|key| self.borrowed_weight(key));
-        own.chain(borrowed).max().unwrap_or(0)
+        let weight = own.chain(borrowed).max().unwrap_or(0);
+        let holders = plan.own.keys().filter_map(|key| self.holder(key));
+        let heavier = |one: Anchor, other: Anchor| if other.outweighs(one) { other } else { one };
+        (holders.filter(|it| it.shard != borrower)).fold(Anchor { shard, weight }, heavier)
     }
 
     /// Returns true if the own keys of a request may leave now. Returns the client's error if waiting is of no use.

@@ -14,17 +14,25 @@ const JOURNEY_BYTES: u64 = 4 << 10;
 const SETTLED: u64 = Anchor::FIXED - 1;
 
 impl Store {
-    /// Returns the weight with which an own key resists a loan to a shard.
-    pub(super) fn own_weight(&self, (key, access): (&[u8], Access), borrower: ShardId) -> u64 {
+    /// Returns the weight with which an own key resists a loan, apart from its hold.
+    pub(super) fn own_weight(&self, key: &[u8], access: Access) -> u64 {
         if self.is_stream_of_feed(key) {
             return Anchor::FIXED;
         }
         let size = heavy_only(self.bytes_to_ship(key, access));
-        if !self.keeps_light_keys() || self.state.loans.lent.get(key).is_some() {
-            return size;
+        match self.keeps_light_keys() {
+            true => size.max(self.weight_of_waits(key)),
+            false => size,
         }
-        let hold = self.state.hold(key).filter(|it| it.shard != borrower);
-        (size.max(self.weight_of_waits(key))).max(hold.map_or(0, |it| it.weight))
+    }
+
+    /// Returns the anchor for which a key that is at home is held, if that can take operations.
+    pub(super) fn holder(&self, key: &[u8]) -> Option<Anchor> {
+        self.state.hold(key).filter(|it| {
+            self.state.loans.lent.get(key).is_none()
+                && self.stays(it.shard)
+                && !self.state.credit(it.shard).is_suspended()
+        })
     }
 
     /// Returns the weight with which a borrowed key resists its return for another shard.
@@ -37,9 +45,9 @@ impl Store {
         }
     }
 
-    /// Returns the weight that an own key has once it is lent to an anchor.
-    pub(super) fn weight_at(
-        &self,
+    /// Returns the weight that an own key takes along when it is lent to an anchor.
+    pub(super) fn take_weight(
+        &mut self,
         (key, access): (&[u8], Access),
         anchor: Anchor,
         mode: Mode,
@@ -50,6 +58,10 @@ impl Store {
         }
         let hold = self.state.hold(key);
         let held = hold.map_or(0, |it| it.weight);
+        // A greater weight stays, in case the key returns before the next anchor has asked its home.
+        if held == Anchor::IN_USE {
+            self.state.drop_hold(key);
+        }
         // A hold for this anchor has counted the journey already.
         let before = hold.filter(|it| it.shard != anchor.shard);
         after_journey((before.map_or(0, |it| it.weight), bytes), anchor, mode).max(held)
@@ -62,7 +74,7 @@ impl Store {
         };
         let (shard, weight) = (loan.borrower(), loan.weight());
         if self.feature_level() < levels::SETTLING
-            || !anchor.needs_hold_at(loan.home)
+            || anchor.weight == 0
             || !anchor.outweighs(Anchor { shard, weight })
         {
             return;
@@ -74,11 +86,15 @@ impl Store {
         }
     }
 
-    /// Returns true if light keys have weight here. A shard that leaves must draw no operations.
+    /// Returns true if light keys have weight here.
     fn keeps_light_keys(&self) -> bool {
-        let shards = self.shards();
         self.feature_level() >= levels::SETTLING
-            && shards.number().and_then(|it| shards.roster().status(it)) == Some(Status::Active)
+            && self.shards().number().is_some_and(|it| self.stays(it))
+    }
+
+    /// Returns false for a shard that leaves, and so must draw no operations.
+    fn stays(&self, shard: ShardId) -> bool {
+        self.shards().roster().status(shard) == Some(Status::Active)
     }
 
     fn weight_of_waits(&self, key: &[u8]) -> u64 {
