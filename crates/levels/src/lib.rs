@@ -232,7 +232,7 @@ pub const SCRIPT_FLUSHES: u32 = 8;
 #[doc(hidden)]
 pub const SHARD_TOTALS: u32 = 8;
 
-/// A home answers reads from its copy of a key that a suspended borrower may only read.
+/// A home answers reads from its copy of a key that a silent borrower may only read.
 #[doc(hidden)]
 pub const READ_COPIES: u32 = 8;
 

@@ -58,6 +58,12 @@ impl Credit {
         self.trouble.is_some()
     }
 
+    /// Returns true if the home does not hear from the borrower.
+    #[doc(hidden)]
+    pub fn is_silent(&self) -> bool {
+        self.trouble == Some(Trouble::Silent)
+    }
+
     /// Returns the error for a suspension that has lasted.
     pub fn refusal(&self) -> Option<String> {
         let (reason, remedy) = match self.trouble.filter(|_| self.is_lasting)? {

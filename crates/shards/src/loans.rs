@@ -1,6 +1,6 @@
 //! *Loans*: a key's *home*, the owner of its slot, lends it to another shard, the *borrower*.
 //!
-//! An operation whose keys lie in several shards runs in one of them, as one entry. One shard serves a key at a time,
+//! An operation whose keys lie in several shards runs in one of them, as one entry. One shard may change a key at a time,
 //! so there is no commit protocol and no lock. An absent key is lent too.
 //!
 //! | | log | effect |

@@ -1,7 +1,7 @@
 //! The *copy* that a home keeps of a lent key, and the *stub* that stands for a value which has stayed there.
 //!
 //! A copy is a record of the system database. It shares a large value with the key that leaves. Reads use it while the
-//! borrower is suspended and may only read. Only the home's log can allow more, so such a read misses no write.
+//! borrower is silent and may only read. Only the home's log can allow more, so such a read misses no write.
 //!
 //! A stub is a string in the borrower's database 0, with the key's expiry and the name of its type. Only a command that
 //! needs no value runs on it. That command's write ends the stub, and an undo brings it back, like any other value.
@@ -88,7 +88,7 @@ impl State {
             let until_ms = self.time_ms() + EXPIRY_MARGIN_MS + age_ms * DRIFT_PERCENT_MAX / 100;
             !copy.is_expired(until_ms) && copy.value.next_expiry(0).is_none_or(|it| it > until_ms)
         };
-        self.credit(terms.anchor.shard).is_suspended()
+        self.credit(terms.anchor.shard).is_silent()
             && self.feature_level() >= levels::READ_COPIES
             && !self.loans.is_in_doubt()
             && self.shards.route(key_slot(key)) == Route::Here
