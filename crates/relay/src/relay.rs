@@ -536,6 +536,9 @@ impl<K: Copy + Ord> Relay<K> {
         }
         for key in self.shared.lanes.out.blocked.drain(..) {
             sessions.note_blocked(key);
+            if let Some(client) = self.clients.get_mut(&key) {
+                client.note_wait();
+            }
         }
         while let Some(key) = self.unchecked.pop_first() {
             if let Some(client) = self.clients.get(&key) {

@@ -342,6 +342,16 @@ impl<K: Copy + Ord> Client<K> {
         self.bounce(at, waited_us);
     }
 
+    /// Notes that a shard has begun the wait of the oldest job. Its keys have met, however soon they leave again.
+    pub(crate) fn note_wait(&mut self) {
+        if (self.jobs.front()).is_some_and(|it| matches!(it.kind, Kind::Blocking(..)))
+            && let Some(span) = self.jobs.span_mut((0, 0))
+        {
+            span.miss_count = 0;
+            self.pace.renew_deadline();
+        }
+    }
+
     /// Counts a part that has its reply, if it has needed keys of several shards.
     #[inline]
     pub(super) fn count_crossing(&self, shared: &mut Shared<K>, at: At) {

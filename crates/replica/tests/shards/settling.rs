@@ -162,3 +162,22 @@ fn producers_of_three_backlogs_all_get_their_common_key() {
         counts.iter().all(|it| *it >= 20)
     });
 }
+
+#[test]
+fn a_wait_outlasts_any_number_of_quick_journeys_of_its_key() {
+    let mut shards = three_shards();
+    let ([key, b, c], plain) = (keys(&mut shards, "k"), Plain::new(&mut shards, 1));
+    fill(&mut shards, plain, &b, 400);
+    fill(&mut shards, plain, &c, 450);
+    let waiter = begin_wait(&mut shards, 1, &format!("XREAD BLOCK 0 STREAMS {key} 0"));
+    let producers = [(2, &b), (3, &c)].map(|(group, it)| (Plain::new(&mut shards, group), it));
+    for (producer, queue) in producers.iter().cycle().take(90) {
+        let text = format!("MULTI;DEL {key};LPUSH {queue} job;EXEC");
+        assert!(producer.ask(&mut shards, &text).ends_with(']'));
+    }
+    plain.ask(&mut shards, &format!("XADD {key} 1-1 f v"));
+    assert_eq!(
+        waiter.reply(&mut shards),
+        format!("[[{key} [[1-1 [f v]]]]]")
+    );
+}
