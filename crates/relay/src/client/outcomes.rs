@@ -143,11 +143,15 @@ impl<K: Copy + Ord> Client<K> {
             return;
         }
         match kind {
-            Kind::Script { digest, has_source } => {
+            Kind::Script {
+                digest,
+                has_source,
+                was_known,
+            } => {
                 let had_source = has_source || self.jobs.part(at).attempt.is_adapted;
                 if !had_source && !is_of_script && reply.starts_with(b"-NOSCRIPT") {
                     shared.scripts.set_loaded(&digest, shard, false);
-                    if shared.scripts.source(&digest).is_some() {
+                    if was_known && shared.scripts.source(&digest).is_some() {
                         return self.jobs.bounce(at, Some(reply));
                     }
                 }

@@ -142,6 +142,7 @@ impl<K: Copy + Ord> Client<K> {
             Kind::Script {
                 digest,
                 has_source: false,
+                was_known: true,
             } => (shared.scripts.source_for(&digest, shard))
                 .map(|source| rewrite::with_source(request, source, job.is_write)),
             _ => None,

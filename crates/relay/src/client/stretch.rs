@@ -238,8 +238,8 @@ impl<K: Copy + Ord> Client<K> {
             let shard = only.and_then(|it| it.filter(|_| !is_in_series).or(self.borrower));
             let shard = shard.unwrap_or_else(|| self.shard_of(&shared.routes, at));
             // Only the script's own shard may have it.
-            let lacks_source = matches!(job.kind, Kind::Script { digest, has_source: false }
-                if shared.scripts.source(&digest).is_none());
+            let lacks_source = matches!(job.kind, Kind::Script { digest, has_source: false, was_known }
+                if !was_known || shared.scripts.source(&digest).is_none());
             let stays = !job.may_move || lacks_source || span.is_some_and(|it| !it.may_move());
             members.push(Member {
                 job: index,

@@ -191,6 +191,8 @@ pub(crate) enum Kind {
     Script {
         digest: ScriptDigest,
         has_source: bool,
+        /// True if the relay had the source when the request came. A later EVAL must not make an earlier call run.
+        was_known: bool,
     },
     Watch,
     /// EXEC. With watches, it must run where they are.
@@ -417,6 +419,7 @@ impl Job {
             if let Kind::Script {
                 digest,
                 has_source: false,
+                ..
             } = kind_of(spec, args, setting)
                 && let Some(source) = setting.scripts.source(&digest)
             {
@@ -462,7 +465,12 @@ fn kind_of(spec: &CommandSpec, args: &[&[u8]], setting: &mut Setting<'_>) -> Kin
         true => Some(args[1].to_vec()),
         false => (setting.source_of)(&digest),
     });
-    Kind::Script { digest, has_source }
+    let was_known = setting.scripts.source(&digest).is_some();
+    Kind::Script {
+        digest,
+        has_source,
+        was_known,
+    }
 }
 
 /// Makes the parts of a command without keys.

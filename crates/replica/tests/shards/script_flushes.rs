@@ -2,7 +2,7 @@
 
 use super::Shards;
 use super::loans::{keys, store};
-use super::plain::Plain;
+use super::plain::{Plain, lines};
 use crate::common::show;
 
 const SOURCE: &str = "return(7)";
@@ -146,4 +146,15 @@ fn the_last_shard_flushes_in_a_transaction() {
     let replies = plain.ask(&mut shards, "MULTI;GET a;SCRIPT FLUSH;EXEC");
     assert_eq!(replies, "OK;QUEUED;QUEUED;[nil OK]");
     assert_eq!(found_count(&mut shards, plain, "a"), 0);
+}
+
+#[test]
+fn a_later_eval_of_a_pipeline_runs_no_earlier_call() {
+    let mut shards = Shards::resting(3, 1);
+    let plain = Plain::new(&mut shards, 2);
+    let calls = lines(30, |at| format!("EVALSHA {} 1 k{at}", digest_of(SOURCE)));
+    let text = format!("SCRIPT LOAD {SOURCE};SCRIPT FLUSH;{calls};EVAL {SOURCE} 1 k;{calls}");
+    let replies = plain.ask(&mut shards, &text);
+    assert_eq!(replies.matches("-NOSCRIPT").count(), 30, "{replies}");
+    assert!(replies.ends_with(&";7".repeat(31)), "{replies}");
 }
