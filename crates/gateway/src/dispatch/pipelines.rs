@@ -2,7 +2,7 @@
 
 use group::entry::command::encoded_length;
 use kv::routing::names_channels;
-use kv::{CommandSpec, PIPELINE_ORDER, ShardRule, Store};
+use kv::{Bound, CommandSpec, PIPELINE_ORDER, ShardRule, Store};
 use relay::internal::Pipelining;
 use relay::{Operation, PipelineOrder, Request};
 use shards::loans::Stored as _;
@@ -19,6 +19,9 @@ const SURVEY_US: u64 = 20_000;
 
 /// Pipelines borrow only while each shard has this much room for writes. It is eight windows of a client.
 const ROOM_BYTES_MIN: u64 = 8 << 20;
+
+/// A window of requests that each pad a string to this length fills half of that room.
+const PADDED_BYTES_MAX: u64 = 4 << 10;
 
 /// A loan waits for the difference of two clocks, so a larger one would cost more than the loan saves.
 const CLOCK_OFF_MS_MAX: u64 = 100;
@@ -110,7 +113,10 @@ pub(super) fn pipelining(
     // No loan covers a channel, or the keys that the patterns of SORT name.
     let is_bound = |it: &CommandSpec| it.shard_rule() == ShardRule::Sort || names_channels(it);
     let (has_company, may_move) = match request.operation {
-        Operation::Command(spec, _) => (request.is_joint_read, !is_bound(spec)),
+        Operation::Command(spec, args) => (
+            request.is_joint_read,
+            !is_bound(spec) && !pads_much(spec, args),
+        ),
         Operation::Transaction(commands) => {
             // A listing would miss the keys that earlier requests have yet to write.
             let names_keys = |it: &CommandSpec| {
@@ -125,7 +131,8 @@ pub(super) fn pipelining(
                 && commands
                     .iter()
                     .all(|(spec, _)| names_keys(spec) && !is_bound(spec));
-            (is_simple, is_simple)
+            let pads = commands.iter().any(|(spec, args)| pads_much(spec, args));
+            (is_simple, is_simple && !pads)
         }
     };
     Pipelining {
@@ -138,6 +145,12 @@ pub(super) fn pipelining(
         runs_alone: !(is_plain && has_company) && request.runs_alone(),
         may_move: is_plain && may_move,
     }
+}
+
+/// Returns true if a short request, such as SETBIT, may make a large key. Many of those would fill one borrower.
+#[inline]
+fn pads_much(spec: &CommandSpec, args: &[&[u8]]) -> bool {
+    matches!(spec.bound, Bound::Length(length) if length(args) > PADDED_BYTES_MAX)
 }
 
 /// Returns true if a session uses database 0 on the ordinary port, and gets exactly its replies.

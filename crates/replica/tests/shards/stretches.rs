@@ -310,3 +310,20 @@ fn transactions_run_alone_in_shards_of_an_older_level() {
     assert!(entry_count(&mut shards, plain, &numbered(40, "MULTI;INCR n;EXEC")) >= 40);
     assert!(entry_count(&mut shards, plain, &numbered(200, "ZADD z# 1 a")) < 30);
 }
+
+#[test]
+fn a_key_that_a_short_request_makes_large_grows_at_its_home() {
+    let mut shards = Shards::resting(3, 1);
+    let plain = Plain::new(&mut shards, 3);
+    for template in [
+        "SETBIT a# 80000 1;PUBLISH done #",
+        "MULTI;SETRANGE b# 9000 x;EXEC",
+    ] {
+        assert!(
+            !plain
+                .ask(&mut shards, &numbered(60, template))
+                .contains('-')
+        );
+    }
+    assert_eq!(loan_count(&mut shards), 0);
+}
