@@ -38,7 +38,7 @@ impl Directive {
 pub struct Request {
     pub anchor: Anchor,
     pub keys: Vec<(Vec<u8>, Access)>,
-    /// The number of all keys of the operation.
+    /// The number of all keys of the operation, or 0 if the loans would only save time.
     pub needed_count: u64,
 }
 

@@ -115,7 +115,7 @@ pub(super) fn pipelining(
     let (has_company, may_move) = match request.operation {
         Operation::Command(spec, args) => (
             request.is_joint_read,
-            !is_bound(spec) && !pads_much(spec, args),
+            !is_bound(spec) && !pads_much(spec, args) && !is_tagged_script(spec, args),
         ),
         Operation::Transaction(commands) => {
             // A listing would miss the keys that earlier requests have yet to write.
@@ -151,6 +151,12 @@ pub(super) fn pipelining(
 #[inline]
 fn pads_much(spec: &CommandSpec, args: &[&[u8]]) -> bool {
     matches!(spec.bound, Bound::Length(length) if length(args) > PADDED_BYTES_MAX)
+}
+
+/// Returns true for a script whose first key has a hash tag. It may use undeclared keys of that slot, as BullMQ does.
+#[inline]
+fn is_tagged_script(spec: &CommandSpec, args: &[&[u8]]) -> bool {
+    matches!(spec.bound, Bound::Script) && args.get(3).is_some_and(|key| key.contains(&b'{'))
 }
 
 /// Returns true if a session uses database 0 on the ordinary port, and gets exactly its replies.

@@ -156,7 +156,8 @@ impl<K: Copy + Ord> Client<K> {
             keys,
             needed_count,
         };
-        let needed_count = span.key_count() as u64;
+        let is_needed = !(span.is_loan_optional && span.stretch_count > 0);
+        let needed_count = span.key_count() as u64 * u64::from(is_needed);
         let needed = (sources.into_iter()).map(|it| (it, span.ask(&shared.routes, it, borrower)));
         let (needed, successors) = (Vec::from_iter(needed), std::mem::take(&mut span.successors));
         let access = span.found_access;

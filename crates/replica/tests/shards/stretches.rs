@@ -327,3 +327,21 @@ fn a_key_that_a_short_request_makes_large_grows_at_its_home() {
     }
     assert_eq!(loan_count(&mut shards), 0);
 }
+
+#[test]
+fn a_pipeline_borrows_neither_keys_of_some_kilobytes_nor_the_tagged_keys_of_scripts() {
+    let mut shards = Shards::resting(3, 1);
+    let plain = Plain::new(&mut shards, 3);
+    for template in [
+        "SETRANGE a# 9000 x",
+        "MULTI;APPEND a# x;EXEC",
+        "EVAL return(redis.call('incr',KEYS[1]..'id')) 1 {queue#}:",
+    ] {
+        assert!(
+            !plain
+                .ask(&mut shards, &numbered(60, template))
+                .contains('-')
+        );
+        assert_eq!(loan_count(&mut shards), 0, "{template}");
+    }
+}

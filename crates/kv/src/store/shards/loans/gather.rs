@@ -61,7 +61,7 @@ impl Store {
         {
             return Some(error);
         }
-        let heaviest = self.weigh(&plan, shard, request.anchor.shard);
+        let heaviest = self.weigh(&plan, shard, request);
         if is_directive
             && (heaviest.weight == Anchor::FIXED || heaviest.outweighs(request.anchor))
             && heaviest.weight > 0
@@ -148,9 +148,10 @@ impl Store {
         ))
     }
 
-    /// Returns the anchor of the heaviest key that this shard would have to pass on to a borrower.
-    fn weigh(&self, plan: &Plan, shard: ShardId, borrower: ShardId) -> Anchor {
-        let own = (plan.own.iter()).map(|(key, access)| self.own_weight(key, *access));
+    /// Returns the anchor of the heaviest key that this shard would have to pass on.
+    fn weigh(&self, plan: &Plan, shard: ShardId, request: &Request) -> Anchor {
+        let (borrower, is_optional) = (request.anchor.shard, request.needed_count == 0);
+        let own = (plan.own.iter()).map(|(key, access)| self.own_weight(key, *access, is_optional));
         let borrowed = plan.borrowed.keys().map(|key| self.borrowed_weight(key));
         let weight = own.chain(borrowed).max().unwrap_or(0);
         let holders = plan.own.keys().filter_map(|key| self.holder(key));

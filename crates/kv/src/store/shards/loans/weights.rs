@@ -10,17 +10,22 @@ use crate::store::Store;
 /// The bytes that one journey of a key costs in links and logs, beside the key itself.
 const JOURNEY_BYTES: u64 = 4 << 10;
 
+/// The size up to which a key moves although no operation needs that.
+const OPTIONAL_BYTES_MAX: u64 = 8 << 10;
+
 /// The highest weight of a key that can move.
 const SETTLED: u64 = Anchor::FIXED - 1;
 
 impl Store {
     /// Returns the weight with which an own key resists a loan, apart from its hold.
-    pub(super) fn own_weight(&self, key: &[u8], access: Access) -> u64 {
+    pub(super) fn own_weight(&self, key: &[u8], access: Access, is_optional: bool) -> u64 {
         if self.is_stream_of_feed(key) {
             return Anchor::FIXED;
         }
-        let size = heavy_only(self.bytes_to_ship(key, access));
+        let bytes = self.bytes_to_ship(key, access);
+        let size = heavy_only(bytes);
         match self.keeps_light_keys() {
+            true if is_optional && bytes > OPTIONAL_BYTES_MAX => size.max(Anchor::IN_USE),
             true => size.max(self.weight_of_waits(key)),
             false => size,
         }
