@@ -21,7 +21,8 @@ def redis_py() -> Round:
     from redis.cluster import ClusterNode
 
     if ROUTE == "sentinel":
-        client = redis.Sentinel(NODES).master_for("mymaster", socket_timeout=10)
+        retry = redis.retry.Retry(redis.backoff.ExponentialBackoff(), 10)
+        client = redis.Sentinel(NODES).master_for("mymaster", socket_timeout=10, retry=retry)
     elif ROUTE == "cluster":
         client = redis.RedisCluster(startup_nodes=[ClusterNode(*node) for node in NODES])
     else:
