@@ -336,7 +336,10 @@ impl Terminal<'_> {
             self.replay(lines);
         } else {
             // tests/apps runs the blocks for applications and their balancer.
-            let is_of_application = ["csharp", "go", "haproxy", "java"].contains(&language);
+            let is_of_application = [
+                "csharp", "go", "haproxy", "java", "js", "php", "python", "ruby",
+            ]
+            .contains(&language);
             assert!(
                 is_of_application || ["text", "toml", "yaml", "json", "lua"].contains(&language),
                 "mark this block as `sh` if it holds commands, or else as `text`: {lines:?}"
