@@ -432,7 +432,9 @@ impl Session {
     pub(crate) fn may_block(&self) -> bool {
         let is_blocking_write =
             |spec: &CommandSpec| spec.is_write() && spec.flags.contains(CommandFlags::BLOCKING);
-        let is_unanswered = self.has_run_in_flight() || self.input.has_stalled_request();
+        // A pop behind other relayed requests has not begun. Those would end with a client that has left.
+        let is_unanswered = (self.has_run_in_flight() || self.input.has_stalled_request())
+            && !self.awaits_relayed_reads();
         self.is_blocked() || (is_unanswered && self.last_command.is_some_and(is_blocking_write))
     }
 }

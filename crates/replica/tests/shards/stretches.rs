@@ -345,3 +345,21 @@ fn a_pipeline_borrows_neither_keys_of_some_kilobytes_nor_the_tagged_keys_of_scri
         assert_eq!(loan_count(&mut shards), 0, "{template}");
     }
 }
+
+#[test]
+fn a_pop_counts_as_blocking_only_after_the_writes_before_it() {
+    let mut shards = Shards::resting(2, 1);
+    let [_, key] = keys(&mut shards, "k");
+    for writes in [format!("INCR {key}"), format!("MULTI;INCR {key};EXEC")] {
+        let plain = Plain::new(&mut shards, 1);
+        // The shell drops a client that has left as soon as this holds.
+        let may_block = |it: &mut Shards| it.group(1).replica(1).client_state(plain.1.id).may_block;
+        shards.cut.insert((1, 2));
+        plain.send(&mut shards, &format!("{writes};BLPOP nothing 0"));
+        shards.run_ms(100);
+        assert!(!may_block(&mut shards), "{writes}");
+        shards.cut.clear();
+        shards.run_until("the pop begins", may_block);
+    }
+    assert_eq!(shards.show(2, &format!("GET {key}")), "2");
+}
