@@ -124,14 +124,18 @@ fn take_times(store: &Store, value: &mut Value, times_ms: &mut Vec<u64>) {
     }
 }
 
-/// Returns true if a shard would answer a relay's read of a key.
+/// Returns true if a shard would answer a relay's read of a key, and not from the copy of a lent one.
 pub(super) fn serves(store: &Store, key: &[u8]) -> bool {
+    let own = store.shards().number();
     accepts(store, [b"GET", key])
+        && !store
+            .loans()
+            .any(|it| it.key == key && Some(it.home) == own)
 }
 
-/// Returns true if it would answer a read or a deletion.
+/// Returns true if it would answer any read or a deletion.
 pub(super) fn answers_for(store: &Store, key: &[u8]) -> bool {
-    serves(store, key) || accepts(store, [b"DEL", key])
+    accepts(store, [b"GET", key]) || accepts(store, [b"DEL", key])
 }
 
 /// Returns true if none of some shards would take a write of a key, and all show the same value.
