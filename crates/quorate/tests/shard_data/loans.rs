@@ -167,65 +167,64 @@ fn backups_exports_and_restores_during_transfers_have_the_total() {
     assert_eq!(balances_at(shards.node((third, 1))), archived);
 }
 
+/// Makes streams of one entry in both shards. Returns their keys, and a client whose wait keeps them in the first.
+fn borrow_streams(first: &Node) -> (Vec<String>, Connection) {
+    let names = (0..20).map(|number| format!("key{number}"));
+    let keys = Vec::from_iter(names.chain([anchor_key("key")]));
+    let names = keys.iter().map(String::as_str);
+    let wait = ["XREAD", "BLOCK", "0", "STREAMS"].into_iter().chain(names);
+    let wait = Vec::from_iter(wait.chain(keys.iter().map(|_| "9-9")));
+    let mut waiter = first.connect();
+    waiter.send(&encode(&wait)).expect("sent");
+    wait_until("the wait has borrowed", || loan_count(first) > 0);
+    add_entries(&mut first.connect(), &keys, "1-0");
+    wait_until("the first shard has all keys", || {
+        first.own_key_count() == keys.len()
+    });
+    (keys, waiter)
+}
+
+fn add_entries(client: &mut Connection, keys: &[String], id: &str) {
+    for key in keys {
+        client.call(&["XADD", key, id, "field", "value"]);
+    }
+}
+
 #[test]
-fn a_lost_shard_returns_with_the_keys_that_it_had_lent_and_an_import_reaches_lent_keys() {
+fn an_import_reaches_lent_keys() {
+    let place = tempfile::tempdir().expect("a directory");
+    let (file, shards) = (path(place.path(), "all.rdb"), Shards::of(2, &Plan::of(1)));
+    let (cluster, node) = (shards.client_address(1), shards.node((1, 1)));
+    let ((keys, _waiter), mut client) = (borrow_streams(node), node.connect());
+    // The import sends this one in pieces, and then renames it.
+    let large = keys.iter().find(|it| kv::key_slot(it.as_bytes()) > 12_000);
+    let large = large.expect("a key of shard 2");
+    for id in ["1-1", "1-2", "1-3"] {
+        client.call(&["XADD", large, id, "field", &"x".repeat(600_000)]);
+    }
+    succeed(&["export", &file, "--cluster", &cluster]);
+    add_entries(&mut client, &keys, "2-0");
+    succeed(&["import", &file, "--replace", "--cluster", &cluster]);
+    for key in &keys {
+        let length = if key == large { 4 } else { 1 };
+        assert_eq!(
+            client.call(&["XLEN", key]).as_integer(),
+            Some(length),
+            "{key}"
+        );
+    }
+}
+
+#[test]
+fn a_lost_shard_returns_with_the_keys_that_it_had_lent() {
     let place = tempfile::tempdir().expect("a directory");
     let [archive, backup, file] = ["archive", "backup", "all.rdb"].map(|it| path(place.path(), it));
     let plan = Plan::of(1).set("archive", &archive);
     let mut shards = Shards::of(2, &plan.set("archive-lag", "250ms"));
     let (cluster, node) = (shards.client_address(1), shards.node((1, 1)));
-    let names = (0..20).map(|number| format!("key{number}"));
-    let keys = Vec::from_iter(names.chain([anchor_key("key")]));
-    let await_loans = || {
-        wait_until("the first shard has all keys", || {
-            node.own_key_count() == keys.len()
-        });
-    };
-    // A wait keeps its keys in the first shard.
-    let (mut waiter, mut client) = (node.connect(), node.connect());
-    let names = keys.iter().map(String::as_str);
-    let wait = ["XREAD", "BLOCK", "0", "STREAMS"].into_iter().chain(names);
-    let wait = Vec::from_iter(wait.chain(keys.iter().map(|_| "9-9")));
-    waiter.send(&encode(&wait)).expect("sent");
-    wait_until("the wait has borrowed", || loan_count(node) > 0);
-    let fill = |client: &mut Connection, id: &str| {
-        for key in &keys {
-            client.call(&["XADD", key, id, "field", "value"]);
-        }
-    };
-    fill(&mut client, "1-0");
-    // The import sends this one in pieces, and then renames it.
-    let large = keys.iter().find(|it| kv::key_slot(it.as_bytes()) > 12_000);
-    let (large, ids) = (large.expect("a key of shard 2"), ["1-1", "1-2", "1-3"]);
-    for id in ids {
-        client.call(&["XADD", large, id, "field", &"x".repeat(600_000)]);
-    }
-    await_loans();
-    succeed(&["export", &file, "--cluster", &cluster]);
-    fill(&mut client, "2-0");
-    succeed(&["import", &file, "--replace", "--cluster", &cluster]);
-    // The large key drives slots out of its shard. They must be back before the backup, or that would lack them.
-    shards.await_rest_with(|first_count| first_count > 8_700);
-    let deleted = client.call(&[&["XDEL", large], &ids[..]].concat());
-    assert_eq!(deleted.as_integer(), Some(3));
-    shards.await_rest_with(|first_count| first_count <= 8_700);
-    // The large key may have drawn the wait to its own shard.
-    drop(waiter);
-    wait_until("all keys are at home", || {
-        let recalled = [1, 2].map(|it| shards.node((it, 1)).ask(&["QUORATE", "SHARD", "RECALL"]));
-        recalled.iter().all(|it| it.as_integer() == Some(0))
-    });
-    // Without a heavy key, a wait follows any loan that its node still knows of.
-    let anchor = keys.last().expect("a key");
-    client.call(&["XADD", anchor, "2-0", "field", &"x".repeat(70_000)]);
-    let mut waiter = node.connect();
-    waiter.send(&encode(&wait)).expect("sent");
-    await_loans();
-    assert_eq!(client.call(&["XDEL", anchor, "2-0"]).as_integer(), Some(1));
-    fill(&mut client, "3-0");
-
+    let ((keys, waiter), mut client) = (borrow_streams(node), node.connect());
+    add_entries(&mut client, &keys, "2-0");
     succeed(&["backup", &backup, "--cluster", &cluster]);
-    fs::remove_file(&file).expect("removed");
     let alone = run(&[
         "export",
         &file,
