@@ -195,9 +195,8 @@ impl<K: Copy + Ord> Client<K> {
     /// otherwise take a key from each other until its journeys outweigh their streams.
     fn insists(&self, place: &Place<'_>, at: At) -> bool {
         let is_blocking = matches!(self.jobs[at.0].kind, Kind::Blocking(..));
-        let patience_us = place.timeout_us / 100 * PATIENCE_PERCENT;
         self.jobs.part(at).span.as_deref().is_some_and(|span| {
-            (span.asking_since_us).is_some_and(|it| place.now_us >= it + patience_us)
+            (span.asking_since_us).is_some_and(|it| place.now_us >= it + patience_us(place))
                 && (is_blocking || span.miss_count > CONTESTED_MISSES_MAX / 2)
                 && !span.is_large()
         })
@@ -322,7 +321,7 @@ impl<K: Copy + Ord> Client<K> {
                 // Each such script would stop a stretch, and leave its declared keys far from its others.
                 self.stretch.rest(place.now_us);
             }
-            self.count_miss(shared, at, waited_us);
+            self.count_miss((shared, place), at, waited_us);
         }
         self.bounce(at, waited_us);
     }
@@ -339,7 +338,7 @@ impl<K: Copy + Ord> Client<K> {
             shared.routes.redirect(place.state, slot, address);
         }
         (self.span_of(shard, at)).forget_slot(&mut shared.lent, shard, slot);
-        self.count_miss(shared, at, waited_us);
+        self.count_miss((shared, place), at, waited_us);
         self.bounce(at, waited_us);
     }
 
@@ -390,7 +389,12 @@ impl<K: Copy + Ord> Client<K> {
         }
     }
 
-    fn count_miss(&mut self, shared: &mut Shared<K>, at: At, waited_us: u64) {
+    fn count_miss(
+        &mut self,
+        (shared, place): (&mut Shared<K>, &Place<'_>),
+        at: At,
+        waited_us: u64,
+    ) {
         shared.miss_count += 1;
         let is_blocking = matches!(self.jobs[at.0].kind, Kind::Blocking(..));
         let Some(span) = self.jobs.span_mut(at) else {
@@ -399,6 +403,9 @@ impl<K: Copy + Ord> Client<K> {
         if is_blocking && waited_us >= WAITED_US {
             span.miss_count = 0;
             span.forget_weights();
+            // A wait that has kept its keys for so long is in no fight for them.
+            span.asking_since_us
+                .take_if(|_| waited_us >= patience_us(place));
             self.pace.renew_deadline();
         }
         span.miss_count += 1;
@@ -406,6 +413,10 @@ impl<K: Copy + Ord> Client<K> {
             self.pace.hurry_for(at);
         }
     }
+}
+
+fn patience_us(place: &Place<'_>) -> u64 {
+    place.timeout_us / 100 * PATIENCE_PERCENT
 }
 
 fn may_hurry(span: &Span, is_key_kept: bool) -> bool {

@@ -302,9 +302,11 @@ impl<K: Copy + Ord> Client<K> {
         };
         let mut job = Job::new(&request.operation, request.need, setting);
         let has_slots = request.crosses || matches!(request.need, Some(Need::Slot(_)) | None);
-        if let Operation::Command(spec, args) = request.operation && has_slots && self.context.database == 0
-// A large operation fills its round anyway, so it stays a barrier.
-&& !(request.crosses && args.len() as u64 > LARGE_KEY_COUNT)
+        // A large operation fills its round anyway, so it stays a barrier.
+        if let Operation::Command(spec, args) = request.operation
+            && has_slots
+            && self.context.database == 0
+            && !(request.crosses && args.len() as u64 > LARGE_KEY_COUNT)
         {
             job.rank = Rank::of(spec, request.crosses, order);
             job.is_ranked_by_setting = may_move

@@ -71,6 +71,21 @@ fn waits_that_share_a_key_bring_their_backlogs_together() {
 }
 
 #[test]
+fn an_old_wait_that_loses_its_key_once_draws_no_backlog() {
+    let mut shards = three_shards();
+    let ([source, b, c], plain) = (keys(&mut shards, "k"), Plain::new(&mut shards, 1));
+    fill(&mut shards, plain, &b, 500);
+    fill(&mut shards, plain, &c, 550);
+    begin_wait(&mut shards, 3, &format!("BLMOVE {source} {c} LEFT LEFT 0"));
+    for _ in 0..3 {
+        shards.run_ms(3_000);
+        let text = format!("MULTI;DEL {source};LPUSH {b} job;EXEC");
+        assert!(plain.ask(&mut shards, &text).ends_with(']'));
+        assert!(!is_lent(&mut shards, &b));
+    }
+}
+
+#[test]
 fn a_wait_or_a_recent_use_holds_a_key_at_its_home() {
     let mut shards = three_shards();
     let ([low, hot, queue], plain) = (keys(&mut shards, "k"), Plain::new(&mut shards, 1));
