@@ -151,6 +151,7 @@ pub(super) fn pipelining(
 #[inline]
 fn pads_much(spec: &CommandSpec, args: &[&[u8]]) -> bool {
     matches!(spec.bound, Bound::Length(length) if length(args) > PADDED_BYTES_MAX)
+        || matches!(spec.name, "bf.reserve" | "bf.insert" | "bf.loadchunk")
 }
 
 /// Returns true for a script whose first key has a hash tag. It may use undeclared keys of that slot, as BullMQ does.

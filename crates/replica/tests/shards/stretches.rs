@@ -318,6 +318,7 @@ fn a_key_that_a_short_request_makes_large_grows_at_its_home() {
     for template in [
         "SETBIT a# 80000 1;PUBLISH done #",
         "MULTI;SETRANGE b# 9000 x;EXEC",
+        "MULTI;BF.RESERVE c# 0.01 9000;EXEC",
     ] {
         assert!(
             !plain
