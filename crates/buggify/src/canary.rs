@@ -377,6 +377,12 @@ canaries! {
     LoanOvertakesFeed = 90;
     /// A borrower keeps idle keys for ever.
     IdleLoansStay = 90;
+    /// A key gains no weight by its journeys.
+    JourneyAddsNoWeight = 90, hidden;
+    /// A large key follows small ones.
+    BacklogHasNoWeight = 90, hidden;
+    /// A home reads its copy of a key that a silent borrower may change.
+    ChangedCopyIsRead = 90, hidden;
     /// A replaced home serves its slots before the first shard has returned their keys.
     NewHomeIgnoresLoans = 90;
     /// A read over several shards confirms keys that have changed.

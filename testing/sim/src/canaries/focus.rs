@@ -414,6 +414,11 @@ impl Focus {
             Canary::LendKeepsWaits | Canary::ReturnKeepsWaits | Canary::IdleLoansStay => {
                 (STEADY_LOANS, Some("liveness"))
             }
+            Canary::JourneyAddsNoWeight | Canary::BacklogHasNoWeight => (
+                &[CalmLoans, Backlogs, Without(F::ShardLost)],
+                Some("settling"),
+            ),
+            Canary::ChangedCopyIsRead => (&[CalmLoans, With(F::ShardDown)], None),
             Canary::FlushMissesLoans => (&[CalmLoans, FinalFlush], Some("whole keyspace")),
             Canary::RelaySkipsLentKeys | Canary::ListedKeysNotChecked => {
                 (STEADY_LOANS, Some("whole keyspace"))

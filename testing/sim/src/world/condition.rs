@@ -69,6 +69,8 @@ pub enum Condition {
     CalmShards,
     /// The same, but they lend many.
     CalmLoans,
+    /// The run has shards, and some of their keys are large.
+    Backlogs,
     /// The run has shards, and ends with a flush.
     FinalFlush,
 }
@@ -118,6 +120,9 @@ pub fn all_hold(conditions: &[Condition], seed: u64, profile: Profile) -> bool {
         Condition::Eviction => workload.limits.evicts,
         Condition::Feeds => workload.feeds.followers > 0,
         Condition::Searches => workload.searchers.count > 0,
-        Condition::CalmShards | Condition::CalmLoans | Condition::FinalFlush => false,
+        Condition::CalmShards
+        | Condition::CalmLoans
+        | Condition::Backlogs
+        | Condition::FinalFlush => false,
     })
 }

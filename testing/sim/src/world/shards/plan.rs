@@ -182,6 +182,7 @@ pub(in crate::world) fn all_hold(conditions: &[Condition], seed: u64) -> bool {
         Condition::CalmShards => is_calm && plan.crossing_percent == 0,
         Condition::CalmLoans => is_calm && plan.crossing_percent >= 60,
         Condition::RarePath(point) => plan.active_points().contains(&point),
+        Condition::Backlogs => plan.has_large_keys,
         Condition::FinalFlush => plan.ends_with_flush,
         Condition::Consumers => plan.has_catcher,
         Condition::Feeds => plan.feed_us.is_some(),
