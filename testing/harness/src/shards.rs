@@ -77,19 +77,6 @@ impl Shards {
         wait_until("the slots rest", || self.is_resting());
     }
 
-    /// Waits until no slot has to move, and the first shard's number of slots passes a test.
-    pub fn await_rest_with(&self, is_wanted: impl Fn(i64) -> bool) {
-        wait_until("the slots rest where they should", || {
-            let status = self
-                .ask_first(&["QUORATE", "SHARD", "STATUS"])
-                .filter(is_resting);
-            let count = |status: &Value| {
-                field(field(status, "shards")?.as_slice()?.first()?, "slot-count")?.as_integer()
-            };
-            status.as_ref().and_then(count).is_some_and(&is_wanted)
-        });
-    }
-
     /// Returns true if the first shard has nothing to do.
     pub fn is_resting(&self) -> bool {
         self.ask_first(&["QUORATE", "SHARD", "STATUS"])
