@@ -282,6 +282,37 @@ fn garbage_is_freed_as_fast_as_one_entry_makes_it() {
 }
 
 #[test]
+fn a_start_takes_no_more_memory_than_the_running_store() {
+    /// A block of the snapshot with its decoded keys, and one run of expiries.
+    const BUFFER_BYTES: u64 = 1 << 20;
+    let mut excesses = Vec::new();
+    for (line, count, value_bytes) in [
+        ("SET session:$# 1 EX 9#", 20_000, 100),
+        ("HSETEX $# EX 9# FIELDS 1 f v", 8_000, 200),
+        ("SET # #$", 8_000, 600),
+        ("HSET # job #$", 8_000, 600),
+        ("JSON.SET # . [#,\"#$\"]", 8_000, 600),
+        ("BF.RESERVE # 0.01 2000", 2_000, 0),
+        ("LPUSH k #$", 8_000, 700),
+        ("SADD k #$", 8_000, 500),
+        ("HSETEX k EX 9# FIELDS 1 #$ v", 8_000, 300),
+        ("ZADD k # #$", 8_000, 300),
+        ("XADD k #-1 f $", 8_000, 600),
+    ] {
+        let mut store = Measured::new(1, value_bytes);
+        let running_bytes = store.run(line, 0..count).meter.bytes();
+        let meter = Meter::start();
+        let loaded = store.replica.reloaded();
+        let peak_bytes = meter.peak_bytes();
+        assert_eq!(loaded.store.data_bytes(), store.replica.store.data_bytes());
+        if peak_bytes > running_bytes / 20 * 21 + BUFFER_BYTES {
+            excesses.push(format!("{line}: {peak_bytes} bytes for {running_bytes}"));
+        }
+    }
+    assert_eq!(excesses, [""; 0]);
+}
+
+#[test]
 fn a_queue_seldom_allocates() {
     for length in [10, 50, 5_000] {
         let mut queue = kv::tree::Tree::<kv::tree::Items>::new();

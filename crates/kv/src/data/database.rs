@@ -72,11 +72,11 @@ pub(crate) struct Database {
 }
 
 impl Database {
-    /// A database of these keys. `expiries` are those of all keys that expire, in any order.
-    pub(crate) fn from_parts(keys: Keyspace, expiries: Vec<(Due, Key)>) -> Self {
+    /// A database of these keys. `expiries` are those of all keys that expire.
+    pub(crate) fn from_parts(keys: Keyspace, expiries: Expiries) -> Self {
         Database {
             keys,
-            expiries: Expiries::new(expiries),
+            expiries,
             expired_count: Cell::new(0),
             expired: Vec::new(),
             garbage: GarbageQueue::default(),
@@ -306,7 +306,7 @@ impl Database {
         self.noted.note_all();
         Database {
             expiries: std::mem::take(&mut self.expiries),
-            ..Database::from_parts(self.keys.take(), Vec::new())
+            ..Database::from_parts(self.keys.take(), Expiries::default())
         }
     }
 
@@ -493,7 +493,7 @@ mod tests {
     #[test]
     fn an_update_without_an_event_changes_no_version_and_makes_no_key() {
         let keys = Keyspace::of_kind(Placement::new([0; 16]), None);
-        let mut database = Database::from_parts(keys, Vec::new());
+        let mut database = Database::from_parts(keys, Expiries::default());
         let looks = |string: &mut StringValue| (string.length(), None);
         let updated = database.update(b"key", 5, 1, looks).expect("no other type");
         assert_eq!((updated.result, database.keys().key_count()), (0, 0));

@@ -1,11 +1,14 @@
 //! The keys of a database, ordered by the time at which they expire.
 
+mod sorter;
+
 use std::cmp::Ordering;
 use std::num::NonZeroU64;
 
+use self::sorter::Sorter;
 use super::defrag::defrag_fields;
 use super::keyspace::{EntryRef, Key, NewEntry};
-use super::tree::{Builder, ByKey, Garbage, Layout, Tree, Write};
+use super::tree::{ByKey, Garbage, Layout, Tree, Write};
 use super::values::NewValue;
 use crate::work::meter;
 
@@ -52,26 +55,6 @@ pub(crate) struct Expiries {
 }
 
 impl Expiries {
-    /// Builds the index from different keys in any order.
-    #[expect(clippy::disallowed_methods, reason = "the keys differ")]
-    pub(crate) fn new(mut keys: Vec<(Due, Key)>) -> Self {
-        keys.sort_unstable_by(|(left, left_key), (right, right_key)| {
-            (left.at_ms, left_key).cmp(&(right.at_ms, right_key))
-        });
-        let part = |is_volatile| {
-            let mut builder = Builder::new();
-            for (due, key) in keys.iter().filter(|it| it.0.is_volatile == is_volatile) {
-                let pushed = builder.push((due.at_ms, key.as_bytes()));
-                pushed.expect("no key is there twice");
-            }
-            Schedule(builder.finish())
-        };
-        meter::free(|| Expiries {
-            volatile: part(true),
-            persistent: part(false),
-        })
-    }
-
     /// Moves a key within the index, or into it, or out of it.
     #[inline]
     pub(crate) fn update(&mut self, key: &[u8], before: Option<Due>, after: Option<Due>) {
@@ -115,6 +98,29 @@ impl Expiries {
             true => &mut self.volatile.0,
             false => &mut self.persistent.0,
         }
+    }
+}
+
+/// Builds [`Expiries`] from different keys in any order.
+#[derive(Debug, Default)]
+pub(crate) struct ExpiriesBuilder {
+    volatile: Sorter,
+    persistent: Sorter,
+}
+
+impl ExpiriesBuilder {
+    pub(crate) fn push(&mut self, due: Due, key: Key) {
+        match due.is_volatile {
+            true => self.volatile.push(due.at_ms, key),
+            false => self.persistent.push(due.at_ms, key),
+        }
+    }
+
+    pub(crate) fn finish(self) -> Expiries {
+        meter::free(|| Expiries {
+            volatile: self.volatile.finish(),
+            persistent: self.persistent.finish(),
+        })
     }
 }
 

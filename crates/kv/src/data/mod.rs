@@ -33,7 +33,7 @@ pub(crate) use self::defrag::Mover;
 pub use self::defrag::{Allocator, DefragPass};
 pub(crate) use self::digest::{Digest, state_hash};
 pub use self::events::KeyEvent;
-pub(crate) use self::expiries::Due;
+pub(crate) use self::expiries::{Due, Expiries, ExpiriesBuilder};
 pub(crate) use self::keyspace::{
     Entry, EntryRef, FrozenKeyspace, FrozenSegment, Keyspace, Placement, Position,
 };

@@ -20,8 +20,8 @@ use super::unit::Unit;
 use super::users::{Acting, Users};
 use super::waits::Waits;
 use crate::data::{
-    Allocator, Database, DefragPass, Garbage, Key, KeyEvent, Keyspace, Mover, Placement, Position,
-    Skew, entry_bytes,
+    Allocator, Database, DefragPass, Expiries, Garbage, Key, KeyEvent, Keyspace, Mover, Placement,
+    Position, Skew, entry_bytes,
 };
 use crate::system::{
     Catalogue, DATABASE_COUNT, SYSTEM_DATABASE, Scripts, Setting, SettingValues, Subscribers,
@@ -533,6 +533,6 @@ pub(crate) fn empty_databases(secret: [u8; 16]) -> Vec<Database> {
     let placement = Placement::new(secret);
     (0..=TRANSIT_DATABASE)
         .map(|number| Keyspace::of_kind(placement.clone(), counter_of(number)))
-        .map(|keys| Database::from_parts(keys, Vec::new()))
+        .map(|keys| Database::from_parts(keys, Expiries::default()))
         .collect()
 }

@@ -4,7 +4,7 @@ use thiserror::Error;
 
 use super::block::{DecodedBlock, OpenEntry};
 use crate::data::keyspace::{Builder, PushError};
-use crate::data::{Database, Due, Entry, Key, Placement, Pool};
+use crate::data::{Database, Due, Entry, ExpiriesBuilder, Placement, Pool};
 use crate::runtime::VERSION_OPERATION_BITS;
 use crate::store::Store;
 use crate::system::{SYSTEM_DATABASE, TRANSIT_DATABASE, counter_of, is_bookkeeping};
@@ -78,7 +78,7 @@ pub struct SnapshotLoader {
     /// The keys of the database being loaded.
     keys: Builder,
     /// Its expiries.
-    expiries: Vec<(Due, Key)>,
+    expiries: ExpiriesBuilder,
     /// An entry that continues in the next block.
     open: Option<OpenEntry>,
     key_count: usize,
@@ -96,7 +96,7 @@ impl SnapshotLoader {
             databases: Vec::new(),
             secret,
             keys: Builder::new(placement.clone(), None),
-            expiries: Vec::new(),
+            expiries: ExpiriesBuilder::default(),
             open: None,
             key_count: 0,
             pool: Pool::open(secret),
@@ -166,7 +166,9 @@ impl SnapshotLoader {
             PushError::Order => LoadError::OutOfOrder { database },
             PushError::Crowded => LoadError::Malformed,
         })?;
-        self.expiries.extend(expiry);
+        if let Some((due, key)) = expiry {
+            self.expiries.push(due, key);
+        }
         Ok(())
     }
 
@@ -175,7 +177,7 @@ impl SnapshotLoader {
         let next = Builder::new(self.placement.clone(), counter);
         let keys = std::mem::replace(&mut self.keys, next);
         let expiries = std::mem::take(&mut self.expiries);
-        let database = Database::from_parts(keys.finish(), expiries);
+        let database = Database::from_parts(keys.finish(), expiries.finish());
         self.databases.push(database);
     }
 }
