@@ -32,6 +32,19 @@ fn a_list_that_grew_at_one_end_is_full() {
 }
 
 #[test]
+fn a_backlog_keeps_no_room_in_its_full_leaves() {
+    for sizes in [700..701, 520..521, 1_400..1_401, 200..1_200] {
+        let (mut list, mut bytes) = (Tree::<Items>::new(), 0);
+        for number in 0..4_000 {
+            let size = sizes.start + hash(number) as usize % sizes.len();
+            list.push_front(&vec![0; size]);
+            bytes += size;
+        }
+        assert!(list.heap_bytes() <= bytes / 5 * 6, "{sizes:?}: {list:?}");
+    }
+}
+
+#[test]
 fn a_sorted_set_takes_80_bytes_for_a_member_of_20() {
     let mut by_member = Tree::<MemberScores>::new();
     let mut by_score = Tree::<Scores>::new();

@@ -342,7 +342,8 @@ fn splice_leaf<L: Layout>(
         None => false,
     };
     let new = match is_at_end && path.children.len() >= RESERVING_HEIGHT_MIN {
-        true => Strip::of_element(new, LEAF_RECORDS_MAX),
+        // Further elements of this size fill that room, so the full leaf needs no copy to shrink.
+        true => Strip::of_element(new, size * (LEAF_RECORDS_MAX / size).max(1)),
         false => Strip::of_element(new, size),
     };
     change.added = new.sum();

@@ -421,9 +421,9 @@ impl<L: Layout> Strip<L> {
         change
     }
 
-    /// Gives back unused room, if there is much of it.
+    /// Gives back unused room, if a smaller block of the allocator holds the records.
     pub(super) fn shrink(&mut self) {
-        if self.is_too_large_for(self.packed_bytes()) {
+        if size_class(COUNTS_BYTES + HEAD_BYTES + self.packed_bytes()) < self.heap_bytes() {
             *self = Strip::of_records(&[self.records()], self.sum());
         }
     }
