@@ -41,7 +41,7 @@ pub struct Usage {
     pub cpu_system_us: u64,
 }
 
-/// The machine, cgroup or resource limit that leaves this process the least memory. All is 0 if that is unknown.
+/// The memory that the machine, the cgroups and the resource limits leave to this process. All is 0 if that is unknown.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Memory {

@@ -42,7 +42,17 @@ struct Limit {
     free_bytes: u64,
 }
 
-/// Measures the limit that leaves the least memory.
+impl Limit {
+    /// Joins two limits. The size sets a node's reserve, so a small container must not get that of its busy machine.
+    fn within(self, other: Limit) -> Limit {
+        Limit {
+            total_bytes: self.total_bytes.min(other.total_bytes),
+            free_bytes: self.free_bytes.min(other.free_bytes),
+        }
+    }
+}
+
+/// Measures the smallest limit, and the least memory that any limit leaves.
 pub fn memory() -> Memory {
     let status = read(Path::new("/proc/self/status")).unwrap_or_default();
     let resident_bytes = kib_field(&status, "VmRSS:");
@@ -62,7 +72,7 @@ pub fn memory() -> Memory {
         })
     });
     let limits = machine.into_iter().chain(cgroups).chain(resources);
-    let tightest = limits.min_by_key(|limit| limit.free_bytes);
+    let tightest = limits.reduce(Limit::within);
     Memory {
         total_bytes: tightest.map_or(0, |it| it.total_bytes),
         free_bytes: tightest.map_or(0, |it| it.free_bytes),
@@ -216,6 +226,18 @@ mod tests {
     fn the_size_at_which_the_kernel_throttles_is_a_limit() {
         assert_eq!(limits("0::/c\n"), [(600, 600)]);
         assert_eq!(limits("0::/d\n"), [(600, 600)]);
+    }
+
+    #[test]
+    fn a_small_container_on_a_busy_machine_keeps_its_own_size() {
+        let [host, container, both] =
+            [(16_000, 1_100), (2_000, 1_960), (2_000, 1_100)].map(|(total_bytes, free_bytes)| {
+                Limit {
+                    total_bytes,
+                    free_bytes,
+                }
+            });
+        assert_eq!(host.within(container), both);
     }
 
     #[test]

@@ -14,7 +14,7 @@ pub(crate) fn stats() -> HostStats {
     }
 }
 
-/// Measures the limit that leaves the least memory. `reserve_bytes` is `memory-reserve`.
+/// Measures the memory that all limits leave. `reserve_bytes` is `memory-reserve`.
 pub(crate) fn memory_sample(reserve_bytes: Option<u64>) -> MemorySample {
     let memory = platform::memory();
     MemorySample {

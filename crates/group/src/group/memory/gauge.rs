@@ -4,7 +4,7 @@
 const RESERVE_BYTES_MIN: u64 = 64 << 20;
 const RESERVE_BYTES_MAX: u64 = 1 << 30;
 
-/// The memory of the machine, cgroup or resource limit that leaves this node the least.
+/// The memory that the machine, the cgroups and the resource limits leave to this node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MemorySample {
     /// The size of that memory; 0 if it is unknown.
