@@ -60,7 +60,7 @@ use self::channel::Stop;
 use self::deliver::Delivery;
 use self::receive::{Arrival, Receiving};
 use self::scrub::Scrub;
-use self::write::{Job, Writing};
+use self::write::{Job, Urgency, Writing};
 use crate::peer::codec::Scope;
 use crate::peer::{Detached, SnapshotTarget};
 
@@ -208,7 +208,7 @@ pub(crate) struct Snapshots {
     directory: Directory,
     outbox: Arc<Outbox>,
     stop: Stop,
-    is_urgent: Arc<AtomicBool>,
+    urgency: Arc<Urgency>,
     /// True while a load waits for the snapshot that is being written.
     is_awaited: bool,
     /// The process's memory when that snapshot began.
@@ -263,7 +263,7 @@ impl Snapshots {
     ) -> io::Result<Snapshots> {
         let outbox = Arc::new(Outbox::new(waker));
         outbox.measure(&directory);
-        let (stop, is_urgent) = (Stop::default(), Arc::new(AtomicBool::new(false)));
+        let (stop, urgency) = (Stop::default(), Arc::<Urgency>::default());
         let scrubbed_bytes = Arc::<AtomicU64>::default();
         let mut writing = Writing {
             directory: directory.clone(),
@@ -272,7 +272,7 @@ impl Snapshots {
             bytes_per_second: settings.bytes_per_second,
             outbox: Arc::clone(&outbox),
             stop: stop.clone(),
-            is_urgent: Arc::clone(&is_urgent),
+            urgency: Arc::clone(&urgency),
             log_syncs,
             scrubbed_bytes: Arc::clone(&scrubbed_bytes),
         };
@@ -280,10 +280,9 @@ impl Snapshots {
         let writer = thread::Builder::new()
             .name("snapshots".into())
             .spawn(move || {
-                crate::os::lower_priority();
                 let directory = writing.directory.clone();
                 let rate = settings.scrub_bytes_per_second;
-                writing.serve(&todo, Scrub::new(directory, rate, Instant::now()));
+                writing.serve(todo, Scrub::new(directory, rate, Instant::now()));
             })?;
         let (newest, uncompressed_bytes) = loaded.unzip();
         let statistics = SnapshotStatistics {
@@ -296,7 +295,7 @@ impl Snapshots {
             directory,
             outbox,
             stop: stop.clone(),
-            is_urgent,
+            urgency,
             is_awaited: false,
             resident_bytes_before: 0,
             is_disk_low: Arc::default(),
@@ -358,12 +357,14 @@ impl Snapshots {
             / 100;
         let due = share.clamp(self.settings.log_bytes_min, self.settings.log_bytes_max);
         let bound = due.saturating_mul(URGENT_PARTS) + self.settings.log_bytes_spare;
-        let holds_memory = self.statistics.is_writing
-            && (self.is_awaited
-                || memory.is_short
-                || memory.has_many_copies(self.resident_bytes_before));
-        let is_urgent = is_disk_low || log_disk_bytes > bound || holds_memory;
-        self.is_urgent.store(is_urgent, Ordering::Relaxed);
+        let is_writing = self.statistics.is_writing;
+        let is_needed = is_writing && (self.is_awaited || memory.is_short);
+        let has_copies = is_writing && memory.has_many_copies(self.resident_bytes_before);
+        let is_urgent = is_disk_low || log_disk_bytes > bound || is_needed || has_copies;
+        self.urgency.lifts_rate.store(is_urgent, Ordering::Relaxed);
+        self.urgency
+            .lifts_priority
+            .store(is_needed, Ordering::Relaxed);
         self.is_disk_low.store(is_disk_low, Ordering::Relaxed);
     }
 

@@ -1,8 +1,11 @@
-//! A low-priority thread that writes snapshots, frees replaced state and scrubs files.
+//! A thread that writes snapshots, frees replaced state and scrubs files.
 //!
 //! It writes a frozen copy-on-write view, so the reactor never waits for it. A rate limit bounds
 //! its use of disk and CPU. While the log is being written, it leaves the disk idle nine tenths of
 //! the time.
+//!
+//! No thread can raise its priority again without privileges. So this one keeps the ordinary priority, and gives its work
+//! to threads with a low one. It finishes a snapshot itself if memory waits for that.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -38,6 +41,13 @@ pub(super) enum Job {
     Replaced(Box<Retired>, EntryId),
 }
 
+/// The restraints that a snapshot drops because it must end soon.
+#[derive(Debug, Default)]
+pub(super) struct Urgency {
+    pub(super) lifts_rate: AtomicBool,
+    pub(super) lifts_priority: AtomicBool,
+}
+
 /// The state of the writer thread.
 pub(super) struct Writing {
     pub(super) directory: Directory,
@@ -46,8 +56,7 @@ pub(super) struct Writing {
     pub(super) bytes_per_second: u64,
     pub(super) outbox: Arc<Outbox>,
     pub(super) stop: Stop,
-    /// Lifts the rate limit, because the snapshot must end soon.
-    pub(super) is_urgent: Arc<AtomicBool>,
+    pub(super) urgency: Arc<Urgency>,
     /// Counts the syncs of the log, which is on the same disk.
     pub(super) log_syncs: Arc<AtomicU64>,
     /// Bytes that scrubbing has verified.
@@ -56,17 +65,21 @@ pub(super) struct Writing {
 
 impl Writing {
     /// Runs jobs until the channel closes. Scrubs files while idle.
-    pub(super) fn serve(&mut self, todo: &Receiver<Job>, mut scrub: Scrub) {
+    pub(super) fn serve(&mut self, mut todo: Receiver<Job>, mut scrub: Scrub) {
+        while let Some(job) = in_background(|| self.scrub_until_job(&mut todo, &mut scrub)) {
+            scrub.forget();
+            self.carry_out(job, &mut scrub);
+        }
+    }
+
+    fn scrub_until_job(&self, todo: &mut Receiver<Job>, scrub: &mut Scrub) -> Option<Job> {
         loop {
             let job = match scrub.wait(Instant::now()) {
                 Some(wait) => todo.recv_timeout(wait),
                 None => todo.recv().map_err(RecvTimeoutError::from),
             };
             match job {
-                Ok(job) => {
-                    scrub.forget();
-                    self.carry_out(job, &mut scrub);
-                }
+                Ok(job) => return Some(job),
                 Err(RecvTimeoutError::Timeout) => {
                     let step = scrub.step(Instant::now());
                     self.scrubbed_bytes.fetch_add(step.bytes, Ordering::Relaxed);
@@ -78,7 +91,7 @@ impl Writing {
                         self.outbox.complete(Completion::Lost { is_damage });
                     }
                 }
-                Err(RecvTimeoutError::Disconnected) => return,
+                Err(RecvTimeoutError::Disconnected) => return None,
             }
         }
     }
@@ -91,7 +104,8 @@ impl Writing {
                 let _ = answer.send(true);
             }
             Job::Replaced(state, by) => {
-                drop(state);
+                let mut state = Some(state);
+                in_background(|| drop(state.take()));
                 self.remove_replaced(by);
             }
             Job::SetRates(write_rate, scrub_rate) => {
@@ -177,30 +191,37 @@ impl Writing {
             false => snapshot.frozen.blocks(),
         };
         let mut saved_bytes = 0;
-        while let Some(block) = blocks.next() {
-            let began = Instant::now();
-            writer.block(&block)?;
-            let now = Instant::now();
-            // The rate also limits processor time, which follows the size before compression.
-            let bytes = block.len() as u64 + (blocks.saved_bytes() - saved_bytes);
-            saved_bytes = blocks.saved_bytes();
-            let rest = match log.is_active(now) {
-                true => pace.moved_beside(bytes, now - began, now),
-                false => pace.moved(bytes, now),
-            };
-            if self.stop.is_raised() {
-                return Err(Failure::Stopped);
+        let mut write_while = |goes_on: &dyn Fn() -> bool| {
+            while goes_on()
+                && let Some(block) = blocks.next()
+            {
+                let began = Instant::now();
+                writer.block(&block)?;
+                let now = Instant::now();
+                // The rate also limits processor time, which follows the size before compression.
+                let bytes = block.len() as u64 + (blocks.saved_bytes() - saved_bytes);
+                saved_bytes = blocks.saved_bytes();
+                let rest = match log.is_active(now) {
+                    true => pace.moved_beside(bytes, now - began, now),
+                    false => pace.moved(bytes, now),
+                };
+                if self.stop.is_raised() {
+                    return Err(Failure::Stopped);
+                }
+                self.rest(rest)?;
+                if measured.elapsed() >= MEASURE_INTERVAL {
+                    measured = Instant::now();
+                    self.outbox.measure(&self.directory);
+                }
+                if told.elapsed() >= PROGRESS_INTERVAL {
+                    told = Instant::now();
+                    info!(bytes = writer.bytes(), "still writing a snapshot");
+                }
             }
-            self.rest(rest)?;
-            if measured.elapsed() >= MEASURE_INTERVAL {
-                measured = Instant::now();
-                self.outbox.measure(&self.directory);
-            }
-            if told.elapsed() >= PROGRESS_INTERVAL {
-                told = Instant::now();
-                info!(bytes = writer.bytes(), "still writing a snapshot");
-            }
-        }
+            Ok(())
+        };
+        in_background(|| write_while(&|| !self.urgency.lifts_priority.load(Ordering::Relaxed)))?;
+        write_while(&|| true)?;
         drop(blocks);
         let found = writer.finish()?;
         let uncompressed_bytes = found.bytes + saved_bytes;
@@ -209,7 +230,7 @@ impl Writing {
 
     /// Sleeps for the rate limit, unless the snapshot is urgent.
     fn rest(&self, mut rest: Duration) -> Result<(), Failure> {
-        while rest > Duration::ZERO && !self.is_urgent.load(Ordering::Relaxed) {
+        while rest > Duration::ZERO && !self.urgency.lifts_rate.load(Ordering::Relaxed) {
             let step = rest.min(REST_MAX);
             thread::sleep(step);
             rest -= step;
@@ -218,6 +239,22 @@ impl Writing {
             }
         }
         Ok(())
+    }
+}
+
+/// Runs some work on a thread of low priority, and waits for it. Runs it here if no thread can start.
+fn in_background<T: Send>(mut work: impl FnMut() -> T + Send) -> T {
+    let joined = thread::scope(|scope| {
+        let builder = thread::Builder::new().name("snapshots".into());
+        let spawned = builder.spawn_scoped(scope, || {
+            crate::os::lower_priority();
+            work()
+        });
+        spawned.map(|it| it.join())
+    });
+    match joined {
+        Ok(result) => result.unwrap_or_else(|panic| std::panic::resume_unwind(panic)),
+        Err(_) => work(),
     }
 }
 
