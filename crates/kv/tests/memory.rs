@@ -429,6 +429,64 @@ fn workers_drain_a_full_store_and_get_nothing_more_while_they_acknowledge_nothin
     }
 }
 
+/// Returns a store that is full for either reason, with 500 jobs in the list `wait`.
+fn full_queues(level: u32) -> [Replica; 2] {
+    [true, false].map(|has_maxmemory| {
+        let mut replica = Replica::new();
+        replica.store.set_feature_level(level);
+        replica.run(&format!("RPUSH wait{}", " job".repeat(500)));
+        replica.run("SETRANGE ballast 9000000 x");
+        match has_maxmemory {
+            true => limit(&mut replica, 1, "noeviction"),
+            false => drop(report_room(&mut replica, 0)),
+        }
+        replica
+    })
+}
+
+#[test]
+fn workers_move_jobs_and_renew_their_locks_in_a_full_store_from_level_8() {
+    let lock = "return(redis.call('set','lock',ARGV[1],'PX',9999))";
+    for mut replica in full_queues(7) {
+        for level in [7, 8] {
+            replica.store.set_feature_level(level);
+            for line in [
+                "LMOVE wait active LEFT LEFT",
+                "BLMOVE wait active LEFT LEFT 0",
+                "BRPOPLPUSH wait active 0",
+                &format!("EVAL redis.call('rpoplpush','wait','active'){lock} 0 mine"),
+                &format!("EVAL {lock} 0 mine"),
+            ] {
+                let reply = replica.run(line);
+                assert_eq!(reply.starts_with('-'), level == 7, "{line}: {reply}");
+            }
+        }
+        replica.expect(&[("LLEN active", ":4|")]);
+        for line in ["LPUSH wait job", &format!("EVAL {lock} 0 ours")] {
+            assert!(replica.run(line).starts_with("-OOM"), "{line}");
+        }
+    }
+}
+
+#[test]
+fn a_producer_that_begins_with_a_move_gets_only_the_allowance() {
+    for line in [
+        "EVAL redis.call('rpoplpush','wait','wait')redis.call('lpush','wait',ARGV[1]) 0 #####",
+        "RPOPLPUSH wait ##########",
+    ] {
+        for mut replica in full_queues(8) {
+            replica.run("RPOPLPUSH wait active");
+            let growth = growth_until_refused(&mut replica, line);
+            assert!((4_190_000..4_210_000).contains(&growth), "{line}: {growth}");
+            let mut replica = replica.reloaded();
+            assert!(replica.run(line).starts_with("-OOM"), "{line}");
+            assert!(replica.run("RPOPLPUSH wait active").starts_with('$'));
+            replica.run("DEL ballast");
+            assert!(replica.run(line).starts_with('$'), "{line}");
+        }
+    }
+}
+
 #[test]
 fn a_full_store_runs_a_new_script_without_keeping_it() {
     for mut replica in full_stores() {

@@ -243,3 +243,7 @@ pub const SETTLING: u32 = 8;
 /// The log stores the difference between its time and the wall clocks.
 #[doc(hidden)]
 pub const SKEW: u32 = 8;
+
+/// A full store moves elements between lists, and runs the scripts that begin with a move or renew a lock.
+#[doc(hidden)]
+pub const MOVES: u32 = 8;

@@ -32,6 +32,7 @@ impl Node<'_> {
         let lacks_memory = || {
             spec.flags.contains(CommandFlags::DENYOOM)
                 && self.group.store().stays_full()
+                && spec.needs_memory(self.group.store().feature_level())
                 && !self.group.holds_producers()
         };
         match self.lacks_level(spec, args) || lacks_memory() {

@@ -35,6 +35,8 @@ pub(crate) const MEMORY_ROOM: Table<Cluster, (), MemoryRoom> = Table::new("memor
 pub(crate) const MEMORY_RELIEF: Table<Cluster, (), Relief> = Table::new("memory:relief");
 /// The size that scripts and consumer groups may reach. It exists while the store is full.
 pub(crate) const MEMORY_CEILING: Table<Cluster, (), u64> = Table::new("memory:ceiling");
+/// The size of the data up to which workers may take jobs. It exists while the store is full.
+pub(crate) const MEMORY_ALLOWANCE: Table<Cluster, (), u64> = Table::new("memory:allowance");
 /// The keys that an LRU, LFU or LRM policy evicts next.
 pub(crate) const VICTIMS: Table<Slot, (), Victims> = Table::new("memory:victims");
 /// The index of the first of those victims that eviction has not passed.

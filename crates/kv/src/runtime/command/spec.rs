@@ -409,8 +409,15 @@ impl CommandSpec {
     pub fn needs_memory(&self, feature_level: u32) -> bool {
         /// HEXPIRE, HPEXPIRE, HEXPIREAT and HPEXPIREAT had the flag in release 0.2.0.
         const FIELD_EXPIRIES: RangeInclusive<u16> = 1017..=1020;
-        self.flags.contains(CommandFlags::DENYOOM)
-            || (feature_level < levels::NEWER_OPTIONS && FIELD_EXPIRIES.contains(&self.id.0))
+        match self.flags.contains(CommandFlags::DENYOOM) {
+            true => feature_level < levels::MOVES || !self.is_move(),
+            false => feature_level < levels::NEWER_OPTIONS && FIELD_EXPIRIES.contains(&self.id.0),
+        }
+    }
+
+    /// Returns true if the command moves one element from its first list to its second.
+    pub(crate) fn is_move(&self) -> bool {
+        matches!(self.name, "lmove" | "blmove" | "rpoplpush" | "brpoplpush")
     }
 
     /// Returns true if this request waits for data when there is none.

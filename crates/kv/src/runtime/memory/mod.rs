@@ -23,6 +23,7 @@ mod chooser;
 mod fallback;
 mod groups;
 mod heat;
+mod jobs;
 mod keys;
 mod queue;
 mod relief;
@@ -80,6 +81,8 @@ pub(crate) struct MemoryLimit {
     relief: Relief,
     /// A copy of the ceiling in the system database: see [`reserve`].
     ceiling: Option<u64>,
+    /// A copy of the allowance in the system database: see [`jobs`].
+    allowance: Option<u64>,
     queue: Queue,
     heat: HeatMap,
     /// A copy of the hand in the system database: see [`fallback`].
@@ -112,6 +115,7 @@ impl MemoryLimit {
             room: tables::MEMORY_ROOM.get(system, &()),
             relief: tables::MEMORY_RELIEF.get(system, &()).unwrap_or_default(),
             ceiling: tables::MEMORY_CEILING.get(system, &()),
+            allowance: tables::MEMORY_ALLOWANCE.get(system, &()),
             queue: Queue::of(system),
             heat: HeatMap::of(system),
             hand: tables::HAND.get(system, &()),
@@ -127,6 +131,7 @@ impl State {
         usize::from(self.memory.room.is_some())
             + usize::from(self.memory.relief != Relief::default())
             + usize::from(self.memory.ceiling.is_some())
+            + usize::from(self.memory.allowance.is_some())
             + self.memory.queue.record_count()
             + self.memory.heat.record_count()
             + usize::from(self.memory.hand.is_some())
@@ -200,8 +205,9 @@ impl State {
         if !self.memory.is_in_unit {
             let is_full = self.exceeds_maxmemory() || !self.check_room(spec);
             self.memory.was_full = is_full;
-            if is_full != self.is_rationed() {
+            if is_full || self.is_rationed() {
                 self.set_rationed(is_full);
+                self.set_allowance(is_full);
             }
             if is_full && spec.needs_memory(self.feature_level()) {
                 return false;
@@ -258,7 +264,13 @@ impl State {
         self.memory.was_full
             && !self.memory.script_allows_oom.get()
             && !self.has_changes()
-            && (spec.needs_memory(self.feature_level()) || self.exceeds_ration(spec, number, args))
+            && match self.is_work_on_job(spec, number, args) {
+                true => self.has_spent_allowance(),
+                false => {
+                    spec.needs_memory(self.feature_level())
+                        || self.exceeds_ration(spec, number, args)
+                }
+            }
     }
 
     /// Ends a write. The write pays for the evictions that its arguments can cause, so that a large

@@ -48,11 +48,12 @@ impl State {
         (self.is_rationed() && !fits).then(|| self.memory_error())
     }
 
-    /// Returns true if a command without the flag `denyoom` would add more than a full store allows.
+    /// Returns true if a command that a full store runs would add more than that allows.
     pub(super) fn exceeds_ration(&self, spec: &CommandSpec, number: u8, args: &[&[u8]]) -> bool {
         let database = self.database(number);
         (enlarges_group(spec, args, database, self.time_ms()) && self.exceeds_reserve(0))
             || (self.is_overdrawn() && enlarges_key(spec, args, database))
+            || self.exceeds_allowance(spec, number, args)
     }
 
     /// Returns true if the data has grown far beyond the room. `maxmemory` alone never refuses a time to live.
@@ -69,7 +70,7 @@ impl State {
     /// Sets the ceiling when the store has become full, and removes it when that is over.
     #[cold]
     pub(super) fn set_rationed(&mut self, is_full: bool) {
-        if self.feature_level() < levels::RESERVE {
+        if self.feature_level() < levels::RESERVE || is_full == self.is_rationed() {
             return;
         }
         self.memory.ceiling = is_full.then(|| self.reserve_bytes() + RESERVE_BYTES);

@@ -17,11 +17,11 @@ use crate::judges::witness::violation;
 /// The name of the property.
 pub(super) const PROPERTY: &str = "maxmemory";
 
-/// The writes that can add data. Redis has the flag `denyoom` for the same ones.
+/// The writes that can add data. Redis has the flag `denyoom` for these, and for the moves between lists.
 #[rustfmt::skip]
-const GROWING: [&str; 30] = [
+const GROWING: [&str; 28] = [
     "SET", "SETNX", "SETEX", "PSETEX", "GETSET", "MSET", "MSETNX", "APPEND", "INCR", "INCRBY", "DECR", "DECRBY",
-    "SETBIT", "PFADD", "LPUSH", "RPUSH", "LINSERT", "BLMOVE", "BRPOPLPUSH", "HSET", "HSETNX", "SADD", "ZADD",
+    "SETBIT", "PFADD", "LPUSH", "RPUSH", "LINSERT", "HSET", "HSETNX", "SADD", "ZADD",
     "ZINCRBY", "GEOADD", "XADD", "JSON.SET", "JSON.ARRAPPEND", "FT.CREATE", "FT.ALTER",
 ];
 

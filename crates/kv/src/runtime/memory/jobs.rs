@@ -1,0 +1,54 @@
+//! The writes by which a worker takes a job from a list, and keeps it. From [`levels::MOVES`], a full store runs them.
+//!
+//! A move adds at most a key. But a script that has begun to write runs to its end, and may add anything. So both have
+//! an *allowance*, which counts from the size of the data at the moment when the store became full.
+
+use crate::data::values::StringValue;
+use crate::runtime::{CommandSpec, State};
+use crate::system::tables;
+use crate::work::meter;
+
+/// Room for the locks and events of about ten thousand jobs at a time.
+const ALLOWANCE_BYTES: u64 = 4 << 20;
+
+impl State {
+    /// Grants the allowance when the store has become full, and ends it when that is over.
+    #[cold]
+    pub(super) fn set_allowance(&mut self, is_full: bool) {
+        if self.feature_level() >= levels::MOVES && is_full != self.memory.allowance.is_some() {
+            let allowance = is_full.then(|| self.data_bytes() + ALLOWANCE_BYTES);
+            self.memory.allowance = allowance;
+            self.set_record(&tables::MEMORY_ALLOWANCE, &(), allowance.as_ref());
+        }
+    }
+
+    /// Returns true for a move that would add a key beyond the allowance.
+    pub(super) fn exceeds_allowance(&self, spec: &CommandSpec, number: u8, args: &[&[u8]]) -> bool {
+        let exists = |at: usize| {
+            args.get(at)
+                .is_some_and(|key| self.database(number).raw(key).is_some())
+        };
+        spec.is_move() && self.has_spent_allowance() && exists(1) && !exists(2)
+    }
+
+    /// Returns true if a script's first write depends only on the allowance.
+    pub(super) fn is_work_on_job(&self, spec: &CommandSpec, number: u8, args: &[&[u8]]) -> bool {
+        self.memory.allowance.is_some()
+            && (spec.is_move() || meter::free(|| self.renews_lock(spec, number, args)))
+    }
+
+    pub(super) fn has_spent_allowance(&self) -> bool {
+        (self.memory.allowance).is_some_and(|bytes| self.data_bytes() > bytes)
+    }
+
+    /// Returns true for a SET that changes at most an existing time to live.
+    fn renews_lock(&self, spec: &CommandSpec, number: u8, args: &[&[u8]]) -> bool {
+        let ("set", [_, key, value, _, _, ..]) = (spec.name, args) else {
+            return false;
+        };
+        let entry = self.database(number).live(key, self.time_ms());
+        let lock = entry.filter(|it| it.expire_at.is_some() && it.is_small());
+        let token = lock.and_then(|it| it.value.of::<StringValue>());
+        token.is_some_and(|it| it.with_bytes(|bytes| bytes == *value))
+    }
+}
