@@ -6,6 +6,10 @@
 //!
 //! Looking up small parts would slow down every start. COPY duplicates them instead. JSON cannot
 //! do so, and has [its own tables](KnownParts).
+//!
+//! Most parts have no copy, and a table of all would take up to a seventh of their memory. So a large table takes only a
+//! sample of new parts, and grows further by the bytes that it saves. The first copy of a part can then stay unshared.
+//! A node has room for that, because it counts copies in full.
 
 use std::any::Any;
 use std::fmt;
@@ -20,6 +24,13 @@ use super::values::json::KnownParts;
 /// The smallest string or strip that values share.
 pub(crate) const SHARED_BYTES_MIN: usize = 512;
 
+/// The table of bytes takes this many parts, and then one of each [`SAMPLE_STEP`].
+const FIRST_PARTS: usize = if cfg!(test) { 10_000 } else { 100_000 };
+const SAMPLE_STEP: usize = 16;
+
+/// The most memory of a place in that table, at the moment when it grows.
+const PLACE_BYTES_MAX: usize = 86;
+
 /// The parts that were loaded so far. The default pool is closed: it keeps and finds nothing.
 #[derive(Default)]
 pub(crate) struct Pool {
@@ -27,6 +38,9 @@ pub(crate) struct Pool {
     seed: Option<u64>,
     /// Strings and strips.
     bytes: Table<[u8]>,
+    /// The lookups in that table that have found nothing, and the bytes that the others have saved.
+    miss_count: usize,
+    saved_bytes: usize,
     /// Chunks, shelves, inner nodes and sets of integers.
     others: Table<dyn Any + Send + Sync>,
     /// `None` if the pool is closed.
@@ -61,15 +75,23 @@ impl Pool {
         }
     }
 
-    /// Replaces `part` with a known one that has the same first `length` bytes, or keeps it. Returns
+    /// Replaces `part` with a known one that has the same first `length` bytes, or may keep it. Returns
     /// false if a different part has this hash.
     pub(crate) fn share_bytes(&mut self, hash: u64, part: &mut Arc<[u8]>, length: usize) -> bool {
         let Some(key) = self.key(hash) else {
             return true;
         };
-        let known = first_with(&mut self.bytes, key, || Arc::clone(part));
+        let Some((_, known)) = self.bytes.find(key, |(other, _)| *other == key) else {
+            self.miss_count += 1;
+            let earned_count = self.miss_count / SAMPLE_STEP + self.saved_bytes / PLACE_BYTES_MAX;
+            if self.bytes.len() < FIRST_PARTS + earned_count {
+                first_with(&mut self.bytes, key, || Arc::clone(part));
+            }
+            return true;
+        };
         if !Arc::ptr_eq(known, part) && known.starts_with(&part[..length]) {
             *part = Arc::clone(known);
+            self.saved_bytes += length;
         }
         Arc::ptr_eq(known, part)
     }
@@ -93,7 +115,7 @@ impl Pool {
         }
     }
 
-    /// Returns true if [`Pool::share_bytes`] has seen this hash.
+    /// Returns true if [`Pool::share_bytes`] has kept a part with this hash.
     pub(crate) fn has_bytes(&self, hash: u64) -> bool {
         self.key(hash).is_some_and(|key| has(&self.bytes, key))
     }
@@ -154,4 +176,27 @@ fn first_with<T: ?Sized>(table: &mut Table<T>, key: u64, new: impl FnOnce() -> A
 
 fn has<T: ?Sized>(table: &Table<T>, key: u64) -> bool {
     table.find(key, |(other, _)| *other == key).is_some()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_large_table_keeps_a_sample_until_it_finds_copies() {
+        let mut pool = Pool::open([7; 16]);
+        let mut load = |numbers: std::ops::Range<usize>| {
+            let before = pool.saved_bytes;
+            for number in numbers {
+                pool.share_string(&mut number.to_le_bytes().repeat(250).into());
+            }
+            (pool.bytes.len(), (pool.saved_bytes - before) / 2_000)
+        };
+        assert_eq!(load(0..32_000), (FIRST_PARTS + 2_000, 0));
+        let shared_counts = [(); 3].map(|()| load(32_000..33_600).1);
+        assert!(
+            matches!(shared_counts, [0, 100, 1_580..]),
+            "{shared_counts:?}"
+        );
+    }
 }

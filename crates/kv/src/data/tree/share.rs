@@ -23,6 +23,9 @@ const CHILDREN_FILLED: usize = CHILDREN_MAX - CHILDREN_MAX / 8;
 /// The bytes of waiting leaves that a search needs: its own leaf, the next, and one more record.
 const LOOKAHEAD_BYTES: usize = 3 * LEAF_RECORDS_MAX;
 
+/// The leaves that the search for a known parent needs.
+const LOOKAHEAD_LEAVES: usize = 2 * CHILDREN_MAX;
+
 /// The unknown leaves after a known one that are all searched. Otherwise only the first, second,
 /// fourth and so on are, because most trees are no copies.
 const SEARCHED_AFTER_HIT: usize = 64;
@@ -34,6 +37,8 @@ type Hashed<L> = (u64, Child<L>);
 pub(super) struct Sharer<L: Layout> {
     waiting: VecDeque<Strip<L>>,
     waiting_bytes: usize,
+    /// The parents of the earlier leaves, and the leaves that have none yet.
+    parents: Vec<Hashed<L>>,
     leaves: Vec<Hashed<L>>,
     /// The number of leaves since the last known one.
     miss_count: usize,
@@ -45,6 +50,7 @@ impl<L: Layout> Sharer<L> {
         Sharer {
             waiting: VecDeque::new(),
             waiting_bytes: 0,
+            parents: Vec::new(),
             leaves: Vec::new(),
             miss_count: 0,
             has_hit: false,
@@ -70,7 +76,8 @@ impl<L: Layout> Sharer<L> {
         self.share_leaves(0, pool);
         let mut level = self.leaves;
         while level.len() > 1 {
-            level = share_parents(&level, pool);
+            share_parents(&mut level, 0, &mut self.parents, pool);
+            level = std::mem::take(&mut self.parents);
         }
         level.pop().map_or_else(Tree::new, |it| Tree::of_root(it.1))
     }
@@ -90,6 +97,7 @@ impl<L: Layout> Sharer<L> {
             leaf.share_leaf(pool);
             self.leaves.push((leaf.hash(), Child::of_leaf(leaf)));
         }
+        share_parents(&mut self.leaves, LOOKAHEAD_LEAVES, &mut self.parents, pool);
     }
 
     /// Takes as many waiting records as fit into a leaf, and at least one.
@@ -142,11 +150,16 @@ impl<L: Layout> Sharer<L> {
     }
 }
 
-/// Groups the subtrees of one height under parents, using known ones where it can.
-fn share_parents<L: Layout>(mut level: &[Hashed<L>], pool: &mut Pool) -> Vec<Hashed<L>> {
+/// Moves subtrees of one height under parents until at most `count_left` remain. Uses known parents where it can.
+fn share_parents<L: Layout>(
+    subtrees: &mut Vec<Hashed<L>>,
+    count_left: usize,
+    parents: &mut Vec<Hashed<L>>,
+    pool: &mut Pool,
+) {
     let hash_of = |children: &[Hashed<L>]| hash_of_parts(children.iter().map(|it| it.0));
-    let mut parents = Vec::with_capacity(level.len() / CHILDREN_FILLED + 1);
-    while !level.is_empty() {
+    let mut level = &subtrees[..];
+    while level.len() > count_left {
         let starts_known = |start: &usize| {
             let end = level.len().min(start + CHILDREN_FILLED);
             pool.has(hash_of(&level[*start..end]))
@@ -168,7 +181,8 @@ fn share_parents<L: Layout>(mut level: &[Hashed<L>], pool: &mut Pool) -> Vec<Has
         });
         parents.push((hash, Child::of_shared(inner)));
     }
-    parents
+    let moved_count = subtrees.len() - level.len();
+    subtrees.drain(..moved_count);
 }
 
 fn is_same<L: Layout>(left: &Child<L>, right: &Child<L>) -> bool {
