@@ -44,6 +44,9 @@ const CONTESTED_MISSES_MAX: u32 = 64;
 /// A part [insists](Directive::Insist) once it has asked for keys for this share of its timeout.
 const PATIENCE_PERCENT: u64 = 35;
 
+/// The pause between the attempts of a script that adds too much for its borrower, until its key has gone home.
+const OUTGROWN_PAUSE_US: u64 = 200_000;
+
 /// A blocking command that misses after this time has waited, and its keys have left since.
 pub(super) const WAITED_US: u64 = 100_000;
 
@@ -315,10 +318,13 @@ impl<K: Copy + Ord> Client<K> {
                     }
                 }
             }
-            let has_crossed = span.crosses;
+            let (has_crossed, has_outgrown) = (span.crosses, misses.weight > 0);
             span.learn(shard, misses, &mut shared.lent, place.now_us);
-            if span.crosses && !has_crossed {
-                // Each such script would stop a stretch, and leave its declared keys far from its others.
+            if has_outgrown {
+                span.paused_until_us = place.now_us + OUTGROWN_PAUSE_US;
+            }
+            if has_outgrown || (span.crosses && !has_crossed) {
+                // Each such script would stop a stretch, and leave its declared keys where it cannot use them.
                 self.stretch.rest(place.now_us);
             }
             self.count_miss((shared, place), at, waited_us);

@@ -330,6 +330,23 @@ fn a_key_that_a_short_request_makes_large_grows_at_its_home() {
 }
 
 #[test]
+fn scripts_that_would_fill_their_borrower_run_once_at_home() {
+    for policy in ["noeviction", "allkeys-lru"] {
+        let mut shards = Shards::resting(3, 1);
+        let plain = Plain::new(&mut shards, 3);
+        let line = format!("CONFIG SET maxmemory 12mb maxmemory-policy {policy}");
+        assert_eq!(plain.ask(&mut shards, &line), "OK");
+        let text = numbered(
+            45,
+            "EVAL return(redis.call('setbit',KEYS[1],3200000,1)) 1 k#",
+        );
+        assert_eq!(plain.ask(&mut shards, &text), numbered(45, "0"));
+        assert!(loan_count(&mut shards) > 0);
+        assert_eq!(plain.ask(&mut shards, "DBSIZE"), "45");
+    }
+}
+
+#[test]
 fn a_pipeline_borrows_neither_keys_of_some_kilobytes_nor_the_tagged_keys_of_scripts() {
     let mut shards = Shards::resting(3, 1);
     let plain = Plain::new(&mut shards, 3);

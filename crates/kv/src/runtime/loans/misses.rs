@@ -38,7 +38,7 @@ pub struct Misses {
     pub keys: BTreeMap<Vec<u8>, Option<ShardId>>,
     /// The borrower of each lent key, and the access that its loan lacks. See [`Misses::loan`].
     loans: BTreeMap<Vec<u8>, (ShardId, Access)>,
-    /// The weight with which the shard has refused to pass the keys on, or 0.
+    /// The weight with which the shard has refused to pass the keys on, or by which a script may not enlarge them. Otherwise 0.
     pub weight: u64,
     /// The shard that has this weight, if the key only passes its home on the way there.
     #[doc(hidden)]
@@ -252,6 +252,32 @@ impl State {
         self.find_misses_of((spec, database, args), verdict.is_err(), misses)?;
         misses.full_home.take_if(|_| self.script_allows_oom());
         Ok(())
+    }
+
+    /// Checks a script's write after it has run. No request shows how much a script adds, so one that
+    /// [outgrows this borrower](State::outgrows_borrower) misses the key, and runs again at its home.
+    #[inline]
+    pub(crate) fn check_growth(
+        &self,
+        need: (Need, bool),
+        (spec, database, args): (&CommandSpec, u8, &[&[u8]]),
+        misses: &mut Misses,
+    ) {
+        let may_have_loan = matches!(need, (Need::Slot(slot), true) if self.loans.touches(slot));
+        if !may_have_loan || self.is_in_transaction() {
+            return;
+        }
+        let mut reach = Reach::default();
+        // The write has passed this before it ran.
+        _ = reach.add(spec, database, args);
+        for key in reach.keys() {
+            if let Some(loan) = self.loans.borrowed.get(key)
+                && self.outgrows_borrower(key, loan)
+            {
+                misses.add_loan(key, loan.borrower(), Access::default());
+                misses.weight = self.growth_bytes(key, loan);
+            }
+        }
     }
 
     /// Returns the reply to an operation with these misses. Only a relay understands a miss.

@@ -61,7 +61,7 @@ pub use self::misses::Misses;
 pub(crate) use self::outbox::{COUNT_GRACE_MS, LONG_GRACE_MS};
 pub use self::prefixes::key_prefix;
 pub(crate) use self::record::{Loan, STUB_BYTES, Terms};
-pub(crate) use self::sizes::RESERVE_BYTES;
+pub(crate) use self::sizes::{OPTIONAL_BYTES_MAX, RESERVE_BYTES};
 
 /// A copy of the records of loans in the system database, and this node's knowledge of their use.
 #[derive(Debug, Default)]

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use shards::ShardId;
 use shards::loans::Credit;
 
-use super::{Loan, Role, encode};
+use super::{Loan, Role, Terms, encode};
 use crate::data::{Count, EntryRef, entry_bytes};
 use crate::runtime::State;
 use crate::system::{MAXMEMORY, SYSTEM_DATABASE, tables};
@@ -17,6 +17,15 @@ use crate::work::meter;
 
 /// The bytes of small keys that a home lends beyond any credit. Clients need them to empty a full shard.
 pub(crate) const RESERVE_BYTES: u64 = 1 << 20;
+
+/// The size up to which a key moves although no operation needs that. It may always grow by as much.
+pub(crate) const OPTIONAL_BYTES_MAX: u64 = 8 << 10;
+
+/// The most requests of a pipeline that borrow their keys at once.
+const STRETCH_REQUESTS_MAX: u64 = 1_024;
+
+/// A key that stays for longer has other users than its pipeline.
+const OPTIONAL_LOAN_MS: u64 = 2_000;
 
 /// The sums of the loans in each role, with each shard.
 #[derive(Debug, Default)]
@@ -116,6 +125,24 @@ impl State {
     pub(crate) fn growth_bytes(&self, key: &[u8], loan: &Loan) -> u64 {
         let bytes = meter::free(|| self.loan_bytes(key, self.database(0).raw(key)));
         bytes.saturating_sub(loan.bytes)
+    }
+
+    /// Returns true if only a pipeline has borrowed a key, and would fill this shard if all its keys grew as much.
+    pub(crate) fn outgrows_borrower(&self, key: &[u8], loan: &Loan) -> bool {
+        let is_recent = |it: Terms| self.time_ms() < it.held_until_ms + OPTIONAL_LOAN_MS;
+        let is_optional =
+            loan.needed_count == 0 && loan.weight() == 0 && loan.terms.is_some_and(is_recent);
+        if !is_optional || self.feature_level() < levels::SETTLING {
+            return false;
+        }
+        let rooms = || {
+            let below_limit = self
+                .eviction_limit()
+                .map(|it| it.saturating_sub(self.data_bytes()));
+            below_limit.into_iter().chain(self.memory_room())
+        };
+        let bytes = self.growth_bytes(key, loan);
+        bytes > OPTIONAL_BYTES_MAX && rooms().any(|it| bytes > it / STRETCH_REQUESTS_MAX)
     }
 
     /// Returns a home that has no room for the further growth of one of some keys.

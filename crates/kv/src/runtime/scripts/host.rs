@@ -224,6 +224,14 @@ impl<T: Target> Commands<'_, T> {
             self.progress.unfinished = Some(begun);
             return Ok(None);
         }
+        if let Some(need) = self
+            .limits
+            .need
+            .filter(|_| spec.is_write() && ended.is_ok())
+        {
+            let call = (spec, self.progress.database, args);
+            (self.target.state()).check_growth(need, call, &mut self.progress.misses);
+        }
         match begun {
             Begun::Metered(start) => self.end_metered(spec, start, ended),
             Begun::Estimated(cost) => self.end_estimated(spec, args, cost, ended),

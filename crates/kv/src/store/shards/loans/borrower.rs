@@ -291,6 +291,7 @@ impl Store {
                 None => {
                     (loan.bytes >= DRAINED_BYTES_MIN && key_bytes < loan.bytes / DRAINED_FACTOR)
                         || growth_bytes > GROWN_BYTES_MIN.max(credit.growth_bytes_max / 2)
+                        || self.state.outgrows_borrower(key, loan)
                 }
             };
             if !(is_idle || is_spent) || growth_bytes > credit.bytes_max.max(RESERVE_BYTES) {

@@ -4,14 +4,11 @@ use shards::loans::{Access, Anchor};
 use shards::{ShardId, Status};
 
 use super::gather::Mode;
-use crate::runtime::loans::Loan;
+use crate::runtime::loans::{Loan, OPTIONAL_BYTES_MAX};
 use crate::store::Store;
 
 /// The bytes that one journey of a key costs in links and logs, beside the key itself.
 const JOURNEY_BYTES: u64 = 4 << 10;
-
-/// The size up to which a key moves although no operation needs that.
-const OPTIONAL_BYTES_MAX: u64 = 8 << 10;
 
 /// The highest weight of a key that can move.
 const SETTLED: u64 = Anchor::FIXED - 1;
