@@ -488,11 +488,16 @@ fn a_producer_that_begins_with_a_move_gets_only_the_allowance() {
 }
 
 #[test]
-fn a_full_store_runs_a_new_script_without_keeping_it() {
-    for mut replica in full_stores() {
-        let before = replica.store.data_bytes();
-        replica.expect(&[("EVAL return(7) 0", ":7|")]);
-        assert_eq!(replica.store.data_bytes(), before);
+fn a_full_store_runs_any_new_script_and_keeps_half_a_reserve_of_them_from_level_8() {
+    for (level, kept_bytes) in [(7, 0..1), (8, 500_000..530_000)] {
+        for mut replica in full_queues(level) {
+            let before = replica.store.data_bytes();
+            for number in 0..70 {
+                replica.expect(&[(&format!("EVAL return(7)--{number:010000} 0"), ":7|")]);
+            }
+            let growth = replica.store.data_bytes() - before;
+            assert!(kept_bytes.contains(&growth), "{level}: {growth}");
+        }
     }
 }
 

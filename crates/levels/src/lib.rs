@@ -244,6 +244,7 @@ pub const SETTLING: u32 = 8;
 #[doc(hidden)]
 pub const SKEW: u32 = 8;
 
-/// A full store moves elements between lists, and runs the scripts that begin with a move or renew a lock.
+/// A full store moves elements between lists, and runs the scripts that begin with a move or renew a lock. Its EVAL
+/// keeps new scripts.
 #[doc(hidden)]
 pub const MOVES: u32 = 8;

@@ -25,10 +25,9 @@ pub(super) fn keep(context: &mut WriteContext<'_>, digest: &Digest, source: &[u8
     }
 }
 
-/// Stores a script that EVAL has run, evicting the least recently used one if necessary. A full
-/// store keeps no new one.
+/// Stores a script that EVAL has run, evicting the least recently used one if necessary.
 pub(super) fn keep_evaluated(context: &mut WriteContext<'_>, digest: &Digest, source: &[u8]) {
-    if use_source(context, digest).is_some() || context.state().is_rationed() {
+    if use_source(context, digest).is_some() || !context.state().may_keep_script(source.len()) {
         return;
     }
     context.put(&tables::SCRIPTS, digest, source);

@@ -42,6 +42,15 @@ impl State {
             .then(|| self.memory_error())
     }
 
+    /// Returns true if EVAL may store a new script, as clients such as ioredis expect. Nobody has asked for that, so
+    /// half of the reserve stays for the others.
+    pub(crate) fn may_keep_script(&self, source_bytes: usize) -> bool {
+        match self.feature_level() {
+            ..levels::MOVES => !self.is_rationed(),
+            _ => !self.exceeds_reserve(source_bytes + RESERVE_BYTES as usize / 2),
+        }
+    }
+
     /// Returns the error for a change of a user's size. `before` is `None` for a new user.
     pub(crate) fn user_refusal(&self, before: Option<usize>, after: usize) -> Option<&'static str> {
         let fits = before.is_some_and(|before| after <= before.max(USER_BYTES_MAX));
