@@ -195,7 +195,7 @@ mod tests {
         assert_eq!(load(0..32_000), (FIRST_PARTS + 2_000, 0));
         let shared_counts = [(); 3].map(|()| load(32_000..33_600).1);
         assert!(
-            matches!(shared_counts, [0, 100, 1_580..]),
+            matches!(shared_counts, [0, 100, 1_580..=1_600]),
             "{shared_counts:?}"
         );
     }
