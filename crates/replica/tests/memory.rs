@@ -114,35 +114,6 @@ fn every_node_of_a_full_cluster_lets_workers_move_jobs() {
 }
 
 #[test]
-fn a_follower_applies_nothing_while_the_copies_of_its_snapshot_take_the_reserve() {
-    for has_grown in [true, false] {
-        let mut machines = Machines::new(World::ready(3));
-        let (leader, follower) = (machines.world.leader(), machines.world.follower());
-        machines.ask(leader, &["SET", "k", "v"]);
-        for id in [leader, follower] {
-            let now = machines.world.local_now(id);
-            machines.world.node(id).snapshots_stalled = true;
-            machines.world.replica(id).request_snapshot(now);
-        }
-        machines.run_ms(100);
-        match has_grown {
-            true => machines.resident_bytes = Some(100 * MIB - MIB / 2),
-            // Other processes have taken the memory, so the end of the snapshot frees nothing.
-            false => machines.total_bytes.fill(MIB / 2),
-        }
-        machines.run_ms(1_100);
-        assert_eq!(machines.ask(leader, &["DEL", "k"]), "1");
-        let lags = |machines: &mut Machines| {
-            machines.run_ms(500);
-            machines.world.replica(follower).store().applied() < machines.last_index()
-        };
-        assert_eq!(lags(&mut machines), has_grown);
-        machines.world.node(follower).snapshots_stalled = false;
-        assert!(!lags(&mut machines));
-    }
-}
-
-#[test]
 fn a_steady_cluster_writes_no_rooms() {
     let mut machines = Machines::new(World::ready(3));
     let last_index = machines.last_index();

@@ -109,16 +109,6 @@ impl Group {
         self.memories.holds_producers
     }
 
-    /// Returns true if apply must pause until the snapshot has ended and freed its copies. A refusal slows only
-    /// clients, and not the entries with which a follower catches up.
-    #[doc(hidden)]
-    #[inline]
-    pub fn awaits_snapshot_end(&self) -> bool {
-        self.memories.ladder.awaits_snapshot
-            && self.compaction().is_running()
-            && !self.raft.is_leader()
-    }
-
     pub(super) fn tick_producers(&mut self) {
         let (memories, store) = (&mut self.memories, &self.machine.store);
         let is_closed = if store.measured_room().is_some_and(|room| room.bytes == 0) {

@@ -216,7 +216,6 @@ impl Replica {
     pub(super) fn apply_entries(&mut self) {
         while matches!(self.stage, Stage::Ready)
             && !self.group.is_emptied()
-            && !self.group.awaits_snapshot_end()
             && let Some(mut entry) = self.unapplied.pop_front()
         {
             self.apply_position.begin(entry.id.index);

@@ -32,12 +32,7 @@ impl World {
 
     /// Returns a node's memory, if nodes measure it in this run.
     pub(super) fn memory_sample(&self, node: usize) -> Option<MemorySample> {
-        let process = self.nodes[node].process.as_ref();
-        let has_copies = process.is_some_and(|it| it.replica.group().compaction().is_running());
-        let free_bytes = match self.nodes[node].spare_bytes {
-            0 if has_copies => RESERVE_BYTES / 2,
-            spare_bytes => RESERVE_BYTES + spare_bytes,
-        };
+        let free_bytes = RESERVE_BYTES + self.nodes[node].spare_bytes;
         let sample = MemorySample {
             total_bytes: TOTAL_BYTES,
             free_bytes,

@@ -74,10 +74,6 @@ pub(super) struct Ladder {
     pressure: Pressure,
     /// The size of the data when evictions last freed their memory at once.
     settled_bytes: u64,
-    /// The size of the process at the last sample without a snapshot, or at the first.
-    resident_bytes_before: Option<u64>,
-    /// True if the copies of a snapshot are using up the reserve.
-    pub(super) awaits_snapshot: bool,
 }
 
 impl Ladder {
@@ -87,7 +83,6 @@ impl Ladder {
 
     pub(super) fn climb(&mut self, sample: MemorySample, holdings: Holdings) -> Rung {
         let reserve = sample.reserve_bytes();
-        self.watch_copies(sample, holdings.writes_snapshot);
         if !sample.is_in_force() {
             self.pressure = Pressure::None;
             return Rung {
@@ -145,15 +140,6 @@ impl Ladder {
             room_bytes: if is_full { 0 } else { (usable - reserve) / 2 },
             demand: Demand::new(growth_bytes, pressure >= held_from && is_freeing),
         }
-    }
-
-    fn watch_copies(&mut self, sample: MemorySample, writes_snapshot: bool) {
-        let (resident, reserve) = (sample.resident_bytes, sample.reserve_bytes());
-        self.resident_bytes_before.take_if(|_| !writes_snapshot);
-        let before = *self.resident_bytes_before.get_or_insert(resident);
-        self.awaits_snapshot = sample.is_in_force()
-            && sample.free_bytes <= reserve / 4 * 3
-            && resident.saturating_sub(before) > reserve / 8;
     }
 }
 
