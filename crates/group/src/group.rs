@@ -442,16 +442,17 @@ impl Group {
     }
 
     /// Keeps borrowed keys here for reads that wait. The log knows of no such wait, and the leader returns idle keys.
+    /// All members hear of it, because any of them may lead before the next report.
     #[doc(hidden)]
     pub fn report_awaited_keys(&mut self, keys: Vec<Vec<u8>>) {
-        match self.consensus.leader {
-            _ if keys.is_empty() || self.store().feature_level() < ::levels::SETTLING => {}
-            Some(leader) if leader == self.config.node => {
-                self.on_notice(leader, Notice::AwaitedKeys(keys));
-            }
-            Some(leader) => self.send(leader, Notice::AwaitedKeys(keys).into()),
-            None => {}
+        if keys.is_empty() || self.store().feature_level() < ::levels::SETTLING {
+            return;
         }
+        let notice = Notice::AwaitedKeys(keys);
+        let peers =
+            (self.members.iter()).filter(|(id, it)| **id != self.config.node && it.connected);
+        (self.messages).extend(peers.map(|(id, _)| (*id, notice.clone().into())));
+        self.on_notice(self.config.node, notice);
     }
 
     /// Appends a batch that a gateway has forwarded.

@@ -62,7 +62,7 @@ pub enum Notice {
     /// A member tells all others the bytes of its memory.
     #[doc(hidden)]
     MemorySize(u64),
-    /// A member tells the leader of borrowed keys for which reads wait. Each follows its length, a little-endian `u32`.
+    /// A member tells the others of borrowed keys for which reads wait. Each follows its length, a little-endian `u32`.
     #[doc(hidden)]
     AwaitedKeys(Vec<Vec<u8>>),
 }

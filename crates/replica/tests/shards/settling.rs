@@ -52,6 +52,24 @@ fn idle_workers_that_share_a_queue_write_nothing() {
 }
 
 #[test]
+fn a_new_leader_keeps_the_keys_for_which_a_read_waits() {
+    let mut shards = Shards::resting(2, 3);
+    let [a, b] = keys(&mut shards, "k");
+    begin_wait(
+        &mut shards,
+        1,
+        &format!("XREAD BLOCK 0 STREAMS {a} {b} $ $"),
+    );
+    for _ in 0..3 {
+        shards.run_ms(1_600);
+        let next = shards.leader(1) % 3 + 1;
+        assert_eq!(shards.show(1, &format!("QUORATE TRANSFER {next}")), "OK");
+    }
+    shards.run_ms(500);
+    assert_eq!(store(&mut shards, 2).loan_figures().begun_count, 1);
+}
+
+#[test]
 fn waits_that_share_a_key_bring_their_backlogs_together() {
     let mut shards = three_shards();
     let ([source, b, c], plain) = (keys(&mut shards, "k"), Plain::new(&mut shards, 1));
