@@ -178,7 +178,10 @@ impl Cluster {
         let client = self.clients.len() + usize::from(!is_plain(self.clients.len()));
         let tag_count = self.plan.tags.len();
         (self.clients).resize_with(client + 1, || Client::new(Role::Worker, tag_count));
-        let place = self.node_of(dice.pick(&self.listed()), dice);
+        // A removed shard stays listed until the operator stops it, which would end its clients' waits.
+        let mut groups = self.listed();
+        groups.retain(|it| !self.owners.state(*it).slots().is_empty());
+        let place = self.node_of(dice.pick(&groups), dice);
         User {
             client,
             place,
