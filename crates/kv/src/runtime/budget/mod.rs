@@ -135,10 +135,7 @@ impl Budget {
         let budget = Budget {
             counts_promises: state.feature_level() >= levels::RELIEF,
             start_bytes,
-            ceiling_bytes: match state.data_limit() {
-                0 => u64::MAX,
-                limit => limit.saturating_add(slack_bytes(limit)),
-            },
+            ceiling_bytes: Budget::ceiling_bytes(state),
             first_version,
             ..Budget::new(state, estimate.has_script, room)
         };
@@ -146,6 +143,14 @@ impl Budget {
             && estimate.bytes <= budget.bytes_left()
             && estimate.bytes <= budget.ceiling_bytes.saturating_sub(start_bytes);
         (!fits).then_some(budget)
+    }
+
+    /// Returns the size beyond which no write may enlarge the data.
+    pub(crate) fn ceiling_bytes(state: &State) -> u64 {
+        match state.data_limit() {
+            0 => u64::MAX,
+            limit => limit.saturating_add(slack_bytes(limit)),
+        }
     }
 
     #[inline]

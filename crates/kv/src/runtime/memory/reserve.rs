@@ -6,6 +6,7 @@
 
 use super::groups::enlarges_group;
 use super::keys::enlarges_key;
+use crate::runtime::budget::Budget;
 use crate::runtime::{CommandSpec, State};
 use crate::system::tables;
 
@@ -43,12 +44,12 @@ impl State {
     }
 
     /// Returns true if EVAL may store a new script, as clients such as ioredis expect. Nobody has asked for that, so
-    /// half of the reserve stays for the others.
+    /// half of the reserve stays for the others, and its bytes must never make the budget stop the script.
     pub(crate) fn may_keep_script(&self, source_bytes: usize) -> bool {
-        match self.feature_level() {
-            ..levels::MOVES => !self.is_rationed(),
-            _ => !self.exceeds_reserve(source_bytes + RESERVE_BYTES as usize / 2),
-        }
+        !self.is_rationed()
+            || (self.feature_level() >= levels::MOVES
+                && !self.exceeds_reserve(source_bytes + RESERVE_BYTES as usize / 2)
+                && self.data_bytes() + RESERVE_BYTES <= Budget::ceiling_bytes(self))
     }
 
     /// Returns the error for a change of a user's size. `before` is `None` for a new user.
