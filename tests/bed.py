@@ -74,13 +74,25 @@ class Bed:
     def carried_bytes(self, sender: Proxy, receiver: Proxy) -> int:
         return int(self.ask("carried", sender.number, receiver.number))
 
-    def machine(self, data: Path, *, can_freeze: bool = True) -> Machine:
-        """Adds a machine for one process. One that can freeze makes each write take a detour, which a benchmark would notice."""
+    def machine(self, data: Path, *, can_freeze: bool = True, can_delay_reads: bool = False) -> Machine:
+        """Adds a machine for one process. One that can freeze makes each write take a detour, which a benchmark would notice.
+
+        `set_reads` needs either ability.
+        """
         self.machine_count += 1
-        return Machine(self.machine_count, self.ask("new-machine", "tests" if can_freeze else "benchmarks", data.resolve()).split("\t"))
+        kind = "tests" if can_freeze else "reads" if can_delay_reads else "benchmarks"
+        return Machine(self.machine_count, self.ask("new-machine", kind, data.resolve()).split("\t"))
 
     def set_disk(self, machine: Machine, disk: Disk) -> None:
         self.ask("machine", machine.number, "disk", disk if isinstance(disk, str) else round(disk * 1000))
+
+    def set_reads(self, machine: Machine, ending: str, delay_ms: float | Literal["hung"]) -> None:
+        """Delays each `pread` of the files whose names have this ending, such as ".spill". Threads wait side by side."""
+        self.ask("machine", machine.number, "reads", ending, delay_ms if isinstance(delay_ms, str) else round(delay_ms * 1000))
+
+    def read_count(self, machine: Machine) -> int:
+        """Returns the number of reads in the files of `set_reads`."""
+        return int(self.ask("machine", machine.number, "reads"))
 
     def limit_memory(self, machine: Machine, size: int) -> None:
         """Shows the process this many bytes in /proc/meminfo, and kills it if it takes more."""

@@ -33,7 +33,7 @@ pub use self::{
     connection::{Connection, encode, text},
     disk::SmallDisk,
     fake_server::{FakeServer, Reply},
-    machine::{Disk, Machine},
+    machine::{Disk, Machine, Reads},
     node::{Exit, Info, Node},
     ports::{free_dev_ports, free_ports},
     process::{

@@ -1,6 +1,6 @@
 // Runs a program on a machine whose disk and memory a test controls. See machine.rs.
 //
-//   machine CONTROL_FILE DATA_DIRECTORY syncs|all PROGRAM ARGUMENT...
+//   machine CONTROL_FILE DATA_DIRECTORY syncs|reads|all PROGRAM ARGUMENT...
 //
 // The program keeps this process's id. A seccomp filter hands its file calls to a supervisor, which
 // lets each continue when it is due. A preloaded library would miss the calls of Go and rustix.
@@ -31,7 +31,8 @@ enum { HUNG = -1, FROZEN = -2, TICK_US = 20000, WAITING_MAX = 1024 };
 
 // The control file. `Word` in machine.rs has the same order.
 static volatile struct {
-    int64_t sync_us, memory_bytes, waiting_calls, sync_count, memory_kills;
+    int64_t sync_us, memory_bytes, waiting_calls, sync_count;
+    int64_t read_us, read_ending, read_count, memory_kills;
 } *control;
 
 // The way in which a call's first arguments name its file.
@@ -52,7 +53,7 @@ static const struct { int number; enum kind kind; } CALLS[] = {
 };
 enum { CALL_COUNT = sizeof CALLS / sizeof *CALLS };
 
-static struct { uint64_t id; int64_t since_us; bool is_sync; } waiting[WAITING_MAX];
+static struct { uint64_t id; int64_t since_us; bool is_sync, is_read; } waiting[WAITING_MAX];
 static int waiting_count, listener;
 static pid_t program;
 static const char *directory;
@@ -121,6 +122,12 @@ static bool is_data(const char *path) {
     return !strncmp(path, directory, length) && (path[length] == '/' || !path[length]);
 }
 
+static bool has_read_ending(const char *path) {
+    int64_t word = control->read_ending;
+    size_t length = strlen(path), ending = strnlen((char *)&word, sizeof word);
+    return length >= ending && !memcmp(path + length - ending, &word, ending);
+}
+
 static void resume(uint64_t id) {
     struct seccomp_notif_resp answer = {.id = id, .flags = SECCOMP_USER_NOTIF_FLAG_CONTINUE};
     // This fails if the caller was killed.
@@ -134,21 +141,26 @@ static void receive(void) {
     while (CALLS[row].number != call.data.nr) row++;
     bool is_sync = CALLS[row].kind == SYNC, is_frozen = control->sync_us == FROZEN;
     bool may_ask_memory = control->memory_bytes && call.data.nr == SYS_openat;
+    bool may_be_read = control->read_ending && call.data.nr == SYS_pread64;
     char path[PATH_MAX] = "";
     if (is_sync) control->sync_count++;
-    else if (is_frozen || may_ask_memory) find_path(&call, CALLS[row].kind, path);
+    else if (is_frozen || may_ask_memory || may_be_read) find_path(&call, CALLS[row].kind, path);
     if (may_ask_memory && !strcmp(path, "/proc/meminfo") && open_meminfo(call.id)) return;
-    if (!is_sync && !(is_frozen && is_data(path))) return resume(call.id);
+    bool is_read = may_be_read && has_read_ending(path);
+    if (is_read) control->read_count++;
+    if (!is_sync && !is_read && !(is_frozen && is_data(path))) return resume(call.id);
     if (waiting_count == WAITING_MAX) fail("too many calls wait for the disk");
-    waiting[waiting_count++] = (typeof(*waiting)){call.id, now_us(), is_sync};
+    waiting[waiting_count++] = (typeof(*waiting)){call.id, now_us(), is_sync, is_read};
 }
 
 // Resumes the calls that are due, and returns the time until the next look.
 static int64_t resume_due(void) {
     int64_t sync_us = control->sync_us, now = now_us(), rest_us = TICK_US;
     for (int index = waiting_count - 1; index >= 0; index--) {
-        if (sync_us == FROZEN || (sync_us == HUNG && waiting[index].is_sync)) continue;
-        int64_t left_us = waiting[index].is_sync ? waiting[index].since_us + sync_us - now : 0;
+        int64_t delay_us = waiting[index].is_sync ? sync_us : 0;
+        if (waiting[index].is_read) delay_us = control->read_us;
+        if (sync_us == FROZEN || delay_us == HUNG) continue;
+        int64_t left_us = waiting[index].since_us + delay_us - now;
         if (left_us <= 0) {
             resume(waiting[index].id);
             waiting[index] = waiting[--waiting_count];
@@ -178,12 +190,17 @@ static void supervise(int channel) {
     }
 }
 
-static int install_filter(bool has_all_calls) {
+static bool takes_detour(int row, const char *calls) {
+    if (CALLS[row].kind == SYNC || CALLS[row].number == SYS_openat) return true;
+    return !strcmp(calls, "all") || (!strcmp(calls, "reads") && CALLS[row].number == SYS_pread64);
+}
+
+static int install_filter(const char *calls) {
     typedef struct sock_filter step;
     step steps[2 * CALL_COUNT + 2], *next = steps;
     *next++ = (step)BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, nr));
     for (int row = 0; row < CALL_COUNT; row++) {
-        if (!has_all_calls && CALLS[row].kind != SYNC && CALLS[row].number != SYS_openat) continue;
+        if (!takes_detour(row, calls)) continue;
         *next++ = (step)BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, CALLS[row].number, 0, 1);
         *next++ = (step)BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_USER_NOTIF);
     }
@@ -209,7 +226,7 @@ int main(int count, char **words) {
     if (supervisor == 0) supervise(channel[0]);
     // Lets the supervisor read the paths of calls.
     prctl(PR_SET_PTRACER, supervisor);
-    listener = install_filter(!strcmp(words[3], "all"));
+    listener = install_filter(words[3]);
     if (listener < 0) fail("cannot install a seccomp filter, which needs Linux 5.19");
     send(channel[1], &listener, sizeof listener, 0);
     execvp(words[4], words + 4);

@@ -28,7 +28,15 @@ const LINUX_MIN: [u32; 2] = [5, 19];
 /// A machine for one process at a time. Its state outlasts restarts.
 pub struct Machine {
     control: NamedTempFile,
-    can_freeze: bool,
+    detour: Detour,
+}
+
+/// The calls that pass the launcher's supervisor. Each set includes the one before it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Detour {
+    Syncs,
+    Reads,
+    All,
 }
 
 /// The state of a machine's disk. A change also applies to the calls that wait.
@@ -43,12 +51,24 @@ pub enum Disk {
     Frozen,
 }
 
+/// The speed of `pread` in some files. A change also applies to the calls that wait.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Reads {
+    Healthy,
+    /// Each read takes this much longer. The reads of different threads wait side by side.
+    Slow(Duration),
+    Hung,
+}
+
 /// The 64-bit words of the control file.
 enum Word {
     SyncMicros,
     MemoryBytes,
     WaitingCalls,
     SyncCount,
+    ReadMicros,
+    ReadEnding,
+    ReadCount,
     MemoryKills,
 }
 
@@ -57,7 +77,7 @@ impl Machine {
         let control = NamedTempFile::with_prefix("quorate-machine-").expect("a temporary file");
         let machine = Machine {
             control,
-            can_freeze: true,
+            detour: Detour::All,
         };
         // The last word gives the file its length.
         machine.write(Word::MemoryKills, 0);
@@ -67,7 +87,15 @@ impl Machine {
     /// A machine whose reads and writes take no detour. So its disk cannot be [`Disk::Frozen`].
     pub fn for_benchmarks() -> Machine {
         Machine {
-            can_freeze: false,
+            detour: Detour::Syncs,
+            ..Machine::healthy()
+        }
+    }
+
+    /// A machine for benchmarks that also obeys [`Machine::set_reads`].
+    pub fn for_benchmarks_of_reads() -> Machine {
+        Machine {
+            detour: Detour::Reads,
             ..Machine::healthy()
         }
     }
@@ -75,7 +103,11 @@ impl Machine {
     /// Returns the words to put before a command. The command keeps the process id.
     pub fn launcher(&self, data_dir: &Path) -> [OsString; 4] {
         assert!(data_dir.is_absolute(), "{data_dir:?} must be absolute");
-        let calls = if self.can_freeze { "all" } else { "syncs" };
+        let calls = match self.detour {
+            Detour::Syncs => "syncs",
+            Detour::Reads => "reads",
+            Detour::All => "all",
+        };
         let launcher = LAUNCHER
             .as_ref()
             .unwrap_or_else(|reason| panic!("{reason}; a test must return if `lacks(Need::Bed)`"));
@@ -89,7 +121,7 @@ impl Machine {
 
     pub fn set_disk(&self, disk: Disk) {
         assert!(
-            self.can_freeze || disk != Disk::Frozen,
+            self.detour == Detour::All || disk != Disk::Frozen,
             "a machine for benchmarks cannot freeze"
         );
         let micros = match disk {
@@ -99,6 +131,24 @@ impl Machine {
             Disk::Frozen => -2,
         };
         self.write(Word::SyncMicros, micros);
+    }
+
+    /// Sets the speed of the files whose names have this ending, such as `.spill`, in any directory.
+    pub fn set_reads(&self, ending: &str, reads: Reads) {
+        assert!(self.detour != Detour::Syncs, "this machine sees no reads");
+        assert!(
+            (1..=8).contains(&ending.len()),
+            "{ending:?} must have 1 to 8 bytes"
+        );
+        let micros = match reads {
+            Reads::Healthy => 0,
+            Reads::Slow(delay) => delay.as_micros() as i64,
+            Reads::Hung => -1,
+        };
+        let mut word = [0; 8];
+        word[..ending.len()].copy_from_slice(ending.as_bytes());
+        self.write(Word::ReadEnding, i64::from_ne_bytes(word));
+        self.write(Word::ReadMicros, micros);
     }
 
     /// Shows this size in `/proc/meminfo`, and kills a process that exceeds it. 0 lifts the limit.
@@ -116,6 +166,11 @@ impl Machine {
     /// Returns the number of syncs that have begun.
     pub fn sync_count(&self) -> u64 {
         self.read(Word::SyncCount)
+    }
+
+    /// Returns the number of reads that have begun in the files of [`Machine::set_reads`].
+    pub fn read_count(&self) -> u64 {
+        self.read(Word::ReadCount)
     }
 
     /// Returns the number of processes that were killed for their memory.

@@ -10,7 +10,7 @@ use std::{
 };
 
 use harness::{
-    Disk, Link, Machine, Need, Network, PATIENCE, Running, free_ports, lacks, wait_until,
+    Disk, Link, Machine, Need, Network, PATIENCE, Reads, Running, free_ports, lacks, wait_until,
 };
 
 const DELAY: Duration = Duration::from_millis(200);
@@ -112,6 +112,28 @@ fn a_frozen_disk_holds_writes_opens_and_renames_only_in_its_directory() {
     machine.set_disk(Disk::Healthy);
     assert_eq!(script.wait(), 0);
     assert_eq!(fs::read(data.join("c")).unwrap(), b"a\n");
+}
+
+#[test]
+fn reads_of_the_named_files_wait_side_by_side() {
+    if lacks(Need::Bed) {
+        return;
+    }
+    let machine = Machine::for_benchmarks_of_reads();
+    let directory = tempfile::tempdir().unwrap();
+    // No common tool reads with `pread`.
+    let source = "#include <unistd.h>\nint main() { char it; return pread(0, &it, 1, 0) != 1; }";
+    fs::write(directory.path().join("1.spill"), source).unwrap();
+    machine.set_reads(".spill", Reads::Hung);
+    let text = "set -e; cd $0; cc -x c 1.spill -o read; ./read <read
+        ./read <1.spill & ./read <1.spill; wait; ./read <1.spill";
+    let mut script = run(&machine, directory.path(), text);
+    wait_until("both reads wait", || machine.waiting_calls() == 2);
+    let began = Instant::now();
+    machine.set_reads(".spill", Reads::Slow(DELAY));
+    assert_eq!(script.wait(), 0);
+    assert!(began.elapsed() >= DELAY);
+    assert_eq!(machine.read_count(), 3);
 }
 
 #[test]

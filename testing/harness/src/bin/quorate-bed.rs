@@ -5,7 +5,7 @@
 
 use std::{io, path::Path, str::FromStr, time::Duration};
 
-use harness::{Disk, Link, Machine, Network, free_ports};
+use harness::{Disk, Link, Machine, Network, Reads, free_ports};
 
 fn main() {
     let (network, mut machines) = (Network::of_shards(), Vec::new());
@@ -16,6 +16,7 @@ fn main() {
             ["new-machine", kind, directory] => {
                 let machine = match kind {
                     "benchmarks" => Machine::for_benchmarks(),
+                    "reads" => Machine::for_benchmarks_of_reads(),
                     _ => Machine::healthy(),
                 };
                 let launcher = machine.launcher(Path::new(directory));
@@ -36,6 +37,11 @@ fn ask_machine(machine: &Machine, request: &[&str]) -> String {
         ["disk", "hung"] => machine.set_disk(Disk::Hung),
         ["disk", "frozen"] => machine.set_disk(Disk::Frozen),
         ["disk", micros] => machine.set_disk(Disk::Slow(Duration::from_micros(number(micros)))),
+        ["reads", ending, "hung"] => machine.set_reads(ending, Reads::Hung),
+        ["reads", ending, micros] => {
+            machine.set_reads(ending, Reads::Slow(Duration::from_micros(number(micros))));
+        }
+        ["reads"] => return machine.read_count().to_string(),
         ["memory", bytes] => machine.limit_memory(number(bytes)),
         ["syncs"] => return machine.sync_count().to_string(),
         _ => panic!("unknown request {request:?}"),
