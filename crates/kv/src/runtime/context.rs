@@ -14,6 +14,7 @@ use super::budget::Budget;
 use super::changes::Change;
 use super::feeds::DatabaseChange;
 use super::indexes::{Asked, Extent};
+use super::local::Local;
 use super::state::State;
 use super::unpacked::{StateMut, Unpacked};
 use super::waits::{Pop, ReadWait, Request, WaitEvent, WaitingClient};
@@ -132,6 +133,8 @@ pub struct ReadContext<'a> {
     pub(crate) is_no_touch: bool,
     /// See [`Read::wanted_share`](crate::Read::wanted_share).
     pub(crate) wanted_share: Option<&'a Arc<Extent>>,
+    /// `None` within a script, which may run on every replica.
+    pub(crate) local: Option<&'a Local>,
     remainder: Cell<Option<Box<Remainder>>>,
 }
 
@@ -162,6 +165,7 @@ impl<'a> ReadContext<'a> {
             may_pause,
             is_no_touch: false,
             wanted_share: None,
+            local: None,
             remainder: Cell::new(None),
         }
     }
@@ -252,7 +256,7 @@ impl<'a> ReadContext<'a> {
         }
         // A paused read looks its keys up again in each turn.
         if !self.work().has_task() {
-            self.state.counters().count_lookup(entry.is_some());
+            self.state.recorder.count_lookup(entry.is_some());
             if entry.is_none() {
                 self.state.trace_miss(self.database, key);
             }

@@ -5,6 +5,7 @@
 //! | `command` | the type of a row, its builder, and the index of rows |
 //! | `context`, `tables` | a handler's access to keys and to system tables |
 //! | `state` | the databases, and the caches of system tables |
+//! | `local` | this node's search workers and statistics, which no write can read |
 //! | `unit`, `budget`, `journal` | the limits of a command, transaction or script, and its undo |
 //! | `memory` | the memory limit, eviction, and the use of keys |
 //! | `following` | the sources of a cluster that follows other servers |
@@ -36,6 +37,7 @@ pub(crate) mod indexes;
 mod journal;
 pub(crate) mod json_path;
 pub(crate) mod loans;
+mod local;
 mod memory;
 pub mod routing;
 mod scripts;
@@ -66,6 +68,7 @@ pub use self::feeds::FEED_REFUSAL;
 pub(crate) use self::feeds::{DatabaseChange, FEED_COMMAND, FEEDS_MAX, Feed};
 pub(crate) use self::following::LOADING;
 pub use self::following::READ_ONLY;
+pub(crate) use self::local::Local;
 pub(crate) use self::memory::StatedUse;
 pub use self::memory::{EVICT_PER_ENTRY_MAX, OUT_OF_MEMORY, OUT_OF_ROOM, VictimChooser};
 pub use self::scripts::{Kill, KillableScript, PausedCommand, Verdict};

@@ -1,7 +1,6 @@
 //! The databases at one position of the log, with everything that handlers need beside them.
 
 use std::cell::{Cell, RefCell, RefMut};
-use std::collections::VecDeque;
 use std::hash::Hasher;
 use std::sync::Arc;
 
@@ -13,6 +12,7 @@ use super::feeds::{Feeds, Listed};
 use super::following::Following;
 use super::indexes::Indexes;
 use super::loans::Loans;
+use super::local::Recorder;
 use super::memory::MemoryLimit;
 use super::scripts::PausedScript;
 use super::trace::Trace;
@@ -46,9 +46,6 @@ pub const EXPIRE_PER_ENTRY_MAX: usize = 1_000;
 /// kinds of entries.
 pub const FEATURE_LEVEL: u32 = levels::NEWEST;
 
-/// The number of flushes that a store remembers.
-const FLUSHES_MAX: usize = 8;
-
 /// A flush that a store has applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -66,7 +63,8 @@ pub struct Flush {
 /// The part of a [`Store`](crate::Store) that handlers reach through their contexts.
 ///
 /// The databases, the time and the index are replicated. All other fields are caches of the system
-/// tables, describe the current command, or belong to this node alone.
+/// tables, describe the current command, or belong to this node alone. Put new data of the last kind
+/// into [`Local`](super::Local), where no write can read it.
 #[derive(Debug)]
 pub(crate) struct State {
     /// The numbered databases, followed by the system database and the transit database.
@@ -88,9 +86,7 @@ pub(crate) struct State {
     views: Arc<()>,
     /// The first database and position that may still have patches left by a frozen view.
     unsettled: Option<(u8, Position)>,
-    counters: Counters,
-    /// The latest flushes, oldest first. Not part of the state.
-    pub(crate) flushes: VecDeque<Flush>,
+    pub(super) recorder: Recorder,
     settings: SettingValues,
     scripts: RefCell<Scripts>,
     functions: RefCell<Catalogue>,
@@ -148,8 +144,7 @@ impl State {
             commands,
             views: Arc::default(),
             unsettled: None,
-            counters: Counters::default(),
-            flushes: VecDeque::new(),
+            recorder: Recorder::default(),
             scripts: RefCell::default(),
             functions: RefCell::default(),
             work: Work::default(),
@@ -323,19 +318,12 @@ impl State {
                 self.record_loan(&key);
             }
         }
-        self.remember(flush);
-        self.forget_flushed();
-        meter::free(|| self.tidy());
-    }
-
-    fn remember(&mut self, flush: Flush) {
         if let Some(journal) = self.unit.journal() {
             journal.flush_count += 1;
         }
-        if self.flushes.len() == FLUSHES_MAX {
-            self.flushes.pop_front();
-        }
-        self.flushes.push_back(flush);
+        self.recorder.add_flush(flush);
+        self.forget_flushed();
+        meter::free(|| self.tidy());
     }
 
     pub(crate) fn swap_databases(&mut self, first: u8, second: u8) {
@@ -494,10 +482,6 @@ impl State {
         &self.databases[usize::from(number)]
     }
 
-    pub(crate) fn counters(&self) -> &Counters {
-        &self.counters
-    }
-
     /// Returns the version for keys that the current command changes. It saturates after about a
     /// million commands in one entry. Only an EXEC in that same entry could notice.
     pub(crate) fn current_version(&self) -> u64 {
@@ -512,20 +496,6 @@ impl State {
 
     pub(crate) fn system(&self) -> System<'_> {
         System::of(&self.databases)
-    }
-}
-
-/// The lookups of reads. Not replicated, because reads change them on one node only.
-#[derive(Default, Debug)]
-pub(crate) struct Counters {
-    pub(crate) hits: Cell<u64>,
-    pub(crate) misses: Cell<u64>,
-}
-
-impl Counters {
-    pub(crate) fn count_lookup(&self, hit: bool) {
-        let counter = if hit { &self.hits } else { &self.misses };
-        counter.set(counter.get() + 1);
     }
 }
 

@@ -96,8 +96,7 @@ impl State {
         if !journal.undo(&mut self.databases, count) {
             return false;
         }
-        let kept_count = self.flushes.len().saturating_sub(journal.flush_count);
-        self.flushes.truncate(kept_count);
+        self.recorder.undo_flushes(journal.flush_count);
         if journal.has_system_changes() && self.feature_level() >= levels::UNDO_RELOADS {
             self.reload_caches();
         }

@@ -36,7 +36,8 @@ impl Store {
         now_ms: u64,
         bytes_max: usize,
     ) -> Option<VictimChange> {
-        chooser.choose(&self.state, now_ms, bytes_max)
+        let evicted_count = self.local.counters(&self.state).evicted.get();
+        chooser.choose(&self.state, evicted_count, now_ms, bytes_max)
     }
 
     /// Like [`Store::choose_victims`], for the map of hot keys.
@@ -46,6 +47,7 @@ impl Store {
         now_ms: u64,
         bytes_max: usize,
     ) -> Option<HeatChange> {
-        chooser.survey_heat(&self.state, now_ms, bytes_max)
+        let evicted_count = self.local.counters(&self.state).evicted.get();
+        chooser.survey_heat(&self.state, evicted_count, now_ms, bytes_max)
     }
 }

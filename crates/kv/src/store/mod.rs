@@ -42,7 +42,7 @@ use self::unit::Ending;
 use self::waits::WaitIndex;
 use crate::commands::DATA_COMMANDS;
 use crate::data::{Allocator, Database, DefragPass, Key, KeyEvent, rolling, state_hash};
-use crate::runtime::{CommandTable, State, empty_databases};
+use crate::runtime::{CommandTable, Local, State, empty_databases};
 use crate::system::TRANSIT_DATABASE;
 
 #[allow(deprecated)]
@@ -77,6 +77,7 @@ pub use self::waits::{UnblockReply, WaitNote};
 #[derive(Debug)]
 pub struct Store {
     state: State,
+    local: Local,
     /// Expiry events from the start of the current entry, with database and key.
     expired: Vec<(KeyEvent, u8, Key)>,
     /// The step at which the end of the current unit has paused.
@@ -100,6 +101,7 @@ impl Store {
     fn from_parts(databases: Vec<Database>, secret: [u8; 16], applied: u64, time_ms: u64) -> Self {
         let mut store = Store {
             state: State::new(databases, secret, &DATA_COMMANDS, (applied, time_ms)),
+            local: Local::of_new_store(),
             expired: Vec::new(),
             ending: None,
             steps_at_reset: 0,
@@ -276,29 +278,32 @@ impl Store {
 
     /// Returns the counters of the keyspace.
     pub fn stats(&self) -> Stats {
+        let counters = self.local.counters(&self.state);
         Stats {
-            keyspace_hits: self.state.counters().hits.get(),
-            keyspace_misses: self.state.counters().misses.get(),
+            keyspace_hits: counters.hits.get(),
+            keyspace_misses: counters.misses.get(),
             expired_keys: self.databases().iter().map(Database::expired_count).sum(),
-            evicted_keys: self.state.evicted_count().get(),
+            evicted_keys: counters.evicted.get(),
         }
     }
 
     /// Carries over the counters of the store that this one replaces when a snapshot is installed.
     pub fn continue_stats(&mut self, stats: Stats) {
         let add = |counter: &Cell<u64>, count| counter.update(|sum| sum + count);
-        add(&self.state.counters().hits, stats.keyspace_hits);
-        add(&self.state.counters().misses, stats.keyspace_misses);
-        add(self.state.evicted_count(), stats.evicted_keys);
+        let counters = self.local.counters(&self.state);
+        add(&counters.hits, stats.keyspace_hits);
+        add(&counters.misses, stats.keyspace_misses);
+        add(&counters.evicted, stats.evicted_keys);
         let first = self.state.database_mut(0);
         first.add_expired_count(stats.expired_keys);
     }
 
     /// Sets the counters of [`Store::stats`] to zero: CONFIG RESETSTAT.
     pub fn reset_stats(&self) {
-        self.state.counters().hits.set(0);
-        self.state.counters().misses.set(0);
-        self.state.evicted_count().set(0);
+        let counters = self.local.counters(&self.state);
+        counters.hits.set(0);
+        counters.misses.set(0);
+        counters.evicted.set(0);
         self.databases()
             .iter()
             .for_each(Database::reset_expired_count);

@@ -68,7 +68,8 @@ impl Store {
     /// command, which may still be undone.
     pub fn flushes(&self) -> impl Iterator<Item = Flush> {
         let is_final = !self.is_paused();
-        self.state.flushes.iter().copied().filter(move |_| is_final)
+        let flushes = &self.local.counters(&self.state).flushes;
+        flushes.iter().copied().filter(move |_| is_final)
     }
 
     /// Measures the feeds whose streams are in this store.

@@ -105,7 +105,7 @@ impl Store {
             Remainder::Wait(wait) => Some(Sequel::Wait(wait)),
             Remainder::Value(value) => Some(Sequel::Payload(Payload(value, self.skew()))),
             Remainder::Query(asked) => {
-                let mut workers = self.state.indexes.workers.borrow_mut();
+                let mut workers = self.local.workers.borrow_mut();
                 workers
                     .queue_asked(asked, self.time_ms())
                     .map(Sequel::Query)
@@ -153,6 +153,7 @@ impl Store {
         let mut context =
             ReadContext::new(&self.state, database, kept.env, kept.budget.as_ref(), true);
         (context.is_no_touch, context.wanted_share) = (read.is_no_touch, read.wanted_share);
+        context.local = Some(&self.local);
         let outcome = self.run_read(&context, is_script, (handler, read.args), out);
         let remainder = context.into_remainder();
         if outcome == ReadOutcome::Paused {

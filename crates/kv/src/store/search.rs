@@ -14,7 +14,7 @@ impl Store {
         (database, protocol, seed): (u8, Protocol, u64),
         shares: Vec<u8>,
     ) -> QueryTicket {
-        let mut workers = self.state.indexes.workers.borrow_mut();
+        let mut workers = self.local.workers.borrow_mut();
         let query = workers.admit(&args, shares.len()).map(|charge| Query {
             args,
             database,
@@ -43,7 +43,7 @@ impl Store {
     /// Returns false while this node has no index, so that the other calls have nothing to do.
     #[inline]
     pub fn has_indexes(&self) -> bool {
-        self.state.indexes.workers.borrow().are_needed(&self.state)
+        self.local.workers.borrow().are_needed(&self.state)
     }
 
     /// Returns the number of indexes in all databases.
@@ -55,17 +55,17 @@ impl Store {
     /// Returns the bytes of the changes that wait for all indexes.
     #[inline]
     pub fn index_backlog_bytes(&self) -> u64 {
-        self.state.indexes.workers.borrow().backlog_bytes()
+        self.local.workers.borrow().backlog_bytes()
     }
 
     /// Returns the longest backlog of a database's finished indexes: of those that cover a key, or of all.
     pub fn index_backlog_bytes_of(&self, database: u8, key: Option<&[u8]>) -> Option<u64> {
-        (self.state.indexes.workers.borrow()).backlog_bytes_of(database, key)
+        (self.local.workers.borrow()).backlog_bytes_of(database, key)
     }
 
     /// Returns the number of changed documents that have not yet joined the queues of their indexes.
     pub fn noted_count(&self) -> usize {
-        self.state.indexes.workers.borrow().noted_count(&self.state)
+        self.local.workers.borrow().noted_count(&self.state)
     }
 
     /// Adds the jobs that should run now, and the answers that need none. Call it after each turn.
@@ -75,7 +75,7 @@ impl Store {
         is_wanted: &dyn Fn(QueryTicket) -> bool,
         taken: (&mut Vec<SearchJob>, &mut Vec<(QueryTicket, Vec<u8>)>),
     ) {
-        let mut workers = self.state.indexes.workers.borrow_mut();
+        let mut workers = self.local.workers.borrow_mut();
         workers.cursors.expire(now_ms);
         workers.take_jobs(&self.state, is_wanted, taken);
     }
@@ -83,52 +83,52 @@ impl Store {
     /// Takes a job that has run. Returns the reply to its query, if it has one.
     pub fn end_search_job(&self, now_ms: u64, job: SearchJob) -> Vec<(QueryTicket, Vec<u8>)> {
         let mut answers = Vec::new();
-        (self.state.indexes.workers.borrow_mut()).end_job(&self.state, (job, now_ms), &mut answers);
+        (self.local.workers.borrow_mut()).end_job(&self.state, (job, now_ms), &mut answers);
         answers
     }
 
     /// Returns true if [`Store::take_search_jobs`] has more to do.
     #[inline]
     pub fn has_search_work(&self) -> bool {
-        self.state.indexes.workers.borrow().has_work(&self.state)
+        self.local.workers.borrow().has_work(&self.state)
     }
 
     /// Takes the limit of the account from which queries get their memory, and the output of clients in it.
     pub fn limit_queries(&self, limit_bytes: u64, output_bytes: u64) {
-        (self.state.indexes.workers.borrow_mut()).set_account(limit_bytes, output_bytes);
+        (self.local.workers.borrow_mut()).set_account(limit_bytes, output_bytes);
     }
 
     /// Returns the memory of cursors, and of the requests and shares of unanswered queries.
     pub fn query_bytes(&self) -> u64 {
-        self.state.indexes.workers.borrow().query_bytes()
+        self.local.workers.borrow().query_bytes()
     }
 
     /// Drops idle cursors, for a node that is short of memory. `now_ms` is the time of [`Store::take_search_jobs`].
     pub fn drop_disposable(&self, now_ms: u64) {
-        (self.state.indexes.workers.borrow_mut().cursors).drop_idle(now_ms);
+        (self.local.workers.borrow_mut().cursors).drop_idle(now_ms);
     }
 
     pub fn index_totals(&self) -> IndexTotals {
-        self.state.indexes.workers.borrow().totals(&self.state)
+        self.local.workers.borrow().totals(&self.state)
     }
 
     /// Takes the bytes by which this node's memory may grow. A full node unloads the indexes that go on growing.
     pub fn fit_indexes(&self, room_bytes: u64) {
-        (self.state.indexes.workers.borrow_mut()).fit(&self.state, room_bytes);
+        (self.local.workers.borrow_mut()).fit(&self.state, room_bytes);
     }
 
     /// Returns true if an index may have grown since [`Store::fit_indexes`].
     pub fn have_indexes_worked(&self) -> bool {
-        self.state.indexes.workers.borrow().has_worked()
+        self.local.workers.borrow().has_worked()
     }
 
     /// Returns the state of the index for which a query waits.
     pub fn index_status_of(&self, ticket: QueryTicket) -> Option<IndexStatus> {
-        self.state.indexes.workers.borrow().status_of(ticket)
+        self.local.workers.borrow().status_of(ticket)
     }
 
     /// Takes over the queries and cursors of the store that this one replaces. Its indexes are built again.
     pub fn continue_searches(&mut self, old: &Store) {
-        self.state.indexes.workers.swap(&old.state.indexes.workers);
+        self.local.workers.swap(&old.local.workers);
     }
 }

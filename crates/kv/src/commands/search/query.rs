@@ -1,5 +1,6 @@
 //! The commands that read an index. A query only joins its index's queue here, and a thread answers it.
 
+use std::cell::RefCell;
 use std::sync::Arc;
 
 use resp::Encoder;
@@ -7,7 +8,7 @@ use search::{Definition, Figures};
 
 use super::{check_rights, find};
 use crate::runtime::indexes::{
-    Extent, IndexName, ONE_SHARD_ONLY, Portion, Query, UNLOADED, write_figures,
+    Extent, IndexName, ONE_SHARD_ONLY, Portion, Query, UNLOADED, Workers, write_figures,
 };
 use crate::runtime::{ReadContext, Remainder};
 use crate::syntax::or_reply;
@@ -60,8 +61,9 @@ pub(super) fn info(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<
     let record = state.indexes.catalogue.record(&name);
     let portion = or_reply!(out, wanted_extent(context))
         .map(|wanted| Portion::of_figures(state, name.database(), &wanted, record));
-    state.indexes.workers.borrow_mut().align(state);
-    let status = state.indexes.workers.borrow().status(&name);
+    let workers = or_reply!(out, workers(context));
+    workers.borrow_mut().align(state);
+    let status = workers.borrow().status(&name);
     // A build that has just begun may end within its first job.
     match status {
         None => write_figures(
@@ -81,7 +83,8 @@ pub(super) fn info(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<
 pub(super) fn cursor(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let unknown = || [args[2], b": no such index"].concat();
     let (name, _) = or_reply!(out, open(context, args, 2, unknown));
-    let cursors = &mut context.state().indexes.workers.borrow_mut().cursors;
+    let workers = or_reply!(out, workers(context));
+    let cursors = &mut workers.borrow_mut().cursors;
     cursors.answer(args, name.as_bytes(), context.now_ms(), out);
 }
 
@@ -98,6 +101,11 @@ fn open(
         check_rights(context.state(), args, &found.1, false)?;
     }
     Ok(found)
+}
+
+/// Returns this node's indexes. A script has none, and the rows keep it from these commands.
+fn workers<'a>(context: &ReadContext<'a>) -> Result<&'a RefCell<Workers>, &'static str> {
+    context.local.map(|it| &it.workers).ok_or(UNANSWERED)
 }
 
 /// Returns the keys of which a relay wants a share. Without a relay, no shard may answer for database 0.
@@ -118,7 +126,7 @@ fn ask(
     args: &[&[u8]],
     out: &mut Encoder<'_>,
 ) {
-    let (state, workers) = (context.state(), &context.state().indexes.workers);
+    let (state, workers) = (context.state(), or_reply!(out, workers(context)));
     if context.meets_any_due_key() {
         return;
     }

@@ -30,8 +30,6 @@ mod upkeep;
 mod worker;
 mod workers;
 
-use std::cell::RefCell;
-
 pub(crate) use self::answer::{Query, write_figures};
 pub(crate) use self::catalogue::{Catalogue, IndexName, encode_definition};
 pub(crate) use self::document::{covers, is_path};
@@ -44,10 +42,9 @@ pub(crate) use self::workers::Asked;
 pub(crate) use self::workers::Workers;
 pub use self::workers::{INDEX_BACKLOG_BYTES, IndexTotals};
 
+/// The replicated part of the indexes. Their contents are in [`Local`](super::Local).
 #[derive(Debug, Default)]
 pub(crate) struct Indexes {
     /// A cache of the system tables.
     pub(crate) catalogue: Catalogue,
-    /// Not part of the state. They outlive a store that a snapshot replaces.
-    pub(crate) workers: RefCell<Workers>,
 }

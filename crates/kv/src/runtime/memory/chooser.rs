@@ -72,6 +72,7 @@ struct Round<'a> {
     usage: Option<&'a Usage>,
     policy: Policy,
     now_ms: u64,
+    evicted_count: u64,
 }
 
 impl VictimChooser {
@@ -79,6 +80,7 @@ impl VictimChooser {
     pub(crate) fn choose(
         &mut self,
         state: &State,
+        evicted_count: u64,
         now_ms: u64,
         bytes_max: usize,
     ) -> Option<VictimChange> {
@@ -90,6 +92,7 @@ impl VictimChooser {
             usage: usage.as_deref(),
             policy,
             now_ms,
+            evicted_count,
         };
         let wanted = round.wanted_count(self.chosen.as_ref());
         let wanted = wanted.min(bytes_max / size_of::<Victim>());
@@ -118,7 +121,7 @@ impl VictimChooser {
                 return self.replace(&round, coldest, wanted);
             }
             (chosen.is_short, chosen.at_ms) = (true, now_ms);
-            chosen.evicted_count = state.evicted_count().get();
+            chosen.evicted_count = round.evicted_count;
         }
         self.settled = changes.filter(|_| (!is_low || chosen.is_short) && used.is_empty());
         (!used.is_empty()).then_some(VictimChange::Spare(used))
@@ -128,10 +131,11 @@ impl VictimChooser {
     pub(crate) fn survey_heat(
         &mut self,
         state: &State,
+        evicted_count: u64,
         now_ms: u64,
         bytes_max: usize,
     ) -> Option<HeatChange> {
-        self.survey.step(state, now_ms, bytes_max)
+        self.survey.step(state, evicted_count, now_ms, bytes_max)
     }
 
     /// Makes these victims the new list. An empty list needs no entry if the queue has none either.
@@ -154,7 +158,7 @@ impl VictimChooser {
             marks,
             is_short: 2 * list.len() < wanted,
             at_ms: round.now_ms,
-            evicted_count: state.evicted_count().get(),
+            evicted_count: round.evicted_count,
         });
         is_change.then_some(VictimChange::Replace(Victims { version, list }))
     }
@@ -177,7 +181,7 @@ impl<'a> Round<'a> {
 
     /// Returns the milliseconds and the evictions since a list was chosen.
     fn since(&self, chosen: &Chosen) -> (u64, u64) {
-        let evictions = (self.state.evicted_count().get()).abs_diff(chosen.evicted_count);
+        let evictions = self.evicted_count.abs_diff(chosen.evicted_count);
         (self.now_ms.abs_diff(chosen.at_ms), evictions)
     }
 

@@ -105,8 +105,6 @@ pub(crate) struct MemoryLimit {
     growth_evictions: usize,
     /// `maxmemory` at the start of that entry.
     entry_maxmemory: u64,
-    /// Keys evicted by this process. Only a statistic.
-    evicted_count: Cell<u64>,
 }
 
 impl MemoryLimit {
@@ -136,10 +134,6 @@ impl State {
             + self.memory.heat.record_count()
             + usize::from(self.memory.hand.is_some())
             + usize::from(self.skew().end_ms() > 0)
-    }
-
-    pub(crate) fn evicted_count(&self) -> &Cell<u64> {
-        &self.memory.evicted_count
     }
 
     pub(crate) fn measured_room(&self) -> Option<MemoryRoom> {
@@ -341,7 +335,7 @@ impl State {
         self.waits.note_change(number, &key);
         let cost = 1 + self.stage_removal(&[KeyEvent::Evicted], number, &key, entry);
         self.memory.evictions_left = self.memory.evictions_left.saturating_sub(cost);
-        *self.memory.evicted_count.get_mut() += 1;
+        self.recorder.count_eviction();
         effects.key_event(KeyEvent::Evicted, number, &key);
         self.append_to_feeds(effects, false);
         self.release_changes();

@@ -44,6 +44,7 @@ impl Survey {
     pub(super) fn step(
         &mut self,
         state: &State,
+        evicted_count: u64,
         now_ms: u64,
         bytes_max: usize,
     ) -> Option<HeatChange> {
@@ -53,7 +54,7 @@ impl Survey {
         if !is_due || state.feature_level() < levels::HEAT || state.follows() {
             return None;
         }
-        let seen = (policy, usage.change_count(), state.evicted_count().get());
+        let seen = (policy, usage.change_count(), evicted_count);
         let last = self.seen.replace(seen);
         if last != Some(seen) {
             self.parts_left = PART_COUNT;
@@ -62,7 +63,7 @@ impl Survey {
             (self.parts_left, self.cooling_left) = (PART_COUNT, PART_COUNT);
             self.cooled_ms = Some(now_ms);
         }
-        let has_evicted = last.is_some_and(|(.., evicted_count)| evicted_count != seen.2);
+        let has_evicted = last.is_some_and(|(.., before)| before != evicted_count);
         let may_cool = has_evicted || self.cooling_left > 0;
         let (parts, has_risen) = self.compare(state, &usage, now_ms, bytes_max);
         (self.stepped_ms, self.pause_ms) = (now_ms, 0);

@@ -1,0 +1,72 @@
+//! The data that belongs to one node, and on which no write may depend.
+//!
+//! The [`Store`](crate::Store) keeps its [`Local`] beside the [`State`], and lends it only to the reads
+//! of clients. Writes must count too, so the state holds a [`Recorder`]. Only a `Local` can read that.
+
+use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
+
+use super::indexes::Workers;
+use super::state::{Flush, State};
+
+/// The number of flushes that a store remembers.
+const FLUSHES_MAX: usize = 8;
+
+/// The part of a store that differs between replicas. No context of a write leads to it.
+#[derive(Debug)]
+pub(crate) struct Local {
+    /// They outlive a store that a snapshot replaces.
+    pub(crate) workers: RefCell<Workers>,
+}
+
+/// The statistics of this node.
+#[derive(Debug, Default)]
+pub(crate) struct Counters {
+    pub(crate) hits: Cell<u64>,
+    pub(crate) misses: Cell<u64>,
+    pub(crate) evicted: Cell<u64>,
+    /// The latest flushes, oldest first.
+    pub(crate) flushes: VecDeque<Flush>,
+}
+
+/// The [`Counters`] as a command sees them. No method may return a value.
+#[derive(Debug, Default)]
+pub(super) struct Recorder(Counters);
+
+impl Local {
+    pub(crate) fn of_new_store() -> Local {
+        Local {
+            workers: RefCell::default(),
+        }
+    }
+
+    /// Returns the statistics that the commands on a state have recorded.
+    pub(crate) fn counters<'a>(&self, state: &'a State) -> &'a Counters {
+        &state.recorder.0
+    }
+}
+
+impl Recorder {
+    pub(super) fn count_eviction(&mut self) {
+        *self.0.evicted.get_mut() += 1;
+    }
+
+    pub(super) fn add_flush(&mut self, flush: Flush) {
+        if self.0.flushes.len() == FLUSHES_MAX {
+            self.0.flushes.pop_front();
+        }
+        self.0.flushes.push_back(flush);
+    }
+
+    /// Takes back the flushes of a unit that was undone.
+    pub(super) fn undo_flushes(&mut self, count: usize) {
+        let kept_count = self.0.flushes.len().saturating_sub(count);
+        self.0.flushes.truncate(kept_count);
+    }
+
+    #[inline]
+    pub(super) fn count_lookup(&self, hit: bool) {
+        let counter = if hit { &self.0.hits } else { &self.0.misses };
+        counter.set(counter.get() + 1);
+    }
+}
